@@ -4,10 +4,10 @@
 //! whether it has the right speakers.
 
 use anyhow::Result;
-use relay::{EngineCommand, Relay, Side, Update};
+use relay::{MediaEngineCommand, Side, StandaloneRelay, StreamSdpUpdate};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
-use transcoder::{Codec, Encoding, EnginePlan, FRAME_SAMPLES, Leg, RoomLeg, from_ulaw, to_ulaw};
+use transcoder::{Codec, Encoding, EnginePlan, FRAME_SAMPLES, NegotiatedLeg, RoomLeg, from_ulaw, to_ulaw};
 
 use crate::Options;
 use crate::figure::{Figure, Limit};
@@ -29,18 +29,21 @@ struct Participant {
 }
 
 impl Participant {
-    fn join(relay: &Relay, index: usize) -> Result<Self> {
+    fn join(relay: &StandaloneRelay, index: usize) -> Result<Self> {
         let (handle, socket) = (relay.handle(), UdpSocket::bind((Ipv4Addr::new(127, 0, 8, 100), 0))?);
         let session = handle.allocate(1, Box::new(drop))?;
         socket.connect(session.local[0][0])?;
         socket.set_nonblocking(true)?;
-        handle.update(session.id, Update::new(0, Side::A, Some(socket.local_addr()?)))?;
-        handle.update(session.id, Update::new(0, Side::B, None))?;
+        handle.update(session.id, StreamSdpUpdate::new(0, Side::A, Some(socket.local_addr()?)))?;
+        handle.update(session.id, StreamSdpUpdate::new(0, Side::B, None))?;
         let encoding = Some(Encoding { codec: Codec::Pcmu, number: 0, ptime_ms: 20, max_bitrate: None });
         let room = Some(RoomLeg { name: "all".to_owned(), leg: 1, is_muted: false });
-        let plan =
-            EnginePlan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), room, ..EnginePlan::default() };
-        handle.command_engine(session.id, EngineCommand::Configure(Some(plan)));
+        let plan = EnginePlan {
+            legs: [(); 2].map(|()| NegotiatedLeg { encoding, ..NegotiatedLeg::default() }),
+            room,
+            ..EnginePlan::default()
+        };
+        handle.command_engine(session.id, MediaEngineCommand::Configure(Some(plan)));
         let level = SPEAKER_LEVELS.get(index).copied().unwrap_or(0);
         let audio: [i16; FRAME_SAMPLES] = std::array::from_fn(|at| level + ((at * 7 + index) % 33) as i16 - 16);
         let packet = [&[0x80, 0, 0, 0, 0, 0, 0, 0][..], &(index as u32).to_be_bytes(), &to_ulaw(&audio)].concat();
@@ -63,11 +66,11 @@ impl Participant {
 }
 
 /// Starts a relay whose threads inherit the affinity to `core`.
-fn start(core: usize) -> Result<Relay> {
+fn start(core: usize) -> Result<StandaloneRelay> {
     let mut options = relay::Options::new(vec![Ipv4Addr::new(127, 0, 8, 1).into()], 20000..=29999);
     (options.workers, options.engine_workers) = (1, 1);
     load::pin_to_core(core)?;
-    let relay = Relay::start(options);
+    let relay = StandaloneRelay::start(options);
     load::pin_to_core(core + 1)?;
     Ok(relay?)
 }

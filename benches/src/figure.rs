@@ -46,7 +46,8 @@ pub(crate) struct Figure {
     pub(crate) ours: Option<Spread>,
     pub(crate) peer: Option<Spread>,
     pub(crate) peer_name: &'static str,
-    /// Ours divided by the peer's, of each pair of samples; absent where they are not pairs, and their medians are compared.
+    /// Ours divided by the peer's, of each pair of samples; absent where they are not pairs, and their medians are
+    /// compared.
     pub(crate) pairs: Option<Spread>,
     pub(crate) limit: Limit,
 }

@@ -16,8 +16,8 @@ const CPS: f64 = 125.0;
 const NODES: [(&str, Observability); 3] =
     [("tandem", Observability::All), ("without a ladder", Observability::NoLadder), ("unseen", Observability::Nothing)];
 
-/// Measures three equally warmed-up nodes on one core under simultaneous load ([`side_by_side`]). Their order affects the
-/// result by one or two percent, so both orders are measured.
+/// Measures three equally warmed-up nodes on one core under simultaneous load ([`side_by_side`]). Their order affects
+/// the result by one or two percent, so both orders are measured.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else {
         eprintln!("ladder: skipped, no tandem binary");

@@ -16,8 +16,8 @@ const MAX_KB_PER_CALL: f64 = 16.0;
 /// Calls set up per second.
 const SETUP_CPS: u64 = 500;
 
-/// Until the last of the calls is as quiet as held calls are: their ladders are packed after four seconds, and all of them are
-/// looked at within four.
+/// Until the last of the calls is as quiet as held calls are: their ladders are packed after four seconds, and all of
+/// them are looked at within four.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Sockets of a relayed call: RTP and RTCP of two legs.
@@ -82,7 +82,8 @@ fn held(options: &Options, calls: u64, keys: &str) -> Result<Held> {
     held
 }
 
-/// Measures while `calls` are open. They are on hold, so that none reaches the media timeout. A rejected one is replaced.
+/// Measures while `calls` are open. They are on hold, so that none reaches the media timeout. A rejected one is
+/// replaced.
 fn hold(process: &Process, calls: u64) -> Result<Held> {
     let (caller, callee) = ends();
     let mut options = load::Options::new(caller, Some(callee), node::ADDRESS.parse()?);

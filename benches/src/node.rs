@@ -1,7 +1,7 @@
 //! A Tandem node under test, through nothing but what its users have: files, the command line and HTTP.
 
 use anyhow::{Context, Result, bail};
-use local_cluster::{HANG_TIMEOUT, Launcher};
+use local_cluster::{HANG_TIMEOUT, NodeLauncher};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ const SITES: u8 = 3;
 
 /// A node's directory and binary. It can be started more than once.
 pub(crate) struct Node {
-    launcher: Launcher,
+    launcher: NodeLauncher,
     folder: PathBuf,
 }
 
@@ -107,7 +107,7 @@ impl Node {
         let folder = folder.join(format!("node-{number}"));
         fs::create_dir_all(&folder)?;
         let network = loopback_toml(number);
-        let mut launcher = Launcher::new(&binary, &folder, "node", (ip(number), 8060).into());
+        let mut launcher = NodeLauncher::new(&binary, &folder, "node", (ip(number), 8060).into());
         launcher.wrapper = pinned(core).into();
         launcher.configure(&(node_toml(&folder.join("data"), number, joins, &network) + more))?;
         Ok(Self { launcher, folder })

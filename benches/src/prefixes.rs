@@ -6,7 +6,7 @@
 use anyhow::{Context, Result};
 use primitives::clock::Wall;
 use routing::index::PrefixIndex;
-use routing::{Origin, Query, View};
+use routing::{CallOrigin, Query, View};
 use schema::{Egress, Gateway, Order, PlanHead, Route, RouteTrunk, Transport, Trunk};
 use schema::{Prefix, Row, Tables};
 use std::collections::BTreeSet;
@@ -167,7 +167,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     };
     let plan = |called: &str| {
         let query = Query {
-            origin: Origin::Trunk(&origin),
+            origin: CallOrigin::Trunk(&origin),
             called,
             caller: "+442071230000",
             at: Wall(0),

@@ -2,9 +2,9 @@
 //! compared with the same call through a standalone node. Also measures how long the other site takes to acknowledge a
 //! checkpoint.
 //!
-//! The standalone node and the three cluster nodes run on one core under simultaneous load ([`side_by_side`]). The cluster's
-//! idle cost is measured first and subtracted, because it does not grow with calls. The acknowledgement time is
-//! measured with only the cluster running.
+//! The standalone node and the three cluster nodes run on one core under simultaneous load ([`side_by_side`]). The
+//! cluster's idle cost is measured first and subtracted, because it does not grow with calls. The acknowledgement time
+//! is measured with only the cluster running.
 
 use anyhow::{Result, bail, ensure};
 use std::path::Path;
@@ -82,8 +82,8 @@ impl NodeGroup {
     }
 }
 
-/// CPU of a call in microseconds, what is spent without calls taken off: through a node alone, and through three, of its own node and of
-/// the others.
+/// CPU of a call in microseconds, what is spent without calls taken off: through a node alone, and through three, of
+/// its own node and of the others.
 #[derive(Clone, Copy, Default)]
 struct Cost {
     alone: f64,
@@ -191,7 +191,8 @@ pub(crate) fn acknowledgements(options: &Options) -> Result<Vec<Figure>> {
     ])
 }
 
-/// A quantile of the time until a state was confirmed, in seconds, between two scrapes; within a bucket as if evenly spread.
+/// A quantile of the time until a state was confirmed, in seconds, between two scrapes; within a bucket as if evenly
+/// spread.
 fn quantile(before: &Metrics, after: &Metrics, quantile: f64) -> f64 {
     const WAIT_METRIC: &str = "tandem_checkpoint_wait_seconds";
     let (before, after) = (before.buckets(WAIT_METRIC), after.buckets(WAIT_METRIC));

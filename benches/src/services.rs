@@ -75,7 +75,8 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
     talked
 }
 
-/// Reports a sample. It counts only if the audio was read and delivered, since a switch that falls behind saves CPU time.
+/// Reports a sample. It counts only if the audio was read and delivered, since a switch that falls behind saves CPU
+/// time.
 fn checked(switch: &str, what: &str, talked: SpeechStats) -> Option<SpeechStats> {
     let (consumed, delivered) = (talked.consumed * 100.0, talked.delivered * 100.0);
     eprintln!(

@@ -1,5 +1,5 @@
-//! Switches that are called at the same time: from one minute to the next the machine costs more or less than what a comparison is
-//! after, and so all have the same minutes.
+//! Switches that are called at the same time: from one minute to the next the machine costs more or less than what a
+//! comparison is after, and so all have the same minutes.
 
 use anyhow::{Result, ensure};
 use load::{Progress, Report};
@@ -91,7 +91,8 @@ pub(crate) fn counts(reports: &[Report], busy: f64) -> bool {
     counts
 }
 
-/// Calls through each of `switches` at `rate` each, between its own [`ends_of`]: what their generators saw, in their order.
+/// Calls through each of `switches` at `rate` each, between its own [`ends_of`]: what their generators saw, in their
+/// order.
 pub(crate) fn offer(switches: &[SocketAddr], rate: f64, seconds: u64) -> Result<Vec<Report>> {
     thread::scope(|scope| {
         let offer = |(address, number): (&SocketAddr, u16)| {

@@ -25,9 +25,9 @@ const RELAYED_CPS: f64 = 100.0;
 const SIDE_BY_SIDE_CPS: f64 = 250.0;
 /// The CPS at which every switch is measured.
 const BASE_CPS: f64 = 1000.0;
-/// The search for the peak starts here and multiplies by [`SEARCH_FACTOR`] until a short window fails, then halves the interval
-/// with full windows: [`WARM_UP_SECONDS`] seconds and those of the measurement. A rate that a switch holds only until it has to forget as many
-/// calls as it takes is not its peak.
+/// The search for the peak starts here and multiplies by [`SEARCH_FACTOR`] until a short window fails, then halves the
+/// interval with full windows: [`WARM_UP_SECONDS`] seconds and those of the measurement. A rate that a switch holds
+/// only until it has to forget as many calls as it takes is not its peak.
 const SEARCH_START_CPS: f64 = 1500.0;
 const SEARCH_FACTOR: f64 = 1.5;
 const BISECTION_STEPS: usize = 3;
@@ -45,8 +45,8 @@ pub(crate) struct Switch {
     pub(crate) address: SocketAddr,
 }
 
-/// Seconds of calls before a cost is measured: longer than either switch keeps a call after its end, nine seconds here and five
-/// there. Until then each takes memory that it has never had before, and pays the system for clearing it.
+/// Seconds of calls before a cost is measured: longer than either switch keeps a call after its end, nine seconds here
+/// and five there. Until then each takes memory that it has never had before, and pays the system for clearing it.
 pub(crate) const WARM_UP_SECONDS: u64 = 11;
 
 /// Where the calls come from and go to.
@@ -64,8 +64,8 @@ impl Switch {
         Ok((cost, report))
     }
 
-    /// The CPU of a call in microseconds once the switch has carried `rate` for longer than it remembers calls, over `seconds`, and
-    /// what the generator saw of all of them.
+    /// The CPU of a call in microseconds once the switch has carried `rate` for longer than it remembers calls, over
+    /// `seconds`, and what the generator saw of all of them.
     pub(crate) fn warm(&self, rate: f64, seconds: u64) -> Result<(f64, Report)> {
         let (spent, report) = warm(self.address, rate, seconds, || [self.process.cpu_us(), 0.0])?;
         std::thread::sleep(rest_after(&report));
@@ -93,8 +93,8 @@ impl Switch {
         Ok(load::run(&options, progress)?)
     }
 
-    /// The highest rate without a failure or a retransmission in a full window: between it and the lowest rate that was seen
-    /// to fail lies an eighth of a step.
+    /// The highest rate without a failure or a retransmission in a full window: between it and the lowest rate that was
+    /// seen to fail lies an eighth of a step.
     fn peak(&self, seconds: u64) -> Result<f64> {
         let (mut good, mut bad) = (SEARCH_START_CPS / SEARCH_FACTOR, SEARCH_START_CPS);
         while bad < 100_000.0 && self.clean(bad, SHORT_WINDOW_SECONDS)? {
@@ -140,7 +140,8 @@ pub(crate) fn warm(
     Ok((cost, report))
 }
 
-/// The same in each of several spans of one run, which begin and end so many seconds after its start, one after the other.
+/// The same in each of several spans of one run, which begin and end so many seconds after its start, one after the
+/// other.
 pub(crate) fn spans<const SPANS: usize>(
     address: SocketAddr,
     rate: f64,
@@ -212,8 +213,8 @@ fn peer(options: &Options, folder: &Path, callee: SocketAddr, job: Job) -> Resul
     Ok(process.map(|process| Switch { name, process, address }))
 }
 
-/// A peak, found with a process that ends with the search: what an overload leaves behind in a switch, seconds of timers and
-/// memory in pieces, must not be in any figure but this.
+/// A peak, found with a process that ends with the search: what an overload leaves behind in a switch, seconds of
+/// timers and memory in pieces, must not be in any figure but this.
 fn peak_of(switch: Option<Switch>, seconds: u64) -> Result<Option<f64>> {
     switch.map(|switch| switch.peak(seconds)).transpose()
 }
@@ -262,8 +263,8 @@ pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
     rates.iter().map(|rate| together(options, folder.path(), *rate, Job::Relay)).collect()
 }
 
-/// Measures both switches on one core under simultaneous load at this rate ([`side_by_side`]), so that machine noise affects
-/// both equally.
+/// Measures both switches on one core under simultaneous load at this rate ([`side_by_side`]), so that machine noise
+/// affects both equally.
 fn together(options: &Options, folder: &Path, rate: f64, job: Job) -> Result<Figure> {
     let folder = tempfile::tempdir_in(folder)?;
     let ours = ours(options, folder.path(), job)?;

@@ -55,7 +55,8 @@ pub(crate) struct SpeechStats {
     pub(crate) cpu_us: f64,
     /// The share of the expected audio that reached the callers.
     pub(crate) delivered: f64,
-    /// The share of the expected audio that the callers sent and the switch read. An announcement is delivered without it.
+    /// The share of the expected audio that the callers sent and the switch read. An announcement is delivered without
+    /// it.
     pub(crate) consumed: f64,
     /// What the first caller sent and received, packet by packet.
     sent: Vec<Instant>,

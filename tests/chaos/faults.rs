@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::partners::{LoadSize, Partners};
 use crate::verdict::Verdict;
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use tests::cluster::Member;
 use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Page, Tool};
@@ -31,7 +31,8 @@ pub(crate) enum Fault {
     KillSuccessor,
     /// kill -9 of a node, and of another one when all calls have a copy again. Five nodes.
     KillTwo,
-    /// kill -9 of a node and of the one that keeps the most of its calls, at once. Three nodes in the one site that is called.
+    /// kill -9 of a node and of the one that keeps the most of its calls, at once. Three nodes in the one site that is
+    /// called.
     KillBoth,
     /// Every node is killed with -9 and started again, one after the other, as soon as all calls are replicated again.
     Storm,
@@ -120,7 +121,7 @@ impl Fault {
             }
             Self::Cut => {
                 let [one, other] = ["fra", "lon"].map(|site| FaultTarget::Site(site.to_owned()));
-                let link = Link { one, other };
+                let link = NetworkLink { one, other };
                 cluster.set_cut(&link, true);
                 sleep_until(Instant::now() + FAULT_DURATION);
                 cluster.set_cut(&link, false);
@@ -282,7 +283,8 @@ fn names(cluster: &Cluster<'_>) -> Vec<String> {
     cluster.members().iter().map(|member| member.name().to_owned()).collect()
 }
 
-/// Restarts every node by the runbook, the leader last, with this executable or the one that is tried; how many calls were moved for that.
+/// Restarts every node by the runbook, the leader last, with this executable or the one that is tried; how many calls
+/// were moved for that.
 fn roll(cluster: &mut Cluster<'_>, executable: Option<&Path>) -> u64 {
     let commands = Page::read("operate/upgrade.md").commands("");
     let leader = cluster.leader().expect("somebody leads");

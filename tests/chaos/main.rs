@@ -1,6 +1,6 @@
-//! Calls that outlive what breaks: three sites as real processes, partners with audio that call into all of them, and one fault
-//! after the other. Each test prints its row of the table; `make bench SUITE=failover` prints the whole one, at its
-//! full size and with a release build, and enforces its targets.
+//! Calls that outlive what breaks: three sites as real processes, partners with audio that call into all of them, and
+//! one fault after the other. Each test prints its row of the table; `make bench SUITE=failover` prints the whole one,
+//! at its full size and with a release build, and enforces its targets.
 
 mod faults;
 mod mass_takeover;

@@ -1,11 +1,12 @@
-//! A PBX that calls into every site in turn, and a carrier that answers, both with audio that is checked sample by sample.
+//! A PBX that calls into every site in turn, and a carrier that answers, both with audio that is checked sample by
+//! sample.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use load::{NumberRange, Options, Progress, Report, Snapshot};
+use load::{NumberRange, Options, Progress, ProgressSnapshot, Report};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::{holds_within, wait_until};
 use tests::{Cluster, Lab};
@@ -70,7 +71,7 @@ impl Partners {
     }
 
     /// The peers' current counters.
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> ProgressSnapshot {
         self.progress.snapshot()
     }
 

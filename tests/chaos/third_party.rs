@@ -102,8 +102,8 @@ impl<'lab> Sites<'lab> {
         });
     }
 
-    /// Starts the node again, and waits until all is known of so many calls: each was answered and has one final record, and
-    /// half of them were ended by the caller, the others by the callee.
+    /// Starts the node again, and waits until all is known of so many calls: each was answered and has one final
+    /// record, and half of them were ended by the caller, the others by the callee.
     #[track_caller]
     fn settle(mut self, calls: usize) {
         self.cluster.restart(&self.carrier);

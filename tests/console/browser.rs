@@ -182,7 +182,8 @@ impl Browser {
         assert!(!self.read("document.body.innerHTML").contains(text), "`{text}` is shown {}", self.describe());
     }
 
-    /// Checks the page with axe-core, and saves it as `name` if screenshots are wanted. A fault fails the task at its end.
+    /// Checks the page with axe-core, and saves it as `name` if screenshots are wanted. A fault fails the task at its
+    /// end.
     #[track_caller]
     pub(crate) fn check(&self, name: &str) {
         self.tab.evaluate(&self.axe).expect("axe-core loads");

@@ -82,7 +82,7 @@ fn no_loop_runs_outside_the_supervision_tree() {
     let stale: Vec<_> = ALLOWED_SPAWNS.iter().filter(|(file, count, _)| found.remove(*file) != Some(*count)).collect();
     assert!(
         found.is_empty() && stale.is_empty(),
-        "make these a `supervise::Service` or an actor's `Task`: {found:#?}\nthese exceptions do not match: {stale:#?}"
+        "make these a `supervise::ServiceSpec` or an actor's `AbortOnDropTask`: {found:#?}\nthese exceptions do not match: {stale:#?}"
     );
 }
 

@@ -1,4 +1,5 @@
-//! Every metric that the code counts is explained where `/metrics` is made: one without a word of help is of no use at night.
+//! Every metric that the code counts is explained where `/metrics` is made: one without a word of help is of no use at
+//! night.
 
 use std::collections::BTreeSet;
 use std::fs;

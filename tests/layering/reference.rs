@@ -5,7 +5,8 @@ use std::fs;
 use crate::links::{pages, root};
 use crate::source::crates;
 
-/// The number or text that a constant, or a field of defaults, is given in a source file: `NAME: u32 = 5;` or `name: 5,`.
+/// The number or text that a constant, or a field of defaults, is given in a source file: `NAME: u32 = 5;` or `name:
+/// 5,`.
 fn given<'s>(source: &'s str, name: &str) -> Option<&'s str> {
     let starts = source.match_indices(name).filter(|(at, _)| !source[..*at].ends_with(is_of_word));
     let mut rests = starts.filter_map(|(at, _)| source[at + name.len()..].strip_prefix(':'));
@@ -74,7 +75,7 @@ fn has_value(line: &str, value: &str) -> bool {
     })
 }
 
-/// The mismatch, if any, in a line that names its sources: `<!-- runtime/switch/src/node.rs MAX_CALLS -->`.
+/// The mismatch, if any, in a line that names its sources: `<!-- runtime/switch/src/node.rs MAX_LIVE_CALLS -->`.
 fn outdated(line: &str) -> Vec<String> {
     let mut parts = line.split("<!-- ");
     let output = parts.next().unwrap_or_default();

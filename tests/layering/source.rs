@@ -60,8 +60,8 @@ pub(crate) fn rust_files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A file's code without white space, and for each byte the line that it came from: a rule is then found however the formatter broke
-/// the line.
+/// A file's code without white space, and for each byte the line that it came from: a rule is then found however the
+/// formatter broke the line.
 struct Code {
     text: String,
     lines: Vec<usize>,

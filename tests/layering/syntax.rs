@@ -1,4 +1,5 @@
-//! Rust as far as the rules here need it: words and signs with their lines, without comments, texts and what only tests have.
+//! Rust as far as the rules here need it: words and signs with their lines, without comments, texts and what only tests
+//! have.
 
 /// A word, a sign or a text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

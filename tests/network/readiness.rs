@@ -1,4 +1,5 @@
-//! `tandem readiness` in offices behind Linux NAT routers, with known loss, a known UDP timeout and the kernel's SIP ALG.
+//! `tandem readiness` in offices behind Linux NAT routers, with known loss, a known UDP timeout and the kernel's SIP
+//! ALG.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

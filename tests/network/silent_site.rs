@@ -71,7 +71,8 @@ fn phones_that_fail_over_count_together_although_different_nodes_have_their_call
     survives(&moved, [&udp, &carrier], failure);
 }
 
-/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label. `live_calls` includes it.
+/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label. `live_calls` includes
+/// it.
 fn talk_with_standby(
     name: &str,
     parties: [&Peer; 2],

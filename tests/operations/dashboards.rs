@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Panels that show nothing while nothing of their kind has happened; whether a query of them is answered at all is tried all the same.
+/// Panels that show nothing while nothing of their kind has happened; whether a query of them is answered at all is
+/// tried all the same.
 const ALLOWED_EMPTY_PANELS: &[&str] =
     &["Credit left, lowest accounts", "Registrations with carriers", "Time to certificate expiry"];
 

@@ -23,7 +23,8 @@ use traffic::Traffic;
 
 /// An alert fires within this time of its fault, were the time of Prometheus that of the wall.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Before a partner can be seen to get worse it must have been seen well: the shortest window of the rules, and some scrapes.
+/// Before a partner can be seen to get worse it must have been seen well: the shortest window of the rules, and some
+/// scrapes.
 const WARM_UP_TIME: Duration = Duration::from_secs(80);
 /// The longest interval of a rule group. Its panels may be empty until it runs again.
 const MAX_RULE_INTERVAL: Duration = Duration::from_secs(240);

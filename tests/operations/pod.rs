@@ -1,4 +1,5 @@
-//! A pod of the Helm chart on its bad days: the chart's own script with the real node, as the first process of a container.
+//! A pod of the Helm chart on its bad days: the chart's own script with the real node, as the first process of a
+//! container.
 
 use std::path::Path;
 

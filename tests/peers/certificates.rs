@@ -38,7 +38,8 @@ impl<'lab> Certificates<'lab> {
         Self { lab, issuer: Issuer::new(parameters, key) }
     }
 
-    /// A certificate for a name or an address that ends with this year; it is in a file with its key, and in others without.
+    /// A certificate for a name or an address that ends with this year; it is in a file with its key, and in others
+    /// without.
     pub(crate) fn sign(&self, file: &str, name: &str, year: i32) -> PathBuf {
         let key = KeyPair::generate().expect("a key");
         let mut parameters = CertificateParams::new(vec![name.to_owned()]).expect("a name or an address");

@@ -2,7 +2,7 @@
 
 use md5::{Digest, Md5};
 use sip::frame::{Frame, Framer};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Connection {
     }
 
     fn respond(&mut self, request: &Message, code: u16, (name, value): (&str, &str)) {
-        let mut response = Builder::response(request, code, None, "t");
+        let mut response = MessageBuilder::response(request, code, None, "t");
         response.add_as(name, value);
         self.0.write_all(&response.finish()).expect("the connection is open");
     }

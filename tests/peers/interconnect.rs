@@ -1,7 +1,7 @@
 //! Trunk rules and options on a running node, configured as the manual shows.
 
 use md5::{Digest, Md5};
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn next(socket: &DatagramSocket, start: &str) -> Message {
 }
 
 fn respond(socket: &DatagramSocket, node: &Node<'_>, request: &Message, code: u16, header: (&str, &str)) {
-    let mut response = Builder::response(request, code, None, "t");
+    let mut response = MessageBuilder::response(request, code, None, "t");
     response.add_as(header.0, header.1);
     socket.send(&node.sip(), &response.finish());
 }

@@ -95,8 +95,8 @@ impl<'l> Scene<'l> {
     }
 }
 
-/// Asserts that a line matches each pattern, or that none does if the pattern starts with `!`. A pattern is the start of
-/// a line, and after `*` a later part of it.
+/// Asserts that a line matches each pattern, or that none does if the pattern starts with `!`. A pattern is the start
+/// of a line, and after `*` a later part of it.
 #[track_caller]
 fn check(text: &str, patterns: &[&str]) {
     for pattern in patterns {

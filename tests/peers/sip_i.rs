@@ -1,7 +1,7 @@
 //! The ISUP that a node sends, as tshark decodes it.
 
 use sip::dialog::Dialog;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use sip_agent::sdp::{PCMU, audio};
 use std::time::Duration;
 use tests::capture::tshark;
@@ -31,7 +31,7 @@ fn invite(node: &Node<'_>, caller: &DatagramSocket) -> Vec<u8> {
     let body = format!(
         "--b\r\nContent-Type: application/sdp\r\n\r\n{sdp}\r\n--b\r\nContent-Type: application/gtd\r\n\r\nIAM,\r\n--b--\r\n"
     );
-    Builder::reopen(&Message::parse(head.into()).expect("valid"), &[])
+    MessageBuilder::reopen(&Message::parse(head.into()).expect("valid"), &[])
         .header(Name::PAssertedIdentity, "<tel:+442071230001;cpc=payphone>")
         .header(Name::Diversion, "<tel:+4940654321>;reason=user-busy;privacy=full")
         .finish_with("multipart/mixed;boundary=b", body.as_bytes())
@@ -60,13 +60,13 @@ fn tshark_decodes_the_isup_of_a_basic_call() {
     let sent = next(&callee, "INVITE", &mut capture);
     let sdp = audio((callee.address().ip(), 4000).into(), PCMU);
     let [.., answer] = [183, 180, 200].map(|code| {
-        let response =
-            Builder::response(&sent, code, None, "t").header(Name::Contact, format!("<sip:{}>", callee.address()));
+        let response = MessageBuilder::response(&sent, code, None, "t")
+            .header(Name::Contact, format!("<sip:{}>", callee.address()));
         callee.send(&node.sip(), &response.finish_with("application/sdp", sdp.as_bytes()));
         next(&caller, &format!("SIP/2.0 {code}"), &mut capture)
     });
     let via = |socket: &DatagramSocket| format!("SIP/2.0/UDP {};branch=z9hG4bKlast", socket.address());
-    let ack = Builder::request(Method::Ack, answer.contact().expect("a Contact").uri)
+    let ack = MessageBuilder::request(Method::Ack, answer.contact().expect("a Contact").uri)
         .header(Name::Via, via(&caller))
         .header(Name::MaxForwards, 70)
         .copy(&answer, &[Name::From, Name::To, Name::CallId])

@@ -5,7 +5,7 @@ use crate::parties::{PREMIUM_NUMBER, Party, PartyRole, SharedDialogs, Unanswered
 use crate::wire::SimUdpSocket;
 use bytes::Bytes;
 use primitives::clock::{Instant, Now, Wall};
-use sip::{Builder, Message, Method};
+use sip::{Message, MessageBuilder, Method};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -109,7 +109,7 @@ impl AgentPool {
             let is_filtered =
                 |line: &PooledAgent| !line.admits(from) && message.uri().contains(&line.agent.address.to_string());
             if message.method() == Method::Options && !self.lines.values().any(is_filtered) {
-                let _ = self.socket.try_send(&Builder::response(&message, 200, None, "pong").finish(), from);
+                let _ = self.socket.try_send(&MessageBuilder::response(&message, 200, None, "pong").finish(), from);
             } else if message.method() == Method::Invite {
                 self.lines.extend(
                     callee(from).map(|agent| (call_id.to_owned(), PooledAgent::new(agent, PartyRole::Callee, now))),
@@ -119,7 +119,7 @@ impl AgentPool {
         let Some(line) = self.lines.get_mut(call_id) else { return };
         // A party that has hung up no longer has the dialog (RFC 3261 §15.1.1).
         if line.admits(from) && line.agent.seen.ended && message.is_request() && message.method() == Method::Options {
-            let _ = self.socket.try_send(&Builder::response(&message, 481, None, "").finish(), from);
+            let _ = self.socket.try_send(&MessageBuilder::response(&message, 481, None, "").finish(), from);
         } else if line.admits(from) {
             tracing::debug!(call_id, %from, "gets {}", summary(&bytes));
             line.agent.receive(now, from, bytes);

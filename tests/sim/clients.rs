@@ -24,7 +24,7 @@ pub(crate) fn apply(node: &RunningNode, text: String) {
     let node = node.clone();
     node.runtime().spawn(async move {
         let document = || Document::parse(&[("partners.toml".into(), text.clone())]).expect("tables");
-        while node.tables.apply(document(), raft_store::ApplyOptions::default()).await.is_err() {
+        while node.tables.apply(document(), raft_store::DocumentApplyOptions::default()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     });

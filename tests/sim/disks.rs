@@ -1,4 +1,5 @@
-//! Disks that are lost, and such that are put back to an earlier image: a node must find out that it knows less than the others think.
+//! Disks that are lost, and such that are put back to an earlier image: a node must find out that it knows less than
+//! the others think.
 
 use crate::faults::{FaultAction, Script};
 use rand::rngs::StdRng;

@@ -28,8 +28,9 @@ struct Pages {
 }
 
 impl EventLog {
-    /// `aloud`, its own lines and the nodes' go to the standard error (the nodes' by `RUST_LOG`). `whole`: takes down all that is logged in
-    /// this process from now on, which is a tenth of the time of a run; without it the number covers its own lines alone.
+    /// `aloud`, its own lines and the nodes' go to the standard error (the nodes' by `RUST_LOG`). `whole`: takes down
+    /// all that is logged in this process from now on, which is a tenth of the time of a run; without it the number
+    /// covers its own lines alone.
     pub(crate) fn open(aloud: bool, whole: bool) -> Self {
         let pages = Pages { sum: DefaultHasher::new(), lines: Vec::new(), aloud };
         let event_log = Self(Arc::new(Mutex::new(pages)));

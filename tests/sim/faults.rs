@@ -9,8 +9,8 @@ use rand::{Rng, SeedableRng};
 use std::fmt;
 use std::ops::Range;
 
-/// Of so many drawn runs one is long: what piles up over many lives of a node is found there. All others are short, for of two hundred
-/// seconds of trouble those find more that come in many runs than those that come in a few.
+/// Of so many drawn runs one is long: what piles up over many lives of a node is found there. All others are short, for
+/// of two hundred seconds of trouble those find more that come in many runs than those that come in a few.
 const LONG_RUN_ONE_IN: u64 = 16;
 
 /// The name of [`Script::ownership`] for `--plan`.
@@ -110,8 +110,8 @@ impl Script {
         Self { actions, ends_ms: plan.ends_ms, calm_ms: Some(1500) }
     }
 
-    /// Moves shards away from nodes that learn of it late. An isolated node still has its lease when its own site finds it
-    /// dead, and a drained one is behind a slow link.
+    /// Moves shards away from nodes that learn of it late. An isolated node still has its lease when its own site finds
+    /// it dead, and a drained one is behind a slow link.
     pub(crate) fn ownership(nodes: usize) -> Self {
         let (mut actions, mut at) = (Vec::new(), 0);
         for node in (1..nodes).rev() {

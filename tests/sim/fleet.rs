@@ -9,9 +9,9 @@ use crate::receivers;
 use crate::rng::Seed;
 use crate::submissions::Submissions;
 use crate::wire::{SimSockets, outside};
-use control::{Control, Machine, ServiceOptions, Services};
+use control::{Control, HostMonitor, ServiceOptions, Services};
 use local_cluster::{Node, Topology};
-use mesh::timing::SafetyDelays;
+use mesh::timing::ShardTakeoverDelays;
 use placement::ClusterChange;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -56,7 +56,7 @@ pub(crate) struct NodeSlot {
 #[derive(Clone)]
 pub(crate) struct NodeSetup {
     pub(crate) seed: Seed,
-    pub(crate) waits: SafetyDelays,
+    pub(crate) waits: ShardTakeoverDelays,
     /// Readers do not confirm with the leader that their tables are current.
     pub(crate) stale_reads: bool,
     /// The directory for the nodes' files.
@@ -149,7 +149,7 @@ impl NodeSlot {
     }
 
     /// Starts the same tree as the executable, with the history and the event log in memory.
-    async fn start(&self, call_path: switch::Options) -> turmoil::Result<(switch::Node, Services)> {
+    async fn start(&self, call_path: switch::NodeOptions) -> turmoil::Result<(switch::Node, Services)> {
         let (data_dir, storage) = (&call_path.data_dir, self.disk.storage());
         let traces = switch::trace::disk::DiskOptions {
             folder: data_dir.join("traces"),
@@ -161,14 +161,14 @@ impl NodeSlot {
         let backup =
             backups::Config { directory: Some("/nonexistent/backups".into()), every_hours: 0, ..Default::default() };
         let options = ServiceOptions {
-            machine: Arc::new(Machine::new(data_dir)),
+            machine: Arc::new(HostMonitor::new(data_dir)),
             history: cdr_store::Options {
                 folder: data_dir.join("history"),
                 memory: Some(storage.history),
                 is_on: true,
             },
             events: events::Storage::Memory(storage.events),
-            settings: control::NodeSettings { sinks: vec![receivers::SINK.to_owned()], ..Default::default() },
+            settings: control::NodeStorageSettings { sinks: vec![receivers::SINK.to_owned()], ..Default::default() },
             admission: None,
             recording: &recordings::Config { reserve_mb: 0, ..Default::default() },
             sinks: &[receivers::sink()],
@@ -180,16 +180,20 @@ impl NodeSlot {
         started.await.map(|node| node.expect("it is never cancelled"))
     }
 
-    fn options(&self, seed: u64) -> switch::Options {
+    fn options(&self, seed: u64) -> switch::NodeOptions {
         let mut mesh = mesh::Options::new(&self.node.name, &self.node.site, self.node.mesh);
         let reported = || self.node.join.iter().map(ToString::to_string).collect();
         mesh.join = if self.disk.is_new() { self.others.clone() } else { reported() };
         mesh.net = Arc::new(SimSockets);
         mesh.seed = seed;
         mesh.waits = self.setup.waits;
-        let sip = transport::Options { udp: self.node.udp.clone(), workers: 1, ..transport::Options::default() };
+        let sip = transport::ListenerOptions {
+            udp: self.node.udp.clone(),
+            workers: 1,
+            ..transport::ListenerOptions::default()
+        };
         let media = relay::Options { still: true, ..relay::Options::new(vec![self.node.ip()], MEDIA_PORTS) };
-        switch::Options {
+        switch::NodeOptions {
             name: self.node.name.clone(),
             site: self.node.site.clone(),
             data_dir: self.setup.folder.join(&self.node.name),
@@ -201,7 +205,7 @@ impl NodeSlot {
             // The simulation has no host names, so DNS is never queried.
             name_servers: vec![([127, 0, 0, 53], 53).into()],
             mesh: Some(mesh),
-            ladder: switch::trace::Options::default(),
+            ladder: switch::trace::RetentionOptions::default(),
             file_every: CDR_EXPORT_INTERVAL,
             hep: None,
             otlp: None,
@@ -272,7 +276,7 @@ impl RunningNode {
     }
 
     /// Makes a relay session emit an event.
-    pub(crate) fn emit_media_event(&self, session: relay::SessionId, event: relay::Event) {
+    pub(crate) fn emit_media_event(&self, session: relay::SessionId, event: relay::SessionEvent) {
         let _entered = self.runtime.enter();
         self.parts.relay.emit_null_event(session, event);
     }

@@ -1,5 +1,5 @@
-//! Runs with one beginning: where their ways part the process is copied, and each copy goes on by a seed of its own. They follow each other, for
-//! what their nodes write has one place.
+//! Runs with one beginning: where their ways part the process is copied, and each copy goes on by a seed of its own.
+//! They follow each other, for what their nodes write has one place.
 
 #![allow(unsafe_code, reason = "fork, wait4, getrusage and _exit have no safe form in the libraries")]
 

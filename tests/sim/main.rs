@@ -1,9 +1,9 @@
-//! The cluster simulated from a seed: the real mesh, Raft and actors of several nodes in one process, on turmoil's network
-//! and clock. `--seed N` replays one run and prints what happens, `--many` plays those of SEEDS on all cores (`--log FILE`: a line
-//! for each); without either each seed and plan is a test of its own.
+//! The cluster simulated from a seed: the real mesh, Raft and actors of several nodes in one process, on turmoil's
+//! network and clock. `--seed N` replays one run and prints what happens, `--many` plays those of SEEDS on all cores
+//! (`--log FILE`: a line for each); without either each seed and plan is a test of its own.
 //!
-//! A run is a process of its own: libc's clocks and chance are replaced in it (`mad-turmoil`), and nothing that an earlier
-//! run has counted up is there.
+//! A run is a process of its own: libc's clocks and chance are replaced in it (`mad-turmoil`), and nothing that an
+//! earlier run has counted up is there.
 
 mod agent_pool;
 mod channels;
@@ -34,7 +34,7 @@ mod threads;
 mod tree;
 mod wire;
 
-use mesh::timing::SafetyDelays;
+use mesh::timing::ShardTakeoverDelays;
 use raft_rand::SeedableRng;
 use raft_rand::rngs::StdRng;
 use run::RunOptions;
@@ -68,7 +68,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
     let mut order = RunOptions {
         seed,
         plan: value(words, "--plan").map(str::to_owned),
-        waits: SafetyDelays::default(),
+        waits: ShardTakeoverDelays::default(),
         stale_reads: false,
         most_put_back: false,
         records: has("--records"),

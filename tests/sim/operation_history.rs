@@ -5,7 +5,7 @@ use placement::NodeId;
 use raft_store::Revision;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use testkit::linearisability::{HistoryEvent, MAX_HISTORY_EVENTS, RegisterOp, is_linear};
+use testkit::linearisability::{LinearisabilityEvent, LinearisabilityOp, MAX_LINEARISABILITY_EVENTS, is_linear};
 
 /// Deeds on one row: then the next row is taken, so that a history stays short enough to be searched.
 const OPERATIONS_PER_ROW: usize = 90;
@@ -21,7 +21,7 @@ struct Pages {
     /// Counts what is begun and ended: the order of the simulation itself.
     moment: u64,
     value: u64,
-    rows: Vec<Vec<HistoryEvent>>,
+    rows: Vec<Vec<LinearisabilityEvent>>,
     /// The revision reported to each client, with its value.
     reported: BTreeMap<Revision, (usize, u64)>,
     /// The moments' number of acknowledged writes and of reads on each node.
@@ -44,7 +44,7 @@ impl OperationHistory {
         let mut pages = self.pages.borrow_mut();
         pages.value += 1;
         let value = pages.value;
-        (pages.begin(RegisterOp::Write(value)), value)
+        (pages.begin(LinearisabilityOp::Write(value)), value)
     }
 
     /// A read begins; it has to be ended by [`OperationHistory::read`] or is forgotten.
@@ -76,8 +76,8 @@ impl OperationHistory {
         pages.moment += 1;
         let ended = Some(pages.moment);
         *pages.seen.entry(node).or_default() += 1;
-        if pages.rows[row].len() < MAX_HISTORY_EVENTS {
-            pages.rows[row].push(HistoryEvent { op: RegisterOp::Read(found.0), began, ended });
+        if pages.rows[row].len() < MAX_LINEARISABILITY_EVENTS {
+            pages.rows[row].push(LinearisabilityEvent { op: LinearisabilityOp::Read(found.0), began, ended });
         }
     }
 
@@ -126,10 +126,10 @@ impl Pages {
         self.rows.len() - 1
     }
 
-    fn begin(&mut self, op: RegisterOp) -> PendingOperation {
+    fn begin(&mut self, op: LinearisabilityOp) -> PendingOperation {
         self.moment += 1;
         let (row, began) = (self.row(), self.moment);
-        self.rows[row].push(HistoryEvent { op, began, ended: None });
+        self.rows[row].push(LinearisabilityEvent { op, began, ended: None });
         PendingOperation { row, at: self.rows[row].len() - 1 }
     }
 }

@@ -237,7 +237,7 @@ impl PartyChecker {
                 let (heard, mut timeouts) =
                     before.get(&key).copied().filter(|_| senders == [None, None]).unwrap_or((now, 0));
                 if now >= heard + MEDIA_TIMEOUT * (timeouts + 1) {
-                    running.emit_media_event(id, relay::Event::Silence { quiet: now - heard });
+                    running.emit_media_event(id, relay::SessionEvent::Silence { quiet: now - heard });
                     timeouts += 1;
                 }
                 self.sessions.insert(key, (heard, timeouts));
@@ -248,7 +248,7 @@ impl PartyChecker {
                 };
                 *last = [0, 1].map(|side| senders[side].map(|_| now).or(last[side].max(first(side))));
                 if awaits_quiet {
-                    running.emit_media_event(id, relay::Event::Quiet(last.map(|last| Some(now - last?))));
+                    running.emit_media_event(id, relay::SessionEvent::Quiet(last.map(|last| Some(now - last?))));
                 }
             }
         }

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
-use testkit::agent::Answer;
-use testkit::{Agent, Script};
+use testkit::agent::ScriptedFinalResponse;
+use testkit::{Agent, AgentScript};
 
 /// The peers' addresses.
 pub(crate) const PBX: &str = "127.0.9.1:5060";
@@ -153,9 +153,9 @@ impl Load {
     }
 
     /// The script of a new party, with an RTP port of its own.
-    fn script(&self) -> Script {
+    fn script(&self) -> AgentScript {
         self.port.set(self.port.get() + 2);
-        Script { forgets: true, port: self.port.get(), ..Script::default() }
+        AgentScript { forgets: true, port: self.port.get(), ..AgentScript::default() }
     }
 
     /// Some calls last as long as trouble does that goes on and on.
@@ -188,8 +188,11 @@ pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: SharedDialogs) 
     let mut callee = |from| {
         let rings_long = load.rings_long.get() && rng.now().random_bool(0.5);
         let after = Duration::from_millis(if rings_long { rng.now().random_range(300..5000) } else { 300 });
-        let mut agent =
-            Agent::new(at, from, Script { answers: vec![Answer { after, code: 200, fork: 0 }], ..load.script() });
+        let mut agent = Agent::new(
+            at,
+            from,
+            AgentScript { answers: vec![ScriptedFinalResponse { after, code: 200, fork: 0 }], ..load.script() },
+        );
         agent.name = format!("callee{}", agent.script.port);
         Some(agent)
     };
@@ -217,7 +220,7 @@ pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talk
             let node = *nodes.choose(rng.now()).expect("nodes");
             callers.call(
                 &load,
-                Agent::new(at, node, Script { hangup, ..load.script() }),
+                Agent::new(at, node, AgentScript { hangup, ..load.script() }),
                 PartyRole::Caller,
                 "442071230000",
             );
@@ -232,7 +235,7 @@ pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Shar
         if callers.work(None, &load).await {
             for ((node, user), port) in nodes.iter().zip(OFFICE_USERS).zip(at.port()..) {
                 let at = SocketAddr::new(at.ip(), port);
-                let script = Script { user, password: Some((user, user)), ..load.script() };
+                let script = AgentScript { user, password: Some((user, user)), ..load.script() };
                 callers.call(&load, Agent::new(at, *node, script), PartyRole::NatCaller, LONG_CALL_NUMBER);
             }
         }

@@ -1,11 +1,11 @@
-//! Phones that register at nodes drawn from a seed, each time from another address: what a node still holds of an earlier one
-//! is wrong.
+//! Phones that register at nodes drawn from a seed, each time from another address: what a node still holds of an
+//! earlier one is wrong.
 
 use crate::rng::{Seed, SeededRng};
 use crate::wire::SimUdpSocket;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use sip::digest::Challenge;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -73,7 +73,7 @@ async fn register(socket: &SimUdpSocket, node: SocketAddr, phone: &str, contact:
     let uri = format!("sip:{node}");
     let mut challenge: Option<Challenge> = None;
     for cseq in [2 * turn, 2 * turn + 1] {
-        let mut request = Builder::request(Method::Register, &uri)
+        let mut request = MessageBuilder::request(Method::Register, &uri)
             .header(Name::Via, format_args!("SIP/2.0/UDP {PHONES};branch=z9hG4bK-{phone}-{turn}-{cseq};rport"))
             .header(Name::MaxForwards, 70)
             .header(Name::From, format_args!("<sip:{phone}@{}>;tag={phone}-{turn}", node.ip()))

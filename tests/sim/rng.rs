@@ -1,5 +1,5 @@
-//! The seed that a run goes by, and what is drawn from it. Clusters form without faults, so that many runs have one beginning: until then they
-//! go by the seed of that.
+//! The seed that a run goes by, and what is drawn from it. Clusters form without faults, so that many runs have one
+//! beginning: until then they go by the seed of that.
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;

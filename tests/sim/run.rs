@@ -22,7 +22,7 @@ use crate::scenarios::Scenario;
 use crate::suite;
 use crate::wire::outside;
 use local_cluster::{Topology, bundled};
-use mesh::timing::SafetyDelays;
+use mesh::timing::ShardTakeoverDelays;
 use placement::shard_of;
 use raft_rand::SeedableRng;
 use std::collections::BTreeSet;
@@ -59,7 +59,7 @@ pub(crate) struct RunOptions {
     pub(crate) seed: u64,
     /// A plan of `cluster/faults`; drawn from the seed without one.
     pub(crate) plan: Option<String>,
-    pub(crate) waits: SafetyDelays,
+    pub(crate) waits: ShardTakeoverDelays,
     pub(crate) stale_reads: bool,
     /// Most disks are put back at once.
     pub(crate) most_put_back: bool,

@@ -23,7 +23,8 @@ struct Sum {
     log: Option<File>,
 }
 
-/// Plays these seeds; `log` is a file that gets a line for each: its number, what came of it, and its seconds of a core.
+/// Plays these seeds; `log` is a file that gets a line for each: its number, what came of it, and its seconds of a
+/// core.
 pub(crate) fn play(seeds: &Range<u64>, log: Option<&str>) -> io::Result<ExitCode> {
     let log = log.map(|path| OpenOptions::new().create(true).append(true).open(path)).transpose()?;
     let left = seeds.start..seeds.end.min(seeds.start + FORMATION_SEEDS);

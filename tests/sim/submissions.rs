@@ -1,8 +1,8 @@
 //! Queues mail and stores recordings at every node that has calls. Those have no audio for the relay to record.
 
 use crate::fleet::RunningNode;
-use mail_queue::{Change, Content, Message, Outcome};
-use recordings::{Object, ObjectName};
+use mail_queue::{Change, ChangeOutcome, Content, Message};
+use recordings::{ObjectName, StoredObject};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Submissions {
 
     async fn record(&self, node: &RunningNode, call: String) {
         let name = ObjectName::Audio(supervise::now().wall, 20);
-        let object = Object { call: call.clone(), name, content: vec![0xff; 320].into() };
+        let object = StoredObject { call: call.clone(), name, content: vec![0xff; 320].into() };
         assert!(node.parts.calls.recordings().expect("the store is open").put(object).await, "{call} is not stored");
         self.recordings.borrow_mut().push(call);
     }
@@ -42,7 +42,7 @@ impl Submissions {
     async fn mail(&self, node: &RunningNode, subject: String) {
         let content = Content::Text { subject: subject.clone(), body: "Hello\n".to_owned() };
         let message = Message { key: subject.clone(), to: "noc@example.com".to_owned(), account: None, content };
-        if let Ok(Outcome::Done(_)) = node.tables.submit(Change::Enqueue(vec![message])).await {
+        if let Ok(ChangeOutcome::Done(_)) = node.tables.submit(Change::Enqueue(vec![message])).await {
             self.mails.borrow_mut().push(subject);
         }
     }

@@ -20,15 +20,16 @@ pub(crate) const DEFAULT_SEEDS: std::ops::Range<u64> = 6..11;
 const DISK_SEEDS: [u64; 4] = [2, 10, 8601, 6129];
 /// The seed of each scenario in the suite.
 const SCENARIO_SEED: u64 = 3;
-/// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls and a callee without a BYE.
+/// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls and a callee without
+/// a BYE.
 const REGRESSION_SEEDS: [u64; 10] = [126, 131, 175, 261, 279, 338, 342, 384, 765, 1575];
 /// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
 /// That affects a third of its time.
 const MALLOC_TUNABLES: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
                       glibc.malloc.mmap_threshold=1073741824:glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=60000";
-/// Rules that are left out on purpose, and what some seed must show then: a new owner waits for the former one, a node is
-/// fenced only when its lease has run out, a reader asks how far the tables are, most disks keep what was written. The plan provokes it,
-/// so that it does not depend on the timing of one seed.
+/// Rules that are left out on purpose, and what some seed must show then: a new owner waits for the former one, a node
+/// is fenced only when its lease has run out, a reader asks how far the tables are, most disks keep what was written.
+/// The plan provokes it, so that it does not depend on the timing of one seed.
 const INJECTED_FLAWS: [(&str, &str, Option<&str>, u64); 4] = [
     ("no-handover", "both act for shard", Some(OWNERSHIP_PLAN), 7),
     ("early-fence", "both act for shard", Some(OWNERSHIP_PLAN), 10),

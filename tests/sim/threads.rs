@@ -23,7 +23,7 @@ thread_local! {
 /// See the module.
 pub(crate) struct Coroutines;
 
-impl supervise::Threads for Coroutines {
+impl supervise::SimulatedThreads for Coroutines {
     fn start(&self, work: Box<dyn FnOnce() + Send>) {
         let stack = DefaultStack::new(STACK_BYTES).expect("memory for a stack");
         tokio::spawn(Task(Coroutine::with_stack(stack, move |yielder: &Yielder<Waker, ()>, waker| {
@@ -36,7 +36,8 @@ impl supervise::Threads for Coroutines {
         let (yielder, mut waker) =
             CURRENT_COROUTINE.take().expect("in a simulation, only the thread of a service may wait");
         while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-            // SAFETY: `CURRENT_COROUTINE` is set only while its coroutine runs, so the yielder is further up on this stack.
+            // SAFETY: `CURRENT_COROUTINE` is set only while its coroutine runs, so the yielder is further up on this
+            // stack.
             waker = unsafe { &*yielder }.suspend(());
         }
         CURRENT_COROUTINE.set(Some((yielder, waker)));

@@ -2,7 +2,7 @@
 
 use crate::receivers::{SECRET, SINK};
 use std::collections::BTreeSet;
-use supervise::Status;
+use supervise::SupervisedActorStatus;
 use tests::{Lab, Node};
 
 /// The actors that only the executable has.
@@ -21,8 +21,8 @@ const NOT_SIMULATED: [&str; 7] = [
 ];
 
 /// The path of each actor, one per line.
-pub(crate) fn paths(parent: &str, actors: &[Status]) -> String {
-    let lines = |actor: &Status| {
+pub(crate) fn paths(parent: &str, actors: &[SupervisedActorStatus]) -> String {
+    let lines = |actor: &SupervisedActorStatus| {
         let path = format!("{parent}{}", actor.name);
         format!("{path}\n{}", paths(&format!("{path}/"), &actor.children))
     };

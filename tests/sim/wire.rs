@@ -1,7 +1,7 @@
-//! The sockets of a simulated host. Nodes go on speaking of 127.x.y.z, as the files of `cluster/` do; on turmoil's network
-//! each of them is a host of its own at 10.x.y.z.
+//! The sockets of a simulated host. Nodes go on speaking of 127.x.y.z, as the files of `cluster/` do; on turmoil's
+//! network each of them is a host of its own at 10.x.y.z.
 
-use mesh::net::{Listener, Net, NetFuture, Stream};
+use mesh::net::{IoStream, Listener, NetFuture, SocketFactory};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::pin;
@@ -43,7 +43,7 @@ pub(crate) struct SimSockets;
 
 struct Listening(TcpListener, SocketAddr);
 
-impl Net for SimSockets {
+impl SocketFactory for SimSockets {
     fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let socket = TcpListener::bind(any(at.port())).await?;
@@ -51,20 +51,20 @@ impl Net for SimSockets {
         })
     }
 
-    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>> {
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
         Box::pin(async move {
             let to: SocketAddr = to.parse().map_err(|_| io::Error::other(format!("{to} is no address")))?;
             let stream = TcpStream::connect((outside(to.ip()), to.port())).await?;
-            Ok(Box::new(stream) as Box<dyn Stream>)
+            Ok(Box::new(stream) as Box<dyn IoStream>)
         })
     }
 }
 
 impl Listener for Listening {
-    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn IoStream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(stream) as Box<dyn Stream>, SocketAddr::new(inside(from.ip()), from.port())))
+            Ok((Box::new(stream) as Box<dyn IoStream>, SocketAddr::new(inside(from.ip()), from.port())))
         })
     }
 
@@ -139,7 +139,7 @@ impl DatagramSocket for SimUdpSocket {
     }
 }
 
-impl transport::net::Net for SimSockets {
+impl transport::net::UdpSocketFactory for SimSockets {
     fn bind(&self, at: SocketAddr, _: usize, _: u8) -> io::Result<Vec<Box<dyn DatagramSocket>>> {
         Ok(vec![Box::new(SimUdpSocket::bind(at)?)])
     }

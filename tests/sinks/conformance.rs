@@ -2,7 +2,9 @@
 
 use crate::rows::{INJECTION_TEXT, START_TIME_MS, row};
 use crate::servers::{ClickHouse, Postgres};
-use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
+use cdr::{
+    Cdr, Column, Dimension, Filter, MemoryStore, OutcomeFilter, Period, Search, Sink, SortOrder, Store, TotalsQuery,
+};
 use cdr_sinks::SinkConfig;
 use primitives::clock::Wall;
 use std::time::Duration;
@@ -18,7 +20,13 @@ fn filters() -> Vec<Filter> {
     let mut filters = vec![
         all(),
         Filter { since, until, ..all() },
-        Filter { since, until: Some(Wall(u64::MAX)), payer: text("acme"), outcome: Some(Outcome::Answered), ..all() },
+        Filter {
+            since,
+            until: Some(Wall(u64::MAX)),
+            payer: text("acme"),
+            outcome: Some(OutcomeFilter::Answered),
+            ..all()
+        },
         Filter { user: text("alice"), ..all() },
         Filter { sip_code: Some(503), ..all() },
         Filter { ingress_trunk: text("acme-pbx"), egress_trunk: text("beta-1"), ..all() },
@@ -33,7 +41,7 @@ fn filters() -> Vec<Filter> {
     );
     filters.extend(["Côte d'Ivoire", "Toll-free"].map(|it| Filter { destination: text(it), ..all() }));
     filters.extend(["alpha-1", "globex-pbx"].map(|it| Filter { trunk: text(it), ..all() }));
-    filters.extend([Outcome::Failed, Outcome::Final].map(|it| Filter { outcome: Some(it), ..all() }));
+    filters.extend([OutcomeFilter::Failed, OutcomeFilter::Final].map(|it| Filter { outcome: Some(it), ..all() }));
     for name in ["globex", "gamma", "alpha"].map(text) {
         filters.push(Filter { payer: name.clone(), ..all() });
         filters.push(Filter { vendor: name.clone(), ..all() });
@@ -92,7 +100,7 @@ fn check(sink: &mut dyn Sink, store: &dyn Store) {
         assert_eq!(sink.write(batch), reference.write(batch));
     }
     for filter in filters() {
-        for (order, limit) in [(Order::Newest, 151), (Order::Oldest, 1_000)] {
+        for (order, limit) in [(SortOrder::Newest, 151), (SortOrder::Oldest, 1_000)] {
             let search = Search { filter: filter.clone(), order, after: None, limit };
             let (found, expected) = (pages(store, search.clone()), pages(&reference, search.clone()));
             assert_eq!(found.iter().zip(&expected).find(|(found, expected)| found != expected), None, "{search:?}");
@@ -139,13 +147,13 @@ fn check_database(config: &SinkConfig) {
 /// The cluster of a standalone node.
 struct Alone;
 
-impl cdr_store::Cluster for Alone {
+impl cdr_store::ClusterAccess for Alone {
     fn me(&self) -> u64 {
         1
     }
 
-    fn members(&self) -> Vec<cdr_store::Member> {
-        vec![cdr_store::Member { id: 1, site: "fra".to_owned(), has_history: true, is_down: false }]
+    fn members(&self) -> Vec<cdr_store::ClusterMember> {
+        vec![cdr_store::ClusterMember { id: 1, site: "fra".to_owned(), has_history: true, is_down: false }]
     }
 
     fn now(&self) -> Wall {

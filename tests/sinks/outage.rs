@@ -160,7 +160,8 @@ fn balance(member: &Member) -> Option<i64> {
     row(&member.json(&["accounts"]), "thrifty").and_then(|it| it["balance"].as_str().map(millionths))
 }
 
-/// Invoices the days before and after [`PERIOD_END`]. The invoices must list each charged call, and explain the balance.
+/// Invoices the days before and after [`PERIOD_END`]. The invoices must list each charged call, and explain the
+/// balance.
 fn assert_invoiced(cluster: &Cluster<'_>, expected: &Amounts) {
     let (member, mut invoices) = (cluster.member(CRASHED_NODE), Vec::new());
     for day in ["2031-01-31", "2031-02-01"] {

@@ -180,7 +180,8 @@ impl Kafka {
         self.process.id()
     }
 
-    /// Starts `kafka_sasl.py` in front of the brokers, with the certificate `cert` of the lab. Returns its addresses too.
+    /// Starts `kafka_sasl.py` in front of the brokers, with the certificate `cert` of the lab. Returns its addresses
+    /// too.
     pub(crate) fn with_sasl(lab: &Lab) -> (Self, Process, String) {
         let (kafka, identity) = (Self::start(lab), rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]));
         let identity = identity.expect("a certificate");

@@ -53,7 +53,8 @@ impl Agent {
         self.place(node, called, "")
     }
 
-    /// The same for a call that is on hold. No audio flows in any, and after a minute a node ends those in which some should.
+    /// The same for a call that is on hold. No audio flows in any, and after a minute a node ends those in which some
+    /// should.
     pub fn call_on_hold(&self, node: &str, called: &str) -> String {
         self.place(node, called, HOLD_ATTRIBUTE)
     }
@@ -99,8 +100,8 @@ impl Agent {
         self.request(call, "BYE", "", Some(node));
     }
 
-    /// Hangs up every call that is up, each through the node that it came by last, and again while its BYE is not answered: that
-    /// node may die meanwhile. Whether all have ended within `limit`.
+    /// Hangs up every call that is up, each through the node that it came by last, and again while its BYE is not
+    /// answered: that node may die meanwhile. Whether all have ended within `limit`.
     pub fn hang_up_all(&self, limit: Duration) -> bool {
         let deadline = Instant::now() + limit;
         loop {
@@ -140,7 +141,8 @@ impl Agent {
         }
     }
 
-    /// Registers a line of the tables at a node, with this agent as its contact; the code of the final answer, 0 for none.
+    /// Registers a line of the tables at a node, with this agent as its contact; the code of the final answer, 0 for
+    /// none.
     pub fn register(&self, node: &str, user: &str, password: &str) -> u16 {
         let id = self.0.with(|endpoint, _| {
             let id = endpoint.open_registration(user, node, password, udp(node));

@@ -18,7 +18,8 @@ pub const FRAME_SAMPLES: usize = 160;
 /// How far a jitter buffer may shift what follows: it drops or repeats whole frames when the machine stutters.
 const MAX_SHIFT_SAMPLES: usize = 10 * FRAME_SAMPLES;
 
-/// Ten seconds of tone whose pitch changes every 20 ms by `seed`: no two stretches alike, so there is one alignment only.
+/// Ten seconds of tone whose pitch changes every 20 ms by `seed`: no two stretches alike, so there is one alignment
+/// only.
 pub fn speech(seed: u32) -> Vec<i16> {
     long_speech(seed, 10)
 }

@@ -63,8 +63,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens the telephone at host number `host`, for `user` at `server`, such as `wss://127.0.0.1:8443`, or at several with commas between
-    /// them. The microphone hears beeps of `pitch` hertz.
+    /// Opens the telephone at host number `host`, for `user` at `server`, such as `wss://127.0.0.1:8443`, or at several
+    /// with commas between them. The microphone hears beeps of `pitch` hertz.
     #[track_caller]
     pub fn start(lab: &Lab, host: u8, server: &str, user: &str, pitch: f64) -> Self {
         let name = format!("browser-{host}");
@@ -115,8 +115,8 @@ impl Browser {
         self.command(json!({ "click": button }));
     }
 
-    /// From its next call on a part of the descriptions is changed on its way: of `side` (`"ours"` or `"theirs"`, as the browser sees it),
-    /// what this regular expression finds, into what.
+    /// From its next call on a part of the descriptions is changed on its way: of `side` (`"ours"` or `"theirs"`, as
+    /// the browser sees it), what this regular expression finds, into what.
     pub fn spoil(&self, side: &str, found: &str, into: &str) {
         self.command(json!({ "spoil": [side, found, into] }));
     }

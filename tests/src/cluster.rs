@@ -1,7 +1,7 @@
 //! A cluster of real processes: the nodes of a topology, moved to a test's own addresses.
 //!
-//! Every node is an executable as an operator starts it. They are killed, stopped and started again by their process ids,
-//! and the links between them are cut in the kernel, so that a test sees what an operator would see.
+//! Every node is an executable as an operator starts it. They are killed, stopped and started again by their process
+//! ids, and the links between them are cut in the kernel, so that a test sees what an operator would see.
 
 mod delay_proxy;
 mod links;
@@ -13,7 +13,7 @@ pub use member::Member;
 
 use crate::Lab;
 use crate::process::{sleep_until, wait_until};
-use local_cluster::{FaultPlan, FaultTarget, HANG_TIMEOUT, Link, PlannedFault, Topology, formation};
+use local_cluster::{FaultPlan, FaultTarget, HANG_TIMEOUT, NetworkLink, PlannedFault, Topology, formation};
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -76,7 +76,8 @@ impl<'lab> Cluster<'lab> {
         Self::serving_on(lab, local_cluster::bundled::three_sites().expect("valid"))
     }
 
-    /// The five nodes of `cluster/five-nodes` in the same sites, of which two may die, with the tables of the three sites.
+    /// The five nodes of `cluster/five-nodes` in the same sites, of which two may die, with the tables of the three
+    /// sites.
     #[track_caller]
     pub fn five_nodes(lab: &'lab Lab) -> Self {
         Self::serving_on(lab, Topology::parse("five-nodes", &FIVE_NODES).expect("valid"))
@@ -169,8 +170,8 @@ impl<'lab> Cluster<'lab> {
         self.member_mut(name).set_variable(variable, value);
     }
 
-    /// Waits until every running node sees all nodes up, a quorum, one and the same cluster, and each node with its share
-    /// of the shards (±10 %).
+    /// Waits until every running node sees all nodes up, a quorum, one and the same cluster, and each node with its
+    /// share of the shards (±10 %).
     #[track_caller]
     pub fn wait_formed(&self) {
         if let Err(missing) = formation::wait(|| self.missing()) {
@@ -302,7 +303,7 @@ impl<'lab> Cluster<'lab> {
 
     /// Cuts or heals a link between nodes or sites.
     #[track_caller]
-    pub fn set_cut(&mut self, link: &Link, cut: bool) {
+    pub fn set_cut(&mut self, link: &NetworkLink, cut: bool) {
         for (one, other) in link.pairs(&self.topology) {
             let ends = [one, other].map(|node| node.mesh.ip());
             self.links.set_cut(ends, cut);

@@ -8,7 +8,8 @@ use std::process::Command;
 /// Bytes; a file with holes, of which as much is there as was written.
 const DISK_BYTES: u64 = 1 << 30;
 const SECTOR_BYTES: u64 = 512;
-/// Behind what the file system keeps for itself, and the first folders: content of files is refused, and the file system stays whole.
+/// Behind what the file system keeps for itself, and the first folders: content of files is refused, and the file
+/// system stays whole.
 const METADATA_BYTES: u64 = 20 << 20;
 
 /// It is unmounted when it is dropped, so it must be made after the lab and before the node that writes to it.
@@ -82,7 +83,8 @@ impl FaultyDisk {
 
 impl Drop for FaultyDisk {
     fn drop(&mut self) {
-        // At once, if nobody has anything open there: the partition can only go after it, and the device has the next disk's then.
+        // At once, if nobody has anything open there: the partition can only go after it, and the device has the next
+        // disk's then.
         if !Command::new("umount").arg(&self.path).status().is_ok_and(|status| status.success()) {
             let _ = Command::new("umount").arg("--lazy").arg(&self.path).status();
         }

@@ -14,8 +14,8 @@ const FAILED_DIR_PREFIX: &str = "failed-";
 
 /// A block of addresses `127.a.b.0/24`, a temporary folder, and a share of the machine.
 ///
-/// Under nextest the shares are those of `.config/nextest.toml`. Plain `cargo test` knows of none; a lock keeps load tests apart
-/// from the others there.
+/// Under nextest the shares are those of `.config/nextest.toml`. Plain `cargo test` knows of none; a lock keeps load
+/// tests apart from the others there.
 ///
 /// A failed test leaves its directory for diagnosis.
 pub struct Lab {

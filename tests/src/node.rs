@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 pub(crate) use local_cluster::http_get as get;
-use local_cluster::{Error, HANG_TIMEOUT, Launcher, Process};
+use local_cluster::{Error, HANG_TIMEOUT, NodeLauncher, Process};
 use serde_json::Value;
 
 use crate::process::{or_panic, wait_until};
@@ -28,7 +28,7 @@ pub const HOST: u8 = 1;
 /// A running node with its tables.
 pub struct Node<'lab> {
     lab: &'lab Lab,
-    launcher: Launcher,
+    launcher: NodeLauncher,
 }
 
 impl<'lab> Node<'lab> {
@@ -95,7 +95,7 @@ impl<'lab> Node<'lab> {
 
     #[track_caller]
     fn launch(lab: &'lab Lab, config: &str) -> Self {
-        let launcher = Launcher::new(executable(), lab.dir(), "node", (lab.host(HOST), 8060).into());
+        let launcher = NodeLauncher::new(executable(), lab.dir(), "node", (lab.host(HOST), 8060).into());
         or_panic(launcher.configure(config));
         let mut node = Self { lab, launcher };
         node.restart();
@@ -128,7 +128,8 @@ impl<'lab> Node<'lab> {
         self.restart();
     }
 
-    /// Starts it on the same data as its unit does: one that ends with status 1 is started again, for what was in its way may pass.
+    /// Starts it on the same data as its unit does: one that ends with status 1 is started again, for what was in its
+    /// way may pass.
     #[track_caller]
     pub fn restart_as_a_service(&mut self) {
         wait_until("the node is ready", HANG_TIMEOUT, || match self.try_restart(&[]) {

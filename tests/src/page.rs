@@ -51,7 +51,8 @@ impl Page {
         all.filter(|heading| self.section(heading).lines().any(|line| line.starts_with(INDENT))).collect()
     }
 
-    /// The commands of a runbook below a heading, in their order: lines of their own, and those within the text of a step.
+    /// The commands of a runbook below a heading, in their order: lines of their own, and those within the text of a
+    /// step.
     #[track_caller]
     pub fn commands(&self, heading: &str) -> Vec<String> {
         let commands = self.found(heading);
@@ -138,8 +139,8 @@ pub(crate) fn has_world() -> bool {
     world("true").output().is_ok_and(|tried| tried.status.success())
 }
 
-/// A shell with a network and a `/tmp` of its own, so that it can use addresses and folders as they are printed. When it ends, so does
-/// whatever it has started.
+/// A shell with a network and a `/tmp` of its own, so that it can use addresses and folders as they are printed. When
+/// it ends, so does whatever it has started.
 pub fn world(script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.env("TANDEM_CLIENT_CONFIG", "");

@@ -89,14 +89,15 @@ fn seen(output: &str) -> Value {
     serde_json::from_str(result).expect("what they print is JSON")
 }
 
-/// A phone changes its address in the middle of a call, by `peers/pjsua/moves.sh`; what it saw. It takes [`crate::Tool::World`].
+/// A phone changes its address in the middle of a call, by `peers/pjsua/moves.sh`; what it saw. It takes
+/// [`crate::Tool::World`].
 #[track_caller]
 pub fn moves(lab: &Lab) -> Value {
     in_two_networks(lab, "")
 }
 
-/// Three phones of Linphone there: one holds another for so long, moves, and is transferred; what they heard, by `peers/linphone/day.py`. It
-/// takes [`crate::Tool::Linphone`] as well.
+/// Three phones of Linphone there: one holds another for so long, moves, and is transferred; what they heard, by
+/// `peers/linphone/day.py`. It takes [`crate::Tool::Linphone`] as well.
 #[track_caller]
 pub fn linphones(lab: &Lab, held: Duration) -> Value {
     in_two_networks(lab, &held.as_secs().to_string())

@@ -1,4 +1,5 @@
-//! pjsua, the telephone of the PJSIP project, as `scripts/install-pjsua` builds it: it takes audio encrypted by DTLS-SRTP alone.
+//! pjsua, the telephone of the PJSIP project, as `scripts/install-pjsua` builds it: it takes audio encrypted by
+//! DTLS-SRTP alone.
 //!
 //! It plays a WAV file, records received audio, and answers every call.
 

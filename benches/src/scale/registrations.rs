@@ -1,7 +1,7 @@
 //! Many registrations: the time to accept them, and their memory and disk space.
 //!
-//! Each phone answers a digest challenge. All share the address of a trunk, whose rate limit is high, and none is behind
-//! NAT. A fixed number of phones register at a time, so the result is the rate that the cluster sustains.
+//! Each phone answers a digest challenge. All share the address of a trunk, whose rate limit is high, and none is
+//! behind NAT. A fixed number of phones register at a time, so the result is the rate that the cluster sustains.
 
 use anyhow::{Result, bail, ensure};
 use sip_agent::{DialogId, Endpoint, Flow, UserAgent};

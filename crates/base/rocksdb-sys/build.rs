@@ -1,8 +1,8 @@
 //! Links the system's RocksDB if a compatible one is installed, and otherwise compiles the published crate's copy.
 //!
-//! The published `librocksdb-sys` uses the system's library only when environment variables say so, and
-//! `cargo install --git` ignores the repository's `.cargo/config.toml`. Without this script every such installation would
-//! spend ten minutes or more compiling C++.
+//! The published `librocksdb-sys` uses the system's library only when environment variables say so, and `cargo install
+//! --git` ignores the repository's `.cargo/config.toml`. Without this script every such installation would spend ten
+//! minutes or more compiling C++.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use serde_json::Value;
 use tests::cdr::millionths;
 use tests::cluster::Member;
@@ -146,7 +146,8 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     for call in early {
         assert_eq!(pbx.ask(call, "BYE", &node).map(|(code, _)| code), Some(200), "{}", cluster.logs());
     }
-    let cut = |other: &str| Link { one: FaultTarget::Site("lon".into()), other: FaultTarget::Site(other.into()) };
+    let cut =
+        |other: &str| NetworkLink { one: FaultTarget::Site("lon".into()), other: FaultTarget::Site(other.into()) };
     ["fra", "ams"].iter().for_each(|other| cluster.set_cut(&cut(other), true));
     late.iter().for_each(|call| pbx.hang_up(call, &node));
     wait_until("it does not know who closes the last ones", SETTLE_TIMEOUT, || {

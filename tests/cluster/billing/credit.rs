@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, row};
 use tests::node::finals;
@@ -90,7 +90,8 @@ fn thrifty(lab: &Lab, balance: &str, cents: i64) -> String {
     )
 }
 
-/// Spends ten units with 300 calls at once, of which a minute costs so many cents. One node dies, and another one is cut off for so long.
+/// Spends ten units with 300 calls at once, of which a minute costs so many cents. One node dies, and another one is
+/// cut off for so long.
 fn spend(cents: i64, cut_off: Duration) {
     if !tests::has(Tool::Nft) {
         return;
@@ -117,7 +118,8 @@ fn spend(cents: i64, cut_off: Duration) {
     cluster.restart("lon-1");
     cluster.wait_formed();
 
-    let cut = |other: &str| Link { one: FaultTarget::Site("ams".into()), other: FaultTarget::Site(other.into()) };
+    let cut =
+        |other: &str| NetworkLink { one: FaultTarget::Site("ams".into()), other: FaultTarget::Site(other.into()) };
     let began = Instant::now();
     ["fra", "lon"].iter().for_each(|other| cluster.set_cut(&cut(other), true));
     wait_until("it is alone", WAIT_TIMEOUT, || {

@@ -36,7 +36,8 @@ fn file(rates: u32) -> String {
     csv
 }
 
-/// CPU time that a node has used so far, its own and that of the kernel for it, in seconds; and the pages that it was given.
+/// CPU time that a node has used so far, its own and that of the kernel for it, in seconds; and the pages that it was
+/// given.
 fn used(node: &Member) -> [f64; 3] {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", node.process_id())).expect("it runs");
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();

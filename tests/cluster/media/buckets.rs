@@ -2,7 +2,7 @@
 
 mod minio;
 
-use recordings::{Bucket, RemovalOutcome, S3Config};
+use recordings::{Bucket, S3Config, S3RemovalOutcome};
 use tests::audio::G711::Pcma;
 use tests::process::wait_until;
 use tests::tables::Tables;
@@ -146,6 +146,6 @@ fn listings_and_deletions_go_beyond_one_page_and_a_server_is_no_bucket() {
         (0..1010).for_each(|number| bucket.write(&format!("many/{}", number % 1005), b"").expect("stored"));
         let versions = bucket.versions("many/", |_| true).expect("listed");
         assert_eq!((bucket.list("many").expect("listed").len(), versions.len()), (1005, 1010));
-        assert_eq!((bucket.remove(&versions).expect("deleted"), minio.count("")), (RemovalOutcome::Complete, [0; 2]));
+        assert_eq!((bucket.remove(&versions).expect("deleted"), minio.count("")), (S3RemovalOutcome::Complete, [0; 2]));
     });
 }

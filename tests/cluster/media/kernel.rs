@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::media::media_services::{WAIT_TIMEOUT, hear_each_other, number_of, party, tables};
 use fastpath::CRASH_FORWARDING_PERIOD;
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use tests::audio::G711::Pcma;
 use tests::prerequisites::{self, Tool};
 use tests::process::{report, wait_until};
@@ -110,7 +110,7 @@ fn a_paused_node_forwards_nothing_after_its_lease_and_discards_its_backlog() {
 fn a_fenced_node_forwards_nothing_in_the_kernel() {
     with_call(|cluster, _| {
         let links = ["fra", "ams"]
-            .map(|other| Link { one: FaultTarget::Site("lon".into()), other: FaultTarget::Site(other.into()) });
+            .map(|other| NetworkLink { one: FaultTarget::Site("lon".into()), other: FaultTarget::Site(other.into()) });
         let count = |cluster: &Cluster<'_>, name| cluster.member(OWNER).metric(name, "");
         links.iter().for_each(|link| cluster.set_cut(link, true));
         wait_fenced(cluster);

@@ -14,7 +14,8 @@ use crate::nodes::wan_latency::steady;
 const SKEWED_NODE: &str = "lon-1";
 /// How long to observe after a jump: longer than any lease, failure detection or retransmission.
 const OBSERVATION_TIME: Duration = Duration::from_secs(4);
-/// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock jump.
+/// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock
+/// jump.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A record is in a closed file soon after the call.

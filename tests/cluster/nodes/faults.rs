@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultPlan, FaultTarget, Link};
+use local_cluster::{FaultPlan, FaultTarget, NetworkLink};
 use tests::cluster::{BETA, CARRIER_PORT};
 use tests::process::{sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
@@ -124,7 +124,7 @@ fn link_cut_between_two_sites_that_reach_the_third_fences_no_node() {
         |cluster: &Cluster<'_>| cluster.member("ams-1").sees("lon-1").expect("a member")["shards_owned"].clone();
     let before = epochs(&cluster);
     let [one, other] = ["fra", "lon"].map(|site| FaultTarget::Site(site.to_owned()));
-    let link = Link { one, other };
+    let link = NetworkLink { one, other };
     cluster.set_cut(&link, true);
     // Longer than any lease and any detection: what would happen has happened.
     let fenced = tests::process::holds_within(Duration::from_secs(5), || {

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use proto::{
-    HangUpReply, HangUpRequest, ListCallsReply, ListCallsRequest, Method, ReadRecordingReply, ReadRecordingRequest,
+    GrpcMethod, HangUpReply, HangUpRequest, ListCallsReply, ListCallsRequest, ReadRecordingReply, ReadRecordingRequest,
 };
 use tests::Lab;
 use tests::process::wait_until;
@@ -34,12 +34,12 @@ async fn a_stalled_recording_disk_blocks_neither_a_listing_nor_a_remote_hangup()
     let (tool, mut reads) = (RawClient::to(owner).await.expect("it listens"), JoinSet::new());
     for _ in 0..CONCURRENT_READS {
         let (tool, request) = (tool.clone(), ReadRecordingRequest { call: id.clone(), name: "1-20.ulaw".to_owned() });
-        reads.spawn(async move { tool.ask::<_, ReadRecordingReply>(Method::ReadRecording.path(), request).await });
+        reads.spawn(async move { tool.ask::<_, ReadRecordingReply>(GrpcMethod::ReadRecording.path(), request).await });
     }
     let rejected = reads.join_next().await.expect("a read").expect("no panic").expect_err("the disk is stalled");
     assert_eq!((rejected.code(), rejected.message()), (Code::Aborted, "has too many pending queries"));
 
-    let hangup = tool.ask::<_, HangUpReply>(Method::HangUp.path(), HangUpRequest { id: id.clone() }).await;
+    let hangup = tool.ask::<_, HangUpReply>(GrpcMethod::HangUp.path(), HangUpRequest { id: id.clone() }).await;
     assert_eq!(hangup.expect_err("a tool may only read").code(), Code::PermissionDenied);
     let listed: ListCallsReply =
         tool.ask("/tandem.v1.Calls/ListCalls", ListCallsRequest::default()).await.expect("a listing");

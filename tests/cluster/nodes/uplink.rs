@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use tests::cluster::{ALPHA, CARRIER_PORT, Links, Member};
 use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::timing::eventually;
@@ -164,7 +164,7 @@ fn sites_with_a_cut_link_still_reach_each_others_phones() {
     let ends: Vec<String> =
         cluster.members().iter().map(|it| it.name().to_owned()).filter(|it| *it != leader).collect();
     let [one, other] = [0, 1].map(|end| FaultTarget::Site(cluster.member(&ends[end]).site().to_owned()));
-    cluster.set_cut(&Link { one, other }, true);
+    cluster.set_cut(&NetworkLink { one, other }, true);
     let ends = [0, 1].map(|end| cluster.member(&ends[end]));
     wait_until("both take the detour", WAIT_TIMEOUT, || {
         ends.iter().all(|end| end.metric("tandem_mesh_detour", "") > 0.0)

@@ -73,7 +73,8 @@ fn changes(cluster: &Cluster<'_>) -> Vec<Duration> {
     took
 }
 
-/// A phone registers at each site in turn and is called through each; a call is ended through another site than its own.
+/// A phone registers at each site in turn and is called through each; a call is ended through another site than its
+/// own.
 #[track_caller]
 fn calls_pass(cluster: &Cluster<'_>, pbx: &Agent, carrier: &Agent, phone: &Agent) {
     let nodes = cluster.sip();

@@ -1,5 +1,5 @@
-//! The runbook of `docs/operate/sites.md` for nodes that get new addresses: typed as it is printed, with calls up and a phone that is
-//! registered.
+//! The runbook of `docs/operate/sites.md` for nodes that get new addresses: typed as it is printed, with calls up and a
+//! phone that is registered.
 
 use std::net::IpAddr;
 use std::time::Duration;

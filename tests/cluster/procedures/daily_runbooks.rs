@@ -1,5 +1,5 @@
-//! Runbooks of `docs/operate/` for ordinary days, typed one after the other on the same nodes, as they are printed, with calls up and a phone
-//! that is registered.
+//! Runbooks of `docs/operate/` for ordinary days, typed one after the other on the same nodes, as they are printed,
+//! with calls up and a phone that is registered.
 
 use std::time::Duration;
 

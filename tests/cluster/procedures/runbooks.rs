@@ -1,5 +1,6 @@
-//! Runbooks of `docs/operate/` for the days on which nodes do not come back as they were: typed as they are printed, with calls up and
-//! a phone that is registered. Those for days on which they do are typed in `sites.rs` and in `tests/chaos`.
+//! Runbooks of `docs/operate/` for the days on which nodes do not come back as they were: typed as they are printed,
+//! with calls up and a phone that is registered. Those for days on which they do are typed in `sites.rs` and in
+//! `tests/chaos`.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -100,7 +101,8 @@ fn last_node_continues_with_its_data_after_the_majority_is_lost_for_good() {
     let rows = written(&[cluster.member(FOUNDER)], &own, &CDR_BACKLOG_METRICS);
     let finals = finals(&rows);
     assert!(own.iter().all(|call| finals[call.as_str()].ended_by == "caller"), "{finals:#?}");
-    // Some of the others' calls go on here, and end now. Of the rest it has records where it kept the copies of their node, of one at least.
+    // Some of the others' calls go on here, and end now. Of the rest it has records where it kept the copies of their
+    // node, of one at least.
     let is_found = |row: &Cdr| row.last && row.is_answered() && lost.contains(&row.ingress_call_id);
     let found = || cluster.member(FOUNDER).cdrs().iter().filter(|row| is_found(row)).count();
     wait_until("those of one node have their records", CDR_TIMEOUT, || {
@@ -142,7 +144,8 @@ fn tables_lost_on_all_nodes_are_restored_from_the_nightly_backup() {
     };
     with_file(&mut cluster, "tandem backup FILE");
 
-    // Some end long before, others when the first nodes have gone, so that there are records in files and in no file yet.
+    // Some end long before, others when the first nodes have gone, so that there are records in files and in no file
+    // yet.
     let mut calls: Vec<String> = OTHERS.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
     calls.extend(answered(&cluster, &pbx, FOUNDER));
     let commands = page.commands("Restore after losing the tables on all nodes");

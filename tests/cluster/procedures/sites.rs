@@ -1,11 +1,11 @@
-//! Runbooks of `docs/operate/` for nodes that are installed, get new certificates and go again, or vote alone: typed as they are printed,
-//! with calls up and a phone that is registered.
+//! Runbooks of `docs/operate/` for nodes that are installed, get new certificates and go again, or vote alone: typed as
+//! they are printed, with calls up and a phone that is registered.
 
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultTarget, Link, Node};
+use local_cluster::{FaultTarget, NetworkLink, Node};
 use tests::cluster::{Member, moved, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
@@ -155,7 +155,8 @@ fn carrier<'a>(cluster: &'a Cluster<'_>) -> &'a Member {
     cluster.carriers().next().expect("a node carries calls")
 }
 
-/// Each call was ended by its caller, once, by its record; the phone is registered, and called through each node that runs.
+/// Each call was ended by its caller, once, by its record; the phone is registered, and called through each node that
+/// runs.
 #[track_caller]
 pub(crate) fn is_settled(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String]) {
     let members: Vec<&Member> = cluster.members().iter().collect();
@@ -192,8 +193,9 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
     }
 }
 
-/// Two sites become three, then two again, with a witness, without which the one that has the vote must not die. It dies, and one is left. The
-/// witness is the machine of the node that went, under another name: as one whose key was out.
+/// Two sites become three, then two again, with a witness, without which the one that has the vote must not die. It
+/// dies, and one is left. The witness is the machine of the node that went, under another name: as one whose key was
+/// out.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
 fn sites_are_added_and_removed_and_with_a_witness_either_of_two_may_fail() {
@@ -317,7 +319,8 @@ fn certificates_and_then_their_ca_are_renewed() {
     change_token(&mut cluster, &page);
 }
 
-/// The certificates of all nodes have ended, which shows when connections break. One node has a new one by then, and does not know the others.
+/// The certificates of all nodes have ended, which shows when connections break. One node has a new one by then, and
+/// does not know the others.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
 fn calls_continue_while_all_certificates_expire_and_are_replaced() {
@@ -374,7 +377,7 @@ fn set_apart(cluster: &mut Cluster<'_>, apart: bool) {
     let [one, two, three] = NODES.map(|[_, site, _]| site);
     for ends in [[one, two], [two, three], [three, one]] {
         let [one, other] = ends.map(|site| FaultTarget::Site(site.into()));
-        cluster.set_cut(&Link { one, other }, apart);
+        cluster.set_cut(&NetworkLink { one, other }, apart);
     }
 }
 

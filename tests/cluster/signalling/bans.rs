@@ -129,8 +129,9 @@ fn captured_credentials_are_refused_on_every_node() {
         assert!(accepted.is_none_or(|response| !response.starts_with("SIP/2.0 401")));
         assert!(is_stale(phone.send(first, method, "alice", &captured, WAIT_TIMEOUT)));
         for node in cluster.members() {
-            // A replay that comes too early would itself teach the node. So probe with credentials that were used later,
-            // since nodes learn of them in order. Two are added per probe, so that the probed ones get ever older.
+            // A replay that comes too early would itself teach the node. So probe with credentials that were used
+            // later, since nodes learn of them in order. Two are added per probe, so that the probed ones get ever
+            // older.
             let mut later = VecDeque::new();
             wait_until("the node to learn of the used credentials", WAIT_TIMEOUT, || {
                 for _ in 0..2 {

@@ -123,7 +123,8 @@ fn new_calls_that_reach_a_drained_node_are_served() {
     assert_eq!(status, Some(0), "{output}");
 }
 
-/// Calls that are drained away, and how long they may take to come back: their former node carries their media for three seconds first.
+/// Calls that are drained away, and how long they may take to come back: their former node carries their media for
+/// three seconds first.
 const DRAINED_CALLS: usize = 10;
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -125,8 +125,8 @@ fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes() {
     hold(3, 3);
 }
 
-/// Two of three nodes die: the last one refuses no call for that while it finds out, goes on with its even part of the ten channels at least,
-/// and what it has spent counts when the others are back.
+/// Two of three nodes die: the last one refuses no call for that while it finds out, goes on with its even part of the
+/// ten channels at least, and what it has spent counts when the others are back.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
 fn isolated_node_has_its_share_of_the_channels() {
@@ -141,7 +141,8 @@ fn isolated_node_has_its_share_of_the_channels() {
     };
     let is_clear = || pbx.hang_up_all(RESPONSE_TIMEOUT) && partners.carrier.talks(0, RESPONSE_TIMEOUT);
     partners.round(&cluster, "all are there");
-    // The only channel of each of these trunks is with a node that dies a moment later. Some of the trunks are led by the one that is left.
+    // The only channel of each of these trunks is with a node that dies a moment later. Some of the trunks are led by
+    // the one that is left.
     let before = offer(&cluster.member("fra-1").sip());
     assert!(before.answered.len() == ONE_CHANNEL_TRUNKS && is_clear(), "{before:?}\n{}", cluster.logs());
     for name in ["fra-1", "lon-1"] {

@@ -130,7 +130,8 @@ impl<'lab> Trial<'lab> {
         }
     }
 
-    /// Offers `rate` and returns the answer rate once the backlog has drained. `during` runs while the load is still offered.
+    /// Offers `rate` and returns the answer rate once the backlog has drained. `during` runs while the load is still
+    /// offered.
     fn steady(&self, rate: f64, time: Duration, during: impl FnOnce()) -> f64 {
         let calls = self.flood(rate, Duration::from_secs(120));
         let metric = |name| self.node.metric(name, "");
@@ -225,8 +226,8 @@ fn figure_throughput_at_two_five_and_ten_times_the_peak() {
     let trial = Trial::start(&lab, "");
     let rough = trial.rough_peak();
     let bystander = trial.bystander();
-    // A shared machine changes its speed within seconds, so the loads take turns and each gets its mean. The peak is the
-    // best of these means. The lowest load is just enough to keep the node busy.
+    // A shared machine changes its speed within seconds, so the loads take turns and each gets its mean. The peak is
+    // the best of these means. The lowest load is just enough to keep the node busy.
     let (mut peak, mut sums) = (rough, [0.0; 4]);
     for round in 1..=ROUNDS {
         for (sum, times) in sums.iter_mut().zip([1.3, 2.0, 5.0, 10.0]) {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{FaultTarget, Link};
+use local_cluster::{FaultTarget, NetworkLink};
 use tests::cluster::{PBX, row};
 use tests::process::{report, wait_until};
 use tests::timing::eventually;
@@ -186,7 +186,7 @@ fn registration_made_during_a_link_cut_survives_its_owner() {
         [owner, backup].map(|node| cluster.member(node).metric("tandem_registrations_lacking", "")).iter().sum()
     };
 
-    let link = Link { one: FaultTarget::Node(owner.clone()), other: FaultTarget::Node(backup.clone()) };
+    let link = NetworkLink { one: FaultTarget::Node(owner.clone()), other: FaultTarget::Node(backup.clone()) };
     cluster.set_cut(&link, true);
     assert_eq!(phone.register(&cluster.member(third).sip(), "alice", "alice-secret"), 200, "it does not wait for ever");
     wait_until("the registration reaches the standby through the third node", FAILOVER_TIMEOUT, || {
@@ -247,7 +247,7 @@ fn phone_registered_at_a_partitioned_site_is_reachable_after_the_partition_heals
     let [owner, backup, cut] = &parts(&cluster);
     let (line, node) = (add_beside_alice(&cluster), cluster.member(cut).sip());
     let links = [owner, backup]
-        .map(|other| Link { one: FaultTarget::Node(cut.clone()), other: FaultTarget::Node(other.clone()) });
+        .map(|other| NetworkLink { one: FaultTarget::Node(cut.clone()), other: FaultTarget::Node(other.clone()) });
     links.iter().for_each(|link| cluster.set_cut(link, true));
     wait_until("the phone is registered", ISOLATED_START_TIMEOUT, || phone.register(&node, &line, "secret") == 200);
     links.iter().for_each(|link| cluster.set_cut(link, false));

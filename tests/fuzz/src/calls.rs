@@ -1,9 +1,9 @@
 //! Input sequences into a call, and the checkpoints that nodes send each other.
 
-use call::{Call, Context};
+use call::{Call, NodeContext};
 use std::sync::LazyLock;
 use std::time::Duration;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 /// The most steps of one input.
 const MAX_STEPS: usize = 48;
@@ -13,7 +13,12 @@ const HANG_UP: u8 = 7;
 static TABLES: LazyLock<routing::View> = LazyLock::new(testkit::tables::transfers);
 
 fn calling() -> World {
-    let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = World::new(
+        1,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        vec![AgentScript::default(), AgentScript::default()],
+    );
     world.node.view = TABLES.clone();
     world.call("442071230000");
     world
@@ -29,7 +34,7 @@ pub fn call(data: &[u8]) -> bool {
             0 => world.run_for(Duration::from_millis(u64::from(value).pow(2))),
             1 => {
                 let [loss, duplication, jitter_ms] = [0, 2, 4].map(|shift| u64::from(value >> shift & 3) * 100);
-                world.net.set_faults(Faults { loss, duplication, jitter_ms });
+                world.net.set_faults(NetworkFaults { loss, duplication, jitter_ms });
             }
             _ => world.act(usize::from(value % 3), |agent, now| act(agent, now, action, value / 3)),
         }
@@ -73,7 +78,7 @@ pub fn checkpoint(data: &[u8]) -> bool {
         let mut bytes = node.calls[0].checkpoint(*now);
         bytes.resize(bytes.len().max(data.len()), 0);
         bytes.iter_mut().zip(data).for_each(|(byte, mask)| *byte ^= mask);
-        let context = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+        let context = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
         Call::restore(&bytes, Duration::from_secs(1), &context, *now).is_ok()
     })
 }

@@ -2,8 +2,8 @@
 
 use dtls::{Endpoint, IceCredentials, Identity, SdpParameters};
 use primitives::clock::Instant;
-use relay::session::{Session, Verdict};
-use relay::{Component, Payload, PayloadKind, Side, Update};
+use relay::session::{PacketVerdict, Session};
+use relay::{Component, NegotiatedPayloadType, PayloadKind, Side, StreamSdpUpdate};
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -17,9 +17,9 @@ pub fn rtp(mut data: &[u8]) -> bool {
     let (mut now, mut is_forwarded) = (Instant::ORIGIN, false);
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     for side in Side::BOTH {
-        let mut update = Update::new(0, side, Some(host(side as u8 + 1, Component::Rtp)));
+        let mut update = StreamSdpUpdate::new(0, side, Some(host(side as u8 + 1, Component::Rtp)));
         let payloads = [(8, PayloadKind::Audio), (101, PayloadKind::TelephoneEvent)];
-        update.payloads.extend(payloads.map(|(number, kind)| Payload {
+        update.payloads.extend(payloads.map(|(number, kind)| NegotiatedPayloadType {
             number,
             forward_as: number,
             kind,
@@ -35,7 +35,7 @@ pub fn rtp(mut data: &[u8]) -> bool {
         let component = if how & 2 == 0 { Component::Rtp } else { Component::Rtcp };
         now = now + Duration::from_millis(u64::from(how >> 2).pow(2));
         let verdict = session.handle_packet(now, side, 0, component, host(side as u8 + 1, component), packet);
-        is_forwarded |= matches!(verdict, Verdict::Forward { .. });
+        is_forwarded |= matches!(verdict, PacketVerdict::Forward { .. });
         let _ = (session.poll_event(), session.handle_timeout(now), session.poll_gaps(now, Duration::ZERO));
     }
     let _ = session.stats(now);

@@ -2,8 +2,8 @@
 
 use primitives::clock::{Instant, Now};
 use std::time::Duration;
-use trunk::quota::leader::Input;
-use trunk::quota::{Leader, Limits, Peer, Request, Term};
+use trunk::quota::leader::QuotaLeaderInput;
+use trunk::quota::{Limits, NodeIncarnation, QuotaLeader, QuotaLeaderTerm, QuotaMemberRequest};
 
 /// A first byte for the kind of message, and then its body.
 pub fn node(data: &[u8]) -> bool {
@@ -13,7 +13,7 @@ pub fn node(data: &[u8]) -> bool {
 
 fn authentication_events(body: &[u8]) -> bool {
     let Ok(events) = postcard::from_bytes(body) else { return false };
-    let (monitor, later) = (protection::auth::Monitor::default(), Instant::ORIGIN + Duration::from_secs(60));
+    let (monitor, later) = (protection::auth::AuthMonitor::default(), Instant::ORIGIN + Duration::from_secs(60));
     monitor.apply(Instant::ORIGIN, events);
     let _ = (monitor.bans(later), monitor.snapshot(later), monitor.take_output());
     true
@@ -21,13 +21,13 @@ fn authentication_events(body: &[u8]) -> bool {
 
 /// Requests for the channels of a trunk, each after a byte for its delay.
 fn quota_requests(mut body: &[u8]) -> bool {
-    let peers = [1, 2, 3].map(|node| Peer { node, incarnation: 1, alive: true });
+    let peers = [1, 2, 3].map(|node| NodeIncarnation { node, incarnation: 1, alive: true });
     let (mut now, limits, mut is_valid) = (Instant::ORIGIN, Limits { channels: Some(10), cps: Some(10) }, false);
-    let mut leader = Leader::new(now, 1, Term { epoch: 1, incarnation: 1 }, limits, &peers);
-    while let Ok(((delay, request), rest)) = postcard::take_from_bytes::<(u8, Request)>(body) {
+    let mut leader = QuotaLeader::new(now, 1, QuotaLeaderTerm { epoch: 1, incarnation: 1 }, limits, &peers);
+    while let Ok(((delay, request), rest)) = postcard::take_from_bytes::<(u8, QuotaMemberRequest)>(body) {
         (now, body, is_valid) = (now + Duration::from_millis(u64::from(delay) * 20), rest, true);
         leader.handle_timeout(now);
-        leader.handle_input(now, Input::Request(request));
+        leader.handle_input(now, QuotaLeaderInput::Request(request));
         while leader.poll_effect().is_some() {}
     }
     is_valid
@@ -44,8 +44,9 @@ fn fraud_activity(body: &[u8]) -> bool {
             tables
         };
     }
-    let Ok(activity) = serde_json::from_slice::<fraud::Activity>(body) else { return false };
-    let (mut monitor, mut store, now) = (fraud::Monitor::default(), fraud::Store::default(), Now::default());
+    let Ok(activity) = serde_json::from_slice::<fraud::AccountActivityReport>(body) else { return false };
+    let (mut monitor, mut store, now) =
+        (fraud::AccountMonitor::default(), fraud::IncidentAndHistoryStore::default(), Now::default());
     (1..=3).for_each(|node| monitor.add(now.mono, node, activity.clone()));
     TABLES.with(|tables| {
         let _ = monitor.learn(now, tables, &store);

@@ -6,11 +6,11 @@ use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::digest::{Challenge, Credentials};
 use sip::frame::{Frame, Framer};
-use sip::peek::{OverloadRejection, Peek};
-use sip::sdp::{MediaAddress, MediaTarget, Origin, Rewrite, Session, rewrite};
+use sip::peek::{OverloadRejection, UnparsedMessagePeek};
+use sip::sdp::{LocalSdpOrigin, MediaSectionHandling, RelayMediaAddress, SdpRewritePlan, SessionDescription, rewrite};
 use sip::uri::Uri;
 use sip::via::Via;
-use sip::{Builder, Flow, Message, Transport};
+use sip::{Flow, Message, MessageBuilder, Transport};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 20_000);
@@ -40,7 +40,7 @@ fn frames(stream: &[u8], chunk: usize) -> Vec<Bytes> {
 }
 
 fn message(data: &[u8]) -> bool {
-    if let Some(peek) = Peek::of(data).map(Peek::whole) {
+    if let Some(peek) = UnparsedMessagePeek::of(data).map(UnparsedMessagePeek::whole) {
         let _ = (peek.branch(), peek.sent_by(), peek.from_tag(), peek.to_tag(), peek.replaced_tag(), peek.cseq());
         let rejection = OverloadRejection { tag: "t", retry_after_s: 1, loss_percent: 50, now: Wall(0) };
         let _ = peek.reject(Flow::new(Transport::Udp, ADDRESS, ADDRESS), rejection);
@@ -55,18 +55,19 @@ fn message(data: &[u8]) -> bool {
         let _ = (Via::parse(value), Credentials::parse(value).map(|credentials| credentials.username()));
     }
     let _ = message.sdp().map(|body| sdp(&body));
-    let _ = Builder::response(&message, 400, None, "t").finish();
+    let _ = MessageBuilder::response(&message, 400, None, "t").finish();
     message.check().is_ok()
 }
 
 /// An SDP, rewritten for the other leg.
 pub fn sdp(data: &[u8]) -> bool {
-    let Ok(session) = Session::parse(data) else { return false };
-    let media = vec![MediaTarget::Relay(MediaAddress { rtp: ADDRESS, rtcp: None }); session.media_count()];
-    let origin = Origin { id: 1, version: 1, address: ADDRESS.ip() };
+    let Ok(session) = SessionDescription::parse(data) else { return false };
+    let media =
+        vec![MediaSectionHandling::Relay(RelayMediaAddress { rtp: ADDRESS, rtcp: None }); session.media_count()];
+    let origin = LocalSdpOrigin { id: 1, version: 1, address: ADDRESS.ip() };
     for codecs in [None, Some(&["PCMA".into(), "opus".into()][..])] {
-        let plan = Rewrite { media: &media, codecs, ..Rewrite::default() };
-        if let Ok(Ok(written)) = rewrite(&session, &origin, &plan).map(Session::from_bytes) {
+        let plan = SdpRewritePlan { media: &media, codecs, ..SdpRewritePlan::default() };
+        if let Ok(Ok(written)) = rewrite(&session, &origin, &plan).map(SessionDescription::from_bytes) {
             assert_eq!(written.media_count(), session.media_count(), "rewriting changed the number of streams");
         }
     }
@@ -76,7 +77,7 @@ pub fn sdp(data: &[u8]) -> bool {
 /// An ISUP message, or a multipart body with the boundary `b`. It is read, removed, and adapted for the other leg.
 pub fn isup(data: &[u8]) -> bool {
     let kind = if data.starts_with(b"--") { "multipart/mixed;boundary=b" } else { "application/isup" };
-    let Ok(carrier) = Message::parse(Builder::request_as("INVITE", "sip:1@h").finish_with(kind, data)) else {
+    let Ok(carrier) = Message::parse(MessageBuilder::request_as("INVITE", "sip:1@h").finish_with(kind, data)) else {
         return false;
     };
     let with = |message: Option<isup::Message>| {

@@ -14,7 +14,7 @@ use schema::EventType;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use supervise::Threads as _;
+use supervise::SimulatedThreads as _;
 use tests::Cdr;
 
 /// When the schedules are due, in seconds after 14:13. By a correct clock, a run begins at second 20.

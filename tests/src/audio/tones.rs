@@ -30,8 +30,8 @@ pub fn key_frequencies(key: char) -> [u32; 2] {
     [DTMF_ROWS_HZ[place / 4], DTMF_COLUMNS_HZ[place % 4]]
 }
 
-/// The share of the energy in `samples` that is at `hz`, from 0 to 1; 0 for silence. It is measured per 20 ms, so that a
-/// lost packet does not cancel the phase of the rest.
+/// The share of the energy in `samples` that is at `hz`, from 0 to 1; 0 for silence. It is measured per 20 ms, so that
+/// a lost packet does not cancel the phase of the rest.
 pub fn tone_share(samples: &[i16], hz: u32) -> f64 {
     let at_tone = |frame: &[i16]| {
         let (mut sine, mut cosine) = (0.0, 0.0);

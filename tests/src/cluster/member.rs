@@ -2,7 +2,7 @@
 
 use crate::process::or_panic;
 use crate::{Cdr, Lab, cdr, node};
-use local_cluster::{ApiClient, Launcher, Node, Process};
+use local_cluster::{ApiClient, Node, NodeLauncher, Process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 /// A node that runs, or that can be started.
 pub struct Member {
     node: Node,
-    launcher: Launcher,
+    launcher: NodeLauncher,
 }
 
 impl Member {
@@ -22,7 +22,7 @@ impl Member {
 
     /// The same, with another name for its files: of a node whose own name is taken.
     pub fn named(lab: &Lab, node: Node, file: &str) -> Self {
-        let launcher = Launcher::new(node::executable(), lab.dir(), file, node.http);
+        let launcher = NodeLauncher::new(node::executable(), lab.dir(), file, node.http);
         let mut member = Self { node: node.clone(), launcher };
         member.reinstall(node);
         member
@@ -95,8 +95,8 @@ impl Member {
         or_panic(self.launcher.start());
     }
 
-    /// Waits until its API answers, which it does when it has joined its cluster. Whether it takes calls by then is another
-    /// question.
+    /// Waits until its API answers, which it does when it has joined its cluster. Whether it takes calls by then is
+    /// another question.
     #[track_caller]
     pub fn wait_ready(&mut self) {
         or_panic(self.launcher.wait_joined());

@@ -16,7 +16,8 @@ impl Cluster<'_> {
     /// Runs a command on a node's machine and returns its output. `instead` maps the names, addresses and directories
     /// in the documentation to those of this cluster.
     ///
-    /// The service is the node's process: `systemctl` starts, stops and restarts that, and lets it read its files again.
+    /// The service is the node's process: `systemctl` starts, stops and restarts that, and lets it read its files
+    /// again.
     #[track_caller]
     pub fn type_at(&mut self, name: &str, command: &str, instead: &[(&str, &str)]) -> String {
         let file = self.member(name).file().to_string_lossy().into_owned();

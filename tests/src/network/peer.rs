@@ -28,7 +28,8 @@ const DOMAIN: &str = "tandem.example";
 pub enum Recovery {
     /// Nothing.
     Never,
-    /// It sends OPTIONS every 2 s. If one is unanswered for 2 s, or the connection closes, it registers at the next server.
+    /// It sends OPTIONS every 2 s. If one is unanswered for 2 s, or the connection closes, it registers at the next
+    /// server.
     NextServer,
     /// It reconnects to the same server when the connection closes, and waits this long after each failed attempt.
     Retry(Duration),

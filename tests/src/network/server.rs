@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use local_cluster::formation::{self, ExpectedNode};
-use local_cluster::{HANG_TIMEOUT, Launcher};
+use local_cluster::{HANG_TIMEOUT, NodeLauncher};
 use serde_json::Value;
 use toml::Table;
 
@@ -19,7 +19,7 @@ pub struct Server<'lab> {
     lab: &'lab Lab,
     host: Host,
     is_witness: bool,
-    launcher: Launcher,
+    launcher: NodeLauncher,
 }
 
 impl<'lab> Server<'lab> {
@@ -40,7 +40,7 @@ impl<'lab> Server<'lab> {
             paths += &format!("[sip.tls]\n{identity}\n");
         }
         merge(&mut config, (paths + node::RECORDS_CONFIG).parse().expect("valid TOML"));
-        let launcher = Launcher::new(node::executable(), lab.dir(), &name, API_ADDRESS.into());
+        let launcher = NodeLauncher::new(node::executable(), lab.dir(), &name, API_ADDRESS.into());
         or_panic(launcher.configure(&config.to_string()));
         Self { lab, host, is_witness, launcher }
     }

@@ -9,11 +9,11 @@ use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Options};
 use std::sync::{LazyLock, OnceLock};
 
 /// The budget unless [`set_budget`] is called.
-pub const DEFAULT_MEGABYTES: usize = 160;
+pub const DEFAULT_BUDGET_MEGABYTES: usize = 160;
 /// The cache has what the stores' shares leave.
 const CACHE_PERCENT: usize = 30;
 /// The newest table format that RocksDB 7 reads. Version 9 would write format 6.
-const TABLE_FORMAT_VERSION: i32 = 5;
+const SST_FORMAT_VERSION: i32 = 5;
 
 static BUDGET_MEGABYTES: OnceLock<usize> = OnceLock::new();
 static BLOCK_CACHE: LazyLock<Cache> =
@@ -25,7 +25,7 @@ pub fn set_budget(megabytes: usize) {
 }
 
 fn share(percent: usize) -> usize {
-    (*BUDGET_MEGABYTES.get_or_init(|| DEFAULT_MEGABYTES) << 20) * percent / 100
+    (*BUDGET_MEGABYTES.get_or_init(|| DEFAULT_BUDGET_MEGABYTES) << 20) * percent / 100
 }
 
 /// Table options that use the shared cache.
@@ -33,7 +33,7 @@ fn share(percent: usize) -> usize {
 pub fn table_options() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&BLOCK_CACHE);
-    table.set_format_version(TABLE_FORMAT_VERSION);
+    table.set_format_version(SST_FORMAT_VERSION);
     table
 }
 
@@ -48,7 +48,7 @@ pub fn portable_options() -> Options {
 
 /// A RocksDB database of a node.
 #[derive(Clone, Copy, Debug)]
-pub enum Store {
+pub enum RocksDbStoreKind {
     /// The tables and the Raft log.
     Tables,
     /// The CDR history.
@@ -59,7 +59,7 @@ pub enum Store {
     Registrations,
 }
 
-impl Store {
+impl RocksDbStoreKind {
     /// The memory for the unflushed writes of all its column families.
     #[must_use]
     pub fn write_bytes(self) -> usize {
@@ -79,8 +79,8 @@ impl Store {
         options.set_write_buffer_size(bytes / 2);
         // Even a nearly empty column family counts with a whole block.
         options.set_arena_block_size((bytes / 64).min(1 << 20));
-        // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was full.
-        // Failures are returned as errors anyway.
+        // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was
+        // full. Failures are returned as errors anyway.
         options.set_log_level(rocksdb::LogLevel::Header);
         options.set_stats_dump_period_sec(0);
         options.set_keep_log_file_num(1);
@@ -95,13 +95,13 @@ mod tests {
     #[test]
     fn writes_and_reads_beyond_the_budget_stay_within_it() {
         set_budget(16);
-        let (folder, mut options) = (tempfile::tempdir().unwrap(), Store::Events.options());
+        let (folder, mut options) = (tempfile::tempdir().unwrap(), RocksDbStoreKind::Events.options());
         options.create_if_missing(true);
         let db = rocksdb::DB::open(&options, folder.path()).unwrap();
         let bytes = |property: &str| db.property_int_value(property).unwrap().unwrap() as usize;
         for key in 0..2_000_u32 {
             db.put(key.to_be_bytes(), [7; 4_000]).unwrap();
-            assert!(bytes("rocksdb.cur-size-all-mem-tables") < Store::Events.write_bytes() * 11 / 10);
+            assert!(bytes("rocksdb.cur-size-all-mem-tables") < RocksDbStoreKind::Events.write_bytes() * 11 / 10);
         }
         assert_eq!(db.iterator(rocksdb::IteratorMode::Start).count(), 2_000);
         assert!((1..=share(CACHE_PERCENT)).contains(&BLOCK_CACHE.get_usage()));

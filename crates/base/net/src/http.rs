@@ -16,13 +16,13 @@ use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Body, SendBody};
 
 /// A simulation's replacement for all HTTP servers.
-pub type SimulatedServers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
+pub type SimulatedHttpServers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
 
-static SIMULATED_SERVERS: OnceLock<SimulatedServers> = OnceLock::new();
+static SIMULATED_HTTP_SERVERS: OnceLock<SimulatedHttpServers> = OnceLock::new();
 
 /// Passes the requests of all later clients to `servers`. Only the first call has an effect.
-pub fn simulate(servers: SimulatedServers) {
-    let _ = SIMULATED_SERVERS.set(servers);
+pub fn simulate(servers: SimulatedHttpServers) {
+    let _ = SIMULATED_HTTP_SERVERS.set(servers);
 }
 
 /// Configures a [`client`]. A request may take `timeout`, including its response's body.
@@ -36,7 +36,7 @@ pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
         .max_redirects(0)
         .proxy(None)
         .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")));
-    match SIMULATED_SERVERS.get() {
+    match SIMULATED_HTTP_SERVERS.get() {
         Some(servers) => config.middleware(*servers),
         None => config,
     }

@@ -8,7 +8,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Cluster, Liveness, MAX_MOVES_PER_CHANGE, Member, Move, NodeId, SHARD_COUNT};
+use super::{Cluster, Liveness, MAX_MOVES_PER_CHANGE, Member, NodeId, SHARD_COUNT, ShardMove};
 use std::collections::BTreeSet;
 
 /// Maximum number of shards moved from live nodes in one log entry.
@@ -22,8 +22,8 @@ pub const MAX_REBALANCE_MOVES: usize = 64;
 /// in another site if one has an eligible node, and otherwise on another node. Standbys are spread, overall and per
 /// owner, as far as the sites allow, so that a failed node's shards go to all survivors.
 #[must_use]
-pub fn balance(cluster: &Cluster) -> Vec<Move> {
-    let Some(mut plan) = Plan::of(cluster) else { return Vec::new() };
+pub fn balance(cluster: &Cluster) -> Vec<ShardMove> {
+    let Some(mut plan) = RebalancePlan::of(cluster) else { return Vec::new() };
     let is_gone = |node: Option<&Member>| node.is_none_or(|member| member.liveness == Liveness::Fenced);
     plan.limit = MAX_MOVES_PER_CHANGE;
     plan.give_up(cluster, is_gone);
@@ -40,13 +40,13 @@ pub fn balance(cluster: &Cluster) -> Vec<Move> {
 
 /// A shard's owner and standby, as indices into the eligible members.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Holders {
+struct ShardHolders {
     owner: Option<usize>,
     backup: Option<usize>,
 }
 
 /// Working state for rebalancing: shard counts per eligible member ("carrier").
-struct Plan {
+struct RebalancePlan {
     carriers: Vec<NodeId>,
     /// The site of each eligible member, as the index of the first member in that site.
     sites: Vec<usize>,
@@ -54,7 +54,7 @@ struct Plan {
     apart: bool,
     /// The number of possible standbys for each eligible member.
     fitting: Vec<u64>,
-    holders: Vec<Holders>,
+    holders: Vec<ShardHolders>,
     owned: Vec<u64>,
     backed: Vec<u64>,
     /// The number of shards for each pair of owner and standby.
@@ -64,7 +64,7 @@ struct Plan {
     limit: usize,
 }
 
-impl Plan {
+impl RebalancePlan {
     fn of(cluster: &Cluster) -> Option<Self> {
         let members: Vec<&Member> = cluster.members().values().filter(|member| member.carries()).collect();
         let count = members.len();
@@ -77,7 +77,7 @@ impl Plan {
             apart: sites.iter().any(|site| *site != 0),
             sites,
             fitting: Vec::new(),
-            holders: vec![Holders { owner: None, backup: None }; usize::from(SHARD_COUNT)],
+            holders: vec![ShardHolders { owner: None, backup: None }; usize::from(SHARD_COUNT)],
             owned: vec![0; count],
             backed: vec![0; count],
             pairs: vec![0; count * count],
@@ -87,14 +87,14 @@ impl Plan {
         plan.fitting = (0..count).map(|owner| plan.fitting(owner).count() as u64).collect();
         for (at, shard) in cluster.shards().iter().enumerate() {
             let index = |node: Option<NodeId>| node.and_then(|node| plan.carriers.binary_search(&node).ok());
-            let held = Holders { owner: index(shard.owner), backup: index(shard.backup) };
+            let held = ShardHolders { owner: index(shard.owner), backup: index(shard.backup) };
             plan.holders[at] = held;
             plan.count(held, 1);
         }
         (count > 0).then_some(plan)
     }
 
-    fn count(&mut self, held: Holders, by: i64) {
+    fn count(&mut self, held: ShardHolders, by: i64) {
         let add = |count: &mut u64| *count = count.saturating_add_signed(by);
         held.owner.into_iter().for_each(|owner| add(&mut self.owned[owner]));
         held.backup.into_iter().for_each(|backup| add(&mut self.backed[backup]));
@@ -107,7 +107,7 @@ impl Plan {
         self.pairs[owner * self.carriers.len() + backup]
     }
 
-    fn assign(&mut self, shard: u16, held: Holders) {
+    fn assign(&mut self, shard: u16, held: ShardHolders) {
         let former = std::mem::replace(&mut self.holders[usize::from(shard)], held);
         self.count(former, -1);
         self.count(held, 1);
@@ -144,10 +144,10 @@ impl Plan {
     /// Assigns a new owner, keeping the standby if it is still suitable.
     fn give(&mut self, shard: u16, owner: usize) {
         let kept = self.holders[usize::from(shard)].backup.filter(|backup| self.fits(owner, *backup));
-        self.assign(shard, Holders { owner: Some(owner), backup: kept });
+        self.assign(shard, ShardHolders { owner: Some(owner), backup: kept });
         if kept.is_none() {
             let backup = self.lightest_backup(owner, None);
-            self.assign(shard, Holders { owner: Some(owner), backup });
+            self.assign(shard, ShardHolders { owner: Some(owner), backup });
         }
     }
 
@@ -170,12 +170,12 @@ impl Plan {
     fn protect(&mut self, cluster: &Cluster, which: impl Fn(Option<&Member>) -> bool) {
         for shard in 0..SHARD_COUNT {
             let former = cluster.shard(shard).backup.and_then(|node| cluster.member(node));
-            let Holders { owner: Some(owner), backup } = self.holders[usize::from(shard)] else { continue };
+            let ShardHolders { owner: Some(owner), backup } = self.holders[usize::from(shard)] else { continue };
             if self.full() || !which(former) || backup.is_some_and(|backup| self.fits(owner, backup)) {
                 continue;
             }
             if let Some(backup) = self.lightest_backup(owner, None) {
-                self.assign(shard, Holders { owner: Some(owner), backup: Some(backup) });
+                self.assign(shard, ShardHolders { owner: Some(owner), backup: Some(backup) });
             }
         }
     }
@@ -208,7 +208,7 @@ impl Plan {
     }
 
     fn shard_of_pair(&self, owner: usize, backup: usize) -> Option<u16> {
-        let held = Holders { owner: Some(owner), backup: Some(backup) };
+        let held = ShardHolders { owner: Some(owner), backup: Some(backup) };
         (0..SHARD_COUNT).find(|shard| self.holders[usize::from(*shard)] == held)
     }
 
@@ -224,20 +224,20 @@ impl Plan {
                     let light = self.weight(owner, self.backed[to], self.pair(owner, to));
                     let worth = heavy.saturating_sub(light) * 10 > u64::from(SHARD_COUNT) * self.owned[owner];
                     let Some(shard) = self.shard_of_pair(owner, from).filter(|_| worth) else { break };
-                    self.assign(shard, Holders { owner: Some(owner), backup: Some(to) });
+                    self.assign(shard, ShardHolders { owner: Some(owner), backup: Some(to) });
                     moved = true;
                 }
             }
         }
     }
 
-    fn moves(&self, cluster: &Cluster) -> Vec<Move> {
+    fn moves(&self, cluster: &Cluster) -> Vec<ShardMove> {
         let id = |index: Option<usize>| index.map(|index| self.carriers[index]);
         let moves = self.changed.iter().map(|shard| {
-            let Holders { owner, backup } = self.holders[usize::from(*shard)];
-            Move { shard: *shard, epoch: cluster.shard(*shard).epoch, owner: id(owner), backup: id(backup) }
+            let ShardHolders { owner, backup } = self.holders[usize::from(*shard)];
+            ShardMove { shard: *shard, epoch: cluster.shard(*shard).epoch, owner: id(owner), backup: id(backup) }
         });
-        let differs = |step: &Move| {
+        let differs = |step: &ShardMove| {
             let now = cluster.shard(step.shard);
             (now.owner, now.backup) != (step.owner, step.backup)
         };

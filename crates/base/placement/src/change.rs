@@ -48,7 +48,7 @@ pub enum ClusterChange {
         ends_drain: bool,
     },
     /// Moves up to [`MAX_MOVES_PER_CHANGE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
-    Place(Vec<Move>),
+    Place(Vec<ShardMove>),
     /// Starts or stops draining a node.
     Drain {
         /// The affected node.
@@ -62,7 +62,7 @@ pub enum ClusterChange {
 
 /// A shard's new owner and standby.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Move {
+pub struct ShardMove {
     /// The shard number.
     pub shard: u16,
     /// The shard's epoch (its count of owner changes) when the move was planned. The move is skipped if the epoch has
@@ -76,7 +76,7 @@ pub struct Move {
 
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ClusterChangeOutcome {
     /// The change was applied. For a join or start, includes the node's ID and incarnation.
     Done {
         /// The ID of the affected node, or 0.
@@ -85,12 +85,12 @@ pub enum Outcome {
         incarnation: u64,
     },
     /// The change was rejected.
-    Stale(RejectReason),
+    Stale(ChangeRejectReason),
 }
 
 /// Why a change was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-pub enum RejectReason {
+pub enum ChangeRejectReason {
     /// There is a cluster already.
     #[error("the cluster already exists")]
     Founded,
@@ -130,28 +130,29 @@ pub enum RejectReason {
 
 impl Cluster {
     /// Applies one change. The result depends only on the state and the change.
-    pub fn apply(&mut self, change: &ClusterChange) -> Outcome {
+    pub fn apply(&mut self, change: &ClusterChange) -> ClusterChangeOutcome {
         match self.try_apply(change) {
             Ok((node, incarnation)) => {
                 self.version += 1;
                 if self.members.values().any(|member| member.protocol < LASTING_DRAIN_PROTOCOL) {
                     self.fenced_drains.clear();
                 }
-                Outcome::Done { node, incarnation }
+                ClusterChangeOutcome::Done { node, incarnation }
             }
-            Err(stale) => Outcome::Stale(stale),
+            Err(stale) => ClusterChangeOutcome::Stale(stale),
         }
     }
 
-    /// The change that ends the drain of a fenced node, if it has one. It repeats the fence, which every release accepts.
-    /// If [`ClusterChange::Drain`] did this, a downgraded node would reject the entry and count other versions.
+    /// The change that ends the drain of a fenced node, if it has one. It repeats the fence, which every release
+    /// accepts. If [`ClusterChange::Drain`] did this, a downgraded node would reject the entry and count other
+    /// versions.
     #[must_use]
     pub fn undrain_fenced(&self, node: NodeId) -> Option<ClusterChange> {
         let member = self.member(node).filter(|_| self.fenced_drains.contains(&node))?;
         Some(ClusterChange::Fence { node, incarnation: member.incarnation, ends_drain: true })
     }
 
-    fn try_apply(&mut self, change: &ClusterChange) -> Result<(NodeId, u64), RejectReason> {
+    fn try_apply(&mut self, change: &ClusterChange) -> Result<(NodeId, u64), ChangeRejectReason> {
         match change {
             ClusterChange::Found { id, secret, founder } => self.found(id, *secret, founder),
             ClusterChange::Join(member) => self.join(member),
@@ -163,14 +164,14 @@ impl Cluster {
         }
     }
 
-    fn found(&mut self, id: &str, secret: [u8; 32], founder: &Member) -> Result<(NodeId, u64), RejectReason> {
+    fn found(&mut self, id: &str, secret: [u8; 32], founder: &Member) -> Result<(NodeId, u64), ChangeRejectReason> {
         if !self.id.is_empty() {
-            return Err(RejectReason::Founded);
+            return Err(ChangeRejectReason::Founded);
         }
         if id.is_empty() || id.len() > MAX_NAME_BYTES {
-            return Err(RejectReason::Malformed(format!("a cluster ID must have 1 to {MAX_NAME_BYTES} bytes")));
+            return Err(ChangeRejectReason::Malformed(format!("a cluster ID must have 1 to {MAX_NAME_BYTES} bytes")));
         }
-        founder.check().map_err(RejectReason::Malformed)?;
+        founder.check().map_err(ChangeRejectReason::Malformed)?;
         (self.id, self.secret) = (id.to_owned(), secret);
         let founder = self.admit(founder);
         let owner = self.members[&founder].carries().then_some(founder);
@@ -180,16 +181,16 @@ impl Cluster {
         Ok((founder, 1))
     }
 
-    fn join(&mut self, member: &Member) -> Result<(NodeId, u64), RejectReason> {
+    fn join(&mut self, member: &Member) -> Result<(NodeId, u64), ChangeRejectReason> {
         if self.id.is_empty() {
-            return Err(RejectReason::Unfounded);
+            return Err(ChangeRejectReason::Unfounded);
         }
-        member.check().map_err(RejectReason::Malformed)?;
+        member.check().map_err(ChangeRejectReason::Malformed)?;
         if self.member_named(&member.name).is_some() {
-            return Err(RejectReason::NameTaken(member.name.to_string()));
+            return Err(ChangeRejectReason::NameTaken(member.name.to_string()));
         }
         if self.members.len() >= MAX_MEMBERS {
-            return Err(RejectReason::Full(self.members.len()));
+            return Err(ChangeRejectReason::Full(self.members.len()));
         }
         Ok((self.admit(member), 1))
     }
@@ -202,14 +203,14 @@ impl Cluster {
         self.last_id
     }
 
-    fn start(&mut self, member: &Member) -> Result<(NodeId, u64), RejectReason> {
-        member.check().map_err(RejectReason::Malformed)?;
-        let known = self.members.get_mut(&member.id).ok_or(RejectReason::Unknown(member.id))?;
+    fn start(&mut self, member: &Member) -> Result<(NodeId, u64), ChangeRejectReason> {
+        member.check().map_err(ChangeRejectReason::Malformed)?;
+        let known = self.members.get_mut(&member.id).ok_or(ChangeRejectReason::Unknown(member.id))?;
         if known.name != member.name {
-            return Err(RejectReason::NameTaken(member.name.to_string()));
+            return Err(ChangeRejectReason::NameTaken(member.name.to_string()));
         }
         if member.incarnation != 0 && member.incarnation != known.incarnation {
-            return Err(RejectReason::Incarnation(member.id));
+            return Err(ChangeRejectReason::Incarnation(member.id));
         }
         let resumes_drain = self.fenced_drains.remove(&member.id) && member.liveness == Liveness::Draining;
         let draining = resumes_drain || known.liveness == Liveness::Draining;
@@ -219,10 +220,10 @@ impl Cluster {
         Ok((member.id, incarnation))
     }
 
-    fn fence(&mut self, node: NodeId, incarnation: u64, ends_drain: bool) -> Result<(NodeId, u64), RejectReason> {
-        let member = self.members.get_mut(&node).ok_or(RejectReason::Unknown(node))?;
+    fn fence(&mut self, node: NodeId, incarnation: u64, ends_drain: bool) -> Result<(NodeId, u64), ChangeRejectReason> {
+        let member = self.members.get_mut(&node).ok_or(ChangeRejectReason::Unknown(node))?;
         if member.incarnation != incarnation {
-            return Err(RejectReason::Incarnation(node));
+            return Err(ChangeRejectReason::Incarnation(node));
         }
         if ends_drain {
             self.fenced_drains.remove(&node);
@@ -233,17 +234,17 @@ impl Cluster {
         Ok((node, incarnation))
     }
 
-    fn place(&mut self, moves: &[Move]) -> Result<(NodeId, u64), RejectReason> {
+    fn place(&mut self, moves: &[ShardMove]) -> Result<(NodeId, u64), ChangeRejectReason> {
         if moves.len() > MAX_MOVES_PER_CHANGE {
-            return Err(RejectReason::Steps(moves.len()));
+            return Err(ChangeRejectReason::Steps(moves.len()));
         }
         let made = moves.iter().filter(|step| self.step(step)).count();
-        if made == 0 { Err(RejectReason::Moved) } else { Ok((0, 0)) }
+        if made == 0 { Err(ChangeRejectReason::Moved) } else { Ok((0, 0)) }
     }
 
     /// Applies a move and returns whether it took effect. It is skipped if its epoch is stale, a node may not own
     /// shards, or nothing would change.
-    fn step(&mut self, step: &Move) -> bool {
+    fn step(&mut self, step: &ShardMove) -> bool {
         let may = |node: Option<NodeId>| node.is_none_or(|node| self.members.get(&node).is_some_and(Member::carries));
         if step.shard >= SHARD_COUNT || !may(step.owner) || !may(step.backup) {
             return false;
@@ -260,23 +261,23 @@ impl Cluster {
         true
     }
 
-    fn drain(&mut self, node: NodeId, draining: bool) -> Result<(NodeId, u64), RejectReason> {
-        let member = self.members.get_mut(&node).ok_or(RejectReason::Unknown(node))?;
+    fn drain(&mut self, node: NodeId, draining: bool) -> Result<(NodeId, u64), ChangeRejectReason> {
+        let member = self.members.get_mut(&node).ok_or(ChangeRejectReason::Unknown(node))?;
         member.liveness = match (member.liveness, draining) {
-            (Liveness::Fenced, _) => return Err(RejectReason::Fenced(node)),
+            (Liveness::Fenced, _) => return Err(ChangeRejectReason::Fenced(node)),
             (_, true) => Liveness::Draining,
             (_, false) => Liveness::Up,
         };
         Ok((node, member.incarnation))
     }
 
-    fn remove(&mut self, node: NodeId) -> Result<(NodeId, u64), RejectReason> {
+    fn remove(&mut self, node: NodeId) -> Result<(NodeId, u64), ChangeRejectReason> {
         if !self.members.contains_key(&node) {
-            return Err(RejectReason::Unknown(node));
+            return Err(ChangeRejectReason::Unknown(node));
         }
         let owned = self.shards.iter().filter(|shard| shard.owner == Some(node)).count();
         if owned > 0 {
-            return Err(RejectReason::Owns(node, owned));
+            return Err(ChangeRejectReason::Owns(node, owned));
         }
         self.members.remove(&node);
         self.fenced_drains.remove(&node);

@@ -15,11 +15,11 @@ mod testing;
 mod voters;
 
 pub use balance::{MAX_REBALANCE_MOVES, balance};
-pub use change::{ClusterChange, MAX_MOVES_PER_CHANGE, Move, Outcome, RejectReason};
+pub use change::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, MAX_MOVES_PER_CHANGE, ShardMove};
 pub use member::{
     Liveness, MAX_ADDRESS_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, MAX_SIP_ADDRESSES, Member, NodeId, PROTOCOL_VERSION,
 };
-pub use observers::{MAX_OBSERVERS, observers};
+pub use observers::{MAX_FAILURE_OBSERVERS, observers};
 pub use shard::{MAX_PAST_OWNERS, SHARD_COUNT, Shard, shard_of};
 pub use voters::{VOTER_REPLACEMENT_DELAY, voters};
 

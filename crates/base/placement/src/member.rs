@@ -17,9 +17,9 @@ pub const MAX_SIP_ADDRESSES: usize = 16;
 
 /// The newest inter-node protocol version that this build supports. All additions between two releases share one
 /// number. 2: the ACK of an answer is sent to the standby without the full state. 3: import chunks are compressed. 4:
-/// the columns in `schema::VersionGate`, and splitting of large import chunks. 5: blocked prefixes and destination names in
-/// rate decks, exchange rates, and the other columns marked 5 there. 6: the account ledger, and the columns marked 6.
-/// 7: in-call activity of SIP users. Later versions: see `docs/internals/formats.md`.
+/// the columns in `schema::VersionGate`, and splitting of large import chunks. 5: blocked prefixes and destination
+/// names in rate decks, exchange rates, and the other columns marked 5 there. 6: the account ledger, and the columns
+/// marked 6. 7: in-call activity of SIP users. Later versions: see `docs/internals/formats.md`.
 pub const PROTOCOL_VERSION: u32 = 21;
 
 /// A node's status as agreed by the cluster.

@@ -8,11 +8,11 @@ use crate::Name;
 use std::collections::BTreeSet;
 
 /// Maximum number of observers.
-pub const MAX_OBSERVERS: usize = 3;
+pub const MAX_FAILURE_OBSERVERS: usize = 3;
 
-/// Returns up to [`MAX_OBSERVERS`] nodes for `me` to ask about `about`, best first. From the reachable (`live`) nodes: one
-/// per third site, then one from the site of `about`, then more from those sites. Our own site is used only if there
-/// are no others.
+/// Returns up to [`MAX_FAILURE_OBSERVERS`] nodes for `me` to ask about `about`, best first. From the reachable (`live`)
+/// nodes: one per third site, then one from the site of `about`, then more from those sites. Our own site is used only
+/// if there are no others.
 #[must_use]
 pub fn observers(cluster: &Cluster, me: NodeId, about: NodeId, live: &BTreeSet<NodeId>) -> Vec<NodeId> {
     let site = |node: NodeId| cluster.member(node).map(|member| &member.site);
@@ -20,7 +20,7 @@ pub fn observers(cluster: &Cluster, me: NodeId, about: NodeId, live: &BTreeSet<N
     let others = live.iter().copied().filter(|node| *node != me && *node != about && cluster.member(*node).is_some());
     let (near, far): (Vec<NodeId>, Vec<NodeId>) = others.partition(|node| site(*node) == mine);
     if far.is_empty() {
-        return near.into_iter().take(MAX_OBSERVERS).collect();
+        return near.into_iter().take(MAX_FAILURE_OBSERVERS).collect();
     }
     let mut seen: Vec<&Name> = Vec::new();
     let mut ranked: Vec<(usize, bool, NodeId)> = Vec::new();
@@ -31,7 +31,7 @@ pub fn observers(cluster: &Cluster, me: NodeId, about: NodeId, live: &BTreeSet<N
         ranked.push((nth, Some(site) == theirs, node));
     }
     ranked.sort_unstable();
-    ranked.into_iter().take(MAX_OBSERVERS).map(|(_, _, node)| node).collect()
+    ranked.into_iter().take(MAX_FAILURE_OBSERVERS).map(|(_, _, node)| node).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Cluster fixtures for this crate's tests.
 
-use super::{Cluster, ClusterChange, Liveness, Member, Outcome, balance};
+use super::{Cluster, ClusterChange, ClusterChangeOutcome, Liveness, Member, balance};
 
 /// A node as it describes itself.
 pub(super) fn member(name: &str, site: &str, witness: bool) -> Member {
@@ -21,7 +21,7 @@ pub(super) fn member(name: &str, site: &str, witness: bool) -> Member {
 /// Applies a change that must succeed.
 pub(super) fn make(cluster: &mut Cluster, change: &ClusterChange) {
     let outcome = cluster.apply(change);
-    assert!(matches!(outcome, Outcome::Done { .. }), "{change:?}: {outcome:?}");
+    assert!(matches!(outcome, ClusterChangeOutcome::Done { .. }), "{change:?}: {outcome:?}");
 }
 
 /// Creates nodes 1, 2, … in the given sites, unbalanced. A site name starting with `w` makes a witness.

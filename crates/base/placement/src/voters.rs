@@ -19,8 +19,9 @@ pub const VOTER_REPLACEMENT_DELAY: Duration = Duration::from_secs(300);
 ///
 /// `live` are the reachable nodes that have the log. Only they are promoted, and they must form a quorum of both the
 /// current and the next set. `gone_for` returns how long a node has been fenced, if it is. A voter that was removed, or
-/// fenced for [`VOTER_REPLACEMENT_DELAY`], is replaced if there is a candidate; two such voters out of five are dropped if there is none.
-/// A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never promoted.
+/// fenced for [`VOTER_REPLACEMENT_DELAY`], is replaced if there is a candidate; two such voters out of five are dropped
+/// if there is none. A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never
+/// promoted.
 #[must_use]
 pub fn voters(
     cluster: &Cluster,

@@ -1,7 +1,7 @@
 //! Codec names: the registered SDP encoding names and their common aliases.
 
 /// Encoding names seen in SIP (RFC 3551, IANA's RTP registry), most frequent first.
-pub const ENCODING_NAMES: [&str; 65] = [
+pub const SDP_ENCODING_NAMES: [&str; 65] = [
     "PCMA",
     "PCMU",
     "telephone-event",
@@ -124,7 +124,7 @@ const CODEC_ALIASES: [(&str, &str); 38] = [
 /// The registered name for any common spelling of a codec; `None` if it is unknown.
 #[must_use]
 pub fn codec_name(written: &str) -> Option<&'static str> {
-    let registered = ENCODING_NAMES.into_iter().find(|name| same_letters(name, written));
+    let registered = SDP_ENCODING_NAMES.into_iter().find(|name| same_letters(name, written));
     registered
         .or_else(|| CODEC_ALIASES.into_iter().find(|(other, _)| same_letters(other, written)).map(|(_, name)| name))
 }
@@ -136,12 +136,12 @@ fn same_letters(one: &str, other: &str) -> bool {
 }
 
 /// The video codecs that are relayed to and from browsers.
-pub const WEBRTC_VIDEO: [&str; 4] = ["VP8", "H264", "VP9", "AV1"];
+pub const WEBRTC_VIDEO_CODECS: [&str; 4] = ["VP8", "H264", "VP9", "AV1"];
 
-/// Whether a codec is one of [`WEBRTC_VIDEO`], in any letter case.
+/// Whether a codec is one of [`WEBRTC_VIDEO_CODECS`], in any letter case.
 #[must_use]
 pub fn is_webrtc_video(name: &str) -> bool {
-    WEBRTC_VIDEO.iter().any(|known| known.eq_ignore_ascii_case(name))
+    WEBRTC_VIDEO_CODECS.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn each_name_means_one_codec() {
-        for name in ENCODING_NAMES {
+        for name in SDP_ENCODING_NAMES {
             assert_eq!(codec_name(name), Some(name));
         }
         for (other, name) in CODEC_ALIASES {

@@ -4,14 +4,14 @@ use std::net::IpAddr;
 
 /// A block of addresses: the first `bits` bits are those of `address`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
+pub struct IpNetwork {
     /// Any address in the block.
     pub address: IpAddr,
     /// The prefix length, up to 32 or 128.
     pub bits: u8,
 }
 
-impl Network {
+impl IpNetwork {
     /// Whether the block contains `address`.
     #[must_use]
     pub fn holds(&self, address: IpAddr) -> bool {
@@ -31,7 +31,7 @@ pub fn common_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
 
 /// The local network through which an address is reached. Addresses with equal routes can reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Route {
+pub struct IpRoute {
     /// An address that identifies the network.
     pub network: IpAddr,
     /// The default route leads through this network too. It may then not be the only way to the address.
@@ -39,14 +39,14 @@ pub struct Route {
 }
 
 /// A read-only view of a machine's routing table.
-pub trait Routes: std::fmt::Debug + Send + Sync {
+pub trait IpRoutingTable: std::fmt::Debug + Send + Sync {
     /// The route to a peer, or the network of a local address. `None` if there is no route.
-    fn to(&self, address: IpAddr) -> Option<Route>;
+    fn to(&self, address: IpAddr) -> Option<IpRoute>;
 }
 
 /// A fixed table, in which the first block that contains an address applies.
-impl Routes for Vec<(Network, Route)> {
-    fn to(&self, address: IpAddr) -> Option<Route> {
+impl IpRoutingTable for Vec<(IpNetwork, IpRoute)> {
+    fn to(&self, address: IpAddr) -> Option<IpRoute> {
         self.iter().find(|(block, _)| block.holds(address)).map(|(_, route)| *route)
     }
 }

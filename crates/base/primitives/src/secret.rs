@@ -7,7 +7,7 @@ use std::fmt;
 
 /// A digest hash algorithm (RFC 8760 §2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
-pub enum Algorithm {
+pub enum DigestAlgorithm {
     /// `MD5`, which every phone still supports.
     #[default]
     Md5,
@@ -15,7 +15,7 @@ pub enum Algorithm {
     Sha256,
 }
 
-impl Algorithm {
+impl DigestAlgorithm {
     /// The `algorithm` parameter values of MD5 and SHA-256, the weaker first.
     pub const TOKENS: &'static [&'static str] = &[Self::Md5.token(), Self::Sha256.token()];
 
@@ -59,15 +59,18 @@ impl Ha1 {
     #[must_use]
     pub fn of_password(username: &str, realm: &str, password: &str) -> Self {
         let secret = format!("{username}:{realm}:{password}");
-        Self { md5: Algorithm::Md5.hex(secret.as_bytes()), sha256: Some(Algorithm::Sha256.hex(secret.as_bytes())) }
+        Self {
+            md5: DigestAlgorithm::Md5.hex(secret.as_bytes()),
+            sha256: Some(DigestAlgorithm::Sha256.hex(secret.as_bytes())),
+        }
     }
 
     /// The HA1 for `algorithm`, if it is stored.
     #[must_use]
-    pub fn under(&self, algorithm: Algorithm) -> Option<&str> {
+    pub fn under(&self, algorithm: DigestAlgorithm) -> Option<&str> {
         match algorithm {
-            Algorithm::Md5 => Some(&self.md5),
-            Algorithm::Sha256 => self.sha256.as_deref(),
+            DigestAlgorithm::Md5 => Some(&self.md5),
+            DigestAlgorithm::Sha256 => self.sha256.as_deref(),
         }
     }
 }

@@ -5,27 +5,27 @@ use bytes::Bytes;
 use prost::Message;
 
 /// The first byte of a body in protobuf.
-const PROTOBUF_TAG: u8 = 2;
+const PROTOBUF_BODY_MARKER: u8 = 2;
 
 /// The encoding of a body. A reply uses that of its request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Encoding {
+pub enum BodyEncoding {
     /// An envelope of [`legacy`](crate::legacy), which nodes of every release read.
     Legacy,
-    /// A [`Body`]. Since protocol 14.
+    /// A [`FrameBody`]. Since protocol 14.
     Protobuf,
 }
 
-impl Encoding {
+impl BodyEncoding {
     /// The encoding of a received body.
     #[must_use]
     pub fn of(body: &[u8]) -> Self {
-        if body.first() == Some(&PROTOBUF_TAG) { Self::Protobuf } else { Self::Legacy }
+        if body.first() == Some(&PROTOBUF_BODY_MARKER) { Self::Protobuf } else { Self::Legacy }
     }
 }
 
 /// A message that is sent as a body.
-pub trait Body: Sized {
+pub trait FrameBody: Sized {
     /// Encodes the body.
     fn to_body(&self) -> Bytes;
 
@@ -36,16 +36,16 @@ pub trait Body: Sized {
 // With a blanket implementation, prost's generic code would be compiled in the optimised crates that use it.
 macro_rules! bodies {
     ($($message:ident),*) => {$(
-        impl Body for messages::$message {
+        impl FrameBody for messages::$message {
             fn to_body(&self) -> Bytes {
                 let mut body = Vec::with_capacity(1 + self.encoded_len());
-                body.push(PROTOBUF_TAG);
+                body.push(PROTOBUF_BODY_MARKER);
                 self.encode(&mut body).expect("a vector grows");
                 body.into()
             }
 
             fn from_body(body: &[u8]) -> Option<Self> {
-                Message::decode(body.strip_prefix(&[PROTOBUF_TAG])?).ok()
+                Message::decode(body.strip_prefix(&[PROTOBUF_BODY_MARKER])?).ok()
             }
         }
     )*};

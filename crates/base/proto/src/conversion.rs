@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A type that is sent as the message or field type `W`.
-pub trait Convert<W>: Sized {
+pub trait WireConvert<W>: Sized {
     /// The value to send.
     fn into_wire(self) -> W;
 
@@ -22,13 +22,13 @@ pub trait Convert<W>: Sized {
 #[macro_export]
 macro_rules! convert_fields {
     ($type:ty, $message:ident, $($field:ident)*) => {
-        impl $crate::Convert<$crate::$message> for $type {
+        impl $crate::WireConvert<$crate::$message> for $type {
             fn into_wire(self) -> $crate::$message {
-                $crate::$message { $($field: $crate::Convert::into_wire(self.$field),)* }
+                $crate::$message { $($field: $crate::WireConvert::into_wire(self.$field),)* }
             }
 
             fn from_wire(wire: $crate::$message) -> Option<Self> {
-                Some(Self { $($field: $crate::Convert::from_wire(wire.$field)?,)* })
+                Some(Self { $($field: $crate::WireConvert::from_wire(wire.$field)?,)* })
             }
         }
 
@@ -40,23 +40,23 @@ macro_rules! convert_fields {
 #[macro_export]
 macro_rules! convert_required {
     ($type:ty, $message:ident) => {
-        impl $crate::Convert<Option<$crate::$message>> for $type {
+        impl $crate::WireConvert<Option<$crate::$message>> for $type {
             fn into_wire(self) -> Option<$crate::$message> {
-                Some($crate::Convert::into_wire(self))
+                Some($crate::WireConvert::into_wire(self))
             }
 
             fn from_wire(wire: Option<$crate::$message>) -> Option<Self> {
-                $crate::Convert::from_wire(wire.unwrap_or_default())
+                $crate::WireConvert::from_wire(wire.unwrap_or_default())
             }
         }
     };
 }
 
-/// Implements [`Convert`] for an enum with the same variants as a generated one.
+/// Implements [`WireConvert`] for an enum with the same variants as a generated one.
 #[macro_export]
 macro_rules! convert_enum {
     ($type:ty, $wire:ident { $($variant:ident),* }) => {
-        impl $crate::Convert<i32> for $type {
+        impl $crate::WireConvert<i32> for $type {
             fn into_wire(self) -> i32 {
                 match self {
                     $(Self::$variant => $crate::$wire::$variant as i32,)*
@@ -72,11 +72,11 @@ macro_rules! convert_enum {
     };
 }
 
-/// Implements [`Convert`] from two expressions: `convert_with!(Type, Wire, |value| wire, |wire| Some(value))`.
+/// Implements [`WireConvert`] from two expressions: `convert_with!(Type, Wire, |value| wire, |wire| Some(value))`.
 #[macro_export]
 macro_rules! convert_with {
     ($type:ty, $wire:ty, |$value:pat_param| $into:expr, |$received:pat_param| $from:expr $(,)?) => {
-        impl $crate::Convert<$wire> for $type {
+        impl $crate::WireConvert<$wire> for $type {
             fn into_wire(self) -> $wire {
                 let $value = self;
                 $into
@@ -117,7 +117,7 @@ macro_rules! enumerations {
 
 macro_rules! unchanged {
     ($($type:ty),*) => {$(
-        impl Convert<Self> for $type {
+        impl WireConvert<Self> for $type {
             fn into_wire(self) -> Self {
                 self
             }
@@ -141,7 +141,7 @@ convert_with!(Box<[u8]>, Bytes, |bytes| bytes.into(), |bytes| Some(Vec::from(byt
 convert_with!(Arc<str>, String, |name| name.to_string(), |name| Some(name.into()));
 convert_with!(BTreeMap<String, String>, CdrRow, |columns| CdrRow { columns }, |row| Some(row.columns));
 
-impl<W, T: Convert<W>> Convert<W> for Box<T> {
+impl<W, T: WireConvert<W>> WireConvert<W> for Box<T> {
     fn into_wire(self) -> W {
         T::into_wire(*self)
     }
@@ -151,7 +151,7 @@ impl<W, T: Convert<W>> Convert<W> for Box<T> {
     }
 }
 
-impl<W, T: Convert<W>> Convert<Option<W>> for Option<T> {
+impl<W, T: WireConvert<W>> WireConvert<Option<W>> for Option<T> {
     fn into_wire(self) -> Option<W> {
         self.map(T::into_wire)
     }
@@ -161,7 +161,7 @@ impl<W, T: Convert<W>> Convert<Option<W>> for Option<T> {
     }
 }
 
-impl<W, T: Convert<W>> Convert<Vec<W>> for Vec<T> {
+impl<W, T: WireConvert<W>> WireConvert<Vec<W>> for Vec<T> {
     fn into_wire(self) -> Vec<W> {
         self.into_iter().map(T::into_wire).collect()
     }
@@ -171,7 +171,7 @@ impl<W, T: Convert<W>> Convert<Vec<W>> for Vec<T> {
     }
 }
 
-impl<W, T: Convert<W>> Convert<BTreeMap<String, W>> for BTreeMap<String, T> {
+impl<W, T: WireConvert<W>> WireConvert<BTreeMap<String, W>> for BTreeMap<String, T> {
     fn into_wire(self) -> BTreeMap<String, W> {
         self.into_iter().map(|(key, value)| (key, T::into_wire(value))).collect()
     }
@@ -182,7 +182,7 @@ impl<W, T: Convert<W>> Convert<BTreeMap<String, W>> for BTreeMap<String, T> {
 }
 
 /// Values with their ascending sequence numbers.
-impl<W, T: Convert<W>> Convert<BTreeMap<u64, W>> for Vec<(u64, T)> {
+impl<W, T: WireConvert<W>> WireConvert<BTreeMap<u64, W>> for Vec<(u64, T)> {
     fn into_wire(self) -> BTreeMap<u64, W> {
         self.into_iter().map(|(number, value)| (number, T::into_wire(value))).collect()
     }
@@ -192,7 +192,7 @@ impl<W, T: Convert<W>> Convert<BTreeMap<u64, W>> for Vec<(u64, T)> {
     }
 }
 
-impl<D: Convert<i32>> Convert<DimensionValue> for (D, String) {
+impl<D: WireConvert<i32>> WireConvert<DimensionValue> for (D, String) {
     fn into_wire(self) -> DimensionValue {
         DimensionValue { dimension: D::into_wire(self.0), value: self.1 }
     }

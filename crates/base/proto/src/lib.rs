@@ -11,9 +11,9 @@ mod messages {
     include!("../generated/messages.rs");
 }
 
-pub use body::{Body, Encoding};
-pub use conversion::Convert;
+pub use body::{BodyEncoding, FrameBody};
+pub use conversion::WireConvert;
 pub use messages::*;
-pub use method::{Method, Reply, Request};
+pub use method::{GrpcMethod, Reply, Request};
 
 include!("../generated/convert.rs");

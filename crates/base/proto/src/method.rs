@@ -9,11 +9,11 @@ macro_rules! methods {
     ($($name:ident($request:ident) -> $reply:ident, $path:literal, $is_read_only:literal;)*) => {
         /// A unary gRPC method.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-        pub enum Method {
+        pub enum GrpcMethod {
             $(#[doc = $path] $name,)*
         }
 
-        impl Method {
+        impl GrpcMethod {
             /// Every method.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
@@ -37,9 +37,9 @@ macro_rules! methods {
         impl Request {
             /// The method that it is for.
             #[must_use]
-            pub const fn method(&self) -> Method {
+            pub const fn method(&self) -> GrpcMethod {
                 match self {
-                    $(Self::$name(_) => Method::$name,)*
+                    $(Self::$name(_) => GrpcMethod::$name,)*
                 }
             }
         }
@@ -70,9 +70,9 @@ macro_rules! any_message {
 
             /// Decodes the message of a method; `None` if it is malformed.
             #[must_use]
-            pub fn decode(method: Method, bytes: Bytes) -> Option<Self> {
+            pub fn decode(method: GrpcMethod, bytes: Bytes) -> Option<Self> {
                 match method {
-                    $(Method::$name => Message::decode(bytes).ok().map(Self::$name),)*
+                    $(GrpcMethod::$name => Message::decode(bytes).ok().map(Self::$name),)*
                 }
             }
         }
@@ -81,7 +81,7 @@ macro_rules! any_message {
 
 include!("../generated/methods.rs");
 
-impl Method {
+impl GrpcMethod {
     /// Whether it transfers stored data, which must not delay call control.
     #[must_use]
     pub const fn is_bulk(self) -> bool {

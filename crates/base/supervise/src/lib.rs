@@ -1,14 +1,14 @@
 //! Restart strategies, which ractor leaves to its users. This crate does not depend on the actors it supervises.
 //!
 //! A [`Supervisor`] starts its children in order, and restarts any that exits unexpectedly according to its
-//! [`Strategy`]. After more than [`MAX_RESTARTS`] restarts within [`RESTART_WINDOW`], the supervisor itself fails and escalates to
-//! its own supervisor. The root supervisor ends the process, which systemd restarts.
+//! [`RestartStrategy`]. After more than [`MAX_RESTARTS`] restarts within [`RESTART_WINDOW`], the supervisor itself
+//! fails and escalates to its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
-//! A [`Service`] is a loop beside the call path. It is restarted with backoff and never escalates. A node's [`Tree`]
-//! holds its services and its root supervisor.
+//! A [`ServiceSpec`] is a loop beside the call path. It is restarted with backoff and never escalates. A node's
+//! [`Tree`] holds its services and its root supervisor.
 //!
-//! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An [`ActorHandle`] is
-//! a handle to an actor that may be restarted.
+//! A [`AbortOnDropTask`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An
+//! [`ActorHandle`] is a handle to an actor that may be restarted.
 
 mod actor_handle;
 mod backlog;
@@ -23,14 +23,14 @@ mod tree;
 mod workers;
 
 pub use actor_handle::ActorHandle;
-pub use backlog::Backlog;
+pub use backlog::PanicSafeBatch;
 pub use now::{now, see_clocks_through, until_tick};
-pub use service::{Service, Shutdown, Sleeper, StateGuard};
-pub use slots::{Slot, Slots};
+pub use service::{InterruptibleSleeper, ServiceSpec, ServiceStateGuard, ShutdownSignal};
+pub use slots::{AccountConcurrencyLimiter, ConcurrencyPermit};
 pub use spawn::spawn;
-pub use status::{Activity, Status, StatusRequest};
-pub use task::{Task, TaskFuture, tasked};
-pub use threads::{Threads, blocking, on_own_thread, on_thread_start, simulate_threads, wait_for};
+pub use status::{ActorRunState, StatusRequest, SupervisedActorStatus};
+pub use task::{AbortOnDropTask, TaskFuture, tasked};
+pub use threads::{SimulatedThreads, blocking, on_own_thread, on_thread_start, simulate_threads, wait_for};
 pub use tree::{ServiceGroup, Tree};
 pub use workers::{catch_panic, worker_failed};
 
@@ -46,7 +46,7 @@ pub const MAX_RESTARTS: usize = 3;
 /// The time over which restarts are counted.
 pub const RESTART_WINDOW: Duration = Duration::from_secs(60);
 /// How long a child may take to stop before it is killed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const CHILD_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An actor's series of `tandem_actor_restarts_total`.
 fn restarts(actor: &str) -> metrics::Counter {
@@ -55,7 +55,7 @@ fn restarts(actor: &str) -> metrics::Counter {
 
 /// What is restarted when a child fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Strategy {
+pub enum RestartStrategy {
     /// Only that child: its siblings do not depend on it.
     OneForOne,
     /// That child and all that were started after it: they depend on it.
@@ -65,7 +65,7 @@ pub enum Strategy {
 type StartFuture = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr>> + Send>>;
 
 /// The specification for starting and restarting one child.
-pub struct Child {
+pub struct ChildSpec {
     name: &'static str,
     start: Box<dyn Fn(ActorCell) -> StartFuture + Send + Sync>,
     restarts: u64,
@@ -73,7 +73,7 @@ pub struct Child {
     queued: Option<Arc<dyn Fn() -> u64 + Send + Sync>>,
 }
 
-impl Child {
+impl ChildSpec {
     /// Creates the specification. `start` receives the supervisor's cell and returns the linked child.
     pub fn new<F, R, E>(name: &'static str, start: F) -> Self
     where
@@ -88,23 +88,30 @@ impl Child {
         Self { name, start: Box::new(start), restarts: 0, workers: &[], queued: None }
     }
 
-    /// Declares the kinds of workers whose [failures](worker_failed) count in this child's [`Status::restarts`].
+    /// Declares the kinds of workers whose [failures](worker_failed) count in this child's
+    /// [`SupervisedActorStatus::restarts`].
     #[must_use]
     pub fn with_workers(self, workers: &'static [&'static str]) -> Self {
         Self { workers, ..self }
     }
 
-    /// Reports the messages that wait for the child or its workers in [`Status::queued`]. ractor does not count them.
-    /// `length` runs only when the tree is inspected, and must not wait for I/O.
+    /// Reports the messages that wait for the child or its workers in [`SupervisedActorStatus::queued`]. ractor does
+    /// not count them. `length` runs only when the tree is inspected, and must not wait for I/O.
     #[must_use]
     pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { queued: Some(Arc::new(length)), ..self }
     }
 
-    fn status(&self, cell: ActorCell, timeout: Duration) -> impl Future<Output = Status> + Send + use<> {
+    fn status(&self, cell: ActorCell, timeout: Duration) -> impl Future<Output = SupervisedActorStatus> + Send + use<> {
         let restarts = self.restarts + self.workers.iter().copied().map(workers::failures).sum::<u64>();
         let (name, queued) = (self.name, self.queued.clone());
-        async move { Status { restarts, queued: queued.map(|length| length()), ..Status::of(name, &cell, timeout).await } }
+        async move {
+            SupervisedActorStatus {
+                restarts,
+                queued: queued.map(|length| length()),
+                ..SupervisedActorStatus::of(name, &cell, timeout).await
+            }
+        }
     }
 }
 
@@ -116,9 +123,9 @@ pub struct SupervisorSpec {
     /// The name used in logs and in `actor_restarts_total{actor}`.
     pub name: &'static str,
     /// The restart strategy.
-    pub strategy: Strategy,
+    pub strategy: RestartStrategy,
     /// The children, in dependency order.
-    pub children: Vec<Child>,
+    pub children: Vec<ChildSpec>,
 }
 
 /// A supervisor's state.
@@ -159,7 +166,7 @@ impl Actor for Supervisor {
         inspect: StatusRequest,
         state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
-        let mut status = Status::new(state.plan.name, Activity::Running);
+        let mut status = SupervisedActorStatus::new(state.plan.name, ActorRunState::Running);
         let children = state.plan.children.iter().zip(&state.running);
         let children: Vec<_> = children
             .filter_map(|(child, cell)| Some(spawn(child.status(cell.clone()?, inspect.child_timeout()))))
@@ -233,8 +240,8 @@ impl SupervisorState {
 
     async fn restart(&mut self, index: usize, myself: &ActorRef<StatusRequest>) -> Result<(), ActorProcessingErr> {
         let last = match self.plan.strategy {
-            Strategy::OneForOne => index,
-            Strategy::RestForOne => {
+            RestartStrategy::OneForOne => index,
+            RestartStrategy::RestForOne => {
                 self.stop_from(index + 1).await;
                 self.plan.children.len() - 1
             }
@@ -251,7 +258,7 @@ impl SupervisorState {
             if matches!(cell.get_status(), ActorStatus::Stopped) {
                 continue;
             }
-            if cell.stop_and_wait(Some("supervisor".to_owned()), Some(STOP_TIMEOUT)).await.is_err() {
+            if cell.stop_and_wait(Some("supervisor".to_owned()), Some(CHILD_STOP_TIMEOUT)).await.is_err() {
                 cell.kill();
             }
         }
@@ -283,13 +290,13 @@ mod tests {
     }
 
     async fn tree(
-        strategy: Strategy,
+        strategy: RestartStrategy,
     ) -> (ActorRef<StatusRequest>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
         let (starts, started) = mpsc::channel(64);
         let count = Arc::new(AtomicUsize::new(0));
         let child = |name: &'static str| {
             let (starts, count) = (starts.clone(), Arc::clone(&count));
-            Child::new(name, move |supervisor| {
+            ChildSpec::new(name, move |supervisor| {
                 let (starts, count) = (starts.clone(), Arc::clone(&count));
                 async move {
                     count.fetch_add(1, Ordering::Relaxed);
@@ -309,7 +316,7 @@ mod tests {
 
     #[tokio::test]
     async fn rest_for_one_restarts_what_depends_on_the_failed() {
-        let (supervisor, mut started, _) = tree(Strategy::RestForOne).await;
+        let (supervisor, mut started, _) = tree(RestartStrategy::RestForOne).await;
         let mut cells = Vec::new();
         for expected in ["a", "b", "c"] {
             let (name, cell) = next(&mut started).await;
@@ -320,7 +327,7 @@ mod tests {
         assert_eq!(next(&mut started).await.0, "b");
         assert_eq!(next(&mut started).await.0, "c");
         assert_eq!(cells[0].get_status(), ActorStatus::Running);
-        let status = Status::of("test", &supervisor.get_cell(), status::STATUS_TIMEOUT).await;
+        let status = SupervisedActorStatus::of("test", &supervisor.get_cell(), status::STATUS_TIMEOUT).await;
         let restarts: Vec<_> = status.children.iter().map(|child| (child.name.as_str(), child.restarts)).collect();
         assert_eq!(restarts, [("a", 0), ("b", 1), ("c", 0)]);
         supervisor.stop_and_wait(None, None).await.expect("stops");
@@ -328,7 +335,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_for_one_restarts_only_the_failed_and_gives_up_at_the_intensity() {
-        let (supervisor, mut started, count) = tree(Strategy::OneForOne).await;
+        let (supervisor, mut started, count) = tree(RestartStrategy::OneForOne).await;
         next(&mut started).await;
         let (_, mut b) = next(&mut started).await;
         next(&mut started).await;

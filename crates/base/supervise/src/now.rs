@@ -6,27 +6,28 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant as Monotonic;
 
 /// The monotonic clock's initial value: one year, which is longer than any call.
-const ORIGIN_AT_MICROS: u64 = 365 * 24 * 3_600 * 1_000_000;
+const INITIAL_MONOTONIC_MICROS: u64 = 365 * 24 * 3_600 * 1_000_000;
 
 /// A simulation's transformation of the clocks.
-static CLOCK_TRANSFORM: OnceLock<fn(Now) -> Now> = OnceLock::new();
+static SIMULATED_CLOCK_TRANSFORM: OnceLock<fn(Now) -> Now> = OnceLock::new();
 
 /// Makes [`now`] return the real time transformed by `view`, process-wide, so that a simulation can give each machine
 /// its own clocks. Only the first call has an effect.
 pub fn see_clocks_through(view: fn(Now) -> Now) {
-    let _ = CLOCK_TRANSFORM.set(view);
+    let _ = SIMULATED_CLOCK_TRANSFORM.set(view);
 }
 
 /// Both clocks, now. The monotonic origin is the first call of this function in the process.
 #[must_use]
 pub fn now() -> Now {
-    static ORIGIN: OnceLock<Monotonic> = OnceLock::new();
-    let elapsed = ORIGIN.get_or_init(Monotonic::now).elapsed();
+    static MONOTONIC_CLOCK_ORIGIN: OnceLock<Monotonic> = OnceLock::new();
+    let elapsed = MONOTONIC_CLOCK_ORIGIN.get_or_init(Monotonic::now).elapsed();
     // Start far from zero, because a call that is taken over was answered long before this process started.
-    let mono = Instant::from_micros(ORIGIN_AT_MICROS + u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX / 2));
+    let mono =
+        Instant::from_micros(INITIAL_MONOTONIC_MICROS + u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX / 2));
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = Now { mono, wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)) };
-    CLOCK_TRANSFORM.get().map_or(now, |view| view(now))
+    SIMULATED_CLOCK_TRANSFORM.get().map_or(now, |view| view(now))
 }
 
 /// The time until the next multiple of `period` on the monotonic clock. Periodic tasks that sleep for this long wake up

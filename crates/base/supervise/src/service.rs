@@ -2,8 +2,8 @@
 //!
 //! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
 
-use crate::status::{Activity, Status, StatusRequest};
-use crate::task::Task;
+use crate::status::{ActorRunState, StatusRequest, SupervisedActorStatus};
+use crate::task::AbortOnDropTask;
 use crate::threads;
 use primitives::backoff::Backoff;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -22,22 +22,22 @@ const MAX_RESTART_DELAY: Duration = Duration::from_secs(10);
 const STABLE_RUN_TIME: Duration = Duration::from_secs(60);
 
 /// A service's state. The next run gets it as a panic has left it.
-pub type StateGuard<S> = OwnedMutexGuard<S>;
+pub type ServiceStateGuard<S> = OwnedMutexGuard<S>;
 
-type ServiceFn = dyn Fn(Shutdown) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+type ServiceFn = dyn Fn(ShutdownSignal) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
 
 /// The declaration of a service, for [`crate::Tree::start`]. A service that returns has finished, and is not restarted.
 #[must_use = "a service runs only once it is started in a tree"]
-pub struct Service {
+pub struct ServiceSpec {
     name: String,
     body: Arc<ServiceFn>,
     grace: Duration,
     queued: Option<Box<dyn Fn() -> u64 + Send + Sync>>,
 }
 
-impl Service {
+impl ServiceSpec {
     /// A task that is cancelled at shutdown.
-    pub fn new<S, R>(name: &str, state: S, run: fn(StateGuard<S>) -> R) -> Self
+    pub fn new<S, R>(name: &str, state: S, run: fn(ServiceStateGuard<S>) -> R) -> Self
     where
         S: Send + 'static,
         R: Future<Output = ()> + Send + 'static,
@@ -55,7 +55,7 @@ impl Service {
     pub fn graceful<S, F, R>(name: &str, grace: Duration, state: S, run: F) -> Self
     where
         S: Send + 'static,
-        F: FnOnce(StateGuard<S>, Shutdown) -> R + Clone + Send + Sync + 'static,
+        F: FnOnce(ServiceStateGuard<S>, ShutdownSignal) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
         let state = Arc::new(Mutex::new(state));
@@ -70,8 +70,8 @@ impl Service {
     }
 
     /// Blocking work on its own thread; the closure's captures are its state. Shutdown waits for at most `grace`.
-    pub fn thread(name: &str, grace: Duration, run: impl FnMut(&Sleeper) + Send + 'static) -> Self {
-        Self::graceful(name, grace, Thread { name: name.to_owned(), run: Box::new(run) }, run_thread)
+    pub fn thread(name: &str, grace: Duration, run: impl FnMut(&InterruptibleSleeper) + Send + 'static) -> Self {
+        Self::graceful(name, grace, ServiceThread { name: name.to_owned(), run: Box::new(run) }, run_thread)
     }
 
     /// A thread that calls `round` again after each pause that it returns. Shutdown does not wait for a round.
@@ -79,7 +79,7 @@ impl Service {
         Self::thread(name, Duration::ZERO, move |sleeper| while sleeper.sleep(round()) {})
     }
 
-    /// Reports the length of the service's input queue in [`Status::queued`]. `length` must not block.
+    /// Reports the length of the service's input queue in [`SupervisedActorStatus::queued`]. `length` must not block.
     pub fn with_queue(self, length: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self { queued: Some(Box::new(length)), ..self }
     }
@@ -88,10 +88,10 @@ impl Service {
 /// Makes a run panic. The channel that carries it is closed to request a shutdown.
 struct InjectedPanic;
 
-/// The shutdown signal of a [graceful](Service::graceful) service.
-pub struct Shutdown(oneshot::Receiver<InjectedPanic>);
+/// The shutdown signal of a [graceful](ServiceSpec::graceful) service.
+pub struct ShutdownSignal(oneshot::Receiver<InjectedPanic>);
 
-impl Shutdown {
+impl ShutdownSignal {
     /// Completes when the service must end.
     ///
     /// # Panics
@@ -101,10 +101,10 @@ impl Shutdown {
     }
 }
 
-/// The interruptible sleep of a service's [thread](Service::thread).
-pub struct Sleeper(RefCell<oneshot::Receiver<InjectedPanic>>);
+/// The interruptible sleep of a service's [thread](ServiceSpec::thread).
+pub struct InterruptibleSleeper(RefCell<oneshot::Receiver<InjectedPanic>>);
 
-impl Sleeper {
+impl InterruptibleSleeper {
     /// Sleeps for `pause` and returns `true`, or returns `false` as soon as the service must end.
     ///
     /// # Panics
@@ -121,15 +121,15 @@ impl Sleeper {
     }
 }
 
-struct Thread {
+struct ServiceThread {
     name: String,
-    run: Box<dyn FnMut(&Sleeper) + Send>,
+    run: Box<dyn FnMut(&InterruptibleSleeper) + Send>,
 }
 
-async fn run_thread(mut thread: StateGuard<Thread>, shutdown: Shutdown) {
+async fn run_thread(mut thread: ServiceStateGuard<ServiceThread>, shutdown: ShutdownSignal) {
     let (done, ended) = oneshot::channel();
     threads::start(thread.name.clone(), move || {
-        (thread.run)(&Sleeper(RefCell::new(shutdown.0)));
+        (thread.run)(&InterruptibleSleeper(RefCell::new(shutdown.0)));
         let _ = done.send(());
     });
     if ended.await.is_err() {
@@ -141,7 +141,7 @@ async fn run_thread(mut thread: StateGuard<Thread>, shutdown: Shutdown) {
 /// The actor that owns one service and restarts it.
 pub(crate) struct ServiceActor;
 
-pub(crate) enum Message {
+pub(crate) enum ServiceActorMessage {
     Ended { has_panicked: bool },
     Restart,
     InjectPanic,
@@ -149,16 +149,16 @@ pub(crate) enum Message {
 }
 
 pub(crate) struct ServiceActorState {
-    service: Service,
+    service: ServiceSpec,
     run: ServiceRun,
-    activity: Activity,
+    activity: ActorRunState,
     backoff: Backoff,
     restarts: u64,
 }
 
 /// One run of a service's body.
 struct ServiceRun {
-    task: Task,
+    task: AbortOnDropTask,
     signal: Option<oneshot::Sender<InjectedPanic>>,
     /// Closed without a value if the body panics.
     returned: oneshot::Receiver<()>,
@@ -166,9 +166,9 @@ struct ServiceRun {
 }
 
 impl ServiceRun {
-    fn start(service: &Service, actor: ActorRef<Message>) -> Self {
+    fn start(service: &ServiceSpec, actor: ActorRef<ServiceActorMessage>) -> Self {
         let (signal, shutdown) = oneshot::channel();
-        let body = (service.body)(Shutdown(shutdown));
+        let body = (service.body)(ShutdownSignal(shutdown));
         let (done, returned) = oneshot::channel();
         let body = async move {
             body.await;
@@ -176,8 +176,8 @@ impl ServiceRun {
             String::new()
         };
         // A task also ends when the runtime shuts down, which is no failure.
-        let ended = move |_| drop(actor.cast(Message::Ended { has_panicked: std::thread::panicking() }));
-        Self { task: Task::spawn(body, ended), signal: Some(signal), returned, began: Instant::now() }
+        let ended = move |_| drop(actor.cast(ServiceActorMessage::Ended { has_panicked: std::thread::panicking() }));
+        Self { task: AbortOnDropTask::spawn(body, ended), signal: Some(signal), returned, began: Instant::now() }
     }
 }
 
@@ -188,22 +188,22 @@ impl ServiceActorState {
             self.backoff.reset();
         }
         let delay = self.backoff.next_delay();
-        (self.activity, self.restarts) = (Activity::Restarting, self.restarts + 1);
+        (self.activity, self.restarts) = (ActorRunState::Restarting, self.restarts + 1);
         let actor = self.service.name.as_str();
         tracing::error!(actor, ?delay, "supervisor: a service panicked; restarting it");
         crate::restarts(actor).increment(1);
         delay
     }
 
-    fn restart(&mut self, myself: ActorRef<Message>) {
-        (self.run, self.activity) = (ServiceRun::start(&self.service, myself), Activity::Running);
+    fn restart(&mut self, myself: ActorRef<ServiceActorMessage>) {
+        (self.run, self.activity) = (ServiceRun::start(&self.service, myself), ActorRunState::Running);
     }
 
     /// Requests the shutdown, and waits until a run has returned: one that panicked may have left work to deliver.
-    async fn finish(&mut self, myself: ActorRef<Message>) {
+    async fn finish(&mut self, myself: ActorRef<ServiceActorMessage>) {
         self.backoff.reset();
         loop {
-            if self.activity == Activity::Restarting {
+            if self.activity == ActorRunState::Restarting {
                 self.restart(myself.clone());
             }
             self.run.signal = None;
@@ -214,29 +214,29 @@ impl ServiceActorState {
         }
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> SupervisedActorStatus {
         let queued = self.service.queued.as_ref().map(|length| length());
         let restarts = self.restarts + crate::workers::failures(&self.service.name);
-        Status { restarts, queued, ..Status::new(&self.service.name, self.activity) }
+        SupervisedActorStatus { restarts, queued, ..SupervisedActorStatus::new(&self.service.name, self.activity) }
     }
 }
 
 impl Actor for ServiceActor {
-    type Msg = Message;
+    type Msg = ServiceActorMessage;
     type State = ServiceActorState;
-    type Arguments = Service;
+    type Arguments = ServiceSpec;
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Message>,
-        service: Service,
+        myself: ActorRef<ServiceActorMessage>,
+        service: ServiceSpec,
     ) -> Result<ServiceActorState, ActorProcessingErr> {
         crate::restarts(&service.name).increment(0);
         let run = ServiceRun::start(&service, myself);
         Ok(ServiceActorState {
             service,
             run,
-            activity: Activity::Running,
+            activity: ActorRunState::Running,
             backoff: Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY),
             restarts: 0,
         })
@@ -244,23 +244,25 @@ impl Actor for ServiceActor {
 
     async fn handle(
         &self,
-        myself: ActorRef<Message>,
-        message: Message,
+        myself: ActorRef<ServiceActorMessage>,
+        message: ServiceActorMessage,
         state: &mut ServiceActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            Message::Ended { has_panicked: true } => drop(myself.send_after(state.count_panic(), || Message::Restart)),
-            Message::Ended { has_panicked: false } => state.activity = Activity::Finished,
-            Message::Restart => state.restart(myself),
-            Message::InjectPanic => _ = state.run.signal.take().map(|signal| signal.send(InjectedPanic)),
-            Message::Inspect(inspect) => inspect.reply(state.status()),
+            ServiceActorMessage::Ended { has_panicked: true } => {
+                drop(myself.send_after(state.count_panic(), || ServiceActorMessage::Restart))
+            }
+            ServiceActorMessage::Ended { has_panicked: false } => state.activity = ActorRunState::Finished,
+            ServiceActorMessage::Restart => state.restart(myself),
+            ServiceActorMessage::InjectPanic => _ = state.run.signal.take().map(|signal| signal.send(InjectedPanic)),
+            ServiceActorMessage::Inspect(inspect) => inspect.reply(state.status()),
         }
         Ok(())
     }
 
     async fn post_stop(
         &self,
-        myself: ActorRef<Message>,
+        myself: ActorRef<ServiceActorMessage>,
         state: &mut ServiceActorState,
     ) -> Result<(), ActorProcessingErr> {
         let grace = state.service.grace;

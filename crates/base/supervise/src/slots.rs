@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Slots in two separate pools: the provider's, and that of all accounts. One account holds or waits for only its share
 /// of the second, so its backlog is never ahead of another account.
 #[derive(Debug)]
-pub struct Slots {
+pub struct AccountConcurrencyLimiter {
     provider: Arc<Semaphore>,
     accounts: Arc<Semaphore>,
     per_account: usize,
@@ -15,14 +15,14 @@ pub struct Slots {
     shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
-/// One of the [`Slots`]. Dropping it frees the slot.
+/// One of the [`AccountConcurrencyLimiter`]. Dropping it frees the slot.
 #[derive(Debug)]
-pub struct Slot {
+pub struct ConcurrencyPermit {
     _pool: OwnedSemaphorePermit,
     _share: Option<OwnedSemaphorePermit>,
 }
 
-impl Slots {
+impl AccountConcurrencyLimiter {
     /// Creates slots for the provider and for all accounts together, of which one account may hold `per_account`.
     #[must_use]
     pub fn new(provider: usize, accounts: usize, per_account: usize) -> Self {
@@ -31,20 +31,23 @@ impl Slots {
     }
 
     /// Waits for a slot of an account, or of the provider. Cancel-safe.
-    pub async fn acquire(&self, account: Option<&str>) -> Slot {
-        const NEVER_CLOSED: &str = "the semaphores are never closed";
+    pub async fn acquire(&self, account: Option<&str>) -> ConcurrencyPermit {
+        const SEMAPHORE_NEVER_CLOSED: &str = "the semaphores are never closed";
         let share = match account {
-            Some(account) => Some(self.share(account).acquire_owned().await.expect(NEVER_CLOSED)),
+            Some(account) => Some(self.share(account).acquire_owned().await.expect(SEMAPHORE_NEVER_CLOSED)),
             None => None,
         };
-        Slot { _pool: self.pool(account).acquire_owned().await.expect(NEVER_CLOSED), _share: share }
+        ConcurrencyPermit {
+            _pool: self.pool(account).acquire_owned().await.expect(SEMAPHORE_NEVER_CLOSED),
+            _share: share,
+        }
     }
 
     /// Takes a slot of an account, or of the provider, if one is free.
     #[must_use]
-    pub fn try_acquire(&self, account: Option<&str>) -> Option<Slot> {
+    pub fn try_acquire(&self, account: Option<&str>) -> Option<ConcurrencyPermit> {
         let share = account.map(|account| self.share(account).try_acquire_owned()).transpose().ok()?;
-        Some(Slot { _pool: self.pool(account).try_acquire_owned().ok()?, _share: share })
+        Some(ConcurrencyPermit { _pool: self.pool(account).try_acquire_owned().ok()?, _share: share })
     }
 
     /// The number of free slots in both pools.
@@ -76,7 +79,7 @@ mod tests {
 
     #[test]
     fn accounts_take_neither_each_others_share_nor_the_providers_slots() {
-        let slots = Slots::new(1, 3, 2);
+        let slots = AccountConcurrencyLimiter::new(1, 3, 2);
         let held = [Some("a"), Some("a"), Some("a"), Some("b"), Some("c"), None, None].map(|by| slots.try_acquire(by));
         assert_eq!(held.each_ref().map(Option::is_some), [true, true, false, true, false, true, false]);
         drop(held);
@@ -86,7 +89,7 @@ mod tests {
 
     #[test]
     fn backlog_of_one_account_is_not_ahead_of_another() {
-        let (slots, mut context) = (Slots::new(0, 1, 1), Context::from_waker(Waker::noop()));
+        let (slots, mut context) = (AccountConcurrencyLimiter::new(0, 1, 1), Context::from_waker(Waker::noop()));
         let held = slots.try_acquire(Some("a"));
         let mut waiting = ["a", "a", "b"].map(|account| Box::pin(slots.acquire(Some(account))));
         let mut poll = || waiting.each_mut().map(|slot| slot.as_mut().poll(&mut context).is_ready());

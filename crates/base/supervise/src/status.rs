@@ -9,7 +9,7 @@ pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// What an actor is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Activity {
+pub enum ActorRunState {
     /// It is running.
     Running,
     /// It has failed, and waits for its restart.
@@ -22,11 +22,11 @@ pub enum Activity {
 
 /// An actor of the tree, or all sibling actors of one name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Status {
+pub struct SupervisedActorStatus {
     /// The name, as in `tandem_actor_restarts_total`.
     pub name: String,
     /// What it is doing.
-    pub activity: Activity,
+    pub activity: ActorRunState,
     /// The number of siblings with this name.
     pub instances: u64,
     /// The number of unnamed actors that it supervises, such as calls.
@@ -36,11 +36,11 @@ pub struct Status {
     /// The length of its mailbox or input queue, if it reports one.
     pub queued: Option<u64>,
     /// Its named children, in starting order.
-    pub children: Vec<Status>,
+    pub children: Vec<SupervisedActorStatus>,
 }
 
-impl Status {
-    pub(crate) fn new(name: &str, activity: Activity) -> Self {
+impl SupervisedActorStatus {
+    pub(crate) fn new(name: &str, activity: ActorRunState) -> Self {
         let name = name.to_owned();
         Self { name, activity, instances: 1, workers: 0, restarts: 0, queued: None, children: Vec::new() }
     }
@@ -48,10 +48,10 @@ impl Status {
     /// The status of a supervisor or of any other actor that is no service.
     pub(crate) async fn of(name: &str, cell: &ActorCell, timeout: Duration) -> Self {
         if cell.is_message_type_of::<StatusRequest>() != Some(true) {
-            return Self { workers: cell.get_children().len() as u64, ..Self::new(name, Activity::Running) };
+            return Self { workers: cell.get_children().len() as u64, ..Self::new(name, ActorRunState::Running) };
         }
         let status = StatusRequest::ask(timeout, |inspect| drop(cell.send_message(inspect))).await;
-        Self { name: name.to_owned(), ..status.unwrap_or_else(|| Self::new(name, Activity::Unresponsive)) }
+        Self { name: name.to_owned(), ..status.unwrap_or_else(|| Self::new(name, ActorRunState::Unresponsive)) }
     }
 
     pub(crate) fn add_child(&mut self, child: Self) {
@@ -68,11 +68,11 @@ impl Status {
     }
 }
 
-/// A request for an actor's [`Status`], and the only message of a [`crate::Supervisor`].
-pub struct StatusRequest(oneshot::Sender<Status>, Duration);
+/// A request for an actor's [`SupervisedActorStatus`], and the only message of a [`crate::Supervisor`].
+pub struct StatusRequest(oneshot::Sender<SupervisedActorStatus>, Duration);
 
 impl StatusRequest {
-    pub(crate) async fn ask(timeout: Duration, send: impl FnOnce(Self)) -> Option<Status> {
+    pub(crate) async fn ask(timeout: Duration, send: impl FnOnce(Self)) -> Option<SupervisedActorStatus> {
         let (reply, status) = oneshot::channel();
         send(Self(reply, timeout));
         tokio::time::timeout(timeout, status).await.ok()?.ok()
@@ -83,7 +83,7 @@ impl StatusRequest {
         self.1 / 2
     }
 
-    pub(crate) fn reply(self, status: Status) {
+    pub(crate) fn reply(self, status: SupervisedActorStatus) {
         // The requester may have timed out.
         let _ = self.0.send(status);
     }

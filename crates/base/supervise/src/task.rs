@@ -7,9 +7,9 @@ use std::pin::Pin;
 use tokio::task::JoinHandle;
 
 /// A task that is aborted when this handle is dropped, and that reports its own exit.
-pub struct Task(JoinHandle<()>);
+pub struct AbortOnDropTask(JoinHandle<()>);
 
-impl Task {
+impl AbortOnDropTask {
     /// Runs `task` and calls `ended` with the exit reason: the task's result, or that it panicked.
     pub fn spawn(
         task: impl Future<Output = String> + Send + 'static,
@@ -37,7 +37,7 @@ impl Task {
     }
 }
 
-impl Drop for Task {
+impl Drop for AbortOnDropTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -76,19 +76,28 @@ pub async fn tasked(task: TaskFuture, supervisor: ActorCell) -> Result<ActorCell
 
 impl Actor for TaskActor {
     type Msg = TaskExit;
-    type State = Task;
+    type State = AbortOnDropTask;
     type Arguments = TaskFuture;
 
-    async fn pre_start(&self, myself: ActorRef<TaskExit>, task: TaskFuture) -> Result<Task, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<TaskExit>,
+        task: TaskFuture,
+    ) -> Result<AbortOnDropTask, ActorProcessingErr> {
         // The actor may be stopping already.
-        Ok(Task::spawn(task, move |why| drop(myself.cast(TaskExit(why)))))
+        Ok(AbortOnDropTask::spawn(task, move |why| drop(myself.cast(TaskExit(why)))))
     }
 
-    async fn handle(&self, _: ActorRef<TaskExit>, ended: TaskExit, _: &mut Task) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        _: ActorRef<TaskExit>,
+        ended: TaskExit,
+        _: &mut AbortOnDropTask,
+    ) -> Result<(), ActorProcessingErr> {
         Err(ended.0.into())
     }
 
-    async fn post_stop(&self, _: ActorRef<TaskExit>, task: &mut Task) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<TaskExit>, task: &mut AbortOnDropTask) -> Result<(), ActorProcessingErr> {
         task.stop().await;
         Ok(())
     }
@@ -108,7 +117,7 @@ mod tests {
         let (notify, mut hears) = mpsc::channel(4);
         let spawn = |task: TaskFuture| {
             let notify = notify.clone();
-            Task::spawn(task, move |why| notify.try_send(why).expect("somebody hears"))
+            AbortOnDropTask::spawn(task, move |why| notify.try_send(why).expect("somebody hears"))
         };
         let tasks = [
             spawn(Box::pin(async { "no socket".to_owned() })),

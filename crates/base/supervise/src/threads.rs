@@ -6,26 +6,26 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 /// A simulation's replacement for threads.
-pub trait Threads: Sync {
-    /// Starts `work`, which may call [`Threads::wait`].
+pub trait SimulatedThreads: Sync {
+    /// Starts `work`, which may call [`SimulatedThreads::wait`].
     fn start(&self, work: Box<dyn FnOnce() + Send>);
 
     /// Suspends the calling work until `future` is complete.
     fn wait(&self, future: Pin<&mut dyn Future<Output = ()>>);
 }
 
-static SIMULATED_THREADS: OnceLock<&dyn Threads> = OnceLock::new();
+static SIMULATED_THREADS: OnceLock<&dyn SimulatedThreads> = OnceLock::new();
 
 /// Runs the threads of all services on `threads`, and [`blocking`] work inline. Only the first call has an effect.
-pub fn simulate_threads(threads: &'static dyn Threads) {
+pub fn simulate_threads(threads: &'static dyn SimulatedThreads) {
     let _ = SIMULATED_THREADS.set(threads);
 }
 
-static ON_START: OnceLock<fn()> = OnceLock::new();
+static THREAD_START_HOOK: OnceLock<fn()> = OnceLock::new();
 
 /// Makes the thread of each service call `prepare` before its work. Only the first call has an effect.
 pub fn on_thread_start(prepare: fn()) {
-    let _ = ON_START.set(prepare);
+    let _ = THREAD_START_HOOK.set(prepare);
 }
 
 pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
@@ -33,7 +33,7 @@ pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
         return threads.start(Box::new(work));
     }
     let run = || {
-        if let Some(prepare) = ON_START.get() {
+        if let Some(prepare) = THREAD_START_HOOK.get() {
             prepare();
         }
         work();

@@ -1,31 +1,31 @@
 //! The top of a node's supervision tree: its services, and the supervisor of the call path beside them.
 
-use crate::service::{Message, Service, ServiceActor};
-use crate::status::{STATUS_TIMEOUT, Status, StatusRequest};
+use crate::service::{ServiceActor, ServiceActorMessage, ServiceSpec};
+use crate::status::{STATUS_TIMEOUT, StatusRequest, SupervisedActorStatus};
 use arc_swap::ArcSwap;
 use ractor::{Actor, ActorCell, ActorRef};
 use std::sync::Arc;
 
 /// A handle to the top-level actors of one node. They fail and restart independently of each other.
 #[derive(Clone, Default)]
-pub struct Tree(Arc<ArcSwap<Vec<Branch>>>);
+pub struct Tree(Arc<ArcSwap<Vec<TopLevelActor>>>);
 
 #[derive(Clone)]
-enum Branch {
-    Service(ActorRef<Message>),
+enum TopLevelActor {
+    Service(ActorRef<ServiceActorMessage>),
     Supervisor(&'static str, ActorCell),
 }
 
 /// Services that were started together. Dropping the group leaves them running.
-pub struct ServiceGroup(Vec<ActorRef<Message>>);
+pub struct ServiceGroup(Vec<ActorRef<ServiceActorMessage>>);
 
 impl Tree {
     /// Starts services in order.
-    pub async fn start(&self, services: Vec<Service>) -> ServiceGroup {
+    pub async fn start(&self, services: Vec<ServiceSpec>) -> ServiceGroup {
         let mut actors = Vec::new();
         for service in services {
             let (actor, _) = Actor::spawn(None, ServiceActor, service).await.expect("its `pre_start` cannot fail");
-            self.add(&Branch::Service(actor.clone()));
+            self.add(&TopLevelActor::Service(actor.clone()));
             actors.push(actor);
         }
         ServiceGroup(actors)
@@ -33,22 +33,27 @@ impl Tree {
 
     /// Adds a running supervisor. The caller stops it, and handles its failure.
     pub fn attach(&self, name: &'static str, supervisor: ActorCell) {
-        self.add(&Branch::Supervisor(name, supervisor));
+        self.add(&TopLevelActor::Supervisor(name, supervisor));
     }
 
-    fn add(&self, branch: &Branch) {
+    fn add(&self, branch: &TopLevelActor) {
         self.0.rcu(|branches| branches.iter().chain([branch]).cloned().collect::<Vec<_>>());
     }
 
     /// The top-level actors in starting order, without the services that were stopped.
-    pub async fn status(&self) -> Vec<Status> {
+    pub async fn status(&self) -> Vec<SupervisedActorStatus> {
         let mut all = Vec::new();
         for branch in self.0.load_full().iter() {
             all.extend(match branch {
-                Branch::Service(actor) => {
-                    StatusRequest::ask(STATUS_TIMEOUT, |inspect| drop(actor.cast(Message::Inspect(inspect)))).await
+                TopLevelActor::Service(actor) => {
+                    StatusRequest::ask(STATUS_TIMEOUT, |inspect| {
+                        drop(actor.cast(ServiceActorMessage::Inspect(inspect)))
+                    })
+                    .await
                 }
-                Branch::Supervisor(name, cell) => Some(Status::of(name, cell, STATUS_TIMEOUT).await),
+                TopLevelActor::Supervisor(name, cell) => {
+                    Some(SupervisedActorStatus::of(name, cell, STATUS_TIMEOUT).await)
+                }
             });
         }
         all
@@ -57,8 +62,8 @@ impl Tree {
     /// For tests: makes every running service panic, a task at its current `await` and a thread at its next sleep.
     pub fn inject_panics(&self) {
         for branch in self.0.load().iter() {
-            if let Branch::Service(actor) = branch {
-                let _ = actor.cast(Message::InjectPanic);
+            if let TopLevelActor::Service(actor) = branch {
+                let _ = actor.cast(ServiceActorMessage::InjectPanic);
             }
         }
     }

@@ -14,7 +14,7 @@ const PANIC_PAUSE: Duration = Duration::from_millis(100);
 static WORKER_FAILURES: Mutex<BTreeMap<&str, u64>> = Mutex::new(BTreeMap::new());
 
 /// Counts a failure in `tandem_actor_restarts_total{actor=kind}`, and in the status of the actor that
-/// [declares](crate::Child::with_workers) this kind or of the service with this name.
+/// [declares](crate::ChildSpec::with_workers) this kind or of the service with this name.
 pub fn worker_failed(kind: &'static str) {
     crate::restarts(kind).increment(1);
     *WORKER_FAILURES.lock().unwrap_or_else(PoisonError::into_inner).entry(kind).or_default() += 1;
@@ -44,18 +44,19 @@ pub async fn catch_panic<T>(kind: &'static str, task: impl Future<Output = T>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Child, Status, Strategy, Supervisor, SupervisorSpec, tasked};
+    use crate::{ChildSpec, RestartStrategy, SupervisedActorStatus, Supervisor, SupervisorSpec, tasked};
     use ractor::Actor;
 
     #[tokio::test(start_paused = true)]
     async fn the_status_of_an_actor_has_its_queue_and_the_panics_of_its_workers() {
-        let child = Child::new("owner", |up| tasked(Box::pin(std::future::pending()), up));
+        let child = ChildSpec::new("owner", |up| tasked(Box::pin(std::future::pending()), up));
         let children = vec![child.with_workers(&["errand"]).with_queue(|| 7)];
-        let plan = SupervisorSpec { name: "top", strategy: Strategy::OneForOne, children };
+        let plan = SupervisorSpec { name: "top", strategy: RestartStrategy::OneForOne, children };
         let (top, _) = Actor::spawn(None, Supervisor, plan).await.unwrap();
         assert_eq!(catch_panic("errand", async { 1 }).await, Some(1));
         assert_eq!(catch_panic("errand", async { panic!("a bug") }).await, None::<()>);
-        let owner = Status::of("top", &top.get_cell(), crate::status::STATUS_TIMEOUT).await.children.remove(0);
+        let owner =
+            SupervisedActorStatus::of("top", &top.get_cell(), crate::status::STATUS_TIMEOUT).await.children.remove(0);
         assert_eq!((owner.restarts, owner.queued), (1, Some(7)));
     }
 }

@@ -2,15 +2,15 @@
 
 use crate::destination::is_international;
 use crate::incident::Incident;
-use crate::leg::Leg;
+use crate::leg::MonitoredLeg;
 use schema::{FraudAction, Name, Prefix, Tables};
 use std::collections::BTreeMap;
 
 /// The enforced incidents by account.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct BlockIndex(BTreeMap<Name, Vec<Incident>>);
+pub struct BlockingIncidentIndex(BTreeMap<Name, Vec<Incident>>);
 
-impl BlockIndex {
+impl BlockingIncidentIndex {
     pub(crate) fn of<'i>(incidents: impl Iterator<Item = &'i Incident>) -> Self {
         let mut blocks = Self::default();
         for incident in incidents.filter(|incident| incident.is_enforced()) {
@@ -35,8 +35,8 @@ impl BlockIndex {
         })
     }
 
-    /// The incident that forbids all [high-risk](Leg::is_high_risk) calls of `account`, so that a thief cannot move on
-    /// to the next destination.
+    /// The incident that forbids all [high-risk](MonitoredLeg::is_high_risk) calls of `account`, so that a thief cannot
+    /// move on to the next destination.
     #[must_use]
     pub fn blocking_high_risk(&self, account: &str) -> Option<&Incident> {
         self.0.get(account)?.iter().find(|incident| incident.is_active(FraudAction::Block))
@@ -44,7 +44,7 @@ impl BlockIndex {
 
     /// Whether an incident requires the call of this leg to be ended.
     #[must_use]
-    pub fn ends(&self, tables: &Tables, leg: &Leg) -> bool {
+    pub fn ends(&self, tables: &Tables, leg: &MonitoredLeg) -> bool {
         let Some((incidents, account)) = self.0.get(&leg.account).zip(tables.accounts().get(&leg.account)) else {
             return false;
         };

@@ -1,6 +1,6 @@
 //! The detectors. They see only high-risk calls, so domestic and cheap traffic of any volume or pattern is ignored.
 
-use crate::history::{History, LocalTime};
+use crate::history::{AccountRiskHistory, LocalTime};
 use crate::leg::{COSTLY_POINTS_PER_MINUTE, by_the_minute};
 use crate::usage::Usage;
 use ledger::credit::Money;
@@ -8,23 +8,23 @@ use schema::{Account, Detector, Prefix};
 use std::collections::BTreeSet;
 
 /// The hourly risk score that any account may reach. A minute counts as at most one point here.
-const HOURLY_SCORE_LIMIT: u64 = 75;
+const HOURLY_RISK_SCORE_LIMIT: u64 = 75;
 /// The hourly points of costly calls that any account may reach. It allows for a long call to a satellite phone.
-const COSTLY_SCORE_LIMIT: u64 = 150;
+const HOURLY_COSTLY_SCORE_LIMIT: u64 = 150;
 /// The same while [`MIN_CONCURRENT_COSTLY_CALLS`] costly calls are up, which honest callers hardly ever have.
 const CONCURRENT_COSTLY_SCORE_LIMIT: u64 = 30;
 const MIN_CONCURRENT_COSTLY_CALLS: u64 = 3;
 /// The concurrent high-risk calls that any account may have.
 const HIGH_RISK_CHANNEL_LIMIT: u64 = 8;
 /// The high-risk calls per hour that a new account may place.
-const HOURLY_CALL_LIMIT: u64 = 150;
+const HOURLY_HIGH_RISK_CALL_LIMIT: u64 = 150;
 /// How many times its usual score an account may reach, which leaves room for holidays.
-const SCORE_GROWTH_FACTOR: u64 = 5;
+const MAX_USUAL_SCORE_MULTIPLE: u64 = 5;
 /// The most different numbers that may be dialled within a range of [`SEQUENTIAL_RANGE_SIZE`] numbers.
 const MAX_SEQUENTIAL_NUMBERS: u64 = 20;
 const SEQUENTIAL_RANGE_SIZE: u64 = 100;
 /// The most short calls to premium numbers per hour, if they are the majority.
-const SHORT_CALL_LIMIT: u64 = 30;
+const HOURLY_SHORT_PREMIUM_CALL_LIMIT: u64 = 30;
 
 /// The last hour's calls to one high-risk destination.
 pub(crate) struct DestinationUsage {
@@ -47,9 +47,9 @@ impl DestinationUsage {
 }
 
 /// What the detectors know about an account.
-pub(crate) struct Evidence<'a> {
+pub(crate) struct DetectorInput<'a> {
     pub(crate) account: &'a Account,
-    pub(crate) history: &'a History,
+    pub(crate) history: &'a AccountRiskHistory,
     pub(crate) time: LocalTime,
     pub(crate) destinations: Vec<DestinationUsage>,
     /// The recently dialled high-risk numbers.
@@ -71,7 +71,7 @@ struct UsageTotal {
 }
 
 /// The first detector that matches, with the destinations of all that do.
-pub(crate) fn run(evidence: &Evidence<'_>) -> Option<(Detector, DetectorMatch)> {
+pub(crate) fn run(evidence: &DetectorInput<'_>) -> Option<(Detector, DetectorMatch)> {
     let ignored = evidence.account.fraud.as_ref().map_or(&[][..], |fraud| &fraud.ignore);
     let detectors = Detector::WORDS.iter().filter_map(|word| Detector::of_word(word));
     let mut hits = detectors.filter(|one| !ignored.contains(one)).filter_map(|one| Some((one, evidence.test(one)?)));
@@ -85,7 +85,7 @@ pub(crate) fn points(score: Money) -> u64 {
     u64::try_from(score.0).unwrap_or(0).div_ceil(1_000_000)
 }
 
-impl Evidence<'_> {
+impl DetectorInput<'_> {
     fn test(&self, detector: Detector) -> Option<DetectorMatch> {
         let (history, time) = (self.history, self.time);
         match (detector, history.is_established(time)) {
@@ -94,7 +94,7 @@ impl Evidence<'_> {
                 let what = self
                     .volume(&total, 0, 1)
                     .or_else(|| self.cost(&total, 0))
-                    .or_else(|| self.over("calls in the last hour", total.usage.calls, HOURLY_CALL_LIMIT))?;
+                    .or_else(|| self.over("calls in the last hour", total.usage.calls, HOURLY_HIGH_RISK_CALL_LIMIT))?;
                 Some(total.hit(format!("no history of high-risk calls: {what}")))
             }
             (Detector::NewDestination, true) => {
@@ -105,8 +105,8 @@ impl Evidence<'_> {
             }
             (Detector::UnusualHours, true) => {
                 let total = self.total(|_| true);
-                let cost = || self.cost(&total, history.usual_costly(time).saturating_mul(SCORE_GROWTH_FACTOR));
-                let what = self.volume(&total, history.usual(time), SCORE_GROWTH_FACTOR).or_else(cost)?;
+                let cost = || self.cost(&total, history.usual_costly(time).saturating_mul(MAX_USUAL_SCORE_MULTIPLE));
+                let what = self.volume(&total, history.usual(time), MAX_USUAL_SCORE_MULTIPLE).or_else(cost)?;
                 let day = if time.is_weekend { "at the weekend" } else { "on a weekday" };
                 Some(total.hit(format!("unusual for {:02}:00 {day}: {what}", time.hour)))
             }
@@ -114,7 +114,7 @@ impl Evidence<'_> {
             (Detector::ShortCalls, _) => {
                 let total = self.total(|destination| destination.is_premium);
                 let Usage { calls, short_calls, .. } = total.usage;
-                let what = self.over("short calls in the last hour", short_calls, SHORT_CALL_LIMIT)?;
+                let what = self.over("short calls in the last hour", short_calls, HOURLY_SHORT_PREMIUM_CALL_LIMIT)?;
                 (short_calls > calls / 2).then(|| total.hit(format!("premium numbers: {what}")))
             }
             (Detector::NewAccount, true) | (Detector::NewDestination | Detector::UnusualHours, false) => None,
@@ -144,7 +144,7 @@ impl Evidence<'_> {
         // A call at the lowest high-risk price scores 12 points per hour.
         let concurrent = self.over("concurrent calls", total.channels, HIGH_RISK_CHANNEL_LIMIT + allowed / 12);
         concurrent.or_else(|| {
-            self.over("risk points in the last hour", points(total.capped_score), HOURLY_SCORE_LIMIT + allowed)
+            self.over("risk points in the last hour", points(total.capped_score), HOURLY_RISK_SCORE_LIMIT + allowed)
         })
     }
 
@@ -154,7 +154,7 @@ impl Evidence<'_> {
         let most = if costly.channels >= MIN_CONCURRENT_COSTLY_CALLS {
             CONCURRENT_COSTLY_SCORE_LIMIT
         } else {
-            COSTLY_SCORE_LIMIT
+            HOURLY_COSTLY_SCORE_LIMIT
         };
         let unit = "risk points of costly calls in the last hour";
         self.over(unit, points(costly.usage.score), most.saturating_add(allowed))

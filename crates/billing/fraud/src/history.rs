@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 /// The days after its first high-risk call during which an account has absolute thresholds.
 const LEARNING_DAYS: i64 = 14;
 /// The days after which an unused hour or destination is forgotten.
-const RETENTION_DAYS: i64 = 90;
+const HISTORY_RETENTION_DAYS: i64 = 90;
 /// On how many earlier days a destination must have been called to be familiar.
-const FAMILIAR_DAYS: u32 = 3;
+const MIN_FAMILIAR_DESTINATION_DAYS: u32 = 3;
 /// The leading digits that identify a destination in the history.
 const DESTINATION_DIGITS: usize = 4;
 /// The most destinations per account. Further ones stay unfamiliar.
-const MAX_DESTINATIONS: usize = 2000;
+const MAX_HISTORY_DESTINATIONS: usize = 2000;
 
 /// A time in an account's time zone.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl LocalTime {
 
 /// The highest hourly risk score at one hour of the day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct HourlyPeak {
+struct HourlyPeakScore {
     /// The last day with calls at this hour, and the score on that day.
     day: i64,
     latest: u64,
@@ -57,18 +57,18 @@ struct HourlyPeak {
     earlier: u64,
 }
 
-impl HourlyPeak {
+impl HourlyPeakScore {
     /// The peak before `day`. Older peaks lose a twentieth with each day that has calls at this hour.
     fn before(self, day: i64) -> u64 {
         match day - self.day {
             ..=0 => self.earlier,
-            1..=RETENTION_DAYS => self.latest.max(self.earlier - self.earlier / 20),
+            1..=HISTORY_RETENTION_DAYS => self.latest.max(self.earlier - self.earlier / 20),
             _ => 0,
         }
     }
 }
 
-/// On how many days a destination was called, up to one more than [`FAMILIAR_DAYS`].
+/// On how many days a destination was called, up to one more than [`MIN_FAMILIAR_DESTINATION_DAYS`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct DestinationHistory {
     days: u32,
@@ -78,17 +78,17 @@ struct DestinationHistory {
 /// When and where an account usually places high-risk calls.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct History {
+pub struct AccountRiskHistory {
     first_day: Option<i64>,
     /// The scores with at most one point per minute.
-    hours: BTreeMap<u8, HourlyPeak>,
+    hours: BTreeMap<u8, HourlyPeakScore>,
     /// The full scores of costly calls.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    costly_hours: BTreeMap<u8, HourlyPeak>,
+    costly_hours: BTreeMap<u8, HourlyPeakScore>,
     destinations: BTreeMap<Prefix, DestinationHistory>,
 }
 
-impl History {
+impl AccountRiskHistory {
     /// Records the capped and the `costly` risk score, and the destinations of the last hour.
     pub(crate) fn learn(
         &mut self,
@@ -103,12 +103,12 @@ impl History {
         if costly > 0 {
             record(&mut self.costly_hours, time, costly);
         }
-        self.destinations.retain(|_, seen| day - seen.last <= RETENTION_DAYS);
+        self.destinations.retain(|_, seen| day - seen.last <= HISTORY_RETENTION_DAYS);
         for key in destinations.map(key) {
-            if self.destinations.len() < MAX_DESTINATIONS || self.destinations.contains_key(&key) {
+            if self.destinations.len() < MAX_HISTORY_DESTINATIONS || self.destinations.contains_key(&key) {
                 let seen = self.destinations.entry(key).or_insert(DestinationHistory { days: 1, last: day });
                 *seen = DestinationHistory {
-                    days: (seen.days + u32::from(seen.last < day)).min(FAMILIAR_DAYS + 1),
+                    days: (seen.days + u32::from(seen.last < day)).min(MIN_FAMILIAR_DESTINATION_DAYS + 1),
                     last: day,
                 };
             }
@@ -124,7 +124,7 @@ impl History {
         around(&self.hours, time)
     }
 
-    /// Like [`History::usual`], for costly calls.
+    /// Like [`AccountRiskHistory::usual`], for costly calls.
     pub(crate) fn usual_costly(&self, time: LocalTime) -> u64 {
         around(&self.costly_hours, time)
     }
@@ -137,19 +137,19 @@ impl History {
     pub(crate) fn is_familiar(&self, time: LocalTime, destination: Prefix) -> bool {
         self.destinations.get(&key(destination)).is_some_and(|seen| {
             let earlier_days = seen.days.saturating_sub(u32::from(seen.last >= time.day));
-            earlier_days >= FAMILIAR_DAYS && time.day - seen.last <= RETENTION_DAYS
+            earlier_days >= MIN_FAMILIAR_DESTINATION_DAYS && time.day - seen.last <= HISTORY_RETENTION_DAYS
         })
     }
 }
 
-fn record(hours: &mut BTreeMap<u8, HourlyPeak>, time: LocalTime, score: u64) {
+fn record(hours: &mut BTreeMap<u8, HourlyPeakScore>, time: LocalTime, score: u64) {
     let day = time.day;
-    let peak = hours.entry(time.slot(0)).or_insert(HourlyPeak { day, latest: 0, earlier: 0 });
+    let peak = hours.entry(time.slot(0)).or_insert(HourlyPeakScore { day, latest: 0, earlier: 0 });
     let latest = if peak.day < day { score } else { peak.latest.max(score) };
-    *peak = HourlyPeak { day, latest, earlier: peak.before(day) };
+    *peak = HourlyPeakScore { day, latest, earlier: peak.before(day) };
 }
 
-fn around(hours: &BTreeMap<u8, HourlyPeak>, time: LocalTime) -> u64 {
+fn around(hours: &BTreeMap<u8, HourlyPeakScore>, time: LocalTime) -> u64 {
     let peaks = [23, 0, 1].into_iter().filter_map(|later| hours.get(&time.slot(later)));
     peaks.map(|peak| peak.before(time.day)).max().unwrap_or(0)
 }

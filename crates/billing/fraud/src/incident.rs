@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of destinations beyond which further ones are widened to three digits, which bounds the list.
-const MAX_EXACT_DESTINATIONS: usize = 200;
+const MAX_EXACT_INCIDENT_DESTINATIONS: usize = 200;
 
 /// What opened an incident.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Rule {
+pub enum IncidentTrigger {
     /// The account exceeded a limit for this destination group.
     Limit(Name),
     /// A detector matched the account's high-risk calls.
     Detector(Detector),
 }
 
-impl Rule {
+impl IncidentTrigger {
     /// `limit`, or the name of the detector.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
@@ -45,7 +45,7 @@ pub struct Finding {
     /// The account that pays for the calls.
     pub account: Name,
     /// The limit or detector.
-    pub rule: Rule,
+    pub rule: IncidentTrigger,
     /// The measured value and its threshold, as a sentence for the operator.
     pub reason: String,
     /// For a limit, its value and unit, such as `20 concurrent calls`. `None` for a detector, and before inter-node
@@ -127,7 +127,7 @@ impl Incident {
     pub(crate) fn extend(&mut self, destinations: &BTreeSet<Prefix>, actions: &[FraudAction], at: Wall) {
         for destination in destinations {
             if !self.lists(*destination) {
-                let is_full = self.finding.destinations.len() >= MAX_EXACT_DESTINATIONS;
+                let is_full = self.finding.destinations.len() >= MAX_EXACT_INCIDENT_DESTINATIONS;
                 self.finding.destinations.insert(if is_full { destination.first(3) } else { *destination });
             }
         }

@@ -28,7 +28,7 @@ pub struct LegClass {
 
 /// An outbound call leg that fraud control counts.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Leg {
+pub struct MonitoredLeg {
     /// The account that pays for the leg.
     pub account: Name,
     /// The called number, in international form.
@@ -36,19 +36,19 @@ pub struct Leg {
     pub(crate) class: LegClass,
     /// The tariff that counts as spend, and the exchange rate from its currency to the account's.
     tariff: Option<(Tariff, Decimal)>,
-    risk: Risk,
+    risk: LegRiskScoring,
 }
 
 /// How a leg adds to the risk score.
 #[derive(Clone, PartialEq, Debug)]
-enum Risk {
+enum LegRiskScoring {
     /// By its talk time; zero unless the destination is high-risk.
     PerMinute(Money),
     /// A costly leg adds what is billed, with connect fee and increments: its tariff, and the points per unit.
     Billed(Box<(Tariff, Decimal)>),
 }
 
-impl Leg {
+impl MonitoredLeg {
     /// Classifies a leg to the international `number` at the rates of `deal`. `None` for an ordinary leg, which is not
     /// counted.
     #[must_use]
@@ -82,10 +82,10 @@ impl Leg {
         let worth =
             |tariff: &Tariff| approximate_rate(tables, tariff.currency, account.currency, at).unwrap_or(Decimal::ONE);
         let risk = match cost {
-            _ if destination.is_none() => Risk::PerMinute(Money::ZERO),
-            None => Risk::PerMinute(COSTLY_POINTS_PER_MINUTE),
-            Some(cost) if cost.is_costly() => Risk::Billed(Box::new((*cost.tariff, cost.points_per_unit))),
-            Some(cost) => Risk::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE_MINUTE_PRICE))),
+            _ if destination.is_none() => LegRiskScoring::PerMinute(Money::ZERO),
+            None => LegRiskScoring::PerMinute(COSTLY_POINTS_PER_MINUTE),
+            Some(cost) if cost.is_costly() => LegRiskScoring::Billed(Box::new((*cost.tariff, cost.points_per_unit))),
+            Some(cost) => LegRiskScoring::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE_MINUTE_PRICE))),
         };
         Some(Self {
             account: account.name.clone(),
@@ -110,8 +110,8 @@ impl Leg {
     /// The risk score of the leg after this many milliseconds.
     pub(crate) fn score(&self, duration_ms: u64) -> Money {
         match &self.risk {
-            Risk::PerMinute(weight) => by_the_minute(*weight, duration_ms),
-            Risk::Billed(tariff) => billed(tariff, duration_ms),
+            LegRiskScoring::PerMinute(weight) => by_the_minute(*weight, duration_ms),
+            LegRiskScoring::Billed(tariff) => billed(tariff, duration_ms),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Follows the counted legs of one node, and reports what they add while they are up.
 
-use crate::leg::{Leg, LegClass};
+use crate::leg::{LegClass, MonitoredLeg};
 use crate::usage::Usage;
 use primitives::clock::Instant;
 use schema::{Name, Prefix};
@@ -13,33 +13,33 @@ const SHORT_CALL_DURATION: Duration = Duration::from_secs(15);
 /// How long a node's count of concurrent calls stays valid without a new report.
 pub(crate) const CHANNEL_COUNT_TTL: Duration = Duration::from_secs(3);
 /// The most high-risk numbers per account in one report, and in the sequential dialling detector.
-pub(crate) const MAX_TRACKED_NUMBERS: usize = 256;
+pub(crate) const MAX_RISKY_NUMBERS_PER_ACCOUNT: usize = 256;
 
 /// An event in the life of a counted leg.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Observation {
+pub enum LegEvent {
     /// The leg is being set up.
-    Attempted(Box<Leg>),
+    Attempted(Box<MonitoredLeg>),
     /// The leg was answered.
     Answered,
     /// The leg has lasted this long on another node or in another call, where that part was counted.
-    Resumed(Box<Leg>, Duration),
+    Resumed(Box<MonitoredLeg>, Duration),
     /// The answered leg, which has lasted this long, also carries these charges from before a transfer or forward.
-    Continued(Vec<Leg>, Duration),
+    Continued(Vec<MonitoredLeg>, Duration),
     /// The leg has ended, after this much talk time.
     Ended(Duration),
 }
 
 /// What one account's calls on one node have added since that node's previous report.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Activity {
+pub struct AccountActivityReport {
     pub(crate) account: Name,
     pub(crate) counts: Vec<ClassUsage>,
     /// The high-risk numbers that were dialled.
     pub(crate) numbers: Vec<Prefix>,
 }
 
-impl Activity {
+impl AccountActivityReport {
     /// The number of entries, which determines the size of the encoded report.
     #[must_use]
     pub const fn entries(&self) -> usize {
@@ -57,7 +57,7 @@ pub(crate) struct ClassUsage {
 
 #[derive(Debug)]
 struct ActiveLeg {
-    leg: Box<Leg>,
+    leg: Box<MonitoredLeg>,
     /// When this node saw the answer, and the talk time before that.
     answered: Option<(Instant, Duration)>,
     reported_ms: u64,
@@ -80,50 +80,51 @@ struct PendingActivity {
     numbers: Vec<Prefix>,
 }
 
-/// The counted legs of one node, by call, attempt number and charge, of which 0 is the leg's own. `C` identifies a call.
+/// The counted legs of one node, by call, attempt number and charge, of which 0 is the leg's own. `C` identifies a
+/// call.
 #[derive(Debug)]
-pub struct Meter<C> {
+pub struct LegUsageMeter<C> {
     legs: BTreeMap<(C, u32, usize), ActiveLeg>,
     pending: BTreeMap<Name, PendingActivity>,
 }
 
-impl<C> Default for Meter<C> {
+impl<C> Default for LegUsageMeter<C> {
     fn default() -> Self {
         Self { legs: BTreeMap::new(), pending: BTreeMap::new() }
     }
 }
 
-impl<C: Copy + Ord> Meter<C> {
+impl<C: Copy + Ord> LegUsageMeter<C> {
     /// Records an event of a leg. Events of legs that are not counted are ignored.
-    pub fn observe(&mut self, now: Instant, (call, attempt): (C, u32), observation: Observation) {
+    pub fn observe(&mut self, now: Instant, (call, attempt): (C, u32), observation: LegEvent) {
         let key = (call, attempt, 0);
         let resumed = |leg, talked| ActiveLeg { leg, answered: Some((now, talked)), reported_ms: millis(talked) };
         match observation {
-            Observation::Attempted(leg) => {
+            LegEvent::Attempted(leg) => {
                 let mut earlier = self.legs.range((call, 0, 0)..=(call, u32::MAX, 0));
                 let is_failover = earlier.any(|(_, live)| live.answered.is_none() && live.leg.number == leg.number);
                 if !is_failover {
                     let pending = add(&mut self.pending, &leg, Usage { calls: 1, ..Usage::default() }, 0);
-                    if leg.class.destination.is_some() && pending.numbers.len() < MAX_TRACKED_NUMBERS {
+                    if leg.class.destination.is_some() && pending.numbers.len() < MAX_RISKY_NUMBERS_PER_ACCOUNT {
                         pending.numbers.push(leg.number);
                     }
                 }
                 self.legs.insert(key, ActiveLeg { leg, answered: None, reported_ms: 0 });
             }
-            Observation::Answered => {
+            LegEvent::Answered => {
                 if let Some(live) = self.legs.get_mut(&key) {
                     live.answered.get_or_insert((now, Duration::ZERO));
                 }
             }
-            Observation::Resumed(leg, talked) => {
+            LegEvent::Resumed(leg, talked) => {
                 self.legs.entry(key).or_insert_with(|| resumed(leg, talked));
             }
-            Observation::Continued(legs, talked) => {
+            LegEvent::Continued(legs, talked) => {
                 for (leg, charge) in legs.into_iter().zip(1..) {
                     self.legs.entry((call, attempt, charge)).or_insert_with(|| resumed(Box::new(leg), talked));
                 }
             }
-            Observation::Ended(talked) => {
+            LegEvent::Ended(talked) => {
                 let keys: Vec<_> = self.legs.range(key..=(call, attempt, usize::MAX)).map(|(key, _)| *key).collect();
                 for ended in keys {
                     let Some(mut live) = self.legs.remove(&ended).filter(|live| live.answered.is_some()) else {
@@ -145,12 +146,12 @@ impl<C: Copy + Ord> Meter<C> {
     }
 
     /// The legs that are being set up or are up.
-    pub fn legs(&self) -> impl Iterator<Item = (C, &Leg)> {
+    pub fn legs(&self) -> impl Iterator<Item = (C, &MonitoredLeg)> {
         self.legs.iter().map(|((call, ..), live)| (*call, &*live.leg))
     }
 
     /// The activity since the previous report, including the running cost of the legs that are up.
-    pub fn report(&mut self, now: Instant) -> Vec<Activity> {
+    pub fn report(&mut self, now: Instant) -> Vec<AccountActivityReport> {
         for live in self.legs.values_mut() {
             let Some((since, before)) = live.answered else { continue };
             let usage = live.advance(before + now.since(since));
@@ -160,7 +161,7 @@ impl<C: Copy + Ord> Meter<C> {
         }
         let activity = |(account, PendingActivity { counts, numbers }): (Name, PendingActivity)| {
             let counts = counts.into_iter().map(|(class, (usage, channels))| ClassUsage { class, usage, channels });
-            Activity { account, counts: counts.collect(), numbers }
+            AccountActivityReport { account, counts: counts.collect(), numbers }
         };
         std::mem::take(&mut self.pending).into_iter().map(activity).collect()
     }
@@ -168,7 +169,7 @@ impl<C: Copy + Ord> Meter<C> {
 
 fn add<'p>(
     all: &'p mut BTreeMap<Name, PendingActivity>,
-    leg: &Leg,
+    leg: &MonitoredLeg,
     usage: Usage,
     channels: u32,
 ) -> &'p mut PendingActivity {

@@ -1,11 +1,11 @@
 //! Adds up the activity of all nodes per account, and checks it against the account's limits and the detectors.
 
-use crate::detectors::{self, DestinationUsage, Evidence};
-use crate::history::{History, LocalTime};
-use crate::incident::{Finding, Rule};
+use crate::detectors::{self, DestinationUsage, DetectorInput};
+use crate::history::{AccountRiskHistory, LocalTime};
+use crate::incident::{Finding, IncidentTrigger};
 use crate::leg::LegClass;
-use crate::meter::{Activity, CHANNEL_COUNT_TTL, ClassUsage, MAX_TRACKED_NUMBERS};
-use crate::store::{Change, Store};
+use crate::meter::{AccountActivityReport, CHANNEL_COUNT_TTL, ClassUsage, MAX_RISKY_NUMBERS_PER_ACCOUNT};
+use crate::store::{IncidentAndHistoryStore, StoreChange};
 use crate::usage::UsageWindow;
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now};
@@ -15,9 +15,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// How long a dialled number counts towards sequential dialling.
-const SEQUENCE_SPAN: Duration = Duration::from_secs(15 * 60);
+const SEQUENTIAL_DIALLING_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// The number of destinations per account beyond which further ones are widened to three digits.
-const MAX_EXACT_DESTINATIONS: usize = 1000;
+const MAX_EXACT_ACCOUNT_DESTINATIONS: usize = 1000;
 
 /// One account's recent calls on all nodes.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl AccountCounters {
         self.groups.retain(|_, window| window.expire(now));
         self.destinations.retain(|_, window| window.expire(now));
         self.nodes.retain(|_, (at, _)| now.since(*at) <= CHANNEL_COUNT_TTL);
-        self.numbers.retain(|(at, _)| now.since(*at) <= SEQUENCE_SPAN);
+        self.numbers.retain(|(at, _)| now.since(*at) <= SEQUENTIAL_DIALLING_WINDOW);
         !self.groups.is_empty() || !self.destinations.is_empty()
     }
 
@@ -52,7 +52,7 @@ impl AccountCounters {
         let over = |value: u64, most: u32, unit: u64| (most > 0 && value > u64::from(most) * unit).then_some(most);
         let finding = |value: &dyn Display, unit: &str, most: &dyn Display| Finding {
             account: account.name.clone(),
-            rule: Rule::Limit(group.clone()),
+            rule: IncidentTrigger::Limit(group.clone()),
             reason: format!("{group}: {value} {unit}, limit {most}"),
             threshold: Some(format!("{most} {unit}")),
             destinations: BTreeSet::new(),
@@ -86,14 +86,15 @@ impl AccountCounters {
         self.destinations.iter().map(destination).collect()
     }
 
-    fn findings(&self, account: &Account, history: &History, now: Now) -> Vec<Finding> {
+    fn findings(&self, account: &Account, history: &AccountRiskHistory, now: Now) -> Vec<Finding> {
         let limits = account.fraud.iter().flat_map(|fraud| &fraud.limits);
         let exceeded = limits.flat_map(|limit| self.exceeded(account, limit));
         let (destinations, numbers) = (self.high_risk(), self.numbers.iter().map(|(_, number)| *number).collect());
-        let evidence = Evidence { account, history, time: LocalTime::of(account, now.wall), destinations, numbers };
+        let evidence =
+            DetectorInput { account, history, time: LocalTime::of(account, now.wall), destinations, numbers };
         let detected = detectors::run(&evidence).map(|(by, hit)| Finding {
             account: account.name.clone(),
-            rule: Rule::Detector(by),
+            rule: IncidentTrigger::Detector(by),
             reason: hit.reason,
             threshold: None,
             destinations: hit.destinations,
@@ -104,16 +105,16 @@ impl AccountCounters {
 
 /// The recent calls of all accounts that have counted legs. Its size is bounded by the accounts in the tables.
 #[derive(Debug, Default)]
-pub struct Monitor {
+pub struct AccountMonitor {
     accounts: BTreeMap<Name, AccountCounters>,
     /// The accounts with activity since the last check.
     active: BTreeSet<Name>,
 }
 
-impl Monitor {
+impl AccountMonitor {
     /// Adds an account's activity on one node.
-    pub fn add(&mut self, now: Instant, node: u64, activity: Activity) {
-        let Activity { account, counts, numbers } = activity;
+    pub fn add(&mut self, now: Instant, node: u64, activity: AccountActivityReport) {
+        let AccountActivityReport { account, counts, numbers } = activity;
         let counters = self.accounts.entry(account.clone()).or_default();
         for ClassUsage { class, usage, .. } in &counts {
             for group in &class.groups {
@@ -127,21 +128,21 @@ impl Monitor {
             }
             if let Some(prefix) = class.destination {
                 let (all, exact) = (&mut counters.destinations, (prefix, class.is_premium));
-                let fits = all.len() < MAX_EXACT_DESTINATIONS || all.contains_key(&exact);
+                let fits = all.len() < MAX_EXACT_ACCOUNT_DESTINATIONS || all.contains_key(&exact);
                 let key = if fits { exact } else { (prefix.first(3), class.is_premium) };
                 all.entry(key).or_insert_with(|| UsageWindow::new(FraudPeriod::Hour)).add(now, *usage);
             }
         }
         counters.nodes.insert(node, (now, counts));
         counters.numbers.extend(numbers.into_iter().map(|number| (now, number)));
-        counters.numbers.drain(..counters.numbers.len().saturating_sub(MAX_TRACKED_NUMBERS));
+        counters.numbers.drain(..counters.numbers.len().saturating_sub(MAX_RISKY_NUMBERS_PER_ACCOUNT));
         self.active.insert(account);
     }
 
     /// Checks the accounts that had activity since the last check, and returns the changes that open or extend
     /// incidents.
-    pub fn check(&mut self, now: Now, tables: &Tables, store: &Store) -> Vec<Change> {
-        let (mut changes, none) = (Vec::new(), History::default());
+    pub fn check(&mut self, now: Now, tables: &Tables, store: &IncidentAndHistoryStore) -> Vec<StoreChange> {
+        let (mut changes, none) = (Vec::new(), AccountRiskHistory::default());
         for name in std::mem::take(&mut self.active) {
             let Some((account, counters)) = tables.accounts().get(&name).zip(self.accounts.get_mut(&name)) else {
                 continue;
@@ -150,7 +151,11 @@ impl Monitor {
             let actions = account.fraud.as_ref().map_or(&[][..], |fraud| &fraud.actions);
             let findings = counters.findings(account, store.histories.get(&name).unwrap_or(&none), now);
             let news = findings.into_iter().filter(|finding| store.is_news(finding, actions, now.wall));
-            changes.extend(news.map(|finding| Change::Detect { finding, actions: actions.to_vec(), at: now.wall }));
+            changes.extend(news.map(|finding| StoreChange::Detect {
+                finding,
+                actions: actions.to_vec(),
+                at: now.wall,
+            }));
         }
         changes
     }
@@ -162,7 +167,12 @@ impl Monitor {
     }
 
     /// The histories that the last hour has changed. An account whose calls are being blocked or ended learns nothing.
-    pub fn learn(&mut self, now: Now, tables: &Tables, store: &Store) -> Vec<(Name, Option<History>)> {
+    pub fn learn(
+        &mut self,
+        now: Now,
+        tables: &Tables,
+        store: &IncidentAndHistoryStore,
+    ) -> Vec<(Name, Option<AccountRiskHistory>)> {
         self.expire(now.mono);
         let enforced = store.incidents.values().filter(|incident| incident.is_enforced());
         let enforced: BTreeSet<&Name> = enforced.map(|incident| &incident.finding.account).collect();

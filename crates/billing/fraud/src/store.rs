@@ -1,7 +1,7 @@
 //! The replicated state of fraud control: incidents and account histories. Every node applies the same changes.
 
-use crate::blocks::BlockIndex;
-use crate::history::History;
+use crate::blocks::BlockingIncidentIndex;
+use crate::history::AccountRiskHistory;
 use crate::incident::{ActionRecord, ActionStamp, Finding, Incident};
 use primitives::clock::Wall;
 use schema::{FraudAction, Name};
@@ -16,10 +16,10 @@ const REOPEN_GRACE_MS: u64 = 3_600_000;
 /// How long an incident that only alerts stays open.
 const ALERT_LIFETIME_MS: u64 = 24 * 3_600_000;
 
-/// A change of the [`Store`]. Applying one twice has the same result as applying it once.
+/// A change of the [`IncidentAndHistoryStore`]. Applying one twice has the same result as applying it once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Change {
+pub enum StoreChange {
     /// Opens an incident, or extends the open one for the same account and rule.
     Detect {
         /// What was found.
@@ -48,10 +48,10 @@ pub enum Change {
         stamp: ActionStamp,
     },
     /// Replaces the histories of these accounts. `None` deletes one.
-    Learn(Vec<(Name, Option<History>)>),
+    Learn(Vec<(Name, Option<AccountRiskHistory>)>),
 }
 
-/// The result of a [`Change`].
+/// The result of a [`StoreChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ChangeOutcome {
     /// The store is as the change requires.
@@ -64,9 +64,9 @@ pub enum ChangeOutcome {
     Full,
 }
 
-/// A record that a [`Change`] has written or deleted.
+/// A record that a [`StoreChange`] has written or deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RecordKey {
+pub enum StoreRecordKey {
     /// The incident with this ID.
     Incident(u64),
     /// The history of this account.
@@ -75,19 +75,19 @@ pub enum RecordKey {
 
 /// All incidents and account histories.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Store {
+pub struct IncidentAndHistoryStore {
     /// The incidents by ID.
     pub incidents: BTreeMap<u64, Incident>,
     /// The histories by account.
-    pub histories: BTreeMap<Name, History>,
+    pub histories: BTreeMap<Name, AccountRiskHistory>,
 }
 
-impl Store {
+impl IncidentAndHistoryStore {
     /// Applies a change, and returns the records to write to disk.
-    pub fn apply(&mut self, change: &Change) -> (ChangeOutcome, Vec<RecordKey>) {
+    pub fn apply(&mut self, change: &StoreChange) -> (ChangeOutcome, Vec<StoreRecordKey>) {
         match change {
-            Change::Detect { finding, actions, at } => self.detect(finding, actions, *at),
-            Change::Take { id, action, stamp } => self.update(*id, |incident| {
+            StoreChange::Detect { finding, actions, at } => self.detect(finding, actions, *at),
+            StoreChange::Take { id, action, stamp } => self.update(*id, |incident| {
                 if !incident.is_open() {
                     return ChangeOutcome::Closed;
                 }
@@ -96,11 +96,11 @@ impl Store {
                 }
                 ChangeOutcome::Done
             }),
-            Change::Undo { id, action, stamp } => self.update(*id, |incident| {
+            StoreChange::Undo { id, action, stamp } => self.update(*id, |incident| {
                 incident.undo(*action, stamp);
                 ChangeOutcome::Done
             }),
-            Change::Learn(histories) => {
+            StoreChange::Learn(histories) => {
                 for (account, history) in histories {
                     match history {
                         Some(history) => self.histories.insert(account.clone(), history.clone()),
@@ -109,7 +109,7 @@ impl Store {
                 }
                 (
                     ChangeOutcome::Done,
-                    histories.iter().map(|(account, _)| RecordKey::History(account.clone())).collect(),
+                    histories.iter().map(|(account, _)| StoreRecordKey::History(account.clone())).collect(),
                 )
             }
         }
@@ -119,23 +119,23 @@ impl Store {
         &mut self,
         id: u64,
         change: impl FnOnce(&mut Incident) -> ChangeOutcome,
-    ) -> (ChangeOutcome, Vec<RecordKey>) {
+    ) -> (ChangeOutcome, Vec<StoreRecordKey>) {
         let Some(incident) = self.incidents.get_mut(&id) else { return (ChangeOutcome::NotFound, Vec::new()) };
-        (change(incident), vec![RecordKey::Incident(id)])
+        (change(incident), vec![StoreRecordKey::Incident(id)])
     }
 
-    fn detect(&mut self, finding: &Finding, actions: &[FraudAction], at: Wall) -> (ChangeOutcome, Vec<RecordKey>) {
+    fn detect(&mut self, finding: &Finding, actions: &[FraudAction], at: Wall) -> (ChangeOutcome, Vec<StoreRecordKey>) {
         if !self.is_news(finding, actions, at) {
             return (ChangeOutcome::Done, Vec::new());
         }
         let next = self.incidents.last_key_value().map_or(1, |(id, _)| id + 1);
         let id = self.open(finding).map_or(next, |incident| incident.id);
-        let mut keys = vec![RecordKey::Incident(id)];
+        let mut keys = vec![StoreRecordKey::Incident(id)];
         if id == next && self.incidents.len() >= MAX_INCIDENTS {
             let closed = self.incidents.values().find(|incident| !incident.is_open()).map(|incident| incident.id);
             let Some(closed) = closed else { return (ChangeOutcome::Full, Vec::new()) };
             self.incidents.remove(&closed);
-            keys.push(RecordKey::Incident(closed));
+            keys.push(StoreRecordKey::Incident(closed));
         }
         let opened = || Incident {
             id,
@@ -173,18 +173,18 @@ impl Store {
 
     /// The index of the incidents that block or end calls.
     #[must_use]
-    pub fn blocks(&self) -> BlockIndex {
-        BlockIndex::of(self.incidents.values())
+    pub fn blocks(&self) -> BlockingIncidentIndex {
+        BlockingIncidentIndex::of(self.incidents.values())
     }
 
     /// The changes that close old alerts, and that clean up after deleted accounts.
     #[must_use]
-    pub fn expired(&self, at: Wall, exists: impl Fn(&str) -> bool) -> Vec<Change> {
+    pub fn expired(&self, at: Wall, exists: impl Fn(&str) -> bool) -> Vec<StoreChange> {
         let is_old = |incident: &Incident| !incident.is_enforced() && at.0 >= incident.changed().0 + ALERT_LIFETIME_MS;
         let open = self.incidents.values().filter(|incident| incident.is_open());
-        let close = |id| Change::Undo { id, action: FraudAction::Alert, stamp: ActionStamp { at, by: None } };
+        let close = |id| StoreChange::Undo { id, action: FraudAction::Alert, stamp: ActionStamp { at, by: None } };
         let closed = open.filter(|one| is_old(one) || !exists(&one.finding.account)).map(|one| close(one.id));
         let deleted = self.histories.keys().filter(|account| !exists(account));
-        closed.chain(deleted.map(|account| Change::Learn(vec![(account.clone(), None)]))).collect()
+        closed.chain(deleted.map(|account| StoreChange::Learn(vec![(account.clone(), None)]))).collect()
     }
 }

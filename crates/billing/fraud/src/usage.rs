@@ -9,7 +9,8 @@ use std::iter::Sum;
 use std::ops::AddAssign;
 use std::time::Duration;
 
-/// The buckets per window. A bucket leaves the window as a whole, so a sum may be too low by that share, never too high.
+/// The buckets per window. A bucket leaves the window as a whole, so a sum may be too low by that share, never too
+/// high.
 const WINDOW_BUCKETS: u32 = 60;
 
 /// What some calls have added in some interval.

@@ -1,13 +1,13 @@
 //! Orders and numbers billing records, and posts their entries in the same step.
 
-use crate::billing_record::{BillingRecord, RecordCounter};
+use crate::billing_record::{BillingRecord, BillingRecordCounter};
 use crate::entry::{EntryKind, LedgerEntry};
 use crate::{ApplyContext, ChangeOutcome, Ledger, StorageKey, StorageWrites, total};
 
 impl Ledger {
     /// The value of a counter.
     #[must_use]
-    pub fn count(&self, counter: &RecordCounter) -> u64 {
+    pub fn count(&self, counter: &BillingRecordCounter) -> u64 {
         self.counters.get(counter).copied().unwrap_or(0)
     }
 
@@ -19,10 +19,10 @@ impl Ledger {
         around: ApplyContext<'_>,
         writes: &mut StorageWrites,
     ) -> ChangeOutcome {
-        let serial = record.series.clone().map_or(0, |series| self.count(&RecordCounter::Series(series)) + 1);
+        let serial = record.series.clone().map_or(0, |series| self.count(&BillingRecordCounter::Series(series)) + 1);
         let record = BillingRecord { serial, ..record.clone() };
         if !self.append(&record, writes) {
-            return ChangeOutcome::Elsewhere(Some(self.count(&RecordCounter::Account(record.account))));
+            return ChangeOutcome::Elsewhere(Some(self.count(&BillingRecordCounter::Account(record.account))));
         }
         let mut entries = entries.to_vec();
         for entry in &mut entries {
@@ -38,11 +38,11 @@ impl Ledger {
 
     /// Stores a numbered record if it is the account's next one, and returns whether it was.
     pub(crate) fn append(&mut self, record: &BillingRecord, writes: &mut StorageWrites) -> bool {
-        let account = RecordCounter::Account(record.account.clone());
+        let account = BillingRecordCounter::Account(record.account.clone());
         if self.count(&account) != record.sequence {
             return false;
         }
-        let series = record.series.clone().map(|series| (RecordCounter::Series(series), record.serial));
+        let series = record.series.clone().map(|series| (BillingRecordCounter::Series(series), record.serial));
         for (counter, count) in series.into_iter().chain([(account, record.sequence + 1)]) {
             self.counters.insert(counter.clone(), count.max(self.count(&counter)));
             writes.keys.insert(StorageKey::Counter(counter));

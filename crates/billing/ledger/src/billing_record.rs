@@ -35,7 +35,7 @@ impl BillingRecord {
 
 /// A count that orders billing records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum RecordCounter {
+pub enum BillingRecordCounter {
     /// The records of an account.
     Account(Name),
     /// The numbers issued in a series.

@@ -5,7 +5,7 @@
 //! reserve from it exactly as they do with money.
 
 use crate::credit::{
-    AccountBook, BUNDLE_PREFIX, Calendar, CreditRequest, CreditStanding, CreditTerms, Day, Money, NodeRun,
+    AccountBook, BUNDLE_BOOK_PREFIX, Calendar, CreditRequest, CreditStanding, CreditTerms, Day, Money, NodeRun,
 };
 use crate::{ApplyContext, CdrPosting, Ledger, StorageKey, carriers};
 use primitives::clock::Wall;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// The parts of a book's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BundleBook<'a> {
+pub struct BundleBookName<'a> {
     /// The account that has the bundle.
     pub account: &'a str,
     bundle: &'a str,
@@ -23,7 +23,7 @@ pub struct BundleBook<'a> {
     month: Day,
 }
 
-impl<'a> BundleBook<'a> {
+impl<'a> BundleBookName<'a> {
     /// The book whose seconds a tariff uses at a time; `None` without a bundle, or if the balance has no limit.
     #[must_use]
     pub fn of(account: &'a Account, tariff: &Tariff, at: Wall) -> Option<Self> {
@@ -35,20 +35,20 @@ impl<'a> BundleBook<'a> {
     /// The inverse of [`Self::name`]; `None` for the name of a balance.
     #[must_use]
     pub fn named(name: &'a str) -> Option<Self> {
-        let mut parts = name.strip_prefix(BUNDLE_PREFIX)?.split(':');
+        let mut parts = name.strip_prefix(BUNDLE_BOOK_PREFIX)?.split(':');
         Some(Self { account: parts.next()?, bundle: parts.next()?, month: Day(parts.next()?.parse().ok()?) })
     }
 
     /// The name in the ledger and in reservations.
     #[must_use]
     pub fn name(self) -> Name {
-        format!("{BUNDLE_PREFIX}{}:{}:{}", self.account, self.bundle, self.month.0).into()
+        format!("{BUNDLE_BOOK_PREFIX}{}:{}:{}", self.account, self.bundle, self.month.0).into()
     }
 
     /// Whether `other` names a book of the same account that is too old to have calls in this book's month.
     #[must_use]
     pub fn supersedes(self, other: &str) -> bool {
-        BundleBook::named(other).is_some_and(|it| it.account == self.account && it.month.month().end < self.month)
+        BundleBookName::named(other).is_some_and(|it| it.account == self.account && it.month.month().end < self.month)
     }
 }
 
@@ -61,7 +61,7 @@ pub fn units(seconds: u64) -> Money {
 impl Ledger {
     /// The seconds of a bundle that posted calls have not used.
     #[must_use]
-    pub fn bundle_left(&self, account: &Account, book: BundleBook<'_>) -> Money {
+    pub fn bundle_left(&self, account: &Account, book: BundleBookName<'_>) -> Money {
         let bundle = account.bundles.iter().find(|bundle| *bundle.name == *book.bundle);
         units(bundle.map_or(0, |bundle| self.bundle_status(book.account, bundle, book.month).left_seconds()))
     }
@@ -78,7 +78,7 @@ impl Ledger {
     /// The limits of the book `name`, which is the account's balance less its tax reserve, or one of its bundles.
     #[must_use]
     pub fn terms(&self, account: &Account, name: &str) -> CreditTerms {
-        match BundleBook::named(name) {
+        match BundleBookName::named(name) {
             Some(book) => CreditTerms { credit: Some(self.bundle_left(account, book)), daily: None },
             None => {
                 let terms = self.books.terms(account);
@@ -90,7 +90,7 @@ impl Ledger {
     /// The state of the book `name` as seen by one node process.
     #[must_use]
     pub fn standing(&self, account: &Account, name: &str, run: NodeRun) -> CreditStanding {
-        if BundleBook::named(name).is_none() && self.books.book(name).is_none() {
+        if BundleBookName::named(name).is_none() && self.books.book(name).is_none() {
             return self.books.standing(account, run);
         }
         let unused = AccountBook::default();
@@ -100,7 +100,7 @@ impl Ledger {
     /// Applies a node's request for seconds. The first of a month deletes the account's old books.
     pub(crate) fn lend_seconds(
         &mut self,
-        book: BundleBook<'_>,
+        book: BundleBookName<'_>,
         request: &CreditRequest,
         around: ApplyContext<'_>,
         changed: &mut BTreeSet<StorageKey>,
@@ -118,7 +118,8 @@ impl Ledger {
     pub(crate) fn consume_seconds(&mut self, booking: &CdrPosting, changed: &mut BTreeSet<StorageKey>) {
         for usage in &booking.usage {
             let name =
-                BundleBook { account: &usage.account, bundle: &usage.bundle, month: usage.day.month().start }.name();
+                BundleBookName { account: &usage.account, bundle: &usage.bundle, month: usage.day.month().start }
+                    .name();
             if self.books.book(&name).is_none() {
                 continue;
             }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How many months of an account's usage are kept for late CDRs. A CDR of an earlier month gets no credit.
-const USAGE_RETENTION_MONTHS: usize = 3;
+const BUNDLE_USAGE_RETENTION_MONTHS: usize = 3;
 
 /// The calls of one account and day that one bundle covers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,9 +50,9 @@ pub struct RatedCall<'a> {
 
 /// Sums the bundle usage of a batch of CDRs.
 #[derive(Debug, Default)]
-pub struct UsageSums(BTreeMap<(Name, Name, Day), BundleUsage>);
+pub struct BundleUsageSums(BTreeMap<(Name, Name, Day), BundleUsage>);
 
-impl UsageSums {
+impl BundleUsageSums {
     /// Adds a call's outbound charges, each to the bundle that covered it at the answer. `day_of` returns
     /// the day on which the call ended for an account.
     pub fn add(&mut self, tables: &Tables, call: RatedCall<'_>, mut day_of: impl FnMut(&Name) -> Day) {
@@ -110,9 +110,9 @@ impl UsageSums {
 
 /// Billed seconds and their cost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-struct Volume(u64, Money);
+struct BilledSecondsAndCost(u64, Money);
 
-impl Volume {
+impl BilledSecondsAndCost {
     fn plus(self, more: Self) -> Self {
         Self(self.0.saturating_add(more.0), self.1 + more.1)
     }
@@ -122,14 +122,14 @@ impl Volume {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 struct BundleMeter {
     minutes: u32,
-    days: BTreeMap<Day, Volume>,
+    days: BTreeMap<Day, BilledSecondsAndCost>,
 }
 
 impl BundleMeter {
     /// The part of each day's calls that the bundle covers.
-    fn credits(&self) -> impl Iterator<Item = (Day, Volume)> {
+    fn credits(&self) -> impl Iterator<Item = (Day, BilledSecondsAndCost)> {
         let mut left = u64::from(self.minutes) * 60;
-        self.days.iter().map(move |(day, Volume(seconds, amount))| {
+        self.days.iter().map(move |(day, BilledSecondsAndCost(seconds, amount))| {
             let covered = left.min(*seconds);
             let credit = match (left, *seconds) {
                 (0, _) => Money::ZERO,
@@ -137,13 +137,13 @@ impl BundleMeter {
                 _ => share(*amount, covered.into(), (*seconds).into()),
             };
             left -= covered;
-            (*day, Volume(covered, credit))
+            (*day, BilledSecondsAndCost(covered, credit))
         })
     }
 
     /// Adds usage, and returns the days whose credit has changed with their new credit.
-    fn add(&mut self, minutes: u32, day: Day, more: Volume) -> Vec<(Day, Volume)> {
-        let before: BTreeMap<Day, Volume> = self.credits().collect();
+    fn add(&mut self, minutes: u32, day: Day, more: BilledSecondsAndCost) -> Vec<(Day, BilledSecondsAndCost)> {
+        let before: BTreeMap<Day, BilledSecondsAndCost> = self.credits().collect();
         // Lowering the minutes must not take back credit that was given.
         self.minutes = self.minutes.max(minutes);
         let volume = self.days.entry(day).or_default();
@@ -152,7 +152,7 @@ impl BundleMeter {
     }
 
     fn credit(&self) -> Money {
-        self.credits().map(|(_, Volume(_, credit))| credit).sum()
+        self.credits().map(|(_, BilledSecondsAndCost(_, credit))| credit).sum()
     }
 }
 
@@ -165,7 +165,7 @@ impl BundleMeters {
     pub(crate) fn add(&mut self, usage: &BundleUsage) -> (Money, Vec<LedgerEntry>) {
         let month = usage.day.month().start;
         self.0.entry(month).or_default();
-        if self.0.len() > USAGE_RETENTION_MONTHS {
+        if self.0.len() > BUNDLE_USAGE_RETENTION_MONTHS {
             self.0.pop_first();
         }
         let is_past = self.0.last_key_value().is_some_and(|(last, _)| *last > month);
@@ -174,7 +174,7 @@ impl BundleMeters {
         // A late CDR of an older release comes with today's minutes, which do not apply to its month.
         let minutes = if is_past && meter.minutes > 0 { meter.minutes } else { usage.minutes };
         let before = meter.credit();
-        let changed = meter.add(minutes, usage.day, Volume(usage.seconds, usage.amount));
+        let changed = meter.add(minutes, usage.day, BilledSecondsAndCost(usage.seconds, usage.amount));
         let entries = changed.into_iter().map(|credit| entry(&usage.account, &usage.bundle, credit));
         (meter.credit() - before, entries.collect())
     }
@@ -192,7 +192,7 @@ impl BundleMeters {
     pub(crate) fn usage(&self, account: &Name) -> Vec<BundleUsage> {
         let mut usage = Vec::new();
         for (bundle, meter) in self.all() {
-            usage.extend(meter.days.iter().map(|(day, Volume(seconds, amount))| BundleUsage {
+            usage.extend(meter.days.iter().map(|(day, BilledSecondsAndCost(seconds, amount))| BundleUsage {
                 account: account.clone(),
                 bundle: bundle.clone(),
                 minutes: meter.minutes,
@@ -208,14 +208,18 @@ impl BundleMeters {
     pub(crate) fn entries(&self, account: &Name) -> Vec<LedgerEntry> {
         let mut entries = Vec::new();
         for (bundle, meter) in self.all() {
-            let credits = meter.credits().filter(|(_, credit)| *credit != Volume::default());
+            let credits = meter.credits().filter(|(_, credit)| *credit != BilledSecondsAndCost::default());
             entries.extend(credits.map(|credit| entry(account, bundle, credit)));
         }
         entries
     }
 }
 
-fn entry(account: &Name, bundle: &Name, (day, Volume(seconds, amount)): (Day, Volume)) -> LedgerEntry {
+fn entry(
+    account: &Name,
+    bundle: &Name,
+    (day, BilledSecondsAndCost(seconds, amount)): (Day, BilledSecondsAndCost),
+) -> LedgerEntry {
     let item = EntryKind::Bundle { name: bundle.clone(), seconds };
     LedgerEntry { account: account.clone(), day, id: format!("bundle-{bundle}"), at: None, amount, item }
 }
@@ -252,7 +256,8 @@ impl Ledger {
         let meter = self.plans.get(account).and_then(|plan| plan.bundles.0.get(&day.month().start)?.get(&bundle.name));
         BundleStatus {
             minutes: meter.map_or(0, |meter| meter.minutes).max(bundle.minutes),
-            used_seconds: meter.map_or(0, |meter| meter.days.values().map(|Volume(seconds, _)| seconds).sum()),
+            used_seconds: meter
+                .map_or(0, |meter| meter.days.values().map(|BilledSecondsAndCost(seconds, _)| seconds).sum()),
             credit: meter.map_or(Money::ZERO, BundleMeter::credit),
         }
     }

@@ -7,7 +7,7 @@ use crate::credit::{BalanceOperation, Day, Money, NodeRun};
 use crate::entry::LedgerEntry;
 use crate::fees::FeeRenewal;
 use crate::payment::Payment;
-use crate::plan::PlanBackup;
+use crate::plan::FeeAndBundleBackup;
 use crate::recovery::RecoveryStep;
 use placement::NodeId;
 use schema::Name;
@@ -38,7 +38,7 @@ pub enum Change {
         /// The ID of the cluster that was backed up.
         cluster: String,
         /// The state and entries of each account.
-        plans: Vec<PlanBackup>,
+        plans: Vec<FeeAndBundleBackup>,
     },
     /// An invoice, a credit note or a re-rating. Since inter-node protocol 10.
     Bill {
@@ -66,7 +66,7 @@ pub struct CdrPosting {
     /// The offset of the first CDR row that is still not posted after this change.
     pub until: u64,
     /// The charges.
-    pub charges: Vec<Charge>,
+    pub charges: Vec<DailyCallCharge>,
     /// The part of the charges that bundles cover. Since inter-node protocol 10, like bundles.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub usage: Vec<BundleUsage>,
@@ -77,7 +77,7 @@ pub struct CdrPosting {
 
 /// The cost of some calls of an account.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Charge {
+pub struct DailyCallCharge {
     /// The paying account.
     pub account: Name,
     /// The node process that carried the calls; absent if that is uncertain.

@@ -1,13 +1,13 @@
 //! Credit control: allocates account credit to the nodes of a cluster, so that none is spent twice and few calls wait
 //! for another node.
 //!
-//! [`Books`] are replicated and identical on every node after the same entry. The order of entries alone decides each
-//! allocation, and a majority of nodes knows it before it is spent. A [`NodeCredit`] on each node holds that node's
-//! allocation, and calls reserve from it. There is no credit leader whose failure would need a recount, no lease and no
-//! dependence on clocks.
+//! [`AccountBooks`] are replicated and identical on every node after the same entry. The order of entries alone decides
+//! each allocation, and a majority of nodes knows it before it is spent. A [`NodeCredit`] on each node holds that
+//! node's allocation, and calls reserve from it. There is no credit leader whose failure would need a recount, no lease
+//! and no dependence on clocks.
 //!
-//! An allocation is an allowance: the total that the calls of one [`NodeRun`] (one process of a node) may cost since its
-//! start. Their charges are posted later, which does not change the free credit. The allowance of a terminated run
+//! An allocation is an allowance: the total that the calls of one [`NodeRun`] (one process of a node) may cost since
+//! its start. Their charges are posted later, which does not change the free credit. The allowance of a terminated run
 //! stays allocated until all its CDRs are posted.
 //!
 //! This crate is pure: no sockets, files, clocks or randomness.
@@ -20,13 +20,13 @@ mod money;
 mod request;
 mod terms;
 
-pub use book::{AccountBook, SettledRuns};
-pub(crate) use books::{BUNDLE_PREFIX, VENDOR_PREFIX};
-pub use books::{BalanceChanges, BalanceOperation, Books};
+pub use book::{AccountBook, SettledNodeRuns};
+pub use books::{AccountBooks, BalanceChanges, BalanceOperation};
+pub(crate) use books::{BUNDLE_BOOK_PREFIX, VENDOR_BOOK_PREFIX};
 pub use calendar::{Calendar, Day};
-pub use member::{CreditRefusal, NodeCredit, Reservation, ReservationRequest, ReservationResult, WaitTicket};
+pub use member::{CreditRefusal, CreditWaitTicket, NodeCredit, Reservation, ReservationRequest, ReservationResult};
 pub use money::Money;
-pub use request::{CreditRequest, CreditStanding, Funds, NodeRun};
+pub use request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding, NodeRun};
 pub use terms::{CreditTerms, LimitScope, book_of, daily_name};
 
 use std::time::Duration;
@@ -38,10 +38,10 @@ pub const MAX_WAITING_CALLS: usize = 4096;
 /// The timeout after which the ledger counts as unreachable.
 pub const LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long other nodes have to return unused credit after being asked to.
-pub const RECALL_TIMEOUT: Duration = Duration::from_millis(500);
+pub const CREDIT_RECALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node sends no further credit request for an exhausted account, unless credit becomes available.
-pub const EXHAUSTED_BACKOFF: Duration = Duration::from_secs(1);
+pub const EXHAUSTED_CREDIT_BACKOFF: Duration = Duration::from_secs(1);
 /// The minimum interval between non-urgent credit requests.
-pub const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+pub const MIN_CREDIT_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// How often [`NodeCredit::review`] is due.
-pub const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
+pub const SPARE_CREDIT_REVIEW_INTERVAL: Duration = Duration::from_secs(60);

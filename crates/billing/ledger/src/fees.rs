@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most missed months that one [`FeeRenewal`] posts. The next one continues.
-const MAX_CATCH_UP_MONTHS: usize = 12;
+const MAX_FEE_CATCH_UP_MONTHS: usize = 12;
 
 /// One fee of an account with its number of units.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -144,7 +144,7 @@ impl PostedFees {
             self.month = renewal.day.month().start;
         }
         // The tables cannot change while the cluster is down, so missed months are charged as the last one was.
-        for _ in 0..MAX_CATCH_UP_MONTHS {
+        for _ in 0..MAX_FEE_CATCH_UP_MONTHS {
             let next = self.month.month().end;
             if renewal.day < next {
                 break;

@@ -1,5 +1,5 @@
-//! The account ledger: payments, call charges, fees, bundles, and how far each node's CDRs are posted. It is identical on every node
-//! after the same change.
+//! The account ledger: payments, call charges, fees, bundles, and how far each node's CDRs are posted. It is identical
+//! on every node after the same change.
 //!
 //! Two rules make posting exactly-once. A payment counts once per reference. A CDR posting states its start and end
 //! offsets, and the offset advances atomically with the sums, so a row counts once despite retries and crashes.
@@ -23,19 +23,19 @@ mod recovery;
 mod tax_reserve;
 pub mod vendor;
 
-pub use billing_record::{BillingRecord, RecordCounter};
-pub use bundles::{BundleStatus, BundleUsage, RatedCall, UsageSums};
+pub use billing_record::{BillingRecord, BillingRecordCounter};
+pub use bundles::{BundleStatus, BundleUsage, BundleUsageSums, RatedCall};
 pub use call_cost::{converted, costs};
-pub use change::{CdrPosting, Change, ChangeOutcome, Charge};
+pub use change::{CdrPosting, Change, ChangeOutcome, DailyCallCharge};
 pub use entry::{EntryKind, EntryPosition, InvoicePart, LedgerEntry};
 pub use fees::{FeeLine, FeeRenewal, Subscription, Subscriptions, fee_units};
 pub use payment::{Payment, PaymentError, amount, places, shown};
-pub use plan::{PlanBackup, ServicePlan, total};
-pub use recovery::{DayCharge, LateCharges, RecoveryStage, RecoveryStep, StoredCharges};
+pub use plan::{FeeAndBundleBackup, FeeAndBundleState, total};
+pub use recovery::{DayCharge, RecoveryStage, RecoveryStep, StoredCdrSums, UnpostedCharges};
 pub use tax_reserve::TaxReserve;
 
-use crate::bundle_book::BundleBook;
-use crate::credit::{AccountBook, BalanceOperation, Books, Money, SettledRuns};
+use crate::bundle_book::BundleBookName;
+use crate::credit::{AccountBook, AccountBooks, BalanceOperation, Money, SettledNodeRuns};
 use placement::{Cluster, Liveness};
 use schema::{Name, Tables};
 use serde::{Deserialize, Serialize};
@@ -44,15 +44,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The replicated account balances, posting offsets and low-balance warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    books: Books,
+    books: AccountBooks,
     /// For each node's CDR log (outbox), the offset of the first row not yet posted.
     places: BTreeMap<u64, u64>,
     /// The accounts with an active low-balance warning, and its threshold.
     warned: BTreeMap<Name, Money>,
     /// The accounts that have or had fees or bundles.
-    plans: BTreeMap<Name, ServicePlan>,
+    plans: BTreeMap<Name, FeeAndBundleState>,
     /// The billing records per account, and the invoice numbers per series.
-    counters: BTreeMap<RecordCounter, u64>,
+    counters: BTreeMap<BillingRecordCounter, u64>,
     /// See [`Ledger::restores`]. It is not stored.
     restores: u64,
     /// See [`Ledger::tax_reserve`]. They are not stored, and applying a change must not read them.
@@ -93,7 +93,7 @@ pub enum StorageKey {
     /// The key of an account's fees and bundle usage, [`StorageValue::Plan`].
     Plan(Name),
     /// The key of a billing counter, [`StorageValue::Counter`].
-    Counter(RecordCounter),
+    Counter(BillingRecordCounter),
 }
 
 /// The value of a [`StorageKey`].
@@ -102,22 +102,22 @@ pub enum StorageValue {
     /// An account's balance and credit allocations.
     Book(Name, Box<AccountBook>),
     /// The node processes whose CDRs are all posted.
-    Settled(SettledRuns),
+    Settled(SettledNodeRuns),
     /// The ID of a node's CDR log (outbox), and the offset up to which it is posted.
     #[serde(rename = "Place")]
     PostingOffset(u64, u64),
     /// An account and the threshold of its low-balance warning.
     Warned(Name, Money),
     /// An account's posted fees and bundle usage.
-    Plan(Name, Box<ServicePlan>),
+    Plan(Name, Box<FeeAndBundleState>),
     /// A billing counter and its value.
-    Counter(RecordCounter, u64),
+    Counter(BillingRecordCounter, u64),
 }
 
 impl Ledger {
     /// The balances and credit allocations of all accounts.
     #[must_use]
-    pub const fn books(&self) -> &Books {
+    pub const fn books(&self) -> &AccountBooks {
         &self.books
     }
 
@@ -258,7 +258,7 @@ impl Ledger {
         }
         self.places.insert(*outbox, *until);
         changed.insert(StorageKey::PostingOffset(*outbox));
-        for Charge { account, run, day, amount } in charges.iter().cloned() {
+        for DailyCallCharge { account, run, day, amount } in charges.iter().cloned() {
             self.enter(&BalanceOperation::Charge { account, run, day, amount }, around, changed);
         }
         for (node, before) in settled.iter().copied() {
@@ -274,7 +274,7 @@ impl Ledger {
                 self.books.change(account, |book, settled| book.inherit(request, is_fenced, settled));
                 changed.insert(StorageKey::Book(account.clone()));
             }
-            if let Some(book) = BundleBook::named(account) {
+            if let Some(book) = BundleBookName::named(account) {
                 return self.lend_seconds(book, request, around, changed);
             }
         }

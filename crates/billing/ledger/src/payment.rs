@@ -6,9 +6,9 @@ use schema::{Currency, Name};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a reference, in characters.
-const MAX_REFERENCE_CHARS: usize = 128;
+const MAX_PAYMENT_REFERENCE_CHARS: usize = 128;
 /// The maximum length of a correction's reason, in characters.
-const MAX_REASON_CHARS: usize = 1024;
+const MAX_CORRECTION_REASON_CHARS: usize = 1024;
 
 /// Currencies whose minor unit is not a hundredth (ISO 4217), with their decimal places.
 const CURRENCY_DECIMALS: [(&str, u32); 24] = [
@@ -94,11 +94,13 @@ pub enum PaymentError {
     Negative(Decimal),
     /// The reference is missing, too long or unprintable.
     #[error(
-        "a payment reference must have 1 to {MAX_REFERENCE_CHARS} characters and no control characters; use the bank's reference"
+        "a payment reference must have 1 to {MAX_PAYMENT_REFERENCE_CHARS} characters and no control characters; use the bank's reference"
     )]
     Reference,
     /// The correction's reason is too long or unprintable.
-    #[error("the reason for a correction must have at most {MAX_REASON_CHARS} characters and no control characters")]
+    #[error(
+        "the reason for a correction must have at most {MAX_CORRECTION_REASON_CHARS} characters and no control characters"
+    )]
     Reason,
 }
 
@@ -151,10 +153,10 @@ impl Payment {
     /// The error names the invalid field.
     pub fn check(&self) -> Result<(), PaymentError> {
         let is_readable = |text: &str, most: usize| text.chars().count() <= most && !text.chars().any(char::is_control);
-        if self.reference.trim().is_empty() || !is_readable(&self.reference, MAX_REFERENCE_CHARS) {
+        if self.reference.trim().is_empty() || !is_readable(&self.reference, MAX_PAYMENT_REFERENCE_CHARS) {
             return Err(PaymentError::Reference);
         }
-        if is_readable(&self.correction, MAX_REASON_CHARS) { Ok(()) } else { Err(PaymentError::Reason) }
+        if is_readable(&self.correction, MAX_CORRECTION_REASON_CHARS) { Ok(()) } else { Err(PaymentError::Reason) }
     }
 
     /// Whether both payments have the same account and reference.
@@ -219,7 +221,7 @@ mod tests {
             request: 0,
         };
         assert_eq!(payment("SEPA 2026-12/7").check(), Ok(()));
-        for bad in ["", "  ", "a\nb", &"x".repeat(MAX_REFERENCE_CHARS + 1)] {
+        for bad in ["", "  ", "a\nb", &"x".repeat(MAX_PAYMENT_REFERENCE_CHARS + 1)] {
             assert_eq!(payment(bad).check(), Err(PaymentError::Reference), "{bad:?}");
         }
     }

@@ -15,7 +15,7 @@ const MAX_BACKUP_ENTRIES: usize = 5_000;
 /// The state of an account's fees and bundles.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ServicePlan {
+pub struct FeeAndBundleState {
     pub(crate) fees: PostedFees,
     pub(crate) bundles: BundleMeters,
     /// The IDs of the clusters whose backups were restored.
@@ -24,11 +24,11 @@ pub struct ServicePlan {
 
 /// An account's fees and bundles in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PlanBackup {
+pub struct FeeAndBundleBackup {
     /// The account.
     pub account: Name,
     /// What has been charged and used.
-    pub plan: ServicePlan,
+    pub plan: FeeAndBundleState,
     /// The newest entries other than payments.
     pub entries: Vec<LedgerEntry>,
 }
@@ -72,15 +72,15 @@ impl Ledger {
 
     /// Each account's fees and bundles for a backup. `stored` are entries that were read from the store just before.
     #[must_use]
-    pub fn plan_backups(&self, stored: Vec<LedgerEntry>) -> Vec<PlanBackup> {
+    pub fn plan_backups(&self, stored: Vec<LedgerEntry>) -> Vec<FeeAndBundleBackup> {
         let mut by_account = BTreeMap::<Name, Vec<LedgerEntry>>::new();
         stored.into_iter().for_each(|entry| by_account.entry(entry.account.clone()).or_default().push(entry));
-        let backup = |(account, plan): (&Name, &ServicePlan)| {
+        let backup = |(account, plan): (&Name, &FeeAndBundleState)| {
             // Bundle credits may have changed since they were read, and must match the usage.
             let all = by_account.remove(account).into_iter().flatten().chain(plan.bundles.entries(account));
             let latest: BTreeMap<_, _> = all.map(|entry| (entry.position(), entry)).collect();
             let entries = latest.into_values().rev().take(MAX_BACKUP_ENTRIES).collect();
-            PlanBackup { account: account.clone(), plan: plan.clone(), entries }
+            FeeAndBundleBackup { account: account.clone(), plan: plan.clone(), entries }
         };
         self.plans.iter().map(backup).collect()
     }
@@ -95,7 +95,7 @@ impl Ledger {
     pub(crate) fn restore_plan(
         &mut self,
         cluster: &str,
-        backup: &PlanBackup,
+        backup: &FeeAndBundleBackup,
         around: ApplyContext<'_>,
         writes: &mut StorageWrites,
     ) {
@@ -109,7 +109,8 @@ impl Ledger {
         let mut entries = plan.fees.replace_by(&backup.plan.fees, account);
         let own = std::mem::replace(&mut plan.bundles, backup.plan.bundles.clone());
         let mut amount = total(&entries) + total(&backup.entries);
-        // Likewise it may have credited calls. Withdraw those credits, and count the calls again on top of the backup's.
+        // Likewise it may have credited calls. Withdraw those credits, and count the calls again on top of the
+        // backup's.
         for credit in own.entries(account) {
             amount -= credit.amount;
             let item = match credit.item {

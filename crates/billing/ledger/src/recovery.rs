@@ -2,10 +2,10 @@
 //!
 //! The state is in counters whose names no number series can have, so that older releases can read the ledger.
 
-use crate::billing_record::RecordCounter;
+use crate::billing_record::BillingRecordCounter;
 use crate::bundles::BundleUsage;
 use crate::credit::{AccountBook, BalanceOperation, Day, Money};
-use crate::plan::PlanBackup;
+use crate::plan::FeeAndBundleBackup;
 use crate::{ApplyContext, Ledger, StorageKey, StorageWrites};
 use primitives::clock::Wall;
 use schema::Name;
@@ -32,7 +32,7 @@ pub enum RecoveryStep {
     /// Dates the latest `charges` that are within the backup's balances. The parts are numbered from 0.
     Days { cluster: String, part: u64, charges: Vec<DayCharge> },
     /// Charges the calls that the backup lacks. The outcome is `Elsewhere` if a book was skipped.
-    Charge(Vec<LateCharges>),
+    Charge(Vec<UnpostedCharges>),
     /// Records the progress.
     Reach { cluster: String, stage: RecoveryStage },
     /// Allows invoices again, after these serial numbers of their series.
@@ -50,7 +50,7 @@ pub enum RecoveryStage {
 
 /// The calls of one book that no ledger has posted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LateCharges {
+pub struct UnpostedCharges {
     /// The book's name.
     pub account: Name,
     /// The [`AccountBook::charged`] from which the rest was computed. The book is skipped if it has another by now.
@@ -61,16 +61,16 @@ pub struct LateCharges {
 
 /// The sums of stored CDRs, from the start of a day before a backup.
 #[derive(Debug, Default)]
-pub struct StoredCharges(BTreeMap<Name, BookSums>);
+pub struct StoredCdrSums(BTreeMap<Name, BookSumsAroundBackup>);
 
 /// Each value is a pair: the sums of the calls that ended before the backup, and after it.
 #[derive(Debug, Default)]
-struct BookSums {
+struct BookSumsAroundBackup {
     days: BTreeMap<Day, [Money; 2]>,
     bundles: BTreeMap<(Name, Day), [BundleUsage; 2]>,
 }
 
-impl StoredCharges {
+impl StoredCdrSums {
     /// Adds a charge.
     pub fn add(&mut self, (book, day, amount): DayCharge, is_after_backup: bool) {
         self.0.entry(book).or_default().days.entry(day).or_default()[usize::from(is_after_backup)] += amount;
@@ -87,8 +87,8 @@ impl StoredCharges {
     }
 }
 
-fn counter(what: &str, cluster: &str) -> RecordCounter {
-    RecordCounter::Series(format!("restore:{what}:{cluster}").into())
+fn counter(what: &str, cluster: &str) -> BillingRecordCounter {
+    BillingRecordCounter::Series(format!("restore:{what}:{cluster}").into())
 }
 
 impl Ledger {
@@ -114,7 +114,7 @@ impl Ledger {
     /// The counters of one kind, by their cluster or node.
     fn times(&self, what: &'static str) -> impl Iterator<Item = (&str, Wall)> {
         self.counters.range(counter(what, "")..).map_while(move |(counter, time)| {
-            let RecordCounter::Series(name) = counter else { return None };
+            let BillingRecordCounter::Series(name) = counter else { return None };
             Some((name.strip_prefix("restore:")?.strip_prefix(what)?.strip_prefix(':')?, Wall(*time)))
         })
     }
@@ -142,11 +142,11 @@ impl Ledger {
     #[must_use]
     pub fn late_charges(
         &self,
-        stored: &StoredCharges,
+        stored: &StoredCdrSums,
         cluster: &str,
         recent: &[DayCharge],
-        plans: &[PlanBackup],
-    ) -> Vec<LateCharges> {
+        plans: &[FeeAndBundleBackup],
+    ) -> Vec<UnpostedCharges> {
         let recent: BTreeMap<_, _> = recent.iter().map(|(book, day, amount)| ((book, *day), *amount)).collect();
         let plans: BTreeMap<_, _> = plans.iter().map(|backup| (&backup.account, backup)).collect();
         let mut all = Vec::new();
@@ -163,7 +163,7 @@ impl Ledger {
             }
             if !days.is_empty() {
                 let usage = self.late_usage(account, sums, cluster, plans.get(account).copied());
-                all.push(LateCharges { account: account.clone(), expected, days, usage });
+                all.push(UnpostedCharges { account: account.clone(), expected, days, usage });
             }
         }
         all
@@ -172,9 +172,9 @@ impl Ledger {
     fn late_usage(
         &self,
         account: &Name,
-        sums: &BookSums,
+        sums: &BookSumsAroundBackup,
         cluster: &str,
-        backup: Option<&PlanBackup>,
+        backup: Option<&FeeAndBundleBackup>,
     ) -> Vec<BundleUsage> {
         let plan = self.plans.get(account);
         let backed_up = backup.map(|backup| backup.plan.bundles.usage(account)).unwrap_or_default();
@@ -221,8 +221,9 @@ impl Ledger {
             RecoveryStep::Charge(all) => return self.charge_late(all, around, writes),
             RecoveryStep::Reach { cluster, stage } => self.raise(counter("stage", cluster), *stage as u64, writes),
             RecoveryStep::ResumeInvoices(last) => {
-                last.iter()
-                    .for_each(|(series, serial)| self.raise(RecordCounter::Series(series.clone()), *serial, writes));
+                last.iter().for_each(|(series, serial)| {
+                    self.raise(BillingRecordCounter::Series(series.clone()), *serial, writes)
+                });
                 self.counters.insert(counter("hold", ""), 0);
                 writes.keys.insert(StorageKey::Counter(counter("hold", "")));
             }
@@ -230,9 +231,9 @@ impl Ledger {
         true
     }
 
-    fn charge_late(&mut self, all: &[LateCharges], around: ApplyContext<'_>, writes: &mut StorageWrites) -> bool {
+    fn charge_late(&mut self, all: &[UnpostedCharges], around: ApplyContext<'_>, writes: &mut StorageWrites) -> bool {
         let mut is_whole = true;
-        for LateCharges { account, expected, days, usage } in all {
+        for UnpostedCharges { account, expected, days, usage } in all {
             if self.books.book(account).map_or(Money::ZERO, AccountBook::charged) != *expected {
                 is_whole = false;
                 continue;
@@ -249,7 +250,7 @@ impl Ledger {
         is_whole
     }
 
-    fn raise(&mut self, counter: RecordCounter, least: u64, writes: &mut StorageWrites) {
+    fn raise(&mut self, counter: BillingRecordCounter, least: u64, writes: &mut StorageWrites) {
         self.counters.insert(counter.clone(), least.max(self.count(&counter)));
         writes.keys.insert(StorageKey::Counter(counter));
     }
@@ -275,7 +276,7 @@ mod tests {
 
     /// The backup has posted 100. The store has calls for `before` until then, and for 30 within a bundle after it.
     fn late(ledger: &Ledger, before: i64) -> Change {
-        let (mut stored, account) = (StoredCharges::default(), Name::from("acme"));
+        let (mut stored, account) = (StoredCdrSums::default(), Name::from("acme"));
         stored.add((account.clone(), DAY, Money(before)), false);
         stored.add((account.clone(), DAY, Money(30)), true);
         stored.add_usage(
@@ -323,7 +324,7 @@ mod tests {
             apply(&mut ledger, &Change::Recover(days.clone()));
             assert_eq!(ledger.holds_invoices(), is_held);
             apply(&mut ledger, &Change::Recover(RecoveryStep::ResumeInvoices(vec![("INV".into(), last)])));
-            assert_eq!(ledger.count(&RecordCounter::Series("INV".into())), 7);
+            assert_eq!(ledger.count(&BillingRecordCounter::Series("INV".into())), 7);
             assert_eq!(ledger.books().book("acme").unwrap().charged_on(DAY), Money(9));
         }
     }

@@ -22,7 +22,8 @@ pub struct TaxReserve {
 }
 
 impl Ledger {
-    /// A sum that changes with an account's payments, fees and invoices, but not with its calls and their bundle credits.
+    /// A sum that changes with an account's payments, fees and invoices, but not with its calls and their bundle
+    /// credits.
     #[must_use]
     pub fn funding(&self, account: &str) -> Money {
         let credits = self.plans.get(account).map_or(Money::ZERO, |plan| plan.bundles.credit());

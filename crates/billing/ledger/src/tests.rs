@@ -94,7 +94,7 @@ fn payment(account: &str, reference: &str, millionths: i64) -> Payment {
 }
 
 fn booking(node: usize, (after, until): (Option<u64>, u64), charges: &[(&str, i64)]) -> Change {
-    let charge = |(account, amount): &(&str, i64)| Charge {
+    let charge = |(account, amount): &(&str, i64)| DailyCallCharge {
         account: (*account).into(),
         run: Some(NodeRun { node: node as u64 + 1, number: 1 }),
         day: Day(20_000),

@@ -6,7 +6,7 @@
 
 use crate::Ledger;
 use crate::call_cost::posted;
-use crate::credit::VENDOR_PREFIX;
+use crate::credit::VENDOR_BOOK_PREFIX;
 use crate::credit::{AccountBook, Money};
 use primitives::clock::Wall;
 use rating::LegRating;
@@ -15,13 +15,13 @@ use schema::{Account, Name, Tables};
 /// The name under which the ledger keeps an account's vendor balance.
 #[must_use]
 pub fn book_name(account: &str) -> Name {
-    [VENDOR_PREFIX, account].concat().into()
+    [VENDOR_BOOK_PREFIX, account].concat().into()
 }
 
 /// The inverse of [`book_name`]; `None` for the name of a customer balance.
 #[must_use]
 pub fn account_of(book_name: &str) -> Option<&str> {
-    book_name.strip_prefix(VENDOR_PREFIX)
+    book_name.strip_prefix(VENDOR_BOOK_PREFIX)
 }
 
 /// What we owe each vendor for a call of this duration, in that vendor's currency. `egress_account` owns the egress

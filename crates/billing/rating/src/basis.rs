@@ -2,15 +2,15 @@
 
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::{Currency, Jurisdiction, Prefix};
 
-/// How a tariff was selected, and how its amount is posted. It is fixed when the call is answered and stored in the CDR,
-/// so that no later change of the tables alters the charge.
+/// How a tariff was selected, and how its amount is posted. It is fixed when the call is answered and stored in the
+/// CDR, so that no later change of the tables alters the charge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RatingBasis {
     /// The rate deck.
-    pub deck: Label,
+    pub deck: ZoneOrBandName,
     /// The digits that were looked up: the LRN of a ported number.
     pub digits: Prefix,
     /// Whether `digits` are a short code.
@@ -22,7 +22,7 @@ pub struct RatingBasis {
     /// The jurisdiction of a call to a North American number, if the tables have states.
     pub jurisdiction: Option<Jurisdiction>,
     /// The name and the monthly minutes of the bundle that covers the number.
-    pub bundle: Option<(Label, u32)>,
+    pub bundle: Option<(ZoneOrBandName, u32)>,
     /// The account's currency and the exchange rate to it, unless that is the deck's currency.
     pub conversion: Option<(Currency, Decimal)>,
 }

@@ -8,8 +8,8 @@ use schema::{Currency, Tables};
 pub const EXCHANGE_RATE_DECIMALS: u32 = 10;
 
 /// The exchange rate from `from` to `to` at a given time. Uses the `[[exchange]]` row, else its inverse, else a cross
-/// rate through the alphabetically first common currency. Derived rates are rounded to [`EXCHANGE_RATE_DECIMALS`]. Returns `None` if no
-/// rate can be derived.
+/// rate through the alphabetically first common currency. Derived rates are rounded to [`EXCHANGE_RATE_DECIMALS`].
+/// Returns `None` if no rate can be derived.
 #[must_use]
 pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
     if from == to {

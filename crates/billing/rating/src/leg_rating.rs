@@ -3,7 +3,7 @@
 use crate::tariff::rounded;
 use crate::{BilledAmount, Charge, ChargeRole, Tariff};
 use rust_decimal::Decimal;
-use schema::{Breakout, Currency, Name, Prefix};
+use schema::{Currency, DestinationName, Name, Prefix};
 use serde::{Deserialize, Serialize};
 
 /// The charges of a call leg, fixed when it starts. A side without a rate is `None`.
@@ -30,7 +30,7 @@ pub struct LegRating {
 
 /// A rated call. The fields are the CDR columns of the same name.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Bill {
+pub struct CdrPrices {
     /// Billed seconds on the sell side; without a sell tariff, the duration rounded up to whole seconds.
     pub billed_seconds: u64,
     /// The sell rate per minute.
@@ -52,7 +52,7 @@ pub struct Bill {
     /// Sell amount minus buy amount, in `currency`.
     pub profit: Option<Decimal>,
     /// The destination name from the sell deck, or else from the buy deck.
-    pub destination: Breakout,
+    pub destination: DestinationName,
     /// The matched prefix in the sell deck.
     pub sell_prefix: Option<Prefix>,
     /// The matched prefix in the buy deck.
@@ -102,7 +102,7 @@ impl LegRating {
     }
 }
 
-impl Bill {
+impl CdrPrices {
     /// Rates a call from its duration in milliseconds. An unanswered call has no deal and no duration.
     #[must_use]
     pub fn of(deal: Option<&LegRating>, duration_ms: u64) -> Self {
@@ -137,7 +137,7 @@ mod tests {
     fn tariff(currency: &str, rate: &str, steps: (u32, u32), destination: &str) -> Tariff {
         Tariff {
             prefix: "44".parse().expect("digits"),
-            destination: Breakout::named(destination),
+            destination: DestinationName::named(destination),
             currency: currency.parse().expect("a currency"),
             rate: rate.parse().expect("a decimal"),
             connect_fee: Decimal::ZERO,
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn sides_are_rated_separately_and_profit_is_in_the_sell_currency() {
-        let bill = Bill::of(Some(&deal()), 61_000);
+        let bill = CdrPrices::of(Some(&deal()), 61_000);
         assert_eq!((bill.billed_seconds, bill.buy_billed_seconds), (120, Some(61)));
         let shown = |money: Option<Decimal>| money.map_or_else(String::new, |money| money.to_string());
         // €0.12 minus $0.0305, which is €0.02745.
@@ -175,19 +175,19 @@ mod tests {
 
     #[test]
     fn unpriced_call_has_no_profit() {
-        let unsold = Bill::of(Some(&LegRating { sold: None, ..deal() }), 61_000);
+        let unsold = CdrPrices::of(Some(&LegRating { sold: None, ..deal() }), 61_000);
         assert_eq!((unsold.billed_seconds, unsold.sell_amount, unsold.profit), (61, None, None));
         assert_eq!(unsold.exchange_rate, None);
-        let unknown = Bill::of(Some(&LegRating { exchange: None, ..deal() }), 61_000);
+        let unknown = CdrPrices::of(Some(&LegRating { exchange: None, ..deal() }), 61_000);
         assert!(unknown.sell_amount.is_some() && unknown.buy_amount.is_some() && unknown.profit.is_none());
-        let unbought = Bill::of(Some(&LegRating { bought: None, exchange: None, ..deal() }), 61_000);
+        let unbought = CdrPrices::of(Some(&LegRating { bought: None, exchange: None, ..deal() }), 61_000);
         assert!(unbought.sell_amount.is_some() && unbought.profit.is_none());
-        assert_eq!(Bill::of(None, 1), Bill { billed_seconds: 1, ..Bill::default() });
+        assert_eq!(CdrPrices::of(None, 1), CdrPrices { billed_seconds: 1, ..CdrPrices::default() });
     }
 
     #[test]
     fn profit_without_a_carrier_is_the_sell_amount() {
-        let bill = Bill::of(Some(&LegRating { bought: None, exchange: Some(Decimal::ONE), ..deal() }), 61_000);
+        let bill = CdrPrices::of(Some(&LegRating { bought: None, exchange: Some(Decimal::ONE), ..deal() }), 61_000);
         assert_eq!((bill.profit, bill.profit.map(|profit| profit.scale())), (bill.sell_amount, Some(6)));
         assert_eq!((bill.sell_amount.is_some(), bill.buy_amount, bill.exchange_rate), (true, None, None));
     }
@@ -215,7 +215,7 @@ mod tests {
                 other_charges: Box::default(),
             };
             let seconds = 1 + below(3_600);
-            let bill = Bill::of(Some(&deal), seconds * 1000);
+            let bill = CdrPrices::of(Some(&deal), seconds * 1000);
             let mut billed = u64::from(steps.0);
             while billed < seconds {
                 billed += u64::from(steps.1);

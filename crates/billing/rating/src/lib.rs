@@ -18,5 +18,5 @@ mod tariff;
 
 pub use basis::RatingBasis;
 pub use charge::{Charge, ChargeRole, covering_bundle};
-pub use leg_rating::{Bill, LegRating};
-pub use tariff::{AMOUNT_DECIMALS, BilledAmount, Quote, TYPICAL_CALL_MS, Tariff};
+pub use leg_rating::{CdrPrices, LegRating};
+pub use tariff::{AMOUNT_DECIMALS, BilledAmount, RateLookupResult, TYPICAL_CALL_MS, Tariff};

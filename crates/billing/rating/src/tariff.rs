@@ -3,9 +3,9 @@
 use crate::{RatingBasis, exchange};
 use primitives::clock::Wall;
 use rust_decimal::{Decimal, RoundingStrategy};
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::tables::{DeckChain, DeckRows};
-use schema::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding, ShortCalls, Tables};
+use schema::{CallRatingClass, Currency, DestinationName, Prefix, Price, Round, Rounding, ShortCalls, Tables};
 use serde::{Deserialize, Serialize};
 
 /// Decimal places of every amount.
@@ -15,7 +15,7 @@ pub const AMOUNT_DECIMALS: u32 = 6;
 pub const TYPICAL_CALL_MS: u64 = 180_000;
 
 /// Minimum prefix length for rating a short number. Shorter prefixes are country codes.
-const MIN_SHORT_PREFIX_DIGITS: usize = 3;
+const MIN_SHORT_CODE_PREFIX_DIGITS: usize = 3;
 
 /// A rate in effect: one row of a rate deck, with the deck's currency.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct Tariff {
     /// The matched prefix.
     pub prefix: Prefix,
     /// The destination's name in the rate deck.
-    pub destination: Breakout,
+    pub destination: DestinationName,
     /// The currency of all prices.
     pub currency: Currency,
     /// Price per minute.
@@ -45,7 +45,7 @@ pub struct Tariff {
     pub rounding: Rounding,
     /// The origin zone or jurisdiction by which the rate or its surcharge was selected, if any.
     #[serde(skip)]
-    pub origin_class: Option<Label>,
+    pub origin_class: Option<ZoneOrBandName>,
     /// The milliseconds of the same call that earlier CDRs have billed; see [`Tariff::after`].
     #[serde(skip)]
     pub earlier_ms: u32,
@@ -68,7 +68,7 @@ pub struct BilledAmount {
 
 /// The result of looking up a number in a rate deck.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Quote {
+pub enum RateLookupResult {
     /// The number has a rate.
     Price(Tariff),
     /// The number is blocked by this prefix.
@@ -77,11 +77,17 @@ pub enum Quote {
     Unknown,
 }
 
-impl Quote {
+impl RateLookupResult {
     /// Looks up the rate for a call of this class in a deck and its bases, including any surcharge. The currency and
     /// rounding are the deck's own.
     #[must_use]
-    pub fn of_call(chain: &DeckChain<'_>, number: Prefix, is_short: bool, at: Wall, class: &CallClass<'_>) -> Self {
+    pub fn of_call(
+        chain: &DeckChain<'_>,
+        number: Prefix,
+        is_short: bool,
+        at: Wall,
+        class: &CallRatingClass<'_>,
+    ) -> Self {
         if !chain.is_qualified() {
             return Self::of_price(chain.deck(), chain.price(number, at, class), is_short);
         }
@@ -100,10 +106,10 @@ impl Quote {
         Self::of_price(deck, deck.price(number, at), is_short)
     }
 
-    /// Like [`Quote::of`], with the deck lookup already done.
+    /// Like [`RateLookupResult::of`], with the deck lookup already done.
     #[must_use]
     pub fn of_price(deck: &DeckRows, price: Option<Price>, is_short: bool) -> Self {
-        match price.filter(|price| !is_short || price.prefix.len() >= MIN_SHORT_PREFIX_DIGITS) {
+        match price.filter(|price| !is_short || price.prefix.len() >= MIN_SHORT_CODE_PREFIX_DIGITS) {
             None => Self::Unknown,
             Some(price) if price.closed => Self::Closed(price.prefix),
             Some(price) => Self::Price(Tariff {
@@ -165,7 +171,8 @@ impl Tariff {
         }
     }
 
-    /// The exchange rate by which amounts are posted to `account`. A tariff without a [`RatingBasis`] takes it from the tables.
+    /// The exchange rate by which amounts are posted to `account`. A tariff without a [`RatingBasis`] takes it from the
+    /// tables.
     #[must_use]
     pub fn exchange_rate(&self, tables: &Tables, account: &str, at: Wall) -> Decimal {
         let conversion = match self.basis {

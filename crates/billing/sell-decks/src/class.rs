@@ -3,9 +3,9 @@
 use crate::Error;
 use crate::walk::check_cases;
 use primitives::clock::Wall;
-use schema::qualifier::{INVALID_ORIGIN, Label};
+use schema::qualifier::{INVALID_CALLER_ORIGIN, ZoneOrBandName};
 use schema::tables::DeckChain;
-use schema::{Band, CallClass, Conditions, Jurisdiction, Prefix, Qualifier, Tables, Zone};
+use schema::{Band, CallRatingClass, Jurisdiction, Prefix, RateConditions, RateQualifier, Tables, Zone};
 use std::collections::{BTreeMap, BTreeSet};
 
 const MINUTE_MS: u64 = 60_000;
@@ -13,22 +13,22 @@ const WEEK_MINUTES: u64 = 7 * 24 * 60;
 
 /// The weeks in which bands are tested for overlaps, in days since 1970: in January, March, July and October 2026, so
 /// that bands in different time zones meet with and without daylight saving time.
-const SAMPLE_WEEKS: [u64; 4] = [20_465, 20_528, 20_640, 20_752];
+const BAND_OVERLAP_SAMPLE_WEEKS: [u64; 4] = [20_465, 20_528, 20_640, 20_752];
 
 /// Calls that every rate treats alike.
 pub(crate) struct RatingClass {
-    origins: Vec<Label>,
+    origins: Vec<ZoneOrBandName>,
     jurisdiction: Option<Jurisdiction>,
-    bands: Vec<Label>,
+    bands: Vec<ZoneOrBandName>,
     /// Whether any deck prices by jurisdiction.
     by_jurisdiction: bool,
-    /// The qualifiers that a rate for these calls can have, from [`Qualifier::NONE`] to the closest fit.
-    pub(crate) qualifiers: Vec<Qualifier>,
+    /// The qualifiers that a rate for these calls can have, from [`RateQualifier::NONE`] to the closest fit.
+    pub(crate) qualifiers: Vec<RateQualifier>,
 }
 
 impl RatingClass {
-    pub(crate) fn call(&self) -> CallClass<'_> {
-        CallClass {
+    pub(crate) fn call(&self) -> CallRatingClass<'_> {
+        CallRatingClass {
             origins: &self.origins,
             jurisdiction: self.jurisdiction,
             bands: self.bands.iter().copied().collect(),
@@ -36,7 +36,7 @@ impl RatingClass {
     }
 
     /// The qualifier that fits these calls best. Classes share it if their zones or bands overlap in part.
-    pub(crate) fn closest(&self) -> Qualifier {
+    pub(crate) fn closest(&self) -> RateQualifier {
         self.qualifiers.last().copied().unwrap_or_default()
     }
 
@@ -53,20 +53,21 @@ pub(crate) fn is_north_american(prefix: Prefix) -> bool {
 /// Every class that occurs in the decks, the least specific first. Without qualified rates there is one.
 pub(crate) fn classes(tables: &Tables, chains: &[DeckChain<'_>]) -> Result<Vec<RatingClass>, Error> {
     let decks = chains.iter().flat_map(DeckChain::decks);
-    let used: Vec<Conditions<'_>> = decks.flat_map(|deck| deck.qualifiers()).map(Qualifier::conditions).collect();
+    let used: Vec<RateConditions<'_>> =
+        decks.flat_map(|deck| deck.qualifiers()).map(RateQualifier::conditions).collect();
     let origins = origin_lists(tables, &used.iter().filter_map(|used| used.origin).collect());
     let bands = band_lists(tables, &used.iter().filter_map(|used| used.band).collect());
     let by_jurisdiction = used.iter().any(|used| used.jurisdiction.is_some());
     let all = [None, Some(Jurisdiction::Interstate), Some(Jurisdiction::Intrastate), Some(Jurisdiction::Indeterminate)];
     let jurisdictions = if by_jurisdiction { &all[..] } else { &all[..1] };
     check_cases(Prefix::EMPTY, jurisdictions.len() * bands.len(), origins.len())?;
-    let labels = |names: &[&str]| names.iter().copied().map(Label::of).collect();
+    let labels = |names: &[&str]| names.iter().copied().map(ZoneOrBandName::of).collect();
     let mut classes = Vec::new();
     for origins in &origins {
         for &jurisdiction in jurisdictions {
             for bands in &bands {
                 let (origin, band) = (origins.first().copied(), bands.first().copied());
-                let qualifiers = generalisations(Conditions { origin, jurisdiction, band, surcharge: false })?;
+                let qualifiers = generalisations(RateConditions { origin, jurisdiction, band, surcharge: false })?;
                 let (origins, bands) = (labels(origins), labels(bands));
                 classes.push(RatingClass { origins, jurisdiction, bands, by_jurisdiction, qualifiers });
             }
@@ -76,16 +77,16 @@ pub(crate) fn classes(tables: &Tables, chains: &[DeckChain<'_>]) -> Result<Vec<R
 }
 
 /// The qualifiers with each subset of these conditions, in order of fit.
-fn generalisations(all: Conditions<'_>) -> Result<Vec<Qualifier>, Error> {
+fn generalisations(all: RateConditions<'_>) -> Result<Vec<RateQualifier>, Error> {
     let mut qualifiers = Vec::new();
     for subset in 0..8 {
-        let conditions = Conditions {
+        let conditions = RateConditions {
             origin: all.origin.filter(|_| subset & 4 != 0),
             jurisdiction: all.jurisdiction.filter(|_| subset & 2 != 0),
             band: all.band.filter(|_| subset & 1 != 0),
             surcharge: false,
         };
-        let qualifier = Qualifier::new(conditions).map_err(|_| Error::TooComplex(Prefix::EMPTY))?;
+        let qualifier = RateQualifier::new(conditions).map_err(|_| Error::TooComplex(Prefix::EMPTY))?;
         if !qualifiers.contains(&qualifier) {
             qualifiers.push(qualifier);
         }
@@ -119,7 +120,7 @@ fn origin_lists<'t>(tables: &'t Tables, used: &BTreeSet<&str>) -> Vec<Vec<&'t st
     let index = ZoneIndex::new(tables.zones().values().map(|zone| &**zone).filter(|zone| used.contains(&*zone.name)));
     let mut lists: BTreeSet<Vec<&str>> = index.0.keys().map(|prefix| index.zones_of(*prefix)).collect();
     lists.insert(Vec::new());
-    lists.extend(used.contains(INVALID_ORIGIN).then(|| vec![INVALID_ORIGIN]));
+    lists.extend(used.contains(INVALID_CALLER_ORIGIN).then(|| vec![INVALID_CALLER_ORIGIN]));
     shortest_first(lists)
 }
 
@@ -129,7 +130,9 @@ fn band_lists<'t>(tables: &'t Tables, used: &BTreeSet<&str>) -> Vec<Vec<&'t str>
     if bands.is_empty() {
         return vec![Vec::new()];
     }
-    let minutes = SAMPLE_WEEKS.into_iter().flat_map(|day| (0..WEEK_MINUTES).map(move |minute| day * 24 * 60 + minute));
+    let minutes = BAND_OVERLAP_SAMPLE_WEEKS
+        .into_iter()
+        .flat_map(|day| (0..WEEK_MINUTES).map(move |minute| day * 24 * 60 + minute));
     shortest_first(minutes.map(|minute| bands_at(&bands, Wall(minute * MINUTE_MS))).collect())
 }
 

@@ -4,18 +4,18 @@ use crate::Error;
 use crate::class::{ZoneIndex, bands_at, is_north_american, ranked};
 use crate::derive::exchange;
 use crate::terms::PriceTerms;
-use crate::walk::{AncestorStack, PrefixWalk, chain};
+use crate::walk::{PrefixAncestorStack, PrefixWalk, chain};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::tables::DeckChain;
-use schema::{Breakout, CallClass, Currency, Jurisdiction, Name, Prefix, Tables};
+use schema::{CallRatingClass, Currency, DestinationName, Jurisdiction, Name, Prefix, Tables};
 use std::collections::BTreeMap;
 
 /// The most decks in a comparison.
-const MAX_DECKS: usize = 100;
+const MAX_COMPARED_DECKS: usize = 100;
 /// The most rows in a comparison: destinations times decks.
-const MAX_ROWS: usize = 1_000_000;
+const MAX_COMPARISON_ROWS: usize = 1_000_000;
 
 /// Which decks to compare, and for which calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,20 +38,20 @@ pub struct ComparisonRequest {
 
 /// The prefixes with one name, and what each deck offers for them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Destination {
+pub struct ComparedDestination {
     /// The name in the first deck that has one for the prefix, or else that of a shorter prefix.
-    pub name: Breakout,
+    pub name: DestinationName,
     /// The first prefix.
     pub prefix: Prefix,
     /// The number of prefixes.
     pub prefixes: u64,
     /// One per deck, starting with the one that is the cheapest most often.
-    pub offers: Vec<Offer>,
+    pub offers: Vec<DestinationOffer>,
 }
 
 /// What one deck offers for a destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Offer {
+pub struct DestinationOffer {
     /// The deck's index in [`ComparisonRequest::decks`].
     pub deck: usize,
     /// The number of prefixes for which it has a price.
@@ -73,7 +73,7 @@ pub struct PriceRange {
     pub max_cost: Decimal,
 }
 
-impl Offer {
+impl DestinationOffer {
     fn add(&mut self, terms: &PriceTerms, exchange: Decimal, is_cheapest: bool) {
         let shown = |amount: Decimal| amount.round_dp(rating::AMOUNT_DECIMALS).normalize();
         let (rate, cost) = (shown(terms.rate.saturating_mul(exchange)), shown(terms.usual_cost(exchange)));
@@ -89,21 +89,28 @@ impl Offer {
 ///
 /// # Errors
 /// Fails if a deck or an exchange rate is missing, or the result would be too large.
-pub fn compare(tables: &Tables, comparison: &ComparisonRequest, pause: fn()) -> Result<Vec<Destination>, Error> {
+pub fn compare(
+    tables: &Tables,
+    comparison: &ComparisonRequest,
+    pause: fn(),
+) -> Result<Vec<ComparedDestination>, Error> {
     let ComparisonRequest { ref decks, by_prefix, currency, at, caller, jurisdiction, .. } = *comparison;
     let too_many = |field, what: &str, hint| Err(Error::Setting { field, what: what.to_owned(), hint });
-    if decks.len() > MAX_DECKS {
+    if decks.len() > MAX_COMPARED_DECKS {
         return too_many("decks", "there are more than 100 decks to compare", "name fewer decks");
     }
     let chains = decks.iter().map(|name| chain(tables, name)).collect::<Result<Vec<_>, _>>()?;
     let rates =
         chains.iter().map(|chain| exchange(tables, chain.head(), currency, at)).collect::<Result<Vec<_>, _>>()?;
     let zones = caller.map(|caller| ZoneIndex::new(tables.zones().values().map(|zone| &**zone)).zones_of(caller));
-    let origins: Vec<Label> = zones.into_iter().flatten().map(Label::of).collect();
-    let bands = bands_at(&ranked(tables.bands().values().map(|band| &**band)), at).into_iter().map(Label::of).collect();
-    let mut class = CallClass { origins: &origins, jurisdiction: None, bands };
+    let origins: Vec<ZoneOrBandName> = zones.into_iter().flatten().map(ZoneOrBandName::of).collect();
+    let bands = bands_at(&ranked(tables.bands().values().map(|band| &**band)), at)
+        .into_iter()
+        .map(ZoneOrBandName::of)
+        .collect();
+    let mut class = CallRatingClass { origins: &origins, jurisdiction: None, bands };
 
-    let (mut destinations, mut by_name) = (Vec::<Destination>::new(), BTreeMap::new());
+    let (mut destinations, mut by_name) = (Vec::<ComparedDestination>::new(), BTreeMap::new());
     for (prefix, name) in prefixes(&chains, comparison, pause) {
         pause();
         class.jurisdiction = is_north_american(prefix).then_some(jurisdiction);
@@ -115,11 +122,12 @@ pub fn compare(tables: &Tables, comparison: &ComparisonRequest, pause: fn()) -> 
         let next = destinations.len();
         let index = if by_prefix || name.is_empty() { next } else { *by_name.entry(name.as_str()).or_insert(next) };
         if index == next {
-            if (next + 1) * decks.len() > MAX_ROWS {
+            if (next + 1) * decks.len() > MAX_COMPARISON_ROWS {
                 return too_many("prefix", "the comparison has more than 1,000,000 rows", "limit it to a prefix");
             }
-            let offers = (0..decks.len()).map(|deck| Offer { deck, ..Offer::default() }).collect();
-            destinations.push(Destination { name, prefix, prefixes: 0, offers });
+            let offers =
+                (0..decks.len()).map(|deck| DestinationOffer { deck, ..DestinationOffer::default() }).collect();
+            destinations.push(ComparedDestination { name, prefix, prefixes: 0, offers });
         }
         destinations[index].prefixes += 1;
         for (deck, terms, rank) in quotes {
@@ -135,10 +143,10 @@ pub fn compare(tables: &Tables, comparison: &ComparisonRequest, pause: fn()) -> 
 }
 
 /// The requested prefix and the longer ones in any deck, each with its name.
-fn prefixes(chains: &[DeckChain<'_>], comparison: &ComparisonRequest, pause: fn()) -> Vec<(Prefix, Breakout)> {
+fn prefixes(chains: &[DeckChain<'_>], comparison: &ComparisonRequest, pause: fn()) -> Vec<(Prefix, DestinationName)> {
     let (mut walk, mut ancestors) =
-        (PrefixWalk::of_chains(chains, comparison.at, pause), AncestorStack::new(Breakout::NONE));
-    let mut found = vec![(comparison.prefix, Breakout::NONE)];
+        (PrefixWalk::of_chains(chains, comparison.at, pause), PrefixAncestorStack::new(DestinationName::NONE));
+    let mut found = vec![(comparison.prefix, DestinationName::NONE)];
     while let Some(prefix) = walk.advance() {
         let inherited = *ancestors.parent(prefix);
         let name = walk.name().unwrap_or(inherited);

@@ -1,31 +1,31 @@
 //! Derives a sell deck from vendors' decks.
 //!
-//! For each prefix, each time at which one of its prices changes, and each class of call, this chooses a vendor, adds the
-//! markup and applies the notice period. The prefix gets rates of its own only while its price or its name
-//! differs from that of the next shorter prefix.
+//! For each prefix, each time at which one of its prices changes, and each class of call, this chooses a vendor, adds
+//! the markup and applies the notice period. The prefix gets rates of its own only while its price or its name differs
+//! from that of the next shorter prefix.
 
 mod recipe;
 mod rows;
 
-pub use recipe::Recipe;
+pub use recipe::DerivationSettings;
 pub(crate) use recipe::exchange;
 
 use crate::Error;
 use crate::class::{RatingClass, classes};
 use crate::terms::{PriceTerms, is_increase};
-use crate::walk::{AncestorStack, PrefixWalk, chain, check_cases, with_dates};
+use crate::walk::{PrefixAncestorStack, PrefixWalk, chain, check_cases, with_dates};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::tables::DeckChain;
-use schema::{Breakout, Name, Prefix, Price, Tables};
+use schema::{DestinationName, Name, Prefix, Price, Tables};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The most rates of a derived deck, as for an import.
-const MAX_RATES: usize = 10_000_000;
+const MAX_DERIVED_RATES: usize = 10_000_000;
 
 /// A value per class of call, for consecutive periods.
-struct ClassSchedule<T> {
+struct RatingClassTimeline<T> {
     /// The start of each period. The first is the time of the derivation, and the last period has no end.
     times: Vec<Wall>,
     /// The values of each period: one per class, or a single one for all classes. `None` if calls are not offered.
@@ -34,7 +34,7 @@ struct ClassSchedule<T> {
     width: usize,
 }
 
-impl<T> ClassSchedule<T> {
+impl<T> RatingClassTimeline<T> {
     fn unoffered(times: Vec<Wall>) -> Self {
         Self { values: times.iter().map(|_| None).collect(), times, width: 1 }
     }
@@ -56,7 +56,7 @@ struct Quote {
 
 /// Whether a prefix needs rates for the sake of its destination name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum NameSource {
+enum DestinationNameSource {
     /// The rates of a shorter prefix have the same name.
     Inherited,
     /// A vendor lists it, and its calls would otherwise be billed under another name.
@@ -67,18 +67,18 @@ enum NameSource {
 
 /// The prices of one prefix.
 struct PrefixNode {
-    name: Breakout,
-    naming: NameSource,
+    name: DestinationName,
+    naming: DestinationNameSource,
     /// What the sell deck has promised so far, then what each vendor charges.
-    quotes: Vec<Rc<ClassSchedule<Quote>>>,
-    derived: ClassSchedule<PriceTerms>,
+    quotes: Vec<Rc<RatingClassTimeline<Quote>>>,
+    derived: RatingClassTimeline<PriceTerms>,
     /// Whether a vendor offers calls that the sell deck does not.
     is_omitted: bool,
 }
 
 struct Deriver<'t> {
     tables: &'t Tables,
-    recipe: &'t Recipe,
+    recipe: &'t DerivationSettings,
     /// The sell deck, then the vendors' decks.
     chains: Vec<DeckChain<'t>>,
     classes: Vec<RatingClass>,
@@ -101,7 +101,13 @@ pub struct DerivedDeck {
 ///
 /// # Errors
 /// Fails if the recipe is invalid, an exchange rate is missing, or the result exceeds a limit.
-pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: fn()) -> Result<DerivedDeck, Error> {
+pub fn derive(
+    tables: &Tables,
+    deck: &Name,
+    recipe: &DerivationSettings,
+    now: Wall,
+    pause: fn(),
+) -> Result<DerivedDeck, Error> {
     let names = std::iter::once(deck).chain(&recipe.vendors);
     let chains = names.map(|name| chain(tables, name)).collect::<Result<Vec<_>, _>>()?;
     recipe.check(tables, &chains[0], &chains[1..], now)?;
@@ -112,12 +118,12 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
     let deriver = Deriver { tables, recipe, chains, classes, groups, now, notice_end };
 
     let (mut walk, mut rates) = (PrefixWalk::of_chains(&deriver.chains, now, pause), Vec::new());
-    let (mut ancestors, mut omitted) = (AncestorStack::new(deriver.root()), Vec::new());
+    let (mut ancestors, mut omitted) = (PrefixAncestorStack::new(deriver.root()), Vec::new());
     while let Some(prefix) = walk.advance() {
         let parent = ancestors.parent(prefix);
         let node = deriver.node(prefix, parent, &walk)?;
         rows::write(&mut rates, prefix, &node, parent, &deriver.classes);
-        if rates.len() > MAX_RATES {
+        if rates.len() > MAX_DERIVED_RATES {
             return Err(Error::TooLarge);
         }
         omitted.extend(node.is_omitted.then_some(prefix));
@@ -135,13 +141,13 @@ impl Deriver<'_> {
                 dates.filter(|since| is_foreign && *since > self.now).chain([self.now]).collect();
             times.sort_unstable();
             times.dedup();
-            Rc::new(ClassSchedule::unoffered(times))
+            Rc::new(RatingClassTimeline::unoffered(times))
         });
         PrefixNode {
-            name: Breakout::NONE,
-            naming: NameSource::Inherited,
+            name: DestinationName::NONE,
+            naming: DestinationNameSource::Inherited,
             quotes: quotes.collect(),
-            derived: ClassSchedule::unoffered(vec![self.now]),
+            derived: RatingClassTimeline::unoffered(vec![self.now]),
             is_omitted: false,
         }
     }
@@ -159,18 +165,23 @@ impl Deriver<'_> {
         check_cases(prefix, times.len(), self.classes.len())?;
         let (derived, is_omitted) = self.prices(prefix, times, &quotes);
         let name = walk.name().unwrap_or(parent.name);
-        let naming = if name == parent.name && parent.naming != NameSource::Leftover {
-            NameSource::Inherited
+        let naming = if name == parent.name && parent.naming != DestinationNameSource::Leftover {
+            DestinationNameSource::Inherited
         } else if walk.rates[1..].iter().all(Vec::is_empty) {
-            NameSource::Leftover
+            DestinationNameSource::Leftover
         } else {
-            NameSource::Own
+            DestinationNameSource::Own
         };
         Ok(PrefixNode { name, naming, quotes, derived, is_omitted })
     }
 
     /// Looks up a prefix in a deck, at each of `times`.
-    fn quotes(&self, chain: &DeckChain<'_>, prefix: Prefix, times: Vec<Wall>) -> Result<ClassSchedule<Quote>, Error> {
+    fn quotes(
+        &self,
+        chain: &DeckChain<'_>,
+        prefix: Prefix,
+        times: Vec<Wall>,
+    ) -> Result<RatingClassTimeline<Quote>, Error> {
         let width = if chain.is_qualified() { self.classes.len() } else { 1 };
         check_cases(prefix, times.len(), width)?;
         let mut values = Vec::with_capacity(times.len() * width);
@@ -181,7 +192,7 @@ impl Deriver<'_> {
                 Some(Quote { terms, exchange, rank: terms.rank(exchange) })
             }));
         }
-        Ok(ClassSchedule { times, values, width })
+        Ok(RatingClassTimeline { times, values, width })
     }
 
     /// The sell prices of a prefix. Works backwards in time, because a decrease must not be undone without notice.
@@ -190,8 +201,8 @@ impl Deriver<'_> {
         &self,
         prefix: Prefix,
         times: Vec<Wall>,
-        quotes: &[Rc<ClassSchedule<Quote>>],
-    ) -> (ClassSchedule<PriceTerms>, bool) {
+        quotes: &[Rc<RatingClassTimeline<Quote>>],
+    ) -> (RatingClassTimeline<PriceTerms>, bool) {
         let (width, mut is_omitted) = (self.classes.len(), false);
         let mut values = vec![None; times.len() * width];
         for group in self.groups.iter().filter(|group| self.classes[group[0]].occurs(prefix)) {
@@ -217,11 +228,11 @@ impl Deriver<'_> {
                 later = price;
             }
         }
-        (ClassSchedule { times, values, width }, is_omitted)
+        (RatingClassTimeline { times, values, width }, is_omitted)
     }
 
     /// The quote of the nth cheapest vendor, or of the most expensive if there are fewer.
-    fn choose<'q>(&self, vendors: &'q [Rc<ClassSchedule<Quote>>], at: Wall, class: usize) -> Option<&'q Quote> {
+    fn choose<'q>(&self, vendors: &'q [Rc<RatingClassTimeline<Quote>>], at: Wall, class: usize) -> Option<&'q Quote> {
         let mut quotes: Vec<&Quote> = vendors.iter().filter_map(|vendor| vendor.get(at, class)).collect();
         quotes.sort_by_key(|quote| quote.rank);
         quotes.get(self.recipe.nth - 1).or(quotes.last()).copied()

@@ -66,7 +66,8 @@ pub fn export(tables: &Tables, deck: &Name, period: ExportPeriod, pause: fn()) -
     Ok(exported)
 }
 
-/// The rates that apply from `start` on, of those with one prefix and qualifier. Each comes with its level in the chain.
+/// The rates that apply from `start` on, of those with one prefix and qualifier. Each comes with its level in the
+/// chain.
 fn resolve(rivals: &[(usize, Price)], start: Wall) -> Vec<Price> {
     let times = with_dates(&[start], rivals.iter().map(|(_, rate)| rate));
     let winner = |at: &Wall| rivals.iter().position(|(_, rate)| rate.is_in_effect(*at));

@@ -16,10 +16,10 @@ mod notice;
 mod terms;
 mod walk;
 
-pub use compare::{ComparisonRequest, Destination, Offer, PriceRange, compare};
-pub use derive::{DerivedDeck, Recipe, derive};
+pub use compare::{ComparedDestination, ComparisonRequest, DestinationOffer, PriceRange, compare};
+pub use derive::{DerivationSettings, DerivedDeck, derive};
 pub use error::Error;
 pub use export::{ExportPeriod, export};
-pub use notice::{Change, ChangeKind, changes};
+pub use notice::{RateChangeKind, RateNoticeLine, changes};
 pub use rust_decimal::Decimal;
 pub use terms::{PriceTerms, is_increase};

@@ -3,14 +3,14 @@
 use crate::Error;
 use crate::class::classes;
 use crate::terms::{PriceTerms, is_increase};
-use crate::walk::{AncestorStack, PrefixWalk, chain, check_cases, with_dates};
+use crate::walk::{PrefixAncestorStack, PrefixWalk, chain, check_cases, with_dates};
 use primitives::clock::Wall;
 use schema::tables::RateSelection;
-use schema::{Breakout, Conditions, Name, Prefix, Qualifier, Tables};
+use schema::{DestinationName, Name, Prefix, RateConditions, RateQualifier, Tables};
 
 /// What happens to a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ChangeKind {
+pub enum RateChangeKind {
     /// It was not offered before, or it gets a rate of its own at the same price.
     New,
     /// At least some calls cost more.
@@ -23,7 +23,7 @@ pub enum ChangeKind {
     Removed,
 }
 
-impl ChangeKind {
+impl RateChangeKind {
     /// The word in a rate notice.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -39,15 +39,15 @@ impl ChangeKind {
 
 /// One line of a rate notice. Prices include surcharges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Change {
+pub struct RateNoticeLine {
     /// The destination prefix.
     pub prefix: Prefix,
     /// The destination's name.
-    pub destination: Breakout,
+    pub destination: DestinationName,
     /// The calls that are affected.
-    pub qualifier: Qualifier,
+    pub qualifier: RateQualifier,
     /// What happens.
-    pub kind: ChangeKind,
+    pub kind: RateChangeKind,
     /// When it happens.
     pub effective: Wall,
     /// The price until then; `None` if calls were not offered.
@@ -69,11 +69,12 @@ pub fn changes(
     deck: &Name,
     since: Wall,
     pause: fn(),
-    mut each: impl FnMut(Change),
+    mut each: impl FnMut(RateNoticeLine),
 ) -> Result<(), Error> {
     let chains = [chain(tables, deck)?];
     let (classes, start) = (classes(tables, &chains)?, Wall(since.0.saturating_sub(1)));
-    let (mut walk, mut ancestors) = (PrefixWalk::of_chains(&chains, start, pause), AncestorStack::new(vec![start]));
+    let (mut walk, mut ancestors) =
+        (PrefixWalk::of_chains(&chains, start, pause), PrefixAncestorStack::new(vec![start]));
     while let Some(prefix) = walk.advance() {
         let times = with_dates(ancestors.parent(prefix), &walk.rates[0]);
         check_cases(prefix, times.len(), classes.len())?;
@@ -96,7 +97,7 @@ fn change(
     effective: Wall,
     old: Option<RateSelection<'_>>,
     new: Option<RateSelection<'_>>,
-) -> Option<Change> {
+) -> Option<RateNoticeLine> {
     let rows = |found: Option<RateSelection<'_>>| {
         [found.map(|found| found.rate.price), found.and_then(|found| found.surcharge).map(|added| added.price)]
     };
@@ -110,21 +111,21 @@ fn change(
     let is_added = is_listed && (!was_listed || is_requalified && !new_qualifier.is_none());
     let kind = match (previous, terms) {
         _ if !was_listed && !is_listed => return None,
-        (None, Some(_)) => ChangeKind::New,
-        (Some(_), None) => ChangeKind::Closed,
+        (None, Some(_)) => RateChangeKind::New,
+        (Some(_), None) => RateChangeKind::Closed,
         // The customer must learn of a blocked prefix below a new one.
-        (None, None) if is_added && new.is_some() => ChangeKind::Closed,
-        _ if is_increase(previous, terms) => ChangeKind::Increase,
-        _ if previous != terms => ChangeKind::Decrease,
-        (Some(_), Some(_)) if is_added => ChangeKind::New,
-        _ if !is_listed || is_requalified && terms.is_some() => ChangeKind::Removed,
+        (None, None) if is_added && new.is_some() => RateChangeKind::Closed,
+        _ if is_increase(previous, terms) => RateChangeKind::Increase,
+        _ if previous != terms => RateChangeKind::Decrease,
+        (Some(_), Some(_)) if is_added => RateChangeKind::New,
+        _ if !is_listed || is_requalified && terms.is_some() => RateChangeKind::Removed,
         _ => return None,
     };
     let mut rates = [new_rows[0], old_rows[0]].into_iter().flatten();
     let named = rates.clone().find(|rate| rate.prefix == prefix).or_else(|| rates.next());
-    Some(Change {
+    Some(RateNoticeLine {
         prefix,
-        destination: named.map_or(Breakout::NONE, |rate| rate.destination),
+        destination: named.map_or(DestinationName::NONE, |rate| rate.destination),
         qualifier: union([Some(new_qualifier), Some(old_qualifier)]),
         kind,
         effective,
@@ -136,13 +137,13 @@ fn change(
 }
 
 /// A qualifier with the conditions of both. The first wins where they differ.
-fn union(qualifiers: [Option<Qualifier>; 2]) -> Qualifier {
+fn union(qualifiers: [Option<RateQualifier>; 2]) -> RateQualifier {
     let [one, other] = qualifiers.map(|qualifier| qualifier.unwrap_or_default().conditions());
-    let conditions = Conditions {
+    let conditions = RateConditions {
         origin: one.origin.or(other.origin),
         jurisdiction: one.jurisdiction.or(other.jurisdiction),
         band: one.band.or(other.band),
         surcharge: false,
     };
-    Qualifier::new(conditions).unwrap_or(qualifiers[0].unwrap_or_default())
+    RateQualifier::new(conditions).unwrap_or(qualifiers[0].unwrap_or_default())
 }

@@ -63,9 +63,9 @@ impl PriceTerms {
 
     /// An integer that orders terms by [`PriceTerms::usual_cost`], as LCR does.
     pub(crate) fn rank(&self, exchange: Decimal) -> i128 {
-        const RANK_DECIMALS: u32 = 16;
-        let cost = self.sixtieths(TYPICAL_CALL_MS / 1000).saturating_mul(exchange).round_dp(RANK_DECIMALS);
-        cost.mantissa().saturating_mul(10i128.pow(RANK_DECIMALS - cost.scale()))
+        const COST_RANK_DECIMALS: u32 = 16;
+        let cost = self.sixtieths(TYPICAL_CALL_MS / 1000).saturating_mul(exchange).round_dp(COST_RANK_DECIMALS);
+        cost.mantissa().saturating_mul(10i128.pow(COST_RANK_DECIMALS - cost.scale()))
     }
 
     /// Whether a call of some duration costs more than under `old`.

@@ -3,11 +3,11 @@
 use crate::Error;
 use primitives::clock::Wall;
 use schema::tables::{DeckChain, DeckRows};
-use schema::{Breakout, Name, Prefix, Price, Tables};
+use schema::{DestinationName, Name, Prefix, Price, Tables};
 use std::iter::Peekable;
 
 /// The most combinations of effective date and call class for one prefix.
-pub(crate) const MAX_CASES: usize = 20_000;
+pub(crate) const MAX_RATING_CASES_PER_PREFIX: usize = 20_000;
 
 type RateIter<'t> = Peekable<Box<dyn Iterator<Item = Price> + 't>>;
 
@@ -59,19 +59,19 @@ impl<'t> PrefixWalk<'t> {
     }
 
     /// The destination name of the current prefix in the first group that has one.
-    pub(crate) fn name(&self) -> Option<Breakout> {
+    pub(crate) fn name(&self) -> Option<DestinationName> {
         let rates = self.rates.iter().flat_map(|rates| rates.iter().rev());
         rates.filter(|rate| !rate.qualifier.is_surcharge()).map(|rate| rate.destination).find(|name| !name.is_empty())
     }
 }
 
 /// A value for each visited prefix that the current one starts with.
-pub(crate) struct AncestorStack<T> {
+pub(crate) struct PrefixAncestorStack<T> {
     root: T,
     stack: Vec<(Prefix, T)>,
 }
 
-impl<T> AncestorStack<T> {
+impl<T> PrefixAncestorStack<T> {
     /// `root` is the value for numbers that match no prefix.
     pub(crate) const fn new(root: T) -> Self {
         Self { root, stack: Vec::new() }
@@ -100,5 +100,5 @@ pub(crate) fn with_dates<'r>(known: &[Wall], rates: impl IntoIterator<Item = &'r
 
 /// Checks that a prefix with this many dates and call classes is within the limit.
 pub(crate) fn check_cases(prefix: Prefix, times: usize, classes: usize) -> Result<(), Error> {
-    if times.saturating_mul(classes) > MAX_CASES { Err(Error::TooComplex(prefix)) } else { Ok(()) }
+    if times.saturating_mul(classes) > MAX_RATING_CASES_PER_PREFIX { Err(Error::TooComplex(prefix)) } else { Ok(()) }
 }

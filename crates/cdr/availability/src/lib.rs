@@ -10,7 +10,7 @@ mod span;
 mod tests;
 mod timeline;
 
-pub use failures::FailureTracker;
-pub use log::{Change, Log, RETENTION_MS};
-pub use span::{Condition, Span, Subject, Uptime};
-pub use timeline::{ServiceTime, Timeline};
+pub use failures::FailedCallTracker;
+pub use log::{SPAN_RETENTION_MS, SpanLog, SpanLogChange};
+pub use span::{NodeUptime, ServiceCondition, Span, Subject};
+pub use timeline::{OutageTimeline, ServiceTime};

@@ -1,20 +1,20 @@
 //! The recorded spans. A span's end only moves forward, so nodes may report it repeatedly and in any order.
 
-use crate::span::{Condition, Span, Subject};
+use crate::span::{ServiceCondition, Span, Subject};
 use primitives::clock::{DAY_MS, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a span is kept after its end, in milliseconds.
-pub const RETENTION_MS: u64 = 400 * DAY_MS;
+pub const SPAN_RETENTION_MS: u64 = 400 * DAY_MS;
 /// The most spans of one subject, so that a flapping trunk cannot displace the history of others.
-const MAX_SUBJECT_SPANS: usize = 1_000;
+const MAX_SPANS_PER_SUBJECT: usize = 1_000;
 
-type SpanKey = (Subject, Wall, Condition);
+type SpanKey = (Subject, Wall, ServiceCondition);
 
 /// A change of the replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Change {
+pub struct SpanLogChange {
     /// The spans to add, extend or close.
     pub spans: Vec<Span>,
     /// Deletes the spans that ended before this time.
@@ -23,7 +23,7 @@ pub struct Change {
 
 /// A bounded set of spans.
 #[derive(Debug, Default)]
-pub struct Log {
+pub struct SpanLog {
     ends: BTreeMap<SpanKey, Option<Wall>>,
     /// The spans without an end, which are read every second.
     open: BTreeSet<SpanKey>,
@@ -37,7 +37,7 @@ fn span(((subject, since, condition), until): (&SpanKey, &Option<Wall>)) -> Span
     Span { subject: subject.clone(), condition: *condition, since: *since, until: *until }
 }
 
-impl FromIterator<Span> for Log {
+impl FromIterator<Span> for SpanLog {
     fn from_iter<I: IntoIterator<Item = Span>>(spans: I) -> Self {
         let mut log = Self::default();
         spans.into_iter().for_each(|span| log.merge(&span));
@@ -45,9 +45,9 @@ impl FromIterator<Span> for Log {
     }
 }
 
-impl Log {
+impl SpanLog {
     /// Applies a change, and returns the spans that it wrote or deleted. [`Self::get`] has their new state.
-    pub fn apply(&mut self, change: &Change) -> Vec<Span> {
+    pub fn apply(&mut self, change: &SpanLogChange) -> Vec<Span> {
         let mut touched = change.spans.clone();
         touched.extend(change.spans.iter().filter_map(|span| self.insert(span)));
         if let Some(before) = change.expire {
@@ -63,7 +63,7 @@ impl Log {
     pub fn insert(&mut self, new: &Span) -> Option<Span> {
         let known = self.ends.len();
         self.merge(new);
-        if self.ends.len() == known || self.of(&new.subject).count() <= MAX_SUBJECT_SPANS {
+        if self.ends.len() == known || self.of(&new.subject).count() <= MAX_SPANS_PER_SUBJECT {
             return None;
         }
         let worth = |span: &Span| {
@@ -107,7 +107,7 @@ impl Log {
 
     /// The spans of one subject, by start.
     pub fn of(&self, subject: &Subject) -> impl Iterator<Item = Span> {
-        let first = (subject.clone(), Wall(0), Condition::InService);
+        let first = (subject.clone(), Wall(0), ServiceCondition::InService);
         self.ends.range(first..).take_while(move |(key, _)| key.0 == *subject).map(span)
     }
 
@@ -118,7 +118,7 @@ impl Log {
 
     /// The spans to record so that exactly the `current` outages are open.
     #[must_use]
-    pub fn transitions(&self, mut current: BTreeMap<Subject, Condition>, now: Wall) -> Vec<Span> {
+    pub fn transitions(&self, mut current: BTreeMap<Subject, ServiceCondition>, now: Wall) -> Vec<Span> {
         let mut spans = Vec::new();
         for open in self.open() {
             if current.get(&open.subject) == Some(&open.condition) {

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A node that misses its ticks for longer than this was frozen, and served no calls.
-const STALL_MS: u64 = 10_000;
+const NODE_STALL_THRESHOLD_MS: u64 = 10_000;
 /// The wall clock was set if it departs from the monotonic one by more than this between two ticks.
-const CLOCK_STEP_MS: u64 = 10_000;
+const CLOCK_STEP_THRESHOLD_MS: u64 = 10_000;
 
 /// What a span is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub enum Subject {
 
 /// The state of a subject. Where outages overlap, the one listed first explains the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Condition {
+pub enum ServiceCondition {
     /// A node accepted new calls.
     InService,
     /// The same, after a time of which nothing is known: the cluster is new or upgraded, or the clock was set.
@@ -49,7 +49,7 @@ pub enum Condition {
     IncomingFailed,
 }
 
-impl Condition {
+impl ServiceCondition {
     /// The name in the API.
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -74,7 +74,7 @@ pub struct Span {
     /// What it is about.
     pub subject: Subject,
     /// The subject's state.
-    pub condition: Condition,
+    pub condition: ServiceCondition,
     /// The start.
     pub since: Wall,
     /// The exclusive end; `None` while it lasts.
@@ -83,25 +83,26 @@ pub struct Span {
 
 /// One node's current time in service. Its span always has an end, because the node may fail at any moment.
 #[derive(Debug, Default)]
-pub struct Uptime {
+pub struct NodeUptime {
     span: Option<Span>,
     ticked: Instant,
     /// Whether the time before the next span is unknown, and not an outage.
     resumes: bool,
 }
 
-impl Uptime {
+impl NodeUptime {
     /// Extends the span; call it about once per second. Returns the previous span if that is over. `is_recorded` is
     /// whether the cluster has recorded its time in service so far.
     pub fn tick(&mut self, now: Now, is_serving: bool, is_recorded: bool) -> Option<Span> {
         let elapsed_ms = self.elapsed_ms(now.mono);
         let last = self.span.as_ref().and_then(|span| span.until);
-        let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > CLOCK_STEP_MS);
-        let ended = self.span.take_if(|_| !is_serving || is_stepped || elapsed_ms > STALL_MS);
+        let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > CLOCK_STEP_THRESHOLD_MS);
+        let ended = self.span.take_if(|_| !is_serving || is_stepped || elapsed_ms > NODE_STALL_THRESHOLD_MS);
         self.ticked = now.mono;
         self.resumes |= is_stepped || !is_recorded;
         if is_serving {
-            let condition = if std::mem::take(&mut self.resumes) { Condition::Resumed } else { Condition::InService };
+            let condition =
+                if std::mem::take(&mut self.resumes) { ServiceCondition::Resumed } else { ServiceCondition::InService };
             let span =
                 self.span.get_or_insert(Span { subject: Subject::Cluster, condition, since: now.wall, until: None });
             span.until = span.until.max(Some(now.wall));
@@ -119,7 +120,8 @@ impl Uptime {
     /// to end an outage.
     #[must_use]
     pub fn until(&self, now: Instant) -> Option<Span> {
-        let since_tick_ms = Some(self.elapsed_ms(now)).filter(|elapsed| *elapsed <= STALL_MS).unwrap_or(0);
+        let since_tick_ms =
+            Some(self.elapsed_ms(now)).filter(|elapsed| *elapsed <= NODE_STALL_THRESHOLD_MS).unwrap_or(0);
         self.current().map(|span| Span { until: span.until.map(|ticked| Wall(ticked.0 + since_tick_ms)), ..span })
     }
 

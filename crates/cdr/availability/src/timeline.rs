@@ -1,17 +1,17 @@
 //! Turns recorded spans into lists of outages and time in service.
 
-use crate::log::RETENTION_MS;
-use crate::span::{Condition, Span, Subject};
+use crate::log::SPAN_RETENTION_MS;
+use crate::span::{ServiceCondition, Span, Subject};
 use primitives::clock::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{AddAssign, Range};
 
 /// The interval at which a node extends its time in service.
-const TICK_MS: u64 = 1_000;
+const UPTIME_TICK_MS: u64 = 1_000;
 
 /// The outages up to a moment.
 #[derive(Debug)]
-pub struct Timeline {
+pub struct OutageTimeline {
     /// From the first recorded time in service until now, without the gaps that were not measured.
     measured: Vec<Range<Wall>>,
     /// Sorted by start, and without overlaps.
@@ -47,21 +47,21 @@ impl AddAssign for ServiceTime {
     }
 }
 
-impl Timeline {
+impl OutageTimeline {
     /// Evaluates spans in any order.
     pub fn new(spans: impl IntoIterator<Item = Span>, now: Wall) -> Self {
-        let kept = Wall(now.0.saturating_sub(RETENTION_MS))..now;
+        let kept = Wall(now.0.saturating_sub(SPAN_RETENTION_MS))..now;
         let mut outages = BTreeMap::<Subject, Vec<Span>>::new();
         for span in spans.into_iter().filter(|span| overlaps(span, &kept)) {
             outages.entry(span.subject.clone()).or_default().push(span);
         }
         let resumed =
-            outages.get(&Subject::Cluster).into_iter().flatten().filter(|it| it.condition == Condition::Resumed);
+            outages.get(&Subject::Cluster).into_iter().flatten().filter(|it| it.condition == ServiceCondition::Resumed);
         let resumed: BTreeSet<Wall> = resumed.map(|span| span.since).collect();
         outages.values_mut().for_each(join);
         let mut served = outages.remove(&Subject::Cluster).unwrap_or_default();
         // Each node begins to measure at its own tick. If the first fails before its next one, that leaves no gap.
-        let is_one_tick = |span: &Span| span.until.is_some_and(|until| until.0 < span.since.0 + TICK_MS);
+        let is_one_tick = |span: &Span| span.until.is_some_and(|until| until.0 < span.since.0 + UPTIME_TICK_MS);
         while matches!(&served[..], [first, next, ..] if is_one_tick(first) && resumed.contains(&next.since)) {
             served.remove(0);
         }
@@ -72,12 +72,16 @@ impl Timeline {
             }
         }
         let gaps = served.iter().zip(served.iter().skip(1)).filter_map(|(before, after)| {
-            let condition = if resumed.contains(&after.since) { Condition::NotMeasured } else { Condition::SwitchDown };
+            let condition = if resumed.contains(&after.since) {
+                ServiceCondition::NotMeasured
+            } else {
+                ServiceCondition::SwitchDown
+            };
             Some(Span { subject: Subject::Cluster, condition, since: before.until?, until: Some(after.since) })
         });
         let gaps: Vec<Span> = gaps.collect();
         let (mut measured, mut start) = (Vec::new(), served.first().map_or(now, |first| first.since.max(kept.start)));
-        for gap in gaps.iter().filter(|gap| gap.condition == Condition::NotMeasured) {
+        for gap in gaps.iter().filter(|gap| gap.condition == ServiceCondition::NotMeasured) {
             measured.push(start..gap.since);
             start = gap.until.unwrap_or(now);
         }

@@ -14,14 +14,14 @@ pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {
 
 /// The JSON of both legs; `None` if the callee was silent in a call without packet counts.
 pub(crate) fn legs(audio: &AudioRecord) -> Option<String> {
-    let legs = cdr::AudioLegs { caller: leg(audio.caller?), callee: leg(audio.callee?) };
+    let legs = cdr::CallAudioStats { caller: leg(audio.caller?), callee: leg(audio.callee?) };
     (legs.callee.silent_ms == 0 || legs.caller.packets > 0 || legs.callee.packets > 0)
         .then(|| serde_json::to_string(&legs).ok())?
 }
 
-fn leg(stored: AudioLeg) -> cdr::AudioLeg {
+fn leg(stored: AudioLeg) -> cdr::LegAudioStats {
     let rounded = |figure: f32| (f64::from(figure) * 100.0).round() / 100.0;
-    cdr::AudioLeg {
+    cdr::LegAudioStats {
         packets: stored.packets,
         lost: stored.lost,
         jitter_ms: rounded(stored.jitter_ms),

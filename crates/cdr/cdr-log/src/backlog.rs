@@ -4,7 +4,7 @@
 //! This module neither knows the holder nor sends anything. A standalone node has no replica and no backlog.
 
 use super::log;
-use super::op::Op;
+use super::op::KeyValueOp;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -13,14 +13,14 @@ use std::time::Duration;
 /// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
 pub(crate) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most changes in the replication backlog. If this or the limit in bytes is exceeded, the replica is rebuilt.
-const MAX_BACKLOG_CHANGES: usize = 200_000;
-const MAX_BACKLOG_BYTES: usize = 64 << 20;
+const MAX_UNREPLICATED_CHANGES: usize = 200_000;
+const MAX_UNREPLICATED_BYTES: usize = 64 << 20;
 
 /// The CDR changes that the node holding this node's replica has not confirmed yet.
 #[derive(Debug)]
 pub(crate) struct ReplicationBacklog {
     stage: ReplicaStage,
-    entries: VecDeque<BacklogEntry>,
+    entries: VecDeque<ReplicationBacklogEntry>,
     bytes: usize,
     /// Since when there has been no complete replica.
     since: Option<Instant>,
@@ -44,14 +44,14 @@ enum ReplicaStage {
 
 /// A log entry that changes rows.
 #[derive(Debug)]
-struct BacklogEntry {
+struct ReplicationBacklogEntry {
     entry: Bytes,
     /// The finished CDR rows that the entry adds: the number of the first, and their count.
     rows: Option<(u64, u64)>,
     at: Instant,
 }
 
-impl BacklogEntry {
+impl ReplicationBacklogEntry {
     fn is_young(&self, now: Instant) -> bool {
         now.since(self.at) < REPLICATION_TIMEOUT
     }
@@ -66,16 +66,18 @@ impl ReplicationBacklog {
     }
 
     /// Adds a log entry to the backlog if it changes rows.
-    pub(crate) fn note(&mut self, entry: &Bytes, changes: &[Op]) {
-        if matches!(self.stage, ReplicaStage::NoNode | ReplicaStage::Torn) || !changes.iter().any(Op::is_of_rows) {
+    pub(crate) fn note(&mut self, entry: &Bytes, changes: &[KeyValueOp]) {
+        if matches!(self.stage, ReplicaStage::NoNode | ReplicaStage::Torn)
+            || !changes.iter().any(KeyValueOp::is_of_rows)
+        {
             return;
         }
-        let mut finished = changes.iter().filter_map(Op::finished).map(|(number, _)| number);
+        let mut finished = changes.iter().filter_map(KeyValueOp::finished).map(|(number, _)| number);
         let rows = finished.next().map(|first| (first, 1 + finished.count() as u64));
         let now = supervise::now().mono;
         self.bytes += entry.len();
-        self.entries.push_back(BacklogEntry { entry: entry.clone(), rows, at: now });
-        if self.entries.len() > MAX_BACKLOG_CHANGES || self.bytes > MAX_BACKLOG_BYTES {
+        self.entries.push_back(ReplicationBacklogEntry { entry: entry.clone(), rows, at: now });
+        if self.entries.len() > MAX_UNREPLICATED_CHANGES || self.bytes > MAX_UNREPLICATED_BYTES {
             metrics::counter!("tandem_queue_full_total", "queue" => "records").increment(1);
             self.empty(ReplicaStage::Torn);
             self.since.get_or_insert(now);
@@ -124,13 +126,13 @@ impl ReplicationBacklog {
     }
 
     /// Returns about `limit` bytes of the oldest changes, their entry count, and whether more remain.
-    pub(crate) fn batch(&self, limit: usize) -> (Vec<Op>, usize, bool) {
+    pub(crate) fn batch(&self, limit: usize) -> (Vec<KeyValueOp>, usize, bool) {
         let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
         for entry in self.entries.iter().take_while(|_| self.stage == ReplicaStage::Following) {
             if bytes >= limit {
                 break;
             }
-            changes.extend(log::changes(&entry.entry).into_iter().filter(Op::is_of_rows));
+            changes.extend(log::changes(&entry.entry).into_iter().filter(KeyValueOp::is_of_rows));
             (bytes, count) = (bytes + entry.entry.len(), count + 1);
         }
         (changes, count, bytes >= limit && count < self.entries.len())
@@ -192,8 +194,8 @@ impl ReplicationBacklog {
 #[cfg(test)]
 mod tests {
     use super::super::folder::{MemoryFolder, SegmentDir};
-    use super::super::log::{Log, SEGMENT_HEADER, Segment};
-    use super::super::op::{Batch, row_key};
+    use super::super::log::{Log, SEGMENT_HEADER, SegmentInfo};
+    use super::super::op::{KeyValueBatch, row_key};
     use super::*;
 
     /// An in-memory log whose changes are added to a backlog.
@@ -205,12 +207,12 @@ mod tests {
             let mut log = Log::open(&folder, std::sync::Arc::default()).expect("empty");
             let file = folder.create(1, 0).expect("memory");
             file.write(SEGMENT_HEADER).expect("memory");
-            log.begin(1, file, Segment::default());
+            log.begin(1, file, SegmentInfo::default());
             Self(log)
         }
 
         fn put(&mut self, lag: &mut ReplicationBacklog, row: u64) {
-            let mut batch = Batch::default();
+            let mut batch = KeyValueBatch::default();
             batch.put(row_key(row), [0; 100]);
             self.0.append(batch, |entry, changes| lag.note(entry, changes)).expect("memory");
         }
@@ -261,7 +263,7 @@ mod tests {
         lag.follow();
         log.put(&mut lag, 0);
         let (_, sent, _) = lag.batch(1_000);
-        (1..=MAX_BACKLOG_CHANGES as u64).for_each(|row| log.put(&mut lag, row));
+        (1..=MAX_UNREPLICATED_CHANGES as u64).for_each(|row| log.put(&mut lag, row));
         assert!(lag.is_torn());
         lag.confirm(sent);
         assert_eq!(lag.confirmed(), 0);

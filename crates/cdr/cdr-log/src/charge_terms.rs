@@ -1,20 +1,20 @@
-//! The [`Terms`] of a row's charges: what their tariffs record beyond the other CDR columns.
+//! The [`ChargeTerms`] of a row's charges: what their tariffs record beyond the other CDR columns.
 
 use call_record::CdrRow;
-use cdr::{Conversion, Terms};
+use cdr::{ChargeTerms, CurrencyConversion};
 use rating::Tariff;
 use schema::Prefix;
 
 /// `None` for a call that an older release answered.
-pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<Terms> {
+pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<ChargeTerms> {
     let basis = tariff.basis?;
     let called = row.extension.destination.and_then(|it| it.number()).map(schema::E164::digits);
     let caller = row.caller_in.trim_start_matches('+').parse::<Prefix>().ok();
     let unless = |digits: Prefix, in_column| (Some(digits) != in_column).then(|| digits.to_string());
-    Some(Terms {
+    Some(ChargeTerms {
         posted: basis.conversion.map(|(currency, exchange_rate)| {
             let amount = ledger::converted(tariff.charge(row.duration_ms).amount, exchange_rate).to_decimal();
-            Conversion { amount, currency, exchange_rate }
+            CurrencyConversion { amount, currency, exchange_rate }
         }),
         bundle: basis.bundle.map(|(name, _)| name.as_str().to_owned()),
         jurisdiction: basis.jurisdiction,
@@ -31,6 +31,6 @@ pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<Terms> {
 
 /// The value of the column `sell_terms` or `buy_terms`.
 pub(crate) fn written(row: &CdrRow, tariff: Option<&Tariff>) -> String {
-    let terms = tariff.and_then(|tariff| of(row, tariff)).filter(|terms| *terms != Terms::default());
+    let terms = tariff.and_then(|tariff| of(row, tariff)).filter(|terms| *terms != ChargeTerms::default());
     terms.and_then(|terms| serde_json::to_string(&terms).ok()).unwrap_or_default()
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Access to cluster membership, other nodes and call state.
-pub trait Cluster: Send + Sync + 'static {
+pub trait ClusterAccess: Send + Sync + 'static {
     /// This node's ID.
     fn me(&self) -> NodeId;
 
@@ -27,10 +27,10 @@ pub trait Cluster: Send + Sync + 'static {
     fn peers(&self) -> Vec<Peer>;
 
     /// The newest encoding of queries that a node is known to read.
-    fn encoding(&self, node: NodeId) -> proto::Encoding;
+    fn encoding(&self, node: NodeId) -> proto::BodyEncoding;
 
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> ResponseFuture<'_>;
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_>;
 
     /// Which of these calls this node has taken over or may still take over.
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims;
@@ -48,7 +48,7 @@ pub struct Peer {
 }
 
 /// Another node's response; `None` on timeout.
-pub type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
+pub type PeerResponseFuture<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
 
 /// Which calls of a given set a node has taken over or may still take over.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -59,12 +59,12 @@ pub struct TakeoverClaims {
     pub undecided: Vec<CallId>,
     /// This crate fills it in. `None` from a node before protocol 21.
     #[serde(skip)]
-    pub merge: Option<MergeState>,
+    pub merge: Option<ObservationMergeState>,
 }
 
 /// See [`proto::MergeState`].
 #[derive(PartialEq, Debug, Default)]
-pub struct MergeState {
+pub struct ObservationMergeState {
     pub(crate) busy: Vec<CallId>,
     pub(crate) published: Vec<CallId>,
     pub(crate) ranks: Vec<u64>,
@@ -72,4 +72,4 @@ pub struct MergeState {
     pub(crate) stored: Option<u64>,
 }
 
-proto::convert!(MergeState, MergeState);
+proto::convert!(ObservationMergeState, MergeState);

@@ -3,26 +3,26 @@
 
 use crate::csv_file;
 use crate::error::Error;
-use crate::finished_row::{FinishedRow, Origin};
+use crate::finished_row::{FinishedRow, OriginNode};
 use crate::outbox::Outbox;
-use crate::outbox::reader::Reader;
-use crate::read::Columns;
+use crate::outbox::reader::ReaderCursor;
+use crate::read::RowByColumnName;
 use call_record::CdrRow;
 use std::sync::Arc;
 
 /// A consumer's position in the CDR log. While the consumer is open, the log keeps the rows that it has not committed,
 /// also across restarts and in the replica.
-pub struct Consumer {
+pub struct EventConsumer {
     outbox: Arc<Outbox>,
-    /// Where the next [`Consumer::read`] starts; `None` while the consumer is closed.
-    position: Option<Reader>,
-    /// The position after the last [`Consumer::read`].
-    ahead: Option<Reader>,
+    /// Where the next [`EventConsumer::read`] starts; `None` while the consumer is closed.
+    position: Option<ReaderCursor>,
+    /// The position after the last [`EventConsumer::read`].
+    ahead: Option<ReaderCursor>,
 }
 
-impl Consumer {
+impl EventConsumer {
     pub(crate) fn new(outbox: Arc<Outbox>) -> Self {
-        let position = outbox.state().event_cursor().map(Reader::at);
+        let position = outbox.state().event_cursor().map(ReaderCursor::at);
         Self { outbox, position, ahead: None }
     }
 
@@ -33,7 +33,7 @@ impl Consumer {
     pub fn open(&mut self, first: u64) -> Result<(), Error> {
         if self.position.is_none() {
             self.outbox.state().set_event_cursor(Some(first))?;
-            self.position = Some(Reader::at(first));
+            self.position = Some(ReaderCursor::at(first));
         }
         Ok(())
     }
@@ -50,12 +50,12 @@ impl Consumer {
         Ok(())
     }
 
-    /// Returns up to `limit` CDR rows after the last [`Consumer::advance`]. Only rows that can no longer be withdrawn
-    /// are returned. Blocks on the disk.
+    /// Returns up to `limit` CDR rows after the last [`EventConsumer::advance`]. Only rows that can no longer be
+    /// withdrawn are returned. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn read(&mut self, limit: usize) -> Result<Vec<Columns>, Error> {
+    pub fn read(&mut self, limit: usize) -> Result<Vec<RowByColumnName>, Error> {
         let next_row = self.outbox.next_row();
         let Some(mut reader) = self.position.clone().filter(|reader| reader.next() < next_row) else {
             return Ok(Vec::new());
@@ -73,7 +73,8 @@ impl Consumer {
         Ok(rows)
     }
 
-    /// Moves past the rows of the last [`Consumer::read`]. Returns the new position, unless it is committed already.
+    /// Moves past the rows of the last [`EventConsumer::read`]. Returns the new position, unless it is committed
+    /// already.
     pub fn advance(&mut self) -> Option<u64> {
         if let Some(reader) = self.ahead.take() {
             self.position = Some(reader);
@@ -82,8 +83,8 @@ impl Consumer {
         (self.outbox.state().event_cursor() != Some(next)).then_some(next)
     }
 
-    /// Releases the rows below a position from [`Consumer::advance`]. Until then, they are read again after a restart,
-    /// or by the node that inherits them.
+    /// Releases the rows below a position from [`EventConsumer::advance`]. Until then, they are read again after a
+    /// restart, or by the node that inherits them.
     ///
     /// # Errors
     /// [`Error::Storage`].
@@ -93,11 +94,11 @@ impl Consumer {
 
     /// The CSV columns for a CDR row of this node that is not stored in the log.
     #[must_use]
-    pub fn columns(&self, row: CdrRow) -> Columns {
+    pub fn columns(&self, row: CdrRow) -> RowByColumnName {
         csv_file::columns(&self.own(), &FinishedRow::own(row))
     }
 
-    fn own(&self) -> Origin {
-        Origin { node: (*self.outbox.options.node).into(), site: (*self.outbox.options.site).into() }
+    fn own(&self) -> OriginNode {
+        OriginNode { node: (*self.outbox.options.node).into(), site: (*self.outbox.options.site).into() }
     }
 }

@@ -1,7 +1,7 @@
 //! Writes one CDR CSV file: under a temporary name, then synced and renamed.
 
 use super::csv_cell::csv_cell;
-use super::finished_row::{FinishedRow, Origin};
+use super::finished_row::{FinishedRow, OriginNode};
 use super::{audio_columns, charge_terms, other_charges};
 use call_record::{CdrRow, EndedBy};
 pub use cdr::COLUMNS;
@@ -16,7 +16,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// The extension of a file while it is being written.
-const PARTIAL_EXTENSION: &str = "part";
+const PARTIAL_CSV_EXTENSION: &str = "part";
 
 /// Converts an RFC 3339 UTC time to the form `20261121T120000Z`.
 pub(super) fn stamp(time: &str) -> String {
@@ -50,7 +50,7 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
     let mut newest = String::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == PARTIAL_EXTENSION) {
+        if path.extension().is_some_and(|extension| extension == PARTIAL_CSV_EXTENSION) {
             fs::remove_file(path)?;
         } else if let Some((stamp, _)) = place(&path).and_then(|place| place.split_once('-'))
             && *stamp > *newest
@@ -63,8 +63,8 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
 
 /// Writes, syncs and renames the file, then syncs the directory. Rows that name no originating node are written with
 /// the node and site in `own`. The file may exist even after an error.
-pub(super) fn write<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
-    let hidden = path.with_extension(PARTIAL_EXTENSION);
+pub(super) fn write<'a>(path: &Path, own: &OriginNode, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
+    let hidden = path.with_extension(PARTIAL_CSV_EXTENSION);
     if let Err(error) = fill(&hidden, own, rows).and_then(|()| fs::rename(&hidden, path)) {
         // The retry uses another name, and a full disk needs the space.
         let _ = fs::remove_file(hidden);
@@ -78,10 +78,10 @@ pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
+fn fill<'a>(path: &Path, own: &OriginNode, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
     let mut out = csv::Writer::from_writer(BufWriter::new(File::create(path)?));
     out.write_record(COLUMNS)?;
-    let mut line = RowBuffers::default();
+    let mut line = CsvRowBuffers::default();
     for row in rows {
         out.write_byte_record(line.of(own, row))?;
     }
@@ -91,22 +91,22 @@ fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a FinishedRo
 }
 
 /// A row's values by column name, as a file would have them.
-pub(super) fn columns(own: &Origin, row: &FinishedRow) -> BTreeMap<String, String> {
-    let mut line = RowBuffers::default();
+pub(super) fn columns(own: &OriginNode, row: &FinishedRow) -> BTreeMap<String, String> {
+    let mut line = CsvRowBuffers::default();
     let values = line.of(own, row).iter().map(|value| String::from_utf8_lossy(value).into_owned());
     COLUMNS.into_iter().map(str::to_owned).zip(values).collect()
 }
 
 /// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
-pub(super) struct RowBuffers {
+pub(super) struct CsvRowBuffers {
     columns: ByteRecord,
     written: Vec<u8>,
 }
 
-impl RowBuffers {
+impl CsvRowBuffers {
     /// A row with the values that a file would have.
-    pub(super) fn cdr(&mut self, own: &Origin, row: &FinishedRow) -> cdr::Cdr {
+    pub(super) fn cdr(&mut self, own: &OriginNode, row: &FinishedRow) -> cdr::Cdr {
         let values = self.of(own, row);
         let ends = (0..values.len()).filter_map(|index| Some(values.range(index)?.end));
         cdr::Cdr::from_joined(values.as_slice(), ends).expect("each column is written once, as text")
@@ -127,7 +127,7 @@ impl RowBuffers {
         self.text(at.and_then(time).as_ref().map_or("", |written| std::str::from_utf8(written).unwrap_or("")));
     }
 
-    fn of(&mut self, own: &Origin, FinishedRow { row, origin, .. }: &FinishedRow) -> &ByteRecord {
+    fn of(&mut self, own: &OriginNode, FinishedRow { row, origin, .. }: &FinishedRow) -> &ByteRecord {
         self.columns.clear();
         match &row.extension.columns[..] {
             [] => self.format(origin.as_ref().unwrap_or(own), row),
@@ -136,7 +136,7 @@ impl RowBuffers {
         &self.columns
     }
 
-    fn format(&mut self, Origin { node, site }: &Origin, row: &CdrRow) {
+    fn format(&mut self, OriginNode { node, site }: &OriginNode, row: &CdrRow) {
         self.figure(format_args!("{}-{}", row.call, row.attempt));
         self.figure(format_args!("{}", row.call));
         self.figure(format_args!("{}", row.attempt));
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn a_file_that_cannot_be_finished_leaves_nothing() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (path, own) = (dir.path().join("a.csv"), Origin { node: "a".into(), site: "b".into() });
+        let (path, own) = (dir.path().join("a.csv"), OriginNode { node: "a".into(), site: "b".into() });
         fs::create_dir(&path).expect("made");
         write(&path, &own, std::iter::empty()).expect_err("something has its name");
         assert_eq!(fs::read_dir(dir.path()).expect("there").count(), 1);

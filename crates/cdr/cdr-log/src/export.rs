@@ -7,12 +7,12 @@
 use crate::csv_cell::csv_cell;
 use crate::csv_file::COLUMNS;
 use crate::other_charges::{self, OtherCharge};
-use crate::read::{Columns, Filter};
+use crate::read::{Filter, RowByColumnName};
 use cdr::{Cdr, Column};
 use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
-const NEUTRAL_COLUMNS: [&str; 12] = [
+const COMMON_EXPORT_COLUMNS: [&str; 12] = [
     "id",
     "call_id",
     "started",
@@ -26,9 +26,9 @@ const NEUTRAL_COLUMNS: [&str; 12] = [
     "corrects",
     "corrected_duration_ms",
 ];
-/// The CDR columns that a customer's export has in addition to `NEUTRAL_COLUMNS`. This is an allowlist, so that a new column
-/// stays hidden from customers until it is added here.
-const CUSTOMER_COLUMNS: [&str; 17] = [
+/// The CDR columns that a customer's export has in addition to `COMMON_EXPORT_COLUMNS`. This is an allowlist, so that a
+/// new column stays hidden from customers until it is added here.
+const CUSTOMER_EXPORT_COLUMNS: [&str; 17] = [
     "billed_seconds",
     "ingress_trunk",
     "ingress_account",
@@ -47,8 +47,8 @@ const CUSTOMER_COLUMNS: [&str; 17] = [
     "sell_increments",
     "sell_connect_fee",
 ];
-/// The CDR columns that a carrier's export has in addition to `NEUTRAL_COLUMNS`.
-const CARRIER_COLUMNS: [&str; 13] = [
+/// The CDR columns that a carrier's export has in addition to `COMMON_EXPORT_COLUMNS`.
+const CARRIER_EXPORT_COLUMNS: [&str; 13] = [
     "egress_trunk",
     "caller_out",
     "called_out",
@@ -101,15 +101,16 @@ pub fn columns(filter: &Filter) -> Vec<&'static str> {
 }
 
 fn has_column(filter: &Filter, column: &str) -> bool {
-    NEUTRAL_COLUMNS.contains(&column)
-        || (filter.payer.is_none() || CUSTOMER_COLUMNS.contains(&column))
-            && (filter.carrier.is_none() || CARRIER_COLUMNS.contains(&column))
+    COMMON_EXPORT_COLUMNS.contains(&column)
+        || (filter.payer.is_none() || CUSTOMER_EXPORT_COLUMNS.contains(&column))
+            && (filter.carrier.is_none() || CARRIER_EXPORT_COLUMNS.contains(&column))
 }
 
-/// Moves an account's entries of `other_charges` into the sell columns, so that `sell_amount` is all that it paid for the
-/// row, and drops the entries of other accounts. A customer does not learn where another account forwarded its call.
-fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
-    let others = row.get_mut(other_charges::COLUMN).map(std::mem::take).unwrap_or_default();
+/// Moves an account's entries of `other_charges` into the sell columns, so that `sell_amount` is all that it paid for
+/// the row, and drops the entries of other accounts. A customer does not learn where another account forwarded its
+/// call.
+fn show_charges_of(account: &str, row: &mut RowByColumnName, is_for_customer: bool) {
+    let others = row.get_mut(other_charges::OTHER_CHARGES_COLUMN).map(std::mem::take).unwrap_or_default();
     let charges = other_charges::paid_by(&others, account);
     let Some(first) = charges.first() else { return };
     let is_payer = row.get("payer").is_some_and(|payer| payer == account);
@@ -124,7 +125,7 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
     let of_single = |value: &str| if is_single { value.to_owned() } else { String::new() };
     let columns = [
         ("payer", account.to_owned()),
-        (other_charges::COLUMN, listed),
+        (other_charges::OTHER_CHARGES_COLUMN, listed),
         ("sell_amount", total.to_string()),
         ("currency", first.currency.clone()),
         ("billed_seconds", first.billed_seconds.to_string()),
@@ -145,7 +146,7 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
 }
 
 /// The charge in a row's sell columns.
-fn sold_charge(row: &Columns) -> OtherCharge {
+fn sold_charge(row: &RowByColumnName) -> OtherCharge {
     let value = |column: &str| row.get(column).cloned().unwrap_or_default();
     OtherCharge {
         role: value("payer_role"),
@@ -166,7 +167,7 @@ fn sold_charge(row: &Columns) -> OtherCharge {
 
 /// The row as an export with this filter shows it; `None` if it belongs to another payer or carrier.
 #[must_use]
-pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
+pub fn row(filter: &Filter, mut row: RowByColumnName) -> Option<RowByColumnName> {
     if let Some(account) = filter.payer.as_ref().or(filter.account.as_ref()) {
         show_charges_of(account, &mut row, filter.payer.is_some());
     }
@@ -206,7 +207,7 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
 /// If the account pays for the call, the row appears as in a customer's export. For any other call from or to the
 /// account, the row shows only the account's own side and no amounts.
 #[must_use]
-pub fn customer_row(account: &str, columns: Columns) -> Option<Columns> {
+pub fn customer_row(account: &str, columns: RowByColumnName) -> Option<RowByColumnName> {
     let whole = Cdr::from_map(&columns);
     let mut shown = own_side(account, columns, whole.incoming(account).is_some())?;
     let known = call_log_fields(account, &whole).into_iter().filter(|(_, value)| !value.is_empty());
@@ -255,7 +256,7 @@ fn call_log_fields(account: &str, row: &Cdr) -> Vec<(&'static str, String)> {
     fields.into_iter().chain(audio).map(|(name, value)| (name, value.to_owned())).collect()
 }
 
-fn own_side(account: &str, mut columns: Columns, is_incoming: bool) -> Option<Columns> {
+fn own_side(account: &str, mut columns: RowByColumnName, is_incoming: bool) -> Option<RowByColumnName> {
     let filter = Filter { payer: Some(account.to_owned()), ..Filter::default() };
     if let Some(charged) = row(&filter, columns.clone()) {
         return Some(charged);
@@ -272,7 +273,7 @@ fn own_side(account: &str, mut columns: Columns, is_incoming: bool) -> Option<Co
         return None;
     };
     columns.retain(|column, _| has_column(&filter, column));
-    let is_shown = |column: &str| NEUTRAL_COLUMNS.contains(&column) || own.contains(&column);
+    let is_shown = |column: &str| COMMON_EXPORT_COLUMNS.contains(&column) || own.contains(&column);
     columns.iter_mut().filter(|(column, _)| !is_shown(column)).for_each(|(_, value)| value.clear());
     Some(columns)
 }

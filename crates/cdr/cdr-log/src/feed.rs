@@ -1,12 +1,12 @@
 //! Feeds a [`Sink`] from the CDR log, on its own thread and with its own cursor, so that a sink that is down or slow
 //! affects neither calls nor other sinks.
 
-use crate::csv_file::RowBuffers;
+use crate::csv_file::CsvRowBuffers;
 use crate::error::Error;
-use crate::finished_row::{FinishedRow, Origin};
+use crate::finished_row::{FinishedRow, OriginNode};
 use crate::outbox::Outbox;
-use crate::outbox::reader::Reader;
-use crate::rejected::RejectedFile;
+use crate::outbox::reader::ReaderCursor;
+use crate::rejected::RejectedRowsFile;
 use crate::{Handle, count};
 use cdr::{Cdr, RejectedRow, Sink};
 use parking_lot::Mutex;
@@ -15,17 +15,17 @@ use primitives::clock::Wall;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use supervise::{Service, Sleeper};
+use supervise::{InterruptibleSleeper, ServiceSpec};
 
 /// The first and the longest delay before a failed batch is retried.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const MIN_SINK_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_SINK_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a stopping feed may take to deliver its last rows.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+const SINK_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a sink is fed.
 #[derive(Clone, Debug)]
-pub struct FeedOptions {
+pub struct SinkFeedOptions {
     /// The name of the sink's cursor, metrics and file of rejected rows.
     pub name: String,
     /// The most rows per [`Sink::write`].
@@ -35,21 +35,21 @@ pub struct FeedOptions {
 }
 
 /// A handle to a feed's progress.
-pub struct Feed {
-    progress: Arc<FeedProgress>,
+pub struct SinkFeedHandle {
+    progress: Arc<SinkFeedProgress>,
 }
 
 /// How far a sink has been fed.
-pub(crate) struct FeedProgress {
+pub(crate) struct SinkFeedProgress {
     name: String,
     started: Wall,
-    /// The first row that the sink does not have, and [`Feed::complete_until`].
+    /// The first row that the sink does not have, and [`SinkFeedHandle::complete_until`].
     position: Mutex<(u64, Option<Wall>)>,
     /// The last published lag, which can be read while the log is blocked on its disk.
     lag_rows: AtomicU64,
 }
 
-impl Feed {
+impl SinkFeedHandle {
     /// The time before which the sink has every row that entered this node's log; `None` until the sink has caught up
     /// once in this process.
     #[must_use]
@@ -58,7 +58,7 @@ impl Feed {
     }
 }
 
-impl FeedProgress {
+impl SinkFeedProgress {
     /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
     pub(crate) fn publish(&self, outbox: &Outbox) {
         let (cursor, complete_until) = *self.position.lock();
@@ -82,20 +82,21 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::Storage`] if the cursor cannot be stored.
-    pub fn feed(&self, options: FeedOptions, sink: Box<dyn Sink>) -> Result<(Service, Feed), Error> {
-        let mut feeder = Feeder::open(Arc::clone(&self.outbox), options, sink)?;
+    pub fn feed(&self, options: SinkFeedOptions, sink: Box<dyn Sink>) -> Result<(ServiceSpec, SinkFeedHandle), Error> {
+        let mut feeder = SinkFeeder::open(Arc::clone(&self.outbox), options, sink)?;
         let progress = Arc::clone(&feeder.progress);
         self.feeds.lock().push(Arc::downgrade(&progress));
-        let feed = Feed { progress: Arc::clone(&progress) };
-        let service =
-            Service::thread(&format!("sink:{}", progress.name), SHUTDOWN_TIMEOUT, move |sleeper| feeder.run(sleeper));
+        let feed = SinkFeedHandle { progress: Arc::clone(&progress) };
+        let service = ServiceSpec::thread(&format!("sink:{}", progress.name), SINK_SHUTDOWN_TIMEOUT, move |sleeper| {
+            feeder.run(sleeper)
+        });
         Ok((service.with_queue(move || progress.lag_rows.load(Ordering::Relaxed)), feed))
     }
 
     /// The rows that a configured sink has rejected on this node.
     #[must_use]
-    pub fn rejected(&self, sink: &str) -> RejectedFile {
-        RejectedFile::new(&self.outbox.options.data_dir, sink)
+    pub fn rejected(&self, sink: &str) -> RejectedRowsFile {
+        RejectedRowsFile::new(&self.outbox.options.data_dir, sink)
     }
 
     /// Deletes the cursors of the sinks whose names `is_removed` selects, so that no rows are kept for them.
@@ -108,31 +109,31 @@ impl Handle {
 }
 
 /// The state of a feed's thread.
-pub(crate) struct Feeder {
+pub(crate) struct SinkFeeder {
     outbox: Arc<Outbox>,
-    options: FeedOptions,
+    options: SinkFeedOptions,
     sink: Box<dyn Sink>,
-    reader: Reader,
-    progress: Arc<FeedProgress>,
+    reader: ReaderCursor,
+    progress: Arc<SinkFeedProgress>,
     /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
     goal: Option<(u64, Wall)>,
     /// The batch at the cursor, if it was read while the sink wrote the one before.
-    ahead: Option<FeedBatch>,
+    ahead: Option<SinkBatch>,
 }
 
 /// Rows from the log, for one [`Sink::write`].
-struct FeedBatch {
+struct SinkBatch {
     rows: Vec<Cdr>,
     /// The position after the rows.
-    reader: Reader,
+    reader: ReaderCursor,
     /// Whether more rows are ready.
     has_more: bool,
 }
 
-impl FeedBatch {
-    fn read(outbox: &Outbox, mut reader: Reader, most_rows: usize) -> Result<Self, Error> {
-        let own = Origin { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
-        let (bound, mut line) = (outbox.visible(true)?, RowBuffers::default());
+impl SinkBatch {
+    fn read(outbox: &Outbox, mut reader: ReaderCursor, most_rows: usize) -> Result<Self, Error> {
+        let own = OriginNode { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
+        let (bound, mut line) = (outbox.visible(true)?, CsvRowBuffers::default());
         let (mut rows, mut has_more) = (Vec::new(), false);
         outbox.read(&mut reader, bound, |_, value| {
             has_more = rows.len() >= most_rows;
@@ -150,19 +151,23 @@ impl FeedBatch {
     }
 }
 
-impl Feeder {
-    pub(crate) fn open(outbox: Arc<Outbox>, options: FeedOptions, sink: Box<dyn Sink>) -> Result<Self, Error> {
+impl SinkFeeder {
+    pub(crate) fn open(outbox: Arc<Outbox>, options: SinkFeedOptions, sink: Box<dyn Sink>) -> Result<Self, Error> {
         let cursor = outbox.state().open_sink(&options.name)?;
         let (name, started) = (options.name.clone(), supervise::now().wall);
         // Alerts see an increase only in a counter that exists beforehand.
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
-        let progress =
-            Arc::new(FeedProgress { name, started, position: Mutex::new((cursor, None)), lag_rows: AtomicU64::new(0) });
-        Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None, ahead: None })
+        let progress = Arc::new(SinkFeedProgress {
+            name,
+            started,
+            position: Mutex::new((cursor, None)),
+            lag_rows: AtomicU64::new(0),
+        });
+        Ok(Self { outbox, options, sink, reader: ReaderCursor::at(cursor), progress, goal: None, ahead: None })
     }
 
-    fn run(&mut self, sleeper: &Sleeper) {
-        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY));
+    fn run(&mut self, sleeper: &InterruptibleSleeper) {
+        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(MIN_SINK_RETRY_DELAY, MAX_SINK_RETRY_DELAY));
         loop {
             let pause = match self.deliver() {
                 Ok(has_more) => {
@@ -195,7 +200,7 @@ impl Feeder {
         let (goal, since) = *self.goal.get_or_insert((next_row, now));
         let mut has_more = false;
         if self.reader.next() < next_row {
-            let read = || FeedBatch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
+            let read = || SinkBatch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
             let batch = self.ahead.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
             let ahead = self.write_and_read_ahead(&batch)?;
             let cursor = batch.reader.next();
@@ -213,12 +218,12 @@ impl Feeder {
         Ok(has_more)
     }
 
-    /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and waiting
-    /// for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
-    fn write_and_read_ahead(&mut self, batch: &FeedBatch) -> Result<Option<FeedBatch>, String> {
+    /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and
+    /// waiting for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
+    fn write_and_read_ahead(&mut self, batch: &SinkBatch) -> Result<Option<SinkBatch>, String> {
         let (outbox, most_rows) = (Arc::clone(&self.outbox), self.options.batch_rows);
         std::thread::scope(|scope| {
-            let read = || FeedBatch::read(&outbox, batch.reader.clone(), most_rows).ok();
+            let read = || SinkBatch::read(&outbox, batch.reader.clone(), most_rows).ok();
             let reading = batch.has_more.then(|| std::thread::Builder::new().spawn_scoped(scope, read).ok()).flatten();
             if !batch.rows.is_empty() {
                 self.write(&batch.rows)?;
@@ -239,7 +244,7 @@ impl Feeder {
 
     fn set_aside(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> std::io::Result<()> {
         let sink = &self.options.name;
-        let file = RejectedFile::new(&self.outbox.options.data_dir, sink);
+        let file = RejectedRowsFile::new(&self.outbox.options.data_dir, sink);
         file.append(rows, rejected)?;
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => sink.clone()).increment(rejected.len() as u64);
         tracing::error!(sink, rows = rejected.len(), file = %file.path.display(), "cdr: a sink rejected CDRs; they are set aside");

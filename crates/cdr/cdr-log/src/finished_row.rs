@@ -3,7 +3,7 @@
 
 use crate::error::{Error, failed};
 use call_record::CallId;
-use call_record::tail::{ExtensionBlock, Tail};
+use call_record::tail::{AppendedFieldsReader, ProtobufExtensionBlock};
 use call_record::{CdrRow, DealTerms, Extension, StoredCharge};
 use cdr::{Cdr, Column};
 use rating::LegRating;
@@ -19,7 +19,7 @@ const TYPICAL_ROW_BYTES: usize = 320;
 pub(super) struct FinishedRow {
     pub(super) row: CdrRow,
     /// The node that produced the row; `None` if it is this node.
-    pub(super) origin: Option<Origin>,
+    pub(super) origin: Option<OriginNode>,
     /// Whether the row's charge had already been posted to the account balance when this node took the row over from
     /// another. Stored only for rows with a price.
     pub(super) is_booked: bool,
@@ -27,12 +27,12 @@ pub(super) struct FinishedRow {
 
 /// The node that produced a row: the `node` and `site` columns.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Origin {
+pub(super) struct OriginNode {
     pub(super) node: Box<str>,
     pub(super) site: Box<str>,
 }
 
-impl Origin {
+impl OriginNode {
     /// Placeholder origin for a row of this node.
     fn own() -> Self {
         Self { node: "".into(), site: "".into() }
@@ -41,8 +41,8 @@ impl Origin {
 
 impl FinishedRow {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, call_record::Error> {
-        let (mut row, mut tail) = Tail::after::<CdrRow>(bytes)?;
-        let origin = tail.field::<Origin>()?.filter(|origin| !origin.node.is_empty());
+        let (mut row, mut tail) = AppendedFieldsReader::after::<CdrRow>(bytes)?;
+        let origin = tail.field::<OriginNode>()?.filter(|origin| !origin.node.is_empty());
         let mut deal = tail.field::<LegRating>()?;
         let is_booked = tail.field()?.unwrap_or(false);
         row.extension = tail.block()?;
@@ -71,7 +71,7 @@ impl FinishedRow {
             extension,
             ..CdrRow::default()
         };
-        let origin = Origin { node: columns.get(Column::Node).into(), site: columns.get(Column::Site).into() };
+        let origin = OriginNode { node: columns.get(Column::Node).into(), site: columns.get(Column::Site).into() };
         Self { row, origin: Some(origin), is_booked: false }
     }
 
@@ -81,14 +81,14 @@ impl FinishedRow {
     }
 
     /// The stored form of a CDR that is not yet posted to the ledger.
-    pub(super) fn bytes(row: &CdrRow, origin: Option<&Origin>) -> Result<Vec<u8>, Error> {
+    pub(super) fn bytes(row: &CdrRow, origin: Option<&OriginNode>) -> Result<Vec<u8>, Error> {
         encode(row, origin, false).map_err(failed)
     }
 }
 
 /// Encodes a CDR row followed by its optional fields, such as `origin` and `is_booked`. Fields after the last one that
 /// has a value are omitted, and empty fields before it are written as placeholders.
-fn encode(row: &CdrRow, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
+fn encode(row: &CdrRow, origin: Option<&OriginNode>, is_booked: bool) -> postcard::Result<Vec<u8>> {
     let is_booked = is_booked && is_priced(row);
     let mut extension = Cow::Borrowed(&row.extension);
     if let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) {
@@ -100,7 +100,7 @@ fn encode(row: &CdrRow, origin: Option<&Origin>, is_booked: bool) -> postcard::R
     let has_extension = *extension != Extension::default();
     let mut bytes = postcard::to_io(row, Vec::with_capacity(TYPICAL_ROW_BYTES))?;
     if origin.is_some() || row.deal.is_some() || has_extension {
-        bytes = postcard::to_io(origin.unwrap_or(&Origin::own()), bytes)?;
+        bytes = postcard::to_io(origin.unwrap_or(&OriginNode::own()), bytes)?;
     }
     match &row.deal {
         Some(deal) => bytes = postcard::to_io(deal, bytes)?,
@@ -111,7 +111,7 @@ fn encode(row: &CdrRow, origin: Option<&Origin>, is_booked: bool) -> postcard::R
         bytes = postcard::to_io(&is_booked, bytes)?;
     }
     if has_extension {
-        bytes = postcard::to_io(&ExtensionBlock(&*extension), bytes)?;
+        bytes = postcard::to_io(&ProtobufExtensionBlock(&*extension), bytes)?;
     }
     Ok(bytes)
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The file extension of a segment.
 const SEGMENT_EXTENSION: &str = "log";
 /// The file extension of the saved copy of a partly unreadable segment.
-const DAMAGED_EXTENSION: &str = "damaged";
+const DAMAGED_SEGMENT_EXTENSION: &str = "damaged";
 
 /// An in-memory disk that preserves a node's CDRs while it is down. Clones share the same storage.
 #[derive(Clone, Debug, Default)]
@@ -145,7 +145,7 @@ impl SegmentDir {
     pub(crate) fn set_aside(&self, number: u64) -> io::Result<()> {
         let Self::Disk(folder) = self else { return Ok(()) };
         let path = path(folder, number);
-        fs::copy(&path, path.with_extension(DAMAGED_EXTENSION)).map(|_| ())
+        fs::copy(&path, path.with_extension(DAMAGED_SEGMENT_EXTENSION)).map(|_| ())
     }
 
     /// Free bytes available to this process.

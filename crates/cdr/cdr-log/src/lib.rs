@@ -1,8 +1,8 @@
 //! CDR storage: exactly one final row per call, despite any crash. This crate does not depend on SIP or call actors: it
-//! receives rows, and queries other nodes through [`Cluster`].
+//! receives rows, and queries other nodes through [`ClusterAccess`].
 //!
 //! A row is in the [log] before the message it accounts for is sent. It is written immediately, which survives a
-//! process crash, and synced in groups every [`SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
+//! process crash, and synced in groups every [`DISK_SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
 //! ([`replication`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
 //! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
 //! closed, synced and renamed.
@@ -37,22 +37,22 @@ mod tests;
 mod wire;
 
 use call_record::CdrOperation;
-pub use cluster::{Cluster, Peer, ResponseFuture, TakeoverClaims};
-pub use consumer::Consumer;
+pub use cluster::{ClusterAccess, Peer, PeerResponseFuture, TakeoverClaims};
+pub use consumer::EventConsumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
-pub use feed::{Feed, FeedOptions};
+pub use feed::{SinkFeedHandle, SinkFeedOptions};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
 use outbox::files::ExportThrottle;
 pub use outbox::ledger_reader::ChargeFn;
-pub use outbox::sinks::STORE_SINK;
+pub use outbox::sinks::EMBEDDED_STORE_SINK_NAME;
 use posting::PostingProgress;
-pub use posting::{CreditReportFuture, Ledger, PostingFuture, RestoredUntil};
+pub use posting::{CreditReportFuture, Ledger, PostingFuture, RestoreChargedUntilByNode};
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-pub use rejected::{RejectedFile, SendOutcome};
+pub use rejected::{RejectedRowsFile, SinkSendOutcome};
 pub use row_charges::{bundle_of, posted_amount, scale};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -62,13 +62,13 @@ use supervise::ActorHandle;
 
 /// The interval at which the CDR log is synced to disk. Entries written since the last sync are lost in a power
 /// failure.
-const SYNC_INTERVAL: Duration = Duration::from_millis(50);
+const DISK_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The default CSV export interval; `node.toml` can override it.
 pub const DEFAULT_EXPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long CSV export pauses when this node is about to be removed.
-const REMOVAL_EXPORT_PAUSE: Duration = Duration::from_secs(10);
+const NODE_REMOVAL_EXPORT_PAUSE: Duration = Duration::from_secs(10);
 /// How long a node that is about to be removed waits for its CDR replica to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+const REPLICA_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The polling interval while waiting for the last rows to be replicated.
 const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -98,11 +98,11 @@ pub struct Handle {
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
     /// The state of merging this node's observations.
-    merger: Arc<observations::Merger>,
+    merger: Arc<observations::ObservationMerger>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
     booking: Arc<tokio::sync::Mutex<PostingProgress>>,
     /// The sinks that are being fed.
-    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::FeedProgress>>>>,
+    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::SinkFeedProgress>>>>,
 }
 
 impl Handle {
@@ -290,7 +290,7 @@ impl Handle {
         self.outbox.state().has_booked_its_past()
     }
 
-    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`REMOVAL_EXPORT_PAUSE`], because the node that holds
+    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`NODE_REMOVAL_EXPORT_PAUSE`], because the node that holds
     /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
     /// did.
     pub async fn hand_over(&self) -> bool {
@@ -307,7 +307,7 @@ impl Handle {
                 tokio::time::sleep(REPLICA_POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(CATCH_UP_TIMEOUT, complete).await.is_ok()
+        tokio::time::timeout(REPLICA_CATCH_UP_TIMEOUT, complete).await.is_ok()
     }
 
     /// Marks this node as permanently removed. Replicated rows are left for the replica holder to export.
@@ -324,8 +324,8 @@ impl Handle {
     /// Returns the event log's consumer, which reads finished CDR rows with its own cursor. It is already open if
     /// an earlier process of this node did not close it.
     #[must_use]
-    pub fn event_consumer(&self) -> Consumer {
-        Consumer::new(Arc::clone(&self.outbox))
+    pub fn event_consumer(&self) -> EventConsumer {
+        EventConsumer::new(Arc::clone(&self.outbox))
     }
 
     /// The number of rows not yet exported.
@@ -475,7 +475,7 @@ impl CdrActorState {
     /// requested it may have failed.
     fn hold(&mut self) {
         if !self.holders.is_empty() {
-            self.held_until = Some(supervise::now().mono + REMOVAL_EXPORT_PAUSE);
+            self.held_until = Some(supervise::now().mono + NODE_REMOVAL_EXPORT_PAUSE);
         }
         for holder in self.holders.drain(..) {
             let _ = holder.send(());
@@ -494,8 +494,8 @@ impl Actor for CdrActor {
         (handle, ledger): Self::Arguments,
     ) -> Result<CdrActorState, ActorProcessingErr> {
         handle.mailbox.open(myself.clone());
-        myself.send_after(SYNC_INTERVAL, || CdrActorMessage::Sync);
-        myself.send_after(posting::POSTING_INTERVAL, || CdrActorMessage::Book);
+        myself.send_after(DISK_SYNC_INTERVAL, || CdrActorMessage::Sync);
+        myself.send_after(posting::LEDGER_POSTING_INTERVAL, || CdrActorMessage::Book);
         myself.send_after(handle.file_every, || CdrActorMessage::Export);
         Ok(CdrActorState {
             handle,
@@ -533,9 +533,9 @@ impl Actor for CdrActor {
                 state.next_sync.spawn(async move {
                     // The gauges of pending rows also change without a write.
                     if !has_pending_rows {
-                        outbox.await_unsynced(SYNC_INTERVAL).await;
+                        outbox.await_unsynced(DISK_SYNC_INTERVAL).await;
                     }
-                    tokio::time::sleep(SYNC_INTERVAL).await;
+                    tokio::time::sleep(DISK_SYNC_INTERVAL).await;
                     let _ = myself.send_message(CdrActorMessage::Sync);
                 });
                 state.next_sync.try_join_next();
@@ -546,7 +546,7 @@ impl Actor for CdrActor {
                 supervise::spawn(async move {
                     let next = supervise::catch_panic("charging", handle.book(ledger.as_deref()))
                         .await
-                        .unwrap_or(SYNC_INTERVAL);
+                        .unwrap_or(DISK_SYNC_INTERVAL);
                     // If the actor has stopped, the charges are posted at shutdown.
                     myself.send_after(next, || CdrActorMessage::Book);
                 });

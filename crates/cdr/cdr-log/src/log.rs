@@ -10,12 +10,12 @@
 //! Nothing is written until a new segment can be created, so a closed row never reappears as open, which would charge
 //! its call until the next start.
 //!
-//! A segment is [`SEGMENT_HEADER`] followed by entries. An entry is its length and CRC-32, four little-endian bytes each, then,
-//! in postcard: its number, the number below which all entries were synced at that time, and its changes. Duplicate
-//! entries are applied once.
+//! A segment is [`SEGMENT_HEADER`] followed by entries. An entry is its length and CRC-32, four little-endian bytes
+//! each, then, in postcard: its number, the number below which all entries were synced at that time, and its changes.
+//! Duplicate entries are applied once.
 
 use super::folder::{SegmentDir, SegmentFile};
-use super::op::{Batch, Op, file_key, file_number, row_number};
+use super::op::{KeyValueBatch, KeyValueOp, file_key, file_number, row_number};
 use crate::error::{Error, failed};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -29,13 +29,13 @@ pub(crate) const SEGMENT_HEADER: &[u8; 8] = b"tandemr\x01";
 /// The size of an entry's length and checksum.
 const ENTRY_HEADER_BYTES: usize = 8;
 /// Room for the numbers and lengths in most entries, in bytes.
-const FRAMING_BYTES: usize = 48;
+const TYPICAL_ENTRY_FRAMING_BYTES: usize = 48;
 /// The most bytes of CDR changes buffered in memory while disk writes fail.
-const MAX_BUFFERED_BYTES: usize = 256 << 20;
+const MAX_UNWRITTEN_BYTES: usize = 256 << 20;
 /// Above this many buffered bytes, new calls are rejected even without a disk error. The rest of the buffer is reserved
 /// for ending established calls.
 #[cfg(not(test))]
-const BACKPRESSURE_BYTES: usize = MAX_BUFFERED_BYTES / 2;
+const BACKPRESSURE_BYTES: usize = MAX_UNWRITTEN_BYTES / 2;
 #[cfg(test)]
 const BACKPRESSURE_BYTES: usize = 32 << 20;
 /// A new log segment is started when the active one reaches this length or twice the size of the log's in-memory table,
@@ -45,9 +45,9 @@ const SEGMENT_BYTES: u64 = 32 << 20;
 #[cfg(test)]
 const SEGMENT_BYTES: u64 = 16 << 10;
 /// The bytes of the log's in-memory table that are rewritten into a new segment at a time.
-const REWRITE_PAGE_BYTES: usize = 64 << 10;
+const SEGMENT_REWRITE_CHUNK_BYTES: usize = 64 << 10;
 /// The name under which the CSV export stores its cursor in the log.
-pub(crate) const CSV_READER: &str = "files";
+pub(crate) const CSV_READER_NAME: &str = "files";
 /// Beyond this log size, a segment is kept only while the CSV export still needs it. Other readers can get older rows
 /// from the CSV files.
 #[cfg(not(test))]
@@ -62,7 +62,7 @@ pub(crate) struct Log {
     table: BTreeMap<Vec<u8>, Box<[u8]>>,
     table_bytes: u64,
     /// Segments by number. The last is the active one.
-    segments: BTreeMap<u64, Segment>,
+    segments: BTreeMap<u64, SegmentInfo>,
     /// The active segment's file; `None` while disk writes fail.
     file: Option<SegmentFile>,
     /// The highest segment number used.
@@ -89,7 +89,7 @@ pub(crate) struct Log {
 
 /// Segment metadata.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Segment {
+pub(crate) struct SegmentInfo {
     /// The length of the header and all complete entries.
     pub(crate) bytes: u64,
     /// Disk space is preallocated up to this offset.
@@ -98,7 +98,7 @@ pub(crate) struct Segment {
     rows: u64,
 }
 
-impl Segment {
+impl SegmentInfo {
     /// A segment with the given length and preallocation.
     pub(crate) const fn new(bytes: u64, room: u64) -> Self {
         Self { bytes, room, rows: 0 }
@@ -127,7 +127,7 @@ impl Log {
             if entries.at() < bytes.len() {
                 torn = Some(number);
             }
-            log.segments.insert(number, Segment { bytes: entries.at() as u64, room: 0, rows: log.next_row });
+            log.segments.insert(number, SegmentInfo { bytes: entries.at() as u64, room: 0, rows: log.next_row });
             (former, log.last_number) = (Some(number), number);
         }
         lost.extend(torn);
@@ -165,15 +165,19 @@ impl Log {
 
     /// Appends a batch of changes to the CDR log as one atomic entry, and passes that entry to `note`. On return, the
     /// changes survive a process crash, unless disk writes are [failing](Self::is_behind).
-    pub(crate) fn append(&mut self, batch: Batch, note: impl FnOnce(&Bytes, &[Op])) -> Result<(), Error> {
+    pub(crate) fn append(
+        &mut self,
+        batch: KeyValueBatch,
+        note: impl FnOnce(&Bytes, &[KeyValueOp]),
+    ) -> Result<(), Error> {
         let entry = self.write(&batch.0)?;
         note(&entry, &batch.0);
         batch.0.into_iter().for_each(|op| self.apply(op));
         Ok(())
     }
 
-    fn write(&mut self, changes: &[Op]) -> Result<Bytes, Error> {
-        if self.recent_bytes > MAX_BUFFERED_BYTES {
+    fn write(&mut self, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
+        if self.recent_bytes > MAX_UNWRITTEN_BYTES {
             return Err(failed("too many writes are waiting for the disk"));
         }
         let entry = encode(self.next, self.synced, changes)?;
@@ -197,10 +201,10 @@ impl Log {
         Ok(entry)
     }
 
-    fn apply(&mut self, op: Op) {
+    fn apply(&mut self, op: KeyValueOp) {
         let size = |key: &[u8], value: &[u8]| (ENTRY_HEADER_BYTES + key.len() + value.len()) as u64;
         match op {
-            Op::Put(key, value) => match row_number(&key) {
+            KeyValueOp::Put(key, value) => match row_number(&key) {
                 Some(row) => self.next_row = self.next_row.max(row + 1),
                 None => {
                     self.table_bytes += size(&key, &value);
@@ -213,7 +217,7 @@ impl Log {
                     }
                 }
             },
-            Op::Delete(key) => match row_number(&key) {
+            KeyValueOp::Delete(key) => match row_number(&key) {
                 Some(row) => {
                     self.withdrawn.insert(row);
                 }
@@ -223,11 +227,11 @@ impl Log {
                     }
                 }
             },
-            Op::DeleteRange(from, to) if from < to => {
+            KeyValueOp::DeleteRange(from, to) if from < to => {
                 let gone = self.table.extract_if(from..to, |_, _| true);
                 self.table_bytes -= gone.map(|(key, value)| size(&key, &value)).sum::<u64>();
             }
-            Op::DeleteRange(..) => {}
+            KeyValueOp::DeleteRange(..) => {}
         }
     }
 
@@ -299,7 +303,7 @@ impl Log {
     }
 
     /// Makes this the active segment. It must already contain all unsynced entries.
-    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: Segment) {
+    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: SegmentInfo) {
         if let Some(mut former) = self.segments.last_entry() {
             former.get_mut().rows = self.next_row;
         }
@@ -321,12 +325,12 @@ impl Log {
     }
 
     /// The active segment and its number.
-    pub(crate) fn last_segment(&self) -> Option<(u64, Segment)> {
+    pub(crate) fn last_segment(&self) -> Option<(u64, SegmentInfo)> {
         self.segments.last_key_value().map(|(number, segment)| (*number, *segment))
     }
 
     /// The first segment from this number on.
-    pub(crate) fn segment_from(&self, number: u64) -> Option<(u64, Segment)> {
+    pub(crate) fn segment_from(&self, number: u64) -> Option<(u64, SegmentInfo)> {
         self.segments.range(number..).next().map(|(number, segment)| (*number, *segment))
     }
 
@@ -355,15 +359,15 @@ impl Log {
         let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
         let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
         for (key, value) in self.table.range(from.clone()..) {
-            if bytes >= REWRITE_PAGE_BYTES {
+            if bytes >= SEGMENT_REWRITE_CHUNK_BYTES {
                 next = Some(key.clone());
                 break;
             }
             bytes += key.len() + value.len();
-            page.push(Op::Put(key.clone(), value.to_vec()));
+            page.push(KeyValueOp::Put(key.clone(), value.to_vec()));
         }
         let behind = next.clone().unwrap_or_else(|| vec![u8::MAX]);
-        page.insert(0, Op::DeleteRange(from, behind));
+        page.insert(0, KeyValueOp::DeleteRange(from, behind));
         self.write(&page)?;
         self.carrying = next;
         Ok(self.carrying.is_some())
@@ -376,7 +380,7 @@ impl Log {
         if let (None, Some((last, _))) = (&self.carrying, self.last_segment()) {
             self.whole_from = last;
         }
-        let (files, passed, mut bytes) = (self.cursor(CSV_READER), self.passed(), self.bytes());
+        let (files, passed, mut bytes) = (self.cursor(CSV_READER_NAME), self.passed(), self.bytes());
         if passed < files && bytes > MAX_LOG_BYTES / 2 {
             tracing::error!(
                 bytes,
@@ -401,7 +405,7 @@ impl Log {
         readers
             .map(|(_, value)| number_of(value))
             .chain(self.first_unmirrored())
-            .fold(self.cursor(CSV_READER), u64::min)
+            .fold(self.cursor(CSV_READER_NAME), u64::min)
     }
 
     /// The first row of the oldest CSV file that waits for its mirror.
@@ -426,7 +430,7 @@ impl Log {
 
     /// The number of finished rows not yet exported.
     pub(crate) fn pending(&self) -> u64 {
-        let passed = self.cursor(CSV_READER);
+        let passed = self.cursor(CSV_READER_NAME);
         self.next_row.saturating_sub(passed).saturating_sub(self.withdrawn.range(passed..).count() as u64)
     }
 
@@ -469,9 +473,10 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
     value.try_into().map_or(0, u64::from_be_bytes)
 }
 
-fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
-    let mut entry =
-        Vec::with_capacity(ENTRY_HEADER_BYTES + FRAMING_BYTES + changes.iter().map(Op::size).sum::<usize>());
+fn encode(number: u64, synced: u64, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
+    let mut entry = Vec::with_capacity(
+        ENTRY_HEADER_BYTES + TYPICAL_ENTRY_FRAMING_BYTES + changes.iter().map(KeyValueOp::size).sum::<usize>(),
+    );
     entry.extend([0; ENTRY_HEADER_BYTES]);
     let mut entry = postcard::to_io(&(number, synced, changes), entry).map_err(failed)?;
     let length = u32::try_from(entry.len() - ENTRY_HEADER_BYTES).map_err(failed)?;
@@ -483,7 +488,7 @@ fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
 
 /// A decoded log entry.
 #[derive(Deserialize)]
-pub(crate) struct LogEntry<C = Op> {
+pub(crate) struct LogEntry<C = KeyValueOp> {
     number: u64,
     /// Entries below this number were synced when this one was written.
     synced: u64,
@@ -542,6 +547,6 @@ impl Iterator for EntryIter<'_> {
 }
 
 /// The changes of one entry.
-pub(crate) fn changes(entry: &[u8]) -> Vec<Op> {
+pub(crate) fn changes(entry: &[u8]) -> Vec<KeyValueOp> {
     EntryIter::new(entry).next().map_or_else(Vec::new, |entry| entry.changes)
 }

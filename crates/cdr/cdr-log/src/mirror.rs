@@ -1,4 +1,5 @@
-//! Copies of other nodes' CSV files, from which the CDR feed is served once such a node is removed. All functions block.
+//! Copies of other nodes' CSV files, from which the CDR feed is served once such a node is removed. All functions
+//! block.
 //!
 //! The files of one data directory are a *series*. A mirror has them byte for byte and in order, so that a reader's
 //! cursor is valid in it. A file's ID is `TIME-SEQUENCE/NAME`, which sorts in write order.
@@ -15,34 +16,34 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// Sorts after every ID.
-pub const END_ID: &str = "~";
-/// The most bytes of files per [`MirrorUpdate`].
-const UPDATE_BYTES: u64 = 256 << 10;
+pub const MAX_FILE_ID_SENTINEL: &str = "~";
+/// The most bytes of files per [`CsvMirrorUpdate`].
+const MAX_MIRROR_UPDATE_BYTES: u64 = 256 << 10;
 /// The space that even the smallest mirror leaves free.
-const RESERVE_BYTES: u64 = 256 << 20;
-/// The file with a mirror's [`MirrorSummary`].
-const SUMMARY_FILE: &str = "summary";
+const MIRROR_MIN_FREE_BYTES: u64 = 256 << 20;
+/// The file with a mirror's [`CsvMirrorSummary`].
+const MIRROR_SUMMARY_FILE: &str = "summary";
 /// The file with the name of this node's series.
-const OWN_SERIES_FILE: &str = "own";
+const OWN_CSV_SERIES_NAME_FILE: &str = "own";
 /// The directory of the files that were rebuilt from a replica.
-const REBUILT_DIR: &str = "rebuilt";
+const REBUILT_CSV_DIR: &str = "rebuilt";
 
 /// A change of a mirror.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct MirrorUpdate {
+pub struct CsvMirrorUpdate {
     /// The mirrored series.
     pub series: String,
     /// The pieces are ignored unless this is the mirror's newest file.
     pub after: String,
     /// The next files.
-    pub pieces: Vec<FileChunk>,
+    pub pieces: Vec<CsvFileChunk>,
     /// Deletes the files whose IDs sort before this.
     pub keep_from: Option<String>,
 }
 
 /// A file, or a part of one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileChunk {
+pub struct CsvFileChunk {
     /// The file's ID.
     pub id: String,
     /// The byte at which the piece begins.
@@ -53,12 +54,12 @@ pub struct FileChunk {
     pub is_last: bool,
 }
 
-proto::convert!(MirrorUpdate, UpdateMirrorRequest);
-proto::convert!(FileChunk, FilePiece);
+proto::convert!(CsvMirrorUpdate, UpdateMirrorRequest);
+proto::convert!(CsvFileChunk, FilePiece);
 
 /// What a mirror has. It is stored, because a directory may have too many files to list for each update.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct MirrorSummary {
+pub struct CsvMirrorSummary {
     /// The ID of the newest file; empty if there is none.
     pub newest: String,
     /// The number of files.
@@ -67,12 +68,12 @@ pub struct MirrorSummary {
 }
 
 /// The mirrors on one node.
-pub struct Mirrors {
+pub struct CsvMirrors {
     root: PathBuf,
     writing: Mutex<()>,
 }
 
-impl Mirrors {
+impl CsvMirrors {
     /// Does not touch the disk.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
@@ -84,13 +85,13 @@ impl Mirrors {
     /// # Errors
     /// The disk fails.
     pub fn own_series(&self, node: &str) -> io::Result<String> {
-        let stored = unless_absent(fs::read_to_string(self.root.join(OWN_SERIES_FILE)))?;
+        let stored = unless_absent(fs::read_to_string(self.root.join(OWN_CSV_SERIES_NAME_FILE)))?;
         if let Some(series) = stored.filter(|series| writer(series) == node) {
             return Ok(series);
         }
         let series = format!("{node}~{:x}", supervise::now().wall.0);
         fs::create_dir_all(&self.root)?;
-        state_file::replace(&self.root.join(OWN_SERIES_FILE), &series).map(|()| series)
+        state_file::replace(&self.root.join(OWN_CSV_SERIES_NAME_FILE), &series).map(|()| series)
     }
 
     /// The directory of a mirror.
@@ -106,7 +107,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn summaries(&self) -> io::Result<BTreeMap<String, MirrorSummary>> {
+    pub fn summaries(&self) -> io::Result<BTreeMap<String, CsvMirrorSummary>> {
         let mut all = BTreeMap::new();
         for series in names(&self.root)? {
             if let Ok(folder) = self.folder(&series) {
@@ -119,7 +120,7 @@ impl Mirrors {
 
     /// Where a rebuilt file waits to be added to its mirror. Creates the directory.
     pub(crate) fn rebuilt_path(&self, series: &str, id: &str) -> io::Result<PathBuf> {
-        let folder = self.folder(series).map(|_| self.root.join(REBUILT_DIR).join(series))?;
+        let folder = self.folder(series).map(|_| self.root.join(REBUILT_CSV_DIR).join(series))?;
         fs::create_dir_all(&folder)?;
         path(&folder, id)
     }
@@ -129,7 +130,7 @@ impl Mirrors {
     /// # Errors
     /// The disk fails.
     pub fn rebuilt(&self) -> io::Result<Vec<(PathBuf, String)>> {
-        let root = self.root.join(REBUILT_DIR);
+        let root = self.root.join(REBUILT_CSV_DIR);
         Ok(names(&root)?.into_iter().map(|series| (root.join(&series), series)).collect())
     }
 
@@ -137,7 +138,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// The update is invalid, or the disk fails or has too little space.
-    pub fn apply(&self, update: &MirrorUpdate) -> io::Result<String> {
+    pub fn apply(&self, update: &CsvMirrorUpdate) -> io::Result<String> {
         let (_writing, folder) = (self.writing.lock(), self.folder(&update.series)?);
         let old = summary(&folder)?;
         let mut new = old.clone();
@@ -148,7 +149,7 @@ impl Mirrors {
             csv_file::sync_folder(&folder)?;
         }
         if let Some(keep_from) = &update.keep_from {
-            let Listing { files, selected: unwanted, .. } = select(&folder, |id| id < keep_from.as_str())?;
+            let CsvFileListing { files, selected: unwanted, .. } = select(&folder, |id| id < keep_from.as_str())?;
             for id in &unwanted {
                 let path = path(&folder, id)?;
                 new.bytes = new.bytes.saturating_sub(fs::metadata(&path)?.len());
@@ -160,7 +161,7 @@ impl Mirrors {
             }
         }
         if new != old {
-            state_file::save(&folder.join(SUMMARY_FILE), &new)?;
+            state_file::save(&folder.join(MIRROR_SUMMARY_FILE), &new)?;
         }
         Ok(new.newest)
     }
@@ -188,10 +189,10 @@ pub fn list(folder: &Path) -> io::Result<Vec<String>> {
 
 /// The result of [`select`].
 #[derive(PartialEq, Eq, Debug)]
-pub struct Listing {
+pub struct CsvFileListing {
     /// The number of all CDR files.
     pub files: u64,
-    /// The ID of the oldest of them, or [`END_ID`].
+    /// The ID of the oldest of them, or [`MAX_FILE_ID_SENTINEL`].
     pub oldest: String,
     /// The wanted IDs, in order.
     pub selected: Vec<String>,
@@ -201,8 +202,8 @@ pub struct Listing {
 ///
 /// # Errors
 /// The disk fails.
-pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Listing> {
-    let mut listing = Listing { files: 0, oldest: END_ID.to_owned(), selected: Vec::new() };
+pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<CsvFileListing> {
+    let mut listing = CsvFileListing { files: 0, oldest: MAX_FILE_ID_SENTINEL.to_owned(), selected: Vec::new() };
     for entry in unless_absent(fs::read_dir(folder))?.into_iter().flatten() {
         let Some(id) = csv_file::id(&entry?.file_name().to_string_lossy()) else { continue };
         listing.files += 1;
@@ -233,14 +234,14 @@ pub fn trim_rebuilt(folder: &Path, newest: &str) -> io::Result<Vec<String>> {
 ///
 /// # Errors
 /// The disk fails, or a file has been collected.
-pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<FileChunk>> {
-    let (mut pieces, mut room) = (Vec::new(), UPDATE_BYTES);
+pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<CsvFileChunk>> {
+    let (mut pieces, mut room) = (Vec::new(), MAX_MIRROR_UPDATE_BYTES);
     for id in ids {
         let file = File::open(path(folder, &id)?)?;
         let left = file.metadata()?.len().saturating_sub(offset);
         let mut content = vec![0; left.min(room) as usize];
         file.read_exact_at(&mut content, offset)?;
-        pieces.push(FileChunk { id, offset, content: content.into(), is_last: left <= room });
+        pieces.push(CsvFileChunk { id, offset, content: content.into(), is_last: left <= room });
         (offset, room) = (0, room.saturating_sub(left));
         if room == 0 {
             break;
@@ -249,7 +250,7 @@ pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<
     Ok(pieces)
 }
 
-fn write(folder: &Path, piece: &FileChunk, summary: &mut MirrorSummary) -> io::Result<()> {
+fn write(folder: &Path, piece: &CsvFileChunk, summary: &mut CsvMirrorSummary) -> io::Result<()> {
     let path = path(folder, &piece.id)?;
     let unfinished = path.with_extension("part");
     let file = File::options().write(true).create(true).truncate(piece.offset == 0).open(&unfinished)?;
@@ -261,21 +262,22 @@ fn write(folder: &Path, piece: &FileChunk, summary: &mut MirrorSummary) -> io::R
     if piece.is_last {
         fs::rename(unfinished, path)?;
         let bytes = summary.bytes + file.metadata()?.len();
-        *summary = MirrorSummary { newest: piece.id.clone(), files: summary.files + 1, bytes };
+        *summary = CsvMirrorSummary { newest: piece.id.clone(), files: summary.files + 1, bytes };
     }
     Ok(())
 }
 
-/// A node rejects calls when its disk is full, so a mirror leaves as much free as it takes, up to a quarter of the disk.
+/// A node rejects calls when its disk is full, so a mirror leaves as much free as it takes, up to a quarter of the
+/// disk.
 fn check_room(folder: &Path, taken: u64) -> io::Result<()> {
     let disk = rustix::fs::statvfs(folder)?;
     let [free, size] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
-    if free < (RESERVE_BYTES + taken).min(size / 4) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
+    if free < (MIRROR_MIN_FREE_BYTES + taken).min(size / 4) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
 /// A damaged summary reads as empty, so the files are copied again.
-fn summary(folder: &Path) -> io::Result<MirrorSummary> {
-    let stored = unless_absent(fs::read(folder.join(SUMMARY_FILE)))?;
+fn summary(folder: &Path) -> io::Result<CsvMirrorSummary> {
+    let stored = unless_absent(fs::read(folder.join(MIRROR_SUMMARY_FILE)))?;
     Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
 }
 
@@ -303,34 +305,41 @@ mod tests {
     #[test]
     fn a_mirror_takes_whole_files_in_order_and_follows_the_collector() {
         let dir = tempfile::tempdir().unwrap();
-        let (source, mirrors) = (dir.path(), Mirrors::new(dir.path()));
-        let contents = [vec![1; 10], (0..UPDATE_BYTES).map(|at| (at % 251) as u8).collect()];
+        let (source, mirrors) = (dir.path(), CsvMirrors::new(dir.path()));
+        let contents = [vec![1; 10], (0..MAX_MIRROR_UPDATE_BYTES).map(|at| (at % 251) as u8).collect()];
         for (first, content) in (0..).zip(&contents) {
             fs::write(source.join(csv_file::name("a", "20260101T000000Z", first)), content).unwrap();
         }
         let (ids, series) = (list(source).unwrap(), mirrors.own_series("a").unwrap());
         let newer = select(source, |id| id > ids[0].as_str()).unwrap();
-        assert_eq!(newer, Listing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
-        let apply = |after: &str, pieces: &[FileChunk], keep_from: Option<&str>| {
+        assert_eq!(newer, CsvFileListing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
+        let apply = |after: &str, pieces: &[CsvFileChunk], keep_from: Option<&str>| {
             let keep_from = keep_from.map(str::to_owned);
             mirrors
-                .apply(&MirrorUpdate { series: series.clone(), after: after.into(), pieces: pieces.into(), keep_from })
+                .apply(&CsvMirrorUpdate {
+                    series: series.clone(),
+                    after: after.into(),
+                    pieces: pieces.into(),
+                    keep_from,
+                })
                 .ok()
         };
-        let (head, rest) =
-            (read(source, ids.clone(), 0).unwrap(), read(source, ids[1..].into(), UPDATE_BYTES - 10).unwrap());
+        let (head, rest) = (
+            read(source, ids.clone(), 0).unwrap(),
+            read(source, ids[1..].into(), MAX_MIRROR_UPDATE_BYTES - 10).unwrap(),
+        );
         assert_eq!(apply(&ids[0], &rest, None).unwrap(), "", "it lacks the file before");
         assert_eq!(apply("", &rest, None), None, "it lacks the piece before");
-        assert_eq!(apply("", &[FileChunk { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
+        assert_eq!(apply("", &[CsvFileChunk { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
         assert_eq!(apply("", &head, None).unwrap(), ids[0]);
         assert_eq!(apply(&ids[0], &rest, Some(&ids[1])).unwrap(), ids[1]);
         let folder = mirrors.folder(&series).unwrap();
         assert!(fs::read(path(&folder, &ids[1]).unwrap()).unwrap() == contents[1]);
         assert_eq!(
             mirrors.summaries().unwrap()[&series],
-            MirrorSummary { newest: ids[1].clone(), files: 1, bytes: UPDATE_BYTES }
+            CsvMirrorSummary { newest: ids[1].clone(), files: 1, bytes: MAX_MIRROR_UPDATE_BYTES }
         );
-        assert_eq!((apply("", &[], Some(END_ID)), folder.exists()), (Some(String::new()), false));
+        assert_eq!((apply("", &[], Some(MAX_FILE_ID_SENTINEL)), folder.exists()), (Some(String::new()), false));
         assert!(mirrors.folder("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
     }
 }

@@ -7,15 +7,15 @@
 //! other's mark. It then waits until the history has what their logs had at that moment.
 
 use crate::Handle;
-use crate::cluster::{Cluster, MergeState, TakeoverClaims};
-use crate::csv_file::RowBuffers;
-use crate::finished_row::{FinishedRow, Origin};
-use crate::op::Batch;
+use crate::cluster::{ClusterAccess, ObservationMergeState, TakeoverClaims};
+use crate::csv_file::CsvRowBuffers;
+use crate::finished_row::{FinishedRow, OriginNode};
+use crate::op::KeyValueBatch;
 use crate::outbox::Outbox;
 use crate::outbox::orphans::TAKEOVER_RETENTION;
 use crate::outbox::owner::is_former;
 use crate::removed_nodes::others;
-use crate::wire::{self, Message};
+use crate::wire::{self, InterNodeMessage};
 use call_record::CallId;
 use call_record::CdrRow;
 use cdr::{CallIndex, Cdr, Column};
@@ -29,16 +29,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The most calls in one query.
-const CALLS_PER_QUERY: usize = 1_024;
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_CALLS_PER_MERGE_QUERY: usize = 1_024;
+const MERGE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const MERGE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const HISTORY_DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest wait for the members to deliver their rows to the history.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const HISTORY_DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const UNMERGED_CALLS_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(crate) struct Merger {
+pub(crate) struct ObservationMerger {
     /// Weak, because the history refers to the node that owns this log.
     history: Mutex<Option<Weak<dyn CallIndex>>>,
     /// Held during a round. It has the time of the last warning.
@@ -46,22 +46,22 @@ pub(crate) struct Merger {
 }
 
 /// Each member's reply, including this node's.
-type Replies = Vec<(NodeId, TakeoverClaims)>;
+type TakeoverClaimsByNode = Vec<(NodeId, TakeoverClaims)>;
 
 /// Calls that no other node merges until this is dropped.
-struct MergeClaim<'o> {
+struct CallMergeGuard<'o> {
     outbox: &'o Outbox,
     calls: Vec<CallId>,
-    replies: Replies,
+    replies: TakeoverClaimsByNode,
 }
 
-impl Drop for MergeClaim<'_> {
+impl Drop for CallMergeGuard<'_> {
     fn drop(&mut self) {
         self.outbox.state().merging.clear();
     }
 }
 
-impl MergeClaim<'_> {
+impl CallMergeGuard<'_> {
     fn has_history(&self) -> bool {
         self.replies.iter().all(|(_, reply)| reply.merge.as_ref().is_some_and(|state| state.stored.is_some()))
     }
@@ -83,7 +83,7 @@ impl Handle {
     }
 
     /// Starts merging this node's orphaned rows in the background, if it has any and is not doing so yet.
-    pub fn merge_observations(&self, cluster: Arc<dyn Cluster>) {
+    pub fn merge_observations(&self, cluster: Arc<dyn ClusterAccess>) {
         if self.observations_len() == 0 || !cluster.is_settled() {
             return;
         }
@@ -93,12 +93,12 @@ impl Handle {
             let (now, calls) = (supervise::now().mono, records.waiting_len());
             if let Some(Err(why)) = merged
                 && calls > 0
-                && warned.is_none_or(|last| now.since(last) >= WARNING_INTERVAL)
+                && warned.is_none_or(|last| now.since(last) >= UNMERGED_CALLS_WARNING_INTERVAL)
             {
                 *warned = Some(now);
                 tracing::warn!(calls, "cdr: CDRs from before a restart or fencing are delayed: {why}");
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(MERGE_RETRY_INTERVAL).await;
         });
     }
 
@@ -108,7 +108,7 @@ impl Handle {
     /// Returns why some rows have to be imported again later.
     pub async fn import(
         &self,
-        cluster: &dyn Cluster,
+        cluster: &dyn ClusterAccess,
         history: Arc<dyn CallIndex>,
         rows: Vec<Cdr>,
     ) -> Result<(), String> {
@@ -122,7 +122,7 @@ impl Handle {
             found.row.extension.is_exported = true;
             by_call.entry(call).or_default().push(found);
         }
-        for calls in Vec::from_iter(by_call.keys().copied()).chunks(CALLS_PER_QUERY) {
+        for calls in Vec::from_iter(by_call.keys().copied()).chunks(MAX_CALLS_PER_MERGE_QUERY) {
             let claim = self.claim(cluster, calls).await?;
             if !claim.has_history() {
                 return Err("a node needs an upgrade, or has the history switched off".to_owned());
@@ -131,7 +131,7 @@ impl Handle {
             let mut known = self.known_rows(cluster, &claim, &history, &observed).await?;
             for (call, rows) in observed {
                 let added = self.additions(known.remove(&call).unwrap_or_default(), rows);
-                self.outbox.state().append(Batch::default(), &added).map_err(|error| error.to_string())?;
+                self.outbox.state().append(KeyValueBatch::default(), &added).map_err(|error| error.to_string())?;
             }
         }
         crate::apart(Arc::clone(&self.outbox), Outbox::force)
@@ -141,9 +141,9 @@ impl Handle {
         if by_call.is_empty() { Ok(()) } else { Err(format!("{} of their calls are not over yet", by_call.len())) }
     }
 
-    async fn merge_orphans(&self, cluster: &dyn Cluster) -> Result<(), String> {
+    async fn merge_orphans(&self, cluster: &dyn ClusterAccess) -> Result<(), String> {
         let calls = Vec::from_iter(self.outbox.state().orphans.keys().copied());
-        for calls in calls.chunks(CALLS_PER_QUERY) {
+        for calls in calls.chunks(MAX_CALLS_PER_MERGE_QUERY) {
             let claim = self.claim(cluster, calls).await?;
             let observed =
                 Vec::from_iter(claim.calls.iter().map(|call| (*call, self.outbox.state().observations(*call))));
@@ -194,12 +194,12 @@ impl Handle {
 
     fn columns(&self, found: &FinishedRow) -> Cdr {
         let options = &self.outbox.options;
-        RowBuffers::default().cdr(&Origin { node: (*options.node).into(), site: (*options.site).into() }, found)
+        CsvRowBuffers::default().cdr(&OriginNode { node: (*options.node).into(), site: (*options.site).into() }, found)
     }
 
     /// Claims those of `calls` that are over on all nodes, and of which no other node has a truer observation.
-    async fn claim(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<MergeClaim<'_>, String> {
-        let mut claim = MergeClaim { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
+    async fn claim(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<CallMergeGuard<'_>, String> {
+        let mut claim = CallMergeGuard { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
         // The second round also finds a call that has moved to a node after that node's first reply.
         for _ in 0..2 {
             claim.replies = self.ask_all(cluster, &claim.calls).await?;
@@ -238,12 +238,12 @@ impl Handle {
     /// All rows that the observed calls have, in any log or in the history.
     async fn known_rows(
         &self,
-        cluster: &dyn Cluster,
-        claim: &MergeClaim<'_>,
+        cluster: &dyn ClusterAccess,
+        claim: &CallMergeGuard<'_>,
         history: &Arc<dyn CallIndex>,
         observed: &[(CallId, Vec<FinishedRow>)],
     ) -> Result<BTreeMap<CallId, Vec<Cdr>>, String> {
-        let (deadline, mut known) = (supervise::now().mono + HISTORY_TIMEOUT, BTreeMap::<_, Vec<_>>::new());
+        let (deadline, mut known) = (supervise::now().mono + HISTORY_DELIVERY_TIMEOUT, BTreeMap::<_, Vec<_>>::new());
         if observed.is_empty() {
             return Ok(known);
         }
@@ -253,7 +253,7 @@ impl Handle {
                 if supervise::now().mono >= deadline {
                     return Err("the CDR history is behind".to_owned());
                 }
-                tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
+                tokio::time::sleep(HISTORY_DELIVERY_POLL_INTERVAL).await;
                 stored = self.ask(cluster, node, &[]).await?.merge.and_then(|state| state.stored);
             }
         }
@@ -270,7 +270,7 @@ impl Handle {
         Ok(known)
     }
 
-    async fn ask_all(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<Replies, String> {
+    async fn ask_all(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> Result<TakeoverClaimsByNode, String> {
         let mut replies = Vec::new();
         for node in self.other_members(cluster).into_iter().chain([cluster.me()]) {
             replies.push((node, self.ask(cluster, node, calls).await?));
@@ -278,31 +278,31 @@ impl Handle {
         Ok(replies)
     }
 
-    async fn ask(&self, cluster: &dyn Cluster, node: NodeId, calls: &[CallId]) -> Result<TakeoverClaims, String> {
+    async fn ask(&self, cluster: &dyn ClusterAccess, node: NodeId, calls: &[CallId]) -> Result<TakeoverClaims, String> {
         if node == cluster.me() {
             return Ok(self.own_claims(cluster, calls));
         }
-        let query = Message::Where { calls: calls.to_vec() }.encode(cluster.encoding(node));
-        cluster.ask(node, query, QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
+        let query = InterNodeMessage::Where { calls: calls.to_vec() }.encode(cluster.encoding(node));
+        cluster.ask(node, query, MERGE_QUERY_TIMEOUT).await.as_deref().and_then(wire::decode).ok_or_else(|| {
             let name = cluster.replicated().member(node).map(|member| member.name.to_string()).unwrap_or_default();
             format!("node {name} does not respond; if it is permanently lost, run `tandem cluster remove`")
         })
     }
 
-    fn other_members(&self, cluster: &dyn Cluster) -> Vec<NodeId> {
+    fn other_members(&self, cluster: &dyn ClusterAccess) -> Vec<NodeId> {
         if self.outbox.options.alone { Vec::new() } else { others(cluster) }
     }
 
     /// This node's reply to another that is about to merge these calls.
-    pub(crate) fn claims(&self, cluster: &dyn Cluster, calls: &[CallId]) -> TakeoverClaims {
+    pub(crate) fn claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
         let merging = Vec::from_iter(calls.iter().copied().filter(|call| self.outbox.state().merging.contains(call)));
         let mut claims = self.own_claims(cluster, calls);
         claims.merge.iter_mut().for_each(|state| state.busy.extend(&merging));
         claims
     }
 
-    fn own_claims(&self, cluster: &dyn Cluster, calls: &[CallId]) -> TakeoverClaims {
-        let (replicated, mut merge) = (cluster.replicated(), MergeState::default());
+    fn own_claims(&self, cluster: &dyn ClusterAccess, calls: &[CallId]) -> TakeoverClaims {
+        let (replicated, mut merge) = (cluster.replicated(), ObservationMergeState::default());
         let is_inheriting = self.outbox.state().kept.left(&replicated).iter().any(|(node, _)| !is_former(*node));
         let may_find_rows = is_inheriting || !self.knows_its_past(self.other_members(cluster));
         for call in calls.iter().copied() {

@@ -22,24 +22,24 @@ use serde::{Deserialize, Serialize};
 
 /// One change to the outbox's keys. Changes of CDR rows are also sent in this form to the node that holds the replica.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Op {
+pub(crate) enum KeyValueOp {
     Put(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
     Delete(#[serde(with = "serde_bytes")] Vec<u8>),
     /// Deletes a half-open key range.
     DeleteRange(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
 }
 
-/// An [`Op`] that is decoded without copying, for readers, which skip most changes.
+/// An [`KeyValueOp`] that is decoded without copying, for readers, which skip most changes.
 #[derive(Deserialize)]
 #[allow(dead_code, reason = "all fields must be decoded to find the next change")]
-pub(crate) enum OpRef<'b> {
+pub(crate) enum KeyValueOpRef<'b> {
     Put(&'b [u8], &'b [u8]),
     Delete(&'b [u8]),
     DeleteRange(&'b [u8], &'b [u8]),
 }
 
-impl OpRef<'_> {
-    /// As [`Op::finished`].
+impl KeyValueOpRef<'_> {
+    /// As [`KeyValueOp::finished`].
     pub(crate) fn finished(&self) -> Option<(u64, &[u8])> {
         let Self::Put(key, value) = *self else { return None };
         Some((row_number(key)?, value))
@@ -47,21 +47,21 @@ impl OpRef<'_> {
 }
 
 /// Open and finished rows have keys in `ROWS..ROWS_END`.
-pub(crate) const ROWS_START: &[u8] = b"o";
-/// The exclusive end of the key range of open and finished rows; see [`ROWS_START`].
-pub(crate) const ROWS_END: &[u8] = b"s";
+pub(crate) const ROW_KEY_RANGE_START: &[u8] = b"o";
+/// The exclusive end of the key range of open and finished rows; see [`ROW_KEY_RANGE_START`].
+pub(crate) const ROW_KEY_RANGE_END: &[u8] = b"s";
 /// The removed nodes whose replicas were on this disk when it was last found to be outdated.
-pub(crate) const OUTDATED_KEY: &[u8] = b"v";
+pub(crate) const OUTDATED_REPLICAS_KEY: &[u8] = b"v";
 /// The longest row key, plus one byte for the end of a range.
 const ROW_KEY_BYTES: usize = 10;
 
-impl Op {
+impl KeyValueOp {
     /// Whether the change affects only what is replicated: rows, and the descriptions of unmirrored files.
     pub(crate) fn is_of_rows(&self) -> bool {
         let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY_BYTES;
         match self {
             Self::Put(key, _) | Self::Delete(key) => is_row(key),
-            Self::DeleteRange(from, to) => is_row(from) && (is_row(to) || to == ROWS_END) && from <= to,
+            Self::DeleteRange(from, to) => is_row(from) && (is_row(to) || to == ROW_KEY_RANGE_END) && from <= to,
         }
     }
 
@@ -99,20 +99,20 @@ impl Op {
 
 /// Changes applied atomically.
 #[derive(Default)]
-pub(crate) struct Batch(pub(crate) Vec<Op>);
+pub(crate) struct KeyValueBatch(pub(crate) Vec<KeyValueOp>);
 
-impl Batch {
+impl KeyValueBatch {
     pub(crate) fn put(&mut self, key: impl AsRef<[u8]>, value: impl Into<Vec<u8>>) {
-        self.0.push(Op::Put(key.as_ref().to_vec(), value.into()));
+        self.0.push(KeyValueOp::Put(key.as_ref().to_vec(), value.into()));
     }
 
     pub(crate) fn delete(&mut self, key: impl AsRef<[u8]>) {
-        self.0.push(Op::Delete(key.as_ref().to_vec()));
+        self.0.push(KeyValueOp::Delete(key.as_ref().to_vec()));
     }
 
     /// Deletes the keys in `from..to`.
     pub(crate) fn delete_range(&mut self, from: impl AsRef<[u8]>, to: impl AsRef<[u8]>) {
-        self.0.push(Op::DeleteRange(from.as_ref().to_vec(), to.as_ref().to_vec()));
+        self.0.push(KeyValueOp::DeleteRange(from.as_ref().to_vec(), to.as_ref().to_vec()));
     }
 }
 
@@ -176,12 +176,19 @@ mod tests {
     /// Nodes of all releases exchange changes in this encoding.
     #[test]
     fn change_encoding_matches_the_released_format() {
-        let ops = [Op::Put(vec![7, 200], vec![3]), Op::Delete(vec![8]), Op::DeleteRange(vec![], vec![9, 255])];
+        let ops = [
+            KeyValueOp::Put(vec![7, 200], vec![3]),
+            KeyValueOp::Delete(vec![8]),
+            KeyValueOp::DeleteRange(vec![], vec![9, 255]),
+        ];
         let written = postcard::to_allocvec(&ops).expect("written");
         assert_eq!(written, [0, 2, 7, 200, 1, 3, 1, 1, 8, 2, 0, 2, 9, 255]);
-        assert_eq!(postcard::from_bytes::<[Op; 3]>(&written).expect("reads"), ops);
-        let borrowed = postcard::from_bytes::<[OpRef<'_>; 3]>(&written).expect("reads");
-        assert!(matches!(borrowed, [OpRef::Put([7, 200], [3]), OpRef::Delete([8]), OpRef::DeleteRange([], [9, 255])]));
+        assert_eq!(postcard::from_bytes::<[KeyValueOp; 3]>(&written).expect("reads"), ops);
+        let borrowed = postcard::from_bytes::<[KeyValueOpRef<'_>; 3]>(&written).expect("reads");
+        assert!(matches!(
+            borrowed,
+            [KeyValueOpRef::Put([7, 200], [3]), KeyValueOpRef::Delete([8]), KeyValueOpRef::DeleteRange([], [9, 255])]
+        ));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use rating::{Charge, ChargeRole};
 use serde::{Deserialize, Serialize};
 
 /// The name of the column.
-pub(crate) const COLUMN: &str = "other_charges";
+pub(crate) const OTHER_CHARGES_COLUMN: &str = "other_charges";
 
 /// One element of the JSON array in the CDR column `other_charges`. Amounts are strings, so that no reader rounds them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub(crate) struct OtherCharge {
     #[serde(default)]
     pub(crate) connect_fee: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) terms: Option<cdr::Terms>,
+    pub(crate) terms: Option<cdr::ChargeTerms>,
 }
 
 /// Formats a CDR row's `other_charges` column; empty if the row has no such charges.

@@ -20,16 +20,16 @@ mod unmirrored;
 use super::Options;
 use super::backlog::ReplicationBacklog;
 use super::folder::SegmentDir;
-use super::log::{CSV_READER, Log, changes};
-use super::op::{Batch, open_key, open_number, row_key};
+use super::log::{CSV_READER_NAME, Log, changes};
+use super::op::{KeyValueBatch, open_key, open_number, row_key};
 use crate::error::{Error, failed};
 use crate::finished_row::{FinishedRow, written};
 use call_record::CallId;
 use call_record::{CdrRow, EndedBy};
 use files::ExportProgress;
 use ledger_reader::PostedRows;
-use orphans::{Orphans, TakenOverCalls, note_taken};
-use owner::Ownership;
+use orphans::{OrphanedRowsByCall, TakenOverCalls, note_taken};
+use owner::OutboxOwnership;
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::{Now, Wall};
 use recovery::RecoveryProgress;
@@ -43,12 +43,12 @@ use tokio::sync::Notify;
 
 /// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
 /// billed time.
-const MAX_DRIFT_MS: u64 = 20;
+const MAX_WALL_CLOCK_DRIFT_MS: u64 = 20;
 const HEARTBEAT_KEY: &[u8] = b"h";
-/// The disk space reserved for each established call's final CDR. `BASE_RESERVE_BYTES` covers all other writes while those
-/// calls end.
-const CALL_RESERVE_BYTES: u64 = 1 << 10;
-const BASE_RESERVE_BYTES: u64 = 1 << 20;
+/// The disk space reserved for each established call's final CDR. `BASE_DISK_RESERVE_BYTES` covers all other writes
+/// while those calls end.
+const DISK_RESERVE_PER_CALL_BYTES: u64 = 1 << 10;
+const BASE_DISK_RESERVE_BYTES: u64 = 1 << 20;
 
 /// A node's store of CDRs that are not yet exported.
 pub(crate) struct Outbox {
@@ -90,7 +90,7 @@ pub(crate) struct OutboxState {
     /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
     pub(crate) deferred: FxHashMap<CallId, Box<CdrRow>>,
     /// The provisional CDR rows of calls that this process no longer handles, such as calls interrupted by a crash.
-    pub(crate) orphans: Orphans,
+    pub(crate) orphans: OrphanedRowsByCall,
     /// The calls whose observations this node is merging right now.
     pub(crate) merging: FxHashSet<CallId>,
     /// Calls that this process has taken over and still has.
@@ -98,7 +98,7 @@ pub(crate) struct OutboxState {
     /// Replicas of other nodes' rows.
     pub(crate) kept: ReplicaIndex,
     /// The node and cluster that own the outbox.
-    pub(crate) homes: Ownership,
+    pub(crate) homes: OutboxOwnership,
     /// The progress of recovering the CDRs that this node wrote before it restarted.
     pub(crate) past: RecoveryProgress,
     /// Which finished rows are posted to the ledger.
@@ -123,13 +123,14 @@ struct OpenRowIndex {
     rows: FxHashMap<OpenRowId, OpenRow>,
 }
 
-/// Identifies an open row: the call, and [`FINAL_ROW`] for its last row or the attempt number for any other.
+/// Identifies an open row: the call, and [`FINAL_ROW_SENTINEL`] for its last row or the attempt number for any other.
 pub(crate) type OpenRowId = (CallId, u32);
 
-/// The value that identifies a call's final row in a `OpenRowId`. It cannot clash with attempt numbers, which start at 1.
-const FINAL_ROW: u32 = 0;
+/// The value that identifies a call's final row in a `OpenRowId`. It cannot clash with attempt numbers, which start at
+/// 1.
+const FINAL_ROW_SENTINEL: u32 = 0;
 /// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
-const MAX_OPEN_LEGS: u32 = 64;
+const MAX_OPEN_LEGS_PER_CALL: u32 = 64;
 
 /// The index entry of an open row.
 #[derive(Clone, Copy)]
@@ -227,14 +228,14 @@ impl Outbox {
     }
 
     pub(crate) fn put_open(&self, row: &CdrRow) -> Result<(), Error> {
-        self.put_open_with(Batch::default(), row)
+        self.put_open_with(KeyValueBatch::default(), row)
     }
 
-    fn put_open_with(&self, mut batch: Batch, row: &CdrRow) -> Result<(), Error> {
+    fn put_open_with(&self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
         let now = self.steady();
         // The wall clock almost always agrees.
         let bytes = match now.0.abs_diff(row.ended.0) {
-            0..MAX_DRIFT_MS => written(row)?,
+            0..MAX_WALL_CLOCK_DRIFT_MS => written(row)?,
             _ if row.answered.is_none() => written(row)?,
             _ => written(&CdrRow { ended: now, ..row.clone() })?,
         };
@@ -252,7 +253,7 @@ impl Outbox {
     pub(crate) fn put_ended(&self, row: &CdrRow) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.put(open_key(open.number), written(row)?);
         state.write(batch)
     }
@@ -289,7 +290,7 @@ impl OpenRowIndex {
         if row.is_final || row.answered.is_some() {
             return None;
         }
-        let place = self.place((row.call, FINAL_ROW));
+        let place = self.place((row.call, FINAL_ROW_SENTINEL));
         if place.is_answered {
             return None;
         }
@@ -317,11 +318,11 @@ impl OutboxState {
             lag,
             open: OpenRowIndex::default(),
             deferred: FxHashMap::default(),
-            orphans: Orphans::default(),
+            orphans: OrphanedRowsByCall::default(),
             merging: FxHashSet::default(),
             retaken: TakenOverCalls::default(),
             kept: ReplicaIndex::default(),
-            homes: Ownership::default(),
+            homes: OutboxOwnership::default(),
             past: RecoveryProgress::default(),
             booked: PostedRows::default(),
             is_disowned: false,
@@ -335,7 +336,7 @@ impl OutboxState {
     /// Loads the state, other than open rows, left by earlier processes.
     fn read_table(&mut self) -> Result<(), Error> {
         self.kept = ReplicaIndex::read(&self.log)?;
-        self.homes = Ownership::read(&self.log)?;
+        self.homes = OutboxOwnership::read(&self.log)?;
         self.past = RecoveryProgress::new(self.known_until()?);
         self.booked = PostedRows::new(self.log.next_row());
         // Continue numbering after the open rows of earlier processes.
@@ -344,7 +345,7 @@ impl OutboxState {
     }
 
     /// Applies changes atomically.
-    pub(crate) fn write(&mut self, batch: Batch) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, batch: KeyValueBatch) -> Result<(), Error> {
         if batch.0.is_empty() {
             return Ok(());
         }
@@ -364,7 +365,7 @@ impl OutboxState {
 
     /// Stores a finished CDR row as an open one, so that it is not exported yet.
     fn hold(&mut self, row: &CdrRow) -> Result<(), Error> {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         let place = self.open.place(name_of(row));
         (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
         batch.put(open_key(place.number), written(row)?);
@@ -377,7 +378,7 @@ impl OutboxState {
 
     /// Writes a finished CDR row, and deletes the provisional row that it replaces.
     fn close(&mut self, row: &CdrRow) -> Result<(), Error> {
-        let (mut batch, name) = (Batch::default(), name_of(row));
+        let (mut batch, name) = (KeyValueBatch::default(), name_of(row));
         // A failed attempt has an open row only if it was held.
         let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
         let open = self.open.rows.get(&name).copied().filter(is_its);
@@ -402,7 +403,7 @@ impl OutboxState {
     }
 
     /// If this process has taken over the call of `row`, adds a record of that to `batch`, which writes the row.
-    fn note_if_taken(&mut self, batch: &mut Batch, row: &CdrRow) {
+    fn note_if_taken(&mut self, batch: &mut KeyValueBatch, row: &CdrRow) {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
             note_taken(batch, row, now);
@@ -412,11 +413,11 @@ impl OutboxState {
 
     /// Whether this process has yet to close the call's final row.
     pub(crate) fn is_open(&self, call: CallId) -> bool {
-        self.open.rows.contains_key(&(call, FINAL_ROW))
+        self.open.rows.contains_key(&(call, FINAL_ROW_SENTINEL))
     }
 
     /// Writes a finished row of this process's own call, together with `batch`.
-    fn append_own(&mut self, mut batch: Batch, row: &CdrRow) -> Result<(), Error> {
+    fn append_own(&mut self, mut batch: KeyValueBatch, row: &CdrRow) -> Result<(), Error> {
         let number = self.log.next_row();
         batch.put(row_key(number), written(row)?);
         // A call not answered on this node had no open row.
@@ -427,7 +428,7 @@ impl OutboxState {
     }
 
     /// Writes finished rows of calls from other processes, together with `batch`.
-    pub(crate) fn append(&mut self, mut batch: Batch, rows: &[FinishedRow]) -> Result<(), Error> {
+    pub(crate) fn append(&mut self, mut batch: KeyValueBatch, rows: &[FinishedRow]) -> Result<(), Error> {
         let first = self.log.next_row();
         for (number, found) in (first..).zip(rows) {
             batch.put(row_key(number), found.written()?);
@@ -442,7 +443,7 @@ impl OutboxState {
 
     /// The bytes of disk space that must stay reserved for the CDRs of established calls, even if the disk fills up.
     pub(crate) fn wanted_room(&self) -> u64 {
-        BASE_RESERVE_BYTES + self.open.rows.len() as u64 * CALL_RESERVE_BYTES + self.log.to_carry()
+        BASE_DISK_RESERVE_BYTES + self.open.rows.len() as u64 * DISK_RESERVE_PER_CALL_BYTES + self.log.to_carry()
     }
 
     /// The number of open and finished rows that belong in the replica.
@@ -461,7 +462,8 @@ impl OutboxState {
     /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
     pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
         self.deferred.remove(&call);
-        let rows = (FINAL_ROW..=MAX_OPEN_LEGS).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
+        let rows =
+            (FINAL_ROW_SENTINEL..=MAX_OPEN_LEGS_PER_CALL).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
         rows.map(|row| open_key(row.number)).collect()
     }
 
@@ -469,7 +471,7 @@ impl OutboxState {
     pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
         tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is not exported, but stays in the CDR log for manual recovery");
         metrics::counter!("tandem_cdr_failed_total").increment(1);
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.delete(key);
         batch.put([b"x", key].concat(), value);
         self.write(batch)
@@ -480,7 +482,7 @@ impl OutboxState {
     /// process, because other nodes still hold that process's timestamps.
     pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
         let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.put(HEARTBEAT_KEY, postcard::to_allocvec(&(wall.0, known.0)).map_err(failed)?);
         self.write(batch)
     }
@@ -501,22 +503,22 @@ impl OutboxState {
 
     /// The first finished row not yet exported.
     pub(crate) fn passed_by_files(&self) -> u64 {
-        self.log.cursor(CSV_READER)
+        self.log.cursor(CSV_READER_NAME)
     }
 }
 
 /// The CDR reason for a call whose end was not observed because its process died.
-const PROCESS_DIED: &str = "process_died";
+const PROCESS_DIED_REASON: &str = "process_died";
 
 /// Finalises the provisional CDR row of a call whose process died at about `last_alive`; returns `false` if the call
 /// had already ended. The row stores its duration so far and when it was written, so the final duration never depends
 /// on comparing two different clocks.
 pub(crate) fn close_orphan(row: &mut CdrRow, last_alive: Wall) -> bool {
     match row.answered {
-        _ if &*row.reason == PROCESS_DIED => return false,
+        _ if &*row.reason == PROCESS_DIED_REASON => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A held row already has its end time. One written by [`OpenRowIndex::after_attempt`] has neither an egress leg nor a
-        // duration, and that of a ringing call has no status.
+        // A held row already has its end time. One written by [`OpenRowIndex::after_attempt`] has neither an egress leg
+        // nor a duration, and that of a ringing call has no status.
         None if !row.egress_call_id.is_empty() && row.sip_code != 0 || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);
@@ -529,10 +531,10 @@ pub(crate) fn close_orphan(row: &mut CdrRow, last_alive: Wall) -> bool {
         }
     }
     row.ended_by = EndedBy::Switch;
-    row.reason = PROCESS_DIED.into();
+    row.reason = PROCESS_DIED_REASON.into();
     true
 }
 
 pub(crate) fn name_of(row: &CdrRow) -> OpenRowId {
-    (row.call, if row.is_final { FINAL_ROW } else { row.attempt })
+    (row.call, if row.is_final { FINAL_ROW_SENTINEL } else { row.attempt })
 }

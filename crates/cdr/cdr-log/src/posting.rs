@@ -4,9 +4,9 @@
 use super::outbox::Outbox;
 use super::outbox::ledger_reader::ChargeFn;
 use super::outbox::owner::{is_former, number_of, number_there};
-use super::outbox::reader::Reader;
+use super::outbox::reader::ReaderCursor;
 use super::{Handle, apart};
-use crate::cluster::Cluster;
+use crate::cluster::ClusterAccess;
 use crate::error::{Error, failed};
 use crate::finished_row::FinishedRow;
 use ledger::credit::NodeRun;
@@ -20,11 +20,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval for posting CDR charges to the account balances when few accounts are active. The interval grows by
-/// this much for every `TOTALS_PER_INTERVAL` per-account totals in a posting, because every node has to write each total to disk.
-pub(crate) const POSTING_INTERVAL: Duration = Duration::from_secs(1);
-const TOTALS_PER_INTERVAL: u32 = 200;
+/// this much for every `TOTALS_PER_POSTING_INTERVAL` per-account totals in a posting, because every node has to write
+/// each total to disk.
+pub(crate) const LEDGER_POSTING_INTERVAL: Duration = Duration::from_secs(1);
+const TOTALS_PER_POSTING_INTERVAL: u32 = 200;
 /// The maximum interval for posting CDR charges to the ledger.
-const MAX_POSTING_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_LEDGER_POSTING_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for ledger requests.
 pub(crate) const LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,10 +37,10 @@ pub type PostingFuture<'a> = Pin<Box<dyn Future<Output = Result<ChangeOutcome, S
 pub type CreditReportFuture<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
 /// See [`ledger::Ledger::restored_until`].
-pub type RestoredUntil = BTreeMap<Name, Wall>;
+pub type RestoreChargedUntilByNode = BTreeMap<Name, Wall>;
 
 /// The ledger interface that this crate needs.
-pub trait Ledger: Cluster {
+pub trait Ledger: ClusterAccess {
     /// The identity of this process, to which the ledger allocates credit; `None` until known.
     fn run(&self) -> Option<NodeRun>;
 
@@ -54,7 +55,7 @@ pub trait Ledger: Cluster {
     fn logs(&self) -> Vec<u64>;
 
     /// How far a restore has charged the calls of a lost cluster.
-    fn restored_until(&self) -> RestoredUntil;
+    fn restored_until(&self) -> RestoreChargedUntilByNode;
 
     /// Returns the calculator of row charges for the current tables.
     fn scale(&self) -> ChargeFn;
@@ -92,20 +93,20 @@ pub(crate) fn has_caught_up(ledger: &dyn Ledger) -> bool {
 }
 
 /// Whether a restore has charged a finished row from the log of `writer`; `None` if it found no call of the row's node.
-fn is_restored(until: &RestoredUntil, writer: &str, found: &FinishedRow) -> Option<bool> {
+fn is_restored(until: &RestoreChargedUntilByNode, writer: &str, found: &FinishedRow) -> Option<bool> {
     let node = found.origin.as_ref().map_or(writer, |origin| &*origin.node);
     until.get(node).map(|until| found.row.ended <= *until)
 }
 
 /// Which finished rows in the replica of a node that is gone are charged already.
-pub(crate) enum ChargedRows {
+pub(crate) enum ChargedReplicaRows {
     /// Those below this number.
     Below(u64),
     /// The ledger that had the node's cursor is lost.
-    ByRestore(RestoredUntil),
+    ByRestore(RestoreChargedUntilByNode),
 }
 
-impl ChargedRows {
+impl ChargedReplicaRows {
     pub(crate) fn of(ledger: &dyn Ledger, node: NodeId) -> Self {
         match is_former(node) && ledger.place(node).is_none() {
             true => Self::ByRestore(ledger.restored_until()),
@@ -125,7 +126,7 @@ impl ChargedRows {
 
 /// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
 pub(crate) struct PostingProgress {
-    reader: Reader,
+    reader: ReaderCursor,
     /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
     /// response. This node's own copy of the ledger may be older than that response.
     reported: (u64, Option<u64>),
@@ -140,7 +141,7 @@ pub(crate) struct PostingProgress {
 
 impl Default for PostingProgress {
     fn default() -> Self {
-        Self { reader: Reader::at(0), reported: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
+        Self { reader: ReaderCursor::at(0), reported: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
     }
 }
 
@@ -154,7 +155,7 @@ impl Handle {
     /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
     /// next round.
     pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {
-        let Some(ledger) = ledger else { return MAX_POSTING_INTERVAL };
+        let Some(ledger) = ledger else { return MAX_LEDGER_POSTING_INTERVAL };
         let mut progress = self.booking.lock().await;
         progress.sums = 0;
         match progress.book(&self.outbox, ledger).await {
@@ -162,7 +163,7 @@ impl Handle {
             Ok(false) => {}
             Err(error) => tracing::debug!(%error, "ledger: failed to post call charges; retrying"),
         }
-        (POSTING_INTERVAL * (1 + progress.sums / TOTALS_PER_INTERVAL)).min(MAX_POSTING_INTERVAL)
+        (LEDGER_POSTING_INTERVAL * (1 + progress.sums / TOTALS_PER_POSTING_INTERVAL)).min(MAX_LEDGER_POSTING_INTERVAL)
     }
 
     /// Like `book`, with a timeout so that writing CSV files is not held up.
@@ -220,7 +221,7 @@ impl PostingProgress {
                 let booking = CdrPosting { charges, usage, settled: settled.clone(), ..booking(sums.until) };
                 if !self.enter(outbox, ledger, booking).await? {
                     // Resume from the ledger's cursor.
-                    self.reader = Reader::at(0);
+                    self.reader = ReaderCursor::at(0);
                     continue;
                 }
                 self.reader = reader;
@@ -243,7 +244,7 @@ impl PostingProgress {
         }
         // The history gets a log's rows in order, so a restore has charged the first ones.
         let skipped = apart(Arc::clone(outbox), move |outbox| {
-            let mut reader = Reader::at(first);
+            let mut reader = ReaderCursor::at(first);
             outbox.read(&mut reader, end, |_, value| {
                 FinishedRow::read(value).ok().is_none_or(|found| {
                     found.is_booked || is_restored(&until, &outbox.options.node, &found) == Some(true)

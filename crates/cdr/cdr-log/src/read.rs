@@ -1,5 +1,5 @@
-//! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`FileCursor`]), so it
-//! sees every row exactly once, regardless of when the call ended.
+//! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`FileCursor`]), so
+//! it sees every row exactly once, regardless of when the call ended.
 
 use super::{csv_file, other_charges};
 use csv::StringRecord;
@@ -12,13 +12,13 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 /// The approximate bytes that the column names add to each row of a response.
-const COLUMN_NAME_BYTES: usize = 800;
+const COLUMN_NAME_BYTES_PER_ROW: usize = 800;
 /// The fewest digits for which a number filter also matches the end of a phone number. Users often omit the country
 /// code or add leading zeros.
-const MIN_SUFFIX_DIGITS: usize = 6;
+const MIN_NUMBER_SUFFIX_DIGITS: usize = 6;
 
 /// One row, as a map from column name to value.
-pub type Columns = BTreeMap<String, String>;
+pub type RowByColumnName = BTreeMap<String, String>;
 
 /// A row filter. Unset fields match everything.
 #[derive(Clone, Debug, Default)]
@@ -87,7 +87,7 @@ impl FromStr for FileCursor {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RowPage {
     /// The rows in write order, each with the cursor after it.
-    pub rows: Vec<(Columns, FileCursor)>,
+    pub rows: Vec<(RowByColumnName, FileCursor)>,
     /// The cursor after everything scanned.
     pub end: FileCursor,
     /// Whether more rows may follow.
@@ -100,7 +100,7 @@ pub struct RowPage {
 ///
 /// # Errors
 /// Fails if the directory cannot be read or a file is damaged.
-pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<Columns>> {
+pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<RowByColumnName>> {
     Ok(newest(folder, filter, PageBudget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
 }
 
@@ -133,7 +133,7 @@ fn read_files(
     budget: PageBudget,
 ) -> io::Result<RowPage> {
     let (began, mut part) = (Instant::now(), RowPage { end: from.clone(), ..RowPage::default() });
-    let mut room = PageCapacity { rows: filter.limit, bytes: budget.bytes };
+    let mut room = RemainingPageCapacity { rows: filter.limit, bytes: budget.bytes };
     for (place, path) in files.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
         let is_late = part.end != *from && began.elapsed() >= budget.time;
@@ -223,20 +223,26 @@ fn files(folder: &Path, from: &str) -> io::Result<Vec<(String, PathBuf)>> {
 }
 
 /// How many more rows and bytes a response may contain.
-struct PageCapacity {
+struct RemainingPageCapacity {
     rows: usize,
     bytes: usize,
 }
 
 impl RowPage {
     /// Reads a file from a cursor; returns `false` if the response fills up before the end.
-    fn read(&mut self, path: &Path, from: &FileCursor, filter: &Filter, room: &mut PageCapacity) -> io::Result<bool> {
+    fn read(
+        &mut self,
+        path: &Path,
+        from: &FileCursor,
+        filter: &Filter,
+        room: &mut RemainingPageCapacity,
+    ) -> io::Result<bool> {
         let (mut reader, wanted) = open(path, from.byte, filter)?;
         let mut row = StringRecord::new();
         while reader.read_record(&mut row)? {
             let behind = FileCursor { file: from.file.clone(), byte: reader.position().byte() };
             if wanted.fits(&row) {
-                let bytes = row.as_slice().len() + COLUMN_NAME_BYTES;
+                let bytes = row.as_slice().len() + COLUMN_NAME_BYTES_PER_ROW;
                 if room.rows == 0 || bytes > room.bytes && !self.rows.is_empty() {
                     return Ok(false);
                 }
@@ -299,7 +305,7 @@ impl<'f> ResolvedFilter<'f> {
             trunks: ["ingress_trunk", "egress_trunk"].map(at),
             accounts: ["ingress_account", "egress_account", "payer", "did_account"].map(at),
             payer: at("payer"),
-            other_charges: at(other_charges::COLUMN),
+            other_charges: at(other_charges::OTHER_CHARGES_COLUMN),
             carrier: at("egress_trunk"),
             numbers: ["caller_in", "called_in", "caller_out", "called_out", "did", "caller_shown"].map(at),
             header,
@@ -330,7 +336,7 @@ impl<'f> ResolvedFilter<'f> {
             })
     }
 
-    fn columns(&self, row: &StringRecord) -> Columns {
+    fn columns(&self, row: &StringRecord) -> RowByColumnName {
         self.header.iter().zip(row).map(|(column, value)| (column.to_owned(), value.to_owned())).collect()
     }
 }
@@ -346,5 +352,5 @@ fn is_number(value: &str, wanted: &str) -> bool {
     let mut there = value.bytes().rev().filter(u8::is_ascii_digit);
     !wanted.is_empty()
         && wanted.bytes().rev().all(|digit| there.next() == Some(digit))
-        && (wanted.len() >= MIN_SUFFIX_DIGITS || there.all(|digit| digit == b'0'))
+        && (wanted.len() >= MIN_NUMBER_SUFFIX_DIGITS || there.all(|digit| digit == b'0'))
 }

@@ -11,11 +11,11 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 /// The size limit of a file, in bytes. At the limit, the sink stalls instead of losing rows.
-const MAX_REJECTED_BYTES: u64 = 256 << 20;
+const MAX_REJECTED_ROWS_FILE_BYTES: u64 = 256 << 20;
 
 /// The result of sending the first rows of a list.
 #[derive(Debug, Default)]
-pub struct SendOutcome {
+pub struct SinkSendOutcome {
     /// How many rows were sent.
     pub rows: usize,
     /// Those among them that the sink refused.
@@ -23,12 +23,12 @@ pub struct SendOutcome {
 }
 
 /// A sink's file of rejected rows, which need not exist. All methods block.
-pub struct RejectedFile {
+pub struct RejectedRowsFile {
     folder: PathBuf,
     pub(crate) path: PathBuf,
 }
 
-impl RejectedFile {
+impl RejectedRowsFile {
     pub(crate) fn new(data_dir: &Path, sink: &str) -> Self {
         let folder = data_dir.join("cdr-rejected");
         Self { path: folder.join(format!("{sink}.jsonl")), folder }
@@ -40,7 +40,7 @@ impl RejectedFile {
         let _lock = self.lock()?;
         let mut file = OpenOptions::new().create(true).read(true).append(true).open(&self.path)?;
         let (length, mut last) = (file.metadata()?.len(), *b"\n");
-        if length >= MAX_REJECTED_BYTES {
+        if length >= MAX_REJECTED_ROWS_FILE_BYTES {
             return Err(io::Error::other(format!("{} is full; run `tandem sinks replay`", self.path.display())));
         }
         // A crash or a full disk may have cut off the last line.
@@ -62,8 +62,8 @@ impl RejectedFile {
         Ok(first.transpose()?.map(|row| row.ended()))
     }
 
-    /// Passes up to `most` rows after the first `skip` lines to `send`, and removes those that it delivers. A damaged line
-    /// stays, and counts as rejected. Also returns whether more lines follow.
+    /// Passes up to `most` rows after the first `skip` lines to `send`, and removes those that it delivers. A damaged
+    /// line stays, and counts as rejected. Also returns whether more lines follow.
     ///
     /// # Errors
     /// `send` failed, or the file cannot be rewritten. It then keeps all its rows.
@@ -71,9 +71,9 @@ impl RejectedFile {
         &self,
         skip: u64,
         most: usize,
-        send: impl FnOnce(&[Cdr]) -> Result<SendOutcome, cdr::Error>,
-    ) -> io::Result<(SendOutcome, bool)> {
-        let Some(file) = self.open()? else { return Ok((SendOutcome::default(), false)) };
+        send: impl FnOnce(&[Cdr]) -> Result<SinkSendOutcome, cdr::Error>,
+    ) -> io::Result<(SinkSendOutcome, bool)> {
+        let Some(file) = self.open()? else { return Ok((SinkSendOutcome::default(), false)) };
         // The feed may be writing beyond this length.
         let length = self.lock().and_then(|_lock| file.metadata())?.len();
         let (mut start, mut end, mut rows, mut ends) = (0, 0, Vec::new(), Vec::new());
@@ -87,7 +87,10 @@ impl RejectedFile {
                 ends.push(end);
             } else if rows.is_empty() {
                 let reason = format!("line {number} of {} is damaged; correct or delete it", self.path.display());
-                return Ok((SendOutcome { rows: 1, rejected: vec![RejectedRow { index: 0, reason }] }, end < length));
+                return Ok((
+                    SinkSendOutcome { rows: 1, rejected: vec![RejectedRow { index: 0, reason }] },
+                    end < length,
+                ));
             } else {
                 break;
             }
@@ -147,10 +150,10 @@ fn encode(rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<Vec<u8>> {
 
 fn decode(line: &[u8]) -> Option<Cdr> {
     #[derive(serde::Deserialize)]
-    struct RejectedLine {
+    struct RejectedRowLine {
         cdr: BTreeMap<String, String>,
     }
-    serde_json::from_slice::<RejectedLine>(line).ok().map(|line| Cdr::from_map(&line.cdr))
+    serde_json::from_slice::<RejectedRowLine>(line).ok().map(|line| Cdr::from_map(&line.cdr))
 }
 
 #[cfg(test)]
@@ -164,18 +167,18 @@ mod tests {
     #[test]
     fn replay_removes_only_delivered_rows() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RejectedFile::new(dir.path(), "db");
+        let file = RejectedRowsFile::new(dir.path(), "db");
         let append = |id: &str| file.append(&[Cdr::from_values([id])], &refused(0)).unwrap();
         let ids = || -> String {
             let id = |line: &str| decode(line.as_bytes()).map_or_else(|| "?".to_owned(), |row| row.id().to_owned());
             fs::read_to_string(&file.path).unwrap().lines().map(id).collect()
         };
-        let accept = |rows: &[Cdr]| Ok(SendOutcome { rows: rows.len(), rejected: Vec::new() });
+        let accept = |rows: &[Cdr]| Ok(SinkSendOutcome { rows: rows.len(), rejected: Vec::new() });
         ["a", "b", "c", "d"].into_iter().for_each(append);
         assert!(file.replay(0, 9, |_| Err(cdr::Error::Unavailable("down".to_owned()))).is_err());
         let beside_the_feed = file.replay(0, 3, |_| {
             append("e");
-            Ok(SendOutcome { rows: 2, rejected: refused(1) })
+            Ok(SinkSendOutcome { rows: 2, rejected: refused(1) })
         });
         assert_eq!((beside_the_feed.unwrap().1, &*ids()), (true, "bcde"));
         let overtaken = file.replay(0, 9, |rows| {

@@ -8,19 +8,19 @@
 //! A disk that is restored from an image after the removal brings back a replica that has been taken over since. Its
 //! finished rows are therefore not charged.
 
-use super::op::{Batch, copied_key, row_number};
-use super::outbox::orphans::{Orphan, OrphanReason, note_published, note_taken};
+use super::op::{KeyValueBatch, copied_key, row_number};
+use super::outbox::orphans::{OrphanReason, OrphanedRow, note_published, note_taken};
 use super::outbox::owner::is_former;
 use super::outbox::replicas::ReplicaInfo;
-use super::outbox::sinks::EXPORTED_KEY;
+use super::outbox::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::outbox::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
-use super::wire::{Message, ReplicaVersion};
+use super::wire::{InterNodeMessage, ReplicaVersion};
 use super::{Handle, apart, count};
-use crate::cluster::Cluster;
+use crate::cluster::ClusterAccess;
 use crate::error::{Error, failed};
 use crate::finished_row::FinishedRow;
 use crate::log::number_of;
-use crate::posting::{ChargedRows, Ledger};
+use crate::posting::{ChargedReplicaRows, Ledger};
 use crate::wire;
 use placement::{Member, NodeId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -29,14 +29,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The bytes of a removed node's CDR rows that are processed at a time.
-const PAGE_BYTES: usize = 128 << 10;
+const REMOVED_NODE_PAGE_BYTES: usize = 128 << 10;
 /// The timeout for asking another node about a removed node's calls or CDR replica.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const REMOVED_NODE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The retry interval.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const REMOVED_NODE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first inter-node protocol version that distinguishes nodes of different previous clusters.
-const FORMER_CLUSTERS_PROTOCOL: u32 = 5;
+const FORMER_CLUSTERS_MIN_PROTOCOL: u32 = 5;
 
 /// One CDR row of a removed node.
 pub(crate) struct RemovedNodeRow {
@@ -50,13 +50,13 @@ pub(crate) struct RemovedNodeRow {
 
 impl RemovedNodeRow {
     /// Marks a finished row if it is charged already. `writer` is the removed node's name.
-    fn note_booked(&mut self, charged: &ChargedRows, writer: &str) {
+    fn note_booked(&mut self, charged: &ChargedReplicaRows, writer: &str) {
         self.found.is_booked |= self.number.is_some_and(|number| charged.has(writer, number, &self.found));
     }
 }
 
 /// The keys of a removed node's open rows.
-pub(crate) type OpenRows = FxHashMap<OpenRowId, Vec<u8>>;
+pub(crate) type RemovedNodeOpenRowKeys = FxHashMap<OpenRowId, Vec<u8>>;
 
 /// Finds removed nodes and takes over their CDRs in the background.
 pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
@@ -71,13 +71,14 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     supervise::spawn(async move {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
-            let take_over =
-                async { inherit(&records.outbox, &*cluster, (node, ChargedRows::of(&*cluster, node)), copy).await };
+            let take_over = async {
+                inherit(&records.outbox, &*cluster, (node, ChargedReplicaRows::of(&*cluster, node)), copy).await
+            };
             if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(REMOVED_NODE_RETRY_INTERVAL).await;
         records.is_inheriting.store(false, Ordering::Release);
     });
 }
@@ -86,7 +87,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
 async fn inherit(
     outbox: &Arc<Outbox>,
     cluster: &dyn Ledger,
-    (node, charged): (NodeId, ChargedRows),
+    (node, charged): (NodeId, ChargedReplicaRows),
     copy: ReplicaInfo,
 ) -> Result<(), Error> {
     // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
@@ -95,7 +96,7 @@ async fn inherit(
         (is_former(node) && !state.homes.is_over(node), state.kept.is_looked_into(node))
     };
     let open = match waits && is_looked_into {
-        true => OpenRows::default(),
+        true => RemovedNodeOpenRowKeys::default(),
         false => on_disk(outbox, move |outbox| outbox.open_rows_of(node)).await?,
     };
     match has_the_last_copy(cluster, node, copy.mark).await {
@@ -130,7 +131,7 @@ async fn inherit(
         tracing::warn!(node = &*copy.origin.node, rows, "cdr: took over the CDRs of a removed node");
     }
 
-    if matches!(charged, ChargedRows::ByRestore(_)) {
+    if matches!(charged, ChargedReplicaRows::ByRestore(_)) {
         // The node may still join with the same rows.
         cluster.note_inherited((*copy.origin.node).into()).await.map_err(failed)?;
     }
@@ -145,23 +146,27 @@ async fn on_disk<T: Send + 'static>(
 }
 
 /// Whether no other node has a newer replica of a removed node's rows; `None` if any node does not respond.
-async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: ReplicaVersion) -> Option<bool> {
+async fn has_the_last_copy(cluster: &dyn ClusterAccess, node: NodeId, mark: ReplicaVersion) -> Option<bool> {
     let (mut is_last, is_former) = (true, is_former(node));
     // An older release would mistake the ID for another node's, so it cannot answer until upgraded.
-    let knows = |member: &Member| !is_former || member.protocol >= FORMER_CLUSTERS_PROTOCOL;
+    let knows = |member: &Member| !is_former || member.protocol >= FORMER_CLUSTERS_MIN_PROTOCOL;
     if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
         return None;
     }
     for member in others(cluster) {
-        let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
-        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), QUERY_TIMEOUT).await?;
+        let query = if is_former {
+            InterNodeMessage::FormerReplicaPosition { node }
+        } else {
+            InterNodeMessage::ReplicaPosition { node }
+        };
+        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), REMOVED_NODE_QUERY_TIMEOUT).await?;
         let other = wire::decode::<Option<ReplicaVersion>>(&answer)?;
         is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
     }
     Some(is_last)
 }
 
-pub(crate) fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
+pub(crate) fn others(cluster: &dyn ClusterAccess) -> Vec<NodeId> {
     let (me, replicated) = (cluster.me(), cluster.replicated());
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     others.map(|member| member.id).collect()
@@ -170,8 +175,8 @@ pub(crate) fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
 impl Outbox {
     /// Indexes a removed node's open CDR rows by call and attempt. Also records the calls, open or finished, that the
     /// removed node had itself taken over, because their previous owners will ask about them.
-    pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<OpenRows, Error> {
-        let (mut open, mut undecided) = (OpenRows::default(), FxHashSet::default());
+    pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<RemovedNodeOpenRowKeys, Error> {
+        let (mut open, mut undecided) = (RemovedNodeOpenRowKeys::default(), FxHashSet::default());
         for kind in [b"o", b"r"] {
             let mut from = kind.to_vec();
             loop {
@@ -202,11 +207,11 @@ impl OutboxState {
         kind: &[u8; 1],
     ) -> Result<(Vec<RemovedNodeRow>, Option<Vec<u8>>), Error> {
         let (mut page, mut strange, mut bytes, mut next) = (Vec::new(), Vec::new(), 0, None);
-        let exported = self.log.get(&copied_key(node, EXPORTED_KEY)).map_or(0, number_of);
+        let exported = self.log.get(&copied_key(node, REPLICA_EXPORT_CURSOR_KEY)).map_or(0, number_of);
         let is_outdated = self.is_outdated(node);
         let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
-        for (there, value) in rows.filter(|(there, _)| *there != EXPORTED_KEY) {
-            if bytes >= PAGE_BYTES {
+        for (there, value) in rows.filter(|(there, _)| *there != REPLICA_EXPORT_CURSOR_KEY) {
+            if bytes >= REMOVED_NODE_PAGE_BYTES {
                 next = Some(there.to_vec());
                 break;
             }
@@ -233,10 +238,11 @@ impl OutboxState {
         &mut self,
         copy: &ReplicaInfo,
         mut page: Vec<RemovedNodeRow>,
-        open: &OpenRows,
+        open: &RemovedNodeOpenRowKeys,
     ) -> Result<u64, Error> {
         page.retain(|removed| self.log.get(&removed.key).is_some());
-        let (mut batch, mut finished, mut orphans, count) = (Batch::default(), Vec::new(), Vec::new(), page.len());
+        let (mut batch, mut finished, mut orphans, count) =
+            (KeyValueBatch::default(), Vec::new(), Vec::new(), page.len());
         for RemovedNodeRow { key, mut found, is_open, is_outdated, .. } in page {
             batch.delete(&key);
             found.origin.get_or_insert_with(|| copy.origin.clone());
@@ -254,7 +260,7 @@ impl OutboxState {
             }
             let key = self.open_keys(1)[0];
             batch.put(key, FinishedRow::bytes(&found.row, found.origin.as_ref())?);
-            orphans.push((found.row.call, Orphan::new(key, OrphanReason::Left)));
+            orphans.push((found.row.call, OrphanedRow::new(key, OrphanReason::Left)));
         }
         self.append(batch, &finished)?;
         orphans.into_iter().for_each(|(call, orphan)| self.orphans.entry(call).or_default().push(orphan));

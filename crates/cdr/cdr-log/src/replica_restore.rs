@@ -5,10 +5,10 @@
 //! before any CDR from before that start is closed. The newest replica is authoritative.
 
 use super::apart;
-use super::op::ROWS_START;
+use super::op::ROW_KEY_RANGE_START;
 use super::outbox::Outbox;
-use super::wire::{Message, ReplicaRowPage};
-use crate::cluster::Cluster;
+use super::wire::{InterNodeMessage, ReplicaRowPage};
+use crate::cluster::ClusterAccess;
 use crate::error::{Error, failed};
 use crate::wire;
 use placement::NodeId;
@@ -17,17 +17,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first inter-node protocol version in which a node can request its own CDRs back from a replica.
-const RESTORE_PROTOCOL: u32 = 4;
+const REPLICA_RESTORE_MIN_PROTOCOL: u32 = 4;
 /// The timeout for asking another node for its replica of this node's CDRs.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLICA_FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many milliseconds later than the local log's last heartbeat a CDR replica's must be for the replica to count as
 /// newer. Each heartbeat can be a second old, so a smaller difference does not mean that the local log lacks data.
-const HEARTBEAT_SLACK_MS: u64 = 2_500;
+const NEWER_REPLICA_MIN_LEAD_MS: u64 = 2_500;
 
 /// Asks the reachable nodes that have not been asked yet for their replicas of this node's CDRs.
 ///
 /// Finished rows below `booked` are already posted to the ledger.
-pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: u64) {
+pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn ClusterAccess, booked: u64) {
     let replicated = cluster.replicated();
     for peer in cluster.peers() {
         if outbox.has_asked(peer.id) {
@@ -35,7 +35,9 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
         }
         let Some(member) = replicated.member(peer.id) else { continue };
         let is_known = match peer.protocol {
-            RESTORE_PROTOCOL.. if !member.witness => ask(outbox, cluster, (peer.id, &member.name), booked).await,
+            REPLICA_RESTORE_MIN_PROTOCOL.. if !member.witness => {
+                ask(outbox, cluster, (peer.id, &member.name), booked).await
+            }
             _ => Ok(true),
         };
         match is_known {
@@ -53,18 +55,18 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
 /// Asks one node for its replica of this node's CDRs; returns `false` if it does not respond.
 async fn ask(
     outbox: &Arc<Outbox>,
-    cluster: &dyn Cluster,
+    cluster: &dyn ClusterAccess,
     (node, name): (NodeId, &str),
     booked: u64,
 ) -> Result<bool, Error> {
     let (incarnation, after) = {
         let state = outbox.state();
-        (state.homes.last_incarnation(&cluster.replicated().id), state.past.until.0 + HEARTBEAT_SLACK_MS)
+        (state.homes.last_incarnation(&cluster.replicated().id), state.past.until.0 + NEWER_REPLICA_MIN_LEAD_MS)
     };
-    let (mut rows, mut from) = (Vec::new(), ROWS_START.to_vec());
+    let (mut rows, mut from) = (Vec::new(), ROW_KEY_RANGE_START.to_vec());
     let alive = loop {
-        let message = Message::Mine { incarnation, after, from }.encode(cluster.encoding(node));
-        let Some(answer) = cluster.ask(node, message, FETCH_TIMEOUT).await else { return Ok(false) };
+        let message = InterNodeMessage::Mine { incarnation, after, from }.encode(cluster.encoding(node));
+        let Some(answer) = cluster.ask(node, message, REPLICA_FETCH_TIMEOUT).await else { return Ok(false) };
         match wire::decode::<Option<ReplicaRowPage>>(&answer) {
             None => return Ok(false),
             // The node has no replica, or none newer than our disk.

@@ -1,16 +1,16 @@
 //! Replicates this node's CDRs to another node, in another site if one is up: first the existing rows, then each
 //! change.
 //!
-//! One batch (`ReplicationBatch`) is in flight at a time. If the backlog exceeds one batch, the next is sent immediately; otherwise
-//! changes are collected for [`BATCH_DELAY`], because the replica holder syncs each batch to disk. Calls never wait for
-//! replication, and a CDR waits at most [`super::backlog::REPLICATION_TIMEOUT`]. The holder decides what happens to the replica if
-//! this node is lost.
+//! One batch (`ReplicationBatch`) is in flight at a time. If the backlog exceeds one batch, the next is sent
+//! immediately; otherwise changes are collected for [`REPLICATION_BATCH_DELAY`], because the replica holder syncs each
+//! batch to disk. Calls never wait for replication, and a CDR waits at most [`super::backlog::REPLICATION_TIMEOUT`].
+//! The holder decides what happens to the replica if this node is lost.
 
-use super::op::{Op, ROWS_END, ROWS_START, file_key, file_number, row_key};
+use super::op::{KeyValueOp, ROW_KEY_RANGE_END, ROW_KEY_RANGE_START, file_key, file_number, row_key};
 use super::outbox::Outbox;
-use super::outbox::reader::Reader;
+use super::outbox::reader::ReaderCursor;
 use super::outbox::replicas::MAX_REPLICA_ROWS;
-use super::wire::{Message, ReplicaVersion, ReplicationBatch};
+use super::wire::{InterNodeMessage, ReplicaVersion, ReplicationBatch};
 use super::{Handle, apart, count, removed_nodes, replica_restore};
 use crate::error::{Error, failed};
 use crate::posting::{Ledger, booked_of, has_caught_up};
@@ -24,30 +24,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long CDR changes are collected into one batch for the replica: about the same as the disk sync interval.
-const BATCH_DELAY: Duration = Duration::from_millis(50);
+const REPLICATION_BATCH_DELAY: Duration = Duration::from_millis(50);
 /// How often the other nodes are checked while the replica is up to date.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const REPLICATION_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+const MAX_REPLICATION_BATCH_BYTES: usize = 256 << 10;
 /// The most descriptions of unmirrored files that a new replica gets, so that they fit into its last batch.
 const MAX_UNMIRRORED_FILES: usize = 1_000;
 /// Maximum batches sent before rechecking which node holds the replica.
-const BATCHES_PER_ROUND: usize = 16;
+const REPLICATION_BATCHES_PER_ROUND: usize = 16;
 /// Response timeout, after which the request is resent.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLICA_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after the node that holds the CDR replica was unreachable or rejected a batch.
 const REPLICA_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval of heartbeats to the node that holds the CDR replica. If this node is lost, its open CDRs are charged
 /// up to the last heartbeat.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const REPLICA_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Once all nodes have been up this long, each CDR replica moves to the preferred node.
-const REBALANCE_DELAY: Duration = Duration::from_secs(5);
+const REPLICA_REBALANCE_DELAY: Duration = Duration::from_secs(5);
 /// Time allowed for sending the last changes at shutdown.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLICATION_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first inter-node protocol version whose nodes do not export again a replicated row that is marked as exported.
-const SINKS_PROTOCOL: u32 = 10;
+const EXPORTED_MARK_MIN_PROTOCOL: u32 = 10;
 /// The first version whose nodes accept the descriptions of unmirrored files.
-const FILES_PROTOCOL: u32 = 17;
+const UNMIRRORED_FILES_MIN_PROTOCOL: u32 = 17;
 /// The most exported rows that one node holds for the sinks of all others, even if all replicate to it. The rest of its
 /// room is for rows that are not exported yet.
 const MAX_SINK_BACKLOG_ROWS: u64 = 500_000;
@@ -89,31 +89,31 @@ struct ReplicationStream {
     /// The last position that the replica holder confirmed.
     mark: ReplicaVersion,
     /// The existing rows that the new replica still needs; `None` once all are sent.
-    rest: Option<BackfillCursor>,
+    rest: Option<ReplicaBackfillCursor>,
     /// The batch in flight, which must be resent unchanged.
-    sent: Option<InFlightBatch>,
+    sent: Option<InFlightReplicationBatch>,
 }
 
 /// A cursor over the existing CDR rows that still have to be sent to a new replica.
 #[derive(Clone, Debug)]
-pub(crate) struct BackfillCursor {
+pub(crate) struct ReplicaBackfillCursor {
     from: Vec<u8>,
-    finished: Reader,
+    finished: ReaderCursor,
 }
 
-struct InFlightBatch {
+struct InFlightReplicationBatch {
     mark: ReplicaVersion,
     bytes: Bytes,
     /// The number of log entries in the batch.
     entries: usize,
-    rest: Option<BackfillCursor>,
+    rest: Option<ReplicaBackfillCursor>,
     /// More changes were pending than fitted in the batch.
     is_cut: bool,
 }
 
 /// The result of sending a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum BatchOutcome {
+enum ReplicationBatchOutcome {
     /// There was nothing to send, or the node that holds the replica did not accept the batch.
     Nothing,
     /// The batch was confirmed, and it contained everything that was pending when it was sent.
@@ -133,7 +133,7 @@ impl Actor for Replicator {
         around: Self::Arguments,
     ) -> Result<ReplicatorState, ActorProcessingErr> {
         let (records, cluster) = around;
-        myself.send_after(BATCH_DELAY, || ReplicatorTick);
+        myself.send_after(REPLICATION_BATCH_DELAY, || ReplicatorTick);
         let [not_before, last_sent, tidy_at] = [Instant::ORIGIN; 3];
         Ok(ReplicatorState {
             records,
@@ -156,7 +156,7 @@ impl Actor for Replicator {
     ) -> Result<(), ActorProcessingErr> {
         state.look().await;
         state.await_changes().await;
-        tokio::time::sleep(BATCH_DELAY).await;
+        tokio::time::sleep(REPLICATION_BATCH_DELAY).await;
         let _ = myself.send_message(ReplicatorTick);
         Ok(())
     }
@@ -168,9 +168,9 @@ impl Actor for Replicator {
         _: ActorRef<ReplicatorTick>,
         state: &mut ReplicatorState,
     ) -> Result<(), ActorProcessingErr> {
-        let deadline = supervise::now().mono + SHUTDOWN_TIMEOUT;
+        let deadline = supervise::now().mono + REPLICATION_SHUTDOWN_TIMEOUT;
         state.not_before = Instant::ORIGIN;
-        while supervise::now().mono < deadline && state.send().await != BatchOutcome::Nothing {}
+        while supervise::now().mono < deadline && state.send().await != ReplicationBatchOutcome::Nothing {}
         Ok(())
     }
 }
@@ -183,11 +183,11 @@ impl ReplicatorState {
     /// Rests while there is nothing to send.
     async fn await_changes(&self) {
         let is_idle = self.outbox().state().lag.is_complete() || self.cluster.replicated().members().len() == 1;
-        let heartbeat = self.way.as_ref().map_or(HEARTBEAT_INTERVAL, |_| {
-            (self.last_sent + HEARTBEAT_INTERVAL).since(supervise::now().mono + BATCH_DELAY)
+        let heartbeat = self.way.as_ref().map_or(REPLICA_HEARTBEAT_INTERVAL, |_| {
+            (self.last_sent + REPLICA_HEARTBEAT_INTERVAL).since(supervise::now().mono + REPLICATION_BATCH_DELAY)
         });
         if is_idle {
-            let pause = heartbeat.min(supervise::until_tick(IDLE_CHECK_INTERVAL));
+            let pause = heartbeat.min(supervise::until_tick(REPLICATION_IDLE_CHECK_INTERVAL));
             let _ = tokio::time::timeout(pause, self.outbox().written.replication.notified()).await;
         }
     }
@@ -205,8 +205,8 @@ impl ReplicatorState {
             replica_restore::follow(self.outbox(), &*self.cluster, booked_of(&*self.cluster, me)).await;
         }
         self.choose();
-        for _ in 0..BATCHES_PER_ROUND {
-            if self.send().await != BatchOutcome::Cut {
+        for _ in 0..REPLICATION_BATCHES_PER_ROUND {
+            if self.send().await != ReplicationBatchOutcome::Cut {
                 break;
             }
         }
@@ -228,10 +228,10 @@ impl ReplicatorState {
         let present = self.way.as_ref().map(|way| way.node);
         let now = supervise::now().mono;
         self.complete = (up == others).then(|| self.complete.unwrap_or(now));
-        let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REBALANCE_DELAY);
+        let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REPLICA_REBALANCE_DELAY);
         let chosen = holder(&replicated, me, &up, present.filter(|_| !is_at_rest));
         let share = MAX_SINK_BACKLOG_ROWS / others.len().max(1) as u64;
-        let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < SINKS_PROTOCOL);
+        let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < EXPORTED_MARK_MIN_PROTOCOL);
         let limit = if is_older { 0 } else { share };
         let is_outdated = {
             let mut state = self.outbox().state();
@@ -258,14 +258,14 @@ impl ReplicatorState {
     }
 
     /// Sends one batch and waits for confirmation.
-    async fn send(&mut self) -> BatchOutcome {
+    async fn send(&mut self) -> ReplicationBatchOutcome {
         let now = supervise::now().mono;
         if now < self.not_before {
-            return BatchOutcome::Nothing;
+            return ReplicationBatchOutcome::Nothing;
         }
         // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
         let is_asked = |way: &mut ReplicationStream| self.records.outbox.has_asked(way.node);
-        let Some(mut way) = self.way.take_if(is_asked) else { return BatchOutcome::Nothing };
+        let Some(mut way) = self.way.take_if(is_asked) else { return ReplicationBatchOutcome::Nothing };
         if way.sent.is_none() {
             match self.part(&way, now).await {
                 Ok(part) => way.sent = part,
@@ -277,17 +277,17 @@ impl ReplicatorState {
         }
         let Some(sent) = &way.sent else {
             self.way = Some(way);
-            return BatchOutcome::Nothing;
+            return ReplicationBatchOutcome::Nothing;
         };
         let bytes = wire::readable(&sent.bytes, self.cluster.encoding(way.node));
-        let answer = self.cluster.ask(way.node, bytes, RESPONSE_TIMEOUT).await;
+        let answer = self.cluster.ask(way.node, bytes, REPLICA_RESPONSE_TIMEOUT).await;
         let kept = answer.as_deref().and_then(wire::decode::<Option<ReplicaVersion>>);
         self.last_sent = now;
         self.heard(way, kept)
     }
 
     /// Handles the response of the node that holds the CDR replica to a batch.
-    fn heard(&mut self, mut way: ReplicationStream, kept: Option<Option<ReplicaVersion>>) -> BatchOutcome {
+    fn heard(&mut self, mut way: ReplicationStream, kept: Option<Option<ReplicaVersion>>) -> ReplicationBatchOutcome {
         let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
         if let Some(sent) = way.sent.take_if(|_| is_kept) {
             let mut state = self.records.outbox.state();
@@ -298,7 +298,7 @@ impl ReplicatorState {
             drop(state);
             (way.mark, way.rest) = (sent.mark, sent.rest);
             self.way = Some(way);
-            return if sent.is_cut { BatchOutcome::Cut } else { BatchOutcome::Done };
+            return if sent.is_cut { ReplicationBatchOutcome::Cut } else { ReplicationBatchOutcome::Done };
         }
         self.not_before = supervise::now().mono + REPLICA_RETRY_INTERVAL;
         match kept {
@@ -306,11 +306,11 @@ impl ReplicatorState {
             Some(_) => self.begin(Some(way.node), true),
             None => self.way = Some(way),
         }
-        BatchOutcome::Nothing
+        ReplicationBatchOutcome::Nothing
     }
 
     /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
-    async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<InFlightBatch>, Error> {
+    async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<InFlightReplicationBatch>, Error> {
         let (mut changes, entries, rest, is_cut) = match way.rest.clone() {
             Some(rest) => {
                 let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
@@ -319,21 +319,26 @@ impl ReplicatorState {
                 (changes, 0, next, true)
             }
             None => {
-                let (changes, entries, is_cut) = self.outbox().state().lag.batch(MAX_BATCH_BYTES);
+                let (changes, entries, is_cut) = self.outbox().state().lag.batch(MAX_REPLICATION_BATCH_BYTES);
                 (changes, entries, None, is_cut)
             }
         };
-        if changes.is_empty() && now.since(self.last_sent) < HEARTBEAT_INTERVAL {
+        if changes.is_empty() && now.since(self.last_sent) < REPLICA_HEARTBEAT_INTERVAL {
             return Ok(None);
         }
-        if self.cluster.replicated().member(way.node).is_none_or(|holder| holder.protocol < FILES_PROTOCOL) {
+        if self
+            .cluster
+            .replicated()
+            .member(way.node)
+            .is_none_or(|holder| holder.protocol < UNMIRRORED_FILES_MIN_PROTOCOL)
+        {
             changes.retain(|change| !change.is_of_file());
         }
         let mark = ReplicaVersion { number: way.mark.number + 1, is_whole: rest.is_none(), ..way.mark };
         let alive = self.outbox().steady().0;
         let part = ReplicationBatch { mark, alive, rows: self.outbox().state().size(), changes };
-        let bytes = Message::Part(part).encode(self.cluster.encoding(way.node));
-        Ok(Some(InFlightBatch { mark, bytes, entries, rest, is_cut }))
+        let bytes = InterNodeMessage::Part(part).encode(self.cluster.encoding(way.node));
+        Ok(Some(InFlightReplicationBatch { mark, bytes, entries, rest, is_cut }))
     }
 
     /// Once the new replica is complete, asks one possible former holder to drop its outdated replica.
@@ -348,7 +353,7 @@ impl ReplicatorState {
         let Some(node) = former.iter().copied().find(may) else { return };
         if self
             .cluster
-            .ask(node, Message::LetGo(mark).encode(self.cluster.encoding(node)), RESPONSE_TIMEOUT)
+            .ask(node, InterNodeMessage::LetGo(mark).encode(self.cluster.encoding(node)), REPLICA_RESPONSE_TIMEOUT)
             .await
             .is_some()
         {
@@ -378,24 +383,27 @@ fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: O
 
 impl Outbox {
     /// Starts a new replica: the current rows, followed by all later changes.
-    pub(crate) fn begin_copy(&self) -> BackfillCursor {
+    pub(crate) fn begin_copy(&self) -> ReplicaBackfillCursor {
         let mut state = self.state();
         state.begin_copy();
-        BackfillCursor {
-            from: ROWS_START.to_vec(),
-            finished: Reader::at(state.first_replicated(state.passed_by_files())),
+        ReplicaBackfillCursor {
+            from: ROW_KEY_RANGE_START.to_vec(),
+            finished: ReaderCursor::at(state.first_replicated(state.passed_by_files())),
         }
     }
 
     /// Returns the next page of rows as changes that overwrite that key range in the replica, and the cursor for the
     /// rest.
-    pub(crate) fn rows_from(&self, mut rest: BackfillCursor) -> Result<(Vec<Op>, Option<BackfillCursor>), Error> {
+    pub(crate) fn rows_from(
+        &self,
+        mut rest: ReplicaBackfillCursor,
+    ) -> Result<(Vec<KeyValueOp>, Option<ReplicaBackfillCursor>), Error> {
         let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
         let mut take = |key: &[u8], value: &[u8]| {
-            let fits = bytes < MAX_BATCH_BYTES;
+            let fits = bytes < MAX_REPLICATION_BATCH_BYTES;
             if fits {
                 bytes += key.len() + value.len();
-                rows.push(Op::Put(key.into(), value.into()));
+                rows.push(KeyValueOp::Put(key.into(), value.into()));
             } else {
                 next = Some(key.to_vec());
             }
@@ -412,12 +420,12 @@ impl Outbox {
         if next.is_none() {
             let state = self.state();
             let files = state.log.from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
-            rows.extend(files.take(MAX_UNMIRRORED_FILES).map(|(key, value)| Op::Put(key.into(), value.into())));
+            rows.extend(files.take(MAX_UNMIRRORED_FILES).map(|(key, value)| KeyValueOp::Put(key.into(), value.into())));
             rows.extend(state.exported_mark(state.passed_by_files()));
         }
-        let end = next.clone().unwrap_or_else(|| ROWS_END.to_vec());
-        let changes = std::iter::once(Op::DeleteRange(rest.from, end)).chain(rows).collect();
-        Ok((changes, next.map(|from| BackfillCursor { from, finished: rest.finished })))
+        let end = next.clone().unwrap_or_else(|| ROW_KEY_RANGE_END.to_vec());
+        let changes = std::iter::once(KeyValueOp::DeleteRange(rest.from, end)).chain(rows).collect();
+        Ok((changes, next.map(|from| ReplicaBackfillCursor { from, finished: rest.finished })))
     }
 }
 

@@ -14,7 +14,7 @@ mod readers;
 mod replicas;
 
 use super::*;
-use crate::finished_row::{FinishedRow, Origin};
+use crate::finished_row::{FinishedRow, OriginNode};
 use call_record::CallId;
 use call_record::{CdrRow, EndedBy};
 use primitives::clock::Wall;
@@ -82,7 +82,7 @@ fn failed_attempt(call: u64, attempt: u32) -> CdrRow {
     CdrRow { is_final: false, answered: None, duration_ms: 0, sip_code: 503, q850: 41, ..row(call, attempt) }
 }
 
-fn all(dir: &Path) -> Vec<read::Columns> {
+fn all(dir: &Path) -> Vec<read::RowByColumnName> {
     read::rows(&dir.join("cdr"), &read::Filter { limit: 1_000_000, ..read::Filter::default() }).expect("readable")
 }
 

@@ -2,14 +2,14 @@
 
 mod protobuf;
 
-use super::op::Op;
+use super::op::KeyValueOp;
 use super::{Handle, apart};
-use crate::cluster::Cluster;
-use crate::finished_row::Origin;
+use crate::cluster::ClusterAccess;
+use crate::finished_row::OriginNode;
 use bytes::Bytes;
 use call_record::CallId;
 use placement::NodeId;
-use proto::Encoding;
+use proto::BodyEncoding;
 use proto::legacy::binary;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,13 +17,15 @@ use std::sync::Arc;
 
 /// An inter-node message about CDRs.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) enum Message {
-    /// A replication batch for the replica holder. The response is the replica's position, an optional [`ReplicaVersion`].
+pub(crate) enum InterNodeMessage {
+    /// A replication batch for the replica holder. The response is the replica's position, an optional
+    /// [`ReplicaVersion`].
     Part(ReplicationBatch),
     /// Asks the receiver to delete its replica of the sender's CDRs, because another node now holds one. The response
     /// is the position of any replica that remains.
     LetGo(ReplicaVersion),
-    /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`ReplicaVersion`].
+    /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional
+    /// [`ReplicaVersion`].
     ReplicaPosition {
         /// The removed node.
         node: NodeId,
@@ -100,7 +102,7 @@ pub(crate) struct ReplicationBatch {
     /// The sender's total row count.
     pub(crate) rows: u64,
     /// The changes to the CDR rows, in log order.
-    pub(crate) changes: Vec<Op>,
+    pub(crate) changes: Vec<KeyValueOp>,
 }
 
 /// A page of rows from a replica.
@@ -108,7 +110,7 @@ pub(crate) struct ReplicationBatch {
 pub(crate) struct ReplicaRowPage {
     /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
-    pub(crate) rows: Vec<Op>,
+    pub(crate) rows: Vec<KeyValueOp>,
     /// The first key of the next page.
     pub(crate) next: Option<Vec<u8>>,
 }
@@ -119,32 +121,32 @@ pub(crate) trait WireFormat: Serialize + DeserializeOwned {
     fn from_protobuf(body: &[u8]) -> Option<Self>;
 }
 
-fn encode(value: impl WireFormat, encoding: Encoding) -> Bytes {
+fn encode(value: impl WireFormat, encoding: BodyEncoding) -> Bytes {
     match encoding {
-        Encoding::Legacy => binary::encode(&value),
-        Encoding::Protobuf => value.into_protobuf(),
+        BodyEncoding::Legacy => binary::encode(&value),
+        BodyEncoding::Protobuf => value.into_protobuf(),
     }
 }
 
 /// An encoded message in the encoding that its recipient reads now. A batch is repeated until it is answered, and the
 /// recipient may be downgraded meanwhile.
-pub(super) fn readable(message: &Bytes, encoding: Encoding) -> Bytes {
-    if Encoding::of(message) == encoding {
+pub(super) fn readable(message: &Bytes, encoding: BodyEncoding) -> Bytes {
+    if BodyEncoding::of(message) == encoding {
         return message.clone();
     }
-    decode::<Message>(message).expect("this node has encoded it").encode(encoding)
+    decode::<InterNodeMessage>(message).expect("this node has encoded it").encode(encoding)
 }
 
 /// Decodes a message; `None` if it is damaged or has another version.
 pub(super) fn decode<T: WireFormat>(bytes: &[u8]) -> Option<T> {
-    match Encoding::of(bytes) {
-        Encoding::Legacy => binary::decode(bytes),
-        Encoding::Protobuf => T::from_protobuf(bytes),
+    match BodyEncoding::of(bytes) {
+        BodyEncoding::Legacy => binary::decode(bytes),
+        BodyEncoding::Protobuf => T::from_protobuf(bytes),
     }
 }
 
-impl Message {
-    pub(crate) fn encode(self, encoding: Encoding) -> Bytes {
+impl InterNodeMessage {
+    pub(crate) fn encode(self, encoding: BodyEncoding) -> Bytes {
         encode(self, encoding)
     }
 }
@@ -154,16 +156,18 @@ impl Handle {
     /// once, and is resent if unanswered.
     pub fn receive(
         &self,
-        cluster: &dyn Cluster,
+        cluster: &dyn ClusterAccess,
         from: NodeId,
         bytes: &[u8],
         reply: impl FnOnce(Bytes) + Send + 'static,
     ) -> bool {
-        let Some(message) = decode::<Message>(bytes) else { return false };
-        let encoding = Encoding::of(bytes);
+        let Some(message) = decode::<InterNodeMessage>(bytes) else { return false };
+        let encoding = BodyEncoding::of(bytes);
         match message {
-            Message::Part(part) => self.receive_part(cluster, from, part, move |mark| reply(encode(mark, encoding))),
-            Message::LetGo(mark) => {
+            InterNodeMessage::Part(part) => {
+                self.receive_part(cluster, from, part, move |mark| reply(encode(mark, encoding)))
+            }
+            InterNodeMessage::LetGo(mark) => {
                 let outbox = Arc::clone(&self.outbox);
                 supervise::spawn(async move {
                     match apart(outbox, move |outbox| outbox.let_go(from, mark)).await {
@@ -176,14 +180,14 @@ impl Handle {
                     }
                 });
             }
-            Message::ReplicaPosition { node } | Message::FormerReplicaPosition { node } => {
+            InterNodeMessage::ReplicaPosition { node } | InterNodeMessage::FormerReplicaPosition { node } => {
                 reply(encode(self.outbox.state().mark_of(node), encoding));
             }
-            Message::Mine { incarnation, after, from: key } => {
+            InterNodeMessage::Mine { incarnation, after, from: key } => {
                 let page = self.outbox.state().kept_of(from, incarnation, after, &key);
                 reply(encode(page, encoding));
             }
-            Message::Where { calls } => reply(encode(self.claims(cluster, &calls), encoding)),
+            InterNodeMessage::Where { calls } => reply(encode(self.claims(cluster, &calls), encoding)),
         }
         true
     }
@@ -191,7 +195,7 @@ impl Handle {
     /// Stores a replication batch from another node on a blocking thread. The sender retries if there is no response.
     fn receive_part(
         &self,
-        cluster: &dyn Cluster,
+        cluster: &dyn ClusterAccess,
         from: NodeId,
         part: ReplicationBatch,
         reply: impl FnOnce(Option<ReplicaVersion>) + Send + 'static,
@@ -199,7 +203,7 @@ impl Handle {
         let replicated = cluster.replicated();
         // Ignore removed nodes, whose rows may have a new owner.
         let Some(member) = replicated.member(from) else { return };
-        let origin = Origin { node: (*member.name).into(), site: (*member.site).into() };
+        let origin = OriginNode { node: (*member.name).into(), site: (*member.site).into() };
         let name = origin.node.clone();
         let outbox = Arc::clone(&self.outbox);
         supervise::spawn(async move {
@@ -223,16 +227,17 @@ mod tests {
     #[test]
     fn message_encoding_matches_the_released_format() {
         let mark = ReplicaVersion { incarnation: 1, term: 2, number: 3, is_whole: true };
-        let part = ReplicationBatch { mark, alive: 4, rows: 5, changes: vec![Op::Delete(vec![b'o'])] };
-        assert_eq!(*Message::Part(part).encode(Encoding::Legacy), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
-        assert_eq!(*Message::LetGo(mark).encode(Encoding::Legacy), [1, 1, 1, 2, 3, 1]);
-        assert_eq!(*Message::ReplicaPosition { node: 7 }.encode(Encoding::Legacy), [1, 2, 7]);
+        let part = ReplicationBatch { mark, alive: 4, rows: 5, changes: vec![KeyValueOp::Delete(vec![b'o'])] };
+        assert_eq!(*InterNodeMessage::Part(part).encode(BodyEncoding::Legacy), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
+        assert_eq!(*InterNodeMessage::LetGo(mark).encode(BodyEncoding::Legacy), [1, 1, 1, 2, 3, 1]);
+        assert_eq!(*InterNodeMessage::ReplicaPosition { node: 7 }.encode(BodyEncoding::Legacy), [1, 2, 7]);
         assert_eq!(
-            *Message::Where { calls: vec![CallId { shard: 1, epoch: 2, call: 3 }] }.encode(Encoding::Legacy),
+            *InterNodeMessage::Where { calls: vec![CallId { shard: 1, epoch: 2, call: 3 }] }
+                .encode(BodyEncoding::Legacy),
             [1, 3, 1, 1, 2, 3]
         );
         assert_eq!(
-            *Message::Mine { incarnation: 1, after: 2, from: vec![b'o'] }.encode(Encoding::Legacy),
+            *InterNodeMessage::Mine { incarnation: 1, after: 2, from: vec![b'o'] }.encode(BodyEncoding::Legacy),
             [1, 4, 1, 2, 1, b'o']
         );
     }

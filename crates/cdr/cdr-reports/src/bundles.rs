@@ -1,7 +1,8 @@
 //! Attributes the ledger's bundle credits to the groups of a report, as negative revenue.
 
 use cdr::{
-    Amount, Charge, Dimension, Error, Fact, Filter, Group, GroupKey, Grouper, Measures, Outcome, Store, TotalsQuery,
+    Amount, Charge, Dimension, Error, Filter, GroupKey, GroupTotals, Measures, OutcomeFilter, Store, TotalsAggregator,
+    TotalsContribution, TotalsQuery,
 };
 use primitives::clock::Wall;
 use std::ops::Range;
@@ -26,8 +27,8 @@ pub(crate) fn refunds<'c>(
     store: &dyn Store,
     query: &TotalsQuery,
     credits: impl Iterator<Item = &'c BundleCredit>,
-) -> Result<Vec<Group>, Error> {
-    let mut grouper = Grouper::new(query)?;
+) -> Result<Vec<GroupTotals>, Error> {
+    let mut grouper = TotalsAggregator::new(query)?;
     let mut dimensions = query.by.iter().chain(query.only.iter().map(|(dimension, _)| dimension));
     let is_by_account = dimensions.all(|dimension| matches!(dimension, Dimension::Payer | Dimension::Currency));
     for credit in credits.filter(|credit| credit.day.start < query.until && query.since < credit.day.end) {
@@ -63,10 +64,10 @@ impl BundleCredit {
     /// The end, group and amount of each charge that the credit is for.
     fn calls(&self, store: &dyn Store) -> Result<Vec<(Wall, GroupKey, Amount)>, Error> {
         let (since, until, payer) = (Some(self.day.start), Some(self.day.end), Some(self.account.clone()));
-        let filter = Filter { since, until, payer, outcome: Some(Outcome::Answered), ..Filter::default() };
+        let filter = Filter { since, until, payer, outcome: Some(OutcomeFilter::Answered), ..Filter::default() };
         let mut calls = Vec::new();
         cdr::scan(store, filter, |row| {
-            let facts = Fact::of(row).into_iter().filter(|fact| fact.measures.has_charges());
+            let facts = TotalsContribution::of(row).into_iter().filter(|fact| fact.measures.has_charges());
             let covered = facts
                 .zip(row.charges().filter(|it| it.pays() && (it.posted().0.0 != 0 || !row.is_correction())))
                 .filter(|(_, charge)| self.covers(charge));

@@ -4,7 +4,7 @@ use cdr::{Cdr, Column, Error, Filter, Store, scan};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The most calls that one report reads.
-const MAX_CALLS: usize = 1_000_000;
+const MAX_SCANNED_CALLS: usize = 1_000_000;
 /// How long after a call's final row others may end, such as the cancelled legs of a ring group.
 const LATE_ROW_WINDOW_MS: u64 = 60_000;
 
@@ -25,8 +25,8 @@ pub(crate) fn fold<T: Default>(
             add(calls.entry(id.to_owned()).or_default(), row);
         }
         ended.extend(row.is_final().then(|| (now, id.to_owned())));
-        if finished + calls.len() > MAX_CALLS {
-            return Err(Error::Invalid(format!("more than {MAX_CALLS} calls; shorten the range")));
+        if finished + calls.len() > MAX_SCANNED_CALLS {
+            return Err(Error::Invalid(format!("more than {MAX_SCANNED_CALLS} calls; shorten the range")));
         }
         Ok(())
     })?;

@@ -1,7 +1,7 @@
 //! How many channels an account uses and needs: concurrent calls, refused calls, and Erlang B for the busy hour.
 
 use crate::calls::fold;
-use crate::range::Range;
+use crate::range::TimeRange;
 use cdr::{Cdr, Column, Error, Filter, Period, Store};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 const BLOCKING_PROBABILITY: f64 = 0.01;
 const HOUR_MS: u64 = 3_600_000;
 /// The busy hour begins at a quarter of an hour, as do the periods of every time zone.
-const QUARTER_MS: u64 = HOUR_MS / 4;
+const QUARTER_HOUR_MS: u64 = HOUR_MS / 4;
 /// The longest call with its setup. CDRs are stored by their end, so this much is read beyond the range.
-const MAX_CALL_MS: u64 = 4 * HOUR_MS + QUARTER_MS;
+const MAX_CALL_MS: u64 = 4 * HOUR_MS + QUARTER_HOUR_MS;
 
 /// The use of channels in one period.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct ChannelRow {
+pub struct ChannelUsageRow {
     /// The name of the period, in local time.
     pub period: Option<String>,
     /// The calls that began, including the refused ones.
@@ -31,7 +31,7 @@ pub struct ChannelRow {
     pub erlangs: f64,
 }
 
-impl ChannelRow {
+impl ChannelUsageRow {
     /// The fewest channels that refuse at most 1 % of the busy hour's calls, by Erlang B.
     #[must_use]
     pub fn channels_needed(&self) -> u64 {
@@ -73,7 +73,7 @@ impl Call {
 }
 
 #[derive(Clone, Copy, Default)]
-struct QuarterHour {
+struct QuarterHourChannelUsage {
     calls: u64,
     refused: u64,
     peak: u64,
@@ -87,16 +87,16 @@ struct QuarterHour {
 pub fn report(
     store: &dyn Store,
     (account, trunk): (&str, Option<String>),
-    range: &Range,
+    range: &TimeRange,
     period: Option<Period>,
-) -> Result<(Vec<ChannelRow>, ChannelRow), Error> {
+) -> Result<(Vec<ChannelUsageRow>, ChannelUsageRow), Error> {
     let (since, until) = (Some(range.since), Some(Wall(range.until.0 + MAX_CALL_MS)));
     let filter = Filter { since, until, account: Some(account.to_owned()), trunk, ..Filter::default() };
-    let (mut quarters, mut edges) = (BTreeMap::<u64, QuarterHour>::new(), Vec::new());
+    let (mut quarters, mut edges) = (BTreeMap::<u64, QuarterHourChannelUsage>::new(), Vec::new());
     let (within, mut carried, mut carried_ms) = (range.since.0..range.until.0, 0_u64, 0_u64);
     let finish = |call: Call| {
         if let Some(start) = call.held.map(|(start, _)| start).or(call.refused_at).filter(|it| within.contains(it)) {
-            let quarter = quarters.entry(start / QUARTER_MS).or_default();
+            let quarter = quarters.entry(start / QUARTER_HOUR_MS).or_default();
             quarter.calls += 1;
             quarter.refused += u64::from(call.refused_at.is_some() && !call.is_connected);
         }
@@ -108,8 +108,8 @@ pub fn report(
     fold(store, filter, |call: &mut Call, row| call.add(account, row), finish)?;
     add_occupancy(edges, &mut quarters);
     let (quarters, holding_ms) = (Vec::from_iter(quarters), carried_ms.checked_div(carried).unwrap_or(0));
-    let start = |(index, _): &(u64, QuarterHour)| range.start_of(period, Wall(index * QUARTER_MS));
-    let rows = quarters.chunk_by(|one, next| start(one) == start(next)).map(|some| ChannelRow {
+    let start = |(index, _): &(u64, QuarterHourChannelUsage)| range.start_of(period, Wall(index * QUARTER_HOUR_MS));
+    let rows = quarters.chunk_by(|one, next| start(one) == start(next)).map(|some| ChannelUsageRow {
         period: period.zip(start(&some[0])).and_then(|(period, start)| range.label(period, start)),
         ..summarise(some, holding_ms, range)
     });
@@ -117,13 +117,13 @@ pub fn report(
 }
 
 /// Adds the peaks and the channel time, from the times at which the number of calls changes by one.
-fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, QuarterHour>) {
+fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, QuarterHourChannelUsage>) {
     edges.sort_unstable();
     let (mut level, mut at) = (0_i64, 0);
     for (time, step) in edges {
         while level > 0 && at < time {
-            let (index, calls) = (at / QUARTER_MS, level.unsigned_abs());
-            let (quarter, end) = (quarters.entry(index).or_default(), time.min((index + 1) * QUARTER_MS));
+            let (index, calls) = (at / QUARTER_HOUR_MS, level.unsigned_abs());
+            let (quarter, end) = (quarters.entry(index).or_default(), time.min((index + 1) * QUARTER_HOUR_MS));
             quarter.peak = quarter.peak.max(calls);
             quarter.held_ms += calls * (end - at);
             at = end;
@@ -132,18 +132,18 @@ fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, Quarte
     }
 }
 
-fn summarise(quarters: &[(u64, QuarterHour)], holding_ms: u64, range: &Range) -> ChannelRow {
+fn summarise(quarters: &[(u64, QuarterHourChannelUsage)], holding_ms: u64, range: &TimeRange) -> ChannelUsageRow {
     let hours = quarters.iter().enumerate().map(|(at, (first, _))| {
         let hour = quarters[at..].iter().take_while(|(index, _)| *index < first + 4);
         (hour.map(|(_, it)| it.held_ms + it.refused * holding_ms).sum::<u64>(), *first)
     });
     let busiest = hours.max();
-    ChannelRow {
+    ChannelUsageRow {
         period: None,
         calls: quarters.iter().map(|(_, it)| it.calls).sum(),
         refused: quarters.iter().map(|(_, it)| it.refused).sum(),
         peak: quarters.iter().map(|(_, it)| it.peak).max().unwrap_or(0),
-        busy_hour: busiest.and_then(|(_, first)| range.label(Period::Hour, Wall(first * QUARTER_MS))),
+        busy_hour: busiest.and_then(|(_, first)| range.label(Period::Hour, Wall(first * QUARTER_HOUR_MS))),
         erlangs: busiest.map_or(0.0, |(offered_ms, _)| offered_ms as f64 / HOUR_MS as f64),
     }
 }

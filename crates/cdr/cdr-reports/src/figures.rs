@@ -4,7 +4,7 @@ use cdr::{Amount, Measures};
 
 /// The point of view from which traffic is counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum TrafficSide {
     /// Each call counts once, with its final result.
     Customer,
     /// Each attempt counts, so a call that fails over counts for every trunk that it tried.
@@ -13,18 +13,18 @@ pub enum Side {
 
 /// The sums of a group of CDRs, as one side sees them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Figures {
+pub struct TrafficFigures {
     /// The point of view.
-    pub side: Side,
+    pub side: TrafficSide,
     /// The sums.
     pub sums: Measures,
 }
 
-impl Figures {
+impl TrafficFigures {
     const fn by_side(&self, customer: u64, vendor: u64) -> u64 {
         match self.side {
-            Side::Customer => customer,
-            Side::Vendor => vendor,
+            TrafficSide::Customer => customer,
+            TrafficSide::Vendor => vendor,
         }
     }
 

@@ -1,7 +1,7 @@
 //! One account's incoming and missed calls, by DID, SIP user and period.
 
 use crate::calls::fold;
-use crate::range::Range;
+use crate::range::TimeRange;
 use crate::report::MAX_ROWS;
 use cdr::{Cdr, Column, Error, Filter, Period, Store};
 use primitives::clock::Wall;
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What the rows are grouped by.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Grouping {
+pub struct IncomingCallsGrouping {
     /// The DID that was called.
     pub did: bool,
     /// The user that answered. A missed call counts for every user that it was offered to.
@@ -20,7 +20,7 @@ pub struct Grouping {
 
 /// The calls of one group. A value that is not grouped by is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct IncomingRow {
+pub struct IncomingCallsRow {
     /// The name of the period, in local time.
     pub period: Option<String>,
     /// The DID.
@@ -63,7 +63,7 @@ impl Call {
     }
 }
 
-impl IncomingRow {
+impl IncomingCallsRow {
     fn count(&mut self, talk_ms: Option<u64>) {
         self.answered += u64::from(talk_ms.is_some());
         self.missed += u64::from(talk_ms.is_none());
@@ -78,12 +78,12 @@ impl IncomingRow {
 pub fn report(
     store: &dyn Store,
     account: &str,
-    range: &Range,
-    by: Grouping,
-) -> Result<(Vec<IncomingRow>, IncomingRow), Error> {
+    range: &TimeRange,
+    by: IncomingCallsGrouping,
+) -> Result<(Vec<IncomingCallsRow>, IncomingCallsRow), Error> {
     let (since, until) = (Some(range.since), Some(range.until));
     let filter = Filter { since, until, account: Some(account.to_owned()), ..Filter::default() };
-    let (mut groups, mut total) = (BTreeMap::<_, IncomingRow>::new(), IncomingRow::default());
+    let (mut groups, mut total) = (BTreeMap::<_, IncomingCallsRow>::new(), IncomingCallsRow::default());
     let finish = |Call { concluded, talk_ms, mut users }: Call| {
         let Some((did, ended)) = concluded.filter(|_| groups.len() <= MAX_ROWS) else { return };
         total.count(talk_ms);
@@ -101,6 +101,6 @@ pub fn report(
     }
     let label = |start: Option<Wall>| range.label(by.period?, start?);
     let rows =
-        groups.into_iter().map(|((start, did, user), row)| IncomingRow { period: label(start), did, user, ..row });
+        groups.into_iter().map(|((start, did, user), row)| IncomingCallsRow { period: label(start), did, user, ..row });
     Ok((rows.collect(), total))
 }

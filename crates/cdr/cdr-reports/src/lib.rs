@@ -12,6 +12,6 @@ mod report;
 mod tests;
 
 pub use bundles::BundleCredit;
-pub use figures::{Figures, Side};
-pub use range::{Range, RangeInput};
+pub use figures::{TrafficFigures, TrafficSide};
+pub use range::{TimeRange, TimeRangeInput};
 pub use report::{Kind, MAX_ROWS, Report, Request, Row};

@@ -8,7 +8,7 @@ use primitives::clock::Wall;
 
 /// The start and end of a range as the user wrote them. Each is an RFC 3339 time, or a local time, date or month.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RangeInput {
+pub struct TimeRangeInput {
     /// The start; by default that of the range's last day.
     pub since: Option<String>,
     /// The exclusive end; by default the end of today.
@@ -17,7 +17,7 @@ pub struct RangeInput {
 
 /// A range of time in a time zone.
 #[derive(Clone, Debug)]
-pub struct Range {
+pub struct TimeRange {
     /// The start.
     pub since: Wall,
     /// The exclusive end.
@@ -25,14 +25,14 @@ pub struct Range {
     zone: TimeZone,
 }
 
-impl RangeInput {
+impl TimeRangeInput {
     /// Reads the times in the IANA time zone `zone`.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the zone or a time is not valid, or the range is empty.
-    pub fn resolve(&self, zone: &str, now: Wall) -> Result<Range, Error> {
+    pub fn resolve(&self, zone: &str, now: Wall) -> Result<TimeRange, Error> {
         let unknown = |_| Error::Invalid(format!("unknown time zone `{zone}`; write a name such as Europe/Berlin"));
-        let mut range = Range { since: now, until: now, zone: TimeZone::get(zone).map_err(unknown)? };
+        let mut range = TimeRange { since: now, until: now, zone: TimeZone::get(zone).map_err(unknown)? };
         range.until = match &self.until {
             Some(text) => range.parse("until", text)?,
             None => range.end_of(Period::Day, now).unwrap_or(now),
@@ -48,7 +48,7 @@ impl RangeInput {
     }
 }
 
-impl Range {
+impl TimeRange {
     fn parse(&self, name: &str, text: &str) -> Result<Wall, Error> {
         let text = text.trim();
         // An unescaped `+` in a query string arrives as a space.

@@ -1,15 +1,15 @@
 //! Builds a report's rows, each with the search that lists its CDRs.
 
 use crate::bundles::{BundleCredit, refunds};
-use crate::figures::{Figures, Side};
-use crate::range::{Range, RangeInput};
-use cdr::{Dimension, Error, Filter, Group, GroupKey, Measures, Outcome, Period, Store, TotalsQuery};
+use crate::figures::{TrafficFigures, TrafficSide};
+use crate::range::{TimeRange, TimeRangeInput};
+use cdr::{Dimension, Error, Filter, GroupKey, GroupTotals, Measures, OutcomeFilter, Period, Store, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most CDRs that a report by SIP code reads.
-const MAX_SCANNED: usize = 5_000_000;
+const MAX_SIP_CODE_SCAN_CDRS: usize = 5_000_000;
 /// The most rows in a report.
 pub const MAX_ROWS: usize = 50_000;
 
@@ -33,7 +33,7 @@ pub struct Request {
     /// What it is about.
     pub kind: Kind,
     /// Its range.
-    pub times: RangeInput,
+    pub times: TimeRangeInput,
     /// Counts only facts with these values.
     pub only: Vec<(Dimension, String)>,
     /// The dimensions to group by, in addition to those that the kind implies.
@@ -63,7 +63,7 @@ pub struct Row {
     /// The values of the grouped dimensions.
     pub key: GroupKey,
     /// Its figures.
-    pub figures: Figures,
+    pub figures: TrafficFigures,
     /// The search that lists its CDRs.
     pub search: Filter,
 }
@@ -72,11 +72,11 @@ pub struct Row {
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The range in the request's own time zone.
-    pub range: Range,
+    pub range: TimeRange,
     /// The groups, sorted by period and key.
     pub rows: Vec<Row>,
     /// The sums of all rows by currency, which is empty in a report without amounts.
-    pub totals: Vec<(String, Figures)>,
+    pub totals: Vec<(String, TrafficFigures)>,
 }
 
 impl Request {
@@ -86,7 +86,7 @@ impl Request {
         let implied = match self.kind {
             Kind::Traffic => None,
             Kind::Spend | Kind::Profit => Some(Dimension::Currency),
-            Kind::Availability if self.side() == Side::Customer => Some(Dimension::Payer),
+            Kind::Availability if self.side() == TrafficSide::Customer => Some(Dimension::Payer),
             Kind::Availability => Some(Dimension::EgressTrunk),
         };
         self.by.iter().copied().chain(implied.filter(|implied| !self.by.contains(implied))).collect()
@@ -94,12 +94,12 @@ impl Request {
 
     /// The vendor side if the report is grouped or filtered by vendor or egress trunk.
     #[must_use]
-    pub fn side(&self) -> Side {
+    pub fn side(&self) -> TrafficSide {
         let names = |wanted| self.by.contains(&wanted) || self.only.iter().any(|(dimension, _)| *dimension == wanted);
         let is_vendor = names(Dimension::Vendor)
             || names(Dimension::EgressTrunk)
             || self.kind == Kind::Availability && !names(Dimension::Payer);
-        if is_vendor { Side::Vendor } else { Side::Customer }
+        if is_vendor { TrafficSide::Vendor } else { TrafficSide::Customer }
     }
 
     /// Computes the report, with one query for each time zone.
@@ -111,7 +111,7 @@ impl Request {
         for zone in self.account_zones.values().chain([&self.timezone]).collect::<BTreeSet<_>>() {
             let range = self.times.resolve(zone, now)?;
             for ((start, key, sip_code), sums) in self.groups(store, zone, &range, now)? {
-                let figures = Figures { side, sums };
+                let figures = TrafficFigures { side, sums };
                 if self.is_listed(&key, &figures) {
                     let period = self.period.zip(start).and_then(|(period, start)| range.label(period, start));
                     rows.push(Row {
@@ -135,12 +135,12 @@ impl Request {
         for row in &rows {
             *totals.entry(row.key.currency.clone()).or_default() += row.figures.sums;
         }
-        let totals = totals.into_iter().map(|(currency, sums)| (currency, Figures { side, sums })).collect();
+        let totals = totals.into_iter().map(|(currency, sums)| (currency, TrafficFigures { side, sums })).collect();
         Ok(Report { range: self.times.resolve(&self.timezone, now)?, rows, totals })
     }
 
     /// The sums of the accounts in one time zone, without the names that a customer must not see.
-    fn groups(&self, store: &dyn Store, zone: &str, range: &Range, now: Wall) -> Result<Groups, Error> {
+    fn groups(&self, store: &dyn Store, zone: &str, range: &TimeRange, now: Wall) -> Result<MeasuresByGroup, Error> {
         let dimensions = self.dimensions();
         let query = TotalsQuery {
             since: range.since,
@@ -151,10 +151,10 @@ impl Request {
             timezone: Some(zone.to_owned()),
         };
         let filters_destination = self.only.iter().any(|(dimension, _)| *dimension == Dimension::Destination);
-        let mut groups = Groups::new();
+        let mut groups = MeasuresByGroup::new();
         let is_in_zone = |account: &str| self.account_zones.get(account).unwrap_or(&self.timezone) == zone;
         let refunds = refunds(store, &query, self.bundle_credits.iter().filter(|credit| is_in_zone(&credit.account)))?;
-        for (sip_code, Group { start, mut key, measures }) in
+        for (sip_code, GroupTotals { start, mut key, measures }) in
             self.totals(store, &query, range)?.into_iter().chain(refunds.into_iter().map(|group| (None, group)))
         {
             if !is_in_zone(&key.payer) {
@@ -192,8 +192,8 @@ impl Request {
         &self,
         store: &dyn Store,
         query: &TotalsQuery,
-        range: &Range,
-    ) -> Result<Vec<(Option<u16>, Group)>, Error> {
+        range: &TimeRange,
+    ) -> Result<Vec<(Option<u16>, GroupTotals)>, Error> {
         if !self.by_sip_code {
             return Ok(store.totals(query)?.groups.into_iter().map(|group| (None, group)).collect());
         }
@@ -201,14 +201,18 @@ impl Request {
         let (mut groupers, mut scanned) = (BTreeMap::new(), 0);
         cdr::scan(store, Filter { outcome: None, ..ungrouped.search(range, None, &GroupKey::default()) }, |row| {
             scanned += 1;
-            if scanned > MAX_SCANNED {
-                return Err(Error::Invalid(format!("more than {MAX_SCANNED} CDRs; shorten the range or add a filter")));
+            if scanned > MAX_SIP_CODE_SCAN_CDRS {
+                return Err(Error::Invalid(format!(
+                    "more than {MAX_SIP_CODE_SCAN_CDRS} CDRs; shorten the range or add a filter"
+                )));
             }
             let grouper = match groupers.entry(row.get(cdr::Column::SipCode).parse().ok()) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => new.insert(cdr::Grouper::new(query)?),
+                Entry::Vacant(new) => new.insert(cdr::TotalsAggregator::new(query)?),
             };
-            cdr::Fact::of(row).iter().try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))
+            cdr::TotalsContribution::of(row)
+                .iter()
+                .try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))
         })?;
         Ok(groupers
             .into_iter()
@@ -216,28 +220,28 @@ impl Request {
             .collect())
     }
 
-    fn is_listed(&self, key: &GroupKey, figures: &Figures) -> bool {
+    fn is_listed(&self, key: &GroupKey, figures: &TrafficFigures) -> bool {
         let sums = &figures.sums;
         match self.kind {
             Kind::Traffic => figures.attempts() > 0 || sums.duration_ms > 0,
             Kind::Spend => sums.has_charges(),
             Kind::Profit => sums.has_charges() || sums.cost.0 != 0,
             Kind::Availability => {
-                let subject = if figures.side == Side::Vendor { &key.egress_trunk } else { &key.payer };
+                let subject = if figures.side == TrafficSide::Vendor { &key.egress_trunk } else { &key.payer };
                 !subject.is_empty() && (sums.attempts > 0 || !self.always_listed.is_empty())
             }
         }
     }
 
-    fn search(&self, range: &Range, start: Option<Wall>, key: &GroupKey) -> Filter {
+    fn search(&self, range: &TimeRange, start: Option<Wall>, key: &GroupKey) -> Filter {
         let end = self.period.zip(start).and_then(|(period, start)| range.end_of(period, start));
         let mut filter = Filter {
             since: Some(start.map_or(range.since, |start| start.max(range.since))),
             until: Some(end.map_or(range.until, |end| end.min(range.until))),
             outcome: match (self.kind, self.side()) {
-                (Kind::Spend | Kind::Profit, _) => Some(Outcome::Answered),
-                (Kind::Traffic | Kind::Availability, Side::Customer) => Some(Outcome::Final),
-                (Kind::Traffic | Kind::Availability, Side::Vendor) => None,
+                (Kind::Spend | Kind::Profit, _) => Some(OutcomeFilter::Answered),
+                (Kind::Traffic | Kind::Availability, TrafficSide::Customer) => Some(OutcomeFilter::Final),
+                (Kind::Traffic | Kind::Availability, TrafficSide::Vendor) => None,
             },
             ..Filter::default()
         };
@@ -259,4 +263,4 @@ impl Request {
     }
 }
 
-type Groups = BTreeMap<(Option<Wall>, GroupKey, Option<u16>), Measures>;
+type MeasuresByGroup = BTreeMap<(Option<Wall>, GroupKey, Option<u16>), Measures>;

@@ -2,7 +2,7 @@
 
 mod customer;
 
-use crate::{Kind, RangeInput, Report, Request};
+use crate::{Kind, Report, Request, TimeRangeInput};
 use cdr::{Amount, Cdr, Column, Dimension, MemoryStore, Period, Search, Sink as _, Store as _};
 use primitives::clock::Wall;
 
@@ -42,7 +42,7 @@ fn store() -> MemoryStore {
 }
 
 fn request(kind: Kind, by: &[Dimension], period: Option<Period>) -> Request {
-    let times = RangeInput { since: Some("2026-10".into()), until: Some("2026-11".into()) };
+    let times = TimeRangeInput { since: Some("2026-10".into()), until: Some("2026-11".into()) };
     Request { kind, times, by: by.to_vec(), period, timezone: "Europe/Berlin".into(), ..Request::default() }
 }
 
@@ -130,7 +130,7 @@ fn a_customer_sees_neither_other_trunks_nor_vendors_destination_names() {
 #[test]
 fn times_are_local_unless_they_have_an_offset() {
     let hours = |since: Option<&str>, until: Option<&str>| {
-        let times = RangeInput { since: since.map(Into::into), until: until.map(Into::into) };
+        let times = TimeRangeInput { since: since.map(Into::into), until: until.map(Into::into) };
         let range = times.resolve("Europe/Berlin", Wall(30 * 3_600_000)).ok()?;
         Some((range.since.0 / 3_600_000, range.until.0 / 3_600_000))
     };

@@ -1,10 +1,10 @@
 //! What all sinks do with a batch: telling bad rows from an outage, and encoding rows as JSON.
 
 use cdr::{Cdr, Column, Error, RejectedRow, Sink};
-use cdr_log::SendOutcome;
+use cdr_log::SinkSendOutcome;
 
 /// How many rows of a refused batch are tried one by one before the destination counts as down.
-const MAX_PROBE_ROWS: usize = 16;
+const MAX_ROWS_RETRIED_SINGLY: usize = 16;
 
 /// A server that stores rows.
 pub(crate) trait Destination: Send {
@@ -19,13 +19,13 @@ pub(crate) trait Destination: Send {
 
 /// A sink that rejects rows only while its destination accepts others. No error code proves that a row is at fault: a
 /// broken trigger, view or proxy returns the same codes for every row.
-pub(crate) struct IsolatingSink {
+pub(crate) struct BadRowIsolatingSink {
     destination: Box<dyn Destination>,
     /// Shifts the probes, so that the retries of a batch try each of its rows in time.
     failures: usize,
 }
 
-impl IsolatingSink {
+impl BadRowIsolatingSink {
     pub(crate) fn new(destination: Box<dyn Destination>) -> Self {
         Self { destination, failures: 0 }
     }
@@ -35,7 +35,7 @@ impl IsolatingSink {
         if rows.len() < 2 {
             return Ok(None);
         }
-        let stride = rows.len().div_ceil(MAX_PROBE_ROWS);
+        let stride = rows.len().div_ceil(MAX_ROWS_RETRIED_SINGLY);
         for index in (self.failures % stride..rows.len()).step_by(stride) {
             if refusal(self.destination.write(&rows[index..=index]))?.is_none() {
                 return Ok(Some(index));
@@ -46,14 +46,14 @@ impl IsolatingSink {
     }
 }
 
-impl Sink for IsolatingSink {
+impl Sink for BadRowIsolatingSink {
     fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>, Error> {
         let Some(reason) = refusal(self.destination.write(rows))? else { return Ok(Vec::new()) };
         let accepted = self.probe(rows)?.ok_or_else(|| unavailable(format_args!("no CDR is accepted: {reason}")))?;
         // This includes the refused probes, because an outage may have just ended.
         let others = [&rows[..accepted], &rows[accepted + 1..]].concat();
-        let SendOutcome { mut rejected, .. } = bisect(&mut *self.destination, &others, others.len(), || false)?;
-        if rejected.len() > MAX_PROBE_ROWS {
+        let SinkSendOutcome { mut rejected, .. } = bisect(&mut *self.destination, &others, others.len(), || false)?;
+        if rejected.len() > MAX_ROWS_RETRIED_SINGLY {
             // An outage may have just begun.
             self.destination.write(&rows[accepted..=accepted]).map_err(unavailable)?;
         }
@@ -69,8 +69,8 @@ pub(crate) fn bisect(
     rows: &[Cdr],
     batch_rows: usize,
     is_late: impl Fn() -> bool,
-) -> Result<SendOutcome, Error> {
-    let (mut sent, mut parts) = (SendOutcome::default(), rows.chunks(batch_rows).rev().collect::<Vec<_>>());
+) -> Result<SinkSendOutcome, Error> {
+    let (mut sent, mut parts) = (SinkSendOutcome::default(), rows.chunks(batch_rows).rev().collect::<Vec<_>>());
     while let Some(part) = parts.pop().filter(|_| sent.rows == 0 || !is_late()) {
         let reason = refusal(destination.write(part))?;
         if reason.is_some() && part.len() > 1 {
@@ -132,7 +132,7 @@ mod tests {
 
     /// The rejected rows; `None` for an outage.
     fn rejected(count: usize, refuses: fn(usize, usize) -> bool) -> Option<Vec<usize>> {
-        let written = IsolatingSink::new(Box::new(Server(0, refuses))).write(&rows(count));
+        let written = BadRowIsolatingSink::new(Box::new(Server(0, refuses))).write(&rows(count));
         Some(written.ok()?.iter().map(|row| row.index).collect())
     }
 
@@ -140,14 +140,18 @@ mod tests {
     fn rows_are_rejected_only_while_others_are_accepted() {
         assert_eq!(rejected(9, |_, id| matches!(id, 0 | 2 | 8)), Some(vec![0, 2, 8]));
         assert_eq!(rejected(1, |_, _| true), None);
-        assert_eq!(rejected(500, |request, _| request <= 1 + MAX_PROBE_ROWS), None, "an outage costs few requests");
+        assert_eq!(
+            rejected(500, |request, _| request <= 1 + MAX_ROWS_RETRIED_SINGLY),
+            None,
+            "an outage costs few requests"
+        );
         assert_eq!(rejected(9, |request, _| request < 5), Some(vec![]), "the outage ends");
         assert_eq!(rejected(99, |request, id| id == 50 || request > 4), None, "an outage begins");
     }
 
     #[test]
     fn retries_find_the_only_good_row() {
-        let mut sink = IsolatingSink::new(Box::new(Server(0, |_, id| id != 39)));
+        let mut sink = BadRowIsolatingSink::new(Box::new(Server(0, |_, id| id != 39)));
         assert_eq!((0..4).find_map(|_| sink.write(&rows(64)).ok()).unwrap().len(), 63);
     }
 

@@ -1,15 +1,15 @@
 //! The ClickHouse sink, through the server's HTTP interface.
 //!
 //! ClickHouse has neither unique keys nor transactions. The sink therefore leaves out the rows that the table already
-//! has. If two nodes insert a row at once, the ReplacingMergeTree engine merges the copies, and `FINAL` hides them until
-//! then. For the same reason `cdr_totals` has one row per fact instead of sums.
+//! has. If two nodes insert a row at once, the ReplacingMergeTree engine merges the copies, and `FINAL` hides them
+//! until then. For the same reason `cdr_totals` has one row per fact instead of sums.
 
 use crate::batch::{Destination, unavailable};
-use crate::http_client::{HttpClient, Response};
-use crate::schema::{self, DIMENSIONS, MEASURES, list};
-use crate::store::{Database, RowCallback};
+use crate::http_client::{HttpClient, HttpResponse};
+use crate::schema::{self, TOTALS_KEY_COLUMNS, TOTALS_SUM_COLUMNS, list};
+use crate::store::{RowCallback, SqlDatabase};
 use crate::url::UrlOptions;
-use cdr::{Cdr, Column, ColumnKind, Error, Fact};
+use cdr::{Cdr, Column, ColumnKind, Error, TotalsContribution};
 use net::certificates::trust::CaCertificates;
 use primitives::secret::hex;
 use serde_json::Value;
@@ -18,10 +18,10 @@ use std::io::{BufRead as _, BufReader};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
+const CLICKHOUSE_REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 /// The settings that a URL cannot change. With other values, results would be unreadable or truncated, or an insert
 /// would succeed without storing every row.
-const FIXED_SETTINGS: [(&str, &str); 7] = [
+const CLICKHOUSE_FIXED_SETTINGS: [(&str, &str); 7] = [
     ("default_format", "JSONCompactEachRow"),
     ("date_time_output_format", "iso"),
     ("date_time_input_format", "best_effort"),
@@ -31,12 +31,12 @@ const FIXED_SETTINGS: [(&str, &str); 7] = [
     ("input_format_allow_errors_ratio", "0"),
 ];
 /// The settings that it can. `max_query_size` fits a batch's IDs, and the server need not collect rows into batches.
-const DEFAULT_SETTINGS: [(&str, &str); 3] =
+const CLICKHOUSE_DEFAULT_SETTINGS: [(&str, &str); 3] =
     [("max_execution_time", "60"), ("max_query_size", "4000000"), ("async_insert", "0")];
-const TIME_TYPE: &str = "DateTime64(3, 'UTC')";
-/// The error codes that a row can cause: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407), or
-/// violates a constraint (469).
-const ROW_ERRORS: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
+const CLICKHOUSE_TIME_TYPE: &str = "DateTime64(3, 'UTC')";
+/// The error codes that a row can cause: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407),
+/// or violates a constraint (469).
+const CLICKHOUSE_ROW_ERROR_CODES: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
 
 /// Appends a row to the body of an insert.
 type RowEncoder = fn(&Cdr, &mut Vec<u8>) -> serde_json::Result<()>;
@@ -50,20 +50,21 @@ pub(crate) struct ClickHouse {
 
 impl ClickHouse {
     pub(crate) fn new(url: &str, ca: Option<&CaCertificates>) -> Result<Self, String> {
-        let web = HttpClient::new(url, ca, REQUEST_TIMEOUT)?;
+        let web = HttpClient::new(url, ca, CLICKHOUSE_REQUEST_TIMEOUT)?;
         let (path, query) = web.target.split_once('?').unwrap_or((&web.target, ""));
         let (database, mut settings) = (path.trim_matches('/'), UrlOptions::parse(query)?);
         if !database.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
             return Err("`url` must be http://USER:PASSWORD@HOST:8123/DATABASE, or the same with https".to_owned());
         }
-        for (name, value) in FIXED_SETTINGS.into_iter().chain((!database.is_empty()).then_some(("database", database)))
+        for (name, value) in
+            CLICKHOUSE_FIXED_SETTINGS.into_iter().chain((!database.is_empty()).then_some(("database", database)))
         {
             if settings.take(name).is_some_and(|other| other != value) {
                 return Err(format!("Tandem needs {name}={value}; remove that setting from `url`"));
             }
             settings.set_default(name, value);
         }
-        for (name, value) in DEFAULT_SETTINGS.into_iter().chain([("database", "default")]) {
+        for (name, value) in CLICKHOUSE_DEFAULT_SETTINGS.into_iter().chain([("database", "default")]) {
             settings.set_default(name, value);
         }
         let target = format!("/?{}", settings.encode());
@@ -113,11 +114,16 @@ impl ClickHouse {
         rows.extend([("search_keys", "Array(Int32)"), ("decimal_text", "Array(String)")]);
         let index = ", INDEX search search_keys TYPE bloom_filter GRANULARITY 1";
         self.ensure("cdr", &rows, index, "PARTITION BY toYYYYMM(ended) ORDER BY (ended, id)")?;
-        let mut totals = vec![("quarter", TIME_TYPE), ("id", "String"), ("fact", "UInt16")];
-        totals.extend(DIMENSIONS.map(|(_, name)| (name, "LowCardinality(String)")));
-        totals.extend(MEASURES.iter().map(|name| (*name, "Int64")));
+        let mut totals = vec![("quarter", CLICKHOUSE_TIME_TYPE), ("id", "String"), ("fact", "UInt16")];
+        totals.extend(TOTALS_KEY_COLUMNS.map(|(_, name)| (name, "LowCardinality(String)")));
+        totals.extend(TOTALS_SUM_COLUMNS.iter().map(|name| (*name, "Int64")));
         self.ensure("cdr_totals", &totals, "", "PARTITION BY toYYYYMM(quarter) ORDER BY (quarter, id, fact)")?;
-        self.ensure("cdr_progress", &[("node", "String"), ("complete_until", TIME_TYPE)], "", "ORDER BY node")
+        self.ensure(
+            "cdr_progress",
+            &[("node", "String"), ("complete_until", CLICKHOUSE_TIME_TYPE)],
+            "",
+            "ORDER BY node",
+        )
     }
 
     /// Creates a table, or adds the columns that it lacks.
@@ -149,7 +155,7 @@ impl ClickHouse {
         self.insert_new(&format!("cdr ({names}, search_keys, decimal_text)"), rows, stored, encode_row)?;
         // Checked separately, because an earlier attempt may have failed between the two inserts.
         let stored = self.stored("cdr_totals", "quarter", rows, |row| schema::quarter(row.ended()))?;
-        let (keys, sums) = (list(DIMENSIONS.map(|(_, name)| name)), list(MEASURES));
+        let (keys, sums) = (list(TOTALS_KEY_COLUMNS.map(|(_, name)| name)), list(TOTALS_SUM_COLUMNS));
         self.insert_new(&format!("cdr_totals (quarter, id, fact, {keys}, {sums})"), rows, stored, encode_facts)
     }
 
@@ -189,7 +195,7 @@ impl Destination for ClickHouse {
     }
 }
 
-impl Database for ClickHouse {
+impl SqlDatabase for ClickHouse {
     fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error> {
         self.migrated(|| self.run(sql.as_bytes(), on_row))
     }
@@ -252,7 +258,7 @@ const fn type_of(column: Column) -> &'static str {
         ColumnKind::Text | ColumnKind::Json => "String",
         ColumnKind::Integer => "Nullable(Int64)",
         ColumnKind::Decimal => "Nullable(Decimal(38, 18))",
-        ColumnKind::Time if matches!(column, Column::Ended) => TIME_TYPE,
+        ColumnKind::Time if matches!(column, Column::Ended) => CLICKHOUSE_TIME_TYPE,
         ColumnKind::Time => "Nullable(DateTime64(3, 'UTC'))",
         ColumnKind::Boolean => "Nullable(Bool)",
     }
@@ -282,9 +288,9 @@ fn encode_row(row: &Cdr, body: &mut Vec<u8>) -> serde_json::Result<()> {
 /// Appends a row's lines for `cdr_totals`.
 fn encode_facts(row: &Cdr, body: &mut Vec<u8>) -> serde_json::Result<()> {
     let quarter = jiff::Timestamp::from_millisecond(schema::quarter(row.ended()).cast_signed()).unwrap_or_default();
-    for (number, Fact { key, measures }) in Fact::of(row).into_iter().enumerate() {
+    for (number, TotalsContribution { key, measures }) in TotalsContribution::of(row).into_iter().enumerate() {
         let mut values = vec![Value::from(quarter.to_string()), row.id().into(), number.into()];
-        values.extend(DIMENSIONS.map(|(dimension, _)| Value::from(key.get(dimension))));
+        values.extend(TOTALS_KEY_COLUMNS.map(|(dimension, _)| Value::from(key.get(dimension))));
         values.extend(schema::measure_values(measures).into_iter().map(Value::from));
         serde_json::to_writer(&mut *body, &values)?;
         body.push(b'\n');
@@ -303,10 +309,10 @@ fn flatten(value: Value, values: &mut Vec<String>) {
 }
 
 /// Classifies an error response, whose body contains `Code: 27. DB::Exception: ...`.
-fn refusal(response: Response) -> Error {
+fn refusal(response: HttpResponse) -> Error {
     let status = response.status;
     let reason = response.excerpt();
     let code = reason.split_once("Code: ").and_then(|(_, rest)| rest.split('.').next()?.parse().ok());
-    let is_of_row = code.is_some_and(|code| ROW_ERRORS.contains(&code));
+    let is_of_row = code.is_some_and(|code| CLICKHOUSE_ROW_ERROR_CODES.contains(&code));
     if is_of_row { Error::Invalid(reason) } else { unavailable(format_args!("HTTP status {status}: {reason}")) }
 }

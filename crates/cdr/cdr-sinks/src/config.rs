@@ -1,13 +1,13 @@
 //! `[[records.sink]]` of node.toml. No message or `Debug` output contains a URL, because it can hold a password.
 
-use crate::batch::{Destination, IsolatingSink, bisect, unavailable};
+use crate::batch::{BadRowIsolatingSink, Destination, bisect, unavailable};
 use crate::clickhouse::ClickHouse;
-use crate::http::Endpoint;
+use crate::http::HttpSink;
 use crate::postgres::Postgres;
 use crate::store::{MemberNamesFn, SqlStore};
 use crate::tls::read_authorities;
 use cdr::{Cdr, Sink};
-use cdr_log::SendOutcome;
+use cdr_log::SinkSendOutcome;
 use net::certificates::trust::CaCertificates;
 use serde::Deserialize;
 use std::fmt;
@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 
 /// The most sinks of a node. Each has a thread and reads the whole CDR log.
 const MAX_SINKS: usize = 16;
-const MAX_NAME_BYTES: usize = 32;
+const MAX_SINK_NAME_BYTES: usize = 32;
 /// Rows per batch. An HTTP batch is about 1 MB, and is halved if the endpoint refuses its size.
 const BATCH_ROWS: usize = 5_000;
 const HTTP_BATCH_ROWS: usize = 500;
 /// How long one step of a replay starts further requests.
-const REPLAY_TIME: Duration = Duration::from_secs(10);
+const REPLAY_STEP_TIME_BUDGET: Duration = Duration::from_secs(10);
 
 /// The protocol of a sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
@@ -97,7 +97,7 @@ impl SinkConfig {
     /// # Errors
     /// The invalid setting, and how to correct it.
     pub fn open(&self) -> Result<Box<dyn Sink>, String> {
-        Ok(Box::new(IsolatingSink::new(self.destination()?)))
+        Ok(Box::new(BadRowIsolatingSink::new(self.destination()?)))
     }
 
     /// Sends the first of `rows`, as many as fit in about ten seconds, on a connection of its own. `is_backfill` says that
@@ -105,12 +105,12 @@ impl SinkConfig {
     ///
     /// # Errors
     /// The sink is down or its settings are invalid. Some rows may have been stored.
-    pub fn replay(&self, rows: &[Cdr], is_backfill: bool) -> Result<SendOutcome, cdr::Error> {
+    pub fn replay(&self, rows: &[Cdr], is_backfill: bool) -> Result<SinkSendOutcome, cdr::Error> {
         let (mut destination, began) = (self.destination().map_err(unavailable)?, Instant::now());
         if is_backfill {
             destination.prepare_backfill(rows)?;
         }
-        bisect(&mut *destination, rows, self.batch_rows(), || began.elapsed() > REPLAY_TIME)
+        bisect(&mut *destination, rows, self.batch_rows(), || began.elapsed() > REPLAY_STEP_TIME_BUDGET)
     }
 
     pub(crate) fn batch_rows(&self) -> usize {
@@ -125,7 +125,7 @@ impl SinkConfig {
         Ok(match self.kind {
             SinkType::Postgres => Box::new(Postgres::new(&self.url, self.ca.as_deref(), false)?),
             SinkType::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
-            SinkType::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
+            SinkType::Http => Box::new(HttpSink::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
             #[cfg(feature = "kafka")]
             SinkType::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, self.ca.as_deref())?),
             #[cfg(not(feature = "kafka"))]
@@ -168,9 +168,9 @@ pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'stat
     for (index, sink) in sinks.iter().enumerate() {
         let name = sink.name();
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        let checked = if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            Err(format!("`name` must be 1 to {MAX_NAME_BYTES} letters, digits, `-` or `_`"))
-        } else if name == cdr_log::STORE_SINK || sinks[..index].iter().any(|other| other.name() == name) {
+        let checked = if !(1..=MAX_SINK_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            Err(format!("`name` must be 1 to {MAX_SINK_NAME_BYTES} letters, digits, `-` or `_`"))
+        } else if name == cdr_log::EMBEDDED_STORE_SINK_NAME || sinks[..index].iter().any(|other| other.name() == name) {
             Err(format!("the name `{name}` is taken; give the sink another `name`"))
         } else {
             sink.open().map(drop)

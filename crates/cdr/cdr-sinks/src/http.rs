@@ -8,25 +8,25 @@ use ring::digest;
 use schema::WebhookSecret;
 use std::time::Duration;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const HTTP_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An HTTP sink.
-pub(crate) struct Endpoint {
+pub(crate) struct HttpSink {
     web: HttpClient,
     secret: WebhookSecret,
 }
 
-impl Endpoint {
+impl HttpSink {
     pub(crate) fn new(url: &str, ca: Option<&CaCertificates>, secret: Option<&str>) -> Result<Self, String> {
         let secret = secret.and_then(WebhookSecret::parse).ok_or(
             "`secret` must be `whsec_` followed by 24 to 64 bytes in Base64; generate one with \
              `echo whsec_$(openssl rand -base64 32)`",
         )?;
-        Ok(Self { web: HttpClient::new(url, ca, REQUEST_TIMEOUT)?, secret })
+        Ok(Self { web: HttpClient::new(url, ca, HTTP_REQUEST_TIMEOUT)?, secret })
     }
 }
 
-impl Destination for Endpoint {
+impl Destination for HttpSink {
     fn write(&mut self, rows: &[Cdr]) -> Result<(), Error> {
         let (id, kind) = (batch_id(rows), "cdr.batch".to_owned());
         let mut body = format!(r#"{{"id":"{id}","type":"{kind}","cdrs":["#).into_bytes();
@@ -35,7 +35,7 @@ impl Destination for Endpoint {
             write_json(row, &mut body)?;
         }
         body.extend(b"]}");
-        let message = events::Message { id, kind, body: String::from_utf8(body).map_err(unavailable)? };
+        let message = events::SubscriberMessage { id, kind, body: String::from_utf8(body).map_err(unavailable)? };
         let mut headers = events::signed_headers(self.secret.key(), &message, supervise::now().wall.0 / 1_000);
         headers.push(("content-type", "application/json".to_owned()));
         let response = self.web.post(&self.web.target, &headers, message.body.as_bytes())?;

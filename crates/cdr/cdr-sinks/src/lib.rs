@@ -17,5 +17,5 @@ mod tls;
 mod url;
 
 pub use config::{SinkConfig, SinkType, check};
-pub use sinks::{Eraser, Sinks, StoreOptions, feed};
+pub use sinks::{NumberEraser, SearchSinkOptions, Sinks, feed};
 pub use store::{MemberNamesFn, SqlStore};

@@ -7,10 +7,10 @@ mod settings;
 mod tables;
 
 use crate::batch::{Destination, unavailable};
-use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER_MS, list};
-use crate::store::{Database, RowCallback};
-use cdr::{Cdr, Column, ColumnKind, Error, Fact, GroupKey, Measures};
-use connection::Pool;
+use crate::schema::{self, QUARTER_HOUR_MS, TOTALS_KEY_COLUMNS, TOTALS_SUM_COLUMNS, list};
+use crate::store::{RowCallback, SqlDatabase};
+use cdr::{Cdr, Column, ColumnKind, Error, GroupKey, Measures, TotalsContribution};
+use connection::PostgresPool;
 use error::failed;
 use futures_util::TryStreamExt as _;
 use primitives::clock::DAY_MS;
@@ -20,19 +20,19 @@ use std::path::Path;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, SimpleQueryMessage, Transaction};
 
-type Parameter<'a> = &'a (dyn ToSql + Sync);
+type SqlParameter<'a> = &'a (dyn ToSql + Sync);
 
 /// Additions to `cdr_totals` by quarter of an hour. They are in key order, so that the transactions of several nodes
 /// cannot deadlock.
-type Totals = BTreeMap<(u64, GroupKey), Measures>;
+type QuarterHourTotals = BTreeMap<(u64, GroupKey), Measures>;
 
 /// A PostgreSQL database.
-pub(crate) struct Postgres(Pool);
+pub(crate) struct Postgres(PostgresPool);
 
 impl Postgres {
     /// If `is_searched`, the first connection also builds the search index.
     pub(crate) fn new(url: &str, ca: Option<&Path>, is_searched: bool) -> Result<Self, String> {
-        Pool::new(url, ca, is_searched).map(Self)
+        PostgresPool::new(url, ca, is_searched).map(Self)
     }
 
     async fn insert(&self, client: &mut Client, rows: &[Cdr]) -> Result<(), Error> {
@@ -42,7 +42,7 @@ impl Postgres {
         let mut known = if key.starts_with("id,") { self.stored(&transaction, rows).await? } else { HashSet::new() };
         let rows: Vec<&Cdr> = rows.iter().filter(|row| known.insert(row.id().to_owned())).collect();
         let new = insert_rows(&transaction, &written, &key, &rows).await.map_err(failed)?;
-        let mut totals = Totals::new();
+        let mut totals = QuarterHourTotals::new();
         rows.into_iter().filter(|row| new.contains(row.id())).for_each(|row| count(&mut totals, row));
         add_totals(&transaction, &totals).await.map_err(failed)?;
         transaction.commit().await.map_err(failed)
@@ -60,8 +60,8 @@ impl Postgres {
 
     /// Recomputes the totals of a quarter of an hour from the rows that the table has.
     async fn repair_totals(&self, client: &mut Client, quarter: u64) -> Result<(), Error> {
-        let (start, end) = (self.time(quarter), self.time(quarter + QUARTER_MS));
-        let (transaction, mut totals) = (client.transaction().await.map_err(failed)?, Totals::new());
+        let (start, end) = (self.time(quarter), self.time(quarter + QUARTER_HOUR_MS));
+        let (transaction, mut totals) = (client.transaction().await.map_err(failed)?, QuarterHourTotals::new());
         // With the lock, another node's batch is either visible here, or adds its totals afterwards.
         let sql = format!(
             "LOCK cdr_totals IN EXCLUSIVE MODE; DELETE FROM cdr_totals WHERE quarter = {start}; \
@@ -102,9 +102,9 @@ impl Destination for Postgres {
     }
 }
 
-fn count(totals: &mut Totals, row: &Cdr) {
+fn count(totals: &mut QuarterHourTotals, row: &Cdr) {
     let quarter = schema::quarter(row.ended());
-    for Fact { key, measures } in Fact::of(row) {
+    for TotalsContribution { key, measures } in TotalsContribution::of(row) {
         *totals.entry((quarter, key)).or_default() += measures;
     }
 }
@@ -129,8 +129,8 @@ async fn insert_rows(
     let keys: Vec<String> = rows.iter().map(|row| format!("{{{}}}", list(schema::search_keys(row)))).collect();
     let columns: Vec<Vec<&str>> =
         written.iter().map(|column| rows.iter().map(|row| row.get(*column)).collect()).collect();
-    let parameters: Vec<Parameter<'_>> =
-        columns.iter().map(|values| values as Parameter<'_>).chain([&keys as Parameter<'_>]).collect();
+    let parameters: Vec<SqlParameter<'_>> =
+        columns.iter().map(|values| values as SqlParameter<'_>).chain([&keys as SqlParameter<'_>]).collect();
     let typed = written.iter().map(|&column| match column.kind() {
         ColumnKind::Text => format!("\"{}\"", column.name()),
         ColumnKind::Integer | ColumnKind::Decimal | ColumnKind::Time | ColumnKind::Boolean | ColumnKind::Json => {
@@ -147,27 +147,29 @@ async fn insert_rows(
     transaction.query(&sql, &parameters).await?.iter().map(|row| row.try_get(0)).collect()
 }
 
-async fn add_totals(transaction: &Transaction<'_>, totals: &Totals) -> Result<(), tokio_postgres::Error> {
+async fn add_totals(transaction: &Transaction<'_>, totals: &QuarterHourTotals) -> Result<(), tokio_postgres::Error> {
     let quarters: Vec<i64> = totals.keys().map(|(quarter, _)| (quarter / 1_000).cast_signed()).collect();
-    let keys = DIMENSIONS.map(|(dimension, _)| totals.keys().map(|(_, key)| key.get(dimension)).collect::<Vec<_>>());
+    let keys =
+        TOTALS_KEY_COLUMNS.map(|(dimension, _)| totals.keys().map(|(_, key)| key.get(dimension)).collect::<Vec<_>>());
     let values: Vec<Vec<i64>> = totals.values().copied().map(schema::measure_values).collect();
-    let sums: Vec<Vec<i64>> = (0..MEASURES.len()).map(|index| values.iter().map(|row| row[index]).collect()).collect();
-    let mut parameters: Vec<(Parameter<'_>, &str)> = vec![(&quarters, "bigint")];
-    parameters.extend(keys.iter().map(|values| (values as Parameter<'_>, "text")));
-    parameters.extend(sums.iter().map(|values| (values as Parameter<'_>, "bigint")));
+    let sums: Vec<Vec<i64>> =
+        (0..TOTALS_SUM_COLUMNS.len()).map(|index| values.iter().map(|row| row[index]).collect()).collect();
+    let mut parameters: Vec<(SqlParameter<'_>, &str)> = vec![(&quarters, "bigint")];
+    parameters.extend(keys.iter().map(|values| (values as SqlParameter<'_>, "text")));
+    parameters.extend(sums.iter().map(|values| (values as SqlParameter<'_>, "bigint")));
     let sql = format!(
         "INSERT INTO cdr_totals (quarter, {keys}, {sums}) SELECT to_timestamp(quarter), {keys}, {sums} \
          FROM unnest({arrays}) AS batch (quarter, {keys}, {sums}) ON CONFLICT (quarter, {keys}) DO UPDATE SET {added}",
-        keys = list(DIMENSIONS.map(|(_, name)| name)),
-        sums = list(MEASURES),
+        keys = list(TOTALS_KEY_COLUMNS.map(|(_, name)| name)),
+        sums = list(TOTALS_SUM_COLUMNS),
         arrays = list(parameters.iter().zip(1..).map(|((_, kind), number)| format!("${number}::{kind}[]"))),
-        added = list(MEASURES.iter().map(|name| format!("{name} = cdr_totals.{name} + excluded.{name}"))),
+        added = list(TOTALS_SUM_COLUMNS.iter().map(|name| format!("{name} = cdr_totals.{name} + excluded.{name}"))),
     );
-    let parameters: Vec<Parameter<'_>> = parameters.into_iter().map(|(values, _)| values).collect();
+    let parameters: Vec<SqlParameter<'_>> = parameters.into_iter().map(|(values, _)| values).collect();
     transaction.execute(&sql, &parameters).await.map(drop)
 }
 
-impl Database for Postgres {
+impl SqlDatabase for Postgres {
     fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error> {
         self.0.with(async |client| query(client, sql, on_row).await)
     }

@@ -5,9 +5,9 @@ use cdr::Error;
 use std::time::Duration;
 
 /// A single-threaded runtime that, unlike tokio's own, may be dropped inside an asynchronous task.
-pub(crate) struct Runtime(Option<tokio::runtime::Runtime>);
+pub(crate) struct CurrentThreadRuntime(Option<tokio::runtime::Runtime>);
 
-impl Runtime {
+impl CurrentThreadRuntime {
     pub(crate) fn new() -> Result<Self, Error> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Ok(Self(Some(runtime.map_err(unavailable)?)))
@@ -21,7 +21,7 @@ impl Runtime {
     }
 }
 
-impl Drop for Runtime {
+impl Drop for CurrentThreadRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();

@@ -6,13 +6,13 @@ use cdr::{Amount, Cdr, Column, Dimension, Filter, GroupKey, Measures};
 use primitives::clock::Wall;
 
 /// The span of one row of `cdr_totals` in milliseconds. Every time zone's hours begin on a quarter of an hour.
-pub(crate) const QUARTER_MS: u64 = 15 * 60 * 1_000;
+pub(crate) const QUARTER_HOUR_MS: u64 = 15 * 60 * 1_000;
 /// How many final digits of a number make its search key: the fewest by which a search matches a longer number.
-const KEY_DIGITS: usize = 6;
-const _: () = assert!(KEY_DIGITS <= cdr::MIN_SUFFIX_DIGITS);
+const NUMBER_SEARCH_KEY_DIGITS: usize = 6;
+const _: () = assert!(NUMBER_SEARCH_KEY_DIGITS <= cdr::MIN_NUMBER_SUFFIX_DIGITS);
 
 /// The key columns of `cdr_totals`.
-pub(crate) const DIMENSIONS: [(Dimension, &str); 6] = [
+pub(crate) const TOTALS_KEY_COLUMNS: [(Dimension, &str); 6] = [
     (Dimension::Payer, "payer"),
     (Dimension::IngressTrunk, "ingress_trunk"),
     (Dimension::Vendor, "vendor"),
@@ -24,14 +24,14 @@ pub(crate) const DIMENSIONS: [(Dimension, &str); 6] = [
 macro_rules! measures {
     ($($count:ident)*; $($amount:ident)*) => {
         /// The sum columns of `cdr_totals`.
-        pub(crate) const MEASURES: &[&str] = &[$(stringify!($count),)* $(concat!(stringify!($amount), "_micros"),)*];
+        pub(crate) const TOTALS_SUM_COLUMNS: &[&str] = &[$(stringify!($count),)* $(concat!(stringify!($amount), "_micros"),)*];
 
-        /// The values for [`MEASURES`].
+        /// The values for [`TOTALS_SUM_COLUMNS`].
         pub(crate) fn measure_values(Measures { $($count,)* $($amount,)* }: Measures) -> Vec<i64> {
             vec![$($count.cast_signed(),)* $($amount.0,)*]
         }
 
-        /// Parses the values of [`MEASURES`].
+        /// Parses the values of [`TOTALS_SUM_COLUMNS`].
         pub(crate) fn parse_measures(values: &[String]) -> Option<Measures> {
             let mut values = values.iter();
             Some(Measures {
@@ -48,7 +48,7 @@ measures! {
     revenue cost owed
 }
 
-/// Parses the values of [`DIMENSIONS`].
+/// Parses the values of [`TOTALS_KEY_COLUMNS`].
 pub(crate) fn parse_key(values: &[String]) -> Option<GroupKey> {
     let [payer, ingress_trunk, vendor, egress_trunk, destination, currency] = values.first_chunk::<6>()?.clone();
     Some(GroupKey { payer, ingress_trunk, vendor, egress_trunk, destination, currency })
@@ -56,7 +56,7 @@ pub(crate) fn parse_key(values: &[String]) -> Option<GroupKey> {
 
 /// The start of the quarter of an hour that contains `time`, in Unix milliseconds.
 pub(crate) const fn quarter(time: Wall) -> u64 {
-    time.0 - time.0 % QUARTER_MS
+    time.0 - time.0 % QUARTER_HOUR_MS
 }
 
 /// The column `search_keys`: hashes of the values by which the row can be found. One index then serves every filter.
@@ -86,7 +86,7 @@ pub(crate) fn wanted_keys(filter: &Filter) -> Vec<i32> {
 
 fn number_key(number: &str) -> i32 {
     let digits = cdr::digits(number);
-    hash(&digits[digits.len().saturating_sub(KEY_DIGITS)..])
+    hash(&digits[digits.len().saturating_sub(NUMBER_SEARCH_KEY_DIGITS)..])
 }
 
 /// 31 bits of the CRC-32, so that SQL reads it as a 32-bit integer.

@@ -3,22 +3,22 @@
 use crate::config::SinkConfig;
 use crate::store::{MemberNamesFn, SqlStore};
 use cdr::{Cdr, RejectedRow, Sink};
-use cdr_log::{Feed, FeedOptions, RejectedFile};
+use cdr_log::{RejectedRowsFile, SinkFeedHandle, SinkFeedOptions};
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 
 /// How long rows are collected into a batch. ClickHouse recommends about one insert per second.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a node tells the searched database how far its CDRs are complete.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+const COMPLETENESS_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Removes erased numbers from a batch. It runs before every attempt to deliver the batch, and may block.
-pub type Eraser = Arc<dyn Fn(&mut Cow<'_, [Cdr]>) + Send + Sync>;
+pub type NumberEraser = Arc<dyn Fn(&mut Cow<'_, [Cdr]>) + Send + Sync>;
 
 /// The sink that answers searches and totals.
-pub struct StoreOptions {
+pub struct SearchSinkOptions {
     /// The sink's name.
     pub sink: String,
     /// This node's name.
@@ -30,7 +30,7 @@ pub struct StoreOptions {
 /// A node's sinks.
 pub struct Sinks {
     /// The services that feed them.
-    pub services: Vec<Service>,
+    pub services: Vec<ServiceSpec>,
     /// The store on the searched sink, if there is one.
     pub store: Option<Arc<SqlStore>>,
 }
@@ -43,19 +43,19 @@ impl Sinks {
     pub fn open(
         log: &cdr_log::Handle,
         sinks: &[SinkConfig],
-        mut searched: Option<StoreOptions>,
-        eraser: &Eraser,
+        mut searched: Option<SearchSinkOptions>,
+        eraser: &NumberEraser,
     ) -> Result<Self, String> {
         let (mut services, mut store) = (Vec::new(), None);
         for sink in sinks {
             let searched = searched.take_if(|searched| searched.sink == sink.name());
-            let opened = Box::new(ErasingSink(sink.open()?, Arc::clone(eraser)));
+            let opened = Box::new(NumberErasingSink(sink.open()?, Arc::clone(eraser)));
             let (service, feed) = log.feed(feed_options(sink), opened).map_err(|error| error.to_string())?;
             services.push(service);
-            if let Some(StoreOptions { node, members, .. }) = searched {
+            if let Some(SearchSinkOptions { node, members, .. }) = searched {
                 let store = Arc::clone(store.insert(Arc::new(sink.open_store(members)?)));
                 let rejected = log.rejected(sink.name());
-                services.push(Service::repeating("sink_progress", move || {
+                services.push(ServiceSpec::repeating("sink_progress", move || {
                     report_progress(&store, &node, &feed, &rejected)
                 }));
             }
@@ -69,14 +69,14 @@ impl Sinks {
 ///
 /// # Errors
 /// The CDR log cannot be written.
-pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig, eraser: Eraser) -> Result<Service, cdr_log::Error> {
+pub fn feed(log: &cdr_log::Handle, sink: &SinkConfig, eraser: NumberEraser) -> Result<ServiceSpec, cdr_log::Error> {
     let opened = Box::new(LazySink(sink.clone(), None));
-    Ok(log.feed(feed_options(sink), Box::new(ErasingSink(opened, eraser)))?.0)
+    Ok(log.feed(feed_options(sink), Box::new(NumberErasingSink(opened, eraser)))?.0)
 }
 
-struct ErasingSink(Box<dyn Sink>, Eraser);
+struct NumberErasingSink(Box<dyn Sink>, NumberEraser);
 
-impl Sink for ErasingSink {
+impl Sink for NumberErasingSink {
     fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>, cdr::Error> {
         let mut rows = Cow::Borrowed(rows);
         (self.1)(&mut rows);
@@ -94,14 +94,14 @@ impl Sink for LazySink {
     }
 }
 
-fn feed_options(sink: &SinkConfig) -> FeedOptions {
-    FeedOptions { name: sink.name().to_owned(), batch_rows: sink.batch_rows(), interval: BATCH_INTERVAL }
+fn feed_options(sink: &SinkConfig) -> SinkFeedOptions {
+    SinkFeedOptions { name: sink.name().to_owned(), batch_rows: sink.batch_rows(), interval: BATCH_INTERVAL }
 }
 
 /// Reports the feed's progress to the database, and returns the pause until the next report. The progress stops at the
 /// first rejected row, so that no invoice is issued without it.
-fn report_progress(store: &SqlStore, node: &str, feed: &Feed, rejected: &RejectedFile) -> Duration {
-    let Some(until) = feed.complete_until() else { return PROGRESS_INTERVAL };
+fn report_progress(store: &SqlStore, node: &str, feed: &SinkFeedHandle, rejected: &RejectedRowsFile) -> Duration {
+    let Some(until) = feed.complete_until() else { return COMPLETENESS_REPORT_INTERVAL };
     match rejected.first_ended().map(|first| store.report_progress(node, first.unwrap_or(until).min(until))) {
         Ok(Ok(())) => {}
         // The feed itself reports an outage.
@@ -110,5 +110,5 @@ fn report_progress(store: &SqlStore, node: &str, feed: &Feed, rejected: &Rejecte
             tracing::warn!(%error, "cdr: failed to read the rejected CDRs; the CDR database counts as incomplete")
         }
     }
-    PROGRESS_INTERVAL
+    COMPLETENESS_REPORT_INTERVAL
 }

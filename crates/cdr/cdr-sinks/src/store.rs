@@ -4,9 +4,12 @@
 //! Totals come from the table `cdr_totals`, and from the rows themselves where the range cuts a quarter of an hour.
 
 use crate::batch::unavailable;
-use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER_MS, list};
+use crate::schema::{self, QUARTER_HOUR_MS, TOTALS_KEY_COLUMNS, TOTALS_SUM_COLUMNS, list};
 use cdr::{Cdr, Column, ColumnKind};
-use cdr::{Error, Fact, Filter, Grouper, Order, Outcome, Page, Position, Search, Store, Totals, TotalsQuery};
+use cdr::{
+    Error, Filter, OutcomeFilter, Page, Search, SortOrder, SortPosition, Store, Totals, TotalsAggregator,
+    TotalsContribution, TotalsQuery,
+};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +17,11 @@ use std::sync::Arc;
 /// The most rows that one page of a search examines beyond its limit.
 const MAX_SCANNED_ROWS: usize = 50_000;
 /// The fewest and the most rows that are fetched at once.
-const FETCH_ROW_LIMITS: (usize, usize) = (100, 10_000);
+const SEARCH_FETCH_ROW_BOUNDS: (usize, usize) = (100, 10_000);
 /// The most rows that one statement erases a number from. ClickHouse limits the size of a statement.
 const ERASE_BATCH_ROWS: usize = 200;
 /// The start of the year 2200. ClickHouse cannot represent times much later.
-const MAX_TIME_MS: u64 = 7_258_118_400_000;
+const MAX_SQL_TIMESTAMP_MS: u64 = 7_258_118_400_000;
 
 /// Returns the names of the nodes that write CDRs.
 pub type MemberNamesFn = Box<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -27,7 +30,7 @@ pub type MemberNamesFn = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 pub(crate) type RowCallback<'a> = &'a mut dyn FnMut(Vec<String>) -> Result<(), Error>;
 
 /// A database and its SQL dialect. In both, `cdr` is the table and also qualifies its columns.
-pub(crate) trait Database: Send + Sync {
+pub(crate) trait SqlDatabase: Send + Sync {
     /// Runs a statement, and passes each result row to `on_row`. NULL becomes an empty string.
     fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error>;
     /// The expressions that select a CDR as its CSV file has it.
@@ -56,12 +59,12 @@ pub(crate) trait Database: Send + Sync {
 
 /// The CDR history in a PostgreSQL or ClickHouse sink.
 pub struct SqlStore {
-    database: Arc<dyn Database>,
+    database: Arc<dyn SqlDatabase>,
     members: MemberNamesFn,
 }
 
 impl SqlStore {
-    pub(crate) fn new(database: Arc<dyn Database>, members: MemberNamesFn) -> Self {
+    pub(crate) fn new(database: Arc<dyn SqlDatabase>, members: MemberNamesFn) -> Self {
         Self { database, members }
     }
 
@@ -87,7 +90,7 @@ impl SqlStore {
     }
 
     fn time(&self, time: Wall) -> String {
-        self.database.time(time.0.min(MAX_TIME_MS))
+        self.database.time(time.0.min(MAX_SQL_TIMESTAMP_MS))
     }
 
     /// Conditions that every row meets if it matches `filter`.
@@ -99,9 +102,9 @@ impl SqlStore {
             format!("({} OR {})", db.matches("cdr.called_e164", &pattern), db.matches("cdr.called_in", &pattern))
         };
         let outcome = |outcome| match outcome {
-            Outcome::Answered => "(cdr.answered IS NOT NULL OR cdr.corrected_duration_ms IS NOT NULL)",
-            Outcome::Failed => "cdr.\"final\" AND cdr.answered IS NULL",
-            Outcome::Final => "cdr.\"final\"",
+            OutcomeFilter::Answered => "(cdr.answered IS NOT NULL OR cdr.corrected_duration_ms IS NOT NULL)",
+            OutcomeFilter::Failed => "cdr.\"final\" AND cdr.answered IS NULL",
+            OutcomeFilter::Final => "cdr.\"final\"",
         };
         let conditions = [
             Some(format!("cdr.ended >= {}", self.time(filter.since.unwrap_or_default()))),
@@ -115,13 +118,13 @@ impl SqlStore {
     }
 
     /// Reads up to `limit` candidate rows that follow `after`.
-    fn fetch(&self, search: &Search, after: Option<&Position>, limit: usize) -> Result<Vec<Cdr>, Error> {
+    fn fetch(&self, search: &Search, after: Option<&SortPosition>, limit: usize) -> Result<Vec<Cdr>, Error> {
         let (db, mut conditions) = (&self.database, self.conditions(&search.filter));
         let (beyond, direction) = match search.order {
-            Order::Newest => ('<', "DESC"),
-            Order::Oldest => ('>', "ASC"),
+            SortOrder::Newest => ('<', "DESC"),
+            SortOrder::Oldest => ('>', "ASC"),
         };
-        if let Some(Position { ended, id }) = after {
+        if let Some(SortPosition { ended, id }) = after {
             let (ended, id) = (self.time(*ended), db.text(id));
             conditions
                 .push(format!("cdr.ended {beyond}= {ended} AND (cdr.ended {beyond} {ended} OR cdr.id {beyond} {id})"));
@@ -159,7 +162,7 @@ impl SqlStore {
     }
 
     /// Adds the rows that ended in `since..until`.
-    fn add_rows(&self, since: u64, until: u64, grouper: &mut Grouper<'_>) -> Result<(), Error> {
+    fn add_rows(&self, since: u64, until: u64, grouper: &mut TotalsAggregator<'_>) -> Result<(), Error> {
         if since >= until {
             return Ok(());
         }
@@ -169,7 +172,9 @@ impl SqlStore {
             &format!("SELECT {values} FROM cdr {once} WHERE cdr.ended >= {since} AND cdr.ended < {until}"),
             |values| {
                 let row = Cdr::from_values(values);
-                Fact::of(&row).iter().try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))
+                TotalsContribution::of(&row)
+                    .iter()
+                    .try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))
             },
         )
     }
@@ -180,13 +185,13 @@ impl SqlStore {
         query: &TotalsQuery,
         since: u64,
         until: u64,
-        grouper: &mut Grouper<'_>,
+        grouper: &mut TotalsAggregator<'_>,
     ) -> Result<(), Error> {
         let db = &self.database;
         let mut conditions = vec![format!("quarter >= {} AND quarter < {}", db.time(since), db.time(until))];
         let (mut selected, mut grouped) = (vec![db.milliseconds("min(quarter)")], Vec::new());
         grouped.extend(query.period.map(|_| "quarter"));
-        for (dimension, column) in DIMENSIONS {
+        for (dimension, column) in TOTALS_KEY_COLUMNS {
             let wanted = query.only.iter().filter(|(other, _)| *other == dimension);
             let before = conditions.len();
             conditions.extend(wanted.map(|(_, value)| format!("{column} = {}", db.text(value))));
@@ -194,7 +199,7 @@ impl SqlStore {
             selected.push(if is_needed { column } else { "''" }.to_owned());
             grouped.extend(is_needed.then_some(column));
         }
-        selected.extend(MEASURES.iter().map(|measure| format!("sum({measure})")));
+        selected.extend(TOTALS_SUM_COLUMNS.iter().map(|measure| format!("sum({measure})")));
         let sql = format!(
             "SELECT {} FROM cdr_totals {} WHERE {} {} HAVING count(*) > 0",
             list(selected),
@@ -205,7 +210,7 @@ impl SqlStore {
         self.query(&sql, |values| {
             let parse = || {
                 let (time, rest) = values.split_first()?;
-                let measures = schema::parse_measures(rest.get(DIMENSIONS.len()..)?)?;
+                let measures = schema::parse_measures(rest.get(TOTALS_KEY_COLUMNS.len()..)?)?;
                 Some((Wall(time.parse().ok()?), schema::parse_key(rest)?, measures))
             };
             let (time, key, measures) =
@@ -218,31 +223,31 @@ impl SqlStore {
 impl Store for SqlStore {
     fn search(&self, search: &Search) -> Result<Page, Error> {
         let (mut rows, mut after, mut skipped) = (Vec::new(), search.after.clone(), 0);
-        let mut limit = search.limit.saturating_add(1).clamp(FETCH_ROW_LIMITS.0, FETCH_ROW_LIMITS.1);
+        let mut limit = search.limit.saturating_add(1).clamp(SEARCH_FETCH_ROW_BOUNDS.0, SEARCH_FETCH_ROW_BOUNDS.1);
         loop {
             let fetched = self.fetch(search, after.as_ref(), limit)?;
             let is_last = fetched.len() < limit;
-            after = fetched.last().map(Position::of);
+            after = fetched.last().map(SortPosition::of);
             for row in fetched {
                 if !search.filter.matches(&row) {
                     skipped += 1;
                 } else if rows.len() < search.limit {
                     rows.push(row);
                 } else {
-                    return Ok(Page { next: rows.last().map(Position::of), rows });
+                    return Ok(Page { next: rows.last().map(SortPosition::of), rows });
                 }
             }
             if is_last || skipped >= MAX_SCANNED_ROWS {
                 return Ok(Page { rows, next: after.filter(|_| !is_last) });
             }
-            limit = (limit * 4).min(FETCH_ROW_LIMITS.1);
+            limit = (limit * 4).min(SEARCH_FETCH_ROW_BOUNDS.1);
         }
     }
 
     fn totals(&self, query: &TotalsQuery) -> Result<Totals, Error> {
-        let mut grouper = Grouper::new(query)?;
-        let (since, until) = (query.since.0.min(MAX_TIME_MS), query.until.0.min(MAX_TIME_MS));
-        let first = since.next_multiple_of(QUARTER_MS).min(until);
+        let mut grouper = TotalsAggregator::new(query)?;
+        let (since, until) = (query.since.0.min(MAX_SQL_TIMESTAMP_MS), query.until.0.min(MAX_SQL_TIMESTAMP_MS));
+        let first = since.next_multiple_of(QUARTER_HOUR_MS).min(until);
         let last = schema::quarter(Wall(until)).max(first);
         self.add_rows(since, first, &mut grouper)?;
         if first < last {

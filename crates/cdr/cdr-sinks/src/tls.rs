@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The TLS settings of a sink.
-pub(crate) struct Tls {
+pub(crate) struct TlsSettings {
     /// The file with the CAs that replace the system's, and the setting that names it.
     ca: Option<(&'static str, PathBuf)>,
     /// The client's certificate and key.
@@ -19,7 +19,7 @@ pub(crate) struct Tls {
     pub(crate) is_configured: bool,
 }
 
-impl Tls {
+impl TlsSettings {
     /// Takes `sslrootcert`, `sslcert` and `sslkey` from the options, and checks their files. `mode` is libpq's
     /// `sslmode`.
     pub(crate) fn new(options: &mut UrlOptions, ca: Option<&Path>, mode: &str) -> Result<Self, String> {

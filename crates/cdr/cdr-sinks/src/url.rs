@@ -2,7 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-const ESCAPED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
+const URL_ESCAPED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
 
 /// Decoded options, in their order. As in libpq, `+` is no space.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl UrlOptions {
 
     /// The remaining options as a query.
     pub(crate) fn encode(&self) -> String {
-        let encode = |text: &str| utf8_percent_encode(text, ESCAPED_CHARS).to_string();
+        let encode = |text: &str| utf8_percent_encode(text, URL_ESCAPED_CHARS).to_string();
         self.0.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect::<Vec<_>>().join("&")
     }
 }

@@ -13,13 +13,13 @@ use std::io::{Read as _, Write as _};
 /// Ends each value. UTF-8 never contains this byte.
 const VALUE_TERMINATOR: u8 = 0xFF;
 /// The prefix length of a value that begins with the whole of its base value.
-const FULL_PREFIX: u8 = 0xFE;
+const WHOLE_BASE_PREFIX_MARKER: u8 = 0xFE;
 /// Columns are compressed in runs of about this many bytes, so that digits and text get different Huffman codes.
-const RUN_BYTES: usize = 2_000;
+const COMPRESSION_RUN_BYTES: usize = 2_000;
 
 /// Columns that usually begin like an earlier column of the same row, and are stored without the common prefix. This
 /// list is part of the stored format.
-const BASE_COLUMNS: [(Column, Column); 10] = [
+const PREFIX_COMPRESSION_COLUMN_PAIRS: [(Column, Column); 10] = [
     (Column::CallId, Column::Id),
     (Column::Ringing, Column::Started),
     (Column::Answered, Column::Started),
@@ -34,13 +34,15 @@ const BASE_COLUMNS: [(Column, Column); 10] = [
 
 /// A value that a row needs in one of some columns to be of use to a query.
 #[derive(Clone, Copy)]
-pub(crate) struct RequiredValue<'v> {
+pub(crate) struct RequiredColumnValue<'v> {
     pub(crate) columns: &'static [Column],
     pub(crate) value: &'v str,
 }
 
 fn bases() -> [Option<Column>; COLUMN_COUNT] {
-    Column::ALL.map(|column| BASE_COLUMNS.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base))
+    Column::ALL.map(|column| {
+        PREFIX_COMPRESSION_COLUMN_PAIRS.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base)
+    })
 }
 
 /// Many values are empty, and the test costs less than a call of `memcpy`.
@@ -59,9 +61,9 @@ fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
             let mut value = row.get(column).as_bytes();
             if let Some(base) = base.map(|base| row.get(base).as_bytes()) {
                 let common = base.iter().zip(value).take_while(|(one, other)| one == other).count();
-                let length = u8::try_from(common).unwrap_or(u8::MAX).min(FULL_PREFIX - 1);
+                let length = u8::try_from(common).unwrap_or(u8::MAX).min(WHOLE_BASE_PREFIX_MARKER - 1);
                 let (mark, skipped) =
-                    if common == base.len() { (FULL_PREFIX, common) } else { (length, length.into()) };
+                    if common == base.len() { (WHOLE_BASE_PREFIX_MARKER, common) } else { (length, length.into()) };
                 bytes.push(mark);
                 value = &value[skipped..];
             }
@@ -77,7 +79,7 @@ fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
 /// Reverses [`pieces`], and numbers the rows. Another release may have written fewer or more columns.
 ///
 /// It skips rows that certainly lack a needed value, which costs far less than building and then rejecting them.
-fn rows(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Option<Vec<(usize, Cdr)>> {
+fn rows(bytes: &[u8], needed: &[RequiredColumnValue<'_>]) -> Option<Vec<(usize, Cdr)>> {
     let (count, body) = bytes.split_first_chunk()?;
     let (count, bases) = (u32::from_le_bytes(*count) as usize, bases());
     let mut cells: Vec<&[u8]> = Vec::with_capacity(count.saturating_mul(COLUMN_COUNT).min(body.len()) + 1);
@@ -91,7 +93,9 @@ fn rows(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Option<Vec<(usize, Cdr)>>
         let cell = |column: Column| cells.get(column as usize * count + row).copied().unwrap_or_default();
         let may_hold = |column: Column, value: &str| match (bases[column as usize], cell(column)) {
             (None, stored) => stored == value.as_bytes(),
-            (Some(base), [FULL_PREFIX]) if bases[base as usize].is_none() => cell(base) == value.as_bytes(),
+            (Some(base), [WHOLE_BASE_PREFIX_MARKER]) if bases[base as usize].is_none() => {
+                cell(base) == value.as_bytes()
+            }
             (Some(_), stored) => stored != [0] || value.is_empty(),
         };
         // Other charges name further accounts and destinations.
@@ -107,7 +111,7 @@ fn rows(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Option<Vec<(usize, Cdr)>>
                 let (start, end) = (ends[base as usize], ends[base as usize + 1]);
                 let (mark, rest) = cell.split_first()?;
                 text.extend_from_within(
-                    start..if *mark == FULL_PREFIX { end } else { end.min(start + usize::from(*mark)) },
+                    start..if *mark == WHOLE_BASE_PREFIX_MARKER { end } else { end.min(start + usize::from(*mark)) },
                 );
                 cell = rest;
             }
@@ -142,7 +146,7 @@ pub(crate) fn encode(block: &[(u16, Cdr)]) -> Result<Vec<u8>> {
 }
 
 /// The rows of a block with their offsets, except some of those that lack a needed value.
-pub(crate) fn decode(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
+pub(crate) fn decode(bytes: &[u8], needed: &[RequiredColumnValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
     let bytes = inflate(bytes)?;
     let (offsets, rest): (Vec<u16>, _) = postcard::take_from_bytes(&bytes).map_err(failed)?;
     let with_offset = |(at, row): (usize, Cdr)| Some((*offsets.get(at)?, row));
@@ -151,11 +155,11 @@ pub(crate) fn decode(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Result<Vec<(
 
 pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
     // Its tables are larger than a block, and each new one would be mapped and faulted in.
-    static SPARE_ENCODER: parking_lot::Mutex<Option<DeflateEncoder<Vec<u8>>>> = parking_lot::Mutex::new(None);
-    let spare = SPARE_ENCODER.lock().take();
+    static SPARE_DEFLATE_ENCODER: parking_lot::Mutex<Option<DeflateEncoder<Vec<u8>>>> = parking_lot::Mutex::new(None);
+    let spare = SPARE_DEFLATE_ENCODER.lock().take();
     let (mut encoder, mut run) = (spare.unwrap_or_else(|| DeflateEncoder::new(Vec::new(), Compression::new(4))), 0);
     for piece in pieces {
-        if run >= RUN_BYTES {
+        if run >= COMPRESSION_RUN_BYTES {
             encoder.flush().map_err(failed)?;
             run = 0;
         }
@@ -163,7 +167,7 @@ pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
         run += piece.len();
     }
     let deflated = encoder.reset(Vec::new()).map_err(failed)?;
-    *SPARE_ENCODER.lock() = Some(encoder);
+    *SPARE_DEFLATE_ENCODER.lock() = Some(encoder);
     Ok(deflated)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// A member that carries calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Member {
+pub struct ClusterMember {
     /// The node ID.
     pub id: u64,
     /// The node's site.
@@ -19,7 +19,7 @@ pub struct Member {
 
 /// What the cluster's retention has expired. The default is nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Expiry {
+pub struct RetentionCutoffs {
     /// The UTC days before that of this time are deleted.
     pub rows: Wall,
     /// The UTC days before that of this time are masked.
@@ -29,19 +29,19 @@ pub struct Expiry {
 }
 
 /// The cluster, as one node sees it.
-pub trait Cluster: Send + Sync {
+pub trait ClusterAccess: Send + Sync {
     /// This node's ID.
     fn me(&self) -> u64;
 
     /// All members except witnesses, including this node, in the order of their IDs.
-    fn members(&self) -> Vec<Member>;
+    fn members(&self) -> Vec<ClusterMember>;
 
     /// The current time.
     fn now(&self) -> Wall;
 
     /// What has expired by now. It must not block.
-    fn expiry(&self) -> Expiry {
-        Expiry::default()
+    fn expiry(&self) -> RetentionCutoffs {
+        RetentionCutoffs::default()
     }
 
     /// Passes a request to [`History::answer`](crate::History::answer) on another node, and waits for the reply.
@@ -50,12 +50,13 @@ pub trait Cluster: Send + Sync {
     /// Returns the reason why there is no reply.
     fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String>;
 
-    /// Whether a node needs [`Cluster::ask_legacy`], because it or a node that forwards to it predates protocol 14.
+    /// Whether a node needs [`ClusterAccess::ask_legacy`], because it or a node that forwards to it predates protocol
+    /// 14.
     fn is_legacy(&self, _node: u64) -> bool {
         false
     }
 
-    /// Like [`Cluster::ask`], for [`History::answer_legacy`](crate::History::answer_legacy).
+    /// Like [`ClusterAccess::ask`], for [`History::answer_legacy`](crate::History::answer_legacy).
     ///
     /// # Errors
     /// Returns the reason why there is no reply.
@@ -69,8 +70,8 @@ pub(crate) const REPLICATION_FACTOR: usize = 2;
 
 /// Sorts members by their priority for storing rows: the oldest, then the oldest of each further site, then the rest.
 /// The first [`REPLICATION_FACTOR`] are the *holders*, which keep the whole history. Failures do not change the order.
-pub(crate) fn by_priority(members: Vec<Member>) -> Vec<Member> {
-    let (mut first, mut rest) = (Vec::<Member>::new(), Vec::new());
+pub(crate) fn by_priority(members: Vec<ClusterMember>) -> Vec<ClusterMember> {
+    let (mut first, mut rest) = (Vec::<ClusterMember>::new(), Vec::new());
     for member in members {
         if first.iter().any(|earlier| earlier.site == member.site) { &mut rest } else { &mut first }.push(member);
     }

@@ -3,15 +3,15 @@
 mod append;
 mod retention;
 
-use crate::day::{Day, DayState, day_of, key};
+use crate::day::{DaySnapshot, DayState, day_of, key};
 use crate::engine::Engine;
 use crate::error::{Result, failed};
-use crate::privacy::{Erasure, Erasures};
+use crate::privacy::{NumberErasure, NumberErasures};
 use crate::rollup;
-use crate::search::Finder;
-use crate::term::Term;
-use crate::wire::CallIds;
-use cdr::{Cdr, Grouper, Order, Page, Search, Totals, TotalsQuery};
+use crate::search::PageSearcher;
+use crate::term::IndexTerm;
+use crate::wire::CallIdsInTimeRange;
+use cdr::{Cdr, Page, Search, SortOrder, Totals, TotalsAggregator, TotalsQuery};
 use kv_store::{Change, MemoryStore};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::{DAY_MS, Wall};
@@ -37,7 +37,7 @@ pub(crate) struct Database {
     /// The stored state of each day.
     days: RwLock<BTreeMap<u64, DayState>>,
     /// All erasures, and those among them that the stored rows do not reflect yet.
-    erasures: RwLock<(Arc<Erasures>, Arc<Erasures>)>,
+    erasures: RwLock<(Arc<NumberErasures>, Arc<NumberErasures>)>,
 }
 
 impl Database {
@@ -65,7 +65,8 @@ impl Database {
             let state = database.day(day)?.map(|view| view.state);
             database.days.write().extend(state.map(|state| (day, state)));
         }
-        let (all, pending): (Vec<Erasure>, Vec<Erasure>) = database.setting("erasures")?.unwrap_or_default();
+        let (all, pending): (Vec<NumberErasure>, Vec<NumberErasure>) =
+            database.setting("erasures")?.unwrap_or_default();
         *database.erasures.write() = (Arc::new(all.into_iter().collect()), Arc::new(pending.into_iter().collect()));
         Ok(database)
     }
@@ -83,8 +84,8 @@ impl Database {
         self.days.read().clone()
     }
 
-    fn day(&self, day: u64) -> Result<Option<Day<'_>>> {
-        Day::open(&self.db, day)
+    fn day(&self, day: u64) -> Result<Option<DaySnapshot<'_>>> {
+        DaySnapshot::open(&self.db, day)
     }
 
     /// The days with rows between two times, oldest first.
@@ -98,12 +99,13 @@ impl Database {
 
     /// Searches until the page is full or about `blocks` blocks are read.
     pub(crate) fn search_within(&self, search: &Search, blocks: usize) -> Result<Page> {
-        // Not only the pending ones: older releases did not index the numbers of further charges, so rewriting misses them.
+        // Not only the pending ones: older releases did not index the numbers of further charges, so rewriting misses
+        // them.
         let erasures = self.erasures();
-        let mut finder = Finder::new(search, &erasures, blocks);
+        let mut finder = PageSearcher::new(search, &erasures, blocks);
         let (first, last) = finder.times().into_inner();
         let mut days = self.days_between(first, last);
-        if search.order == Order::Newest {
+        if search.order == SortOrder::Newest {
             days.reverse();
         }
         for day in days {
@@ -117,7 +119,7 @@ impl Database {
     }
 
     /// All rows of some calls. Unlike a search for each, it reads a tail or block once.
-    pub(crate) fn rows_of_calls(&self, calls: &CallIds) -> Result<Vec<Cdr>> {
+    pub(crate) fn rows_of_calls(&self, calls: &CallIdsInTimeRange) -> Result<Vec<Cdr>> {
         let (ids, mut rows) = (BTreeSet::from_iter(calls.ids.iter().map(String::as_str)), Vec::new());
         let mut take = |row: Cdr| {
             rows.extend(ids.contains(row.get(cdr::Column::CallId)).then_some(row));
@@ -125,7 +127,7 @@ impl Database {
         };
         for day in self.days_between(calls.first, calls.last) {
             let (Some(day), mut blocks) = (self.day(day)?, BTreeSet::new()) else { continue };
-            for term in ids.iter().filter_map(|id| Term::call_id(id)) {
+            for term in ids.iter().filter_map(|id| IndexTerm::call_id(id)) {
                 blocks.extend(day.candidates(&[term])?.into_iter().flat_map(|(_, blocks)| blocks));
             }
             for block in blocks {
@@ -137,7 +139,7 @@ impl Database {
     }
 
     pub(crate) fn totals(&self, query: &TotalsQuery) -> Result<Totals> {
-        let (mut grouper, deadline) = (Grouper::new(query)?, Instant::now() + TOTALS_TIMEOUT);
+        let (mut grouper, deadline) = (TotalsAggregator::new(query)?, Instant::now() + TOTALS_TIMEOUT);
         for day in self.days_between(query.since, Wall(query.until.0.saturating_sub(1))) {
             if let Some(day) = self.day(day)? {
                 rollup::sum(&day, query, &mut grouper, deadline)?;

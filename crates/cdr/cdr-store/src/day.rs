@@ -4,10 +4,10 @@
 //! and cut into compressed *blocks*, so that a customer's rows are in few blocks. Rows are numbered in the order of
 //! their arrival, which lets another node copy them incrementally. `docs/internals/formats.md` lists the keys.
 
-use crate::block::{self, RequiredValue};
+use crate::block::{self, RequiredColumnValue};
 use crate::engine::Engine;
 use crate::error::{Result, damaged, failed};
-use crate::term::{self, Term};
+use crate::term::{self, IndexTerm};
 use cdr::Cdr;
 use kv_store::{Snapshot, uncached};
 use primitives::clock::{DAY_MS, Wall};
@@ -19,7 +19,7 @@ use std::ops::Range;
 pub(crate) const BLOCK_ROWS: usize = 128;
 pub(crate) const SEGMENT_BLOCKS: u32 = 32;
 pub(crate) const SEGMENT_ROWS: usize = BLOCK_ROWS * SEGMENT_BLOCKS as usize;
-pub(crate) const STATE_KEY: &[u8] = b"m";
+pub(crate) const DAY_STATE_KEY: &[u8] = b"m";
 
 /// The days since 1970 in UTC.
 pub(crate) fn day_of(time: Wall) -> u64 {
@@ -49,7 +49,7 @@ pub(crate) struct DayState {
 
 /// The description of a segment.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Segment {
+pub(crate) struct SegmentInfo {
     /// The number of its first row.
     pub(crate) first: u64,
     pub(crate) blocks: u32,
@@ -72,25 +72,25 @@ pub(crate) fn bucket_key(index: u8, bucket: u16) -> Vec<u8> {
 }
 
 /// An index entry: a term's tag and a block that has the term.
-pub(crate) fn posting(term: Term, block: u32) -> [u8; 5] {
+pub(crate) fn posting(term: IndexTerm, block: u32) -> [u8; 5] {
     let ([a, b], [_, c, d, e]) = (term.tag, block.to_be_bytes());
     [a, b, c, d, e]
 }
 
 /// A consistent view of one day.
-pub(crate) struct Day<'d> {
+pub(crate) struct DaySnapshot<'d> {
     snapshot: Snapshot<'d>,
     pub(crate) state: DayState,
     pub(crate) span: Range<Wall>,
 }
 
-impl<'d> Day<'d> {
+impl<'d> DaySnapshot<'d> {
     /// Opens a day; `None` if it has no rows.
     pub(crate) fn open(db: &'d Engine, day: u64) -> Result<Option<Self>> {
         let Some(snapshot) = db.snapshot(day) else { return Ok(None) };
         let span = Wall(day * DAY_MS)..Wall((day + 1) * DAY_MS);
         let view = Self { snapshot, state: DayState::default(), span };
-        Ok(view.json(STATE_KEY)?.map(|state| Self { state, ..view }))
+        Ok(view.json(DAY_STATE_KEY)?.map(|state| Self { state, ..view }))
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -101,7 +101,7 @@ impl<'d> Day<'d> {
         self.get(key)?.map(|bytes| serde_json::from_slice(&bytes).map_err(failed)).transpose()
     }
 
-    pub(crate) fn segment(&self, number: u32) -> Result<Segment> {
+    pub(crate) fn segment(&self, number: u32) -> Result<SegmentInfo> {
         self.json(&key(b's', number))?.ok_or_else(damaged)
     }
 
@@ -110,14 +110,14 @@ impl<'d> Day<'d> {
     }
 
     /// At least those rows of a block that have the needed values.
-    pub(crate) fn block_with(&self, number: u32, needed: &[RequiredValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
+    pub(crate) fn block_with(&self, number: u32, needed: &[RequiredColumnValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
         // Decoding costs far more than reading, and the operating system caches the file anyway.
         // The cache is left to the filters and indexes that every write needs.
         block::decode(&self.snapshot.get(&key(b'b', number), uncached()).map_err(failed)?.ok_or_else(damaged)?, needed)
     }
 
-    /// Visits the batches of the tail that have rows from number `from` on, with their keys. A batch's key is the number
-    /// after its last row.
+    /// Visits the batches of the tail that have rows from number `from` on, with their keys. A batch's key is the
+    /// number after its last row.
     pub(crate) fn tail_batches(&self, from: u64, mut visit: impl FnMut(&[u8], Vec<Cdr>) -> Result<()>) -> Result<()> {
         if from.max(self.state.sealed) >= self.state.rows {
             return Ok(());
@@ -137,7 +137,7 @@ impl<'d> Day<'d> {
     }
 
     /// The segments and their blocks that may have rows with all of the terms.
-    pub(crate) fn candidates(&self, terms: &[Term]) -> Result<Vec<(Segment, Vec<u32>)>> {
+    pub(crate) fn candidates(&self, terms: &[IndexTerm]) -> Result<Vec<(SegmentInfo, Vec<u32>)>> {
         let mut found: Option<BTreeSet<u32>> = None;
         for term in terms {
             let bucket = self.get(&bucket_key(self.state.index, term.bucket))?.unwrap_or_default();
@@ -155,7 +155,7 @@ impl<'d> Day<'d> {
         by_segment.into_iter().map(|(number, blocks)| Ok((self.segment(number)?, blocks))).collect()
     }
 
-    pub(crate) fn whole_segment(&self, number: u32) -> Result<(Segment, Vec<u32>)> {
+    pub(crate) fn whole_segment(&self, number: u32) -> Result<(SegmentInfo, Vec<u32>)> {
         let segment = self.segment(number)?;
         Ok((segment, (0..segment.blocks).map(|block| number * SEGMENT_BLOCKS + block).collect()))
     }

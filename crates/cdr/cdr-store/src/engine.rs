@@ -1,13 +1,13 @@
 //! The layout of the history: a column family per day, and the default one for settings.
 
 use crate::error::{Result, failed};
-use kv_store::budget::Store;
+use kv_store::budget::RocksDbStoreKind;
 use kv_store::{Change, DEFAULT_FAMILY, Database, MemoryStore, Snapshot, uncached};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DBCompressionType, MergeOperands, Options};
 use std::path::Path;
 
 /// Changes of one day that are written atomically.
-pub(crate) type Batch = Vec<Change>;
+pub(crate) type DayWriteBatch = Vec<Change>;
 
 pub(crate) struct Engine(Database);
 
@@ -48,7 +48,7 @@ impl Engine {
     }
 
     /// Writes to a day, which is created if necessary.
-    pub(crate) fn write(&self, day: u64, batch: Batch, is_synced: bool) -> Result<()> {
+    pub(crate) fn write(&self, day: u64, batch: DayWriteBatch, is_synced: bool) -> Result<()> {
         let family = day.to_string();
         self.0.create_family(&family, options).map_err(failed)?;
         self.0.write(&family, batch, is_synced).map_err(failed)
@@ -86,7 +86,7 @@ fn days(families: &[String]) -> Vec<u64> {
 }
 
 fn options(family: &str) -> Options {
-    let (mut options, mut table) = (Store::History.options(), kv_store::budget::table_options());
+    let (mut options, mut table) = (RocksDbStoreKind::History.options(), kv_store::budget::table_options());
     table.set_cache_index_and_filter_blocks(true);
     table.set_block_size(8 << 10);
     table.set_bloom_filter(10.0, false);
@@ -95,11 +95,11 @@ fn options(family: &str) -> Options {
     options.set_block_based_table_factory(&table);
     // glibc puts a block into any free part of its heap that fits, which then outlives the write buffer. These blocks
     // are too large for that, so they are mapped, and returned after each flush.
-    options.set_arena_block_size(Store::History.write_bytes() / 8);
+    options.set_arena_block_size(RocksDbStoreKind::History.write_bytes() / 8);
     options.set_compression_type(DBCompressionType::None);
     options.set_merge_operator_associative("append", append_postings);
     // The settings never fill a write buffer, and keep every log file until this limit flushes them.
-    options.set_max_total_wal_size(Store::History.write_bytes() as u64 / 2);
+    options.set_max_total_wal_size(RocksDbStoreKind::History.write_bytes() as u64 / 2);
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_open_files(256);
     if family == DEFAULT_FAMILY {

@@ -9,20 +9,20 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file in the history's directory that names the last loaded CSV file.
-const PROGRESS_FILE: &str = "csv-loaded";
-/// The contents of [`PROGRESS_FILE`] once all files are loaded.
-const ALL_LOADED: &str = "all";
-const BATCH_ROWS: usize = crate::day::SEGMENT_ROWS;
+const CSV_LOAD_PROGRESS_FILE: &str = "csv-loaded";
+/// The contents of [`CSV_LOAD_PROGRESS_FILE`] once all files are loaded.
+const ALL_CSV_LOADED_MARKER: &str = "all";
+const CSV_LOAD_BATCH_ROWS: usize = crate::day::SEGMENT_ROWS;
 /// The decimal places of a charge in a CDR file.
 const AMOUNT_DECIMALS: usize = 6;
 /// The file with the latest status change time among the added files that are loaded, in nanoseconds since 1970.
-const ADDED_PROGRESS_FILE: &str = "csv-added";
+const ADDED_CSV_PROGRESS_FILE: &str = "csv-added";
 /// The search for added files pauses one round for so many files in the directory.
-const FILES_PER_ROUND: usize = 1_000;
+const CSV_FILES_PER_SKIPPED_SCAN: usize = 1_000;
 
 /// The state of the search for added files.
 #[derive(Default)]
-pub(crate) struct AddedFileScan {
+pub(crate) struct AddedCsvFileScan {
     /// The files of the previous search, with their status change times.
     seen: Vec<(i64, String)>,
     rounds_to_wait: usize,
@@ -48,21 +48,21 @@ pub struct CsvFiles {
 /// Makes the history in `folder` load the CSV files again the next time that it runs.
 pub(crate) fn forget_loaded_files(folder: &Path) {
     // The file usually does not exist.
-    let _ = fs::remove_file(folder.join(PROGRESS_FILE));
+    let _ = fs::remove_file(folder.join(CSV_LOAD_PROGRESS_FILE));
 }
 
 /// Whether the history in `folder` has been on since it first loaded the CSV files.
 pub(crate) fn has_loaded_files(folder: &Path) -> bool {
-    folder.join(PROGRESS_FILE).exists()
+    folder.join(CSV_LOAD_PROGRESS_FILE).exists()
 }
 
 impl CsvFiles {
     /// Passes the rows of all files to `write`, unless they have been loaded. After a failure or restart, it continues
     /// with the first file that was not stored completely.
     pub(crate) fn load(&self, history: &Path, mut write: impl FnMut(&[Cdr]) -> Result<()>) -> Result<()> {
-        let progress = history.join(PROGRESS_FILE);
+        let progress = history.join(CSV_LOAD_PROGRESS_FILE);
         let last = fs::read_to_string(&progress).unwrap_or_default();
-        if last == ALL_LOADED {
+        if last == ALL_CSV_LOADED_MARKER {
             return Ok(());
         }
         let mut names = self.names(&["csv"])?;
@@ -75,7 +75,7 @@ impl CsvFiles {
                 |_| None,
                 |row| {
                     rows.push(row);
-                    if rows.len() < BATCH_ROWS {
+                    if rows.len() < CSV_LOAD_BATCH_ROWS {
                         return Ok(());
                     }
                     write(&std::mem::take(&mut rows))?;
@@ -89,27 +89,27 @@ impl CsvFiles {
         if !names.is_empty() {
             tracing::info!(files = names.len(), "history: loaded the existing CDR files");
         }
-        state_file::replace(&progress, ALL_LOADED).map_err(failed)
+        state_file::replace(&progress, ALL_CSV_LOADED_MARKER).map_err(failed)
     }
 
     /// Loads the files that have appeared since [`Self::load`], except the node's own. Returns whether all are loaded.
     pub(crate) fn load_added(
         &self,
         history: &Path,
-        state: &mut AddedFileScan,
+        state: &mut AddedCsvFileScan,
         mut write: impl FnMut(&[Cdr]) -> Result<()>,
     ) -> Result<bool> {
         if state.rounds_to_wait > 0 {
             state.rounds_to_wait -= 1;
             return Ok(true);
         }
-        let Ok(loaded) = fs::metadata(history.join(PROGRESS_FILE)) else { return Ok(false) };
+        let Ok(loaded) = fs::metadata(history.join(CSV_LOAD_PROGRESS_FILE)) else { return Ok(false) };
         let stamp =
             jiff::Timestamp::from_second(loaded.mtime()).map_err(failed)?.strftime("%Y%m%dT%H%M%SZ").to_string();
         let saved =
-            fs::read_to_string(history.join(ADDED_PROGRESS_FILE)).ok().and_then(|text| text.parse::<i64>().ok());
+            fs::read_to_string(history.join(ADDED_CSV_PROGRESS_FILE)).ok().and_then(|text| text.parse::<i64>().ok());
         let (since, names) =
-            (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names(&["csv", cdr::UNDECIDED_EXTENSION])?);
+            (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names(&["csv", cdr::UNDECIDED_FILE_EXTENSION])?);
         let is_own = |name: &str| {
             let mut parts = name.rsplitn(3, '-').skip(1);
             parts.next().is_some_and(|time| time >= stamp.as_str()) && parts.next() == Some(&self.node)
@@ -129,14 +129,14 @@ impl CsvFiles {
             for (_, name) in &added {
                 skipped += self.read(name, reformatted_column, |row| {
                     rows.push(row);
-                    if rows.len() < BATCH_ROWS { Ok(()) } else { write(&std::mem::take(&mut rows)) }
+                    if rows.len() < CSV_LOAD_BATCH_ROWS { Ok(()) } else { write(&std::mem::take(&mut rows)) }
                 })?;
             }
             write(&rows)?;
-            state_file::replace(&history.join(ADDED_PROGRESS_FILE), latest.to_string()).map_err(failed)?;
+            state_file::replace(&history.join(ADDED_CSV_PROGRESS_FILE), latest.to_string()).map_err(failed)?;
             tracing::info!(files = added.len(), skipped, "history: loaded the CDR files that were added");
         }
-        *state = AddedFileScan { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
+        *state = AddedCsvFileScan { seen: Vec::new(), rounds_to_wait: names.len() / CSV_FILES_PER_SKIPPED_SCAN };
         Ok(true)
     }
 

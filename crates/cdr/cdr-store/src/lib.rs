@@ -20,8 +20,8 @@ mod term;
 mod tests;
 mod wire;
 
-pub use cluster::{Cluster, Expiry, Member};
+pub use cluster::{ClusterAccess, ClusterMember, RetentionCutoffs};
 pub use files::CsvFiles;
 pub use kv_store::MemoryStore;
-pub use node::{Extent, History, Options};
-pub use privacy::{Erasure, Redaction};
+pub use node::{History, NodeRowCounts, Options};
+pub use privacy::{NumberErasure, RedactionRules};

@@ -6,32 +6,32 @@ mod call_index;
 mod maintenance;
 mod tallies;
 
-use crate::cluster::{Cluster, Member, REPLICATION_FACTOR, by_priority};
+use crate::cluster::{ClusterAccess, ClusterMember, REPLICATION_FACTOR, by_priority};
 use crate::database::{Database, TOTALS_TIMEOUT};
 use crate::day::day_of;
 use crate::error::{Result, failed};
-use crate::files::{AddedFileScan, forget_loaded_files, is_storable};
-use crate::privacy::{Erasure, Erasures, Redaction};
-use crate::wire::{DayCopy, EncodedRows, Reply, Request, Status};
+use crate::files::{AddedCsvFileScan, forget_loaded_files, is_storable};
+use crate::privacy::{NumberErasure, NumberErasures, RedactionRules};
+use crate::wire::{DayCopy, EncodedRows, NodeHistoryStatus, PeerReply, Request};
 use cdr::{Cdr, Error, Page, RejectedRow, Search, Sink, Store, Totals, TotalsQuery};
 use kv_store::MemoryStore;
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use proto::legacy;
-use proto::{AccessHistoryReply, AccessHistoryRequest, Convert as _};
+use proto::{AccessHistoryReply, AccessHistoryRequest, WireConvert as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use audit::Extent;
+pub use audit::NodeRowCounts;
 
 /// The timeout of a request other than a query.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const PEER_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a query is retried while this node is starting.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The most bytes of rows per request, unless one row is larger.
-const APPEND_BYTES: usize = 400 << 10;
+const MAX_APPEND_REQUEST_BYTES: usize = 400 << 10;
 
 /// The settings of a node's history.
 #[derive(Clone, Debug)]
@@ -46,21 +46,21 @@ pub struct Options {
 
 /// The cluster's CDR history, as reached from one node. Clones share their state.
 #[derive(Clone)]
-pub struct History(Arc<Node>);
+pub struct History(Arc<LocalHistoryNode>);
 
-struct Node {
+struct LocalHistoryNode {
     options: Options,
-    cluster: Box<dyn Cluster>,
+    cluster: Box<dyn ClusterAccess>,
     /// Opened at first use, so that a failure does not stop the node from carrying calls.
     database: Mutex<Option<Arc<Database>>>,
-    progress: Mutex<Progress>,
-    legacy: legacy::history::Server,
+    progress: Mutex<ReplicationProgress>,
+    legacy: legacy::history::PagedReplyServer,
     /// Held while days are rewritten or deleted.
     changing_days: Mutex<()>,
 }
 
 #[derive(Default)]
-struct Progress {
+struct ReplicationProgress {
     /// The members that have the history switched off.
     switched_off: BTreeSet<u64>,
     /// For each member, the time before which it had delivered its rows when it was last asked.
@@ -69,11 +69,11 @@ struct Progress {
     own_delivered: Wall,
     has_loaded_files: bool,
     /// Another node's erasures, while this node has the history switched off or cannot open its database.
-    borrowed_erasures: Option<Arc<Erasures>>,
+    borrowed_erasures: Option<Arc<NumberErasures>>,
     /// Whether this node has got another node's erasures since it started.
     has_compared_erasures: bool,
-    census: audit::Census,
-    additions: AddedFileScan,
+    census: audit::ExpectedRowCensus,
+    additions: AddedCsvFileScan,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.
@@ -88,12 +88,12 @@ struct Progress {
 impl History {
     /// Creates a node's history. It stays incomplete until its [`History::jobs`] run.
     #[must_use]
-    pub fn new(options: Options, cluster: Box<dyn Cluster>) -> Self {
+    pub fn new(options: Options, cluster: Box<dyn ClusterAccess>) -> Self {
         if !options.is_on {
             forget_loaded_files(&options.folder);
         }
         let (database, progress, legacy, changing_days) = Default::default();
-        Self(Arc::new(Node { options, cluster, database, progress, legacy, changing_days }))
+        Self(Arc::new(LocalHistoryNode { options, cluster, database, progress, legacy, changing_days }))
     }
 
     /// Whether this node takes part in the history.
@@ -112,7 +112,7 @@ impl History {
     ///
     /// # Errors
     /// This node's database cannot be opened.
-    pub fn erasures(&self) -> Result<Vec<Erasure>> {
+    pub fn erasures(&self) -> Result<Vec<NumberErasure>> {
         let erasures = if self.is_on() { self.0.database()?.erasures() } else { self.redaction().erasures };
         Ok(erasures.iter().collect())
     }
@@ -121,7 +121,7 @@ impl History {
     ///
     /// # Errors
     /// This node's database cannot be written.
-    pub fn restore_erasures(&self, erasures: &[Erasure]) -> Result<()> {
+    pub fn restore_erasures(&self, erasures: &[NumberErasure]) -> Result<()> {
         if self.is_on() {
             return self.0.database()?.merge_erasures(erasures);
         }
@@ -130,19 +130,19 @@ impl History {
 
     /// What to remove from copies of CDRs before they are served. It asks no other node.
     #[must_use]
-    pub fn redaction(&self) -> Redaction {
+    pub fn redaction(&self) -> RedactionRules {
         let borrowed = self.0.progress.lock().borrowed_erasures.clone();
         if !self.is_on() {
-            return Redaction { erasures: borrowed.unwrap_or_default(), ..Redaction::default() };
+            return RedactionRules { erasures: borrowed.unwrap_or_default(), ..RedactionRules::default() };
         }
         let erasures = borrowed.or_else(|| Some(self.0.database().ok()?.erasures())).unwrap_or_default();
         let expiry = self.0.cluster.expiry();
-        Redaction { erasures, first_day: day_of(expiry.rows), first_unmasked_day: day_of(expiry.numbers) }
+        RedactionRules { erasures, first_day: day_of(expiry.rows), first_unmasked_day: day_of(expiry.numbers) }
     }
 
     /// Like [`Self::redaction`], but in a node's first seconds it waits for the erasures that the node has missed.
     #[must_use]
-    pub fn current_redaction(&self) -> Redaction {
+    pub fn current_redaction(&self) -> RedactionRules {
         let is_behind = || {
             let progress = self.0.progress.lock();
             !progress.has_compared_erasures && progress.starting_until.is_some_and(|until| Instant::now() < until)
@@ -153,24 +153,24 @@ impl History {
         self.redaction()
     }
 
-    /// Answers a request from [`Cluster::ask`] on another node.
+    /// Answers a request from [`ClusterAccess::ask`] on another node.
     #[must_use]
     pub fn answer(&self, request: AccessHistoryRequest) -> AccessHistoryReply {
         self.reply(Request::from_wire(request)).into_wire()
     }
 
-    /// Answers a request from [`Cluster::ask_legacy`] on another node.
+    /// Answers a request from [`ClusterAccess::ask_legacy`] on another node.
     #[must_use]
     pub fn answer_legacy(&self, request: &str) -> String {
         self.0.legacy.answer(request, |request| self.reply(request))
     }
 
-    fn reply(&self, request: Option<Request>) -> Reply {
+    fn reply(&self, request: Option<Request>) -> PeerReply {
         match request.map(|request| self.0.handle(&request)) {
             Some(Ok(reply)) => reply,
-            Some(Err(Error::Invalid(why))) => Reply::Invalid(why),
-            Some(Err(Error::Unavailable(why))) => Reply::Unavailable(why),
-            None => Reply::Unavailable("the node does not support the request".to_owned()),
+            Some(Err(Error::Invalid(why))) => PeerReply::Invalid(why),
+            Some(Err(Error::Unavailable(why))) => PeerReply::Unavailable(why),
+            None => PeerReply::Unavailable("the node does not support the request".to_owned()),
         }
     }
 }
@@ -188,10 +188,10 @@ impl Sink for History {
         let (node, requests) = (&self.0, std::cell::LazyCell::new(|| append_requests(&storable)));
         let deliver = |member| {
             if member == node.cluster.me() && node.options.is_on {
-                return node.append(&*node.database()?, storable.iter().copied()).map(|()| Reply::Done);
+                return node.append(&*node.database()?, storable.iter().copied()).map(|()| PeerReply::Done);
             }
-            let mut replies = requests.iter().map(|request| node.ask(member, request, REQUEST_TIMEOUT));
-            replies.find(|reply| !matches!(reply, Ok(Reply::Done))).unwrap_or(Ok(Reply::Done))
+            let mut replies = requests.iter().map(|request| node.ask(member, request, PEER_REQUEST_TIMEOUT));
+            replies.find(|reply| !matches!(reply, Ok(PeerReply::Done))).unwrap_or(Ok(PeerReply::Done))
         };
         if !storable.is_empty() {
             node.write_by(deliver, false)?;
@@ -205,7 +205,7 @@ fn append_requests(rows: &[&Cdr]) -> Vec<Request> {
     let mut bytes = 0;
     let is_last = |row: &&Cdr| {
         bytes += row.values().map(|value| value.len() + 2).sum::<usize>();
-        let is_full = bytes >= APPEND_BYTES;
+        let is_full = bytes >= MAX_APPEND_REQUEST_BYTES;
         if is_full {
             bytes = 0;
         }
@@ -216,15 +216,17 @@ fn append_requests(rows: &[&Cdr]) -> Vec<Request> {
 
 impl Store for History {
     fn search(&self, search: &Search) -> Result<Page> {
-        let Reply::Page(rows, next) = self.0.query(&Request::Search(Box::new(search.clone())), REQUEST_TIMEOUT)? else {
+        let PeerReply::Page(rows, next) =
+            self.0.query(&Request::Search(Box::new(search.clone())), PEER_REQUEST_TIMEOUT)?
+        else {
             return Err(unexpected());
         };
         Ok(Page { rows: rows.decode()?, next })
     }
 
     fn totals(&self, query: &TotalsQuery) -> Result<Totals> {
-        let reply = self.0.query(&Request::Totals(query.clone()), TOTALS_TIMEOUT + REQUEST_TIMEOUT / 2)?;
-        if let Reply::Totals(totals) = reply { Ok(totals) } else { Err(unexpected()) }
+        let reply = self.0.query(&Request::Totals(query.clone()), TOTALS_TIMEOUT + PEER_REQUEST_TIMEOUT / 2)?;
+        if let PeerReply::Totals(totals) = reply { Ok(totals) } else { Err(unexpected()) }
     }
 
     fn complete_until(&self) -> Result<Wall> {
@@ -232,8 +234,8 @@ impl Store for History {
         if self.0.cluster.members().iter().any(|member| !member.has_history) {
             return Ok(Wall::default());
         }
-        let reply = self.0.query(&Request::CompleteUntil, REQUEST_TIMEOUT)?;
-        if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
+        let reply = self.0.query(&Request::CompleteUntil, PEER_REQUEST_TIMEOUT)?;
+        if let PeerReply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
     }
 
     fn first_loss(&self, span: std::ops::Range<Wall>) -> Option<Wall> {
@@ -243,11 +245,11 @@ impl Store for History {
     /// Also covers the calls in progress. Every node rewrites its files in the background; one that is down does so
     /// when it returns.
     fn erase(&self, number: &str) -> Result<()> {
-        let request = Request::Erase(Erasure::new(number, self.0.cluster.now())?);
+        let request = Request::Erase(NumberErasure::new(number, self.0.cluster.now())?);
         self.0.write(&request, true)?;
         // Every node serves CSV files, traces and events. One that misses this learns it in its next round of copying.
         for member in self.0.stores().into_iter().filter(|member| !member.is_down).skip(REPLICATION_FACTOR) {
-            let _ = self.0.ask(member.id, &request, REQUEST_TIMEOUT);
+            let _ = self.0.ask(member.id, &request, PEER_REQUEST_TIMEOUT);
         }
         Ok(())
     }
@@ -257,7 +259,7 @@ fn unexpected() -> Error {
     failed("a node sent an unexpected reply")
 }
 
-impl Node {
+impl LocalHistoryNode {
     fn database(&self) -> Result<Arc<Database>> {
         let mut database = self.database.lock();
         if let Some(open) = &*database {
@@ -271,7 +273,7 @@ impl Node {
     }
 
     /// The members that store rows, by priority.
-    fn stores(&self) -> Vec<Member> {
+    fn stores(&self) -> Vec<ClusterMember> {
         let mut members = self.cluster.members();
         let progress = self.progress.lock();
         members.retain(|member| member.has_history && !progress.switched_off.contains(&member.id));
@@ -292,14 +294,14 @@ impl Node {
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
     /// others are down, so that the last node's rows can still be searched.
     fn write(&self, request: &Request, needs_holders: bool) -> Result<()> {
-        self.write_by(|member| self.ask(member, request, REQUEST_TIMEOUT), needs_holders)
+        self.write_by(|member| self.ask(member, request, PEER_REQUEST_TIMEOUT), needs_holders)
     }
 
-    fn write_by(&self, deliver: impl Fn(u64) -> Result<Reply>, needs_holders: bool) -> Result<()> {
+    fn write_by(&self, deliver: impl Fn(u64) -> Result<PeerReply>, needs_holders: bool) -> Result<()> {
         let (mut copies, mut failure) = (0, None);
         for member in self.stores().into_iter().filter(|member| !member.is_down) {
             match deliver(member.id) {
-                Ok(Reply::Off) => {}
+                Ok(PeerReply::Off) => {}
                 Ok(_) => copies += 1,
                 Err(error) if needs_holders => return Err(error),
                 Err(error) => failure = Some(error),
@@ -312,7 +314,7 @@ impl Node {
     }
 
     /// Like [`Self::ask_holders`], but waits for them during this node's first seconds.
-    fn query(&self, request: &Request, timeout: Duration) -> Result<Reply> {
+    fn query(&self, request: &Request, timeout: Duration) -> Result<PeerReply> {
         loop {
             let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
             match self.ask_holders(request, timeout) {
@@ -325,14 +327,14 @@ impl Node {
     }
 
     /// Sends a query to the first holder that answers it, which is this node if possible.
-    fn ask_holders(&self, request: &Request, timeout: Duration) -> Result<Reply> {
+    fn ask_holders(&self, request: &Request, timeout: Duration) -> Result<PeerReply> {
         let (mut holders, me) = (self.stores(), self.cluster.me());
         holders.truncate(REPLICATION_FACTOR);
         holders.sort_by_key(|holder| holder.id != me);
         let mut reason = "its nodes are down".to_owned();
         for holder in holders.iter().filter(|holder| !holder.is_down) {
             match self.ask(holder.id, request, timeout) {
-                Ok(Reply::Off) => {}
+                Ok(PeerReply::Off) => {}
                 Err(Error::Unavailable(why)) => reason = why,
                 answered => return answered,
             }
@@ -340,7 +342,7 @@ impl Node {
         Err(Error::Unavailable(format!("the CDR history is not available: {reason}")))
     }
 
-    fn ask(&self, node: u64, request: &Request, timeout: Duration) -> Result<Reply> {
+    fn ask(&self, node: u64, request: &Request, timeout: Duration) -> Result<PeerReply> {
         if node == self.cluster.me() {
             return self.handle(request);
         }
@@ -349,23 +351,23 @@ impl Node {
                 .map_err(Error::Unavailable)?
         } else {
             let reply = self.cluster.ask(node, request.clone().into_wire(), timeout).map_err(Error::Unavailable)?;
-            Reply::from_wire(reply).ok_or_else(unexpected)?
+            PeerReply::from_wire(reply).ok_or_else(unexpected)?
         };
         let switched_off = &mut self.progress.lock().switched_off;
-        if matches!(reply, Reply::Off) {
+        if matches!(reply, PeerReply::Off) {
             switched_off.insert(node);
         } else {
             switched_off.remove(&node);
         }
-        if let Reply::Invalid(why) = reply {
+        if let PeerReply::Invalid(why) = reply {
             return Err(Error::Invalid(why));
         }
-        if let Reply::Unavailable(why) = reply { Err(Error::Unavailable(why)) } else { Ok(reply) }
+        if let PeerReply::Unavailable(why) = reply { Err(Error::Unavailable(why)) } else { Ok(reply) }
     }
 
-    fn handle(&self, request: &Request) -> Result<Reply> {
+    fn handle(&self, request: &Request) -> Result<PeerReply> {
         if !self.options.is_on {
-            return Ok(Reply::Off);
+            return Ok(PeerReply::Off);
         }
         let database = self.database()?;
         let ready = || {
@@ -374,31 +376,31 @@ impl Node {
             progress.is_ready.then_some(progress.complete_until).ok_or_else(behind)
         };
         Ok(match request {
-            Request::Status => Reply::Status(self.status(&database)),
-            Request::Append(rows) => self.append(&database, &rows.decode()?).map(|()| Reply::Done)?,
+            Request::Status => PeerReply::Status(self.status(&database)),
+            Request::Append(rows) => self.append(&database, &rows.decode()?).map(|()| PeerReply::Done)?,
             Request::Read(DayCopy { day, copy, rows }) => {
                 let (rows, next) = database.rows_from(*day, *copy, *rows)?;
-                Reply::Rows(EncodedRows::new(&rows), next)
+                PeerReply::Rows(EncodedRows::new(&rows), next)
             }
             Request::HasCopied(days) => {
                 let has = |it: &DayCopy| database.copied(it.day, it.copy).is_ok_and(|rows| rows >= it.rows);
-                Reply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
+                PeerReply::HasCopied(days.iter().filter(|it| it.day >= self.first_day()).all(has))
             }
             Request::CountCopied(days) => {
                 let copied = days.iter().map(|it| Ok(database.copied(it.day, it.copy)?.min(it.rows)));
-                Reply::Copied(copied.sum::<Result<u64>>()?)
+                PeerReply::Copied(copied.sum::<Result<u64>>()?)
             }
-            Request::Calls(calls) => Reply::Page(EncodedRows::new(&database.rows_of_calls(calls)?), None),
-            Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
+            Request::Calls(calls) => PeerReply::Page(EncodedRows::new(&database.rows_of_calls(calls)?), None),
+            Request::Erasures => PeerReply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
-                database.erase(*erasure, self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
+                database.erase(*erasure, self.cluster.now(), self.first_day()).map(|()| PeerReply::Done)?
             }
             Request::Search(search) => {
                 let Page { rows, next } = ready().and_then(|_| database.search(search))?;
-                Reply::Page(EncodedRows::new(&rows), next)
+                PeerReply::Page(EncodedRows::new(&rows), next)
             }
-            Request::Totals(query) => Reply::Totals(ready().and_then(|_| database.totals(query))?),
-            Request::CompleteUntil => Reply::CompleteUntil(ready()?),
+            Request::Totals(query) => PeerReply::Totals(ready().and_then(|_| database.totals(query))?),
+            Request::CompleteUntil => PeerReply::CompleteUntil(ready()?),
         })
     }
 
@@ -409,11 +411,11 @@ impl Node {
         database.append(rows).inspect_err(|_| *self.database.lock() = None)
     }
 
-    fn status(&self, database: &Database) -> Status {
+    fn status(&self, database: &Database) -> NodeHistoryStatus {
         // The times are read before the days, so that the days cover them.
         let mut status = {
             let progress = self.progress.lock();
-            Status {
+            NodeHistoryStatus {
                 delivered_until: progress.own_delivered,
                 complete_until: progress.complete_until,
                 days: Vec::new(),

@@ -2,7 +2,7 @@
 
 use crate::day::day_of;
 use crate::error::{Result, failed};
-use crate::term::{self, Term};
+use crate::term::{self, IndexTerm};
 use cdr::{Cdr, Column, digits};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -10,26 +10,26 @@ use std::sync::Arc;
 
 /// A request to erase a number from the calls that started before a time. It holds only hashes of the number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Erasure {
-    pub(crate) term: Term,
+pub struct NumberErasure {
+    pub(crate) term: IndexTerm,
     digits: usize,
     hash: u64,
     pub(crate) until: Wall,
 }
 
-proto::convert!(Erasure, Erasure);
+proto::convert!(NumberErasure, Erasure);
 
-impl Erasure {
+impl NumberErasure {
     pub(crate) fn new(number: &str, until: Wall) -> Result<Self> {
         let digits = cdr::digits_to_erase(number)?;
-        let term = Term::number(&digits).ok_or_else(|| failed("the number has no index term"))?;
+        let term = IndexTerm::number(&digits).ok_or_else(|| failed("the number has no index term"))?;
         Ok(Self { term, digits: digits.len(), hash: hash(&digits), until })
     }
 
     /// Erases every number from the calls that started before `until`, and so replaces all erasures up to then. It
     /// sorts first. Releases before protocol 16 match no number with it.
     pub(crate) const fn of_all(until: Wall) -> Self {
-        Self { term: Term { bucket: 0, tag: [0; 2] }, digits: 0, hash: 0, until }
+        Self { term: IndexTerm { bucket: 0, tag: [0; 2] }, digits: 0, hash: 0, until }
     }
 
     pub(crate) const fn is_of_all(&self) -> bool {
@@ -46,7 +46,7 @@ impl Erasure {
         digits.len().checked_sub(self.digits).is_some_and(|start| hash(&digits[start..]) == self.hash)
     }
 
-    /// A summand of [`Erasures::checksum`].
+    /// A summand of [`NumberErasures::checksum`].
     const fn checksum(&self) -> u64 {
         self.hash.wrapping_mul(self.until.0 | 1)
     }
@@ -59,42 +59,43 @@ fn hash(digits: &str) -> u64 {
 
 /// A set of erasures, without those that another implies. Nodes that merge their sets in any order get the same one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Erasures {
-    sorted: Vec<Erasure>,
-    /// The time of [`Erasure::of_all`]; 0 without one.
+pub(crate) struct NumberErasures {
+    sorted: Vec<NumberErasure>,
+    /// The time of [`NumberErasure::of_all`]; 0 without one.
     horizon: Wall,
     checksum: u64,
 }
 
-impl FromIterator<Erasure> for Erasures {
-    fn from_iter<I: IntoIterator<Item = Erasure>>(erasures: I) -> Self {
+impl FromIterator<NumberErasure> for NumberErasures {
+    fn from_iter<I: IntoIterator<Item = NumberErasure>>(erasures: I) -> Self {
         let mut all = Vec::from_iter(erasures);
         let horizon = all.iter().filter(|it| it.is_of_all()).map(|it| it.until).max().unwrap_or_default();
         all.retain(|it| it.is_of_all() || it.until > horizon);
         all.sort();
-        let sorted: Vec<_> = all.chunk_by(Erasure::has_number_of).filter_map(|same| same.last().copied()).collect();
+        let sorted: Vec<_> =
+            all.chunk_by(NumberErasure::has_number_of).filter_map(|same| same.last().copied()).collect();
         let checksum = sorted.iter().fold(horizon.0, |sum, erasure| sum.wrapping_add(erasure.checksum()));
         Self { sorted, horizon, checksum }
     }
 }
 
-impl Erasures {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Erasure> {
+impl NumberErasures {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = NumberErasure> {
         self.sorted.iter().copied()
     }
 
-    fn with_term(&self, term: Term) -> impl Iterator<Item = &Erasure> {
+    fn with_term(&self, term: IndexTerm) -> impl Iterator<Item = &NumberErasure> {
         self.sorted[self.sorted.partition_point(|it| it.term < term)..].iter().take_while(move |it| it.term == term)
     }
 
     /// Whether the set has this erasure, or one that implies it.
-    pub(crate) fn contains(&self, erasure: &Erasure) -> bool {
+    pub(crate) fn contains(&self, erasure: &NumberErasure) -> bool {
         erasure.until <= self.horizon
             || self.with_term(erasure.term).any(|it| it.has_number_of(erasure) && it.until >= erasure.until)
     }
 
     /// The times of the erasures of all other numbers.
-    pub(crate) fn times_except(&self, erasure: &Erasure) -> Vec<Wall> {
+    pub(crate) fn times_except(&self, erasure: &NumberErasure) -> Vec<Wall> {
         self.iter().filter(|it| !it.is_of_all() && !it.has_number_of(erasure)).map(|it| it.until).collect()
     }
 
@@ -112,7 +113,7 @@ impl Erasures {
     }
 
     fn covers(&self, number: &str, started: impl Fn() -> Wall) -> bool {
-        let Some(term) = Term::number(number) else { return false };
+        let Some(term) = IndexTerm::number(number) else { return false };
         self.horizon > Wall(0) && started() < self.horizon
             || self.with_term(term).any(|it| it.matches(number) && started() < it.until)
     }
@@ -120,13 +121,13 @@ impl Erasures {
 
 /// The history's erasures and retention, for data that is served from elsewhere: CSV files, events and SIP traces.
 #[derive(Clone, Debug, Default)]
-pub struct Redaction {
-    pub(crate) erasures: Arc<Erasures>,
+pub struct RedactionRules {
+    pub(crate) erasures: Arc<NumberErasures>,
     pub(crate) first_day: u64,
     pub(crate) first_unmasked_day: u64,
 }
 
-impl Redaction {
+impl RedactionRules {
     /// The row without the numbers that the history no longer has; `None` if it has them all.
     #[must_use]
     pub fn apply(&self, row: &Cdr) -> Option<Cdr> {
@@ -160,7 +161,7 @@ impl Redaction {
     #[must_use]
     pub fn is_mentioned(&self, text: &str, started: Wall) -> bool {
         let mut numbers =
-            text.split(|sign: char| !sign.is_ascii_digit()).filter(|it| it.len() >= cdr::MIN_SUFFIX_DIGITS);
+            text.split(|sign: char| !sign.is_ascii_digit()).filter(|it| it.len() >= cdr::MIN_NUMBER_SUFFIX_DIGITS);
         self.has_erasures() && numbers.any(|number| self.erasures.covers(number, || started))
     }
 }

@@ -1,31 +1,38 @@
 //! Finds one page of rows, reading segments in the order of the search until no later one can change the page.
 
-use crate::day::{Day, Segment};
+use crate::day::{DaySnapshot, SegmentInfo};
 use crate::error::Result;
-use crate::privacy::Erasures;
-use crate::term::{ExactValue, Term};
-use cdr::{Cdr, Order, Page, Position, Search};
+use crate::privacy::NumberErasures;
+use crate::term::{ExactMatchValue, IndexTerm};
+use cdr::{Cdr, Page, Search, SortOrder, SortPosition};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// A search in progress.
-pub(crate) struct Finder<'s> {
+pub(crate) struct PageSearcher<'s> {
     search: &'s Search,
     /// The erasures, which the stored rows may not reflect yet.
-    erasures: &'s Erasures,
-    terms: Vec<Term>,
+    erasures: &'s NumberErasures,
+    terms: Vec<IndexTerm>,
     /// The first matching rows so far, with one more than the limit.
-    found: BTreeMap<Position, Cdr>,
+    found: BTreeMap<SortPosition, Cdr>,
     /// How many more blocks may be read.
     budget: usize,
     /// Where the search was cut short. All matching rows before this position are found.
-    cut: Option<Position>,
+    cut: Option<SortPosition>,
 }
 
-impl<'s> Finder<'s> {
-    pub(crate) fn new(search: &'s Search, erasures: &'s Erasures, budget: usize) -> Self {
-        Self { search, erasures, terms: Term::of_filter(&search.filter), found: BTreeMap::new(), budget, cut: None }
+impl<'s> PageSearcher<'s> {
+    pub(crate) fn new(search: &'s Search, erasures: &'s NumberErasures, budget: usize) -> Self {
+        Self {
+            search,
+            erasures,
+            terms: IndexTerm::of_filter(&search.filter),
+            found: BTreeMap::new(),
+            budget,
+            cut: None,
+        }
     }
 
     /// The end times that matching rows can have.
@@ -35,13 +42,13 @@ impl<'s> Finder<'s> {
         let last = Wall(filter.until.map_or(u64::MAX, |until| until.0.saturating_sub(1)));
         match (after, order) {
             (None, _) => first..=last,
-            (Some(after), Order::Newest) => first..=last.min(after.ended),
-            (Some(after), Order::Oldest) => first.max(after.ended)..=last,
+            (Some(after), SortOrder::Newest) => first..=last.min(after.ended),
+            (Some(after), SortOrder::Oldest) => first.max(after.ended)..=last,
         }
     }
 
     /// Searches the next day. Returns whether further days must be searched.
-    pub(crate) fn search(&mut self, day: &Day<'_>) -> Result<bool> {
+    pub(crate) fn search(&mut self, day: &DaySnapshot<'_>) -> Result<bool> {
         day.tail(|row| {
             self.offer(row);
             Ok(())
@@ -49,10 +56,10 @@ impl<'s> Finder<'s> {
         let (times, mut segments) = (self.times(), day.candidates(&self.terms)?);
         segments.retain(|(segment, _)| segment.earliest <= *times.end() && *times.start() <= segment.latest);
         segments.sort_by_key(|(segment, _)| self.start(segment));
-        if self.search.order == Order::Newest {
+        if self.search.order == SortOrder::Newest {
             segments.reverse();
         }
-        let needed: Vec<_> = ExactValue::of_filter(&self.search.filter).map(ExactValue::needed).collect();
+        let needed: Vec<_> = ExactMatchValue::of_filter(&self.search.filter).map(ExactMatchValue::needed).collect();
         for (segment, blocks) in segments {
             let start = self.start(&segment);
             if self.is_full() && self.found.keys().all(|position| self.precedes(position, &start)) {
@@ -73,7 +80,7 @@ impl<'s> Finder<'s> {
     pub(crate) fn finish(mut self) -> Page {
         let mut found: Vec<_> = std::mem::take(&mut self.found).into_iter().collect();
         found.retain(|(position, _)| self.cut.as_ref().is_none_or(|cut| self.precedes(position, cut)));
-        if self.search.order == Order::Newest {
+        if self.search.order == SortOrder::Newest {
             found.reverse();
         }
         let has_more = found.len() > self.search.limit;
@@ -83,18 +90,18 @@ impl<'s> Finder<'s> {
     }
 
     /// A position that precedes all rows of a segment.
-    fn start(&self, segment: &Segment) -> Position {
+    fn start(&self, segment: &SegmentInfo) -> SortPosition {
         let ended = match self.search.order {
-            Order::Newest => Wall(segment.latest.0 + 1),
-            Order::Oldest => segment.earliest,
+            SortOrder::Newest => Wall(segment.latest.0 + 1),
+            SortOrder::Oldest => segment.earliest,
         };
-        Position { ended, id: String::new() }
+        SortPosition { ended, id: String::new() }
     }
 
-    fn precedes(&self, one: &Position, other: &Position) -> bool {
+    fn precedes(&self, one: &SortPosition, other: &SortPosition) -> bool {
         match self.search.order {
-            Order::Newest => one > other,
-            Order::Oldest => one < other,
+            SortOrder::Newest => one > other,
+            SortOrder::Oldest => one < other,
         }
     }
 
@@ -107,14 +114,14 @@ impl<'s> Finder<'s> {
         if !self.search.filter.matches(&row) {
             return;
         }
-        let position = Position::of(&row);
+        let position = SortPosition::of(&row);
         if self.search.after.as_ref().is_none_or(|after| self.precedes(after, &position)) {
             self.found.insert(position, row);
         }
         if self.found.len() > self.search.limit.saturating_add(1) {
             match self.search.order {
-                Order::Newest => self.found.pop_first(),
-                Order::Oldest => self.found.pop_last(),
+                SortOrder::Newest => self.found.pop_first(),
+                SortOrder::Oldest => self.found.pop_last(),
             };
         }
     }

@@ -4,7 +4,7 @@ mod cluster;
 mod database;
 mod figures;
 
-use cdr::{Amount, Cdr, Column, Order, Page, Search};
+use cdr::{Amount, Cdr, Column, Page, Search, SortOrder};
 use primitives::clock::Wall;
 
 /// 2026-03-01T00:00:00Z.
@@ -107,7 +107,7 @@ fn all_pages(mut search: Search, find: impl Fn(&Search) -> Page) -> Vec<Cdr> {
 }
 
 fn everything() -> Search {
-    Search { order: Order::Oldest, limit: 100_000, ..Search::default() }
+    Search { order: SortOrder::Oldest, limit: 100_000, ..Search::default() }
 }
 
 fn after_hours(hours: u64) -> Wall {

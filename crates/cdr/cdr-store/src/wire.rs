@@ -2,13 +2,13 @@
 
 use crate::block;
 use crate::error::Result;
-use crate::privacy::Erasure;
+use crate::privacy::NumberErasure;
 use bytes::Bytes;
-use cdr::{Cdr, Position, Search, Totals, TotalsQuery};
+use cdr::{Cdr, Search, SortPosition, Totals, TotalsQuery};
 use primitives::clock::Wall;
 use proto::access_history_reply::Outcome;
 use proto::access_history_request::Operation;
-use proto::{AccessHistoryReply, AccessHistoryRequest, CdrPage, Convert, DayCopies, DayRows, Empty, Erasures};
+use proto::{AccessHistoryReply, AccessHistoryRequest, CdrPage, DayCopies, DayRows, Empty, Erasures, WireConvert};
 use serde::{Deserialize, Serialize};
 
 /// Encoded rows.
@@ -35,7 +35,7 @@ pub(crate) struct DayCopy {
 
 /// A copy of a day had this many rows, none of which ended after `latest`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Tally {
+pub(crate) struct DayCopyRowTally {
     pub(crate) copy: u64,
     pub(crate) rows: u64,
     pub(crate) latest: Wall,
@@ -43,7 +43,7 @@ pub(crate) struct Tally {
 
 /// What a node has stored and delivered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Status {
+pub(crate) struct NodeHistoryStatus {
     /// The time before which the node has delivered all of its own rows.
     pub(crate) delivered_until: Wall,
     /// The time before which the node's database has the rows of all nodes.
@@ -59,7 +59,7 @@ pub(crate) struct Status {
     pub(crate) incomplete_days: Vec<u64>,
     /// The last known state of each copy of the recent and the incomplete days.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) tallies: Vec<Tally>,
+    pub(crate) tallies: Vec<DayCopyRowTally>,
     /// Since when the history has received every node's rows; 0 unless the node is a holder.
     #[serde(skip)]
     pub(crate) kept_since: Wall,
@@ -67,7 +67,7 @@ pub(crate) struct Status {
 
 /// The IDs of calls whose rows ended from `first` to `last`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct CallIds {
+pub(crate) struct CallIdsInTimeRange {
     pub(crate) ids: Vec<String>,
     pub(crate) first: Wall,
     pub(crate) last: Wall,
@@ -86,24 +86,24 @@ pub(crate) enum Request {
     /// How many of these rows the node has copied.
     CountCopied(Vec<DayCopy>),
     Erasures,
-    Erase(Erasure),
+    Erase(NumberErasure),
     Search(Box<Search>),
     Totals(TotalsQuery),
     CompleteUntil,
-    Calls(CallIds),
+    Calls(CallIdsInTimeRange),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Reply {
-    Status(Status),
+pub(crate) enum PeerReply {
+    Status(NodeHistoryStatus),
     Done,
     /// Rows of a day, and the number after them.
     Rows(EncodedRows, u64),
     HasCopied(bool),
     Copied(u64),
-    Erasures(Vec<Erasure>),
-    Page(EncodedRows, Option<Position>),
+    Erasures(Vec<NumberErasure>),
+    Page(EncodedRows, Option<SortPosition>),
     Totals(Totals),
     CompleteUntil(Wall),
     /// The history is switched off on the node.
@@ -112,12 +112,12 @@ pub(crate) enum Reply {
     Unavailable(String),
 }
 
-proto::convert!(CallIds, HistoryCalls);
+proto::convert!(CallIdsInTimeRange, HistoryCalls);
 proto::convert!(DayCopy, DayCopy);
-proto::convert!(Tally, DayTally);
-proto::convert!(Status, HistoryStatus);
+proto::convert!(DayCopyRowTally, DayTally);
+proto::convert!(NodeHistoryStatus, HistoryStatus);
 
-impl Convert<AccessHistoryRequest> for Request {
+impl WireConvert<AccessHistoryRequest> for Request {
     fn into_wire(self) -> AccessHistoryRequest {
         let operation = match self {
             Self::Status => Operation::Status(Empty {}),
@@ -139,20 +139,20 @@ impl Convert<AccessHistoryRequest> for Request {
         Some(match wire.operation? {
             Operation::Status(_) => Self::Status,
             Operation::Append(rows) => Self::Append(EncodedRows(rows)),
-            Operation::Read(day) => Self::Read(Convert::from_wire(day)?),
-            Operation::HasCopied(DayCopies { days }) => Self::HasCopied(Convert::from_wire(days)?),
-            Operation::CountCopied(DayCopies { days }) => Self::CountCopied(Convert::from_wire(days)?),
-            Operation::Calls(calls) => Self::Calls(Convert::from_wire(calls)?),
+            Operation::Read(day) => Self::Read(WireConvert::from_wire(day)?),
+            Operation::HasCopied(DayCopies { days }) => Self::HasCopied(WireConvert::from_wire(days)?),
+            Operation::CountCopied(DayCopies { days }) => Self::CountCopied(WireConvert::from_wire(days)?),
+            Operation::Calls(calls) => Self::Calls(WireConvert::from_wire(calls)?),
             Operation::Erasures(_) => Self::Erasures,
-            Operation::Erase(erasure) => Self::Erase(Convert::from_wire(erasure)?),
-            Operation::Search(search) => Self::Search(Convert::from_wire(search)?),
-            Operation::Totals(query) => Self::Totals(Convert::from_wire(query)?),
+            Operation::Erase(erasure) => Self::Erase(WireConvert::from_wire(erasure)?),
+            Operation::Search(search) => Self::Search(WireConvert::from_wire(search)?),
+            Operation::Totals(query) => Self::Totals(WireConvert::from_wire(query)?),
             Operation::CompleteUntil(_) => Self::CompleteUntil,
         })
     }
 }
 
-impl Convert<AccessHistoryReply> for Reply {
+impl WireConvert<AccessHistoryReply> for PeerReply {
     fn into_wire(self) -> AccessHistoryReply {
         let outcome = match self {
             Self::Status(status) => Outcome::Status(status.into_wire()),
@@ -173,14 +173,14 @@ impl Convert<AccessHistoryReply> for Reply {
 
     fn from_wire(wire: AccessHistoryReply) -> Option<Self> {
         Some(match wire.outcome? {
-            Outcome::Status(status) => Self::Status(Convert::from_wire(status)?),
+            Outcome::Status(status) => Self::Status(WireConvert::from_wire(status)?),
             Outcome::Done(_) => Self::Done,
             Outcome::Rows(DayRows { rows, next }) => Self::Rows(EncodedRows(rows), next),
             Outcome::Copied(rows) => Self::Copied(rows),
             Outcome::HasCopied(has) => Self::HasCopied(has),
-            Outcome::Erasures(Erasures { erasures }) => Self::Erasures(Convert::from_wire(erasures)?),
-            Outcome::Page(CdrPage { rows, next }) => Self::Page(EncodedRows(rows), Convert::from_wire(next)?),
-            Outcome::Totals(totals) => Self::Totals(Convert::from_wire(totals)?),
+            Outcome::Erasures(Erasures { erasures }) => Self::Erasures(WireConvert::from_wire(erasures)?),
+            Outcome::Page(CdrPage { rows, next }) => Self::Page(EncodedRows(rows), WireConvert::from_wire(next)?),
+            Outcome::Totals(totals) => Self::Totals(WireConvert::from_wire(totals)?),
             Outcome::CompleteUntil(ms) => Self::CompleteUntil(Wall(ms)),
             Outcome::Off(_) => Self::Off,
             Outcome::Invalid(why) => Self::Invalid(why),

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
-const DECIMALS: usize = 6;
-const MICROS_PER_UNIT: u64 = 1_000_000;
+const AMOUNT_DECIMAL_PLACES: usize = 6;
+const MICROS_PER_CURRENCY_UNIT: u64 = 1_000_000;
 
 /// An amount in millionths of a currency unit, which is the precision of a CDR. Arithmetic saturates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ impl Amount {
     #[must_use]
     pub fn of(value: Decimal) -> Self {
         let millionths = value
-            .saturating_mul(MICROS_PER_UNIT.into())
+            .saturating_mul(MICROS_PER_CURRENCY_UNIT.into())
             .round_dp_with_strategy(0, RoundingStrategy::MidpointAwayFromZero);
         Self(millionths.try_into().unwrap_or(if value.is_sign_negative() { i64::MIN } else { i64::MAX }))
     }
@@ -33,11 +33,13 @@ impl Amount {
     pub fn parse(text: &str) -> Option<Self> {
         let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        if whole.is_empty() || fraction.len() > DECIMALS {
+        if whole.is_empty() || fraction.len() > AMOUNT_DECIMAL_PLACES {
             return None;
         }
-        let mut digits =
-            whole.chars().chain(fraction.chars()).chain(std::iter::repeat_n('0', DECIMALS - fraction.len()));
+        let mut digits = whole
+            .chars()
+            .chain(fraction.chars())
+            .chain(std::iter::repeat_n('0', AMOUNT_DECIMAL_PLACES - fraction.len()));
         let append = |sum: i64, digit: char| sum.checked_mul(10)?.checked_add(digit.to_digit(10)?.into());
         digits.try_fold(0, append).map(|millionths| Self(sign * millionths))
     }
@@ -46,7 +48,7 @@ impl Amount {
 impl fmt::Display for Amount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (sign, size) = (if self.0 < 0 { "-" } else { "" }, self.0.unsigned_abs());
-        write!(f, "{sign}{}.{:06}", size / MICROS_PER_UNIT, size % MICROS_PER_UNIT)
+        write!(f, "{sign}{}.{:06}", size / MICROS_PER_CURRENCY_UNIT, size % MICROS_PER_CURRENCY_UNIT)
     }
 }
 

@@ -6,17 +6,17 @@ use serde::{Deserialize, Serialize};
 
 /// The audio measurements of a row's two legs.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct AudioLegs {
+pub struct CallAudioStats {
     /// Between the caller and the switch.
-    pub caller: AudioLeg,
+    pub caller: LegAudioStats,
     /// Between the callee and the switch.
-    pub callee: AudioLeg,
+    pub callee: LegAudioStats,
 }
 
 /// The audio measurements between one party and the switch.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct AudioLeg {
+pub struct LegAudioStats {
     /// Packets received from the party.
     pub packets: u64,
     /// Packets from the party that were lost.
@@ -43,7 +43,7 @@ pub struct AudioLeg {
     pub dscp: Option<u8>,
 }
 
-impl AudioLeg {
+impl LegAudioStats {
     /// The loss on the way from the party.
     #[must_use]
     pub fn loss_percent(&self) -> f64 {
@@ -55,7 +55,7 @@ impl Cdr {
     /// The measurements per leg. A row has them if the switch itself was a party, or if packets arrived and the audio
     /// had a fault.
     #[must_use]
-    pub fn audio_legs(&self) -> Option<AudioLegs> {
+    pub fn audio_legs(&self) -> Option<CallAudioStats> {
         serde_json::from_str(self.get(Column::AudioLegs)).ok()
     }
 }

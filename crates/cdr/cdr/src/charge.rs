@@ -38,16 +38,16 @@ pub struct Charge {
     /// Whether the charge is in the sell or buy columns, and not in `other_charges`.
     pub is_main: bool,
     /// `None` before data format 10.
-    pub terms: Option<Terms>,
+    pub terms: Option<ChargeTerms>,
 }
 
 /// The facts of a charge that have no column. A plain call has only defaults, which are not stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Terms {
+pub struct ChargeTerms {
     /// What was posted, if the account's currency is not the deck's.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub posted: Option<Conversion>,
+    pub posted: Option<CurrencyConversion>,
     /// The bundle that covers the number, whether or not it had minutes left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bundle: Option<String>,
@@ -82,7 +82,7 @@ pub struct Terms {
 
 /// A charge in its account's currency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Conversion {
+pub struct CurrencyConversion {
     /// The amount that the ledger has posted.
     pub amount: Decimal,
     /// The account's currency.
@@ -98,7 +98,7 @@ impl Charge {
         self.role.pays()
     }
 
-    fn conversion(&self) -> Option<&Conversion> {
+    fn conversion(&self) -> Option<&CurrencyConversion> {
         self.terms.as_ref()?.posted.as_ref()
     }
 
@@ -115,13 +115,13 @@ impl Charge {
         self.conversion().map(|it| it.exchange_rate)
     }
 
-    /// See [`Terms::bundle`].
+    /// See [`ChargeTerms::bundle`].
     #[must_use]
     pub fn bundle(&self) -> Option<&str> {
         self.terms.as_ref()?.bundle.as_deref()
     }
 
-    /// See [`Terms::jurisdiction`].
+    /// See [`ChargeTerms::jurisdiction`].
     #[must_use]
     pub fn jurisdiction(&self) -> Option<Jurisdiction> {
         self.terms.as_ref()?.jurisdiction
@@ -150,7 +150,7 @@ struct OtherCharge {
     billed_seconds: u64,
     amount: String,
     currency: String,
-    terms: Option<Terms>,
+    terms: Option<ChargeTerms>,
 }
 
 impl OtherCharge {
@@ -215,7 +215,7 @@ impl Cdr {
             currency: self.first_of(if role.pays() { C::Currency } else { C::BuyCurrency }, C::Currency).to_owned(),
             is_main: true,
             terms: match side(C::SellTerms, C::BuyTerms) {
-                "" => (!deck.is_empty()).then(Terms::default),
+                "" => (!deck.is_empty()).then(ChargeTerms::default),
                 json => serde_json::from_str(json).ok(),
             },
         })

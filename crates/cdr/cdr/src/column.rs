@@ -37,8 +37,8 @@ macro_rules! columns {
             /// The column's description in Markdown, with links relative to `docs/reference/records.md`.
             #[must_use]
             pub fn meaning(self) -> &'static str {
-                const COMMENTS: [&str; COLUMN_COUNT] = [$(concat!($($doc),+)),*];
-                COMMENTS[self as usize].trim_matches([' ', '.'])
+                const COLUMN_DESCRIPTIONS: [&str; COLUMN_COUNT] = [$(concat!($($doc),+)),*];
+                COLUMN_DESCRIPTIONS[self as usize].trim_matches([' ', '.'])
             }
 
             /// The type of the column's values.

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 
 /// A call and all that were linked to it, directly or through others.
 #[derive(Debug)]
-pub struct Conversation {
+pub struct LinkedCallGroup {
     /// Their IDs. A call in progress is included, but its own parties and links are unknown until it has a CDR.
     pub calls: BTreeSet<String>,
     /// Whether the number of a party of any of them has been erased.
     pub has_erased_party: bool,
 }
 
-impl Conversation {
+impl LinkedCallGroup {
     /// Follows the links from a call.
     ///
     /// # Errors
@@ -51,7 +51,7 @@ pub fn erased_recordings(store: &dyn Store, since: Wall) -> Result<BTreeSet<Stri
                 links(row).next().is_some() || (!row.is_final() && !row.get(Column::Answered).is_empty());
             if row.has_erased_party() && !followed.contains(call) {
                 if may_be_linked {
-                    followed.extend(Conversation::of(store, call)?.calls);
+                    followed.extend(LinkedCallGroup::of(store, call)?.calls);
                 } else if !row.get(Column::Recording).is_empty() {
                     calls.insert(call.to_owned());
                 }
@@ -93,6 +93,6 @@ mod tests {
         let mut store = MemoryStore::default();
         store.write(&rows).unwrap();
         assert_eq!(Vec::from_iter(erased_recordings(&store, Wall(0)).unwrap()), ["a", "b", "c", "f", "g", "h", "live"]);
-        assert_eq!(["c", "e"].map(|call| Conversation::of(&store, call).unwrap().has_erased_party), [true, false]);
+        assert_eq!(["c", "e"].map(|call| LinkedCallGroup::of(&store, call).unwrap().has_erased_party), [true, false]);
     }
 }

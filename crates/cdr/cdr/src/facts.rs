@@ -11,11 +11,11 @@ use std::ops::AddAssign;
 
 /// The Q.850 causes of unanswered attempts for which the network did its job (ITU-T E.425): the called party was busy,
 /// did not answer or rejected the call, the number was wrong, or the caller gave up.
-const EFFECTIVE_CAUSES: [u64; 11] = [1, 16, 17, 18, 19, 20, 21, 22, 27, 28, 31];
-/// The cause "call rejected", which RFC 3398 also gives to the responses in [`NETWORK_REFUSALS`].
-const CALL_REJECTED: u64 = 21;
+const NETWORK_EFFECTIVE_Q850_CAUSES: [u64; 11] = [1, 16, 17, 18, 19, 20, 21, 22, 27, 28, 31];
+/// The cause "call rejected", which RFC 3398 also gives to the responses in [`NETWORK_REFUSAL_SIP_CODES`].
+const Q850_CALL_REJECTED: u64 = 21;
 /// The SIP status codes with which a network, and not the called party, rejects a call.
-const NETWORK_REFUSALS: [u64; 4] = [401, 402, 403, 407];
+const NETWORK_REFUSAL_SIP_CODES: [u64; 4] = [401, 402, 403, 407];
 
 /// The values by which facts are filtered and grouped. An unknown or ungrouped value is empty.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -119,14 +119,14 @@ impl Measures {
 
 /// A contribution to the totals, in one currency.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Fact {
+pub struct TotalsContribution {
     /// The group that it belongs to.
     pub key: GroupKey,
     /// What it adds.
     pub measures: Measures,
 }
 
-impl Fact {
+impl TotalsContribution {
     /// The facts of a row. The first has the traffic, and the others only amounts. Those that count a charge are in the
     /// order of the paid ones among [`Cdr::charges`].
     #[must_use]
@@ -193,9 +193,10 @@ fn money(charge: &Charge) -> Measures {
 /// Whether an unanswered attempt failed because of the caller or the called party, and not because of a network.
 fn is_user_failure(row: &Cdr) -> bool {
     let is_network_refusal = row.get(Column::EndedBy) == "switch"
-        || row.integer(Column::SipCode).is_some_and(|code| NETWORK_REFUSALS.contains(&code));
-    row.integer(Column::Q850)
-        .is_some_and(|cause| EFFECTIVE_CAUSES.contains(&cause) && !(cause == CALL_REJECTED && is_network_refusal))
+        || row.integer(Column::SipCode).is_some_and(|code| NETWORK_REFUSAL_SIP_CODES.contains(&code));
+    row.integer(Column::Q850).is_some_and(|cause| {
+        NETWORK_EFFECTIVE_Q850_CAUSES.contains(&cause) && !(cause == Q850_CALL_REJECTED && is_network_refusal)
+    })
 }
 
 fn traffic(row: &Cdr) -> Measures {
@@ -239,8 +240,8 @@ mod tests {
     use super::*;
     use Column::*;
 
-    fn facts(values: &[(Column, &str)]) -> Vec<Fact> {
-        Fact::of(&Cdr::default().with(&[(Final, "true"), (Payer, "acme")]).with(values))
+    fn facts(values: &[(Column, &str)]) -> Vec<TotalsContribution> {
+        TotalsContribution::of(&Cdr::default().with(&[(Final, "true"), (Payer, "acme")]).with(values))
     }
 
     #[test]
@@ -268,7 +269,7 @@ mod tests {
         assert_eq!((measures.pdd_ms, measures.attempt_pdd_ms, measures.pdd_count), (5_500, 1_500, 1));
     }
 
-    fn amounts(facts: &[Fact]) -> Vec<(&str, &str, [i64; 3])> {
+    fn amounts(facts: &[TotalsContribution]) -> Vec<(&str, &str, [i64; 3])> {
         let sums = |it: &Measures| [it.revenue.0, it.cost.0, it.owed.0];
         facts.iter().map(|fact| (&*fact.key.payer, &*fact.key.currency, sums(&fact.measures))).collect()
     }

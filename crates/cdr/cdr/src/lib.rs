@@ -18,18 +18,19 @@ mod totals;
 mod wire;
 
 pub use amount::Amount;
-pub use audio::{AudioLeg, AudioLegs};
-pub use charge::{Charge, Conversion, Terms};
+pub use audio::{CallAudioStats, LegAudioStats};
+pub use charge::{Charge, ChargeTerms, CurrencyConversion};
 pub use column::{COLUMN_COUNT, COLUMNS, Column, ColumnKind};
-pub use conversation::{Conversation, erased_recordings};
+pub use conversation::{LinkedCallGroup, erased_recordings};
 pub use error::Error;
-pub use facts::{Fact, GroupKey, Measures};
+pub use facts::{GroupKey, Measures, TotalsContribution};
 pub use incoming::IncomingCall;
-pub use merge::{UNDECIDED_EXTENSION, merge, rank};
+pub use merge::{UNDECIDED_FILE_EXTENSION, merge, rank};
 pub use privacy::{ERASED_PLACEHOLDER, digits_to_erase};
 pub use row::Cdr;
 pub use search::{
-    CALL_ID_COLUMNS, Filter, MIN_SUFFIX_DIGITS, NUMBER_COLUMNS, Order, Outcome, Page, Position, Search, digits,
+    CALL_ID_COLUMNS, Filter, MIN_NUMBER_SUFFIX_DIGITS, NUMBER_COLUMNS, OutcomeFilter, Page, Search, SortOrder,
+    SortPosition, digits,
 };
 pub use store::{CallIndex, MemoryStore, RejectedRow, Sink, Store, scan};
-pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};
+pub use totals::{Dimension, GroupTotals, Period, Totals, TotalsAggregator, TotalsQuery};

@@ -3,16 +3,16 @@
 //! Rows are never changed. An observation adds a leg that has no row, or a correction if it knows better when a leg
 //! ended, or nothing. The earliest hangup by a party wins, and otherwise the longest proved duration.
 
-use crate::{Amount, Cdr, Charge, Column, Conversion, Terms};
+use crate::{Amount, Cdr, Charge, ChargeTerms, Column, CurrencyConversion};
 use serde_json::{Value, json};
 
 /// The extension of the CSV file in which a node that is cut off lists its observations. A collector of `*.csv` must
 /// not take them for CDRs.
-pub const UNDECIDED_EXTENSION: &str = "undecided";
+pub const UNDECIDED_FILE_EXTENSION: &str = "undecided";
 /// Two nodes see the same hangup at slightly different times. A difference up to this is not corrected.
-const TOLERANCE_MS: u64 = 1_000;
+const HANGUP_TIME_TOLERANCE_MS: u64 = 1_000;
 /// The columns that make a row an attempt or a call. They are empty in a correction.
-const TRAFFIC_COLUMNS: [Column; 14] = [
+const COLUMNS_EMPTY_IN_CORRECTIONS: [Column; 14] = [
     Column::Ringing,
     Column::Answered,
     Column::PddMs,
@@ -115,7 +115,7 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
         }
         EndEvidence::None => 0,
     };
-    if of_leg().any(|row| shares(row, Column::Takeovers)) || part_ms <= TOLERANCE_MS {
+    if of_leg().any(|row| shares(row, Column::Takeovers)) || part_ms <= HANGUP_TIME_TOLERANCE_MS {
         return None;
     }
     let whole = lasting(duration_ms(latest(known, base)) + part_ms)?;
@@ -124,8 +124,8 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
 }
 
 fn is_truer(observed: &Cdr, billed: &Cdr) -> bool {
-    let is_shorter = duration_ms(observed) + TOLERANCE_MS < duration_ms(billed);
-    let is_longer = duration_ms(observed) > duration_ms(billed) + TOLERANCE_MS;
+    let is_shorter = duration_ms(observed) + HANGUP_TIME_TOLERANCE_MS < duration_ms(billed);
+    let is_longer = duration_ms(observed) > duration_ms(billed) + HANGUP_TIME_TOLERANCE_MS;
     let is_estimate = matches!(evidence(billed), EndEvidence::LowerBound | EndEvidence::None);
     match evidence(observed) {
         EndEvidence::Hangup => is_shorter || is_longer && is_estimate,
@@ -168,7 +168,9 @@ fn further_leg(known: &[Cdr], observed: &Cdr) -> Cdr {
         }
     }
     let is_repetition = |row: &Cdr| {
-        row.id() == observed.id() && row.is_answered() && duration_ms(row) >= duration_ms(observed).min(TOLERANCE_MS)
+        row.id() == observed.id()
+            && row.is_answered()
+            && duration_ms(row) >= duration_ms(observed).min(HANGUP_TIME_TOLERANCE_MS)
     };
     if observed.is_answered() && known.iter().any(is_repetition) {
         let sold = [Column::SellRate, Column::SellAmount, Column::SellTerms, Column::Profit, Column::OtherCharges];
@@ -191,7 +193,7 @@ fn correction(known: &[Cdr], base: &Cdr, truth: &Cdr) -> Cdr {
         (Column::CorrectedDurationMs, true_ms.to_string()),
         (Column::DurationMs, true_ms.saturating_sub(billed_ms).to_string()),
     ];
-    changes.extend(TRAFFIC_COLUMNS.map(|column| (column, String::new())));
+    changes.extend(COLUMNS_EMPTY_IN_CORRECTIONS.map(|column| (column, String::new())));
     let observed = [Column::Node, Column::Site, Column::Ended, Column::EndedBy, Column::Reason, Column::Takeovers];
     changes.extend(observed.map(|column| (column, truth.get(column).to_owned())));
     for (columns, charge) in
@@ -228,8 +230,8 @@ fn difference(truth: Option<Charge>, billed: &[Charge], [billed_ms, true_ms]: [u
     }
     let terms = rest.terms.unwrap_or_default();
     let unchanged_ms = u32::try_from(billed_ms.min(true_ms)).unwrap_or(u32::MAX);
-    rest.terms = Some(Terms {
-        posted: terms.posted.map(|conversion| Conversion { amount: posted.to_decimal(), ..conversion }),
+    rest.terms = Some(ChargeTerms {
+        posted: terms.posted.map(|conversion| CurrencyConversion { amount: posted.to_decimal(), ..conversion }),
         earlier_ms: Some(terms.earlier_ms.unwrap_or(0).saturating_add(unchanged_ms)),
         refunded_ms: billed_ms.checked_sub(true_ms),
         ..terms

@@ -7,7 +7,7 @@ use crate::search::digits;
 use serde_json::Value;
 
 /// How many characters at the end of a number are masked.
-const MASKED_CHARS: usize = 4;
+const MASKED_NUMBER_SUFFIX_CHARS: usize = 4;
 /// What replaces an erased number.
 pub const ERASED_PLACEHOLDER: &str = "erased";
 /// The fewest digits of a number to erase. Shorter ones would match other subscribers.
@@ -38,7 +38,8 @@ impl Cdr {
     #[must_use]
     pub fn masked(&self) -> Self {
         let hide = |number: &str| {
-            let length = if number == ERASED_PLACEHOLDER { 0 } else { number.chars().count().min(MASKED_CHARS) };
+            let length =
+                if number == ERASED_PLACEHOLDER { 0 } else { number.chars().count().min(MASKED_NUMBER_SUFFIX_CHARS) };
             number.chars().take(number.chars().count() - length).chain(std::iter::repeat_n('x', length)).collect()
         };
         replace(self, true, true, |_| true, hide)
@@ -107,7 +108,7 @@ fn replace(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Fact, Filter};
+    use crate::{Filter, TotalsContribution};
 
     #[test]
     fn signature_is_removed_with_a_number() {
@@ -139,7 +140,7 @@ mod tests {
             assert!(erased.has_erased_party() && erased.get(Column::CalledIn) == "+442079460000");
             for hidden in [erased, row.masked()] {
                 assert!(hidden.values().all(|value| !value.contains(number)), "{hidden:?}");
-                assert_eq!(Fact::of(&hidden), Fact::of(&row));
+                assert_eq!(TotalsContribution::of(&hidden), TotalsContribution::of(&row));
             }
         }
     }

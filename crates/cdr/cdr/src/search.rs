@@ -6,7 +6,7 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 
 /// The fewest digits for which a number also matches the end of a longer one. Users often omit the country code.
-pub const MIN_SUFFIX_DIGITS: usize = 6;
+pub const MIN_NUMBER_SUFFIX_DIGITS: usize = 6;
 /// The columns in which [`Filter::number`] is searched.
 pub const NUMBER_COLUMNS: [Column; 7] = [
     Column::CallerIn,
@@ -56,13 +56,13 @@ pub struct Filter {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attestation: Option<String>,
     /// How the attempt ended.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<OutcomeFilter>,
 }
 
 /// A class of attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum OutcomeFilter {
     /// The attempt was answered.
     Answered,
     /// The last attempt of a call that was not answered.
@@ -71,10 +71,10 @@ pub enum Outcome {
     Final,
 }
 
-/// The direction in which rows are sorted by their [`Position`].
+/// The direction in which rows are sorted by their [`SortPosition`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Order {
+pub enum SortOrder {
     /// The newest row first.
     #[default]
     Newest,
@@ -84,7 +84,7 @@ pub enum Order {
 
 /// A row's place in the sort order of every store.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Position {
+pub struct SortPosition {
     /// When the row ended.
     pub ended: Wall,
     /// The row's `id`, compared by bytes.
@@ -97,9 +97,9 @@ pub struct Search {
     /// The rows to return.
     pub filter: Filter,
     /// Their order.
-    pub order: Order,
+    pub order: SortOrder,
     /// Continues after this position: the `next` of the previous page.
-    pub after: Option<Position>,
+    pub after: Option<SortPosition>,
     /// The most rows to return.
     pub limit: usize,
 }
@@ -110,10 +110,10 @@ pub struct Page {
     /// The matching rows, in the requested order.
     pub rows: Vec<Cdr>,
     /// Where to continue, unless the search is complete. A store that bounds its work may return a short page with it.
-    pub next: Option<Position>,
+    pub next: Option<SortPosition>,
 }
 
-impl Position {
+impl SortPosition {
     /// The position of a row.
     #[must_use]
     pub fn of(row: &Cdr) -> Self {
@@ -160,7 +160,7 @@ impl Filter {
     }
 }
 
-impl Outcome {
+impl OutcomeFilter {
     fn matches(self, row: &Cdr) -> bool {
         match self {
             Self::Answered => row.is_answered() || row.is_correction(),
@@ -178,5 +178,6 @@ pub fn digits(number: &str) -> String {
 
 fn is_number(value: &str, wanted: &str) -> bool {
     let (have, want) = (digits(value), digits(wanted));
-    value == wanted || !want.is_empty() && (have == want || want.len() >= MIN_SUFFIX_DIGITS && have.ends_with(&want))
+    value == wanted
+        || !want.is_empty() && (have == want || want.len() >= MIN_NUMBER_SUFFIX_DIGITS && have.ends_with(&want))
 }

@@ -2,10 +2,10 @@
 //! call path.
 
 use crate::error::Error;
-use crate::facts::Fact;
+use crate::facts::TotalsContribution;
 use crate::row::Cdr;
-use crate::search::{Filter, Order, Page, Position, Search};
-use crate::totals::{Grouper, Totals, TotalsQuery};
+use crate::search::{Filter, Page, Search, SortOrder, SortPosition};
+use crate::totals::{Totals, TotalsAggregator, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
@@ -60,8 +60,8 @@ pub trait Store: Send + Sync {
     /// [Erases](Cdr::erased) a number from the rows that a search for it finds. Searches reflect that on return.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the number is too short, or the store cannot be changed. After [`Error::Unavailable`], some
-    /// rows may still have the number, and the request can be repeated.
+    /// [`Error::Invalid`] if the number is too short, or the store cannot be changed. After [`Error::Unavailable`],
+    /// some rows may still have the number, and the request can be repeated.
     fn erase(&self, _number: &str) -> Result<(), Error> {
         Err(Error::Invalid("this store cannot erase numbers".to_owned()))
     }
@@ -88,7 +88,7 @@ pub fn scan<E: From<Error>>(
     filter: Filter,
     mut visit: impl FnMut(&Cdr) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut search = Search { filter, order: Order::Oldest, after: None, limit: SCAN_PAGE_ROWS };
+    let mut search = Search { filter, order: SortOrder::Oldest, after: None, limit: SCAN_PAGE_ROWS };
     loop {
         let page = store.search(&search)?;
         page.rows.iter().try_for_each(&mut visit)?;
@@ -114,25 +114,27 @@ impl Store for MemoryStore {
     fn search(&self, Search { filter, order, after, limit }: &Search) -> Result<Page, Error> {
         let is_ahead = |row: &Cdr| {
             after.as_ref().is_none_or(|after| match order {
-                Order::Newest => Position::of(row) < *after,
-                Order::Oldest => Position::of(row) > *after,
+                SortOrder::Newest => SortPosition::of(row) < *after,
+                SortOrder::Oldest => SortPosition::of(row) > *after,
             })
         };
         let mut rows: Vec<Cdr> = self.0.values().filter(|row| filter.matches(row) && is_ahead(row)).cloned().collect();
-        rows.sort_by_cached_key(Position::of);
-        if *order == Order::Newest {
+        rows.sort_by_cached_key(SortPosition::of);
+        if *order == SortOrder::Newest {
             rows.reverse();
         }
         let has_more = rows.len() > *limit;
         rows.truncate(*limit);
-        let next = rows.last().filter(|_| has_more).map(Position::of);
+        let next = rows.last().filter(|_| has_more).map(SortPosition::of);
         Ok(Page { rows, next })
     }
 
     fn totals(&self, query: &TotalsQuery) -> Result<Totals, Error> {
-        let mut grouper = Grouper::new(query)?;
+        let mut grouper = TotalsAggregator::new(query)?;
         for row in self.0.values() {
-            Fact::of(row).iter().try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))?;
+            TotalsContribution::of(row)
+                .iter()
+                .try_for_each(|fact| grouper.add(row.ended(), &fact.key, fact.measures))?;
         }
         Ok(grouper.finish())
     }

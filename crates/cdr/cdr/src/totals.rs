@@ -1,4 +1,4 @@
-//! Sums of [facts](crate::Fact) by group and period.
+//! Sums of [facts](crate::TotalsContribution) by group and period.
 
 use crate::error::Error;
 use crate::facts::{GroupKey, Measures};
@@ -71,7 +71,7 @@ pub struct TotalsQuery {
 
 /// The totals of one group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Group {
+pub struct GroupTotals {
     /// The start of the period, if the query has one.
     pub start: Option<Wall>,
     /// The values of the grouped dimensions.
@@ -84,7 +84,7 @@ pub struct Group {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Totals {
     /// The groups that have at least one fact.
-    pub groups: Vec<Group>,
+    pub groups: Vec<GroupTotals>,
 }
 
 impl GroupKey {
@@ -117,13 +117,13 @@ impl GroupKey {
 }
 
 /// Adds up facts or partial sums into the groups of a query.
-pub struct Grouper<'q> {
+pub struct TotalsAggregator<'q> {
     query: &'q TotalsQuery,
     zone: TimeZone,
     groups: BTreeMap<(Option<Wall>, GroupKey), Measures>,
 }
 
-impl<'q> Grouper<'q> {
+impl<'q> TotalsAggregator<'q> {
     /// The most groups in a result.
     pub const MAX_GROUPS: usize = 200_000;
 
@@ -165,7 +165,11 @@ impl<'q> Grouper<'q> {
     #[must_use]
     pub fn finish(self) -> Totals {
         Totals {
-            groups: self.groups.into_iter().map(|((start, key), measures)| Group { start, key, measures }).collect(),
+            groups: self
+                .groups
+                .into_iter()
+                .map(|((start, key), measures)| GroupTotals { start, key, measures })
+                .collect(),
         }
     }
 }
@@ -189,7 +193,7 @@ mod tests {
             ("Asia/Kathmandu", Period::Hour, "2026-01-01T00:10:00Z", "2025-12-31T23:15:00Z"),
         ] {
             let query = TotalsQuery { period: Some(period), timezone: Some(zone.to_owned()), ..TotalsQuery::default() };
-            assert_eq!(Grouper::new(&query).unwrap().period_start(at(time)), Some(at(start)), "{zone} {time}");
+            assert_eq!(TotalsAggregator::new(&query).unwrap().period_start(at(time)), Some(at(start)), "{zone} {time}");
         }
     }
 }

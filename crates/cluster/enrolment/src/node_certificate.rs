@@ -1,7 +1,7 @@
 //! Issues and renews a node's own certificate.
 
 use crate::{Error, SigningCa, read_key};
-use mesh::certs::Subject;
+use mesh::certs::CertificateSubject;
 use primitives::clock::Wall;
 use std::fs;
 use std::io;
@@ -10,7 +10,7 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::pem::parse_x509_pem;
 
 /// A certificate is valid this long after and before it is issued, so that one from a wrong clock is still accepted.
-const VALIDITY_PERIOD: Duration = Duration::days(365);
+const NODE_CERTIFICATE_VALIDITY: Duration = Duration::days(365);
 
 /// The certificate that a node should have.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct NodeCertificate {
     /// The CA's private key.
     pub ca_key: PathBuf,
     /// The names and addresses to certify.
-    pub subject: Subject,
+    pub subject: CertificateSubject,
 }
 
 impl NodeCertificate {
@@ -32,8 +32,8 @@ impl NodeCertificate {
     pub fn renew(&self, now: Wall) -> Result<bool, Error> {
         let (authority, key) = (SigningCa::load(&self.files.ca, &self.ca_key)?, read_key(&self.files.key)?);
         let now = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(now.0.cast_signed());
-        let mut parameters = mesh::certs::parameters(&self.subject, now, VALIDITY_PERIOD.whole_days())?;
-        parameters.not_before = now - VALIDITY_PERIOD;
+        let mut parameters = mesh::certs::parameters(&self.subject, now, NODE_CERTIFICATE_VALIDITY.whole_days())?;
+        parameters.not_before = now - NODE_CERTIFICATE_VALIDITY;
         let (fresh, path) = (authority.sign(&parameters, &key)?, &self.files.cert);
         if is_equivalent(&fs::read(path).unwrap_or_default(), fresh.der()) == Some(true) {
             return Ok(false);
@@ -49,7 +49,7 @@ fn is_equivalent(stored_pem: &[u8], fresh_der: &[u8]) -> Option<bool> {
     let (stored, (_, fresh)) = (stored.parse_x509().ok()?, x509_parser::parse_x509_certificate(fresh_der).ok()?);
     let age = fresh.validity().not_after.timestamp() - stored.validity().not_after.timestamp();
     let is_alike = stored.public_key().raw == fresh.public_key().raw && stored.extensions() == fresh.extensions();
-    Some(is_alike && age.abs() < VALIDITY_PERIOD.whole_seconds() / 2)
+    Some(is_alike && age.abs() < NODE_CERTIFICATE_VALIDITY.whole_seconds() / 2)
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
@@ -71,7 +71,7 @@ mod tests {
         fs::write(&ca, &authority.trusted).unwrap();
         fs::write(&ca_key, authority.key_pem()).unwrap();
         fs::write(&key, crate::generate_key().unwrap()).unwrap();
-        let subject = Subject { name: "fra-1".to_owned(), hosts: vec!["192.0.2.11".to_owned()] };
+        let subject = CertificateSubject { name: "fra-1".to_owned(), hosts: vec!["192.0.2.11".to_owned()] };
         let certificate = NodeCertificate { files: mesh::TlsFiles { ca, cert, key }, ca_key, subject };
         assert!(certificate.renew(day(0)).unwrap());
         certificate

@@ -62,7 +62,7 @@ impl JoinToken {
             format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(&self.ca));
         let ca = CaCertificates::from_pem(pem.as_bytes()).map_err(|_| Error::Token)?;
         let base = format!("https://{}", mesh::certs::dns_name(&self.node));
-        let address = FixedAddress(format!("https://{}", self.address).parse().map_err(|_| Error::Token)?);
+        let address = FixedAddressResolver(format!("https://{}", self.address).parse().map_err(|_| Error::Token)?);
         let config = net::http::config(REQUEST_TIMEOUT);
         Ok((net::http::client_with_resolver(config, Some(&ca), address), base))
     }
@@ -70,9 +70,9 @@ impl JoinToken {
 
 /// Sends every request to one host and port.
 #[derive(Debug)]
-struct FixedAddress(Uri);
+struct FixedAddressResolver(Uri);
 
-impl Resolver for FixedAddress {
+impl Resolver for FixedAddressResolver {
     fn resolve(&self, _: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
         DefaultResolver::default().resolve(&self.0, config, timeout)
     }

@@ -3,7 +3,7 @@
 use crate::connections::LocalIdentity;
 use crate::core::count_refused;
 use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL_VERSION};
-use ::proto::Method;
+use ::proto::GrpcMethod;
 use placement::{Cluster, Liveness};
 use std::sync::Arc;
 use tonic::{Request, Status};
@@ -80,7 +80,7 @@ pub(crate) fn admit(
 
 /// Checks the request of a client that is not a node, such as `grpcurl`. It may only read, and its certificate must be
 /// a current member's, because that of a removed node is still valid. Without TLS, the node listens only on loopback.
-pub(crate) fn admit_tool(cluster: &Cluster, certificate: Option<&str>, method: Method) -> Result<(), Status> {
+pub(crate) fn admit_tool(cluster: &Cluster, certificate: Option<&str>, method: GrpcMethod) -> Result<(), Status> {
     if let Some(name) = certificate
         && !cluster.members().values().any(|member| *member.name == *name)
     {
@@ -195,9 +195,9 @@ mod tests {
     #[test]
     fn a_tool_may_only_read_and_needs_the_certificate_of_a_member() {
         let code = |name, method| admit_tool(&cluster(), Some(name), method).map_err(|status| status.code());
-        assert_eq!(code("lon-1", Method::ListCalls), Ok(()));
-        assert_eq!(code("lon-1", Method::HangUp), Err(Code::PermissionDenied));
-        assert_eq!(code("ams-1", Method::ListCalls), Err(Code::PermissionDenied));
+        assert_eq!(code("lon-1", GrpcMethod::ListCalls), Ok(()));
+        assert_eq!(code("lon-1", GrpcMethod::HangUp), Err(Code::PermissionDenied));
+        assert_eq!(code("ams-1", GrpcMethod::ListCalls), Err(Code::PermissionDenied));
     }
 
     #[test]

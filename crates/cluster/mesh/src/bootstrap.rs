@@ -5,7 +5,7 @@
 use crate::Error;
 use crate::backoff::RECONNECT_BACKOFF;
 use crate::connections::LocalIdentity;
-use crate::core::Core;
+use crate::core::SharedState;
 use crate::options::is_loopback;
 use crate::proto::join_reply::Answer;
 use crate::proto::{HelloRequest, Identity, JoinRequest, Joined, Leader, Reason, Refused};
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// The timeout for one join request, which includes committing the join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a node that already has a cluster waits for the `join` nodes to report their cluster ID.
-const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
+const STARTUP_HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node listens for an existing cluster that counts it as a member before founding a new one. Peers time out
 /// a connection attempt after two seconds and back off for at most two more (`links/session.rs`), and a network link
 /// that has just come up needs extra time.
@@ -26,9 +26,9 @@ const FOUNDING_DELAY: Duration = Duration::from_secs(6);
 /// Like [`FOUNDING_DELAY`], but used if only nodes on this machine can connect, as when trying Tandem out.
 const LOOPBACK_FOUNDING_DELAY: Duration = Duration::from_secs(1);
 /// How often a joining node logs again what it is waiting for.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+const JOIN_WAIT_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The most redirects to the leader that a joining node follows per round.
-const MAX_REDIRECTS: usize = 4;
+const MAX_JOIN_REDIRECTS: usize = 4;
 
 /// This node's identity after joining.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,17 +39,17 @@ pub(crate) struct JoinedIdentity {
 }
 
 /// Determines this node's identity, founding or joining a cluster if it has none. Waits indefinitely.
-pub(crate) async fn enter(core: &Core) -> Result<JoinedIdentity, Error> {
+pub(crate) async fn enter(core: &SharedState) -> Result<JoinedIdentity, Error> {
     match core.tables.identity() {
         Some(identity) if identity.name != core.options.name => Err(Error::NotTaken {
             by: "the data directory".to_owned(),
             why: format!("it belongs to node {}, not to {}", identity.name, core.options.name),
         }),
-        Some(raft_store::Identity { cluster, node, .. }) => {
+        Some(raft_store::DataDirIdentity { cluster, node, .. }) => {
             // If only the mesh restarted within this process, the incarnation is still valid.
             let incarnation = Some(core.connections.incarnation()).filter(|incarnation| *incarnation > 0);
             if incarnation.is_none() {
-                let foreign = tokio::time::timeout(HELLO_TIMEOUT, foreign(core, &cluster)).await.ok().flatten();
+                let foreign = tokio::time::timeout(STARTUP_HELLO_TIMEOUT, foreign(core, &cluster)).await.ok().flatten();
                 foreign.map_or(Ok(()), Err)?;
             }
             core.connections.become_node(LocalIdentity { cluster, node, incarnation: incarnation.unwrap_or(0) });
@@ -62,7 +62,7 @@ pub(crate) async fn enter(core: &Core) -> Result<JoinedIdentity, Error> {
 
 /// An error if a `join` node belongs to a different cluster than the data directory. The directory or the address is
 /// then wrong, and the node would otherwise run alone silently. Nodes that do not respond are skipped.
-async fn foreign(core: &Core, own: &str) -> Option<Error> {
+async fn foreign(core: &SharedState, own: &str) -> Option<Error> {
     for address in &core.options.join {
         let Ok(mut connection) = core.connections.dial(address, None) else { continue };
         let from = Identity { cluster: String::new(), node: 0, ..core.connections.identity() };
@@ -92,7 +92,7 @@ pub(crate) fn claimed(by: &Identity) -> Error {
 
 /// Founds a cluster, after listening for an existing one. Otherwise a node whose disk is lost or not yet mounted would
 /// found a second cluster next to its own.
-async fn found(core: &Core) -> Result<JoinedIdentity, Error> {
+async fn found(core: &SharedState) -> Result<JoinedIdentity, Error> {
     let mut claim = core.claim.subscribe();
     let listening = if is_loopback(&core.options.mesh) { LOOPBACK_FOUNDING_DELAY } else { FOUNDING_DELAY };
     if let Ok(Ok(claim)) = tokio::time::timeout(listening, claim.wait_for(Option::is_some)).await
@@ -110,7 +110,7 @@ async fn found(core: &Core) -> Result<JoinedIdentity, Error> {
 
 /// The result of starting a new incarnation (membership period) of a known node, after its process started or it was
 /// fenced.
-pub(crate) enum StartOutcome {
+pub(crate) enum IncarnationStartOutcome {
     /// The node is an active member again, with this incarnation number.
     Begun(u64),
     /// A temporary failure.
@@ -120,20 +120,20 @@ pub(crate) enum StartOutcome {
 }
 
 /// Tries once to rejoin the cluster with a new incarnation (membership period).
-pub(crate) async fn start(core: &Core) -> StartOutcome {
+pub(crate) async fn start(core: &SharedState) -> IncarnationStartOutcome {
     // A process that has been a member was only interrupted, and resumes any drain. A new process does not.
     let liveness = if core.connections.incarnation() > 0 { Liveness::Draining } else { Liveness::Up };
     let member = Member { id: core.connections.node(), liveness, ..core.options.member() };
     match core.tables.start(member).await {
-        Ok((_, incarnation)) => StartOutcome::Begun(incarnation),
-        Err(error @ (raft_store::Error::Membership(_) | raft_store::Error::Identity { .. })) => {
-            StartOutcome::Refused(Error::NotTaken { by: "the cluster".to_owned(), why: error.to_string() })
+        Ok((_, incarnation)) => IncarnationStartOutcome::Begun(incarnation),
+        Err(error @ (raft_store::TableStoreError::Membership(_) | raft_store::TableStoreError::Identity { .. })) => {
+            IncarnationStartOutcome::Refused(Error::NotTaken { by: "the cluster".to_owned(), why: error.to_string() })
         }
-        Err(error) => StartOutcome::Failed(error.to_string()),
+        Err(error) => IncarnationStartOutcome::Failed(error.to_string()),
     }
 }
 
-async fn join(core: &Core) -> Result<JoinedIdentity, Error> {
+async fn join(core: &SharedState) -> Result<JoinedIdentity, Error> {
     let mut backoff = RECONNECT_BACKOFF.with_jitter(core.options.seed.rotate_left(16));
     let mut request = [0; 16];
     SmallRng::seed_from_u64(core.options.seed).fill_bytes(&mut request);
@@ -143,7 +143,7 @@ async fn join(core: &Core) -> Result<JoinedIdentity, Error> {
             Ok(joined) => return settle(core, joined).await,
             Err(JoinAttemptError::Final(error)) => return Err(error),
             Err(JoinAttemptError::Again(why)) => {
-                if logged.0 != why || logged.1.elapsed() > REMINDER_INTERVAL {
+                if logged.0 != why || logged.1.elapsed() > JOIN_WAIT_LOG_INTERVAL {
                     tracing::warn!(reason = %why, "cannot join the cluster yet; retrying");
                     logged = (why, Instant::now());
                 }
@@ -160,7 +160,7 @@ enum JoinAttemptError {
 }
 
 /// Tries each `join` address once. A certificate error is final only if no other address failed temporarily.
-async fn round(core: &Core, request: &[u8]) -> Result<Joined, JoinAttemptError> {
+async fn round(core: &SharedState, request: &[u8]) -> Result<Joined, JoinAttemptError> {
     let mut again: Vec<String> = Vec::new();
     let mut certificates = None;
     for address in &core.options.join {
@@ -185,9 +185,9 @@ enum JoinRequestError {
 }
 
 /// Sends a join request to an address, following redirects to the leader.
-async fn follow(core: &Core, address: &str, request: &[u8]) -> Result<Joined, JoinRequestError> {
+async fn follow(core: &SharedState, address: &str, request: &[u8]) -> Result<Joined, JoinRequestError> {
     let mut address = address.to_owned();
-    for _ in 0..MAX_REDIRECTS {
+    for _ in 0..MAX_JOIN_REDIRECTS {
         match ask(core, &address, request).await? {
             Answer::Joined(joined) => return Ok(joined),
             Answer::Leader(Leader { mesh, .. }) => address = mesh,
@@ -204,7 +204,7 @@ async fn follow(core: &Core, address: &str, request: &[u8]) -> Result<Joined, Jo
     Err(JoinRequestError::Now("the contacted nodes each redirect to another one as the Raft leader".to_owned()))
 }
 
-async fn ask(core: &Core, address: &str, request: &[u8]) -> Result<Answer, JoinRequestError> {
+async fn ask(core: &SharedState, address: &str, request: &[u8]) -> Result<Answer, JoinRequestError> {
     let never = |why: String| JoinRequestError::Refused(Error::NotTaken { by: address.to_owned(), why });
     if core.options.tls.is_none() && !is_loopback(address) {
         return Err(never("its address is not loopback, and this node has no [cluster.tls]".to_owned()));
@@ -223,7 +223,7 @@ async fn ask(core: &Core, address: &str, request: &[u8]) -> Result<Answer, JoinR
     }
 }
 
-fn application(core: &Core, request: &[u8]) -> JoinRequest {
+fn application(core: &SharedState, request: &[u8]) -> JoinRequest {
     let options = &core.options;
     JoinRequest {
         from: Some(Identity { node: 0, ..core.connections.identity() }),
@@ -237,16 +237,16 @@ fn application(core: &Core, request: &[u8]) -> JoinRequest {
 }
 
 /// Stores the new identity in the tables, and waits until the cluster's tables have arrived.
-async fn settle(core: &Core, joined: Joined) -> Result<JoinedIdentity, Error> {
+async fn settle(core: &SharedState, joined: Joined) -> Result<JoinedIdentity, Error> {
     let Joined { cluster, node, incarnation, members } = joined;
     core.connections.learn_neighbours(members);
     // Set the cluster ID before the leader starts replicating, because a node without a cluster rejects Raft messages.
     core.connections.become_node(LocalIdentity { cluster: cluster.clone(), node, incarnation: 0 });
-    let identity = raft_store::Identity { cluster: cluster.clone(), node, name: core.options.name.clone() };
+    let identity = raft_store::DataDirIdentity { cluster: cluster.clone(), node, name: core.options.name.clone() };
     core.tables.join_as(identity).await.map_err(|error| Error::Tables(error.to_string()))?;
     let mut versions = core.tables.cluster_watch();
     while core.tables.cluster().member(node).is_none() {
-        match tokio::time::timeout(REMINDER_INTERVAL, versions.changed()).await {
+        match tokio::time::timeout(JOIN_WAIT_LOG_INTERVAL, versions.changed()).await {
             Ok(changed) => changed.map_err(|_| Error::Stopped)?,
             Err(_) => tracing::warn!("cluster: joined; waiting for the leader to send the tables"),
         }

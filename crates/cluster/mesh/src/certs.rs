@@ -14,15 +14,15 @@ use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 
 /// The CA's validity in days.
-const CA_DAYS: i64 = 3650;
+const CA_VALIDITY_DAYS: i64 = 3650;
 /// A node certificate's validity in days.
-const NODE_DAYS: i64 = 1825;
+const NODE_CERT_VALIDITY_DAYS: i64 = 1825;
 /// Certificates are backdated by this many days, so that a node with a slow clock accepts them.
-const BACKDATE_DAYS: i64 = 1;
+const CERT_BACKDATE_DAYS: i64 = 1;
 
 /// A node to make a certificate for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Subject {
+pub struct CertificateSubject {
     /// The node's name: `[node] name` of node.toml.
     pub name: String,
     /// The node's host names and addresses, for other programs that check them. The nodes themselves check the name
@@ -42,7 +42,7 @@ pub fn dns_name(node: &str) -> String {
 /// # Errors
 /// Fails if a node's file already exists, a name is not a DNS label, or the directory is not writable. Files written
 /// before the error remain.
-pub fn make(out: &Path, nodes: &[Subject]) -> Result<Vec<PathBuf>, Error> {
+pub fn make(out: &Path, nodes: &[CertificateSubject]) -> Result<Vec<PathBuf>, Error> {
     for node in nodes {
         check_name(out, &node.name)?;
         refuse_existing(out, &node.name)?;
@@ -52,7 +52,7 @@ pub fn make(out: &Path, nodes: &[Subject]) -> Result<Vec<PathBuf>, Error> {
     let authority = authority(out, &mut written)?;
     for node in nodes {
         let key = KeyPair::generate().map_err(|e| fault(out, e))?;
-        let certificate = parameters(node, OffsetDateTime::now_utc(), NODE_DAYS)
+        let certificate = parameters(node, OffsetDateTime::now_utc(), NODE_CERT_VALIDITY_DAYS)
             .and_then(|parameters| parameters.signed_by(&key, &authority))
             .map_err(|e| fault(&out.join(&node.name), e))?;
         written.push(write(out, &format!("{}.key", node.name), 0o600, &key.serialize_pem())?);
@@ -122,7 +122,7 @@ pub fn authority_parameters() -> CertificateParams {
     parameters.distinguished_name.push(DnType::CommonName, "Tandem cluster");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut parameters, OffsetDateTime::now_utc(), CA_DAYS);
+    set_validity(&mut parameters, OffsetDateTime::now_utc(), CA_VALIDITY_DAYS);
     parameters
 }
 
@@ -130,7 +130,11 @@ pub fn authority_parameters() -> CertificateParams {
 ///
 /// # Errors
 /// A name is not ASCII.
-pub fn parameters(node: &Subject, now: OffsetDateTime, days: i64) -> Result<CertificateParams, rcgen::Error> {
+pub fn parameters(
+    node: &CertificateSubject,
+    now: OffsetDateTime,
+    days: i64,
+) -> Result<CertificateParams, rcgen::Error> {
     let names: Vec<String> = std::iter::once(dns_name(&node.name)).chain(node.hosts.iter().cloned()).collect();
     let mut parameters = CertificateParams::new(names)?;
     parameters.distinguished_name.push(DnType::CommonName, node.name.as_str());
@@ -142,7 +146,7 @@ pub fn parameters(node: &Subject, now: OffsetDateTime, days: i64) -> Result<Cert
 }
 
 fn set_validity(parameters: &mut CertificateParams, now: OffsetDateTime, days: i64) {
-    parameters.not_before = now - Duration::days(BACKDATE_DAYS);
+    parameters.not_before = now - Duration::days(CERT_BACKDATE_DAYS);
     parameters.not_after = now + Duration::days(days);
 }
 
@@ -163,8 +167,8 @@ pub(crate) mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
 
-    pub(crate) fn subject(name: &str) -> Subject {
-        Subject { name: name.to_owned(), hosts: Vec::new() }
+    pub(crate) fn subject(name: &str) -> CertificateSubject {
+        CertificateSubject { name: name.to_owned(), hosts: Vec::new() }
     }
 
     /// Writes a certificate from the directory's CA that expired yesterday.

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 /// If other nodes' clocks jump ahead by this many milliseconds, this machine must have been paused. The safety margin
 /// of a node's lease is shorter than this.
-const CLOCK_JUMP_MS: i64 = 500;
+const PEER_CLOCK_JUMP_THRESHOLD_MS: i64 = 500;
 /// Jumps of several nodes' clocks within this time count as simultaneous.
-const JUMP_WINDOW: Duration = Duration::from_millis(1000);
+const SIMULTANEOUS_CLOCK_JUMP_WINDOW: Duration = Duration::from_millis(1000);
 
 /// The wall-clock time, for comparison with other nodes.
 pub(crate) fn wall_ms() -> u64 {
@@ -23,7 +23,7 @@ pub(crate) fn wall_ms() -> u64 {
 
 /// The clock readings in another node's heartbeat response.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClockReading {
+pub(crate) struct PeerClockReading {
     /// The other node's wall clock, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
     /// The other node's monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send
@@ -44,7 +44,7 @@ impl ClockOffsets {
         let ahead = there_ms.cast_signed().saturating_sub(here_ms.cast_signed()).saturating_add(trip / 2);
         let before = *self.0.entry(node).or_insert(ahead);
         let leap = ahead.saturating_sub(before);
-        let is_leap = leap.saturating_abs() > CLOCK_JUMP_MS.saturating_add(trip);
+        let is_leap = leap.saturating_abs() > PEER_CLOCK_JUMP_THRESHOLD_MS.saturating_add(trip);
         self.0.insert(node, if is_leap { ahead } else { before + leap / 8 });
         is_leap && leap > 0
     }
@@ -52,7 +52,7 @@ impl ClockOffsets {
 
 /// The clock offsets of all other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks {
+pub(crate) struct PeerClockTracker {
     wall: ClockOffsets,
     steady: ClockOffsets,
     /// Each node's last reported wall clock, and when it arrived.
@@ -61,7 +61,7 @@ pub(crate) struct Clocks {
     jumped: BTreeMap<NodeId, Instant>,
 }
 
-impl Clocks {
+impl PeerClockTracker {
     /// How many milliseconds a node's wall clock is ahead of ours.
     pub(crate) fn ahead(&self, node: NodeId) -> Option<i64> {
         self.wall.0.get(&node).copied()
@@ -75,8 +75,8 @@ impl Clocks {
 
     /// Processes a node's clock reading, where `wall_ms` is our own time. Returns whether this machine appears to have
     /// stalled.
-    pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: ClockReading) -> bool {
-        let ClockReading { rtt, .. } = there;
+    pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: PeerClockReading) -> bool {
+        let PeerClockReading { rtt, .. } = there;
         self.reported.insert(node, (there.wall_ms, now));
         let was_set = self.wall.take(node, there.wall_ms, wall_ms, rtt);
         let has_jumped = match there.steady_us {
@@ -87,7 +87,7 @@ impl Clocks {
         if !has_jumped {
             return false;
         }
-        self.jumped.retain(|_, at| now.since(*at) < JUMP_WINDOW);
+        self.jumped.retain(|_, at| now.since(*at) < SIMULTANEOUS_CLOCK_JUMP_WINDOW);
         self.jumped.insert(node, now);
         // If most clocks jump at once, this machine was the one that stalled.
         let stood = self.jumped.len() * 2 > self.wall.0.len();
@@ -99,7 +99,7 @@ impl Clocks {
 
     /// Whether a node's clock has just jumped, so that the readings of the others are needed at once.
     pub(crate) fn is_in_doubt(&self, now: Instant) -> bool {
-        self.jumped.values().any(|at| now.since(*at) < JUMP_WINDOW)
+        self.jumped.values().any(|at| now.since(*at) < SIMULTANEOUS_CLOCK_JUMP_WINDOW)
     }
 
     /// Drops nodes that are no longer members.
@@ -120,13 +120,13 @@ mod tests {
     const ROUND_TRIP: Duration = Duration::from_millis(40);
 
     /// A reading from an older release, which reports only its wall clock.
-    fn older(wall_ms: u64) -> ClockReading {
-        ClockReading { wall_ms, steady_us: 0, rtt: ROUND_TRIP }
+    fn older(wall_ms: u64) -> PeerClockReading {
+        PeerClockReading { wall_ms, steady_us: 0, rtt: ROUND_TRIP }
     }
 
     #[test]
     fn a_clock_is_known_to_half_a_round_trip() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClockTracker::default();
         assert!(!clocks.compare(at(0), 20, 2, older(420_000)));
         assert_eq!((clocks.ahead(2), clocks.ahead(3)), (Some(420_000), None));
         assert_eq!(clocks.time(2, at(500)), Some(Wall(420_500)));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn simultaneous_jump_of_most_peer_clocks_means_a_local_pause() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClockTracker::default();
         let mut compare = |ms: u64, node, there| clocks.compare(at(ms), 10_000 + ms, node, older(there));
         for node in 2..=4 {
             assert!(!compare(0, node, 10_000));
@@ -150,11 +150,11 @@ mod tests {
 
     #[test]
     fn of_two_nodes_only_the_one_that_stood_still_gives_up_its_lease() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClockTracker::default();
         // Both nodes have run for ten minutes, and the other started five minutes earlier.
         let mut compare = |ms: u64, wall_ms, missing_ms: u64| {
             let steady_us = (900_000 + ms + missing_ms) * 1000;
-            clocks.compare(at(ms), 600_000 + ms, 2, ClockReading { wall_ms, steady_us, rtt: ROUND_TRIP })
+            clocks.compare(at(ms), 600_000 + ms, 2, PeerClockReading { wall_ms, steady_us, rtt: ROUND_TRIP })
         };
         assert!(!compare(0, 600_000, 0));
         assert!(!compare(200, 600_200 + 7000, 0), "somebody has set its clock right");
@@ -166,13 +166,13 @@ mod tests {
             at(1000),
             601_000,
             2,
-            ClockReading { wall_ms: 604_000, steady_us: 5000, rtt: ROUND_TRIP }
+            PeerClockReading { wall_ms: 604_000, steady_us: 5000, rtt: ROUND_TRIP }
         ));
     }
 
     #[test]
     fn one_jump_leaves_doubt_for_a_second() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClockTracker::default();
         for node in 2..=4 {
             clocks.compare(at(0), 1000, node, older(1000));
         }
@@ -183,9 +183,9 @@ mod tests {
 
     #[test]
     fn a_slow_answer_is_no_jump() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClockTracker::default();
         clocks.compare(at(0), 1000, 2, older(1000));
-        let slow = ClockReading { rtt: Duration::from_millis(1200), ..older(1900) };
+        let slow = PeerClockReading { rtt: Duration::from_millis(1200), ..older(1900) };
         assert!(!clocks.compare(at(900), 1900, 2, slow));
     }
 }

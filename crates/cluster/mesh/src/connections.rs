@@ -4,17 +4,17 @@
 //! so they can own it.
 
 use crate::Error;
-use crate::net::{Net, Stream};
+use crate::net::{IoStream, SocketFactory};
 use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
 use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL_VERSION, RaftRequest};
-use crate::tls::{Certificates as Own, Tls, explain, server_name};
+use crate::tls::{Certificates as Own, TlsConfigs, explain, server_name};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
-use raft_store::{RaftCall, ReplyFuture, Transport, UnreachableError};
+use raft_store::{ReplyFuture, RpcKind, Transport, UnreachableError};
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The largest gRPC message, in bytes.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 4 << 20;
+pub(crate) const MAX_GRPC_MESSAGE_BYTES: usize = 4 << 20;
 /// The connect timeout, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle connection is pinged at this interval, and closed if it does not respond.
@@ -38,11 +38,11 @@ pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// The HTTP/2 frame size between nodes. Each frame costs a system call, and most batches of replicated call state fit
 /// in one frame of this size. A heartbeat waits for at most one frame of another stream, which takes five milliseconds
 /// at 100 Mbit/s.
-pub(crate) const FRAME_BYTES: u32 = 64 << 10;
+pub(crate) const HTTP2_FRAME_BYTES: u32 = 64 << 10;
 /// The most requests queued per connection.
 const MAX_QUEUED_REQUESTS: usize = 256;
 /// The most connections: to the members, and to a few nodes contacted for joining.
-const MAX_CONNECTIONS: usize = 1024;
+const MAX_OUTBOUND_CONNECTIONS: usize = 1024;
 
 /// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -54,7 +54,7 @@ pub(crate) struct LocalIdentity {
     pub(crate) incarnation: u64,
 }
 
-pub(crate) type Client = MeshClient<Channel>;
+pub(crate) type GrpcClient = MeshClient<Channel>;
 
 /// Selects one of the two connections to a node. Separate streams would not suffice, because they share TCP's send
 /// buffer and wait for each other's retransmissions.
@@ -68,7 +68,7 @@ pub(crate) enum TrafficClass {
 
 /// All connections of this node.
 pub(crate) struct Connections {
-    net: Arc<dyn Net>,
+    net: Arc<dyn SocketFactory>,
     tls: Option<Own>,
     name: String,
     me: watch::Sender<LocalIdentity>,
@@ -77,16 +77,16 @@ pub(crate) struct Connections {
     /// The members that are reachable at a different address from the one in the tables, each with the address in the
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
-    connections: Mutex<BTreeMap<(NodeId, String, TrafficClass), Connection>>,
+    connections: Mutex<BTreeMap<(NodeId, String, TrafficClass), OutboundConnection>>,
     /// The protocol versions of the links that are up.
     protocols: Mutex<BTreeMap<NodeId, u32>>,
     runtime: Option<tokio::runtime::Handle>,
 }
 
 /// Lasts for one session of a link, because the node may come back with an older release.
-pub(crate) struct KnownProtocol<'a>(&'a Connections, NodeId);
+pub(crate) struct PeerProtocolVersionGuard<'a>(&'a Connections, NodeId);
 
-impl Drop for KnownProtocol<'_> {
+impl Drop for PeerProtocolVersionGuard<'_> {
     fn drop(&mut self) {
         self.0.protocols.lock().remove(&self.1);
     }
@@ -94,8 +94,8 @@ impl Drop for KnownProtocol<'_> {
 
 /// One connection. Cheap to clone, and closed when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Connection {
-    pub(crate) client: Client,
+pub(crate) struct OutboundConnection {
+    pub(crate) client: GrpcClient,
     pub(crate) channel: Channel,
     /// The name of the node that must be at the other end; `None` accepts any.
     expected: Option<String>,
@@ -123,7 +123,7 @@ impl Connections {
     }
 
     /// The TLS configuration for one handshake. It may be reloaded before the next.
-    pub(crate) fn tls(&self) -> Option<Arc<Tls>> {
+    pub(crate) fn tls(&self) -> Option<Arc<TlsConfigs>> {
         self.tls.as_ref().map(Own::now)
     }
 
@@ -230,9 +230,9 @@ impl Connections {
     }
 
     /// Encodes Raft messages to a node for this protocol version until the result is dropped.
-    pub(crate) fn use_protocol(&self, node: NodeId, protocol: u32) -> KnownProtocol<'_> {
+    pub(crate) fn use_protocol(&self, node: NodeId, protocol: u32) -> PeerProtocolVersionGuard<'_> {
         self.protocols.lock().insert(node, protocol);
-        KnownProtocol(self, node)
+        PeerProtocolVersionGuard(self, node)
     }
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
@@ -241,7 +241,7 @@ impl Connections {
     }
 
     /// The connection to a node, at its known address or else at the given one.
-    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: TrafficClass) -> Result<Connection, Error> {
+    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: TrafficClass) -> Result<OutboundConnection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
         let moved = self.moved.lock().get(&node).map(|(_, there)| there.clone());
@@ -252,7 +252,7 @@ impl Connections {
         if let Some(connection) = connections.get(&key).filter(|connection| connection.expected == expected) {
             return Ok(connection.clone());
         }
-        if connections.len() >= MAX_CONNECTIONS {
+        if connections.len() >= MAX_OUTBOUND_CONNECTIONS {
             connections.clear();
         }
         let connection = self.dial(address, expected).map_err(|_| Error::Unreachable(node))?;
@@ -262,7 +262,7 @@ impl Connections {
 
     /// Creates an unshared connection to an address. Without `expected`, any node is accepted. Fails if the address is
     /// invalid.
-    pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<Connection, String> {
+    pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<OutboundConnection, String> {
         let uri =
             format!("http://{address}").parse::<Uri>().map_err(|_| format!("`{address}` is not a valid host:port"))?;
         let secured = match &self.tls {
@@ -281,7 +281,7 @@ impl Connections {
                 let stream = net.connect(&to).await?;
                 let Some((tls, wanted)) = secured else { return Ok::<_, io::Error>(TokioIo::new(stream)) };
                 let stream = tls.now().connector.connect(wanted, stream).await.map_err(|error| seen.note(error))?;
-                Ok(TokioIo::new(Box::new(WatchedStream { stream, seen }) as Box<dyn Stream>))
+                Ok(TokioIo::new(Box::new(CertErrorRecordingStream { stream, seen }) as Box<dyn IoStream>))
             }
         });
         // The connection's tasks run where the channel is created, whichever task needs it first.
@@ -296,13 +296,13 @@ impl Connections {
             .buffer_size(MAX_QUEUED_REQUESTS)
             .connect_with_connector_lazy(connector);
         let client = MeshClient::new(channel.clone())
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        Ok(Connection { client, channel, expected, certificates })
+            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
+        Ok(OutboundConnection { client, channel, expected, certificates })
     }
 }
 
-impl Connection {
+impl OutboundConnection {
     /// The certificate error that made the last handshake fail, if any.
     pub(crate) fn certificate_fault(&self) -> Option<String> {
         self.certificates.0.lock().clone()
@@ -328,12 +328,12 @@ impl CertificateErrorSlot {
 /// A stream that records certificate errors. In TLS 1.3 the peer rejects our certificate after our side of the
 /// handshake is complete, so its alert arrives with the first read. A successful read clears the error of an earlier
 /// attempt.
-struct WatchedStream<S> {
+struct CertErrorRecordingStream<S> {
     stream: S,
     seen: CertificateErrorSlot,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CertErrorRecordingStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
@@ -348,7 +348,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CertErrorRecordingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -370,9 +370,9 @@ impl Transport for RaftTransport {
         self.0.protocols.lock().get(&to).copied().unwrap_or(0)
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture {
+    fn call(&self, to: NodeId, address: &str, call: RpcKind, body: Bytes, timeout: Duration) -> ReplyFuture {
         // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
-        let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME_BYTES as usize;
+        let is_bulk = call == RpcKind::Snapshot || body.len() > HTTP2_FRAME_BYTES as usize;
         let connection = self.0.to(to, address, if is_bulk { TrafficClass::Bulk } else { TrafficClass::Urgent });
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body, to };
         Box::pin(async move {

@@ -7,22 +7,22 @@ mod leadership;
 mod peers;
 
 use crate::Error;
-use crate::bootstrap::{self, JoinedIdentity, StartOutcome};
-use crate::clocks::{ClockReading, Clocks, wall_ms};
-use crate::core::{Core, JoinPhase, count_refused};
+use crate::bootstrap::{self, IncarnationStartOutcome, JoinedIdentity};
+use crate::clocks::{PeerClockReading, PeerClockTracker, wall_ms};
+use crate::core::{JoinPhase, SharedState, count_refused};
 use crate::divergence::{DivergenceDetector, DivergenceVerdict};
-use crate::event::Event;
-use crate::handover::{self, Handover};
-use crate::leader::{Duties, Input as LeaderInput, LeaderTerm, RaftMember};
-use crate::lease::{Input as LeaseInput, LeaseHolder, LeaseResponse};
-use crate::liveness::{Input as LivenessInput, Liveness, PeerState};
+use crate::event::ControlLoopEvent;
+use crate::handover::{self, ShardHandover};
+use crate::leader::{LeaderDutyInput as LeaderInput, LeaderDutyMachine, LeaderTerm, RaftMember};
+use crate::lease::{LeaseRenewalInput as LeaseInput, LeaseRenewalMachine, LeaseResponse};
+use crate::liveness::{FailureDetector, FailureDetectorInput as LivenessInput, PeerState};
 use crate::proto::{
     Astray, Content, ControlReply, Grant, Hearing, PROTOCOL_VERSION, ProbeAnswer, Release, Renew, control_reply,
     control_request,
 };
-use crate::queue::Queue;
-use crate::routes::Router;
-use crate::timing::{MAX_LEASE, RENEW_INTERVAL};
+use crate::queue::StreamQueueSender;
+use crate::routes::PeerRouteSelector;
+use crate::timing::{LEASE_RENEW_INTERVAL, MAX_LEASE};
 use former_leader::FormerLeader;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -35,17 +35,17 @@ use tokio::task::JoinSet;
 /// The timeout for asking Raft whether this node is the leader. No answer counts as no.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_millis(20);
 /// How many log entries a node may lag behind the leader and still become a voter.
-const MAX_VOTER_LAG: u64 = 1000;
+const MAX_NEW_VOTER_LAG_ENTRIES: u64 = 1000;
 /// How often to log again why this node cannot start.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+const START_FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest sleep, so that metrics stay current.
-const MAX_SLEEP: Duration = Duration::from_secs(1);
+const MAX_CONTROL_LOOP_SLEEP: Duration = Duration::from_secs(1);
 /// How often the peers and the metrics are published while nothing changes.
-const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
+const STATUS_PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of a background task.
-enum TaskResult {
-    Start(StartOutcome),
+enum ControlTaskResult {
+    Start(IncarnationStartOutcome),
     Duty {
         ticket: u64,
         made: bool,
@@ -62,11 +62,11 @@ enum TaskResult {
 }
 
 struct ControlLoop {
-    core: Arc<Core>,
+    core: Arc<SharedState>,
     me: NodeId,
-    liveness: Liveness,
-    holder: LeaseHolder,
-    duties: Duties,
+    liveness: FailureDetector,
+    holder: LeaseRenewalMachine,
+    duties: LeaderDutyMachine,
     leads: Option<u64>,
     /// Raft did not answer the last question within [`LEADER_CHECK_TIMEOUT`].
     is_raft_late: bool,
@@ -81,15 +81,15 @@ struct ControlLoop {
     settled_term: u64,
     settling: Option<u64>,
     /// The reply queue of each node's newest control stream, for replies that are sent later.
-    replies: BTreeMap<NodeId, Queue<ControlReply>>,
+    replies: BTreeMap<NodeId, StreamQueueSender<ControlReply>>,
     agreement: DivergenceDetector,
     /// A leader has reported that this node's tables have diverged.
     diverged: bool,
-    clocks: Clocks,
-    router: Router,
+    clocks: PeerClockTracker,
+    router: PeerRouteSelector,
     /// The last reason why this node could not start, and when it was logged.
     logged: Option<(String, Instant)>,
-    work: JoinSet<TaskResult>,
+    work: JoinSet<ControlTaskResult>,
     /// The control loop's state has changed and must be published to its readers.
     changed: bool,
     publish_at: Instant,
@@ -97,7 +97,7 @@ struct ControlLoop {
 }
 
 /// Joins the cluster, then runs until stopped.
-pub(crate) async fn run(core: Arc<Core>) -> String {
+pub(crate) async fn run(core: Arc<SharedState>) -> String {
     let entered = match bootstrap::enter(&core).await {
         Ok(entered) => entered,
         Err(error) => {
@@ -116,17 +116,17 @@ fn lease_of(lease_ms: u32) -> Duration {
 }
 
 impl ControlLoop {
-    fn new(core: Arc<Core>, entered: JoinedIdentity) -> Self {
+    fn new(core: Arc<SharedState>, entered: JoinedIdentity) -> Self {
         let (me, now) = (entered.node, core.now());
-        *core.status.handover().write() = Some(Handover::new(me, core.options.waits));
+        *core.status.handover().write() = Some(ShardHandover::new(me, core.options.waits));
         if entered.incarnation.is_some() {
             core.phase.send_replace(JoinPhase::In);
         }
         Self {
             me,
-            liveness: Liveness::new(me, now),
-            holder: LeaseHolder::new(me, entered.incarnation, now),
-            duties: Duties::new(me, core.options.waits),
+            liveness: FailureDetector::new(me, now),
+            holder: LeaseRenewalMachine::new(me, entered.incarnation, now),
+            duties: LeaderDutyMachine::new(me, core.options.waits),
             leads: None,
             is_raft_late: false,
             deferred_renewal: None,
@@ -138,8 +138,8 @@ impl ControlLoop {
             replies: BTreeMap::new(),
             agreement: DivergenceDetector::default(),
             diverged: false,
-            clocks: Clocks::default(),
-            router: Router::default(),
+            clocks: PeerClockTracker::default(),
+            router: PeerRouteSelector::default(),
             logged: None,
             work: JoinSet::new(),
             changed: true,
@@ -183,9 +183,9 @@ impl ControlLoop {
     }
 
     fn due(&self) -> Instant {
-        let handover = self.core.status.handover().read().as_ref().and_then(Handover::poll_timeout);
+        let handover = self.core.status.handover().read().as_ref().and_then(ShardHandover::poll_timeout);
         let timeouts = [self.liveness.poll_timeout(), self.holder.poll_timeout(), self.duties.poll_timeout(), handover];
-        let idle = self.core.now() + MAX_SLEEP;
+        let idle = self.core.now() + MAX_CONTROL_LOOP_SLEEP;
         timeouts.into_iter().flatten().fold(idle, Instant::min)
     }
 
@@ -197,12 +197,12 @@ impl ControlLoop {
         self.liveness.handle_timeout(now);
         self.holder.handle_timeout(now);
         self.duties.handle_timeout(now);
-        self.with_handover(Handover::handle_timeout);
+        self.with_handover(ShardHandover::handle_timeout);
         while self.perform() {}
         self.publish();
     }
 
-    fn with_handover(&self, act: impl FnOnce(&mut Handover, Instant)) {
+    fn with_handover(&self, act: impl FnOnce(&mut ShardHandover, Instant)) {
         let now = self.core.now();
         if let Some(handover) = self.core.status.handover().write().as_mut() {
             act(handover, now);
@@ -217,7 +217,7 @@ impl ControlLoop {
         self.liveness.handle_input(now, LivenessInput::Cluster(Arc::clone(&cluster)));
         self.holder.handle_input(now, LeaseInput::Cluster(&cluster));
         self.duties.handle_input(now, LeaderInput::Cluster(Arc::clone(&cluster)));
-        self.with_handover(|handover, now| handover.handle_input(now, handover::Input::Cluster(&cluster)));
+        self.with_handover(|handover, now| handover.handle_input(now, handover::ShardHandoverInput::Cluster(&cluster)));
         let states: Vec<(NodeId, PeerState)> =
             self.liveness.figures(now).map(|(node, figures)| (node, figures.state)).collect();
         for (about, state) in states {
@@ -226,9 +226,9 @@ impl ControlLoop {
         self.changed = true;
     }
 
-    fn on_leadership(&mut self, leadership: &watch::Receiver<raft_store::Leadership>) {
+    fn on_leadership(&mut self, leadership: &watch::Receiver<raft_store::LeadershipStatus>) {
         let (now, leadership) = (self.core.now(), leadership.borrow().clone());
-        self.raft_members_at = now + PUBLISH_INTERVAL;
+        self.raft_members_at = now + STATUS_PUBLISH_INTERVAL;
         let leader = leadership.leader.as_ref().map(|(node, _)| *node);
         self.leader = leader;
         self.former_leader.see(now, leader.filter(|leader| *leader != self.me), leadership.term);
@@ -246,7 +246,8 @@ impl ControlLoop {
                 // Connections use the address in the tables, regardless of what Raft has stored.
                 address: cluster.member(node).map(|member| member.mesh.to_string()).unwrap_or_default(),
                 voter: voters.contains(&node),
-                current: node == self.me || behind.is_some_and(|index| index + MAX_VOTER_LAG >= leadership.log),
+                current: node == self.me
+                    || behind.is_some_and(|index| index + MAX_NEW_VOTER_LAG_ENTRIES >= leadership.log),
             }
         };
         let raft_members =
@@ -255,7 +256,7 @@ impl ControlLoop {
     }
 
     /// Rechecks with Raft whether this node is the leader, before each decision that depends on it.
-    async fn ask_raft(&mut self, leadership: &watch::Receiver<raft_store::Leadership>) {
+    async fn ask_raft(&mut self, leadership: &watch::Receiver<raft_store::LeadershipStatus>) {
         let (me, term) = {
             let leadership = leadership.borrow();
             (leadership.me, leadership.term)
@@ -270,12 +271,14 @@ impl ControlLoop {
         if leads && self.settled_term != term && self.settling != Some(term) {
             self.settling = Some(term);
             let tables = self.core.tables.clone();
-            self.work.spawn(async move { TaskResult::Barrier { term, reached: tables.read_index().await.is_ok() } });
+            self.work
+                .spawn(async move { ControlTaskResult::Barrier { term, reached: tables.read_index().await.is_ok() } });
         }
         self.lead((leads && self.settled_term == term).then_some(term));
         // The leader's lease counts from Raft's last heartbeat, so it may not last until the next regular renewal.
         let remaining = self.holder.remaining(self.core.now());
-        let expiring = (leads && !remaining.is_zero() && remaining < RENEW_INTERVAL).then(|| self.holder.incarnation());
+        let expiring =
+            (leads && !remaining.is_zero() && remaining < LEASE_RENEW_INTERVAL).then(|| self.holder.incarnation());
         if let Some(incarnation) = self.deferred_renewal.take().or(expiring).filter(|_| self.core.tables.is_whole()) {
             self.renew_here(incarnation);
         }
@@ -298,31 +301,36 @@ impl ControlLoop {
         }
     }
 
-    fn on_done(&mut self, done: TaskResult) {
+    fn on_done(&mut self, done: ControlTaskResult) {
         let now = self.core.now();
         match done {
-            TaskResult::Start(StartOutcome::Begun(incarnation)) => {
+            ControlTaskResult::Start(IncarnationStartOutcome::Begun(incarnation)) => {
                 self.holder.handle_input(now, LeaseInput::Started(incarnation));
                 // The tables may have shown the new incarnation before the response arrived.
                 self.on_cluster();
             }
-            TaskResult::Start(StartOutcome::Failed(why)) => {
-                if self.logged.as_ref().is_none_or(|(logged, at)| *logged != why || now.since(*at) > REMINDER_INTERVAL)
+            ControlTaskResult::Start(IncarnationStartOutcome::Failed(why)) => {
+                if self
+                    .logged
+                    .as_ref()
+                    .is_none_or(|(logged, at)| *logged != why || now.since(*at) > START_FAILURE_LOG_INTERVAL)
                 {
                     tracing::warn!(reason = %why, "cluster: failed to become an active member; retrying");
                     self.logged = Some((why, now));
                 }
                 self.holder.handle_input(now, LeaseInput::StartFailed);
             }
-            TaskResult::Start(StartOutcome::Refused(error)) => {
+            ControlTaskResult::Start(IncarnationStartOutcome::Refused(error)) => {
                 self.holder.handle_input(now, LeaseInput::Refused);
                 self.core.phase.send_replace(JoinPhase::Out(error));
             }
-            TaskResult::Duty { ticket, made } => self.duties.handle_input(now, LeaderInput::Done { ticket, made }),
-            TaskResult::SipProbed { about, answered } => {
+            ControlTaskResult::Duty { ticket, made } => {
+                self.duties.handle_input(now, LeaderInput::Done { ticket, made })
+            }
+            ControlTaskResult::SipProbed { about, answered } => {
                 self.liveness.handle_input(now, LivenessInput::SipProbed { about, answered });
             }
-            TaskResult::Barrier { term, reached } => {
+            ControlTaskResult::Barrier { term, reached } => {
                 self.settling = None;
                 if reached {
                     self.settled_term = term;
@@ -331,15 +339,15 @@ impl ControlLoop {
         }
     }
 
-    fn on_event(&mut self, event: Event) {
+    fn on_event(&mut self, event: ControlLoopEvent) {
         match event {
-            Event::Asked { node, incarnation, frame, replies } => {
+            ControlLoopEvent::Asked { node, incarnation, frame, replies } => {
                 self.on_asked(node, incarnation, frame, &replies);
                 self.replies.insert(node, replies);
             }
-            Event::Answered { node, incarnation, frame } => self.on_answered(node, incarnation, frame),
-            Event::Resign(successors) => self.resign(&successors),
-            Event::Disowned => self.holder.handle_input(self.core.now(), LeaseInput::Disowned),
+            ControlLoopEvent::Answered { node, incarnation, frame } => self.on_answered(node, incarnation, frame),
+            ControlLoopEvent::Resign(successors) => self.resign(&successors),
+            ControlLoopEvent::Disowned => self.holder.handle_input(self.core.now(), LeaseInput::Disowned),
         }
     }
 
@@ -348,7 +356,7 @@ impl ControlLoop {
         node: NodeId,
         incarnation: u64,
         frame: control_request::Frame,
-        replies: &Queue<ControlReply>,
+        replies: &StreamQueueSender<ControlReply>,
     ) {
         let now = self.core.now();
         match frame {
@@ -372,7 +380,7 @@ impl ControlLoop {
         }
     }
 
-    fn on_renew(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) {
+    fn on_renew(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &StreamQueueSender<ControlReply>) {
         let now = self.core.now();
         for opinion in &renew.opinions {
             let state = match opinion.hearing() {
@@ -400,7 +408,13 @@ impl ControlLoop {
 
     /// Compares a node's tables with this Raft leader's, and returns whether the node's lease may be renewed. A node
     /// whose tables have diverged would misroute calls.
-    fn agrees(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) -> bool {
+    fn agrees(
+        &mut self,
+        node: NodeId,
+        incarnation: u64,
+        renew: &Renew,
+        replies: &StreamQueueSender<ControlReply>,
+    ) -> bool {
         let (now, tables) = (self.core.now(), self.core.tables.clone());
         let content = renew.content.filter(|content| content.protocol == PROTOCOL_VERSION);
         let is_same = content.and_then(|Content { entry, revision, cluster, digest, .. }| {
@@ -440,7 +454,7 @@ impl ControlLoop {
             .filter_map(|released| Some((u16::try_from(released.shard).ok()?, released.epoch)))
             .collect();
         self.with_handover(|handover, now| {
-            handover.handle_input(now, handover::Input::Released { from, shards: &shards });
+            handover.handle_input(now, handover::ShardHandoverInput::Released { from, shards: &shards });
         });
     }
 
@@ -449,7 +463,7 @@ impl ControlLoop {
         match frame {
             control_reply::Frame::Echo(echo) => {
                 let rtt = now.since(Instant::from_micros(echo.sent_us));
-                let reading = ClockReading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt };
+                let reading = PeerClockReading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt };
                 self.core.transit.lock().on_echo(now, node, incarnation, reading);
                 self.compare_clocks(node, reading);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: Some(rtt) });
@@ -482,7 +496,7 @@ impl ControlLoop {
     }
 
     /// Processes another node's clock reading. Older releases send none.
-    fn compare_clocks(&mut self, node: NodeId, there: ClockReading) {
+    fn compare_clocks(&mut self, node: NodeId, there: PeerClockReading) {
         if there.wall_ms == 0 {
             return;
         }

@@ -1,15 +1,15 @@
 //! State shared by all parts of a running mesh.
 
 use crate::connections::Connections;
-use crate::event::Event;
+use crate::event::ControlLoopEvent;
 use crate::inbound::InboundStreams;
-use crate::link::Link;
+use crate::link::PeerLink;
 use crate::proto::Identity;
 use crate::proto::join_reply::Answer;
-use crate::routes::Route;
-use crate::status::Status;
-use crate::transit::TransitEstimator;
-use crate::{Error, Options, Receiver};
+use crate::routes::PeerRoute;
+use crate::status::PublishedStatus;
+use crate::transit::TransitTimeEstimator;
+use crate::{Error, NodeMessageHandler, Options};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use placement::NodeId;
@@ -22,30 +22,30 @@ use tokio::sync::{Mutex, mpsc, watch};
 const EVENT_QUEUE_CAPACITY: usize = 4096;
 
 /// The state shared by the mesh's server, links and control loop.
-pub(crate) struct Core {
+pub(crate) struct SharedState {
     pub(crate) options: Options,
     pub(crate) connections: Arc<Connections>,
     pub(crate) tables: raft_store::Handle,
-    pub(crate) receiver: Arc<dyn Receiver>,
+    pub(crate) receiver: Arc<dyn NodeMessageHandler>,
     /// The runtime on which `receiver` is called, if the mesh has its own.
     pub(crate) receiver_runtime: Option<tokio::runtime::Handle>,
     /// One link to each other member.
-    pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
+    pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<PeerLink>>>,
     /// The route to each peer: direct, or through a third node. The control loop writes it. It is stored outside that
     /// loop so that each route's generation number keeps increasing when the loop restarts.
-    pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
+    pub(crate) routes: ArcSwap<BTreeMap<NodeId, PeerRoute>>,
     pub(crate) inbound: InboundStreams,
     /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.
     /// The lock is held for the whole join, which serialises joins.
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
-    pub(crate) status: Status,
-    pub(crate) transit: parking_lot::Mutex<TransitEstimator>,
+    pub(crate) status: PublishedStatus,
+    pub(crate) transit: parking_lot::Mutex<TransitTimeEstimator>,
     pub(crate) phase: watch::Sender<JoinPhase>,
     /// The identity of a node of another cluster that considers this node one of its members, if there is one.
     pub(crate) claim: watch::Sender<Option<Identity>>,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<ControlLoopEvent>,
     /// The receiving end of the control loop's event queue. The loop holds this lock while it runs.
-    pub(crate) events_in: Mutex<mpsc::Receiver<Event>>,
+    pub(crate) events_in: Mutex<mpsc::Receiver<ControlLoopEvent>>,
 }
 
 /// This node's progress in joining the cluster.
@@ -59,12 +59,12 @@ pub(crate) enum JoinPhase {
     Out(Error),
 }
 
-impl Core {
+impl SharedState {
     pub(crate) fn new(
         options: Options,
         connections: Arc<Connections>,
         tables: raft_store::Handle,
-        receiver: Arc<dyn Receiver>,
+        receiver: Arc<dyn NodeMessageHandler>,
     ) -> Self {
         let (events, events_in) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         Self {
@@ -77,7 +77,7 @@ impl Core {
             routes: ArcSwap::default(),
             inbound: InboundStreams::default(),
             joined: Mutex::default(),
-            status: Status::default(),
+            status: PublishedStatus::default(),
             transit: parking_lot::Mutex::default(),
             phase: watch::channel(JoinPhase::Entering).0,
             claim: watch::channel(None).0,
@@ -92,7 +92,7 @@ impl Core {
 
     /// Sends an event to the control loop. If the queue is full the event is dropped and counted; that is safe because
     /// every kind of event recurs.
-    pub(crate) fn event(&self, event: Event) {
+    pub(crate) fn event(&self, event: ControlLoopEvent) {
         if self.events.try_send(event).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "mesh_events").increment(1);
         }
@@ -103,7 +103,7 @@ impl Core {
         self.tables.cluster().member(node).map_or_else(String::new, |member| member.name.to_string())
     }
 
-    pub(crate) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, node: NodeId) -> Option<Arc<PeerLink>> {
         self.links.load().get(&node).map(Arc::clone)
     }
 }

@@ -1,6 +1,6 @@
-//! Derives a timeout from the measured delays of an exchange that repeats every [`RENEW_INTERVAL`].
+//! Derives a timeout from the measured delays of an exchange that repeats every [`LEASE_RENEW_INTERVAL`].
 
-use crate::timing::{MAX_LEASE, MIN_LEASE, RENEW_INTERVAL};
+use crate::timing::{LEASE_RENEW_INTERVAL, MAX_LEASE, MIN_LEASE};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use std::time::Duration;
 /// The least time after which Linux retransmits a lost TCP segment, in addition to the round trip.
 const TCP_MIN_RTO: Duration = Duration::from_millis(200);
 /// How long a delay is remembered.
-const SAMPLE_WINDOW: Duration = Duration::from_secs(10);
+const DELAY_SAMPLE_WINDOW: Duration = Duration::from_secs(10);
 /// How long delays are measured before they shorten the timeout.
-const WARM_UP: Duration = Duration::from_secs(5);
+const DELAY_ESTIMATOR_WARM_UP: Duration = Duration::from_secs(5);
 
 /// Recent delays. They include the round trip, retransmissions, and the time that either end waited for a CPU.
 #[derive(Debug, Default)]
 pub(crate) struct DelayEstimator {
     first_at: Option<Instant>,
-    /// The delays within [`SAMPLE_WINDOW`] that no later one has exceeded, so the worst comes first.
+    /// The delays within [`DELAY_SAMPLE_WINDOW`] that no later one has exceeded, so the worst comes first.
     peaks: VecDeque<(Instant, Duration)>,
 }
 
@@ -25,15 +25,17 @@ impl DelayEstimator {
         self.first_at.get_or_insert(now);
         // Whole milliseconds up to a second bound the number of peaks.
         let delay = Duration::from_millis(delay.min(MAX_LEASE).as_millis() as u64);
-        self.peaks.retain(|(at, peak)| *peak > delay && now.since(*at) < SAMPLE_WINDOW);
+        self.peaks.retain(|(at, peak)| *peak > delay && now.since(*at) < DELAY_SAMPLE_WINDOW);
         self.peaks.push_back((now, delay));
     }
 
     /// A timeout in whole milliseconds that outlasts one interval, one lost segment and twice the worst delay.
     pub(crate) fn timeout(&self) -> Duration {
         match (self.first_at, self.peaks.front(), self.peaks.back()) {
-            (Some(first_at), Some((_, worst)), Some((last_at, _))) if last_at.since(first_at) >= WARM_UP => {
-                (RENEW_INTERVAL + TCP_MIN_RTO + *worst * 2).clamp(MIN_LEASE, MAX_LEASE)
+            (Some(first_at), Some((_, worst)), Some((last_at, _)))
+                if last_at.since(first_at) >= DELAY_ESTIMATOR_WARM_UP =>
+            {
+                (LEASE_RENEW_INTERVAL + TCP_MIN_RTO + *worst * 2).clamp(MIN_LEASE, MAX_LEASE)
             }
             _ => MAX_LEASE,
         }

@@ -2,14 +2,14 @@
 //! would have no leader, no lease and no calls, and no way to change that.
 
 use crate::Handle;
-use crate::core::Core;
-use crate::event::Event;
+use crate::core::SharedState;
+use crate::event::ControlLoopEvent;
 use placement::{Cluster, NodeId, voters};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The most voter changes that a departure may need. Each adds or removes one or two voters.
-const MAX_VOTER_CHANGES: usize = 4;
+const MAX_DEPARTURE_VOTER_CHANGES: usize = 4;
 /// How long a stopping node waits for another to take over its vote.
 const VOTE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -19,13 +19,13 @@ impl Handle {
     ///
     /// # Errors
     /// As [`raft_store::Handle::set_voters`].
-    pub async fn give_vote_on(&self, leaving: NodeId) -> Result<bool, raft_store::Error> {
+    pub async fn give_vote_on(&self, leaving: NodeId) -> Result<bool, raft_store::TableStoreError> {
         give_vote_on(self.core(), leaving).await
     }
 
     /// Passes Raft leadership to the first of `successors` that is a live voter. Does nothing unless this node leads.
     pub fn resign(&self, successors: Vec<NodeId>) {
-        self.core().event(Event::Resign(successors));
+        self.core().event(ControlLoopEvent::Resign(successors));
     }
 
     /// Before a planned stop, transfers Raft leadership to another node, and also makes another node a voter if this
@@ -53,9 +53,9 @@ impl Handle {
 }
 
 /// Changes the Raft voters so that they have a quorum without `leaving`; see [`Handle::give_vote_on`].
-pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, raft_store::Error> {
+pub(crate) async fn give_vote_on(core: &SharedState, leaving: NodeId) -> Result<bool, raft_store::TableStoreError> {
     let (tables, me) = (&core.tables, core.connections.node());
-    for _ in 0..MAX_VOTER_CHANGES {
+    for _ in 0..MAX_DEPARTURE_VOTER_CHANGES {
         let current = tables.voters();
         if !current.contains(&leaving) {
             return Ok(true);
@@ -71,7 +71,7 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, r
 
 /// Why this node refuses a rescue, which would make it a single-node cluster after the quorum is lost.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum RescueError {
+pub enum QuorumRescueError {
     /// This node holds its lease, so the cluster has a quorum.
     #[error(
         "a rescue is not needed: this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes"
@@ -93,22 +93,22 @@ impl Handle {
     /// `lost` must name all other members.
     ///
     /// # Errors
-    /// See [`RescueError`]. Nothing has changed, except possibly after [`RescueError::Tables`].
-    pub async fn rescue(&self, lost: &[String]) -> Result<(), RescueError> {
+    /// See [`QuorumRescueError`]. Nothing has changed, except possibly after [`QuorumRescueError::Tables`].
+    pub async fn rescue(&self, lost: &[String]) -> Result<(), QuorumRescueError> {
         let core = self.core();
         if self.holds_lease(core.now()) {
-            return Err(RescueError::Needless);
+            return Err(QuorumRescueError::Needless);
         }
         if let Some(peer) = self.peers().into_iter().find(crate::Peer::is_up) {
-            return Err(RescueError::Heard(peer.name));
+            return Err(QuorumRescueError::Heard(peer.name));
         }
         let cluster = core.tables.cluster();
         let others: BTreeSet<&str> =
             cluster.members().values().filter(|member| member.id != self.me()).map(|member| &*member.name).collect();
         if others != lost.iter().map(String::as_str).collect() {
-            return Err(RescueError::Unnamed(others.into_iter().collect::<Vec<_>>().join(" ")));
+            return Err(QuorumRescueError::Unnamed(others.into_iter().collect::<Vec<_>>().join(" ")));
         }
-        let rescued = core.tables.rescue().await.map_err(|error| RescueError::Tables(error.to_string()))?;
+        let rescued = core.tables.rescue().await.map_err(|error| QuorumRescueError::Tables(error.to_string()))?;
         tracing::warn!(cluster = rescued.cluster, ?lost, "cluster: this node now forms a new cluster on its own");
         let me = core.connections.me();
         core.connections.become_node(crate::connections::LocalIdentity { cluster: rescued.cluster, ..me });
@@ -136,14 +136,14 @@ mod tests {
     fn without(cluster: &Cluster, current: &[NodeId], live: &[NodeId], leaving: NodeId) -> Vec<NodeId> {
         let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<NodeId>>();
         let (mut current, live) = (set(current), set(live));
-        for _ in 0..MAX_VOTER_CHANGES {
+        for _ in 0..MAX_DEPARTURE_VOTER_CHANGES {
             if !current.contains(&leaving) {
                 return current.into_iter().collect();
             }
             let Some(next) = next_voters(cluster, &current, &live, leaving) else { return Vec::new() };
             current = next;
         }
-        panic!("it takes more than {MAX_VOTER_CHANGES} steps")
+        panic!("it takes more than {MAX_DEPARTURE_VOTER_CHANGES} steps")
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! instead, and they report the members that they know to have moved. Addresses learnt this way apply until the tables'
 //! entry changes.
 
-use crate::core::{Core, JoinPhase};
+use crate::core::{JoinPhase, SharedState};
 use crate::proto::{HelloRequest, Identity};
 use crate::{Error, bootstrap};
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use std::time::Duration;
 /// The discovery interval.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout per queried node.
-const HELLO_TIMEOUT: Duration = Duration::from_millis(1500);
+const DISCOVERY_HELLO_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Periodically looks for the other members while this node has no lease, until stopped.
-pub(crate) async fn run(core: Arc<Core>) -> String {
+pub(crate) async fn run(core: Arc<SharedState>) -> String {
     loop {
         tokio::time::sleep(DISCOVERY_INTERVAL).await;
         if let Some(error) = second(&core) {
@@ -35,7 +35,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
 
 /// Returns an error if this node has founded a cluster of its own, still with empty tables, while another cluster
 /// counts it as a member.
-fn second(core: &Core) -> Option<Error> {
+fn second(core: &SharedState) -> Option<Error> {
     let is_new = core.tables.revision() == 0 && core.tables.cluster().members().len() == 1;
     let claim = core.claim.borrow();
     let by_another = claim.as_ref().filter(|by| is_new && by.cluster != core.connections.me().cluster);
@@ -43,14 +43,15 @@ fn second(core: &Core) -> Option<Error> {
 }
 
 /// Queries the nodes at all addresses known from sources other than the tables, to find members that have moved.
-async fn look(core: &Core) {
+async fn look(core: &SharedState) {
     let moved = core.connections.moved().into_iter().map(|member| member.mesh);
     let addresses: Vec<String> = core.options.join.iter().cloned().chain(moved).collect();
     for address in addresses.iter().filter(|address| **address != core.options.mesh) {
         let Ok(mut connection) = core.connections.dial(address, None) else { continue };
         let (from, mesh) = (Some(core.connections.identity()), core.options.mesh.clone());
         let request = HelloRequest { from, mesh, member: String::new() };
-        let Ok(Ok(reply)) = tokio::time::timeout(HELLO_TIMEOUT, connection.client.hello(request)).await else {
+        let Ok(Ok(reply)) = tokio::time::timeout(DISCOVERY_HELLO_TIMEOUT, connection.client.hello(request)).await
+        else {
             continue;
         };
         let reply = reply.into_inner();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// How long a member's tables must differ from the Raft leader's before the leader treats either side as diverged. By
 /// then all other members have reported their tables, which shows which side is wrong.
-const DIVERGENCE_GRACE: Duration = Duration::from_millis(1000);
+const TABLES_DIVERGENCE_GRACE: Duration = Duration::from_millis(1000);
 
 /// The leader's verdict on whether a member's tables have diverged from its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +45,7 @@ impl DivergenceDetector {
                 self.alike.remove(&node);
                 let since = *self.other.entry(node).or_insert(now);
                 match self.other.len() > self.alike.len() + 1 {
-                    _ if now.since(since) < DIVERGENCE_GRACE => DivergenceVerdict::Open,
+                    _ if now.since(since) < TABLES_DIVERGENCE_GRACE => DivergenceVerdict::Open,
                     true => DivergenceVerdict::LeaderDiverged,
                     false => DivergenceVerdict::Diverged,
                 }

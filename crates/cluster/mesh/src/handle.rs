@@ -1,14 +1,14 @@
 //! The mesh's public handle.
 
-use crate::core::{Core, JoinPhase};
-use crate::link::{Envelope, Link};
+use crate::core::{JoinPhase, SharedState};
+use crate::link::{MessageRouting, PeerLink};
 use crate::message::MAX_BODY_BYTES;
 use crate::proto::Forwarding;
-use crate::queue::{self, MESSAGE_LIMIT};
-use crate::routes::Route;
+use crate::queue::{self, MESSAGE_QUEUE_LIMIT};
+use crate::routes::PeerRoute;
 use crate::status::Peer;
-use crate::{Error, NodeMessage, Reply, RpcResult, rpc};
-use ::proto::Method;
+use crate::{Error, NodeMessage, ReplySender, RpcResult, rpc};
+use ::proto::GrpcMethod;
 use bytes::Bytes;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
@@ -19,15 +19,15 @@ use tokio::sync::watch;
 /// Provides cluster state and sends messages to other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
-    core: Arc<Core>,
+    core: Arc<SharedState>,
 }
 
 impl Handle {
-    pub(crate) const fn new(core: Arc<Core>) -> Self {
+    pub(crate) const fn new(core: Arc<SharedState>) -> Self {
         Self { core }
     }
 
-    pub(crate) const fn core(&self) -> &Arc<Core> {
+    pub(crate) const fn core(&self) -> &Arc<SharedState> {
         &self.core
     }
 
@@ -171,9 +171,9 @@ impl Handle {
     /// of an older release.
     #[must_use]
     pub fn has_rpcs(&self, to: NodeId) -> bool {
-        let is_upgraded = || self.cluster().member(to).is_some_and(|member| member.protocol >= rpc::RPC_PROTOCOL);
-        let is_usable = |(link, _): (Arc<Link>, Envelope)| {
-            link.protocol() >= rpc::RPC_PROTOCOL && (link.node == to || is_upgraded())
+        let is_upgraded = || self.cluster().member(to).is_some_and(|member| member.protocol >= rpc::RPC_MIN_PROTOCOL);
+        let is_usable = |(link, _): (Arc<PeerLink>, MessageRouting)| {
+            link.protocol() >= rpc::RPC_MIN_PROTOCOL && (link.node == to || is_upgraded())
         };
         to == self.me() || self.route(to, Duration::ZERO).is_ok_and(is_usable)
     }
@@ -186,7 +186,7 @@ impl Handle {
     pub async fn call(
         &self,
         to: NodeId,
-        method: Method,
+        method: GrpcMethod,
         request: Bytes,
         timeout: Duration,
     ) -> Result<RpcResult, Error> {
@@ -206,20 +206,20 @@ impl Handle {
     }
 
     /// The link to send a message on: the direct one, or the one to the forwarding node.
-    fn route(&self, to: NodeId, timeout: Duration) -> Result<(Arc<Link>, Envelope), Error> {
-        let Route { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
+    fn route(&self, to: NodeId, timeout: Duration) -> Result<(Arc<PeerLink>, MessageRouting), Error> {
+        let PeerRoute { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
         let forwarding = via.map(|_| {
             let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
             Forwarding { from: self.me(), incarnation: self.incarnation(), to, timeout_ms }
         });
         let link = self.core.link(via.unwrap_or(to)).ok_or(Error::Unreachable(to))?;
-        Ok((link, Envelope { generation, forwarding }))
+        Ok((link, MessageRouting { generation, forwarding }))
     }
 
     async fn ask_here(&self, message: NodeMessage, timeout: Duration) -> Result<Bytes, Error> {
         let me = self.me();
-        let (replies, mut answers) = queue::queue(MESSAGE_LIMIT);
-        self.core.receiver.receive(me, message, Some(Reply::new(0, replies)));
+        let (replies, mut answers) = queue::queue(MESSAGE_QUEUE_LIMIT);
+        self.core.receiver.receive(me, message, Some(ReplySender::new(0, replies)));
         let answered = tokio::time::timeout(timeout, answers.next()).await;
         let answer = answered.map_err(|_| Error::TimedOut(me))?.and_then(|reply| reply.frame);
         match answer {

@@ -8,7 +8,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::timing::SafetyDelays;
+use crate::timing::ShardTakeoverDelays;
 use placement::{Cluster, Liveness, NodeId, SHARD_COUNT, Shard};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// An input to the handover state machine.
 #[derive(Debug)]
-pub enum Input<'a> {
+pub enum ShardHandoverInput<'a> {
     /// This node's current view of the cluster. Versions may be skipped.
     Cluster(&'a Cluster),
     /// A previous owner has stopped serving these shards.
@@ -45,7 +45,7 @@ pub enum Effect {
 
 /// One shard as this node sees it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Ownership {
+struct ShardOwnership {
     owner: Option<NodeId>,
     epoch: u32,
     /// The shard's owner before its last change of ownership.
@@ -57,7 +57,7 @@ struct Ownership {
 /// A notice, not yet sent, that tells a shard's new owner that this node has stopped serving the shard. If this node
 /// was itself still waiting for an even earlier owner to stop, the notice is sent only after that wait.
 #[derive(Clone, Copy, Debug)]
-struct PendingRelease {
+struct PendingShardRelease {
     due: Instant,
     to: NodeId,
     epoch: u32,
@@ -65,13 +65,13 @@ struct PendingRelease {
 
 /// The state machine that tracks which shards this node may serve.
 #[derive(Debug)]
-pub struct Handover {
+pub struct ShardHandover {
     me: NodeId,
     wait: Duration,
-    shards: Vec<Ownership>,
+    shards: Vec<ShardOwnership>,
     seen: bool,
     version: u64,
-    owed: BTreeMap<u16, PendingRelease>,
+    owed: BTreeMap<u16, PendingShardRelease>,
     /// The notices that a previous owner has stopped serving a shard, if they arrived before this node learnt of the
     /// ownership change. There is at most one per shard.
     early: BTreeMap<u16, (u32, NodeId)>,
@@ -80,14 +80,14 @@ pub struct Handover {
     effects: VecDeque<Effect>,
 }
 
-impl Handover {
+impl ShardHandover {
     /// Creates the state for a newly started process.
     #[must_use]
-    pub fn new(me: NodeId, waits: SafetyDelays) -> Self {
+    pub fn new(me: NodeId, waits: ShardTakeoverDelays) -> Self {
         Self {
             me,
             wait: waits.handover,
-            shards: vec![Ownership::default(); usize::from(SHARD_COUNT)],
+            shards: vec![ShardOwnership::default(); usize::from(SHARD_COUNT)],
             seen: false,
             version: 0,
             owed: BTreeMap::new(),
@@ -110,10 +110,10 @@ impl Handover {
     }
 
     /// Processes an input.
-    pub fn handle_input(&mut self, now: Instant, input: Input<'_>) {
+    pub fn handle_input(&mut self, now: Instant, input: ShardHandoverInput<'_>) {
         match input {
-            Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Released { from, shards } => {
+            ShardHandoverInput::Cluster(cluster) => self.on_cluster(now, cluster),
+            ShardHandoverInput::Released { from, shards } => {
                 shards
                     .iter()
                     .take(usize::from(SHARD_COUNT))
@@ -170,7 +170,7 @@ impl Handover {
         let clear = if self.seen { self.all_silent(cluster, &before, state) } else { state.past.is_empty() };
         let clear_at = if clear { before.clear_at } else { now + self.wait };
         let former = state.epoch.checked_sub(1).and_then(|epoch| state.owner_at(epoch));
-        let ownership = Ownership { owner: state.owner, epoch: state.epoch, former, clear_at };
+        let ownership = ShardOwnership { owner: state.owner, epoch: state.epoch, former, clear_at };
         self.shards[usize::from(shard)] = ownership;
         if self.seen && before.owner == Some(self.me) {
             self.owe(now, shard, &before, state);
@@ -183,7 +183,7 @@ impl Handover {
 
     /// Whether every node that has owned the shard since the state `before` has certainly stopped serving it, because
     /// it has been declared failed (fenced) or is this node.
-    fn all_silent(&self, cluster: &Cluster, before: &Ownership, state: &Shard) -> bool {
+    fn all_silent(&self, cluster: &Cluster, before: &ShardOwnership, state: &Shard) -> bool {
         let silent = |node: NodeId| {
             node == self.me || cluster.member(node).is_some_and(|member| member.liveness == Liveness::Fenced)
         };
@@ -194,11 +194,11 @@ impl Handover {
 
     /// Schedules the notice that this node has stopped serving a shard that it owned until now. The notice is not sent
     /// before this node's own wait for the shard's previous owner has ended.
-    fn owe(&mut self, now: Instant, shard: u16, before: &Ownership, state: &Shard) {
+    fn owe(&mut self, now: Instant, shard: u16, before: &ShardOwnership, state: &Shard) {
         let epoch = before.epoch + 1;
         match state.owner_at(epoch) {
             Some(to) if to != self.me => {
-                self.owed.insert(shard, PendingRelease { due: before.clear_at.max(now), to, epoch });
+                self.owed.insert(shard, PendingShardRelease { due: before.clear_at.max(now), to, epoch });
             }
             Some(_) | None => {}
         }

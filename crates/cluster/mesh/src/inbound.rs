@@ -15,10 +15,10 @@ pub(crate) enum StreamKind {
 
 /// The registry of inbound streams, by node.
 #[derive(Debug, Default)]
-pub(crate) struct InboundStreams(Mutex<BTreeMap<NodeId, NodeStreams>>);
+pub(crate) struct InboundStreams(Mutex<BTreeMap<NodeId, PeerInboundStreams>>);
 
 #[derive(Debug, Default)]
-struct NodeStreams {
+struct PeerInboundStreams {
     /// The node's newest incarnation (membership period) that has opened a stream. It is kept after the streams end.
     incarnation: u64,
     /// The highest route generation seen in the node's messages. The sender increases it whenever it changes the route
@@ -47,7 +47,7 @@ impl InboundStreams {
         }
         if incarnation > known.incarnation {
             // End all streams of the older incarnation.
-            *known = NodeStreams { incarnation, ..NodeStreams::default() };
+            *known = PeerInboundStreams { incarnation, ..PeerInboundStreams::default() };
         }
         let (holds, replaced) = oneshot::channel();
         known.lanes.insert(lane, holds);
@@ -66,7 +66,7 @@ impl InboundStreams {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();
         if incarnation > known.incarnation {
-            *known = NodeStreams { incarnation, ..NodeStreams::default() };
+            *known = PeerInboundStreams { incarnation, ..PeerInboundStreams::default() };
         }
         let is_in_order = incarnation == known.incarnation && generation >= known.generation;
         if is_in_order {

@@ -1,18 +1,18 @@
 //! The leader's side of a join: validates the new node, commits it as a member, and returns the member list.
 
 use crate::authorisation::{check_certificate, check_protocol};
-use crate::core::{Core, count_refused};
+use crate::core::{SharedState, count_refused};
 use crate::departure::give_vote_on;
 use crate::proto::join_reply::Answer;
 use crate::proto::{Identity, JoinRequest, Joined, Leader, Neighbour, Reason, Refused};
-use placement::{ClusterChange, Liveness, Member, Outcome, RejectReason};
+use placement::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, Liveness, Member};
 use tonic::Status;
 
 /// How many join responses are kept for retries.
-const MAX_CACHED_RESPONSES: usize = 64;
+const MAX_CACHED_JOIN_RESPONSES: usize = 64;
 
 /// Handles a join request.
-pub(crate) async fn answer(core: &Core, request: JoinRequest, certificate: Option<&str>) -> Answer {
+pub(crate) async fn answer(core: &SharedState, request: JoinRequest, certificate: Option<&str>) -> Answer {
     let from = request.from.clone().unwrap_or_default();
     let answer = match check(core, &from, certificate) {
         Err(refused) => Answer::Refused(refused),
@@ -25,7 +25,7 @@ pub(crate) async fn answer(core: &Core, request: JoinRequest, certificate: Optio
     answer
 }
 
-fn check(core: &Core, from: &Identity, certificate: Option<&str>) -> Result<(), Refused> {
+fn check(core: &SharedState, from: &Identity, certificate: Option<&str>) -> Result<(), Refused> {
     check_protocol(from).map_err(|status| because(Reason::Protocol, &status))?;
     check_certificate(from, certificate).map_err(|status| because(Reason::Certificate, &status))?;
     let me = core.connections.me();
@@ -39,7 +39,7 @@ fn check(core: &Core, from: &Identity, certificate: Option<&str>) -> Result<(), 
     Ok(())
 }
 
-async fn take(core: &Core, request: JoinRequest, from: &Identity) -> Answer {
+async fn take(core: &SharedState, request: JoinRequest, from: &Identity) -> Answer {
     if !core.tables.leads().await {
         let leader = core.tables.leadership().borrow().leader.clone();
         return match leader {
@@ -59,7 +59,7 @@ async fn take(core: &Core, request: JoinRequest, from: &Identity) -> Answer {
     let id = request.request.clone();
     let answer = commit(core, member(request, from)).await;
     if matches!(answer, Answer::Joined(_)) {
-        if answered.len() == MAX_CACHED_RESPONSES {
+        if answered.len() == MAX_CACHED_JOIN_RESPONSES {
             answered.pop_front();
         }
         answered.push_back((id, answer.clone()));
@@ -85,7 +85,7 @@ fn member(request: JoinRequest, from: &Identity) -> Member {
 /// Removes the old member entry of a node that rejoins with an empty disk, as `tandem cluster remove` would. The entry
 /// is recognised by its name and address. The node cannot reuse it, because it has lost the record of its Raft vote and
 /// could vote twice. It can join as a new member once the old one has been declared failed and its shards have moved.
-async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
+async fn make_way(core: &SharedState, newcomer: &Member) -> Result<(), Refused> {
     let cluster = core.tables.cluster();
     let is_former = |member: &&Member| member.mesh == newcomer.mesh;
     let Some(former) = cluster.member_named(&newcomer.name).filter(is_former) else { return Ok(()) };
@@ -100,7 +100,7 @@ async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
         Err(error) => return Err(refuse(Reason::NotNow, error.to_string())),
     }
     match core.tables.change_cluster(ClusterChange::Remove(former.id)).await {
-        Ok(Outcome::Done { .. }) => {
+        Ok(ClusterChangeOutcome::Done { .. }) => {
             tracing::warn!(node = former.id, name = %former.name, "cluster: a node returned without its disk and joins as a new member");
             // Otherwise Raft messages for the old member would reach the new one at the same address, interleaved with
             // its own.
@@ -109,21 +109,21 @@ async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
             }
             Ok(())
         }
-        Ok(Outcome::Stale(stale)) => Err(refuse(Reason::NotNow, stale.to_string())),
+        Ok(ClusterChangeOutcome::Stale(stale)) => Err(refuse(Reason::NotNow, stale.to_string())),
         Err(error) => Err(refuse(Reason::NotNow, error.to_string())),
     }
 }
 
-async fn commit(core: &Core, member: Member) -> Answer {
+async fn commit(core: &SharedState, member: Member) -> Answer {
     if let Err(refused) = make_way(core, &member).await {
         return Answer::Refused(refused);
     }
     let mesh = member.mesh.to_string();
     let outcome = core.tables.change_cluster(ClusterChange::Join(member)).await;
     let (node, incarnation) = match outcome {
-        Ok(Outcome::Done { node, incarnation }) => (node, incarnation),
-        Ok(Outcome::Stale(stale)) => return Answer::Refused(refuse(reason(&stale), stale.to_string())),
-        Err(raft_store::Error::Membership(why)) => return Answer::Refused(refuse(Reason::Protocol, why)),
+        Ok(ClusterChangeOutcome::Done { node, incarnation }) => (node, incarnation),
+        Ok(ClusterChangeOutcome::Stale(stale)) => return Answer::Refused(refuse(reason(&stale), stale.to_string())),
+        Err(raft_store::TableStoreError::Membership(why)) => return Answer::Refused(refuse(Reason::Protocol, why)),
         Err(error) => return Answer::Refused(refuse(Reason::NotNow, error.to_string())),
     };
     // Only log a failure: the leader's duties retry this for any member without the log.
@@ -140,19 +140,19 @@ async fn commit(core: &Core, member: Member) -> Answer {
     Answer::Joined(Joined { cluster: cluster.id.clone(), node, incarnation, members: members.collect() })
 }
 
-fn reason(stale: &RejectReason) -> Reason {
+fn reason(stale: &ChangeRejectReason) -> Reason {
     match stale {
-        RejectReason::NameTaken(_) => Reason::NameTaken,
-        RejectReason::Unknown(_) => Reason::Removed,
-        RejectReason::Founded
-        | RejectReason::Incarnation(_)
-        | RejectReason::Owns(..)
-        | RejectReason::Fenced(_)
-        | RejectReason::Unfounded
-        | RejectReason::Full(_)
-        | RejectReason::Malformed(_)
-        | RejectReason::Steps(_)
-        | RejectReason::Moved => Reason::Invalid,
+        ChangeRejectReason::NameTaken(_) => Reason::NameTaken,
+        ChangeRejectReason::Unknown(_) => Reason::Removed,
+        ChangeRejectReason::Founded
+        | ChangeRejectReason::Incarnation(_)
+        | ChangeRejectReason::Owns(..)
+        | ChangeRejectReason::Fenced(_)
+        | ChangeRejectReason::Unfounded
+        | ChangeRejectReason::Full(_)
+        | ChangeRejectReason::Malformed(_)
+        | ChangeRejectReason::Steps(_)
+        | ChangeRejectReason::Moved => Reason::Invalid,
     }
 }
 

@@ -8,37 +8,38 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use crate::lease::{Grantor, LeaseResponse};
+use crate::lease::{LeaseGrantor, LeaseResponse};
 use crate::liveness::PeerState;
-use crate::timing::{FIRST_CONTACT_TIMEOUT, OBSERVER_REPORT_TTL, STALL_THRESHOLD, SafetyDelays};
-use placement::{Cluster, Liveness, Move, NodeId, balance, voters};
+use crate::timing::{FIRST_CONTACT_TIMEOUT, OBSERVER_REPORT_TTL, PROCESS_STALL_THRESHOLD, ShardTakeoverDelays};
+use placement::{Cluster, Liveness, NodeId, ShardMove, balance, voters};
 use primitives::clock::Instant;
-use slots::{DutySlot, DutySlots};
+use slots::{LeaderDutyKind, RunningLeaderDuties};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the leader checks whether it must fence a node, move shards or change the Raft voters.
-const TICK_INTERVAL: Duration = Duration::from_millis(50);
+const LEADER_TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause between two rounds of moving shards away from live owners. Shards of dead nodes move without a pause.
-const PLACEMENT_PAUSE: Duration = Duration::from_millis(200);
+const SHARD_MOVE_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between Raft membership changes, and after gaining leadership.
-const VOTERS_PAUSE: Duration = Duration::from_millis(2000);
+const VOTER_CHANGE_PAUSE: Duration = Duration::from_millis(2000);
 /// The longest that the leader postpones non-urgent shard moves while a node that carries calls is suspected of having
 /// failed.
-const MAX_PLACEMENT_DELAY: Duration = Duration::from_secs(10);
+const MAX_SHARD_MOVE_DELAY: Duration = Duration::from_secs(10);
 /// If the leader has not renewed a node's lease for this long, it declares the node failed (fences it), even if other
 /// nodes can reach it. A node may not serve its shards without a lease.
 const UNLEASED_FENCE_TIMEOUT: Duration = Duration::from_millis(4000);
 /// If a node has not renewed its lease for this long, it is assumed to be unable to reach this Raft leader. Leadership
 /// then moves to a voter that the node can reach, if there is one.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(2000);
+const LEADER_UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(2000);
 /// The minimum interval between leadership transfers by this node.
-const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
+const MIN_LEADER_TRANSFER_INTERVAL: Duration = Duration::from_secs(30);
 
-/// An input to the leader's duties. All except [`Input::Done`] are delivered whether or not this node is the leader.
+/// An input to the leader's duties. All except [`LeaderDutyInput::Done`] are delivered whether or not this node is the
+/// leader.
 #[derive(Clone, Debug)]
-pub enum Input {
+pub enum LeaderDutyInput {
     /// The term in which this node is the leader: it was elected, a quorum confirms it, and it has applied all entries
     /// committed before that term. `None` if it is not the leader or cannot be sure.
     Leads(Option<LeaderTerm>),
@@ -63,7 +64,7 @@ pub enum Input {
         /// The node's incarnation (membership period) in which its tables diverged.
         incarnation: u64,
     },
-    /// The result of an action (`Duty`) that the leader performed.
+    /// The result of an action (`LeaderDuty`) that the leader performed.
     Done {
         /// The ID from the duty's [`Effect`].
         ticket: u64,
@@ -77,7 +78,7 @@ pub enum Input {
 pub struct LeaderTerm {
     /// Raft's term.
     pub term: u64,
-    /// The previous leader, if its lease need not be waited for; see [`Grantor::lead`].
+    /// The previous leader, if its lease need not be waited for; see [`LeaseGrantor::lead`].
     pub former: Option<NodeId>,
 }
 
@@ -95,15 +96,15 @@ pub struct RaftMember {
 /// A duty for this node to perform as the leader. It is never forwarded to a later leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Effect {
-    /// An ID that is returned in [`Input::Done`].
+    /// An ID that is returned in [`LeaderDutyInput::Done`].
     pub ticket: u64,
     /// The action to perform.
-    pub duty: Duty,
+    pub duty: LeaderDuty,
 }
 
 /// An action of the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Duty {
+pub enum LeaderDuty {
     /// Propose fencing a node whose lease has expired.
     Fence {
         /// The node to fence.
@@ -112,7 +113,7 @@ pub enum Duty {
         incarnation: u64,
     },
     /// Propose these shard moves.
-    Place(Vec<Move>),
+    Place(Vec<ShardMove>),
     /// Add a member to Raft as a learner, or update its address.
     AddLearner {
         /// The node to add as a learner.
@@ -131,11 +132,11 @@ pub enum Duty {
 /// The state machine for the Raft leader's duties: leases, fencing, shard placement and voters. It is idle on every
 /// other node.
 #[derive(Debug)]
-pub struct Duties {
+pub struct LeaderDutyMachine {
     me: NodeId,
     leads: Option<u64>,
     cluster: Arc<Cluster>,
-    grantor: Grantor,
+    grantor: LeaseGrantor,
     /// Liveness reports by (observer, subject): the state, since when it has been reported, and when it was last
     /// reported.
     opinions: BTreeMap<(NodeId, NodeId), LivenessReport>,
@@ -145,9 +146,9 @@ pub struct Duties {
     raft: BTreeMap<NodeId, RaftMember>,
     /// The nodes whose tables have diverged, each with the incarnation (membership period) in which that was found.
     diverged: BTreeMap<NodeId, u64>,
-    slots: DutySlots,
+    slots: RunningLeaderDuties,
     /// The planned shard moves, and the version of the cluster state that they were planned for.
-    plan: Option<(u64, Vec<Move>)>,
+    plan: Option<(u64, Vec<ShardMove>)>,
     tick_at: Instant,
     /// The earliest time for the next leadership transfer.
     transfer_at: Instant,
@@ -163,21 +164,21 @@ struct LivenessReport {
     reported: Instant,
 }
 
-impl Duties {
+impl LeaderDutyMachine {
     /// Creates the state for a node that is not yet the leader.
     #[must_use]
-    pub fn new(me: NodeId, waits: SafetyDelays) -> Self {
+    pub fn new(me: NodeId, waits: ShardTakeoverDelays) -> Self {
         Self {
             me,
             leads: None,
             cluster: Arc::new(Cluster::default()),
-            grantor: Grantor::new(waits),
+            grantor: LeaseGrantor::new(waits),
             opinions: BTreeMap::new(),
             fenced_since: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             raft: BTreeMap::new(),
             diverged: BTreeMap::new(),
-            slots: DutySlots::default(),
+            slots: RunningLeaderDuties::default(),
             plan: None,
             fresh: false,
             tick_at: Instant::ORIGIN,
@@ -193,17 +194,17 @@ impl Duties {
     }
 
     /// Processes an input.
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: LeaderDutyInput) {
         self.notice_stall(now);
         match input {
-            Input::Leads(leads) => self.on_leads(now, leads),
-            Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Opinion { observer, about, state } => self.on_opinion(now, observer, about, state),
-            Input::Raft(raft) => self.raft = raft,
-            Input::Diverged { node, incarnation } => {
+            LeaderDutyInput::Leads(leads) => self.on_leads(now, leads),
+            LeaderDutyInput::Cluster(cluster) => self.on_cluster(now, cluster),
+            LeaderDutyInput::Opinion { observer, about, state } => self.on_opinion(now, observer, about, state),
+            LeaderDutyInput::Raft(raft) => self.raft = raft,
+            LeaderDutyInput::Diverged { node, incarnation } => {
                 self.fresh |= self.diverged.insert(node, incarnation) != Some(incarnation);
             }
-            Input::Done { ticket, made } => {
+            LeaderDutyInput::Done { ticket, made } => {
                 self.fresh = true;
                 self.slots.done(now, ticket, made);
             }
@@ -231,7 +232,7 @@ impl Duties {
     /// Detects that this process was stalled. Another Raft leader may have been elected and granted leases meanwhile,
     /// so this node waits for such leases to expire before it declares any node failed, as a new leader does.
     fn notice_stall(&mut self, now: Instant) {
-        if let Some(term) = self.leads.filter(|_| now > self.tick_at + STALL_THRESHOLD) {
+        if let Some(term) = self.leads.filter(|_| now > self.tick_at + PROCESS_STALL_THRESHOLD) {
             self.grantor.lead(now, term, None);
             self.tick_at = now;
         }
@@ -248,7 +249,7 @@ impl Duties {
         self.grantor.resign();
         if let Some(LeaderTerm { term, former }) = leads {
             self.grantor.lead(now, term, former);
-            self.slots.rest(DutySlot::Raft, now + VOTERS_PAUSE);
+            self.slots.rest(LeaderDutyKind::Raft, now + VOTER_CHANGE_PAUSE);
         }
     }
 
@@ -295,7 +296,7 @@ impl Duties {
         if self.leads.is_none() || self.cluster.id.is_empty() || !due {
             return;
         }
-        self.tick_at = now + TICK_INTERVAL;
+        self.tick_at = now + LEADER_TICK_INTERVAL;
         self.slots.expire(now);
         self.transfer_lead(now);
         self.fence(now);
@@ -303,7 +304,7 @@ impl Duties {
         self.keep_raft(now);
     }
 
-    fn act(&mut self, now: Instant, slot: DutySlot, duty: Duty) {
+    fn act(&mut self, now: Instant, slot: LeaderDutyKind, duty: LeaderDuty) {
         let ticket = self.slots.begin(now, slot, self.cluster.version);
         self.effects.push_back(Effect { ticket, duty });
     }
@@ -343,14 +344,14 @@ impl Duties {
     /// at the far end cannot renew their leases with this leader, although other nodes still reach them. A voter in a
     /// third site may be reachable from both ends.
     fn transfer_lead(&mut self, now: Instant) {
-        if now < self.transfer_at || !self.slots.is_free(now, DutySlot::Raft, 0) {
+        if now < self.transfer_at || !self.slots.is_free(now, LeaderDutyKind::Raft, 0) {
             return;
         }
         let others = self.cluster.members().values().filter(|member| member.id != self.me);
         let others = others.filter(|member| member.liveness != Liveness::Fenced).map(|member| member.id);
         let is_up = |node: NodeId| self.own_opinion(node).is_some_and(|opinion| opinion.state == PeerState::Up);
         let (lost, reached): (Vec<NodeId>, Vec<NodeId>) =
-            others.partition(|node| !is_up(*node) && self.is_unleased(now, *node, UNREACHABLE_TIMEOUT));
+            others.partition(|node| !is_up(*node) && self.is_unleased(now, *node, LEADER_UNREACHABLE_TIMEOUT));
         let heard = |by: NodeId, node: NodeId| {
             let reports = |opinion: &LivenessReport| {
                 opinion.state == PeerState::Up && now.since(opinion.reported) < OBSERVER_REPORT_TTL * 2
@@ -364,8 +365,8 @@ impl Duties {
             |node: &NodeId| self.raft.get(node).is_some_and(|raft_member| raft_member.voter && raft_member.current);
         let successor = reached.iter().copied().find(|node| may_lead(node) && reaches_more(node));
         if let Some(successor) = successor {
-            self.transfer_at = now + TRANSFER_PAUSE;
-            self.act(now, DutySlot::Raft, Duty::TransferLead(successor));
+            self.transfer_at = now + MIN_LEADER_TRANSFER_INTERVAL;
+            self.act(now, LeaderDutyKind::Raft, LeaderDuty::TransferLead(successor));
         }
     }
 
@@ -375,7 +376,7 @@ impl Duties {
     fn fence(&mut self, now: Instant) {
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.members().values() {
-            let slot = DutySlot::Fence(member.id);
+            let slot = LeaderDutyKind::Fence(member.id);
             let known = member.id != self.me && member.liveness != Liveness::Fenced;
             let begun = self.grantor.is_being_fenced(member.id, member.incarnation);
             let is_diverged = self.diverged.get(&member.id) == Some(&member.incarnation);
@@ -386,7 +387,7 @@ impl Duties {
             }
             if due && self.grantor.may_fence(member.id, now) && self.slots.is_free(now, slot, cluster.version) {
                 self.grantor.begin_fence(member.id, member.incarnation);
-                self.act(now, slot, Duty::Fence { node: member.id, incarnation: member.incarnation });
+                self.act(now, slot, LeaderDuty::Fence { node: member.id, incarnation: member.incarnation });
             }
         }
     }
@@ -394,7 +395,7 @@ impl Duties {
     /// Proposes the next set of shard moves. It skips the shards of a node that another leader declared failed, for as
     /// long as that node may still hold a lease and be serving them.
     fn place(&mut self, now: Instant) {
-        if self.slots.fencing() || !self.slots.is_free(now, DutySlot::Place, self.cluster.version) {
+        if self.slots.fencing() || !self.slots.is_free(now, LeaderDutyKind::Place, self.cluster.version) {
             return;
         }
         let cluster = Arc::clone(&self.cluster);
@@ -402,22 +403,22 @@ impl Duties {
             self.plan = Some((cluster.version, balance(&cluster)));
         }
         let fenced = |node: NodeId| cluster.member(node).is_none_or(|member| member.liveness == Liveness::Fenced);
-        let needed = |step: &Move| cluster.shard(step.shard).owner.is_none_or(fenced);
-        let free = |step: &Move| {
+        let needed = |step: &ShardMove| cluster.shard(step.shard).owner.is_none_or(fenced);
+        let free = |step: &ShardMove| {
             let owner = cluster.shard(step.shard).owner.filter(|owner| fenced(*owner));
             owner.is_none_or(|owner| self.grantor.may_fence(owner, now))
         };
         let trouble = self.in_trouble(now);
         let plan = self.plan.iter().flat_map(|(_, moves)| moves);
-        let moves: Vec<Move> = plan.filter(|step| free(step) && (!trouble || needed(step))).copied().collect();
+        let moves: Vec<ShardMove> = plan.filter(|step| free(step) && (!trouble || needed(step))).copied().collect();
         if moves.is_empty() {
             return;
         }
-        let bare = |step: &Move| cluster.shard(step.shard).backup.is_none_or(fenced);
+        let bare = |step: &ShardMove| cluster.shard(step.shard).backup.is_none_or(fenced);
         let urgent = moves.iter().any(|step| needed(step) || bare(step));
-        self.act(now, DutySlot::Place, Duty::Place(moves));
+        self.act(now, LeaderDutyKind::Place, LeaderDuty::Place(moves));
         if !urgent {
-            self.slots.rest(DutySlot::Place, now + PLACEMENT_PAUSE);
+            self.slots.rest(LeaderDutyKind::Place, now + SHARD_MOVE_PAUSE);
         }
     }
 
@@ -427,34 +428,34 @@ impl Duties {
         let carriers = self.cluster.members().values().filter(|member| member.carries() && member.id != self.me);
         carriers.map(|member| self.own_opinion(member.id)).any(|opinion| {
             opinion
-                .is_none_or(|opinion| opinion.state != PeerState::Up && now.since(opinion.since) < MAX_PLACEMENT_DELAY)
+                .is_none_or(|opinion| opinion.state != PeerState::Up && now.since(opinion.since) < MAX_SHARD_MOVE_DELAY)
         })
     }
 
     fn keep_raft(&mut self, now: Instant) {
-        if !self.raft.contains_key(&self.me) || !self.slots.is_free(now, DutySlot::Raft, 0) {
+        if !self.raft.contains_key(&self.me) || !self.slots.is_free(now, LeaderDutyKind::Raft, 0) {
             return;
         }
         let Some(duty) = self.enlisting().or_else(|| self.electing(now)) else { return };
-        self.act(now, DutySlot::Raft, duty);
-        self.slots.rest(DutySlot::Raft, now + VOTERS_PAUSE);
+        self.act(now, LeaderDutyKind::Raft, duty);
+        self.slots.rest(LeaderDutyKind::Raft, now + VOTER_CHANGE_PAUSE);
     }
 
-    fn enlisting(&self) -> Option<Duty> {
+    fn enlisting(&self) -> Option<LeaderDuty> {
         let missing = self
             .cluster
             .members()
             .values()
             .find(|member| self.raft.get(&member.id).is_none_or(|raft_member| raft_member.address != *member.mesh));
         if let Some(member) = missing {
-            return Some(Duty::AddLearner { node: member.id, address: member.mesh.to_string() });
+            return Some(LeaderDuty::AddLearner { node: member.id, address: member.mesh.to_string() });
         }
         let gone =
             self.raft.iter().find(|(node, raft_member)| !raft_member.voter && self.cluster.member(**node).is_none());
-        gone.map(|(node, _)| Duty::DropLearner(*node))
+        gone.map(|(node, _)| LeaderDuty::DropLearner(*node))
     }
 
-    fn electing(&self, now: Instant) -> Option<Duty> {
+    fn electing(&self, now: Instant) -> Option<LeaderDuty> {
         let current: BTreeSet<NodeId> =
             self.raft.iter().filter(|(_, raft_member)| raft_member.voter).map(|(node, _)| *node).collect();
         let heard = |node: &NodeId| {
@@ -467,6 +468,6 @@ impl Duties {
             .map(|(node, _)| *node)
             .collect();
         let gone = |node: NodeId| self.fenced_since.get(&node).map(|since| now.since(*since));
-        voters(&self.cluster, &current, &live, gone).map(Duty::SetVoters)
+        voters(&self.cluster, &current, &live, gone).map(LeaderDuty::SetVoters)
     }
 }

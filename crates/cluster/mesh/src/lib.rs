@@ -1,10 +1,11 @@
 //! The cluster layer: membership, failure detection, leases, the leader's duties, and messaging between the actors of
 //! different nodes.
 //!
-//! Decisions are made by pure state machines with the project's usual sans-I/O methods: [`liveness::Liveness`] (failure
-//! detection), [`lease::LeaseHolder`] and [`lease::Grantor`] (which nodes may act at all), [`handover::Handover`] (which
-//! node acts for a shard) and [`leader::Duties`] (the leader's duties). They read no clock and open no socket. The
-//! control loop supplies the time, executes their effects and feeds the results back.
+//! Decisions are made by pure state machines with the project's usual sans-I/O methods: [`liveness::FailureDetector`]
+//! (failure detection), [`lease::LeaseRenewalMachine`] and [`lease::LeaseGrantor`] (which nodes may act at all),
+//! [`handover::ShardHandover`] (which node acts for a shard) and [`leader::LeaderDutyMachine`] (the leader's duties).
+//! They read no clock and open no socket. The control loop supplies the time, executes their effects and feeds the
+//! results back.
 //!
 //! Around them are gRPC between nodes over mutual TLS, one link per node, and the procedure for joining a cluster. The
 //! mesh never inspects Raft or application messages, and stores nothing on disk.
@@ -51,20 +52,22 @@ pub mod timing;
 mod tls;
 mod transit;
 
-pub use departure::RescueError;
+pub use departure::QuorumRescueError;
 pub use error::Error;
 pub use handle::Handle;
-pub use message::{MAX_BODY_BYTES, MessageKind, NodeMessage, Receiver, Reply, RpcReply, RpcResult};
-pub use options::{Clock, NullProbe, Options, SipProbe, runtime_clock};
+pub use message::{
+    MAX_BODY_BYTES, MessageKind, NodeMessage, NodeMessageHandler, ReplySender, RpcReplySender, RpcResult,
+};
+pub use options::{Clock, NullSipProbe, Options, SipProbe, runtime_clock};
 pub use status::Peer;
 pub use tls::{Certificates, TlsFiles};
 
 use crate::connections::{Connections, RaftTransport};
-use crate::core::Core;
+use crate::core::SharedState;
 use ractor::{Actor, ActorCell};
 use raft_store::Transport;
 use std::sync::Arc;
-use supervise::{Child, Strategy, Supervisor, SupervisorSpec, tasked};
+use supervise::{ChildSpec, RestartStrategy, Supervisor, SupervisorSpec, tasked};
 
 /// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
@@ -88,20 +91,20 @@ impl Mesh {
         Arc::new(RaftTransport(Arc::clone(&self.connections)))
     }
 
-    /// Combines the mesh with its tables. Run the result with [`Service::spawn`], and again after a failure.
+    /// Combines the mesh with its tables. Run the result with [`SpawnableService::spawn`], and again after a failure.
     #[must_use]
-    pub fn service(self, tables: raft_store::Handle, receiver: Arc<dyn Receiver>) -> Service {
-        Service { core: Arc::new(Core::new(self.options, self.connections, tables, receiver)) }
+    pub fn service(self, tables: raft_store::Handle, receiver: Arc<dyn NodeMessageHandler>) -> SpawnableService {
+        SpawnableService { core: Arc::new(SharedState::new(self.options, self.connections, tables, receiver)) }
     }
 }
 
 /// A mesh that is ready to be spawned.
 #[derive(Clone)]
-pub struct Service {
-    core: Arc<Core>,
+pub struct SpawnableService {
+    core: Arc<SharedState>,
 }
 
-impl Service {
+impl SpawnableService {
     /// The mesh's public handle. Valid even before the mesh is spawned.
     #[must_use]
     pub fn handle(&self) -> Handle {
@@ -140,7 +143,7 @@ impl Service {
     /// them.
     fn plan(&self) -> SupervisorSpec {
         let core = Arc::clone(&self.core);
-        let server = Child::new("mesh_server", move |up| {
+        let server = ChildSpec::new("mesh_server", move |up| {
             let core = Arc::clone(&core);
             async move {
                 let listener = listener::listen(&core).await?;
@@ -149,7 +152,7 @@ impl Service {
             }
         });
         let core = Arc::clone(&self.core);
-        let links = Child::new("mesh_links", move |up| {
+        let links = ChildSpec::new("mesh_links", move |up| {
             let core = Arc::clone(&core);
             async move {
                 let (actor, _) = Actor::spawn_linked(None, links::LinkSupervisor, core, up).await?;
@@ -157,12 +160,13 @@ impl Service {
             }
         });
         let core = Arc::clone(&self.core);
-        let control = Child::new("mesh_control", move |up| tasked(Box::pin(control::run(Arc::clone(&core))), up));
+        let control = ChildSpec::new("mesh_control", move |up| tasked(Box::pin(control::run(Arc::clone(&core))), up));
         let core = Arc::clone(&self.core);
-        let discovery = Child::new("mesh_finder", move |up| tasked(Box::pin(discovery::run(Arc::clone(&core))), up));
+        let discovery =
+            ChildSpec::new("mesh_finder", move |up| tasked(Box::pin(discovery::run(Arc::clone(&core))), up));
         SupervisorSpec {
             name: "mesh",
-            strategy: Strategy::OneForOne,
+            strategy: RestartStrategy::OneForOne,
             children: vec![server, links, control, discovery],
         }
     }

@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::connections::TrafficClass;
 use crate::proto::{Answer, Ask, ControlRequest, Forwarding, ParcelRequest, Tell, control_request, parcel_request};
-use crate::queue::{EnqueueError, Queue};
+use crate::queue::{EnqueueError, StreamQueueSender};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,9 +21,9 @@ const MAX_PENDING_RPCS: usize = 192;
 
 /// A stable handle to the link, whose streams are replaced on reconnection.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct PeerLink {
     pub(crate) node: NodeId,
-    session: ArcSwapOption<Session>,
+    session: ArcSwapOption<LinkSession>,
     next_ask: AtomicU64,
     urgent_rpcs: Arc<Semaphore>,
     bulk_rpcs: Arc<Semaphore>,
@@ -31,9 +31,9 @@ pub(crate) struct Link {
 
 /// One set of open streams.
 #[derive(Debug)]
-pub(crate) struct Session {
-    control: Queue<ControlRequest>,
-    messages: Queue<ParcelRequest>,
+pub(crate) struct LinkSession {
+    control: StreamQueueSender<ControlRequest>,
+    messages: StreamQueueSender<ParcelRequest>,
     asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
     /// Notified when the other node stops reading the link's streams.
     pub(crate) stuck: Notify,
@@ -41,8 +41,12 @@ pub(crate) struct Session {
     protocol: u32,
 }
 
-impl Session {
-    pub(crate) fn new(control: Queue<ControlRequest>, messages: Queue<ParcelRequest>, protocol: u32) -> Self {
+impl LinkSession {
+    pub(crate) fn new(
+        control: StreamQueueSender<ControlRequest>,
+        messages: StreamQueueSender<ParcelRequest>,
+        protocol: u32,
+    ) -> Self {
         Self { control, messages, asks: Mutex::default(), stuck: Notify::new(), protocol }
     }
 
@@ -54,7 +58,7 @@ impl Session {
     }
 }
 
-impl Link {
+impl PeerLink {
     pub(crate) fn new(node: NodeId) -> Self {
         let (urgent_rpcs, bulk_rpcs) =
             (Arc::new(Semaphore::new(MAX_PENDING_RPCS)), Arc::new(Semaphore::new(MAX_PENDING_RPCS)));
@@ -74,7 +78,7 @@ impl Link {
     }
 
     /// Makes the link send on the streams of this session.
-    pub(crate) fn open(&self, session: Arc<Session>) {
+    pub(crate) fn open(&self, session: Arc<LinkSession>) {
         self.session.store(Some(session));
     }
 
@@ -97,13 +101,13 @@ impl Link {
     }
 
     /// Sends a one-way message, or drops it.
-    pub(crate) fn cast(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<(), Error> {
+    pub(crate) fn cast(&self, envelope: MessageRouting, kind: u32, body: Bytes) -> Result<(), Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
     }
 
     /// Sends a request that expects a response.
-    pub(crate) fn ask(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<PendingRequest, Error> {
+    pub(crate) fn ask(&self, envelope: MessageRouting, kind: u32, body: Bytes) -> Result<PendingRequest, Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         let id = self.next_ask.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
@@ -121,13 +125,13 @@ impl Link {
         Ok(question)
     }
 
-    fn push(&self, session: &Session, envelope: Envelope, frame: parcel_request::Frame) -> Result<(), Error> {
+    fn push(&self, session: &LinkSession, envelope: MessageRouting, frame: parcel_request::Frame) -> Result<(), Error> {
         let size = match &frame {
             parcel_request::Frame::Opening(_) => 0,
             parcel_request::Frame::Tell(cast) => cast.body.len(),
             parcel_request::Frame::Ask(ask) => ask.body.len(),
         };
-        let Envelope { generation: route_generation, forwarding } = envelope;
+        let MessageRouting { generation: route_generation, forwarding } = envelope;
         let pushed = session.messages.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
         pushed.map_err(|dropped| match dropped {
             EnqueueError::Full => Error::Full(self.node),
@@ -138,14 +142,14 @@ impl Link {
 
 /// The routing information of an inter-node message; see the fields of [`ParcelRequest`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Envelope {
+pub(crate) struct MessageRouting {
     pub(crate) generation: u64,
     pub(crate) forwarding: Option<Forwarding>,
 }
 
 /// A request that awaits its response. Dropping it removes the request from the link's pending requests.
 pub(crate) struct PendingRequest {
-    session: Arc<Session>,
+    session: Arc<LinkSession>,
     id: u64,
     to: NodeId,
     answered: oneshot::Receiver<Answer>,

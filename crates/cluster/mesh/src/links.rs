@@ -2,8 +2,8 @@
 
 mod session;
 
-use crate::core::Core;
-use crate::link::Link;
+use crate::core::SharedState;
+use crate::link::PeerLink;
 use placement::NodeId;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,27 +15,27 @@ use tokio::time::Instant;
 pub(crate) struct LinkSupervisor;
 
 /// A message to the supervisor.
-pub(crate) enum Message {
+pub(crate) enum LinkSupervisorMessage {
     /// The members may have changed. At most one is queued: [`watch`] sends the next after this one is handled.
     Members(ractor::RpcReplyPort<()>),
 }
 
 /// The supervisor's state.
-pub(crate) struct SupervisorState {
-    core: Arc<Core>,
-    links: BTreeMap<NodeId, (Arc<Link>, ActorCell)>,
+pub(crate) struct LinkSupervisorState {
+    core: Arc<SharedState>,
+    links: BTreeMap<NodeId, (Arc<PeerLink>, ActorCell)>,
     restarts: VecDeque<Instant>,
 }
 
 /// Notifies the supervisor of each membership change.
-pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
+pub(crate) async fn watch(core: Arc<SharedState>, links: ActorRef<LinkSupervisorMessage>) -> String {
     let mut versions = core.tables.cluster_watch();
     let mut me = core.connections.watch_me();
     loop {
         versions.mark_unchanged();
         me.mark_unchanged();
         core.connections.learn(&core.tables.cluster());
-        if links.call(Message::Members, None).await.is_err() {
+        if links.call(LinkSupervisorMessage::Members, None).await.is_err() {
             return "the supervisor of the links to other nodes has stopped".to_owned();
         }
         let changed = tokio::select! {
@@ -49,24 +49,24 @@ pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
 }
 
 impl Actor for LinkSupervisor {
-    type Msg = Message;
-    type State = SupervisorState;
-    type Arguments = Arc<Core>;
+    type Msg = LinkSupervisorMessage;
+    type State = LinkSupervisorState;
+    type Arguments = Arc<SharedState>;
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Message>,
-        core: Arc<Core>,
-    ) -> Result<SupervisorState, ActorProcessingErr> {
+        myself: ActorRef<LinkSupervisorMessage>,
+        core: Arc<SharedState>,
+    ) -> Result<LinkSupervisorState, ActorProcessingErr> {
         tasked(Box::pin(watch(Arc::clone(&core), myself.clone())), myself.get_cell()).await?;
-        Ok(SupervisorState { core, links: BTreeMap::new(), restarts: VecDeque::new() })
+        Ok(LinkSupervisorState { core, links: BTreeMap::new(), restarts: VecDeque::new() })
     }
 
     async fn handle(
         &self,
-        myself: ActorRef<Message>,
-        Message::Members(done): Message,
-        state: &mut SupervisorState,
+        myself: ActorRef<LinkSupervisorMessage>,
+        LinkSupervisorMessage::Members(done): LinkSupervisorMessage,
+        state: &mut LinkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         state.follow(&myself).await?;
         // The watcher may be stopping.
@@ -76,9 +76,9 @@ impl Actor for LinkSupervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Message>,
+        myself: ActorRef<LinkSupervisorMessage>,
         event: SupervisionEvent,
-        state: &mut SupervisorState,
+        state: &mut LinkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let (who, why) = match event {
             SupervisionEvent::ActorFailed(who, why) => (who.get_id(), why.to_string()),
@@ -88,7 +88,11 @@ impl Actor for LinkSupervisor {
         state.ended(&myself, who, why).await
     }
 
-    async fn post_stop(&self, _: ActorRef<Message>, state: &mut SupervisorState) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<LinkSupervisorMessage>,
+        state: &mut LinkSupervisorState,
+    ) -> Result<(), ActorProcessingErr> {
         state.core.links.store(Arc::default());
         for (_, (_, cell)) in std::mem::take(&mut state.links) {
             stop(&cell).await;
@@ -97,8 +101,8 @@ impl Actor for LinkSupervisor {
     }
 }
 
-impl SupervisorState {
-    async fn follow(&mut self, myself: &ActorRef<Message>) -> Result<(), ActorProcessingErr> {
+impl LinkSupervisorState {
+    async fn follow(&mut self, myself: &ActorRef<LinkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
         let me = self.core.connections.node();
         let cluster = self.core.tables.cluster();
         let wanted: BTreeSet<NodeId> =
@@ -119,8 +123,12 @@ impl SupervisorState {
         Ok(())
     }
 
-    async fn begin(&mut self, myself: &ActorRef<Message>, node: NodeId) -> Result<(), ActorProcessingErr> {
-        let link = Arc::new(Link::new(node));
+    async fn begin(
+        &mut self,
+        myself: &ActorRef<LinkSupervisorMessage>,
+        node: NodeId,
+    ) -> Result<(), ActorProcessingErr> {
+        let link = Arc::new(PeerLink::new(node));
         let task = session::run(Arc::clone(&self.core), Arc::clone(&link));
         let cell = tasked(Box::pin(task), myself.get_cell()).await?;
         self.links.insert(node, (link, cell));
@@ -132,10 +140,15 @@ impl SupervisorState {
         self.core.links.store(Arc::new(links));
     }
 
-    async fn ended(&mut self, myself: &ActorRef<Message>, who: ActorId, why: String) -> Result<(), ActorProcessingErr> {
+    async fn ended(
+        &mut self,
+        myself: &ActorRef<LinkSupervisorMessage>,
+        who: ActorId,
+        why: String,
+    ) -> Result<(), ActorProcessingErr> {
         let Some(node) = self.links.iter().find(|(_, (_, cell))| cell.get_id() == who).map(|(node, _)| *node) else {
             // Links that we stopped are no longer in the map. The only other child is the membership watcher.
-            let stopping = self.links.is_empty() || why == STOP_REASON;
+            let stopping = self.links.is_empty() || why == LINK_STOP_REASON;
             return if stopping { Ok(()) } else { Err(why.into()) };
         };
         let name = self.core.name(node);
@@ -153,11 +166,11 @@ impl SupervisorState {
 }
 
 /// The reason with which links are stopped.
-const STOP_REASON: &str = "no longer a member";
+const LINK_STOP_REASON: &str = "no longer a member";
 
 async fn stop(cell: &ActorCell) {
     // If the actor does not stop in time, only its task remains, which ends with the runtime.
-    if cell.stop_and_wait(Some(STOP_REASON.to_owned()), Some(std::time::Duration::from_secs(2))).await.is_err() {
+    if cell.stop_and_wait(Some(LINK_STOP_REASON.to_owned()), Some(std::time::Duration::from_secs(2))).await.is_err() {
         cell.kill();
     }
 }

@@ -3,14 +3,14 @@
 use crate::Error;
 use crate::authorisation::ClientIdentity;
 use crate::connections::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_MESSAGE_BYTES,
+    CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_GRPC_MESSAGE_BYTES,
     STREAM_WINDOW_BYTES,
 };
-use crate::core::{Core, count_refused};
-use crate::net::{Listener, Stream};
+use crate::core::{SharedState, count_refused};
+use crate::net::{IoStream, Listener};
 use crate::proto::mesh_server::MeshServer;
-use crate::rpc::Router;
-use crate::server::Service;
+use crate::rpc::GrpcRouter;
+use crate::server::PeerGrpcService;
 use crate::tls::{explain, node_of};
 use std::io;
 use std::net::SocketAddr;
@@ -25,19 +25,19 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
-const MAX_CONNECTIONS: usize = 768;
-const _: () = assert!(MAX_CONNECTIONS >= 3 * placement::MAX_MEMBERS);
+const MAX_INBOUND_CONNECTIONS: usize = 768;
+const _: () = assert!(MAX_INBOUND_CONNECTIONS >= 3 * placement::MAX_MEMBERS);
 /// The most streams per connection: control, messages, Raft and other RPCs.
-const MAX_STREAMS: u32 = 256;
+const MAX_STREAMS_PER_CONNECTION: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The length of the HTTP/2 connection preface (RFC 9113 §3.4). Keep-alive pings take over once it is received.
-const PREFACE_BYTES: usize = 24;
+const HTTP2_PREFACE_BYTES: usize = 24;
 /// The pause after a failed accept, which may mean that file descriptors have run out.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Binds the listening socket.
-pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
+pub(crate) async fn listen(core: &SharedState) -> Result<Box<dyn Listener>, Error> {
     let address = core.options.listen;
     core.options.net.listen(address).await.map_err(|error| {
         use std::io::ErrorKind::{AddrInUse, AddrNotAvailable};
@@ -47,21 +47,21 @@ pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
 }
 
 /// Serves until it is dropped or fails. Its connections end with it.
-pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> String {
+pub(crate) async fn serve(core: Arc<SharedState>, listener: Box<dyn Listener>) -> String {
     let (connections, incoming) = mpsc::channel(16);
-    let mesh = MeshServer::new(Service(Arc::clone(&core)))
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let mesh = MeshServer::new(PeerGrpcService(Arc::clone(&core)))
+        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     let (alive, over) = tokio::sync::watch::channel(());
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(MAX_STREAMS)
-        .max_frame_size(FRAME_BYTES)
+        .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        .max_frame_size(HTTP2_FRAME_BYTES)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .serve_with_incoming(
-            Router { core: Arc::clone(&core), mesh },
+            GrpcRouter { core: Arc::clone(&core), mesh },
             tokio_stream::wrappers::ReceiverStream::new(incoming),
         );
     let ended = tokio::select! {
@@ -72,15 +72,15 @@ pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> Strin
     ended
 }
 
-type AcceptResult = Result<Connection, io::Error>;
+type AcceptResult = Result<InboundConnection, io::Error>;
 
 async fn accept(
-    core: &Arc<Core>,
+    core: &Arc<SharedState>,
     mut listener: Box<dyn Listener>,
     connections: &mpsc::Sender<AcceptResult>,
     over: &tokio::sync::watch::Receiver<()>,
 ) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let places = Arc::new(Semaphore::new(MAX_INBOUND_CONNECTIONS));
     let mut handshakes = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -106,11 +106,11 @@ async fn accept(
                     let caller = ClientIdentity { certificate };
                     let gone = Box::pin(gone(over));
                     // The send below fails only if the server is shutting down.
-                    let mute = Some(PrefaceDeadline {
+                    let mute = Some(Http2PrefaceDeadline {
                         until: Box::pin(tokio::time::sleep(HANDSHAKE_TIMEOUT)),
-                        owed: PREFACE_BYTES,
+                        owed: HTTP2_PREFACE_BYTES,
                     });
-                    let _ = connections.send(Ok(Connection { stream, caller, gone, mute, _place: place })).await;
+                    let _ = connections.send(Ok(InboundConnection { stream, caller, gone, mute, _place: place })).await;
                 }
                 Ok(Err(why)) => refused(from, &why),
                 Err(_) => refused(from, "the handshake took too long"),
@@ -128,7 +128,10 @@ fn refused(from: SocketAddr, why: &str) {
     tracing::warn!(%from, reason = why, "cluster: refused a connection from another node");
 }
 
-async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stream>, Option<Arc<str>>), String> {
+async fn handshake(
+    core: &SharedState,
+    stream: Box<dyn IoStream>,
+) -> Result<(Box<dyn IoStream>, Option<Arc<str>>), String> {
     let Some(tls) = core.connections.tls() else { return Ok((stream, None)) };
     let stream = tls.acceptor.accept(stream).await.map_err(|error| {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
@@ -141,22 +144,22 @@ async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stre
 
 /// An accepted connection, which counts against the connection limit. It ends with the server, or if the HTTP/2 preface
 /// does not arrive in time.
-struct Connection {
-    stream: Box<dyn Stream>,
+struct InboundConnection {
+    stream: Box<dyn IoStream>,
     caller: ClientIdentity,
     gone: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// The deadline for the HTTP/2 preface; `None` once the preface has arrived.
-    mute: Option<PrefaceDeadline>,
+    mute: Option<Http2PrefaceDeadline>,
     _place: OwnedSemaphorePermit,
 }
 
 /// The deadline for a connection's HTTP/2 preface, and the number of bytes still missing.
-struct PrefaceDeadline {
+struct Http2PrefaceDeadline {
     until: Pin<Box<tokio::time::Sleep>>,
     owed: usize,
 }
 
-impl PrefaceDeadline {
+impl Http2PrefaceDeadline {
     /// Counts `bytes_read` received bytes and returns whether the wait for the HTTP/2 preface has timed out.
     fn is_over(&mut self, cx: &mut Context<'_>, bytes_read: usize) -> bool {
         self.owed = self.owed.saturating_sub(bytes_read);
@@ -164,7 +167,7 @@ impl PrefaceDeadline {
     }
 }
 
-impl Connected for Connection {
+impl Connected for InboundConnection {
     type ConnectInfo = ClientIdentity;
 
     fn connect_info(&self) -> ClientIdentity {
@@ -172,7 +175,7 @@ impl Connected for Connection {
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for InboundConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.gone.as_mut().poll(cx).is_ready() {
             // The future is not polled again once it has ended.
@@ -193,7 +196,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for InboundConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }

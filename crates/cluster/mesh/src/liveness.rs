@@ -4,15 +4,17 @@
 //! node) with a different network path must agree, and a peer is not dead if an observer reaches it or its SIP address
 //! responds. A stall of *this* node never marks a peer dead: a late timer restarts all timeouts.
 //!
-//! In a large cluster, only the Raft voters monitor every node all the time. The other nodes send slow heartbeats, until
-//! they miss a peer themselves or a voter's heartbeat shows that it does.
+//! In a large cluster, only the Raft voters monitor every node all the time. The other nodes send slow heartbeats,
+//! until they miss a peer themselves or a voter's heartbeat shows that it does.
 
 mod peer;
 #[cfg(test)]
 mod tests;
 
-use crate::timing::{ALERT_PERIOD, LARGE_CLUSTER_THRESHOLD, LONG_STALL_THRESHOLD, STALL_THRESHOLD};
-use peer::{MonitoringLevel, Peer};
+use crate::timing::{
+    FULL_MONITORING_PERIOD, LARGE_CLUSTER_THRESHOLD, LONG_PROCESS_STALL_THRESHOLD, PROCESS_STALL_THRESHOLD,
+};
+use peer::{PeerLiveness, PeerMonitoringLevel};
 use placement::{Cluster, NodeId, observers};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,7 +25,7 @@ pub use peer::{PeerState, PeerStats};
 
 /// An input to the failure detector.
 #[derive(Clone, Debug)]
-pub enum Input {
+pub enum FailureDetectorInput {
     /// This node's current view of the cluster, which lists the peers to monitor.
     Cluster(Arc<Cluster>),
     /// A heartbeat.
@@ -127,10 +129,10 @@ pub struct LivenessCounters {
 
 /// The failure detector: this node's view of all peers' liveness.
 #[derive(Debug)]
-pub struct Liveness {
+pub struct FailureDetector {
     me: NodeId,
     cluster: Arc<Cluster>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerLiveness>,
     leader: Option<NodeId>,
     voters: BTreeSet<NodeId>,
     /// Until when this node monitors every peer, because another node misses one.
@@ -142,7 +144,7 @@ pub struct Liveness {
     effects: VecDeque<Effect>,
 }
 
-impl Liveness {
+impl FailureDetector {
     /// Creates a detector with no peers.
     #[must_use]
     pub fn new(me: NodeId, now: Instant) -> Self {
@@ -163,7 +165,7 @@ impl Liveness {
     /// A peer's state; `None` for unknown nodes and for this node.
     #[must_use]
     pub fn state(&self, node: NodeId) -> Option<PeerState> {
-        self.peers.get(&node).map(Peer::state)
+        self.peers.get(&node).map(PeerLiveness::state)
     }
 
     /// The peers that are up.
@@ -193,23 +195,24 @@ impl Liveness {
         self.voters = voters;
     }
 
-    /// Notes the members that a peer's heartbeat lists as reachable. If a voter misses one, this node checks for itself.
+    /// Notes the members that a peer's heartbeat lists as reachable. If a voter misses one, this node checks for
+    /// itself.
     pub fn note_reach(&mut self, now: Instant, from: NodeId, reaches: &[NodeId]) {
         if self.voters.contains(&from) && self.unfenced().any(|node| node != from && !reaches.contains(&node)) {
-            self.alert_until = now + ALERT_PERIOD;
+            self.alert_until = now + FULL_MONITORING_PERIOD;
         }
     }
 
     /// Processes an input. `now` is the time of processing, not of arrival, so inputs queued during a stall count from
     /// the end of the stall.
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: FailureDetectorInput) {
         self.notice_stall(now);
         match input {
-            Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Heard { from, incarnation, rtt } => self.on_heard(now, from, incarnation, rtt),
-            Input::Asked { from, about, round } => {
+            FailureDetectorInput::Cluster(cluster) => self.on_cluster(now, cluster),
+            FailureDetectorInput::Heard { from, incarnation, rtt } => self.on_heard(now, from, incarnation, rtt),
+            FailureDetectorInput::Asked { from, about, round } => {
                 if let Some(peer) = self.peers.get(&about).filter(|_| self.peers.contains_key(&from)) {
-                    self.alert_until = now + ALERT_PERIOD;
+                    self.alert_until = now + FULL_MONITORING_PERIOD;
                     // Without recent heartbeats there is no answer yet. The question will be repeated.
                     if let Some(state) = peer.opinion(now) {
                         self.effects.push_back(Effect::Answer {
@@ -221,12 +224,12 @@ impl Liveness {
                     }
                 }
             }
-            Input::Answered { via, about, round, heard } => {
+            FailureDetectorInput::Answered { via, about, round, heard } => {
                 if let Some(peer) = self.peers.get_mut(&about).filter(|_| via != about) {
                     peer.on_answer(now, via, round, heard);
                 }
             }
-            Input::SipProbed { about, answered } => {
+            FailureDetectorInput::SipProbed { about, answered } => {
                 if let Some(peer) = self.peers.get_mut(&about) {
                     peer.on_sip_probe(now, answered);
                 }
@@ -253,10 +256,10 @@ impl Liveness {
     }
 
     fn notice_stall(&mut self, now: Instant) {
-        let late = self.expected.is_some_and(|expected| now > expected + STALL_THRESHOLD);
+        let late = self.expected.is_some_and(|expected| now > expected + PROCESS_STALL_THRESHOLD);
         if late || now < self.called {
             self.totals.stalls += 1;
-            let slept = now < self.called || now.since(self.called) >= LONG_STALL_THRESHOLD;
+            let slept = now < self.called || now.since(self.called) >= LONG_PROCESS_STALL_THRESHOLD;
             self.peers.values_mut().for_each(|peer| peer.rejoin(now, slept));
         }
         self.called = now;
@@ -267,7 +270,7 @@ impl Liveness {
         let site = cluster.member(self.me).map(|member| member.site.clone());
         for member in cluster.members().values().filter(|member| member.id != self.me) {
             let near = site.as_ref() == Some(&member.site);
-            let peer = self.peers.entry(member.id).or_insert_with(|| Peer::new(now));
+            let peer = self.peers.entry(member.id).or_insert_with(|| PeerLiveness::new(now));
             let before = (peer.state(), peer.incarnation());
             peer.on_member(now, near, member.incarnation);
             let (node, state, incarnation) = (member.id, peer.state(), peer.incarnation());
@@ -305,8 +308,9 @@ impl Liveness {
     /// Whether this node leaves the monitoring of its peers to the voters.
     fn relies_on_voters(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some_and(|leader| leader != self.me && self.voters.contains(&leader));
-        let is_missed =
-            |(node, peer): (&NodeId, &Peer)| peer.state() != PeerState::Up && self.unfenced().any(|it| it == *node);
+        let is_missed = |(node, peer): (&NodeId, &PeerLiveness)| {
+            peer.state() != PeerState::Up && self.unfenced().any(|it| it == *node)
+        };
         self.is_large()
             && is_led
             && !self.voters.contains(&self.me)
@@ -326,9 +330,9 @@ impl Liveness {
         for (node, peer) in &mut self.peers {
             // The leader's echoes reveal a pause of this machine in time.
             peer.set_watch(match relies_on_voters && self.leader != Some(*node) {
-                true if self.voters.contains(node) => MonitoringLevel::Listening,
-                true => MonitoringLevel::Slow,
-                false => MonitoringLevel::Full,
+                true if self.voters.contains(node) => PeerMonitoringLevel::Listening,
+                true => PeerMonitoringLevel::Slow,
+                false => PeerMonitoringLevel::Full,
             });
         }
         // This runs for every heartbeat, so the set is built only if it is needed.

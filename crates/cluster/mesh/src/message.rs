@@ -2,8 +2,8 @@
 
 pub use crate::proto::MessageKind;
 use crate::proto::{Answer, ParcelReply, parcel_reply};
-use crate::queue::Queue;
-use ::proto::Method;
+use crate::queue::StreamQueueSender;
+use ::proto::GrpcMethod;
 use bytes::Bytes;
 use placement::NodeId;
 use tokio::sync::oneshot;
@@ -35,30 +35,30 @@ impl MessageKind {
 }
 
 /// Receives inter-node messages on this node.
-pub trait Receiver: Send + Sync + 'static {
+pub trait NodeMessageHandler: Send + Sync + 'static {
     /// Handles a message from another node. It must not block, because it runs on the task that reads that node's link.
     /// If `reply` is given, the sender expects an answer.
-    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>);
+    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<ReplySender>);
 
     /// Handles the encoded request of a gRPC method. It must not block, because it may run on the mesh's own thread.
-    fn call(&self, method: Method, request: Bytes, reply: RpcReply);
+    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender);
 }
 
 /// The encoded reply of a gRPC method, or why the node has rejected the request, phrased to follow the node's name.
 pub type RpcResult = Result<Bytes, String>;
 
 /// The reply channel of a gRPC method. Dropping it rejects the request.
-pub type RpcReply = oneshot::Sender<RpcResult>;
+pub type RpcReplySender = oneshot::Sender<RpcResult>;
 
 /// The reply channel of a request. Dropping it rejects the request, so the requester does not wait in vain.
 #[derive(Debug)]
-pub struct Reply {
+pub struct ReplySender {
     id: u64,
-    queue: Option<Queue<ParcelReply>>,
+    queue: Option<StreamQueueSender<ParcelReply>>,
 }
 
-impl Reply {
-    pub(crate) const fn new(id: u64, queue: Queue<ParcelReply>) -> Self {
+impl ReplySender {
+    pub(crate) const fn new(id: u64, queue: StreamQueueSender<ParcelReply>) -> Self {
         Self { id, queue: Some(queue) }
     }
 
@@ -78,7 +78,7 @@ impl Reply {
     }
 }
 
-impl Drop for Reply {
+impl Drop for ReplySender {
     fn drop(&mut self) {
         self.answer(true, Bytes::new());
     }

@@ -11,21 +11,21 @@ use tokio::net::{TcpSocket, TcpStream};
 pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+pub trait IoStream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> IoStream for T {}
 
 /// Creates listeners and outgoing connections.
-pub trait Net: Send + Sync + 'static {
+pub trait SocketFactory: Send + Sync + 'static {
     /// Starts listening for connections at this address.
     fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>>;
     /// Connects to a host and port.
-    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>>;
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>>;
 }
 
 /// A listening socket.
 pub trait Listener: Send + 'static {
     /// The next connection.
-    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn IoStream>, SocketAddr)>>;
     /// The listening address.
     ///
     /// # Errors
@@ -35,13 +35,13 @@ pub trait Listener: Send + 'static {
 
 /// The operating system's TCP.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tcp {
+pub struct SystemTcp {
     /// The source address of outgoing connections, so that a firewall between sites can distinguish nodes. `None` lets
     /// the system choose.
     pub from: Option<IpAddr>,
 }
 
-impl Tcp {
+impl SystemTcp {
     /// Uses the listening address as the source address, unless it is the wildcard.
     #[must_use]
     pub fn of(listen: SocketAddr) -> Self {
@@ -57,7 +57,7 @@ impl Tcp {
     }
 }
 
-impl Net for Tcp {
+impl SocketFactory for SystemTcp {
     fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let listener: Box<dyn Listener> = Box::new(tokio::net::TcpListener::bind(at).await?);
@@ -65,14 +65,14 @@ impl Net for Tcp {
         })
     }
 
-    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>> {
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
         Box::pin(async move {
             let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{to} has no address"));
             for address in tokio::net::lookup_host(to).await? {
                 match self.dial(address).await {
                     Ok(stream) => {
                         stream.set_nodelay(true)?;
-                        return Ok(Box::new(stream) as Box<dyn Stream>);
+                        return Ok(Box::new(stream) as Box<dyn IoStream>);
                     }
                     Err(error) => last = error,
                 }
@@ -83,11 +83,11 @@ impl Net for Tcp {
 }
 
 impl Listener for tokio::net::TcpListener {
-    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn IoStream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = Self::accept(self).await?;
             stream.set_nodelay(true)?;
-            Ok((Box::new(stream) as Box<dyn Stream>, from))
+            Ok((Box::new(stream) as Box<dyn IoStream>, from))
         })
     }
 

@@ -1,8 +1,8 @@
 //! The mesh's configuration: `[node]` and `[cluster]` of node.toml, and its environment.
 
 use crate::Error;
-use crate::net::{Net, NetFuture, Tcp};
-use crate::timing::SafetyDelays;
+use crate::net::{NetFuture, SocketFactory, SystemTcp};
+use crate::timing::ShardTakeoverDelays;
 use crate::tls;
 use placement::{Liveness, Member};
 use primitives::clock::Instant;
@@ -22,9 +22,9 @@ pub trait SipProbe: Send + Sync + 'static {
 
 /// The probe for a mesh without SIP, which never gets a response.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct NullProbe;
+pub struct NullSipProbe;
 
-impl SipProbe for NullProbe {
+impl SipProbe for NullSipProbe {
     fn answers<'a>(&'a self, _: &'a str) -> NetFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
@@ -53,7 +53,7 @@ pub struct Options {
     /// Host and port of each SIP address on UDP.
     pub sip: Vec<String>,
     /// The socket implementation.
-    pub net: Arc<dyn Net>,
+    pub net: Arc<dyn SocketFactory>,
     /// The monotonic clock. Callers of [`crate::Handle::holds_lease`] must use the same one.
     pub clock: Clock,
     /// Probes a silent node's SIP address.
@@ -61,9 +61,10 @@ pub struct Options {
     /// The seed for backoff jitter and request IDs.
     pub seed: u64,
     /// The delays that keep two nodes from serving the same shard. Only simulations change the default.
-    pub waits: SafetyDelays,
+    pub waits: ShardTakeoverDelays,
     /// A runtime of its own for heartbeats, leases, Raft and the connections that carry them, so that they never wait
-    /// behind calls. Messages for the [`crate::Receiver`] are still handled on the runtime that creates the mesh.
+    /// behind calls. Messages for the [`crate::NodeMessageHandler`] are still handled on the runtime that creates the
+    /// mesh.
     pub runtime: Option<tokio::runtime::Handle>,
 }
 
@@ -81,11 +82,11 @@ impl Options {
             mesh: listen.to_string(),
             http: String::new(),
             sip: Vec::new(),
-            net: Arc::new(Tcp::of(listen)),
+            net: Arc::new(SystemTcp::of(listen)),
             clock: runtime_clock(),
-            sip_probe: Arc::new(NullProbe),
+            sip_probe: Arc::new(NullSipProbe),
             seed: StdRng::from_os_rng().random(),
-            waits: SafetyDelays::default(),
+            waits: ShardTakeoverDelays::default(),
             runtime: None,
         }
     }

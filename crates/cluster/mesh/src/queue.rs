@@ -16,13 +16,13 @@ pub(crate) struct QueueLimit {
 }
 
 /// The limits of the queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
-pub(crate) const CONTROL_LIMIT: QueueLimit = QueueLimit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
+pub(crate) const CONTROL_QUEUE_LIMIT: QueueLimit = QueueLimit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
 /// The limits of the queue of inter-node messages to one node.
-pub(crate) const MESSAGE_LIMIT: QueueLimit = QueueLimit { messages: 4096, bytes: 16 << 20, name: "mesh" };
+pub(crate) const MESSAGE_QUEUE_LIMIT: QueueLimit = QueueLimit { messages: 4096, bytes: 16 << 20, name: "mesh" };
 
 /// The sending end of the bounded queue in front of a gRPC stream.
 #[derive(Debug)]
-pub(crate) struct Queue<T> {
+pub(crate) struct StreamQueueSender<T> {
     to: mpsc::Sender<(T, usize)>,
     bytes: Arc<AtomicUsize>,
     limit: QueueLimit,
@@ -30,7 +30,7 @@ pub(crate) struct Queue<T> {
 
 /// The receiving end of a bounded queue, read by a gRPC stream.
 #[derive(Debug)]
-pub(crate) struct QueueReceiver<T> {
+pub(crate) struct StreamQueueReceiver<T> {
     from: mpsc::Receiver<(T, usize)>,
     bytes: Arc<AtomicUsize>,
 }
@@ -42,13 +42,13 @@ pub(crate) enum EnqueueError {
     Closed,
 }
 
-pub(crate) fn queue<T>(limit: QueueLimit) -> (Queue<T>, QueueReceiver<T>) {
+pub(crate) fn queue<T>(limit: QueueLimit) -> (StreamQueueSender<T>, StreamQueueReceiver<T>) {
     let (to, from) = mpsc::channel(limit.messages);
     let bytes = Arc::new(AtomicUsize::new(0));
-    (Queue { to, bytes: Arc::clone(&bytes), limit }, QueueReceiver { from, bytes })
+    (StreamQueueSender { to, bytes: Arc::clone(&bytes), limit }, StreamQueueReceiver { from, bytes })
 }
 
-impl<T> Queue<T> {
+impl<T> StreamQueueSender<T> {
     /// Queues an item whose body has `size` bytes.
     pub(crate) fn push(&self, item: T, size: usize) -> Result<(), EnqueueError> {
         if self.bytes.fetch_add(size, Ordering::Relaxed) + size > self.limit.bytes {
@@ -70,13 +70,13 @@ impl<T> Queue<T> {
     }
 }
 
-impl<T> Clone for Queue<T> {
+impl<T> Clone for StreamQueueSender<T> {
     fn clone(&self) -> Self {
         Self { to: self.to.clone(), bytes: Arc::clone(&self.bytes), limit: self.limit }
     }
 }
 
-impl<T> QueueReceiver<T> {
+impl<T> StreamQueueReceiver<T> {
     /// The next item, for a reader on this node.
     pub(crate) async fn next(&mut self) -> Option<T> {
         let (item, size) = self.from.recv().await?;
@@ -95,7 +95,7 @@ impl<T> QueueReceiver<T> {
 }
 
 /// The client's request stream.
-impl<T> tokio_stream::Stream for QueueReceiver<T> {
+impl<T> tokio_stream::Stream for StreamQueueReceiver<T> {
     type Item = T;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
@@ -105,7 +105,7 @@ impl<T> tokio_stream::Stream for QueueReceiver<T> {
 
 /// The server's response stream.
 #[derive(Debug)]
-pub(crate) struct ResponseStream<T>(pub(crate) QueueReceiver<T>);
+pub(crate) struct ResponseStream<T>(pub(crate) StreamQueueReceiver<T>);
 
 impl<T> tokio_stream::Stream for ResponseStream<T> {
     type Item = Result<T, tonic::Status>;

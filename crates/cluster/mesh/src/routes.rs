@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The first protocol version that supports forwarding through a third node.
-pub(crate) const FORWARDING_PROTOCOL: u32 = 8;
+pub(crate) const FORWARDING_MIN_PROTOCOL: u32 = 8;
 
 /// How long the direct link to a node must be unusable before messages are sent through a third node. If the node has
 /// died instead, all its links closed at once, and by this time no third node still reports a link to it.
-const DETOUR_AFTER: Duration = CROSS_SITE_TIMING.suspect;
+const INDIRECT_ROUTE_DELAY: Duration = CROSS_SITE_TIMING.suspect;
 
 /// The route to one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Route {
+pub(crate) struct PeerRoute {
     /// The node that forwards; `None` for the direct link.
     pub(crate) via: Option<NodeId>,
     /// A counter that increases with every change of `via`.
@@ -40,20 +40,20 @@ pub(crate) struct DirectLink {
 
 /// The known state of this node's links and of its peers' links.
 #[derive(Debug, Default)]
-pub(crate) struct Router {
+pub(crate) struct PeerRouteSelector {
     reaches: BTreeMap<NodeId, Vec<NodeId>>,
     /// When each direct link was last usable, and how long its peer had been silent by then.
     usable_at: BTreeMap<NodeId, (Instant, Duration)>,
 }
 
-impl Router {
+impl PeerRouteSelector {
     /// Records the reachable members that a peer's heartbeat lists.
     pub(crate) fn heard(&mut self, from: NodeId, reaches: Vec<NodeId>) {
         self.reaches.insert(from, reaches);
     }
 
-    /// Whether `peer` hears this node, `me`, according to its last heartbeat. A link can fail in one direction only, and
-    /// the sender learns of that in no other way.
+    /// Whether `peer` hears this node, `me`, according to its last heartbeat. A link can fail in one direction only,
+    /// and the sender learns of that in no other way.
     pub(crate) fn hears(&self, peer: NodeId, me: NodeId) -> bool {
         self.reaches.get(&peer).is_none_or(|nodes| nodes.contains(&me))
     }
@@ -64,8 +64,8 @@ impl Router {
         &mut self,
         now: Instant,
         links: &[DirectLink],
-        current: &BTreeMap<NodeId, Route>,
-    ) -> BTreeMap<NodeId, Route> {
+        current: &BTreeMap<NodeId, PeerRoute>,
+    ) -> BTreeMap<NodeId, PeerRoute> {
         let usable_at = |link: &DirectLink| {
             let before = self.usable_at.get(&link.node).copied().unwrap_or((now, Duration::ZERO));
             (link.node, if link.is_usable { (now, link.silent) } else { before })
@@ -75,9 +75,9 @@ impl Router {
         let route = |link: &DirectLink| {
             let before = current.get(&link.node).copied().unwrap_or_default();
             let (at, silent) = self.usable_at[&link.node];
-            let is_cut = !link.is_usable && now.since(at) + silent >= DETOUR_AFTER;
+            let is_cut = !link.is_usable && now.since(at) + silent >= INDIRECT_ROUTE_DELAY;
             let via = if is_cut { self.detour(links, link.node, before.via) } else { None };
-            (link.node, Route { via, generation: before.generation + u64::from(via != before.via) })
+            (link.node, PeerRoute { via, generation: before.generation + u64::from(via != before.via) })
         };
         links.iter().map(route).collect()
     }
@@ -96,8 +96,8 @@ mod tests {
     /// Node 1 with its peers 2, 3 (a witness) and 4.
     #[derive(Default)]
     struct Node {
-        router: Router,
-        routes: BTreeMap<NodeId, Route>,
+        router: PeerRouteSelector,
+        routes: BTreeMap<NodeId, PeerRoute>,
     }
 
     impl Node {
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_peer_hears_this_node_unless_its_heartbeat_leaves_it_out() {
-        let mut router = Router::default();
+        let mut router = PeerRouteSelector::default();
         router.heard(2, vec![3]);
         router.heard(3, vec![1, 2]);
         assert_eq!([2, 3, 4].map(|peer| router.hears(peer, 1)), [false, true, true]);

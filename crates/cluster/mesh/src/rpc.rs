@@ -6,11 +6,11 @@ mod codec;
 mod service;
 
 pub(crate) use client::send;
-pub(crate) use service::{Router, deliver};
+pub(crate) use service::{GrpcRouter, deliver};
 
 /// The first protocol version with these methods.
-pub(crate) const RPC_PROTOCOL: u32 = 14;
+pub(crate) const RPC_MIN_PROTOCOL: u32 = 14;
 /// The metadata key of a request's [`crate::proto::Sender`].
 const SENDER_METADATA_KEY: &str = "tandem-sender-bin";
 /// The status of a request that the method's handler has rejected. The transport never uses it.
-const REJECTED_CODE: tonic::Code = tonic::Code::Aborted;
+const RPC_REJECTED_STATUS_CODE: tonic::Code = tonic::Code::Aborted;

@@ -3,18 +3,18 @@
 use crate::authorisation::{RequestKind, admit, certificate, check_certificate, refused};
 use crate::clocks::wall_ms;
 use crate::connections::LocalIdentity;
-use crate::core::{Core, count_refused};
-use crate::event::Event;
+use crate::core::{SharedState, count_refused};
+use crate::event::ControlLoopEvent;
 use crate::inbound::StreamKind;
-use crate::link::Envelope;
+use crate::link::MessageRouting;
 use crate::proto::mesh_server::Mesh;
 use crate::proto::{
     ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
     ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, CONTROL_LIMIT, MESSAGE_LIMIT, Queue, ResponseStream};
-use crate::{Reply, forward, joins};
-use raft_store::RaftCall;
+use crate::queue::{self, CONTROL_QUEUE_LIMIT, MESSAGE_QUEUE_LIMIT, ResponseStream, StreamQueueSender};
+use crate::{ReplySender, forward, joins};
+use raft_store::RpcKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -24,10 +24,10 @@ use tonic::{Request, Response, Status, Streaming};
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The implementation of the `Mesh` gRPC service.
-pub(crate) struct Service(pub(crate) Arc<Core>);
+pub(crate) struct PeerGrpcService(pub(crate) Arc<SharedState>);
 
 #[tonic::async_trait]
-impl Mesh for Service {
+impl Mesh for PeerGrpcService {
     type ControlStream = ResponseStream<ControlReply>;
     type ParcelsStream = ResponseStream<ParcelReply>;
 
@@ -63,13 +63,13 @@ impl Mesh for Service {
         if to != 0 && to != self.0.connections.node() {
             return Err(Status::unavailable(format!("node {to} is no longer at this address")));
         }
-        let Some(call) = u8::try_from(call).ok().and_then(RaftCall::of_code) else {
+        let Some(call) = u8::try_from(call).ok().and_then(RpcKind::of_code) else {
             count_refused("unknown_call");
             return Err(Status::unimplemented(format!("unknown Raft call {call}")));
         };
         let served = self.0.tables.serve(from.node, call, body).await;
         served.map(|body| Response::new(RaftReply { body })).map_err(|error| {
-            if matches!(error, raft_store::Error::Message { .. }) {
+            if matches!(error, raft_store::TableStoreError::Message { .. }) {
                 count_refused("garbled");
             }
             Status::unavailable(error.to_string())
@@ -89,7 +89,7 @@ impl Mesh for Service {
             ));
         };
         let replaced = self.open(&from, certificate.as_deref(), StreamKind::Control)?;
-        let (replies, outgoing) = queue::queue(CONTROL_LIMIT);
+        let (replies, outgoing) = queue::queue(CONTROL_QUEUE_LIMIT);
         let opening = control_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
         supervise::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
@@ -109,7 +109,7 @@ impl Mesh for Service {
             ));
         };
         let replaced = self.open(&from, certificate.as_deref(), StreamKind::Messages)?;
-        let (replies, outgoing) = queue::queue(MESSAGE_LIMIT);
+        let (replies, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
         let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
@@ -122,7 +122,7 @@ impl Mesh for Service {
     }
 }
 
-impl Service {
+impl PeerGrpcService {
     fn admit(&self, from: &Identity, certificate: Option<&str>, purpose: RequestKind) -> Result<(), Status> {
         let core = &self.0;
         admit(&core.connections.borrow_me(), &core.tables.cluster(), from, certificate, purpose)
@@ -184,10 +184,10 @@ async fn until_replaced(
 }
 
 async fn control(
-    core: Arc<Core>,
+    core: Arc<SharedState>,
     from: Identity,
     mut stream: Streaming<ControlRequest>,
-    replies: Queue<ControlReply>,
+    replies: StreamQueueSender<ControlReply>,
 ) -> Result<(), Status> {
     let (node, incarnation) = (from.node, from.incarnation);
     while let Some(request) = stream.message().await? {
@@ -202,16 +202,16 @@ async fn control(
             let echo = ControlReply { frame: Some(echo) };
             replies.push(echo, 0).map_err(|_| Status::resource_exhausted("the client does not read its responses"))?;
         }
-        core.event(Event::Asked { node, incarnation, frame, replies: replies.clone() });
+        core.event(ControlLoopEvent::Asked { node, incarnation, frame, replies: replies.clone() });
     }
     Ok(())
 }
 
 async fn serve_messages(
-    core: Arc<Core>,
+    core: Arc<SharedState>,
     from: Identity,
     mut stream: Streaming<ParcelRequest>,
-    replies: Queue<ParcelReply>,
+    replies: StreamQueueSender<ParcelReply>,
 ) -> Result<(), Status> {
     while let Some(request) = stream.message().await? {
         // The sender may have been fenced or started a new incarnation since the stream was opened.
@@ -219,13 +219,13 @@ async fn serve_messages(
         if !core.inbound.is_current(from.node, from.incarnation) {
             return Err(Status::failed_precondition("the node has started a newer incarnation"));
         }
-        let envelope = Envelope { generation: request.route_generation, forwarding: request.forwarding };
+        let envelope = MessageRouting { generation: request.route_generation, forwarding: request.forwarding };
         match request.frame {
             Some(parcel_request::Frame::Tell(one_way)) => {
                 forward::receive(&core, &from, envelope, (one_way.kind, one_way.body), None)
             }
             Some(parcel_request::Frame::Ask(ask)) => {
-                let reply = Reply::new(ask.id, replies.clone());
+                let reply = ReplySender::new(ask.id, replies.clone());
                 forward::receive(&core, &from, envelope, (ask.kind, ask.body), Some(reply));
             }
             Some(parcel_request::Frame::Opening(_)) | None => count_refused("unknown_frame"),

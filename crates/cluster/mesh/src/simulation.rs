@@ -42,7 +42,7 @@ impl SeededRng {
 
 /// A message between simulated nodes.
 #[derive(Clone, Debug)]
-enum Message {
+enum SimulatedMessage {
     Beat { sent: Instant, incarnation: u64, reaches: Vec<NodeId> },
     Echo { sent: Instant, incarnation: u64 },
     Ask { about: NodeId, round: u32 },
@@ -59,7 +59,7 @@ enum Message {
     Leader(NodeId, std::collections::BTreeSet<NodeId>),
 }
 
-impl Message {
+impl SimulatedMessage {
     /// Whether the message comes from the node's own tables, so that the network cannot lose it.
     const fn is_local(&self) -> bool {
         matches!(self, Self::Applied(_) | Self::Done { .. } | Self::Started(_))

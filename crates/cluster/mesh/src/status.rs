@@ -1,6 +1,6 @@
 //! State that the control loop publishes for non-blocking reads.
 
-use crate::handover::Handover;
+use crate::handover::ShardHandover;
 use crate::liveness::PeerState;
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
@@ -56,14 +56,14 @@ impl Peer {
 
 /// The published lease, shard and peer state.
 #[derive(Debug)]
-pub(crate) struct Status {
+pub(crate) struct PublishedStatus {
     lease_until: AtomicU64,
-    handover: RwLock<Option<Handover>>,
+    handover: RwLock<Option<ShardHandover>>,
     peers: ArcSwap<Vec<Peer>>,
     changes: watch::Sender<u64>,
 }
 
-impl Default for Status {
+impl Default for PublishedStatus {
     fn default() -> Self {
         Self {
             lease_until: AtomicU64::new(0),
@@ -74,7 +74,7 @@ impl Default for Status {
     }
 }
 
-impl Status {
+impl PublishedStatus {
     /// When the lease ends; the clock's origin if there is no lease.
     pub(crate) fn lease_until(&self) -> Instant {
         Instant::from_micros(self.lease_until.load(Ordering::Acquire))
@@ -94,7 +94,7 @@ impl Status {
     }
 
     /// The state machine that tracks which shards this node may serve. Only the control loop writes it.
-    pub(crate) const fn handover(&self) -> &RwLock<Option<Handover>> {
+    pub(crate) const fn handover(&self) -> &RwLock<Option<ShardHandover>> {
         &self.handover
     }
 

@@ -1,6 +1,6 @@
 //! Cluster and time fixtures for this crate's tests.
 
-use placement::{Cluster, ClusterChange, Liveness, Member, NodeId, Outcome, balance};
+use placement::{Cluster, ClusterChange, ClusterChangeOutcome, Liveness, Member, NodeId, balance};
 use primitives::clock::Instant;
 
 /// An instant, in milliseconds.
@@ -27,7 +27,7 @@ pub(crate) fn member(id: NodeId, site: &str) -> Member {
 /// Applies a change that must succeed.
 pub(crate) fn make(cluster: &mut Cluster, change: &ClusterChange) {
     let outcome = cluster.apply(change);
-    assert!(matches!(outcome, Outcome::Done { .. }), "{change:?}: {outcome:?}");
+    assert!(matches!(outcome, ClusterChangeOutcome::Done { .. }), "{change:?}: {outcome:?}");
 }
 
 /// Nodes 1, 2, … of these sites. Node 1 owns every shard.

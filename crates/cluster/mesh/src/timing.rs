@@ -10,16 +10,18 @@ pub const MIN_LEASE: Duration = Duration::from_millis(450);
 /// How long the leader's own lease lasts, from when it sent the message that a quorum confirmed. It ends 200 ms before
 /// any node votes for another leader, so a new leader need not wait for its predecessor's self-granted lease.
 pub const LEADER_LEASE: Duration = Duration::from_millis(500);
-const _: () = assert!(LEADER_LEASE.as_millis() + LEASE_MARGIN.as_millis() <= raft_store::NO_VOTE_PERIOD.as_millis());
+const _: () = assert!(
+    LEADER_LEASE.as_millis() + LEASE_MARGIN.as_millis() <= raft_store::NO_VOTE_AFTER_HEARTBEAT_PERIOD.as_millis()
+);
 /// How often a lease is renewed.
-pub const RENEW_INTERVAL: Duration = Duration::from_millis(200);
+pub const LEASE_RENEW_INTERVAL: Duration = Duration::from_millis(200);
 /// The extra time that other nodes wait after a node's lease has expired before they take over its work. It covers
 /// clock drift and any action that the node had already started. A shorter lease has a proportional margin.
 pub const LEASE_MARGIN: Duration = Duration::from_millis(200);
 /// How long a shard's new owner waits for a running previous owner to confirm that it has stopped serving the shard.
 /// After this time the previous owner must have stopped anyway: either it has learnt of the move, or its lease has
 /// expired, because a renewal takes effect only on a node that knows of the move.
-pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1200);
+pub const SHARD_HANDOVER_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// The next multiple of `period`. Heartbeats and renewals that are due together share one wakeup and one TCP segment.
 pub(crate) fn next_tick(now: Instant, period: Duration) -> Instant {
@@ -30,7 +32,7 @@ pub(crate) fn next_tick(now: Instant, period: Duration) -> Instant {
 /// The safety delays that keep two nodes from serving the same shard. All nodes must use the same values, so they are
 /// not in node.toml. A simulation shortens them to prove that it detects the resulting violations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SafetyDelays {
+pub struct ShardTakeoverDelays {
     /// How long after it was last granted the longest lease a node may be fenced.
     pub fence: Duration,
     /// How long a shard's new owner waits for a live previous owner that has not reported that it stopped serving the
@@ -38,9 +40,9 @@ pub struct SafetyDelays {
     pub handover: Duration,
 }
 
-impl Default for SafetyDelays {
+impl Default for ShardTakeoverDelays {
     fn default() -> Self {
-        Self { fence: MAX_LEASE + LEASE_MARGIN, handover: HANDOVER_TIMEOUT }
+        Self { fence: MAX_LEASE + LEASE_MARGIN, handover: SHARD_HANDOVER_TIMEOUT }
     }
 }
 
@@ -75,17 +77,17 @@ pub const LARGE_CLUSTER_THRESHOLD: usize = 7;
 /// HTTP/2 keepalive interval, whose pings it replaces.
 pub const SLOW_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(1500);
 /// How long such a node monitors every node after a sign of a failure.
-pub const ALERT_PERIOD: Duration = Duration::from_millis(2000);
+pub const FULL_MONITORING_PERIOD: Duration = Duration::from_millis(2000);
 
 /// The timeout for a peer's first heartbeat, also after a long stall of ours. It allows for establishing the links.
 pub const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(3000);
 /// The extra silence required before a peer in another site is declared dead if there is no third node to confirm that.
-pub const NO_OBSERVER_DELAY: Duration = Duration::from_millis(1000);
+pub const UNCONFIRMED_DEATH_EXTRA_DELAY: Duration = Duration::from_millis(1000);
 /// How often per failure timeout third nodes are asked about a silent peer, and its SIP address is probed.
-pub const PROBES_PER_TIMEOUT: u32 = 5;
+pub const PROBES_PER_FAILURE_TIMEOUT: u32 = 5;
 /// How long a third node's report on a silent peer stays valid.
 pub const OBSERVER_REPORT_TTL: Duration = Duration::from_millis(500);
 /// A timer that fires this late indicates that this process, or its clock, stalled.
-pub const STALL_THRESHOLD: Duration = Duration::from_millis(150);
+pub const PROCESS_STALL_THRESHOLD: Duration = Duration::from_millis(150);
 /// After this process has stalled for this long, its links to other nodes are assumed lost.
-pub const LONG_STALL_THRESHOLD: Duration = Duration::from_millis(1000);
+pub const LONG_PROCESS_STALL_THRESHOLD: Duration = Duration::from_millis(1000);

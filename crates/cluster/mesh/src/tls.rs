@@ -33,7 +33,7 @@ pub struct TlsFiles {
 pub struct Certificates {
     files: TlsFiles,
     name: Arc<str>,
-    now: Arc<ArcSwap<Tls>>,
+    now: Arc<ArcSwap<TlsConfigs>>,
 }
 
 impl Certificates {
@@ -42,7 +42,7 @@ impl Certificates {
     /// # Errors
     /// Returns [`Error::Tls`] or [`Error::NotInDate`], naming the file and its problem.
     pub fn load(files: TlsFiles, name: &str) -> Result<Self, Error> {
-        let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files, name)?));
+        let now = Arc::new(ArcSwap::from_pointee(TlsConfigs::load(&files, name)?));
         Ok(Self { files, name: name.into(), now })
     }
 
@@ -51,11 +51,11 @@ impl Certificates {
     /// # Errors
     /// As [`Certificates::load`]. The previous certificates then remain in use.
     pub fn renew(&self) -> Result<(), Error> {
-        self.now.store(Arc::new(Tls::load(&self.files, &self.name)?));
+        self.now.store(Arc::new(TlsConfigs::load(&self.files, &self.name)?));
         Ok(())
     }
 
-    pub(crate) fn now(&self) -> Arc<Tls> {
+    pub(crate) fn now(&self) -> Arc<TlsConfigs> {
         self.now.load_full()
     }
 }
@@ -68,15 +68,15 @@ impl std::fmt::Debug for Certificates {
 
 /// The server and client TLS configurations.
 #[derive(Clone)]
-pub(crate) struct Tls {
+pub(crate) struct TlsConfigs {
     pub(crate) acceptor: TlsAcceptor,
     pub(crate) connector: TlsConnector,
 }
 
 /// The placeholder server name that accepts any node of this cluster.
-const ANY_NODE_NAME: &str = "anybody.invalid";
+const ANY_NODE_TLS_NAME: &str = "anybody.invalid";
 
-impl Tls {
+impl TlsConfigs {
     /// Loads the files and checks that the certificate is for this node, currently valid and signed by the CA.
     pub(crate) fn load(files: &TlsFiles, name: &str) -> Result<Self, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -101,7 +101,7 @@ impl Tls {
             .with_protocol_versions(&[&version::TLS13])
             .expect("the provider has TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(NodeVerifier(verifier)))
+            .with_custom_certificate_verifier(Arc::new(NodeCertVerifier(verifier)))
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
         server.alpn_protocols = vec![b"h2".to_vec()];
         client.alpn_protocols = vec![b"h2".to_vec()];
@@ -111,7 +111,7 @@ impl Tls {
 
 /// The TLS server name to expect: that of the given node, or the placeholder for any node.
 pub(crate) fn server_name(node: Option<&str>) -> Option<ServerName<'static>> {
-    ServerName::try_from(node.map_or_else(|| ANY_NODE_NAME.to_owned(), dns_name)).ok()
+    ServerName::try_from(node.map_or_else(|| ANY_NODE_TLS_NAME.to_owned(), dns_name)).ok()
 }
 
 /// The name of the node that a certificate is for, if it is for exactly one.
@@ -195,9 +195,9 @@ fn check_own(
 /// Verifies another node's certificate chain like any TLS server's. If no particular node is expected, verifies it
 /// against the certificate's own name.
 #[derive(Debug)]
-struct NodeVerifier(Arc<WebPkiServerVerifier>);
+struct NodeCertVerifier(Arc<WebPkiServerVerifier>);
 
-impl ServerCertVerifier for NodeVerifier {
+impl ServerCertVerifier for NodeCertVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -206,7 +206,7 @@ impl ServerCertVerifier for NodeVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if wanted.to_str() != ANY_NODE_NAME {
+        if wanted.to_str() != ANY_NODE_TLS_NAME {
             return self.0.verify_server_cert(certificate, intermediates, wanted, ocsp, now);
         }
         // The chain is checked first, so a certificate from another CA is reported as such whatever its name.
@@ -249,14 +249,14 @@ mod tests {
     }
 
     fn refused(files: &TlsFiles, name: &str) -> String {
-        Tls::load(files, name).err().expect("refused").to_string()
+        TlsConfigs::load(files, name).err().expect("refused").to_string()
     }
 
     #[test]
     fn generated_certificates_load() {
         let dir = tempfile::tempdir().expect("a folder");
         make(dir.path(), &[subject("fra-1")]).expect("makes");
-        Tls::load(&files(dir.path(), "fra-1"), "fra-1").expect("loads");
+        TlsConfigs::load(&files(dir.path(), "fra-1"), "fra-1").expect("loads");
     }
 
     #[test]
@@ -375,7 +375,7 @@ mod tests {
             .with_protocol_versions(&[&version::TLS13])
             .expect("TLS 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(NodeVerifier(
+            .with_custom_certificate_verifier(Arc::new(NodeCertVerifier(
                 WebPkiServerVerifier::builder_with_provider(
                     Arc::new(roots),
                     Arc::new(rustls::crypto::ring::default_provider()),
@@ -384,7 +384,7 @@ mod tests {
                 .expect("a verifier"),
             )))
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-        let now = Tls { connector: Arc::new(client).into(), ..Tls::clone(&node.now()) };
+        let now = TlsConfigs { connector: Arc::new(client).into(), ..TlsConfigs::clone(&node.now()) };
         Certificates { now: Arc::new(ArcSwap::from_pointee(now)), ..node.clone() }
     }
 }

@@ -1,25 +1,26 @@
 //! Estimates how long a message from another node was in transit, from the sender's monotonic clock.
 //!
 //! A heartbeat's echo confines that clock to an interval as wide as the round trip. The estimate runs on with our own
-//! clock and is corrected only as far as an echo demands, so congestion, which also delays the echoes, does not shift it.
+//! clock and is corrected only as far as an echo demands, so congestion, which also delays the echoes, does not shift
+//! it.
 
-use crate::clocks::ClockReading;
+use crate::clocks::PeerClockReading;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// An estimate runs slower than our clock by one part in this many, so that drift makes no transit time too long.
-const DRIFT_DIVISOR: u32 = 1_000;
+const CLOCK_DRIFT_DIVISOR: u32 = 1_000;
 /// For how long an estimate is used without a further echo.
-const ESTIMATE_TTL: Duration = Duration::from_secs(10);
+const PEER_CLOCK_ESTIMATE_TTL: Duration = Duration::from_secs(10);
 
 /// The monotonic clocks of the other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct TransitEstimator(BTreeMap<NodeId, Estimate>);
+pub(crate) struct TransitTimeEstimator(BTreeMap<NodeId, PeerClockEstimate>);
 
 #[derive(Debug)]
-struct Estimate {
+struct PeerClockEstimate {
     /// A restarted node's clock has another origin.
     incarnation: u64,
     /// What the node's clock showed when ours showed `here`.
@@ -27,13 +28,13 @@ struct Estimate {
     here: Instant,
 }
 
-impl TransitEstimator {
+impl TransitTimeEstimator {
     /// Processes an echo that has arrived at `now`.
-    pub(crate) fn on_echo(&mut self, now: Instant, node: NodeId, incarnation: u64, echo: ClockReading) {
+    pub(crate) fn on_echo(&mut self, now: Instant, node: NodeId, incarnation: u64, echo: PeerClockReading) {
         let earliest = Instant::from_micros(echo.steady_us);
         let there = self.clock(now, node, incarnation).map_or(earliest, |it| it.min(earliest + echo.rtt).max(earliest));
-        self.0.retain(|_, estimate| now.since(estimate.here) <= ESTIMATE_TTL);
-        self.0.insert(node, Estimate { incarnation, there, here: now });
+        self.0.retain(|_, estimate| now.since(estimate.here) <= PEER_CLOCK_ESTIMATE_TTL);
+        self.0.insert(node, PeerClockEstimate { incarnation, there, here: now });
     }
 
     /// The time since the node's clock showed `sent`; zero if that clock is unknown.
@@ -44,7 +45,7 @@ impl TransitEstimator {
     fn clock(&self, now: Instant, node: NodeId, incarnation: u64) -> Option<Instant> {
         let estimate = self.0.get(&node).filter(|it| it.incarnation == incarnation)?;
         let age = now.since(estimate.here);
-        (age <= ESTIMATE_TTL).then(|| estimate.there + (age - age / DRIFT_DIVISOR))
+        (age <= PEER_CLOCK_ESTIMATE_TTL).then(|| estimate.there + (age - age / CLOCK_DRIFT_DIVISOR))
     }
 }
 
@@ -59,10 +60,11 @@ mod tests {
     }
 
     /// Processes echoes, each given as its node's clock, its arrival and its round trip in milliseconds.
-    fn after(echoes: &[[u64; 3]]) -> TransitEstimator {
-        let mut transit = TransitEstimator::default();
+    fn after(echoes: &[[u64; 3]]) -> TransitTimeEstimator {
+        let mut transit = TransitTimeEstimator::default();
         for [sent, arrived, rtt] in echoes.iter().copied() {
-            let echo = ClockReading { wall_ms: 1, steady_us: there(sent).as_micros(), rtt: Duration::from_millis(rtt) };
+            let echo =
+                PeerClockReading { wall_ms: 1, steady_us: there(sent).as_micros(), rtt: Duration::from_millis(rtt) };
             transit.on_echo(at(arrived), 2, 1, echo);
         }
         transit

@@ -5,7 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 use ractor::Actor;
-use raft_store::{ApplyOptions, Handle, Options, Proposal, StandaloneTransport, Tables};
+use raft_store::{DocumentApplyOptions, Handle, Options, Proposal, StandaloneTransport, Tables};
 use schema::{Change, Document, Row, RowKey};
 use std::error::Error;
 use std::fmt::{self, Write};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
-const TRUNKS: usize = 20;
+const BENCHMARK_TRUNK_COUNT: usize = 20;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -35,10 +35,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn measure(dir: &Path) -> Result<(), Box<dyn Error>> {
-    let clock = Clock::start();
+    let clock = BenchmarkStopwatch::start();
     drop(Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?);
     println!("open, from log    {clock}");
-    let clock = Clock::start();
+    let clock = BenchmarkStopwatch::start();
     let (service, handle) = Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?;
     println!("open              {clock}");
     println!("memory            {} MB, peak {} MB", status_mb("VmRSS:"), status_mb("VmHWM:"));
@@ -56,11 +56,11 @@ async fn fill(dir: &Path, prefixes: u32) -> Result<(), Box<dyn Error>> {
     let (service, handle) = Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?;
     let (actor, task) = Actor::spawn(None, service, ()).await?;
     let text = document(prefixes);
-    let clock = Clock::start();
+    let clock = BenchmarkStopwatch::start();
     let document = Document::parse(&[("tables.toml".into(), text)]).map_err(|errors| format!("{errors:?}"))?;
     println!("parse             {clock}");
-    let clock = Clock::start();
-    handle.apply(document, ApplyOptions::default()).await?;
+    let clock = BenchmarkStopwatch::start();
+    handle.apply(document, DocumentApplyOptions::default()).await?;
     println!("first apply       {clock}");
     actor.stop(None);
     task.await?;
@@ -69,14 +69,14 @@ async fn fill(dir: &Path, prefixes: u32) -> Result<(), Box<dyn Error>> {
 
 fn document(prefixes: u32) -> String {
     let mut text = String::new();
-    for trunk in 0..TRUNKS {
+    for trunk in 0..BENCHMARK_TRUNK_COUNT {
         let _ = writeln!(text, "[[trunk]]\nname = \"t{trunk}\"\n[trunk.egress]");
         let _ = writeln!(text, "gateways = [{{ address = \"192.0.2.{trunk}:5060\" }}]");
     }
     text.push_str("[[plan]]\nname = \"big\"\n");
     for number in 0..prefixes {
-        let (first, second) = (number as usize % TRUNKS, (number as usize / 7) % TRUNKS);
-        let second = if first == second { (second + 1) % TRUNKS } else { second };
+        let (first, second) = (number as usize % BENCHMARK_TRUNK_COUNT, (number as usize / 7) % BENCHMARK_TRUNK_COUNT);
+        let second = if first == second { (second + 1) % BENCHMARK_TRUNK_COUNT } else { second };
         let prefix = 1_000_000 + number;
         let _ = writeln!(text, "[[plan.route]]\nprefix = \"{prefix}\"\ntrunks = [\"t{first}\", \"t{second}\"]");
     }
@@ -94,7 +94,7 @@ async fn change_one(handle: &Handle, round: u32) -> Result<(), Box<dyn Error>> {
     let (stop, stopped) = channel::<()>();
     let reader = handle.clone();
     let looks = std::thread::spawn(move || longest_look(&reader, &stopped));
-    let (clock, start) = (Clock::start(), Instant::now());
+    let (clock, start) = (BenchmarkStopwatch::start(), Instant::now());
     let change = Change { put: vec![Row::Route(route)], delete: vec![] };
     handle.propose(Proposal { change, ..Proposal::default() }).await?;
     let took = start.elapsed();
@@ -123,18 +123,18 @@ fn in_line() -> Duration {
 }
 
 /// Wall time and CPU time. The latter is more meaningful on a busy machine.
-struct Clock {
+struct BenchmarkStopwatch {
     wall: Instant,
     ticks: u64,
 }
 
-impl Clock {
+impl BenchmarkStopwatch {
     fn start() -> Self {
         Self { wall: Instant::now(), ticks: ticks() }
     }
 }
 
-impl fmt::Display for Clock {
+impl fmt::Display for BenchmarkStopwatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:.1?} wall, {:.2} s CPU", self.wall.elapsed(), (ticks() - self.ticks) as f64 / 100.0)
     }

@@ -5,8 +5,8 @@ use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::replica::Replica;
 use crate::resync::ResyncState;
-use crate::shared::{Message, QueuedProposal, Request, SharedState};
-use crate::stall_detector::StallDetector;
+use crate::shared::{ActorMessage, QueuedProposal, Request, SharedState};
+use crate::stall_detector::CommitStallDetector;
 use crate::sweep::ImportSweeper;
 use crate::{identity, leader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval for Raft maintenance and for freeing old in-memory views of the tables that no call uses any more.
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The most proposed changes that the leader evaluates in one batch.
 const MAX_BATCH_PROPOSALS: usize = 512;
 
@@ -32,7 +32,7 @@ pub struct ActorState {
     queue: VecDeque<QueuedProposal>,
     busy: bool,
     sweep: ImportSweeper,
-    stall_detector: StallDetector,
+    stall_detector: CommitStallDetector,
     renewal: ResyncState,
 }
 
@@ -43,11 +43,11 @@ impl Tables {
 }
 
 impl Actor for Tables {
-    type Msg = Message;
+    type Msg = ActorMessage;
     type State = ActorState;
     type Arguments = ();
 
-    async fn pre_start(&self, myself: ActorRef<Message>, (): ()) -> Result<ActorState, ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<ActorMessage>, (): ()) -> Result<ActorState, ActorProcessingErr> {
         let shared = &self.shared;
         // After a panic, the previous Raft instance is still running.
         shared.halt().await;
@@ -62,12 +62,12 @@ impl Actor for Tables {
             identity::found(shared, me).await?;
         }
         shared.start().await?;
-        myself.send_interval(TICK_INTERVAL, || Message(Request::Tick));
+        myself.send_interval(MAINTENANCE_INTERVAL, || ActorMessage(Request::Tick));
         shared.actor.store(Some(Arc::new(myself)));
         Ok(ActorState::default())
     }
 
-    async fn post_stop(&self, _: ActorRef<Message>, _: &mut ActorState) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<ActorMessage>, _: &mut ActorState) -> Result<(), ActorProcessingErr> {
         let shared = &self.shared;
         shared.actor.store(None);
         if let Some(running) = shared.running.load_full() {
@@ -85,8 +85,8 @@ impl Actor for Tables {
 
     async fn handle(
         &self,
-        myself: ActorRef<Message>,
-        Message(request): Message,
+        myself: ActorRef<ActorMessage>,
+        ActorMessage(request): ActorMessage,
         state: &mut ActorState,
     ) -> Result<(), ActorProcessingErr> {
         match request {
@@ -116,7 +116,7 @@ impl Actor for Tables {
 }
 
 impl Tables {
-    fn run_batch(&self, myself: ActorRef<Message>, batch: VecDeque<QueuedProposal>) {
+    fn run_batch(&self, myself: ActorRef<ActorMessage>, batch: VecDeque<QueuedProposal>) {
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let freed = Arc::clone(&shared.core.replica);
@@ -130,7 +130,7 @@ impl Tables {
                 ids.iter().for_each(|id| drop(waiting.remove(id)));
             }
             // The actor may have stopped meanwhile.
-            let _ = myself.send_message(Message(Request::Ended));
+            let _ = myself.send_message(ActorMessage(Request::Ended));
             free(freed).await;
         });
     }

@@ -20,18 +20,18 @@ use sha2::{Digest, Sha256};
 pub use side_state::LedgerBackup;
 
 /// The newest supported backup format, which has encrypted rows.
-const ENCRYPTED_FORMAT: u32 = 3;
+const ENCRYPTED_BACKUP_FORMAT: u32 = 3;
 /// The backup format with ledger lines after the header. Written only when such lines are needed.
-const LEDGER_LINES_FORMAT: u32 = 2;
+const LEDGER_LINES_BACKUP_FORMAT: u32 = 2;
 /// The backup format that has the whole ledger in the header.
-const INLINE_LEDGER_FORMAT: u32 = 1;
+const INLINE_LEDGER_BACKUP_FORMAT: u32 = 1;
 /// The maximum length of a line in a backup file: a row in Base64 plus its tag.
-const MAX_LINE_BYTES: usize = limits::MAX_ROW_BYTES / 3 * 4 + (1 << 20);
+const MAX_BACKUP_LINE_BYTES: usize = limits::MAX_ROW_BYTES / 3 * 4 + (1 << 20);
 /// Output chunk size in bytes.
-const CHUNK_BYTES: usize = 256 << 10;
+const BACKUP_CHUNK_BYTES: usize = 256 << 10;
 /// The most bytes of account balances in one line of a backup file. The same limit applies to payments, to
 /// fees and bundles, and to billing records.
-const MAX_LEDGER_PART_BYTES: usize = (limits::MAX_ROW_BYTES + (1 << 20)) / 4;
+const MAX_BACKUP_LEDGER_PART_BYTES: usize = (limits::MAX_ROW_BYTES + (1 << 20)) / 4;
 
 /// The first line of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -57,21 +57,21 @@ impl BackupHeader {
     /// Whether the backup's secrets are encrypted.
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
-        self.tandem_backup >= ENCRYPTED_FORMAT
+        self.tandem_backup >= ENCRYPTED_BACKUP_FORMAT
     }
 }
 
 /// A line of a backup file with balances and payments that did not fit in the header line.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct LedgerLine {
+struct BackupLedgerLine {
     ledger: LedgerBackup,
 }
 
 /// A line of a backup file with one encrypted row, in Base64.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct EncryptedLine {
+struct EncryptedBackupLine {
     encrypted: String,
 }
 
@@ -94,21 +94,23 @@ pub fn write(
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) {
     let (cluster, made, mut parts) =
-        (cluster.to_owned(), made.to_owned(), ledger.parts(MAX_LEDGER_PART_BYTES).into_iter());
+        (cluster.to_owned(), made.to_owned(), ledger.parts(MAX_BACKUP_LEDGER_PART_BYTES).into_iter());
     let ledger = parts.next().unwrap_or_default();
-    let (is_encrypted, plain_format) =
-        (keys.current().is_some(), if parts.len() == 0 { INLINE_LEDGER_FORMAT } else { LEDGER_LINES_FORMAT });
-    let tandem_backup = if is_encrypted { ENCRYPTED_FORMAT } else { plain_format };
+    let (is_encrypted, plain_format) = (
+        keys.current().is_some(),
+        if parts.len() == 0 { INLINE_LEDGER_BACKUP_FORMAT } else { LEDGER_LINES_BACKUP_FORMAT },
+    );
+    let tandem_backup = if is_encrypted { ENCRYPTED_BACKUP_FORMAT } else { plain_format };
     let row_line = |row: Row| match is_encrypted && row.key().kind().has_secrets() {
-        true => line(&EncryptedLine { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
+        true => line(&EncryptedBackupLine { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
         false => line(&row),
     };
     let head = BackupHeader { tandem_backup, cluster, revision: view.revision, made, ledger, erasures };
     let (mut sum, mut piece, rows) = (Sha256::new(), Vec::new(), count(view.tables()));
-    let more = parts.map(|ledger| line(&LedgerLine { ledger }));
+    let more = parts.map(|ledger| line(&BackupLedgerLine { ledger }));
     for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(row_line)) {
         piece.extend(next);
-        if piece.len() >= CHUNK_BYTES {
+        if piece.len() >= BACKUP_CHUNK_BYTES {
             sum.update(&piece);
             if !take(std::mem::take(&mut piece)) {
                 return;
@@ -173,7 +175,7 @@ impl BackupReader {
             }
         }
         self.rest.extend_from_slice(bytes);
-        if self.rest.len() > MAX_LINE_BYTES {
+        if self.rest.len() > MAX_BACKUP_LINE_BYTES {
             self.fail("is too long for a line of a backup");
         }
     }
@@ -227,12 +229,12 @@ impl BackupReader {
             self.rows += 1;
             return;
         }
-        if let Ok(LedgerLine { ledger }) = serde_json::from_slice(line) {
+        if let Ok(BackupLedgerLine { ledger }) = serde_json::from_slice(line) {
             self.sum.update(line);
             head.ledger.extend(ledger);
             return;
         }
-        if let Ok(EncryptedLine { encrypted }) = serde_json::from_slice(line) {
+        if let Ok(EncryptedBackupLine { encrypted }) = serde_json::from_slice(line) {
             self.sum.update(line);
             self.rows += 1;
             return match self.keys.as_ref().map(|keys| decrypted(keys, &encrypted)) {
@@ -249,9 +251,9 @@ impl BackupReader {
 
     fn begin(&mut self, line: &[u8]) {
         match serde_json::from_slice::<BackupHeader>(line) {
-            Ok(head) if head.tandem_backup > ENCRYPTED_FORMAT => {
+            Ok(head) if head.tandem_backup > ENCRYPTED_BACKUP_FORMAT => {
                 let found = head.tandem_backup;
-                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED_FORMAT}"));
+                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED_BACKUP_FORMAT}"));
             }
             Ok(head) => {
                 self.sum.update(line);

@@ -1,13 +1,13 @@
-//! Chunks of a [`schema::Change`] as JSON and a [`RateBlock`], each staged on every node by its own log entry.
+//! Chunks of a [`schema::Change`] as JSON and a [`RateBlockWriter`], each staged on every node by its own log entry.
 //!
 //! Chunks are compressed if all members support it: rows of one table are similar and shrink to a fifth, and each node
 //! writes a chunk twice, to its log and to staging. A chunk with a very long row is split into parts, so that every log
 //! entry fits in a message.
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::limits;
-use crate::priority::{LowPriority, give_way};
-use crate::rate_block::RateBlock;
+use crate::priority::{LowThreadPriorityGuard, give_way};
+use crate::rate_block::RateBlockWriter;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
@@ -21,29 +21,29 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
 /// The first inter-node protocol version that reads compressed chunks.
-pub const COMPRESSION_PROTOCOL: u32 = 3;
+pub const CHUNK_COMPRESSION_MIN_PROTOCOL: u32 = 3;
 /// The first inter-node protocol version that reads chunks split into parts.
-const SPLIT_CHUNK_PROTOCOL: u32 = 4;
-/// The first version that reads a [`RateBlock`].
-const RATE_BLOCK_PROTOCOL: u32 = 21;
+const SPLIT_CHUNK_MIN_PROTOCOL: u32 = 4;
+/// The first version that reads a [`RateBlockWriter`].
+const RATE_BLOCK_MIN_PROTOCOL: u32 = 21;
 
 /// The first byte of a compressed chunk. JSON never starts with it.
-const COMPRESSED_TAG: u8 = 1;
+const COMPRESSED_CHUNK_TAG: u8 = 1;
 /// The header length: the marker byte and the JSON length, little-endian.
-const HEADER_BYTES: usize = 5;
+const COMPRESSED_CHUNK_HEADER_BYTES: usize = 5;
 /// Maximum JSON bytes per chunk. A longer one was not written by this code.
-const MAX_JSON_BYTES: usize = 64 << 20;
-const _: () = assert!(limits::MAX_ROW_BYTES < MAX_JSON_BYTES, "a row fits into a piece");
+const MAX_IMPORT_CHUNK_JSON_BYTES: usize = 64 << 20;
+const _: () = assert!(limits::MAX_ROW_BYTES < MAX_IMPORT_CHUNK_JSON_BYTES, "a row fits into a piece");
 
-/// The first byte of a part of a split chunk if more parts follow. The last part starts with `LAST_PART_TAG`.
-const MORE_PARTS_TAG: u8 = 2;
-const LAST_PART_TAG: u8 = 3;
+/// The first byte of a part of a split chunk if more parts follow. The last part starts with `CHUNK_LAST_PART_TAG`.
+const CHUNK_MORE_PARTS_TAG: u8 = 2;
+const CHUNK_LAST_PART_TAG: u8 = 3;
 /// The maximum size of one part of a split chunk, in bytes.
-const MAX_PART_BYTES: usize = 384 << 10;
+const MAX_IMPORT_CHUNK_PART_BYTES: usize = 384 << 10;
 
 /// The chunk encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ChunkEncoding {
+pub(crate) enum ImportChunkEncoding {
     /// JSON, which every release reads.
     Plain,
     /// Compressed JSON.
@@ -52,12 +52,12 @@ pub(crate) enum ChunkEncoding {
     Cut,
 }
 
-impl ChunkEncoding {
+impl ImportChunkEncoding {
     /// The best chunk encoding that all members support.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         match cluster.members().values().map(|member| member.protocol).min() {
-            Some(oldest) if oldest < COMPRESSION_PROTOCOL => Self::Plain,
-            Some(oldest) if oldest < SPLIT_CHUNK_PROTOCOL => Self::Packed,
+            Some(oldest) if oldest < CHUNK_COMPRESSION_MIN_PROTOCOL => Self::Plain,
+            Some(oldest) if oldest < SPLIT_CHUNK_MIN_PROTOCOL => Self::Packed,
             Some(_) | None => Self::Cut,
         }
     }
@@ -74,13 +74,13 @@ impl ChunkEncoding {
     /// Encodes a chunk of rows as the bodies of one or more Raft log entries, in order.
     fn write(self, json: Vec<u8>) -> VecDeque<Bytes> {
         let whole = if self == Self::Plain { json.into() } else { pack(json) };
-        if self != Self::Cut || whole.len() <= MAX_PART_BYTES {
+        if self != Self::Cut || whole.len() <= MAX_IMPORT_CHUNK_PART_BYTES {
             return VecDeque::from([whole]);
         }
-        let parts = whole.chunks(MAX_PART_BYTES);
+        let parts = whole.chunks(MAX_IMPORT_CHUNK_PART_BYTES);
         let last = parts.len() - 1;
         let marked = |(at, part): (usize, &[u8])| {
-            [&[if at == last { LAST_PART_TAG } else { MORE_PARTS_TAG }], part].concat().into()
+            [&[if at == last { CHUNK_LAST_PART_TAG } else { CHUNK_MORE_PARTS_TAG }], part].concat().into()
         };
         parts.enumerate().map(marked).collect()
     }
@@ -88,12 +88,12 @@ impl ChunkEncoding {
 
 fn pack(json: Vec<u8>) -> Bytes {
     let Ok(length) = u32::try_from(json.len()) else { return json.into() };
-    let mut packed = vec![0; HEADER_BYTES + lz4_flex::block::get_maximum_output_size(json.len())];
-    match lz4_flex::block::compress_into(&json, &mut packed[HEADER_BYTES..]) {
+    let mut packed = vec![0; COMPRESSED_CHUNK_HEADER_BYTES + lz4_flex::block::get_maximum_output_size(json.len())];
+    match lz4_flex::block::compress_into(&json, &mut packed[COMPRESSED_CHUNK_HEADER_BYTES..]) {
         Ok(written) => {
-            packed[0] = COMPRESSED_TAG;
-            packed[1..HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
-            packed.truncate(HEADER_BYTES + written);
+            packed[0] = COMPRESSED_CHUNK_TAG;
+            packed[1..COMPRESSED_CHUNK_HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
+            packed.truncate(COMPRESSED_CHUNK_HEADER_BYTES + written);
             // The spare capacity would otherwise stay allocated while the chunk is in flight.
             packed.shrink_to_fit();
             packed.into()
@@ -113,10 +113,10 @@ pub(crate) struct StagedChunk {
 }
 
 /// Splits rows and keys into chunks of bounded size.
-pub(crate) struct Chunker<I> {
+pub(crate) struct RowChunker<I> {
     put: I,
     delete: std::vec::IntoIter<RowKey>,
-    form: ChunkEncoding,
+    form: ImportChunkEncoding,
     has_rate_blocks: bool,
     /// The table features that the import must not use yet, because a leader on an older release would silently drop
     /// them.
@@ -127,10 +127,10 @@ pub(crate) struct Chunker<I> {
     rows: u64,
 }
 
-impl<I: Iterator<Item = Row>> Chunker<I> {
+impl<I: Iterator<Item = Row>> RowChunker<I> {
     pub(crate) fn new(put: I, delete: Vec<RowKey>, cluster: &Cluster) -> Self {
-        let (form, withheld) = (ChunkEncoding::of(cluster), VersionGate::from(cluster));
-        let has_rate_blocks = cluster.members().values().all(|member| member.protocol >= RATE_BLOCK_PROTOCOL);
+        let (form, withheld) = (ImportChunkEncoding::of(cluster), VersionGate::from(cluster));
+        let has_rate_blocks = cluster.members().values().all(|member| member.protocol >= RATE_BLOCK_MIN_PROTOCOL);
         Self {
             put,
             delete: delete.into_iter(),
@@ -144,14 +144,14 @@ impl<I: Iterator<Item = Row>> Chunker<I> {
     }
 
     /// Encodes the next chunk, if any rows remain.
-    fn fill(&mut self) -> Result<(), Error> {
+    fn fill(&mut self) -> Result<(), TableStoreError> {
         let (mut json, mut last) = (b"{\"put\":[".to_vec(), None);
-        let (mut rates, empty) = (RateBlock::default(), json.len());
+        let (mut rates, empty) = (RateBlockWriter::default(), json.len());
         while json.len() + rates.size() < self.form.length()
             && let Some(row) = self.put.next()
         {
             give_way();
-            self.withheld.check([&row], None).map_err(Error::Refused)?;
+            self.withheld.check([&row], None).map_err(TableStoreError::Refused)?;
             limits::check_rows([&row], None)?;
             if self.has_rate_blocks
                 && let Row::Rate(rate) = &row
@@ -189,15 +189,16 @@ impl<I: Iterator<Item = Row>> Chunker<I> {
     }
 }
 
-fn push(json: &mut Vec<u8>, follows: bool, item: &impl Serialize) -> Result<(), Error> {
+fn push(json: &mut Vec<u8>, follows: bool, item: &impl Serialize) -> Result<(), TableStoreError> {
     if follows {
         json.push(b',');
     }
-    serde_json::to_writer(json, item).map_err(|error| Error::Fault(format!("failed to encode a row: {error}")))
+    serde_json::to_writer(json, item)
+        .map_err(|error| TableStoreError::Fault(format!("failed to encode a row: {error}")))
 }
 
-impl<I: Iterator<Item = Row>> Iterator for Chunker<I> {
-    type Item = Result<StagedChunk, Error>;
+impl<I: Iterator<Item = Row>> Iterator for RowChunker<I> {
+    type Item = Result<StagedChunk, TableStoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.parts.is_empty()
@@ -214,15 +215,15 @@ impl<I: Iterator<Item = Row>> Iterator for Chunker<I> {
 }
 
 /// The most chunks of an import in flight at once. Several are needed to cover the latency between distant sites.
-pub(crate) const MAX_CHUNKS_IN_FLIGHT: usize = 24;
+pub(crate) const MAX_IMPORT_CHUNKS_IN_FLIGHT: usize = 24;
 /// The interval between the chunks of an import, which leaves CPU time for calls.
-const CHUNK_INTERVAL: Duration = Duration::from_millis(8);
+const IMPORT_CHUNK_INTERVAL: Duration = Duration::from_millis(8);
 
-type ChunkResult = Result<StagedChunk, Error>;
+type StagedChunkResult = Result<StagedChunk, TableStoreError>;
 
 /// Returns the chunks of an import as a stream. They are encoded in the background, and spaced out in time to leave CPU
 /// for calls.
-pub(crate) fn sent<I>(pieces: Chunker<I>, apart: bool) -> BoxStream<'static, ChunkResult>
+pub(crate) fn sent<I>(pieces: RowChunker<I>, apart: bool) -> BoxStream<'static, StagedChunkResult>
 where
     I: Iterator<Item = Row> + Send + 'static,
 {
@@ -232,15 +233,15 @@ where
 /// Encodes the chunks of an import on a blocking thread, because each takes milliseconds and must not delay SIP
 /// messages. With in-memory storage, each chunk is instead encoded when it is requested.
 fn written(
-    mut pieces: impl Iterator<Item = ChunkResult> + Send + 'static,
+    mut pieces: impl Iterator<Item = StagedChunkResult> + Send + 'static,
     apart: bool,
-) -> BoxStream<'static, ChunkResult> {
+) -> BoxStream<'static, StagedChunkResult> {
     if !apart {
         return stream::iter(pieces).boxed();
     }
-    let (sender, receiver) = mpsc::channel(MAX_CHUNKS_IN_FLIGHT);
+    let (sender, receiver) = mpsc::channel(MAX_IMPORT_CHUNKS_IN_FLIGHT);
     let writing = tokio::task::spawn_blocking(move || {
-        let _low = LowPriority::begin();
+        let _low = LowThreadPriorityGuard::begin();
         // Stop when the receiver is gone because the import failed.
         while let Some(piece) = pieces.next()
             && sender.blocking_send(piece).is_ok()
@@ -252,14 +253,14 @@ fn written(
         }
         // If the encoder panicked, the import is incomplete.
         let stopped = writing.take()?.await.err()?;
-        Some((Err(Error::Fault(stopped.to_string())), (receiver, writing)))
+        Some((Err(TableStoreError::Fault(stopped.to_string())), (receiver, writing)))
     })
     .boxed()
 }
 
-/// Yields `items` at least [`CHUNK_INTERVAL`] apart.
+/// Yields `items` at least [`IMPORT_CHUNK_INTERVAL`] apart.
 fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'static) -> BoxStream<'static, T> {
-    let mut pace = tokio::time::interval(CHUNK_INTERVAL);
+    let mut pace = tokio::time::interval(IMPORT_CHUNK_INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     stream::unfold((items, pace), |(mut items, mut pace)| async move {
         let item = items.next().await?;
@@ -271,19 +272,19 @@ fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'stati
 
 /// Reassembles a chunk of rows from the parts in which it was staged.
 #[derive(Debug, Default)]
-pub(crate) struct ChunkAssembler(Vec<u8>);
+pub(crate) struct ImportChunkAssembler(Vec<u8>);
 
-impl ChunkAssembler {
+impl ImportChunkAssembler {
     /// Adds the body of the next staged log entry. Returns the chunk's JSON once it is complete.
     pub(crate) fn take<'b>(&mut self, body: &'b [u8]) -> Result<Option<Cow<'b, [u8]>>, String> {
         let (more, part) = match body.split_first() {
-            Some((&MORE_PARTS_TAG, part)) => (true, part),
-            Some((&LAST_PART_TAG, part)) => (false, part),
+            Some((&CHUNK_MORE_PARTS_TAG, part)) => (true, part),
+            Some((&CHUNK_LAST_PART_TAG, part)) => (false, part),
             Some(_) | None if self.0.is_empty() => return read(body).map(Some),
             Some(_) | None => return Err("its last part is missing".into()),
         };
-        if self.0.len() + part.len() > MAX_JSON_BYTES {
-            return Err(format!("it has more than {MAX_JSON_BYTES} bytes"));
+        if self.0.len() + part.len() > MAX_IMPORT_CHUNK_JSON_BYTES {
+            return Err(format!("it has more than {MAX_IMPORT_CHUNK_JSON_BYTES} bytes"));
         }
         self.0.extend_from_slice(part);
         if more {
@@ -300,13 +301,14 @@ impl ChunkAssembler {
 
 /// The JSON of a plain or compressed chunk.
 fn read(piece: &[u8]) -> Result<Cow<'_, [u8]>, String> {
-    let Some((header, packed)) =
-        piece.split_first_chunk::<HEADER_BYTES>().filter(|(header, _)| header[0] == COMPRESSED_TAG)
+    let Some((header, packed)) = piece
+        .split_first_chunk::<COMPRESSED_CHUNK_HEADER_BYTES>()
+        .filter(|(header, _)| header[0] == COMPRESSED_CHUNK_TAG)
     else {
         return Ok(Cow::Borrowed(piece));
     };
     let length = u32::from_le_bytes([header[1], header[2], header[3], header[4]]) as usize;
-    if length > MAX_JSON_BYTES {
+    if length > MAX_IMPORT_CHUNK_JSON_BYTES {
         return Err(format!("it declares {length} bytes"));
     }
     let json = lz4_flex::block::decompress(packed, length).map_err(|error| error.to_string())?;
@@ -337,7 +339,7 @@ mod tests {
     }
 
     fn join(bodies: &[Bytes]) -> Result<Vec<u8>, String> {
-        let mut joiner = ChunkAssembler::default();
+        let mut joiner = ImportChunkAssembler::default();
         for (at, body) in bodies.iter().enumerate() {
             let whole = joiner.take(body)?;
             assert_eq!(whole.is_some(), at + 1 == bodies.len(), "it is whole with its last part");
@@ -351,19 +353,19 @@ mod tests {
 
     #[test]
     fn chunk_round_trips_in_every_encoding_and_is_smaller_compressed() {
-        for form in [ChunkEncoding::Plain, ChunkEncoding::Packed, ChunkEncoding::Cut] {
+        for form in [ImportChunkEncoding::Plain, ImportChunkEncoding::Packed, ImportChunkEncoding::Cut] {
             let written = Vec::from(form.write(json()));
             assert_eq!((written.len(), join(&written)), (1, Ok(json())), "{form:?}");
-            assert_eq!(written[0].len() * 4 < json().len(), form != ChunkEncoding::Plain, "{form:?}");
+            assert_eq!(written[0].len() * 4 < json().len(), form != ImportChunkEncoding::Plain, "{form:?}");
         }
     }
 
     #[test]
     fn long_chunk_is_split_and_reassembled_and_a_lone_part_is_invalid() {
-        let long = noise(3 * MAX_PART_BYTES);
-        let parts = Vec::from(ChunkEncoding::Cut.write(long.clone()));
+        let long = noise(3 * MAX_IMPORT_CHUNK_PART_BYTES);
+        let parts = Vec::from(ImportChunkEncoding::Cut.write(long.clone()));
         assert_eq!(parts.len(), 4);
-        assert!(parts.iter().all(|part| part.len() <= MAX_PART_BYTES + 1));
+        assert!(parts.iter().all(|part| part.len() <= MAX_IMPORT_CHUNK_PART_BYTES + 1));
         assert_eq!(join(&parts), Ok(long));
         let without = |left_out: usize| {
             let mut some = parts.clone();
@@ -371,8 +373,8 @@ mod tests {
             some
         };
         assert!(join(&without(1)).is_err(), "what is there does not unpack");
-        let [next] = &Vec::from(ChunkEncoding::Cut.write(json()))[..] else { panic!("it is short") };
-        let mut joiner = ChunkAssembler::default();
+        let [next] = &Vec::from(ImportChunkEncoding::Cut.write(json()))[..] else { panic!("it is short") };
+        let mut joiner = ImportChunkAssembler::default();
         assert_eq!(joiner.take(&parts[0]), Ok(None));
         assert!(joiner.take(next).is_err(), "another piece is not its end");
     }
@@ -380,12 +382,14 @@ mod tests {
     #[test]
     fn an_incomplete_chunk_is_refused_regardless_of_its_header() {
         let packed = pack(json());
-        for end in [HEADER_BYTES, HEADER_BYTES + 1, packed.len() / 2, packed.len() - 1] {
+        for end in
+            [COMPRESSED_CHUNK_HEADER_BYTES, COMPRESSED_CHUNK_HEADER_BYTES + 1, packed.len() / 2, packed.len() - 1]
+        {
             assert!(read(&packed[..end]).is_err(), "{end} bytes");
         }
         for length in [0, 1, u32::MAX, 1 << 20] {
             let mut wrong = packed.to_vec();
-            wrong[1..HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
+            wrong[1..COMPRESSED_CHUNK_HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
             assert!(read(&wrong).is_err(), "{length}");
         }
     }
@@ -395,6 +399,6 @@ mod tests {
         let began = tokio::time::Instant::now();
         let items: Vec<u32> = paced(stream::iter(0..5)).collect().await;
         assert_eq!(items, [0, 1, 2, 3, 4]);
-        assert!(began.elapsed() >= CHUNK_INTERVAL * 4, "{:?}", began.elapsed());
+        assert!(began.elapsed() >= IMPORT_CHUNK_INTERVAL * 4, "{:?}", began.elapsed());
     }
 }

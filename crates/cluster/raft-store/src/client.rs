@@ -1,49 +1,53 @@
 //! Sends requests to the leader, retrying across elections and lost replies. A request is never executed twice.
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::blocking::blocking;
 use crate::command::RequestId;
-use crate::envelope::{self, EncodedRequest, Envelope};
+use crate::envelope::{self, EncodedRequest, LeaderRequestFrame};
 use crate::leader_op::LeaderOp;
-use crate::outcome::{Outcome, Reply, RequestResult};
+use crate::outcome::{ReplyFromLeader, RequestOutcome, RequestResult};
 use crate::raft::{read_message, write_message};
 use crate::shared::SharedState;
-use crate::{IdempotencyKey, RaftCall, leader};
+use crate::{IdempotencyKey, RpcKind, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use placement::NodeId;
-use proto::Encoding;
+use proto::BodyEncoding;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Slot;
+use supervise::ConcurrencyPermit;
 use tokio::time::Instant;
 
 /// How long a request is retried while there is no sign of a Raft leader.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for a leader that reports the request as pending.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(300);
+const PENDING_LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
+const LEADER_REQUEST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the leader waits for a large request to be parsed before it replies "pending".
-const PARSE_WAIT: Duration = Duration::from_secs(2);
+const LARGE_REQUEST_PARSE_WAIT: Duration = Duration::from_secs(2);
 /// Delay between retries.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
+const LEADER_REQUEST_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A request that is being sent to the Raft leader, with its retry state.
-struct PendingRequest {
+struct PendingLeaderRequest {
     id: RequestId,
     ask: Arc<LeaderOp>,
     /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
-    place: Option<Slot>,
+    place: Option<ConcurrencyPermit>,
     /// The request's wire form, once encoded.
-    encoded: Option<(Encoding, EncodedRequest)>,
+    encoded: Option<(BodyEncoding, EncodedRequest)>,
     /// Whether the leader has received the request.
     pending: bool,
 }
 
 /// Sends a request to the Raft leader and retries until it is answered. Then waits until this node's tables include the
 /// resulting change.
-pub(crate) fn ask(shared: &SharedState, ask: LeaderOp, place: Option<Slot>) -> BoxFuture<'_, RequestResult> {
+pub(crate) fn ask(
+    shared: &SharedState,
+    ask: LeaderOp,
+    place: Option<ConcurrencyPermit>,
+) -> BoxFuture<'_, RequestResult> {
     ask_as(shared, None, ask, place)
 }
 
@@ -52,32 +56,32 @@ pub(crate) fn ask_as(
     shared: &SharedState,
     key: Option<IdempotencyKey>,
     ask: LeaderOp,
-    place: Option<Slot>,
+    place: Option<ConcurrencyPermit>,
 ) -> BoxFuture<'_, RequestResult> {
     Box::pin(async move {
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
         let began = Instant::now();
         let mut deadline = began + NO_LEADER_TIMEOUT;
-        let mut question = PendingRequest { id, ask: Arc::new(ask), place, encoded: None, pending: false };
+        let mut question = PendingLeaderRequest { id, ask: Arc::new(ask), place, encoded: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
-            question.pending = matches!(answer, Err(Error::Pending));
+            question.pending = matches!(answer, Err(TableStoreError::Pending));
             let error = match answer {
                 Ok(reply) => {
                     if !see(shared, reply.index).await && matches!(*question.ask, LeaderOp::ReadIndex) {
                         // The caller would go on to read stale data.
                         let what = "the leader responds, but its commits do not reach this node";
-                        return Err(Error::NoQuorum(what.into()));
+                        return Err(TableStoreError::NoQuorum(what.into()));
                     }
                     return Ok(reply.outcome);
                 }
-                Err(error @ Error::Pending) => {
-                    deadline = (Instant::now() + NO_LEADER_TIMEOUT).min(began + PENDING_TIMEOUT);
+                Err(error @ TableStoreError::Pending) => {
+                    deadline = (Instant::now() + NO_LEADER_TIMEOUT).min(began + PENDING_LEADER_REQUEST_TIMEOUT);
                     error
                 }
                 // Retry: another node may be the leader, or this one may soon be.
-                Err(error @ Error::NoQuorum(_)) => error,
+                Err(error @ TableStoreError::NoQuorum(_)) => error,
                 Err(error) => return Err(error),
             };
             if Instant::now() >= deadline {
@@ -85,18 +89,21 @@ pub(crate) fn ask_as(
             }
             let mut leadership = shared.core.leadership.subscribe();
             // Retry as soon as the leader changes, or after the pause.
-            let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
+            let _ = tokio::time::timeout(LEADER_REQUEST_RETRY_DELAY, leadership.changed()).await;
         }
     })
 }
 
 /// Sends the request to the current leader.
-async fn try_once(shared: &SharedState, question: &mut PendingRequest) -> Result<Reply, Error> {
+async fn try_once(
+    shared: &SharedState,
+    question: &mut PendingLeaderRequest,
+) -> Result<ReplyFromLeader, TableStoreError> {
     shared.revive().await?;
     let running = shared.running()?;
     let leader = shared.core.leadership.borrow().leader.clone();
     match leader {
-        None => Err(Error::NoQuorum("no leader is known".into())),
+        None => Err(TableStoreError::NoQuorum("no leader is known".into())),
         Some((leader, _)) if leader == running.me => {
             let (ask, place) = (Arc::clone(&question.ask), question.place.take());
             leader::serve(shared, question.id, ask, place).await
@@ -109,10 +116,10 @@ async fn forward(
     shared: &SharedState,
     leader: NodeId,
     address: &str,
-    question: &mut PendingRequest,
-) -> Result<Reply, Error> {
+    question: &mut PendingLeaderRequest,
+) -> Result<ReplyFromLeader, TableStoreError> {
     // A retry may go to a leader of another release.
-    let encoding = RaftCall::Forward.encoding(shared.core.transport.protocol(leader));
+    let encoding = RpcKind::Forward.encoding(shared.core.transport.protocol(leader));
     let request = match question.encoded.take().filter(|(used, _)| *used == encoding) {
         Some((_, request)) => request,
         None => write(shared, question.id, &question.ask, encoding).await?,
@@ -120,11 +127,11 @@ async fn forward(
     match &question.encoded.insert((encoding, request)).1 {
         EncodedRequest::Whole(body) => call(shared, leader, address, body.clone()).await,
         EncodedRequest::Parts(_) if question.pending => {
-            let again = write_message(&Envelope::Again { id: question.id }, encoding)?;
+            let again = write_message(&LeaderRequestFrame::Again { id: question.id }, encoding)?;
             call(shared, leader, address, again).await
         }
         EncodedRequest::Parts(parts) => {
-            let mut answer = Err(Error::NoQuorum("nothing was sent".into()));
+            let mut answer = Err(TableStoreError::NoQuorum("nothing was sent".into()));
             for part in parts {
                 answer = call(shared, leader, address, part.clone()).await;
                 if answer.is_err() {
@@ -142,8 +149,8 @@ async fn write(
     shared: &SharedState,
     id: RequestId,
     ask: &Arc<LeaderOp>,
-    encoding: Encoding,
-) -> Result<EncodedRequest, Error> {
+    encoding: BodyEncoding,
+) -> Result<EncodedRequest, TableStoreError> {
     if !ask.is_revision() {
         return EncodedRequest::write(id, ask, encoding);
     }
@@ -151,50 +158,65 @@ async fn write(
     blocking(&shared.core.replica, move || EncodedRequest::write(id, &ask, encoding)).await
 }
 
-async fn call(shared: &SharedState, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
-    let answer = shared.core.transport.call(leader, address, RaftCall::Forward, body, ATTEMPT_TIMEOUT);
-    let away = |what| Error::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
-    let answer = tokio::time::timeout(ATTEMPT_TIMEOUT, answer).await.map_err(|_| away("in time".to_owned()))?;
+async fn call(
+    shared: &SharedState,
+    leader: NodeId,
+    address: &str,
+    body: Bytes,
+) -> Result<ReplyFromLeader, TableStoreError> {
+    let answer = shared.core.transport.call(leader, address, RpcKind::Forward, body, LEADER_REQUEST_ATTEMPT_TIMEOUT);
+    let away =
+        |what| TableStoreError::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
+    let answer =
+        tokio::time::timeout(LEADER_REQUEST_ATTEMPT_TIMEOUT, answer).await.map_err(|_| away("in time".to_owned()))?;
     let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
-    let answer: Result<Reply, Error> = read_message(bytes).map_err(Error::Fault)?;
+    let answer: Result<ReplyFromLeader, TableStoreError> = read_message(bytes).map_err(TableStoreError::Fault)?;
     match answer {
         // The leader's disk has failed, not ours, so another node will take over as leader.
-        Err(Error::Write(what)) => Err(away(what)),
+        Err(TableStoreError::Write(what)) => Err(away(what)),
         answer => answer,
     }
 }
 
 /// Serves a request forwarded to this node as leader.
-pub(crate) fn serve(shared: &Arc<SharedState>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+pub(crate) fn serve(
+    shared: &Arc<SharedState>,
+    from: NodeId,
+    body: Bytes,
+) -> BoxFuture<'_, Result<Bytes, TableStoreError>> {
     Box::pin(async move {
-        let garbled = |what| Error::Message { from, what };
-        let encoding = Encoding::of(&body);
+        let garbled = |what| TableStoreError::Message { from, what };
+        let encoding = BodyEncoding::of(&body);
         let answer = match read_message(body).map_err(garbled)? {
-            Envelope::Whole { id, ask } => leader::serve(shared, id, Arc::from(ask), None).await,
-            Envelope::Again { id } => match leader::again(shared, id).await {
-                Err(Error::NoQuorum(_)) if shared.parts.is_read(id) => Err(Error::Pending),
+            LeaderRequestFrame::Whole { id, ask } => leader::serve(shared, id, Arc::from(ask), None).await,
+            LeaderRequestFrame::Again { id } => match leader::again(shared, id).await {
+                Err(TableStoreError::NoQuorum(_)) if shared.parts.is_read(id) => Err(TableStoreError::Pending),
                 answer => answer,
             },
-            Envelope::Part { id, number, of, data } => match shared.parts.take(id, number, of, &data) {
+            LeaderRequestFrame::Part { id, number, of, data } => match shared.parts.take(id, number, of, &data) {
                 Ok(Some(whole)) => {
                     let reading = tokio::spawn(read_and_serve(Arc::clone(shared), id, whole));
-                    match tokio::time::timeout(PARSE_WAIT, reading).await {
-                        Ok(served) => served.unwrap_or_else(|stopped| Err(Error::Fault(stopped.to_string()))),
+                    match tokio::time::timeout(LARGE_REQUEST_PARSE_WAIT, reading).await {
+                        Ok(served) => served.unwrap_or_else(|stopped| Err(TableStoreError::Fault(stopped.to_string()))),
                         // Processing continues, and the requester will poll again.
-                        Err(_) => Err(Error::Pending),
+                        Err(_) => Err(TableStoreError::Pending),
                     }
                 }
-                Ok(None) => Ok(Reply { index: 0, outcome: Outcome::Nothing }),
+                Ok(None) => Ok(ReplyFromLeader { index: 0, outcome: RequestOutcome::Nothing }),
                 Err(error) => Err(error),
             },
         };
-        write_message(&answer.map_err(Error::for_wire), encoding)
+        write_message(&answer.map_err(TableStoreError::for_wire), encoding)
     })
 }
 
 /// Parses a request that another node forwarded to this Raft leader, and executes it. Parsing a large document can take
 /// longer than the sender waits for a reply.
-async fn read_and_serve(shared: Arc<SharedState>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
+async fn read_and_serve(
+    shared: Arc<SharedState>,
+    id: RequestId,
+    whole: Bytes,
+) -> Result<ReplyFromLeader, TableStoreError> {
     let _read = shared.parts.reading(id);
     let (id, ask) = blocking(&shared.core.replica, move || envelope::read(whole)).await?;
     leader::serve(&shared, id, Arc::new(ask), None).await

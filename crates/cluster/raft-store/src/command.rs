@@ -39,7 +39,7 @@ impl RequestId {
 /// One log entry. It must be readable by members of every release, and by any node that has it in its log.
 ///
 /// Rows come in chunks, and an entry commits them: [`Command::Change`] contains one chunk per revision, while those of
-/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`RowLocation`]).
+/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`RevisionRowsLocation`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     /// A change of the tables, or of the state that is stored next to them.
@@ -123,7 +123,7 @@ pub(crate) struct RevisionEntry {
 
 /// Where the rows of a committed revision are stored.
 #[derive(Debug)]
-pub(crate) enum RowLocation {
+pub(crate) enum RevisionRowsLocation {
     /// The rows are in the log entry itself, as one chunk.
     Here(Change),
     /// The rows are in `pieces` chunks that earlier log entries staged under `import`.

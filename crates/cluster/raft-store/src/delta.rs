@@ -1,37 +1,37 @@
 //! Row-by-row diffs between two states of the tables, in both directions.
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::priority::give_way;
 use schema::{Change, Row, RowDiff, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A callback that receives each step of a diff. Returning an error stops the iteration.
-pub(crate) type DiffCallback<'t> = &'t mut dyn FnMut(&RowDiff) -> Result<(), Error>;
+pub(crate) type DiffCallback<'t> = &'t mut dyn FnMut(&RowDiff) -> Result<(), TableStoreError>;
 
 /// The difference between two states of the tables, as a series of steps that each change one row. The step for a
 /// routing plan or rate deck comes before the steps for its routes or rates; otherwise the order does not matter.
-pub(crate) trait Difference {
+pub(crate) trait TablesDiff {
     /// Emits the steps from the earlier state to the later one.
-    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error>;
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError>;
     /// Emits the steps from the later state to the earlier one.
-    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error>;
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError>;
 }
 
 /// A diff computed by walking both states, without holding all its rows at once.
 #[derive(Debug)]
 pub(crate) struct ComputedDiff<'t>(pub(crate) &'t Tables, pub(crate) &'t Tables);
 
-impl Difference for ComputedDiff<'_> {
-    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error> {
+impl TablesDiff for ComputedDiff<'_> {
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError> {
         walk(self.0, self.1, take)
     }
 
-    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error> {
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError> {
         walk(self.1, self.0, take)
     }
 }
 
-fn walk(from: &Tables, to: &Tables, take: DiffCallback<'_>) -> Result<(), Error> {
+fn walk(from: &Tables, to: &Tables, take: DiffCallback<'_>) -> Result<(), TableStoreError> {
     let mut taken = Ok(());
     from.steps(to, |step| {
         give_way();
@@ -44,29 +44,29 @@ fn walk(from: &Tables, to: &Tables, take: DiffCallback<'_>) -> Result<(), Error>
 
 /// A diff recorded while applying a change. Its cost depends on the rows changed, not on the size of the tables.
 #[derive(Debug, Default)]
-pub(crate) struct Delta {
+pub(crate) struct RecordedDiff {
     there: Vec<RowDiff>,
     back: Vec<RowDiff>,
 }
 
-impl Difference for Delta {
-    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error> {
+impl TablesDiff for RecordedDiff {
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError> {
         self.there.iter().try_for_each(take)
     }
 
-    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error> {
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), TableStoreError> {
         self.back.iter().try_for_each(take)
     }
 }
 
-impl Delta {
+impl RecordedDiff {
     /// Whether the change left all rows as they were.
     pub(crate) const fn is_empty(&self) -> bool {
         self.there.is_empty()
     }
 
-    pub(crate) fn counts(&self) -> RowCounts {
-        let mut counts = RowCounts::default();
+    pub(crate) fn counts(&self) -> ChangedRowCounts {
+        let mut counts = ChangedRowCounts::default();
         self.there.iter().for_each(|step| counts.add(step));
         counts
     }
@@ -101,13 +101,13 @@ fn change(steps: Vec<RowDiff>) -> Change {
 
 /// How many rows a change changes.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct RowCounts {
+pub(crate) struct ChangedRowCounts {
     pub(crate) added: u64,
     pub(crate) changed: u64,
     pub(crate) deleted: u64,
 }
 
-impl RowCounts {
+impl ChangedRowCounts {
     pub(crate) const fn add(&mut self, step: &RowDiff) {
         match step {
             RowDiff::Added(_) => self.added += 1,
@@ -122,7 +122,7 @@ impl RowCounts {
 }
 
 /// Applies a change without validation and returns the diff.
-pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
+pub(crate) fn make(tables: &mut Tables, change: &Change) -> RecordedDiff {
     let keys = touched(tables, change);
     // Boxed, since for a million new rows all of these are `None`.
     let before: Vec<Option<Box<Row>>> = keys
@@ -133,7 +133,7 @@ pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
         })
         .collect();
     tables.apply_unchecked(change);
-    let mut delta = Delta::default();
+    let mut delta = RecordedDiff::default();
     // Large changes mostly add rows. Unused capacity takes no physical memory.
     delta.there.reserve(change.put.len());
     delta.back.reserve(change.put.len());
@@ -222,7 +222,7 @@ mod tests {
         document.rows().cloned().collect()
     }
 
-    fn steps(difference: &dyn Difference) -> [Change; 2] {
+    fn steps(difference: &dyn TablesDiff) -> [Change; 2] {
         let (mut there, mut back) = (Vec::new(), Vec::new());
         let mut collect = |step: &RowDiff| {
             there.push(step.clone());
@@ -263,7 +263,7 @@ mod tests {
             };
             assert_eq!(sorted(there.delete), sorted(there_again.delete));
             assert_eq!(sorted(back.delete), sorted(back_again.delete));
-            let RowCounts { added, changed, deleted } = delta.counts();
+            let ChangedRowCounts { added, changed, deleted } = delta.counts();
             counted.push((added, changed, deleted));
         }
         assert_eq!(counted, [(3, 0, 0), (1, 0, 1), (0, 0, 0), (0, 0, 3)]);

@@ -4,7 +4,7 @@
 use crate::Authorship;
 use crate::Revision;
 use crate::command::RequestId;
-use schema::resource::{Edits, JsonRow};
+use schema::resource::{JsonRow, RowEdits};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct EditRequest {
     /// The edits.
-    pub edits: Edits,
+    pub edits: RowEdits,
     /// Only report what would change.
     pub dry_run: bool,
     /// Author and comment.

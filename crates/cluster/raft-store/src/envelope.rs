@@ -5,26 +5,26 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::command::RequestId;
 use crate::leader_op::LeaderOp;
 use crate::raft::{read_message, write_message};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proto::Encoding;
+use proto::BodyEncoding;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Maximum bytes per message.
-const MAX_PART_BYTES: usize = 768 << 10;
+const MAX_REQUEST_PART_BYTES: usize = 768 << 10;
 /// The most split requests that the leader reassembles at once. A new one evicts the oldest.
 const MAX_PARTIAL_REQUESTS: usize = 4;
 /// The most parts into which a request may be split, which allows a few hundred megabytes.
-const MAX_PARTS: u32 = 512;
+const MAX_PARTS_PER_REQUEST: u32 = 512;
 
 /// A message to the leader.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Envelope {
+pub(crate) enum LeaderRequestFrame {
     /// A complete request.
     Whole { id: RequestId, ask: Box<LeaderOp> },
     /// One part of a long request.
@@ -46,20 +46,20 @@ pub(crate) enum EncodedRequest {
 }
 
 impl EncodedRequest {
-    pub(crate) fn write(id: RequestId, ask: &LeaderOp, encoding: Encoding) -> Result<Self, Error> {
-        let body = write_message(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, encoding)?;
-        if body.len() <= MAX_PART_BYTES {
+    pub(crate) fn write(id: RequestId, ask: &LeaderOp, encoding: BodyEncoding) -> Result<Self, TableStoreError> {
+        let body = write_message(&LeaderRequestFrame::Whole { id, ask: Box::new(ask.clone()) }, encoding)?;
+        if body.len() <= MAX_REQUEST_PART_BYTES {
             return Ok(Self::Whole(body));
         }
-        let of = u32::try_from(body.len().div_ceil(MAX_PART_BYTES)).unwrap_or(u32::MAX);
-        if of > MAX_PARTS {
+        let of = u32::try_from(body.len().div_ceil(MAX_REQUEST_PART_BYTES)).unwrap_or(u32::MAX);
+        if of > MAX_PARTS_PER_REQUEST {
             let what = format!("{} MB is too large for one change; use `tandem import`", body.len() >> 20);
-            return Err(Error::Fault(what));
+            return Err(TableStoreError::Fault(what));
         }
-        let parts = (0..of).zip(body.chunks(MAX_PART_BYTES));
+        let parts = (0..of).zip(body.chunks(MAX_REQUEST_PART_BYTES));
         parts
             .map(|(number, part)| {
-                write_message(&Envelope::Part { id, number, of, data: body.slice_ref(part) }, encoding)
+                write_message(&LeaderRequestFrame::Part { id, number, of, data: body.slice_ref(part) }, encoding)
             })
             .collect::<Result<_, _>>()
             .map(Self::Parts)
@@ -74,9 +74,9 @@ pub(crate) struct RequestAssembler {
 }
 
 /// Marks a request as being parsed until dropped.
-pub(crate) struct ParseGuard<'p>(&'p RequestAssembler, RequestId);
+pub(crate) struct RequestParsingGuard<'p>(&'p RequestAssembler, RequestId);
 
-impl Drop for ParseGuard<'_> {
+impl Drop for RequestParsingGuard<'_> {
     fn drop(&mut self) {
         self.0.read.lock().retain(|id| *id != self.1);
     }
@@ -91,9 +91,9 @@ struct PartialRequest {
 
 impl RequestAssembler {
     /// Marks a request as being parsed until the returned guard is dropped.
-    pub(crate) fn reading(&self, id: RequestId) -> ParseGuard<'_> {
+    pub(crate) fn reading(&self, id: RequestId) -> RequestParsingGuard<'_> {
         self.read.lock().push(id);
-        ParseGuard(self, id)
+        RequestParsingGuard(self, id)
     }
 
     /// Whether a request is being parsed.
@@ -103,7 +103,13 @@ impl RequestAssembler {
 
     /// Stores part `number` of a request that was split into `of` parts. After the last part, returns the complete
     /// request, to be decoded with [`read`].
-    pub(crate) fn take(&self, id: RequestId, number: u32, of: u32, part: &Bytes) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn take(
+        &self,
+        id: RequestId,
+        number: u32,
+        of: u32,
+        part: &Bytes,
+    ) -> Result<Option<Bytes>, TableStoreError> {
         let mut open = self.open.lock();
         if number == 0 {
             open.retain(|question| question.id != id);
@@ -113,8 +119,8 @@ impl RequestAssembler {
             open.push_back(PartialRequest { id, next: 0, body: Vec::new() });
         }
         let at = open.iter().position(|question| question.id == id && question.next == number);
-        let lost = || Error::NoQuorum("a part of the change was lost in transit".into());
-        let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= MAX_PARTS).ok_or_else(lost)?;
+        let lost = || TableStoreError::NoQuorum("a part of the change was lost in transit".into());
+        let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= MAX_PARTS_PER_REQUEST).ok_or_else(lost)?;
         question.body.extend_from_slice(part);
         question.next += 1;
         if question.next < of {
@@ -125,9 +131,11 @@ impl RequestAssembler {
 }
 
 /// Parses a reassembled request.
-pub(crate) fn read(whole: Bytes) -> Result<(RequestId, LeaderOp), Error> {
-    match read_message(whole).map_err(Error::Fault)? {
-        Envelope::Whole { id, ask } => Ok((id, *ask)),
-        Envelope::Part { .. } | Envelope::Again { .. } => Err(Error::Fault("a change made of parts".into())),
+pub(crate) fn read(whole: Bytes) -> Result<(RequestId, LeaderOp), TableStoreError> {
+    match read_message(whole).map_err(TableStoreError::Fault)? {
+        LeaderRequestFrame::Whole { id, ask } => Ok((id, *ask)),
+        LeaderRequestFrame::Part { .. } | LeaderRequestFrame::Again { .. } => {
+            Err(TableStoreError::Fault("a change made of parts".into()))
+        }
     }
 }

@@ -10,14 +10,14 @@ use crate::actor::Tables;
 use crate::blocking::blocking;
 use crate::history::RevisionInfo;
 use crate::leader_op::LeaderOp;
-use crate::outcome::{Outcome, RequestResult};
+use crate::outcome::{RequestOutcome, RequestResult};
 use crate::plan::{change_of, lines};
-use crate::proposal::{ApplyOptions, ApplyOutcome, Proposal};
+use crate::proposal::{DocumentApplyOptions, DocumentApplyOutcome, Proposal};
 use crate::replica::Replica;
-use crate::shared::{CUSTOMER_QUEUE_CAPACITY, SharedState};
-use crate::store::Engine;
+use crate::shared::{CUSTOMER_CHANGE_QUEUE_CAPACITY, SharedState};
+use crate::store::KeyValueEngine;
 use crate::{EditReply, EditRequest, IdempotencyKey};
-use crate::{Error, Options, Transport, client, identity, limits, lost_updates};
+use crate::{Options, TableStoreError, Transport, client, identity, limits, lost_updates};
 use arc_swap::Guard;
 use futures_util::future::BoxFuture;
 use placement::Cluster;
@@ -28,10 +28,10 @@ use schema::{Document, Row, VersionGate};
 use side_state::SideHandle;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use supervise::Slot;
+use supervise::ConcurrencyPermit;
 
 /// Timeout for this node to catch up with a revision that the leader has, and for a customer's turn in the queue.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+const CATCH_UP_AND_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The first protocol version that supports edits and idempotency keys.
 const EDITS_PROTOCOL: u32 = 9;
@@ -49,8 +49,8 @@ impl Tables {
     ///
     /// # Errors
     /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
-    pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
-        let engine = Arc::new(Engine::open_with(&options.storage, options.keys.clone(), options.batch_bytes)?);
+    pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), TableStoreError> {
+        let engine = Arc::new(KeyValueEngine::open_with(&options.storage, options.keys.clone(), options.batch_bytes)?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
         let has_password =
             |trunk: &Arc<schema::Trunk>| trunk.egress.as_ref().is_some_and(|to| to.credentials().is_some());
@@ -65,12 +65,15 @@ impl Tables {
     ///
     /// # Errors
     /// As [`Tables::open`].
-    pub async fn open_apart(options: Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
+    pub async fn open_apart(
+        options: Options,
+        transport: Arc<dyn Transport>,
+    ) -> Result<(Self, Handle), TableStoreError> {
         if !options.storage.blocks() {
             return Self::open(&options, transport);
         }
         let opened = tokio::task::spawn_blocking(move || Self::open(&options, transport)).await;
-        opened.map_err(|stopped| Error::Fault(stopped.to_string()))?
+        opened.map_err(|stopped| TableStoreError::Fault(stopped.to_string()))?
     }
 }
 
@@ -79,18 +82,19 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Tables::open`].
-    pub async fn open(options: Options, transport: Arc<dyn Transport>) -> Result<Self, Error> {
+    pub async fn open(options: Options, transport: Arc<dyn Transport>) -> Result<Self, TableStoreError> {
         Tables::open_apart(options, transport).await.map(|(_, handle)| handle)
     }
 
     /// Starts the actor that handles proposed changes under `supervisor`, or restarts it after a failure.
     ///
     /// # Errors
-    /// [`Error::Stopped`] if the supervisor is shutting down.
-    pub fn spawn(&self, supervisor: ActorCell) -> BoxFuture<'_, Result<ActorCell, Error>> {
+    /// [`TableStoreError::Stopped`] if the supervisor is shutting down.
+    pub fn spawn(&self, supervisor: ActorCell) -> BoxFuture<'_, Result<ActorCell, TableStoreError>> {
         Box::pin(async move {
             let service = Tables::new(self.shared.clone());
-            let (actor, _) = Actor::spawn_linked(None, service, (), supervisor).await.map_err(|_| Error::Stopped)?;
+            let (actor, _) =
+                Actor::spawn_linked(None, service, (), supervisor).await.map_err(|_| TableStoreError::Stopped)?;
             Ok(actor.get_cell())
         })
     }
@@ -149,9 +153,10 @@ impl Handle {
     /// [`Handle::view`] reflects it. A no-op change creates no revision.
     ///
     /// # Errors
-    /// [`Error::Refused`] with every reason, [`Error::Moved`], [`Error::Busy`]: nothing has changed. [`Error::Write`],
-    /// [`Error::NoQuorum`]: the outcome is unknown; the change may still be applied, at most once.
-    pub async fn propose(&self, proposal: Proposal) -> Result<Revision, Error> {
+    /// [`TableStoreError::Refused`] with every reason, [`TableStoreError::Moved`], [`TableStoreError::Busy`]: nothing
+    /// has changed. [`TableStoreError::Write`], [`TableStoreError::NoQuorum`]: the outcome is unknown; the change may
+    /// still be applied, at most once.
+    pub async fn propose(&self, proposal: Proposal) -> Result<Revision, TableStoreError> {
         self.propose_rebased(proposal, None).await
     }
 
@@ -159,24 +164,29 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::propose`].
-    pub async fn propose_rebased(&self, proposal: Proposal, rebase: Option<crate::Rebase>) -> Result<Revision, Error> {
+    pub async fn propose_rebased(
+        &self,
+        proposal: Proposal,
+        rebase: Option<crate::ImportRebaseConditions>,
+    ) -> Result<Revision, TableStoreError> {
         let Proposal { change, by, expect } = proposal;
         may_write(&self.cluster(), &change.put, None)?;
         self.ask(LeaderOp::Propose { change, by, expect, rebase }).await?.applied().map(|applied| applied.revision)
     }
 
-    /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on any
-    /// node, returns the first result.
+    /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on
+    /// any node, returns the first result.
     ///
     /// # Errors
-    /// [`Error::Edit`] with the reasons, [`Error::Older`] during an upgrade, or as [`Handle::propose`].
-    pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
+    /// [`TableStoreError::Edit`] with the reasons, [`TableStoreError::Older`] during an upgrade, or as
+    /// [`Handle::propose`].
+    pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, TableStoreError> {
         all_know_edits(&self.cluster())?;
         let key = key.filter(|_| !request.dry_run);
         let ask = LeaderOp::Edit(request);
         let place = match ask.customer() {
             None => self.place()?,
-            account => tokio::time::timeout(WAIT_TIMEOUT, self.shared.queue.acquire(account))
+            account => tokio::time::timeout(CATCH_UP_AND_QUEUE_TIMEOUT, self.shared.queue.acquire(account))
                 .await
                 .map_err(|_| self.shared.refuse())?,
         };
@@ -187,7 +197,11 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::propose`].
-    pub async fn apply(&self, document: Document, apply: ApplyOptions) -> Result<ApplyOutcome, Error> {
+    pub async fn apply(
+        &self,
+        document: Document,
+        apply: DocumentApplyOptions,
+    ) -> Result<DocumentApplyOutcome, TableStoreError> {
         self.apply_once(document, apply, None).await
     }
 
@@ -198,11 +212,11 @@ impl Handle {
     pub async fn apply_once(
         &self,
         document: Document,
-        apply: ApplyOptions,
+        apply: DocumentApplyOptions,
         key: Option<IdempotencyKey>,
-    ) -> Result<ApplyOutcome, Error> {
+    ) -> Result<DocumentApplyOutcome, TableStoreError> {
         key.map_or(Ok(()), |_| all_know_edits(&self.cluster()))?;
-        let ApplyOptions { prune, dry_run, by, expect, since } = apply;
+        let DocumentApplyOptions { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         let mut was_overtaken = false;
         loop {
@@ -233,19 +247,27 @@ impl Handle {
             // every such attempt, so a further one requires only that its own rows are unchanged.
             let (by, at) = (by.clone(), expect.or(Some(seen)));
             let (ask, diff) = match rows {
-                Some((diff, change)) => {
-                    (LeaderOp::Propose { change, by, expect: at, rebase: Some(crate::Rebase::default()) }, Some(diff))
-                }
+                Some((diff, change)) => (
+                    LeaderOp::Propose {
+                        change,
+                        by,
+                        expect: at,
+                        rebase: Some(crate::ImportRebaseConditions::default()),
+                    },
+                    Some(diff),
+                ),
                 None => (LeaderOp::Apply { document: looked_at.clone(), prune, by, expect: at }, None),
             };
-            let newer = match client::ask_as(&self.shared, key, ask, place).await.and_then(Outcome::applied) {
-                Err(Error::Moved { found, .. }) if expect.is_none() => found,
-                Err(Error::Edit(refusals)) if refusals.iter().any(|refusal| refusal.code == EditErrorCode::Stale) => {
+            let newer = match client::ask_as(&self.shared, key, ask, place).await.and_then(RequestOutcome::applied) {
+                Err(TableStoreError::Moved { found, .. }) if expect.is_none() => found,
+                Err(TableStoreError::Edit(refusals))
+                    if refusals.iter().any(|refusal| refusal.code == EditErrorCode::Stale) =>
+                {
                     seen + 1
                 }
                 Err(error) => return Err(error),
-                Ok(ApplyOutcome { revision, lines }) => {
-                    return Ok(ApplyOutcome { revision, lines: diff.unwrap_or(lines) });
+                Ok(DocumentApplyOutcome { revision, lines }) => {
+                    return Ok(DocumentApplyOutcome { revision, lines: diff.unwrap_or(lines) });
                 }
             };
             (document, was_overtaken) = (looked_at, true);
@@ -253,7 +275,7 @@ impl Handle {
         }
     }
 
-    /// The digest of the tables at a past revision, as used by [`ApplyOptions::since`].
+    /// The digest of the tables at a past revision, as used by [`DocumentApplyOptions::since`].
     #[must_use]
     pub fn digest(&self, revision: Revision) -> Option<u64> {
         if revision == 0 {
@@ -271,8 +293,13 @@ impl Handle {
     /// Restores revision `to` as a new revision, or reports the diff in a dry run.
     ///
     /// # Errors
-    /// [`Error::NoRevision`], or as [`Handle::propose`].
-    pub async fn rollback(&self, to: Revision, by: Authorship, dry_run: bool) -> Result<ApplyOutcome, Error> {
+    /// [`TableStoreError::NoRevision`], or as [`Handle::propose`].
+    pub async fn rollback(
+        &self,
+        to: Revision,
+        by: Authorship,
+        dry_run: bool,
+    ) -> Result<DocumentApplyOutcome, TableStoreError> {
         self.rollback_from(None, to, by, dry_run).await
     }
 
@@ -280,26 +307,26 @@ impl Handle {
     /// lost unnoticed.
     ///
     /// # Errors
-    /// As [`Handle::rollback`], and [`Error::Moved`].
+    /// As [`Handle::rollback`], and [`TableStoreError::Moved`].
     pub async fn rollback_from(
         &self,
         expect: Option<Revision>,
         to: Revision,
         by: Authorship,
         dry_run: bool,
-    ) -> Result<ApplyOutcome, Error> {
+    ) -> Result<DocumentApplyOutcome, TableStoreError> {
         if let Some(expected) = expect
             && dry_run
             && expected != self.revision()
         {
-            return Err(Error::Moved { expected, found: self.revision() });
+            return Err(TableStoreError::Moved { expected, found: self.revision() });
         }
         if dry_run {
             let (view, replica) = (self.view(), Arc::clone(&self.shared.core.replica));
             let job = move || {
                 let target = replica.tables_at(view.tables(), view.revision, to)?;
                 let lines = view.tables().diff(&target).lines(view.tables());
-                Ok(ApplyOutcome { revision: view.revision, lines })
+                Ok(DocumentApplyOutcome { revision: view.revision, lines })
             };
             return blocking(&self.shared.core.replica, job).await;
         }
@@ -310,15 +337,15 @@ impl Handle {
     ///
     /// # Errors
     /// The history cannot be read.
-    pub fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, Error> {
+    pub fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, TableStoreError> {
         self.shared.core.replica.written(revision)
     }
 
     /// The diff of a revision, one line per row.
     ///
     /// # Errors
-    /// [`Error::NoRevision`], or the history cannot be read.
-    pub async fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
+    /// [`TableStoreError::NoRevision`], or the history cannot be read.
+    pub async fn show(&self, revision: Revision) -> Result<Vec<String>, TableStoreError> {
         let replica = Arc::clone(&self.shared.core.replica);
         blocking(&self.shared.core.replica, move || replica.show(revision)).await
     }
@@ -328,7 +355,7 @@ impl Handle {
     ///
     /// # Errors
     /// The history cannot be read.
-    pub async fn recent_diffs(&self, rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+    pub async fn recent_diffs(&self, rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, TableStoreError> {
         let replica = Arc::clone(&self.shared.core.replica);
         blocking(&self.shared.core.replica, move || replica.recent_diffs(rows)).await
     }
@@ -336,7 +363,7 @@ impl Handle {
     /// The changes that were proposed on this node and are not finished.
     #[must_use]
     pub fn queued(&self) -> usize {
-        (self.shared.options.queue + CUSTOMER_QUEUE_CAPACITY).saturating_sub(self.shared.queue.free())
+        (self.shared.options.queue + CUSTOMER_CHANGE_QUEUE_CAPACITY).saturating_sub(self.shared.queue.free())
     }
 
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
@@ -346,17 +373,17 @@ impl Handle {
     }
 
     /// Waits until this node has applied `revision`. Retrying a change before that would base it on stale tables again.
-    async fn reach(&self, revision: Revision) -> Result<(), Error> {
+    async fn reach(&self, revision: Revision) -> Result<(), TableStoreError> {
         let mut applied = self.shared.core.replica.applied.subscribe();
         let reached = applied.wait_for(|_| self.revision() >= revision);
-        let in_time = tokio::time::timeout(WAIT_TIMEOUT, reached).await.is_ok();
-        if in_time { Ok(()) } else { Err(Error::Behind) }
+        let in_time = tokio::time::timeout(CATCH_UP_AND_QUEUE_TIMEOUT, reached).await.is_ok();
+        if in_time { Ok(()) } else { Err(TableStoreError::Behind) }
     }
 
     /// Reserves a slot in this node's queue of proposed changes.
-    fn place(&self) -> Result<Slot, Error> {
+    fn place(&self) -> Result<ConcurrencyPermit, TableStoreError> {
         if self.shared.actor.load().is_none() {
-            return Err(Error::Stopped);
+            return Err(TableStoreError::Stopped);
         }
         self.shared.queue.try_acquire(None).ok_or_else(|| self.shared.refuse())
     }
@@ -369,24 +396,29 @@ fn may_write<'r>(
     cluster: &Cluster,
     rows: impl IntoIterator<Item = &'r Row>,
     document: Option<&Document>,
-) -> Result<(), Error> {
+) -> Result<(), TableStoreError> {
     let rows: Vec<&Row> = rows.into_iter().collect();
     limits::check_rows(rows.iter().copied(), document)?;
-    VersionGate::from(cluster).check(rows, document).map_err(Error::Refused)
+    VersionGate::from(cluster).check(rows, document).map_err(TableStoreError::Refused)
 }
 
-fn would_apply(view: &View, document: &Document, prune: bool, expect: Option<Revision>) -> Result<ApplyOutcome, Error> {
+fn would_apply(
+    view: &View,
+    document: &Document,
+    prune: bool,
+    expect: Option<Revision>,
+) -> Result<DocumentApplyOutcome, TableStoreError> {
     if let Some(expected) = expect
         && expected != view.revision
     {
-        return Err(Error::Moved { expected, found: view.revision });
+        return Err(TableStoreError::Moved { expected, found: view.revision });
     }
     let lines = change_of(view.tables(), document, prune)?.lines(view.tables());
-    Ok(ApplyOutcome { revision: view.revision, lines })
+    Ok(DocumentApplyOutcome { revision: view.revision, lines })
 }
 
 /// Returns an error while any member runs a release without support for edits of single rows. Such a member could not
 /// execute an edit if it became leader, and would discard idempotency keys too early.
-fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
+fn all_know_edits(cluster: &Cluster) -> Result<(), TableStoreError> {
     side_state::all_support(cluster, EDITS_PROTOCOL, "single rows and idempotency keys cannot be written")
 }

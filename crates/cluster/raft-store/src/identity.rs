@@ -3,21 +3,21 @@
 use crate::blocking::blocking;
 use crate::leader_op::LeaderOp;
 use crate::shared::SharedState;
-use crate::store::{self, Batch, Engine, Family};
-use crate::{Error, Identity, client, raft};
-use placement::{Cluster, ClusterChange, Member, NodeId, Outcome};
+use crate::store::{self, ColumnFamilyId, KeyValueBatch, KeyValueEngine};
+use crate::{DataDirIdentity, TableStoreError, client, raft};
+use placement::{Cluster, ClusterChange, ClusterChangeOutcome, Member, NodeId};
 use rand::RngCore;
 use std::sync::Arc;
 
 const IDENTITY_KEY: &[u8] = b"identity";
 
-pub(crate) fn read(engine: &Engine) -> Result<Option<Identity>, Error> {
-    store::read(engine, Family::Meta, IDENTITY_KEY)
+pub(crate) fn read(engine: &KeyValueEngine) -> Result<Option<DataDirIdentity>, TableStoreError> {
+    store::read(engine, ColumnFamilyId::Meta, IDENTITY_KEY)
 }
 
 /// Records in the data directory that this node is the first member of a new cluster, in one atomic write. Existing
 /// table rows are kept.
-pub(crate) async fn found(shared: &SharedState, me: &Member) -> Result<(NodeId, u64), Error> {
+pub(crate) async fn found(shared: &SharedState, me: &Member) -> Result<(NodeId, u64), TableStoreError> {
     if let Some(identity) = &*shared.identity.lock() {
         return Err(taken(identity, format!("a new cluster of {}", me.name)));
     }
@@ -26,12 +26,12 @@ pub(crate) async fn found(shared: &SharedState, me: &Member) -> Result<(NodeId, 
     let id = new_id(shared);
     let mut cluster = Cluster::default();
     let founding = ClusterChange::Found { id: id.clone(), secret, founder: me.clone() };
-    let Outcome::Done { node, incarnation } = cluster.apply(&founding) else {
-        return Err(Error::Fault("failed to create an empty cluster".into()));
+    let ClusterChangeOutcome::Done { node, incarnation } = cluster.apply(&founding) else {
+        return Err(TableStoreError::Fault("failed to create an empty cluster".into()));
     };
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     shared.core.founding(&mut batch, &cluster, node, &me.mesh)?;
-    keep(shared, batch, Identity { cluster: id, node, name: me.name.to_string() }).await?;
+    keep(shared, batch, DataDirIdentity { cluster: id, node, name: me.name.to_string() }).await?;
     Ok((node, incarnation))
 }
 
@@ -43,19 +43,19 @@ fn new_id(shared: &SharedState) -> String {
 
 /// Turns this node into a single-node cluster, keeping even the Raft log entries that were not committed. Raft must be
 /// stopped first.
-pub(crate) async fn rescue(shared: &SharedState) -> Result<Identity, Error> {
-    let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
+pub(crate) async fn rescue(shared: &SharedState) -> Result<DataDirIdentity, TableStoreError> {
+    let identity = shared.identity.lock().clone().ok_or(TableStoreError::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {
         let why = "the leader has not sent its copy yet; the previous tables are saved in a file in `data_dir`";
-        return Err(Error::Diverged(why.to_owned()));
+        return Err(TableStoreError::Diverged(why.to_owned()));
     }
     shared.core.apply_rest().await?;
     let cluster = shared.core.replica.publisher.cluster();
     let mesh = cluster.member(identity.node).map(|me| me.mesh.to_string());
-    let mesh = mesh.ok_or_else(|| Error::Membership("this node is not a member of its cluster".into()))?;
-    let identity = Identity { cluster: new_id(shared), ..identity };
+    let mesh = mesh.ok_or_else(|| TableStoreError::Membership("this node is not a member of its cluster".into()))?;
+    let identity = DataDirIdentity { cluster: new_id(shared), ..identity };
     let rescued = cluster.rescued(identity.node, identity.cluster.clone());
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     raft::forgetting(&mut batch);
     shared.core.founding(&mut batch, &rescued, identity.node, &mesh)?;
     keep(shared, batch, identity.clone()).await?;
@@ -63,7 +63,7 @@ pub(crate) async fn rescue(shared: &SharedState) -> Result<Identity, Error> {
 }
 
 /// Assigns the directory to a node that a cluster has admitted.
-pub(crate) async fn join_as(shared: &SharedState, identity: Identity) -> Result<(), Error> {
+pub(crate) async fn join_as(shared: &SharedState, identity: DataDirIdentity) -> Result<(), TableStoreError> {
     let there = shared.identity.lock().clone();
     match there {
         Some(there) if there == identity => return Ok(()),
@@ -73,14 +73,14 @@ pub(crate) async fn join_as(shared: &SharedState, identity: Identity) -> Result<
     let revision = shared.core.replica.publisher.guard().revision;
     if revision > 0 {
         let found = format!("a standalone node with tables at revision {revision}");
-        return Err(Error::Identity { found, asked: named(&identity) });
+        return Err(TableStoreError::Identity { found, asked: named(&identity) });
     }
-    keep(shared, Batch::default(), identity).await
+    keep(shared, KeyValueBatch::default(), identity).await
 }
 
 /// Returns the data directory's identity, or an error if the directory does not belong to this member.
-pub(crate) fn check(shared: &SharedState, me: &Member) -> Result<Identity, Error> {
-    let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
+pub(crate) fn check(shared: &SharedState, me: &Member) -> Result<DataDirIdentity, TableStoreError> {
+    let identity = shared.identity.lock().clone().ok_or(TableStoreError::NotFounded)?;
     if *identity.name != *me.name {
         return Err(taken(&identity, format!("node {}", me.name)));
     }
@@ -105,14 +105,18 @@ fn known(shared: &SharedState) -> Option<Member> {
 }
 
 /// Records a standalone node's current protocol version.
-pub(crate) async fn renew(shared: &SharedState) -> Result<(), Error> {
+pub(crate) async fn renew(shared: &SharedState) -> Result<(), TableStoreError> {
     let Some((known, me)) = known(shared).zip(shared.options.alone.as_ref()) else { return Ok(()) };
     let me = Member { protocol: me.protocol, ..known };
     client::ask(shared, LeaderOp::Cluster(ClusterChange::Start(me)), None).await.map(drop)
 }
 
-async fn keep(shared: &SharedState, mut batch: Batch, identity: Identity) -> Result<(), Error> {
-    batch.put(Family::Meta, IDENTITY_KEY, store::encode(&identity)?);
+async fn keep(
+    shared: &SharedState,
+    mut batch: KeyValueBatch,
+    identity: DataDirIdentity,
+) -> Result<(), TableStoreError> {
+    batch.put(ColumnFamilyId::Meta, IDENTITY_KEY, store::encode(&identity)?);
     let replica = Arc::clone(&shared.core.replica);
     blocking(&shared.core.replica, move || {
         replica.engine.write(batch, true)?;
@@ -123,10 +127,10 @@ async fn keep(shared: &SharedState, mut batch: Batch, identity: Identity) -> Res
     Ok(())
 }
 
-fn taken(identity: &Identity, asked: String) -> Error {
-    Error::Identity { found: named(identity), asked }
+fn taken(identity: &DataDirIdentity, asked: String) -> TableStoreError {
+    TableStoreError::Identity { found: named(identity), asked }
 }
 
-fn named(identity: &Identity) -> String {
+fn named(identity: &DataDirIdentity) -> String {
     format!("node {} ({}) of cluster {}", identity.name, identity.node, identity.cluster)
 }

@@ -1,10 +1,10 @@
 //! Bulk import: rows are staged in chunks and committed as one revision.
 
-use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
+use crate::chunk::{MAX_IMPORT_CHUNKS_IN_FLIGHT, RowChunker, StagedChunk, sent};
 use crate::command::RequestId;
 use crate::leader_op::LeaderOp;
-use crate::outcome::Outcome;
-use crate::{Authorship, Error, Handle, Revision, client};
+use crate::outcome::RequestOutcome;
+use crate::{Authorship, Handle, Revision, TableStoreError, client};
 use futures_util::StreamExt;
 use schema::{Row, RowKey};
 use std::sync::Arc;
@@ -18,10 +18,11 @@ pub struct ImportOptions {
     pub delete: Vec<RowKey>,
     /// Author and comment.
     pub by: Authorship,
-    /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
+    /// Fail with [`TableStoreError::Moved`](crate::TableStoreError::Moved) unless the tables are at this revision at
+    /// commit time.
     pub expect: Option<Revision>,
     /// Tolerate changes of other rows since `expect`.
-    pub rebase: Option<crate::Rebase>,
+    pub rebase: Option<crate::ImportRebaseConditions>,
 }
 
 /// The progress of an import.
@@ -38,13 +39,13 @@ impl Handle {
     /// and block no reader. `progress` is called after every chunk.
     ///
     /// # Errors
-    /// As [`Handle::propose`]. Also [`Error::Busy`] if too many imports are open.
+    /// As [`Handle::propose`]. Also [`TableStoreError::Busy`] if too many imports are open.
     pub async fn import(
         &self,
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
         import: ImportOptions,
         mut progress: impl FnMut(ImportProgress) + Send,
-    ) -> Result<Revision, Error> {
+    ) -> Result<Revision, TableStoreError> {
         let id = self.shared.next_id();
         let ImportOptions { replace, delete, by, expect, rebase } = import;
         let staged = self.stage(id, batches, delete, &mut progress).await;
@@ -53,7 +54,7 @@ impl Handle {
                 progress(ImportProgress { staged: rows, committing: true });
                 let commit = LeaderOp::Commit { import: id, pieces, replace, by, expect, rebase };
                 let done = client::ask(&self.shared, commit, None).await;
-                done.and_then(Outcome::applied).map(|applied| applied.revision)
+                done.and_then(RequestOutcome::applied).map(|applied| applied.revision)
             }
             Err(error) => Err(error),
         };
@@ -69,14 +70,14 @@ impl Handle {
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
         delete: Vec<RowKey>,
         progress: &mut (impl FnMut(ImportProgress) + Send),
-    ) -> Result<(u32, u64), Error> {
-        let pieces = Chunker::new(batches.flatten(), delete, &self.cluster());
+    ) -> Result<(u32, u64), TableStoreError> {
+        let pieces = RowChunker::new(batches.flatten(), delete, &self.cluster());
         let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
             let StagedChunk { number: piece, body, rows } = piece?;
             client::ask(&self.shared, LeaderOp::Stage { import, piece, body }, None).await?;
-            Ok::<_, Error>(rows)
+            Ok::<_, TableStoreError>(rows)
         });
-        let mut under_way = asks.buffer_unordered(MAX_CHUNKS_IN_FLIGHT);
+        let mut under_way = asks.buffer_unordered(MAX_IMPORT_CHUNKS_IN_FLIGHT);
         let (mut count, mut staged) = (0, 0);
         while let Some(rows) = under_way.next().await {
             count += 1;

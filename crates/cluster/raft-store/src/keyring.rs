@@ -1,6 +1,6 @@
 //! The keys that encrypt a node's secrets at rest: AES-256-GCM with a random nonce per value.
 //!
-//! An encrypted value is [`MAGIC`], the key's ID, the nonce, the ciphertext and the tag.
+//! An encrypted value is [`ENCRYPTED_VALUE_MAGIC`], the key's ID, the nonce, the ciphertext and the tag.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -10,30 +10,30 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The start of an encrypted value. JSON, Raft entries and import chunks never begin with these bytes.
-const MAGIC: &[u8; 8] = b"\xffaesgcm1";
+const ENCRYPTED_VALUE_MAGIC: &[u8; 8] = b"\xffaesgcm1";
 /// The line of a key file that switches encryption off while the keys below it still decrypt.
-const NO_ENCRYPTION: &str = "none";
+const KEY_FILE_NO_ENCRYPTION_LINE: &str = "none";
 
 /// Names a key in messages and in stored values, without revealing it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct KeyId([u8; 4]);
+pub(crate) struct EncryptionKeyId([u8; 4]);
 
-impl fmt::Display for KeyId {
+impl fmt::Display for EncryptionKeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", u32::from_be_bytes(self.0))
     }
 }
 
-struct Key {
-    id: KeyId,
+struct EncryptionKey {
+    id: EncryptionKeyId,
     cipher: LessSafeKey,
 }
 
-impl Key {
+impl EncryptionKey {
     /// Parses 32 bytes in Base64.
     fn parse(text: &str) -> Option<Self> {
         let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &BASE64_STANDARD.decode(text).ok()?).ok()?);
-        Some(Self { id: KeyId(*Sha256::digest(text).first_chunk()?), cipher })
+        Some(Self { id: EncryptionKeyId(*Sha256::digest(text).first_chunk()?), cipher })
     }
 }
 
@@ -43,7 +43,7 @@ pub(crate) enum DecryptError {
     #[error(
         "it is encrypted with key {0}; add that key to the file that `[node] key_file` names, and restart the node"
     )]
-    UnknownKey(KeyId),
+    UnknownKey(EncryptionKeyId),
     #[error("an encrypted value was altered")]
     Altered,
 }
@@ -51,7 +51,7 @@ pub(crate) enum DecryptError {
 /// The keys of a key file. The first one encrypts, and all of them decrypt. The default has no keys.
 #[derive(Clone, Default)]
 pub struct Keyring {
-    keys: Vec<Arc<Key>>,
+    keys: Vec<Arc<EncryptionKey>>,
     encrypts: bool,
 }
 
@@ -71,23 +71,23 @@ impl Keyring {
     /// # Errors
     /// Returns what is wrong, without quoting the file.
     pub fn parse(text: &str) -> Result<Self, String> {
-        const KEY_HINT: &str = "generate one with `openssl rand -base64 32`";
+        const KEY_GENERATION_HINT: &str = "generate one with `openssl rand -base64 32`";
         let lines = (1..).zip(text.lines().map(str::trim));
         let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).peekable();
         if lines.peek().is_none() {
-            return Err(format!("has no key; {KEY_HINT}"));
+            return Err(format!("has no key; {KEY_GENERATION_HINT}"));
         }
-        let encrypts = lines.next_if(|(_, line)| *line == NO_ENCRYPTION).is_none();
+        let encrypts = lines.next_if(|(_, line)| *line == KEY_FILE_NO_ENCRYPTION_LINE).is_none();
         let key = |(number, line): (u32, &str)| {
-            Key::parse(line)
+            EncryptionKey::parse(line)
                 .map(Arc::new)
-                .ok_or_else(|| format!("has no key of 32 bytes in Base64 on line {number}; {KEY_HINT}"))
+                .ok_or_else(|| format!("has no key of 32 bytes in Base64 on line {number}; {KEY_GENERATION_HINT}"))
         };
         Ok(Self { keys: lines.map(key).collect::<Result<_, _>>()?, encrypts })
     }
 
     /// The ID of the key that encrypts; `None` if encryption is off.
-    pub(crate) fn current(&self) -> Option<KeyId> {
+    pub(crate) fn current(&self) -> Option<EncryptionKeyId> {
         self.keys.first().filter(|_| self.encrypts).map(|key| key.id)
     }
 
@@ -104,15 +104,15 @@ impl Keyring {
         let tag =
             key.cipher.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), &mut value);
         let tag = tag.expect("a value is far below the 64 GB that AES-GCM allows");
-        [&MAGIC[..], &key.id.0, &nonce, &value, tag.as_ref()].concat()
+        [&ENCRYPTED_VALUE_MAGIC[..], &key.id.0, &nonce, &value, tag.as_ref()].concat()
     }
 
     /// Decrypts a value; `None` if it is not encrypted.
     pub(crate) fn decrypt(&self, context: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
-        let Some(rest) = value.strip_prefix(MAGIC) else { return Ok(None) };
+        let Some(rest) = value.strip_prefix(ENCRYPTED_VALUE_MAGIC) else { return Ok(None) };
         let (id, rest) = rest.split_first_chunk().ok_or(DecryptError::Altered)?;
         let (nonce, rest) = rest.split_first_chunk().ok_or(DecryptError::Altered)?;
-        let key = self.keys.iter().find(|key| key.id.0 == *id).ok_or(DecryptError::UnknownKey(KeyId(*id)))?;
+        let key = self.keys.iter().find(|key| key.id.0 == *id).ok_or(DecryptError::UnknownKey(EncryptionKeyId(*id)))?;
         let mut plain = rest.to_vec();
         let opened = key.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut plain);
         let length = opened.map_err(|_| DecryptError::Altered)?.len();

@@ -1,43 +1,43 @@
 //! The leader's request handling, one batch of revisions at a time.
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::blocking::blocking;
-use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
+use crate::chunk::{MAX_IMPORT_CHUNKS_IN_FLIGHT, RowChunker, StagedChunk, sent};
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry};
 use crate::leader_op::LeaderOp;
 use crate::limits::MAX_ENTRY_BYTES;
-use crate::outcome::{Outcome, Reply};
-use crate::plan::{BatchPlan, NewRevision, PlannedChange, plan};
+use crate::outcome::{ReplyFromLeader, RequestOutcome};
+use crate::plan::{PlannedChange, PlannedRevision, ProposalBatchPlan, plan};
 use crate::raft::RaftInstance;
-use crate::shared::{Message, QueuedProposal, ReplySlot, Request, SharedState};
+use crate::shared::{ActorMessage, QueuedProposal, ReplySlot, Request, SharedState};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use placement::ClusterChange;
 use schema::{Change, VersionGate};
-use side_state::SideCommand as _;
+use side_state::NonRevisionCommand as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Slot;
+use supervise::ConcurrencyPermit;
 use tokio::sync::watch;
 
 /// How long a requester waits before it gets a "pending" reply.
 const PENDING_REPLY_DELAY: Duration = Duration::from_secs(2);
 /// Timeout for a quorum to confirm this node's leadership.
-const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
+const LEADERSHIP_CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
-const MAX_PLAN_ATTEMPTS: usize = 8;
+const MAX_PROPOSAL_BATCH_ATTEMPTS: usize = 8;
 
 /// Executes a request on the Raft leader. Errors are converted to the variants that other nodes can decode.
 pub(crate) fn serve(
     shared: &SharedState,
     id: RequestId,
     ask: Arc<LeaderOp>,
-    place: Option<Slot>,
-) -> BoxFuture<'_, Result<Reply, Error>> {
+    place: Option<ConcurrencyPermit>,
+) -> BoxFuture<'_, Result<ReplyFromLeader, TableStoreError>> {
     Box::pin(async move {
-        let running = shared.running().map_err(Error::for_wire)?;
+        let running = shared.running().map_err(TableStoreError::for_wire)?;
         let work = async {
             if ask.is_revision() {
                 queued(shared, id, ask, place).await
@@ -50,34 +50,42 @@ pub(crate) fn serve(
 }
 
 /// Handles a requester's repeated query for the result of a request that is already queued.
-pub(crate) async fn again(shared: &SharedState, id: RequestId) -> Result<Reply, Error> {
-    let running = shared.running().map_err(Error::for_wire)?;
+pub(crate) async fn again(shared: &SharedState, id: RequestId) -> Result<ReplyFromLeader, TableStoreError> {
+    let running = shared.running().map_err(TableStoreError::for_wire)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
-    let unknown = || Error::NoQuorum("the leader no longer has the pending request".into());
+    let unknown = || TableStoreError::NoQuorum("the leader no longer has the pending request".into());
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
 }
 
 /// Runs `work` and returns its result, or "pending" if it does not finish within the reply timeout.
-async fn in_time(running: &RaftInstance, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
+async fn in_time(
+    running: &RaftInstance,
+    work: impl Future<Output = Result<ReplyFromLeader, TableStoreError>>,
+) -> Result<ReplyFromLeader, TableStoreError> {
     match tokio::time::timeout(PENDING_REPLY_DELAY, work).await {
-        Ok(answer) => answer.map_err(Error::for_wire),
+        Ok(answer) => answer.map_err(TableStoreError::for_wire),
         // Raft does not answer while the disk hangs.
-        Err(_) if tokio::time::timeout(QUORUM_TIMEOUT, running.is_confirmed()).await.unwrap_or(false) => {
-            Err(Error::Pending)
+        Err(_) if tokio::time::timeout(LEADERSHIP_CONFIRM_TIMEOUT, running.is_confirmed()).await.unwrap_or(false) => {
+            Err(TableStoreError::Pending)
         }
-        Err(_) => Err(Error::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),
+        Err(_) => Err(TableStoreError::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),
     }
 }
 
-async fn wait(mut answer: watch::Receiver<ReplySlot>) -> Result<Reply, Error> {
-    let gone = |_| Error::Fault("an internal error dropped the change".into());
+async fn wait(mut answer: watch::Receiver<ReplySlot>) -> Result<ReplyFromLeader, TableStoreError> {
+    let gone = |_| TableStoreError::Fault("an internal error dropped the change".into());
     let answered = answer.wait_for(Option::is_some).await.map_err(gone)?;
-    answered.clone().unwrap_or(Err(Error::Pending))
+    answered.clone().unwrap_or(Err(TableStoreError::Pending))
 }
 
 /// Waits for the result of a change in the leader's queue of proposed changes. A retry of the same request waits for
 /// the same result.
-async fn queued(shared: &SharedState, id: RequestId, ask: Arc<LeaderOp>, place: Option<Slot>) -> Result<Reply, Error> {
+async fn queued(
+    shared: &SharedState,
+    id: RequestId,
+    ask: Arc<LeaderOp>,
+    place: Option<ConcurrencyPermit>,
+) -> Result<ReplyFromLeader, TableStoreError> {
     let answer = {
         let mut waiting = shared.waiting.lock();
         match waiting.get(&id) {
@@ -88,9 +96,9 @@ async fn queued(shared: &SharedState, id: RequestId, ask: Arc<LeaderOp>, place: 
                     None => shared.forwarded.try_acquire(ask.customer()).ok_or_else(|| shared.refuse())?,
                 };
                 let (to, answer) = watch::channel(None);
-                let actor = shared.actor.load_full().ok_or(Error::Stopped)?;
+                let actor = shared.actor.load_full().ok_or(TableStoreError::Stopped)?;
                 let queued = QueuedProposal { id, ask, to, place: Some(place) };
-                actor.send_message(Message(Request::Submit(queued))).map_err(|_| Error::Stopped)?;
+                actor.send_message(ActorMessage(Request::Submit(queued))).map_err(|_| TableStoreError::Stopped)?;
                 waiting.insert(id, answer.clone());
                 answer
             }
@@ -99,9 +107,15 @@ async fn queued(shared: &SharedState, id: RequestId, ask: Arc<LeaderOp>, place: 
     wait(answer).await
 }
 
-async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask: &LeaderOp) -> Result<Reply, Error> {
-    let write = |command| async { running.write(command).await.map(|(index, outcome)| Reply { index, outcome }) };
-    let done = |index| Reply { index, outcome: Outcome::Nothing };
+async fn direct(
+    shared: &SharedState,
+    running: &RaftInstance,
+    id: RequestId,
+    ask: &LeaderOp,
+) -> Result<ReplyFromLeader, TableStoreError> {
+    let write =
+        |command| async { running.write(command).await.map(|(index, outcome)| ReplyFromLeader { index, outcome }) };
+    let done = |index| ReplyFromLeader { index, outcome: RequestOutcome::Nothing };
     let publisher = &shared.core.replica.publisher;
     match ask {
         LeaderOp::Side(command) => {
@@ -123,12 +137,14 @@ async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask
         | LeaderOp::Propose { .. }
         | LeaderOp::Apply { .. }
         | LeaderOp::Rollback { .. }
-        | LeaderOp::Commit { .. } => Err(Error::Fault("a revision must go through the proposal queue".into())),
+        | LeaderOp::Commit { .. } => {
+            Err(TableStoreError::Fault("a revision must go through the proposal queue".into()))
+        }
     }
 }
 
 /// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.
-async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), Error> {
+async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), TableStoreError> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     shared.core.replica.side.check_joining(node)?;
     let withheld = VersionGate::from_node(&node.name, node.protocol);
@@ -138,14 +154,17 @@ async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), Error
     let view = shared.core.replica.publisher.view();
     // One error is enough as the reason.
     let first = |errors: Vec<schema::Error>| errors.first().map(ToString::to_string).unwrap_or_default();
-    blocking(&shared.core.replica, move || withheld.check_all(view.tables()).map_err(first).map_err(Error::Membership))
-        .await
+    blocking(&shared.core.replica, move || {
+        withheld.check_all(view.tables()).map_err(first).map_err(TableStoreError::Membership)
+    })
+    .await
 }
 
-async fn stage(running: &RaftInstance, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
+async fn stage(running: &RaftInstance, import: RequestId, piece: u32, body: Bytes) -> Result<u64, TableStoreError> {
     // An entry too large to replicate would block all later commits.
     let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= MAX_ENTRY_BYTES);
-    let length = length.ok_or_else(|| Error::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
+    let length =
+        length.ok_or_else(|| TableStoreError::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
     running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
 }
 
@@ -158,10 +177,10 @@ pub(crate) async fn run(shared: &SharedState, mut batch: VecDeque<QueuedProposal
                 plans = if answers.is_empty() { plans + 1 } else { 0 };
                 let answered: Vec<QueuedProposal> = batch.drain(..answers.len()).collect();
                 answered.into_iter().zip(answers).for_each(|(queued, answer)| answer_one(shared, queued, answer));
-                if plans < MAX_PLAN_ATTEMPTS {
+                if plans < MAX_PROPOSAL_BATCH_ATTEMPTS {
                     continue;
                 }
-                let moved = Error::NoQuorum("concurrent changes kept invalidating this one".into());
+                let moved = TableStoreError::NoQuorum("concurrent changes kept invalidating this one".into());
                 batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(moved.clone())));
             }
             Err(error) => batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(error.clone()))),
@@ -169,7 +188,7 @@ pub(crate) async fn run(shared: &SharedState, mut batch: VecDeque<QueuedProposal
     }
 }
 
-fn answer_one(shared: &SharedState, mut queued: QueuedProposal, answer: Result<Reply, Error>) {
+fn answer_one(shared: &SharedState, mut queued: QueuedProposal, answer: Result<ReplyFromLeader, TableStoreError>) {
     shared.waiting.lock().remove(&queued.id);
     // Free the permit before replying, so that an immediate next request can get it.
     queued.place = None;
@@ -179,19 +198,22 @@ fn answer_one(shared: &SharedState, mut queued: QueuedProposal, answer: Result<R
 
 /// Commits the proposed changes at the front of the queue in one Raft log entry, and returns their results. No results
 /// means that the tables changed meanwhile, and the caller must try again.
-async fn step(shared: &SharedState, batch: &VecDeque<QueuedProposal>) -> Result<Vec<Result<Reply, Error>>, Error> {
+async fn step(
+    shared: &SharedState,
+    batch: &VecDeque<QueuedProposal>,
+) -> Result<Vec<Result<ReplyFromLeader, TableStoreError>>, TableStoreError> {
     let running = shared.running()?;
     running.barrier().await?;
     let asks: Vec<_> = batch.iter().map(|queued| (queued.id, Arc::clone(&queued.ask))).collect();
     let replica = Arc::clone(&shared.core.replica);
-    let BatchPlan { base, applied, mut planned } =
+    let ProposalBatchPlan { base, applied, mut planned } =
         blocking(&shared.core.replica, move || plan(&replica, &asks)).await?;
     let index = match commit(shared, &running, base, &mut planned).await {
         Ok(written) => written.unwrap_or(applied),
-        Err(Error::Moved { .. }) => return Ok(Vec::new()),
+        Err(TableStoreError::Moved { .. }) => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    let reply = |planned: PlannedChange| planned.answer().map(|outcome| Reply { index, outcome });
+    let reply = |planned: PlannedChange| planned.answer().map(|outcome| ReplyFromLeader { index, outcome });
     Ok(planned.into_iter().map(reply).collect())
 }
 
@@ -202,7 +224,7 @@ async fn commit(
     running: &RaftInstance,
     base: u64,
     planned: &mut [PlannedChange],
-) -> Result<Option<u64>, Error> {
+) -> Result<Option<u64>, TableStoreError> {
     let mut revisions = Vec::new();
     for planned in planned {
         let PlannedChange::Revision(revision) = planned else { continue };
@@ -224,8 +246,8 @@ async fn commit_staged(
     shared: &SharedState,
     running: &RaftInstance,
     base: u64,
-    revision: &mut NewRevision,
-) -> Result<u64, Error> {
+    revision: &mut PlannedRevision,
+) -> Result<u64, TableStoreError> {
     let (import, staged) = revision.staged.unwrap_or_else(|| (shared.next_id(), 0));
     let rows = std::mem::take(&mut revision.rows);
     let (id, info) = (revision.id, revision.info.clone());
@@ -250,15 +272,15 @@ async fn stage_all(
     running: &RaftInstance,
     (import, first): (RequestId, u32),
     rows: Change,
-) -> Result<u32, Error> {
+) -> Result<u32, TableStoreError> {
     let replica = &shared.core.replica;
-    let pieces = Chunker::new(rows.put.into_iter(), rows.delete, &replica.publisher.cluster());
+    let pieces = RowChunker::new(rows.put.into_iter(), rows.delete, &replica.publisher.cluster());
     sent(pieces, replica.engine.blocks())
         .map(|piece| async move {
             let StagedChunk { number, body, .. } = piece?;
             stage(running, import, first + number, body).await
         })
-        .buffer_unordered(MAX_CHUNKS_IN_FLIGHT)
+        .buffer_unordered(MAX_IMPORT_CHUNKS_IN_FLIGHT)
         .try_fold(0, |count, _| async move { Ok(count + 1) })
         .await
 }

@@ -1,8 +1,8 @@
 //! Requests that only the Raft leader can execute. Their serde form is what nodes before protocol 16 read.
 
 use crate::Authorship;
-use crate::Error;
 use crate::Revision;
+use crate::TableStoreError;
 use crate::command::RequestId;
 use crate::limits;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use placement::{ClusterChange, NodeId};
 use schema::resource::Audience;
 use schema::{Change, Document, RowKey};
 use serde::{Deserialize, Serialize};
-use side_state::{AnySideCommand, SideCommand as _};
+use side_state::{AnySideCommand, NonRevisionCommand as _};
 use std::collections::BTreeSet;
 
 /// A request to the leader.
@@ -23,7 +23,7 @@ pub(crate) enum LeaderOp {
         expect: Option<Revision>,
         /// Relaxes `expect`. A leader on an older release ignores it, and rejects the request after any change.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        rebase: Option<crate::Rebase>,
+        rebase: Option<crate::ImportRebaseConditions>,
     },
     Apply {
         document: Document,
@@ -58,7 +58,7 @@ pub(crate) enum LeaderOp {
         expect: Option<Revision>,
         /// As in `Propose`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        rebase: Option<crate::Rebase>,
+        rebase: Option<crate::ImportRebaseConditions>,
     },
     Discard {
         import: RequestId,
@@ -97,7 +97,7 @@ impl LeaderOp {
     }
 
     /// Rejects a request that no Raft leader should accept, even a leader that runs an older release.
-    pub(crate) fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check(&self) -> Result<(), TableStoreError> {
         match self {
             Self::Propose { by, .. } | Self::Apply { by, .. } | Self::Rollback { by, .. } | Self::Commit { by, .. } => {
                 limits::check_signature(by)

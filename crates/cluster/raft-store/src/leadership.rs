@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A node's Raft status, for mesh decisions and metrics.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Leadership {
+pub struct LeadershipStatus {
     /// The leader and its address, as far as this node knows.
     pub leader: Option<(NodeId, String)>,
     /// Raft's term.
@@ -26,7 +26,7 @@ pub struct Leadership {
 
 /// The owner of a data directory, written once when the node creates or joins a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Identity {
+pub struct DataDirIdentity {
     /// The cluster's ID ([`placement::Cluster::id`]).
     pub cluster: String,
     /// The node's number.

@@ -44,23 +44,23 @@ mod tables_digest;
 mod transport;
 
 pub use actor::Tables;
-pub use chunk::COMPRESSION_PROTOCOL;
+pub use chunk::CHUNK_COMPRESSION_MIN_PROTOCOL;
 pub use edit::{EditReply, EditRequest, IdempotencyKey};
 pub use handle::Handle;
 pub use history::RevisionInfo;
 pub use import::{ImportOptions, ImportProgress};
 pub use keyring::Keyring;
 pub use kv_store::MemoryStore;
-pub use leadership::{Identity, Leadership};
-pub use priority::{LowPriority, give_way, set_has_calls};
-pub use proposal::{ApplyOptions, ApplyOutcome, Proposal};
-pub use raft::NO_VOTE_PERIOD;
-pub use rebase::Rebase;
-pub use schema::revision::{Authorship, Error, Revision};
-pub use shared::Message;
+pub use leadership::{DataDirIdentity, LeadershipStatus};
+pub use priority::{LowThreadPriorityGuard, give_way, set_has_calls};
+pub use proposal::{DocumentApplyOptions, DocumentApplyOutcome, Proposal};
+pub use raft::NO_VOTE_AFTER_HEARTBEAT_PERIOD;
+pub use rebase::ImportRebaseConditions;
+pub use schema::revision::{Authorship, Revision, TableStoreError};
+pub use shared::ActorMessage;
 pub use side_state::AccessBackup;
 pub use tables_digest::TablesDigest;
-pub use transport::{RaftCall, ReplyFuture, StandaloneTransport, Transport, UnreachableError};
+pub use transport::{ReplyFuture, RpcKind, StandaloneTransport, Transport, UnreachableError};
 
 use placement::{Liveness, Member, PROTOCOL_VERSION};
 use std::path::PathBuf;
@@ -90,7 +90,8 @@ pub struct Options {
     pub storage: Storage,
     /// Number of revisions retained for history and rollback. At least 1, and the same on every node of a cluster.
     pub revisions_kept: usize,
-    /// The capacity of the queue of proposed changes. Further proposals fail with [`Error::Busy`]. At least 1.
+    /// The capacity of the queue of proposed changes. Further proposals fail with [`TableStoreError::Busy`]. At least
+    /// 1.
     pub queue: usize,
     /// Set for a standalone node, which creates a single-node cluster as this member. With `None`, the caller must call
     /// [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].

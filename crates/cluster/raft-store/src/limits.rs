@@ -1,7 +1,7 @@
 //! Size limits, checked before anything is written: every log entry must be replicable to every node, and blocks later
 //! commits until it is.
 
-use crate::{Authorship, Error};
+use crate::{Authorship, TableStoreError};
 use schema::{Document, Row, RowKey};
 pub(crate) use side_state::size::{MAX_ENTRY_BYTES, length};
 
@@ -9,35 +9,37 @@ pub(crate) use side_state::size::{MAX_ENTRY_BYTES, length};
 pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
 /// A row's size is measured only if its lists have more values than this. Each value is under a kilobyte, so a row with
 /// fewer cannot be too large.
-const MAX_UNMEASURED_VALUES: usize = MAX_ROW_BYTES >> 10;
-/// The maximum length of a change's author, in bytes. `MAX_COMMENT_BYTES` limits its comment.
-const MAX_AUTHOR_BYTES: usize = 256;
-const MAX_COMMENT_BYTES: usize = 16 << 10;
+const ROW_SIZE_CHECK_THRESHOLD: usize = MAX_ROW_BYTES >> 10;
+/// The maximum length of a change's author, in bytes. `MAX_REVISION_COMMENT_BYTES` limits its comment.
+const MAX_REVISION_AUTHOR_BYTES: usize = 256;
+const MAX_REVISION_COMMENT_BYTES: usize = 16 << 10;
 
 /// Rejects oversized rows, with their file and line in the document.
 pub(crate) fn check_rows<'r>(
     rows: impl IntoIterator<Item = &'r Row>,
     document: Option<&Document>,
-) -> Result<(), Error> {
-    let mut long = rows.into_iter().filter(|row| values(row) > MAX_UNMEASURED_VALUES);
+) -> Result<(), TableStoreError> {
+    let mut long = rows.into_iter().filter(|row| values(row) > ROW_SIZE_CHECK_THRESHOLD);
     long.try_for_each(|row| check_row(row, MAX_ROW_BYTES, document))
 }
 
-fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(), Error> {
+fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(), TableStoreError> {
     let bytes = length(row);
     if bytes <= limit {
         return Ok(());
     }
     let what = format!("it has {} MB, but the limit for a row is {}", bytes >> 20, limit >> 20);
     let hint = "write it as several rows".to_owned();
-    Err(Error::Refused(vec![schema::Error::of_row(row.key(), what, hint, document)]))
+    Err(TableStoreError::Refused(vec![schema::Error::of_row(row.key(), what, hint, document)]))
 }
 
 /// Rejects an overlong author or comment, since both are stored in every node's history and log.
-pub(crate) fn check_signature(by: &Authorship) -> Result<(), Error> {
-    for (field, text, limit) in [("who", &by.who, MAX_AUTHOR_BYTES), ("comment", &by.comment, MAX_COMMENT_BYTES)] {
+pub(crate) fn check_signature(by: &Authorship) -> Result<(), TableStoreError> {
+    for (field, text, limit) in
+        [("who", &by.who, MAX_REVISION_AUTHOR_BYTES), ("comment", &by.comment, MAX_REVISION_COMMENT_BYTES)]
+    {
         if text.len() > limit {
-            return Err(Error::Signature { field: field.to_owned(), bytes: text.len(), limit });
+            return Err(TableStoreError::Signature { field: field.to_owned(), bytes: text.len(), limit });
         }
     }
     Ok(())
@@ -45,10 +47,10 @@ pub(crate) fn check_signature(by: &Authorship) -> Result<(), Error> {
 
 /// The error for a row so long that it would have to be split over several log entries, which members of an older
 /// release cannot read.
-pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
+pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> TableStoreError {
     let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
     let hint = "upgrade all nodes first, or write it as several rows".to_owned();
-    Error::Refused(vec![schema::Error::Row { key, what, hint }])
+    TableStoreError::Refused(vec![schema::Error::Row { key, what, hint }])
 }
 
 /// The total number of values in a row's lists.
@@ -102,7 +104,7 @@ mod tests {
             "{error}"
         );
         let few = blocking(10);
-        assert!(values(&few) <= MAX_UNMEASURED_VALUES && check_rows([&few], None).is_ok());
+        assert!(values(&few) <= ROW_SIZE_CHECK_THRESHOLD && check_rows([&few], None).is_ok());
     }
 
     #[test]
@@ -112,9 +114,9 @@ mod tests {
             token: String::new(),
             comment: "c".repeat(comment),
         };
-        assert!(check_signature(&by(MAX_AUTHOR_BYTES, MAX_COMMENT_BYTES)).is_ok());
+        assert!(check_signature(&by(MAX_REVISION_AUTHOR_BYTES, MAX_REVISION_COMMENT_BYTES)).is_ok());
         let refused = |by| check_signature(&by).expect_err("too long").to_string();
         assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, but the limit is 16384; shorten it");
-        assert!(refused(by(MAX_AUTHOR_BYTES + 1, 0)).starts_with("`who`"));
+        assert!(refused(by(MAX_REVISION_AUTHOR_BYTES + 1, 0)).starts_with("`who`"));
     }
 }

@@ -1,7 +1,7 @@
 //! Detects when applying an exported and edited document would silently revert changes made since the export.
 
-use crate::Error;
 use crate::Revision;
+use crate::TableStoreError;
 use crate::delta::owner;
 use crate::history::RevisionInfo;
 use crate::replica::Replica;
@@ -11,7 +11,7 @@ use schema::{Change, Row, RowKey};
 use std::collections::BTreeSet;
 
 /// The most rows listed in the error for a document that would revert later changes.
-const MAX_LISTED: usize = 20;
+const MAX_LISTED_LOST_UPDATES: usize = 20;
 
 /// The newest revision at which the tables had this digest.
 pub(crate) fn revision_of(history: &[RevisionInfo], digest: u64) -> Option<Revision> {
@@ -23,15 +23,20 @@ pub(crate) fn revision_of(history: &[RevisionInfo], digest: u64) -> Option<Revis
 /// Rejects a change from an exported file if it would overwrite rows that were modified after the export. `digests`
 /// identify the states of the tables that were exported, and the oldest of them is used. Unknown digests, such as
 /// another cluster's, are ignored.
-pub(crate) fn check(replica: &Replica, view: &View, change: &Change, digests: &[u64]) -> Result<(), Error> {
+pub(crate) fn check(replica: &Replica, view: &View, change: &Change, digests: &[u64]) -> Result<(), TableStoreError> {
     let history = replica.publisher.history();
     let Some(oldest) = digests.iter().filter_map(|digest| revision_of(&history, *digest)).min() else { return Ok(()) };
     let found = since(replica, view, change, oldest)?;
-    if found.is_empty() { Ok(()) } else { Err(Error::Overtaken(found)) }
+    if found.is_empty() { Ok(()) } else { Err(TableStoreError::Overtaken(found)) }
 }
 
 /// The rows of a change that were modified after a revision, one line per row.
-pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revision) -> Result<Vec<String>, Error> {
+pub(crate) fn since(
+    replica: &Replica,
+    view: &View,
+    change: &Change,
+    since: Revision,
+) -> Result<Vec<String>, TableStoreError> {
     let history = replica.publisher.history();
     let mut open: BTreeSet<RowKey> = change.put.iter().map(Row::key).chain(change.delete.iter().cloned()).collect();
     let mut found = Vec::new();
@@ -49,12 +54,12 @@ pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revi
                 owner(key).filter(|owner| deleted.contains(owner)).iter().for_each(&mut note);
             }
         })?;
-        if open.is_empty() || found.len() > MAX_LISTED {
+        if open.is_empty() || found.len() > MAX_LISTED_LOST_UPDATES {
             break;
         }
     }
-    if found.len() > MAX_LISTED {
-        found.truncate(MAX_LISTED);
+    if found.len() > MAX_LISTED_LOST_UPDATES {
+        found.truncate(MAX_LISTED_LOST_UPDATES);
         found.push("and more".to_owned());
     }
     Ok(found)

@@ -1,17 +1,17 @@
 //! The result of a request to the leader or of a log entry.
 
-use crate::Error;
-use crate::proposal::ApplyOutcome;
-use placement::Outcome as ClusterOutcome;
+use crate::TableStoreError;
+use crate::proposal::DocumentApplyOutcome;
+use placement::ClusterChangeOutcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
 use side_state::SideOutcome;
 
 /// A successful result. The variant names are part of the wire format, so other releases depend on them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub(crate) enum Outcome {
+pub(crate) enum RequestOutcome {
     /// The resulting revision, with diff lines where needed.
-    Revision(ApplyOutcome),
+    Revision(DocumentApplyOutcome),
     Cluster(ClusterOutcome),
     Nothing,
     /// The result of an edit of single rows.
@@ -20,45 +20,45 @@ pub(crate) enum Outcome {
     Side(SideOutcome),
 }
 
-crate::legacy_json::with_side_variants!(Outcome, SideOutcome, Self::from);
+crate::legacy_json::with_side_variants!(RequestOutcome, SideOutcome, Self::from);
 
-impl From<SideOutcome> for Outcome {
+impl From<SideOutcome> for RequestOutcome {
     fn from(outcome: SideOutcome) -> Self {
         if outcome == SideOutcome::Nothing { Self::Nothing } else { Self::Side(outcome) }
     }
 }
 
 /// An outcome or an error.
-pub(crate) type RequestResult = Result<Outcome, Error>;
+pub(crate) type RequestResult = Result<RequestOutcome, TableStoreError>;
 
 /// The leader's reply to a request: the outcome, and the index of the log entry that the requester must apply before it
 /// can observe that outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Reply {
+pub(crate) struct ReplyFromLeader {
     pub(crate) index: u64,
     #[serde(rename = "done")]
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: RequestOutcome,
 }
 
-impl Outcome {
+impl RequestOutcome {
     /// The outcome that reports a revision number without its diff.
     pub(crate) const fn revision(revision: u64) -> Self {
-        Self::Revision(ApplyOutcome { revision, lines: Vec::new() })
+        Self::Revision(DocumentApplyOutcome { revision, lines: Vec::new() })
     }
 
-    pub(crate) fn applied(self) -> Result<ApplyOutcome, Error> {
+    pub(crate) fn applied(self) -> Result<DocumentApplyOutcome, TableStoreError> {
         if let Self::Revision(applied) = self { Ok(applied) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn edited(self) -> Result<crate::EditReply, Error> {
+    pub(crate) fn edited(self) -> Result<crate::EditReply, TableStoreError> {
         if let Self::Edited(reply) = self { Ok(*reply) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, Error> {
+    pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, TableStoreError> {
         if let Self::Cluster(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_side_command(self) -> Result<SideOutcome, Error> {
+    pub(crate) fn of_side_command(self) -> Result<SideOutcome, TableStoreError> {
         match self {
             Self::Side(outcome) => Ok(outcome),
             Self::Nothing => Ok(SideOutcome::Nothing),
@@ -67,6 +67,6 @@ impl Outcome {
     }
 }
 
-fn misplaced() -> Error {
-    Error::Fault("unexpected response from the leader".into())
+fn misplaced() -> TableStoreError {
+    TableStoreError::Fault("unexpected response from the leader".into())
 }

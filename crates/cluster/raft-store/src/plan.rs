@@ -2,29 +2,29 @@
 //! one. The code is pure, except for reading history and staged import chunks from the store.
 
 use crate::Authorship;
-use crate::Error;
 use crate::Revision;
+use crate::TableStoreError;
 use crate::command::RequestId;
-use crate::delta::{self, Delta, RowCounts, owner};
+use crate::delta::{self, ChangedRowCounts, RecordedDiff, owner};
 use crate::edit::{EditReply, EditRequest};
 use crate::history::RevisionInfo;
 use crate::leader_op::LeaderOp;
 use crate::limits;
-use crate::outcome::{Outcome, RequestResult};
+use crate::outcome::{RequestOutcome, RequestResult};
 use crate::priority::give_way;
-use crate::proposal::ApplyOutcome;
-use crate::rebase::Rebase;
+use crate::proposal::DocumentApplyOutcome;
+use crate::rebase::ImportRebaseConditions;
 use crate::replica::{Replica, filled, heads};
 use primitives::clock::Wall;
-use schema::resource::{ClusterContext, EditError, EditErrorCode, EditOutcome};
+use schema::resource::{CustomerEditContext, EditError, EditErrorCode, EditOutcome};
 use schema::{ApplyScope, Change, Document, Row, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 /// The most rows and keys in one log entry. A change with more, or with too many bytes, is staged in chunks first.
-const MAX_INLINE_ROWS: usize = 1000;
-const MAX_INLINE_BYTES: usize = 256 << 10;
+const MAX_INLINE_CHANGE_ROWS: usize = 1000;
+const MAX_INLINE_CHANGE_BYTES: usize = 256 << 10;
 
 /// Maximum diff lines and bytes in a reply. A large diff is never read in full, and messages must stay under 4 MB.
 const MAX_DIFF_LINES: usize = 10_000;
@@ -35,12 +35,12 @@ const MAX_DIFF_BYTES: usize = 1 << 20;
 pub(crate) enum PlannedChange {
     /// The proposal is answered without a log entry.
     Answered(RequestResult),
-    Revision(Box<NewRevision>),
+    Revision(Box<PlannedRevision>),
 }
 
 /// A revision of the tables that the leader has planned but not yet written to the Raft log.
 #[derive(Debug)]
-pub(crate) struct NewRevision {
+pub(crate) struct PlannedRevision {
     pub(crate) id: RequestId,
     pub(crate) info: RevisionInfo,
     /// If the requesting node has already replicated rows for this revision: the ID of that import and its number of
@@ -63,8 +63,10 @@ impl PlannedChange {
         match self {
             Self::Answered(answer) => answer,
             Self::Revision(made) => Ok(match made.edited {
-                Some(reply) => Outcome::Edited(reply),
-                None => Outcome::Revision(ApplyOutcome { revision: made.info.revision, lines: made.lines }),
+                Some(reply) => RequestOutcome::Edited(reply),
+                None => {
+                    RequestOutcome::Revision(DocumentApplyOutcome { revision: made.info.revision, lines: made.lines })
+                }
             }),
         }
     }
@@ -72,7 +74,7 @@ impl PlannedChange {
 
 /// The revisions and answers that the leader has planned for the proposed changes at the front of its queue.
 #[derive(Debug)]
-pub(crate) struct BatchPlan {
+pub(crate) struct ProposalBatchPlan {
     /// The revision on which the plan is based.
     pub(crate) base: Revision,
     /// The index of the last log entry applied to the tables at revision `base`.
@@ -83,22 +85,25 @@ pub(crate) struct BatchPlan {
 
 /// A working copy of the tables, to which the leader applies each proposed change of a batch in order to validate the
 /// next.
-struct Draft<'r> {
+struct DraftTables<'r> {
     replica: &'r Replica,
     tables: Tables,
     revision: Revision,
-    nodes: ClusterContext,
+    nodes: CustomerEditContext,
 }
 
 /// Validates as many proposed changes as fit in one log entry, and plans their revisions.
-pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<LeaderOp>)]) -> Result<BatchPlan, Error> {
+pub(crate) fn plan(
+    replica: &Replica,
+    asks: &[(RequestId, Arc<LeaderOp>)],
+) -> Result<ProposalBatchPlan, TableStoreError> {
     let (mut draft, applied, known) = {
         let state = replica.state();
         let answer =
             |id| if state.answers.is_reused(id) { Some(Err(key_reused())) } else { state.answers.get(id).map(Ok) };
         let known: Vec<Option<RequestResult>> = asks.iter().map(|(id, _)| answer(*id)).collect();
-        let nodes = ClusterContext::of(&state.cluster, &replica.listeners.read());
-        let draft = Draft { replica, tables: state.tables.clone(), revision: state.revision, nodes };
+        let nodes = CustomerEditContext::of(&state.cluster, &replica.listeners.read());
+        let draft = DraftTables { replica, tables: state.tables.clone(), revision: state.revision, nodes };
         (draft, state.applied.map_or(0, |id| id.index), known)
     };
     let base = draft.revision;
@@ -122,7 +127,9 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<LeaderOp>)]) -> Re
                 bytes += limits::length(&revision.rows);
             }
             // Leave this proposal to be replanned as the first of the next entry.
-            if !planned.is_empty() && (revision.is_apart || rows > MAX_INLINE_ROWS || bytes > MAX_INLINE_BYTES) {
+            if !planned.is_empty()
+                && (revision.is_apart || rows > MAX_INLINE_CHANGE_ROWS || bytes > MAX_INLINE_CHANGE_BYTES)
+            {
                 break;
             }
             is_last |= revision.is_apart;
@@ -132,32 +139,34 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<LeaderOp>)]) -> Re
             break;
         }
     }
-    Ok(BatchPlan { base, applied, planned })
+    Ok(ProposalBatchPlan { base, applied, planned })
 }
 
-impl Draft<'_> {
+impl DraftTables<'_> {
     /// Answers a retry of a completed request.
-    fn again(&self, ask: &LeaderOp, outcome: Outcome) -> RequestResult {
+    fn again(&self, ask: &LeaderOp, outcome: RequestOutcome) -> RequestResult {
         let applied = outcome.applied()?;
         if let LeaderOp::Edit(request) = ask {
             let (revision, view) = (applied.revision, self.replica.publisher.view());
             // Beyond the history, the current rows have to do.
             let then = self.replica.tables_at(view.tables(), view.revision, revision);
             let rows = request.edits.shown(then.as_ref().unwrap_or(view.tables()));
-            return Ok(Outcome::Edited(EditReply { revision, rows, is_replayed: true, ..EditReply::default() }.into()));
+            return Ok(RequestOutcome::Edited(
+                EditReply { revision, rows, is_replayed: true, ..EditReply::default() }.into(),
+            ));
         }
         if !matches!(ask, LeaderOp::Apply { .. } | LeaderOp::Rollback { .. }) {
-            return Ok(Outcome::Revision(applied));
+            return Ok(RequestOutcome::Revision(applied));
         }
         let lines = match self.replica.change(applied.revision) {
             Ok((before, change)) => lines(&change, &before),
-            Err(Error::NoRevision { .. }) => Vec::new(),
+            Err(TableStoreError::NoRevision { .. }) => Vec::new(),
             Err(error) => return Err(error),
         };
-        Ok(Outcome::Revision(ApplyOutcome { lines, ..applied }))
+        Ok(RequestOutcome::Revision(DocumentApplyOutcome { lines, ..applied }))
     }
 
-    fn one(&mut self, id: RequestId, ask: &LeaderOp) -> Result<PlannedChange, Error> {
+    fn one(&mut self, id: RequestId, ask: &LeaderOp) -> Result<PlannedChange, TableStoreError> {
         ask.check()?;
         match ask {
             LeaderOp::Propose { change, by, expect, rebase } => {
@@ -198,15 +207,15 @@ impl Draft<'_> {
         }
     }
 
-    fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<PlannedChange, Error> {
+    fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<PlannedChange, TableStoreError> {
         let EditRequest { edits, dry_run, by } = request;
         let EditOutcome { change, after, mut losses } =
-            edits.apply_on(&self.tables, &self.nodes).map_err(Error::Edit)?;
+            edits.apply_on(&self.tables, &self.nodes).map_err(TableStoreError::Edit)?;
         losses.extend(self.replica.side.losses(&self.tables, &after));
         if !losses.is_empty() && !edits.permits.losses {
             let refusal =
                 |loss| EditError::new(EditErrorCode::Unconfirmed, loss, "if that is intended, add `confirm=true`");
-            return Err(Error::Edit(losses.into_iter().map(refusal).collect()));
+            return Err(TableStoreError::Edit(losses.into_iter().map(refusal).collect()));
         }
         let (rows, lines) = (edits.shown(&after), lines(&change, &self.tables));
         let mut reply = Box::new(EditReply { revision: self.revision, rows, lines, losses, is_replayed: false });
@@ -215,12 +224,14 @@ impl Draft<'_> {
             made.edited = Some(reply);
             return Ok(PlannedChange::Revision(made));
         }
-        Ok(PlannedChange::Answered(Ok(Outcome::Edited(reply))))
+        Ok(PlannedChange::Answered(Ok(RequestOutcome::Edited(reply))))
     }
 
-    fn expect(&self, expected: Option<Revision>) -> Result<(), Error> {
+    fn expect(&self, expected: Option<Revision>) -> Result<(), TableStoreError> {
         match expected {
-            Some(expected) if expected != self.revision => Err(Error::Moved { expected, found: self.revision }),
+            Some(expected) if expected != self.revision => {
+                Err(TableStoreError::Moved { expected, found: self.revision })
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -232,16 +243,19 @@ impl Draft<'_> {
         by: &Authorship,
         rollback_to: Option<Revision>,
         lines: Vec<String>,
-    ) -> Result<PlannedChange, Error> {
+    ) -> Result<PlannedChange, TableStoreError> {
         let delta = self.checked(change)?;
         if delta.is_empty() {
-            return Ok(PlannedChange::Answered(Ok(Outcome::Revision(ApplyOutcome { revision: self.revision, lines }))));
+            return Ok(PlannedChange::Answered(Ok(RequestOutcome::Revision(DocumentApplyOutcome {
+                revision: self.revision,
+                lines,
+            }))));
         }
         self.revision += 1;
         let info = describe(self.revision, delta.counts(), by, rollback_to);
         let rows = delta.into_change();
-        let is_apart = size(&rows) > MAX_INLINE_ROWS || limits::length(&rows) > MAX_INLINE_BYTES;
-        Ok(PlannedChange::Revision(Box::new(NewRevision {
+        let is_apart = size(&rows) > MAX_INLINE_CHANGE_ROWS || limits::length(&rows) > MAX_INLINE_CHANGE_BYTES;
+        Ok(PlannedChange::Revision(Box::new(PlannedRevision {
             id,
             info,
             staged: None,
@@ -253,7 +267,7 @@ impl Draft<'_> {
     }
 
     /// Applies a change to the draft if the result is valid.
-    fn checked(&mut self, change: &Change) -> Result<Delta, Error> {
+    fn checked(&mut self, change: &Change) -> Result<RecordedDiff, TableStoreError> {
         limits::check_rows(&change.put, None)?;
         let before = self.tables.clone();
         let delta = delta::make(&mut self.tables, change);
@@ -261,7 +275,7 @@ impl Draft<'_> {
             self.nodes.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before))
         {
             self.tables = before;
-            return Err(Error::Refused(errors));
+            return Err(TableStoreError::Refused(errors));
         }
         Ok(delta)
     }
@@ -274,14 +288,16 @@ impl Draft<'_> {
         (import, pieces): (RequestId, u32),
         replace: &[RowKey],
         by: &Authorship,
-        rebase: Option<(Revision, &Rebase)>,
-    ) -> Result<PlannedChange, Error> {
+        rebase: Option<(Revision, &ImportRebaseConditions)>,
+    ) -> Result<PlannedChange, TableStoreError> {
         let engine = &self.replica.engine;
         let open = self.replica.summary().imports;
         let there = open.iter().find(|(open, _)| *open == import).map_or(0, |(_, pieces)| *pieces);
         // There are more chunks if an earlier attempt was overtaken by another change. The remainder is rewritten.
         if there < pieces {
-            return Err(Error::Fault(format!("only {there} of {pieces} chunks of the import arrived; import again")));
+            return Err(TableStoreError::Fault(format!(
+                "only {there} of {pieces} chunks of the import arrived; import again"
+            )));
         }
         let mut first = heads(engine, import, pieces)?;
         let rows = self.replacement(&first, replace);
@@ -291,8 +307,8 @@ impl Draft<'_> {
         if let Some((expected, rebase)) = rebase {
             rebase.check(self.replica, (expected, self.revision), &self.tables, &after)?;
         }
-        after.validate().map_err(Error::Refused)?;
-        let (mut counts, mut newer) = (RowCounts::default(), Ok(()));
+        after.validate().map_err(TableStoreError::Refused)?;
+        let (mut counts, mut newer) = (ChangedRowCounts::default(), Ok(()));
         self.tables.steps(&after, |step| {
             give_way();
             counts.add(&step);
@@ -300,15 +316,15 @@ impl Draft<'_> {
                 newer = self.nodes.withheld.check(step.row(), None);
             }
         });
-        newer.map_err(Error::Refused)?;
+        newer.map_err(TableStoreError::Refused)?;
         if counts.is_none() {
-            return Ok(PlannedChange::Answered(Ok(Outcome::revision(self.revision))));
+            return Ok(PlannedChange::Answered(Ok(RequestOutcome::revision(self.revision))));
         }
         self.tables = after;
         self.revision += 1;
         let info = describe(self.revision, counts, by, None);
         let staged = Some((import, pieces));
-        Ok(PlannedChange::Revision(Box::new(NewRevision {
+        Ok(PlannedChange::Revision(Box::new(PlannedRevision {
             id,
             info,
             staged,
@@ -329,9 +345,9 @@ impl Draft<'_> {
 }
 
 /// The change that a document requires.
-pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Result<Change, Error> {
+pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Result<Change, TableStoreError> {
     let scope = if prune { ApplyScope::Declare } else { ApplyScope::Merge };
-    let mut change = before.plan_change(document, scope).map_err(Error::Refused)?;
+    let mut change = before.plan_change(document, scope).map_err(TableStoreError::Refused)?;
     if !prune {
         without_stale_bodies(before, document, &mut change)?;
     }
@@ -339,7 +355,7 @@ pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Re
 }
 
 /// Extends a merge to delete the routes and rates that the document omits from the plans and decks it lists.
-fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Change) -> Result<(), Error> {
+fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Change) -> Result<(), TableStoreError> {
     let mut listed = BTreeMap::<RowKey, BTreeSet<RowKey>>::new();
     for key in document.rows().map(Row::key) {
         match owner(&key) {
@@ -365,7 +381,7 @@ fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Chang
     stale.retain(|key| !gone.contains(key));
     if !stale.is_empty() {
         change.delete.extend(stale);
-        before.clone().apply(change).map_err(Error::Refused)?;
+        before.clone().apply(change).map_err(TableStoreError::Refused)?;
     }
     Ok(())
 }
@@ -383,9 +399,14 @@ fn keys(rows: impl Iterator<Item = Row>) -> Vec<RowKey> {
     rows.map(|row| row.key()).collect()
 }
 
-fn describe(revision: Revision, counts: RowCounts, by: &Authorship, rollback_to: Option<Revision>) -> RevisionInfo {
+fn describe(
+    revision: Revision,
+    counts: ChangedRowCounts,
+    by: &Authorship,
+    rollback_to: Option<Revision>,
+) -> RevisionInfo {
     let Authorship { who, token, comment } = by.clone();
-    let RowCounts { added, changed, deleted } = counts;
+    let ChangedRowCounts { added, changed, deleted } = counts;
     RevisionInfo { revision, at: now(), who, token, comment, added, changed, deleted, rollback_to, digest: None }
 }
 
@@ -394,13 +415,13 @@ fn now() -> Wall {
     Wall(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn key_reused() -> Error {
+fn key_reused() -> TableStoreError {
     let what = "this idempotency key was used for a different request";
-    Error::Edit(vec![EditError::new(EditErrorCode::KeyReused, what, "use a new key for each request")])
+    TableStoreError::Edit(vec![EditError::new(EditErrorCode::KeyReused, what, "use a new key for each request")])
 }
 
-fn misplaced() -> Error {
-    Error::Fault("it changes no rows".into())
+fn misplaced() -> TableStoreError {
+    TableStoreError::Fault("it changes no rows".into())
 }
 
 #[cfg(test)]
@@ -408,7 +429,7 @@ mod tests {
     use super::*;
     use crate::command::Command;
     use crate::replica::LogPayload;
-    use crate::store::Engine;
+    use crate::store::KeyValueEngine;
     use crate::{Options, Storage};
 
     fn rows(text: &str) -> Vec<Row> {
@@ -427,7 +448,7 @@ mod tests {
     fn import_is_unchanged_when_its_commit_is_retried() {
         let options = Options::meshed(Storage::Memory);
         let replica =
-            Replica::open(Arc::new(Engine::open(&Storage::Memory).expect("memory")), &options).expect("empty");
+            Replica::open(Arc::new(KeyValueEngine::open(&Storage::Memory).expect("memory")), &options).expect("empty");
         let leader = openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 };
         let mut index = 0;
         let mut apply = |command: Command| {
@@ -442,7 +463,7 @@ mod tests {
         let id = |number| RequestId { process: 1, number };
         let deck = "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"0.01\"\n";
         let (there, import) = (rows(deck), id(7));
-        let info = describe(1, RowCounts::default(), &Authorship::default(), None);
+        let info = describe(1, ChangedRowCounts::default(), &Authorship::default(), None);
         let made = crate::command::RevisionEntry {
             id: id(1),
             info,
@@ -457,7 +478,7 @@ mod tests {
         let ask = [(id(2), Arc::new(ask))];
         let mut tries = Vec::new();
         for _ in 0..2 {
-            let BatchPlan { planned, .. } = plan(&replica, &ask).expect("it is planned");
+            let ProposalBatchPlan { planned, .. } = plan(&replica, &ask).expect("it is planned");
             let [PlannedChange::Revision(revision)] = &planned[..] else { panic!("{planned:?}") };
             assert_eq!((revision.rows.put.as_slice(), revision.rows.delete.len()), (&there[..1], 1));
             apply(staged(import, 1, &revision.rows));
@@ -465,7 +486,7 @@ mod tests {
         }
         let info = tries.remove(1);
         let commit = Command::CommitStaged { id: id(2), import, pieces: 2, base: 1, info };
-        assert_eq!(apply(commit), Outcome::revision(2));
+        assert_eq!(apply(commit), RequestOutcome::revision(2));
         let view = replica.publisher.view();
         let rates: Vec<String> = view.tables().decks()["d"].rates().map(|rate| rate.prefix.to_string()).collect();
         assert_eq!(rates, ["49"]);

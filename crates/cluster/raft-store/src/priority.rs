@@ -21,36 +21,36 @@ use std::time::{Duration, Instant};
 /// The nice value for background work (setpriority(2)). Other threads have 0, or the process's initial value.
 const BACKGROUND_NICE: i32 = 10;
 /// The time slice for background work, in nanoseconds. The default is at most 2.8 ms.
-const BACKGROUND_SLICE_NS: u64 = 3_000_000;
+const BACKGROUND_TIME_SLICE_NS: u64 = 3_000_000;
 /// The value that selects the scheduler's default time slice.
-const DEFAULT_SLICE: u64 = 0;
+const DEFAULT_TIME_SLICE_NS: u64 = 0;
 /// Work time between two pauses. A scheduler tick is 1 to 10 ms.
-const YIELD_INTERVAL: Duration = Duration::from_micros(500);
+const BACKGROUND_YIELD_INTERVAL: Duration = Duration::from_micros(500);
 /// The length of a pause in background work. About ten SIP messages or other call events can be processed in that time.
-const YIELD_PAUSE: Duration = Duration::from_micros(200);
+const BACKGROUND_YIELD_PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {
     /// When this thread last yielded. Set only while its priority is low.
     static LAST_YIELD: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-static HAS_CALLS: AtomicBool = AtomicBool::new(false);
+static NODE_HAS_ACTIVE_CALLS: AtomicBool = AtomicBool::new(false);
 
 /// Tells background work whether this process has calls or SIP requests to pause for.
 pub fn set_has_calls(has_calls: bool) {
-    HAS_CALLS.store(has_calls, Ordering::Relaxed);
+    NODE_HAS_ACTIVE_CALLS.store(has_calls, Ordering::Relaxed);
 }
 
 /// A yield point for long work. Sleeps briefly if there are calls, and this thread has run at low priority for a while.
 pub fn give_way() {
-    if HAS_CALLS.load(Ordering::Relaxed) {
-        give_way_by(|| std::thread::sleep(YIELD_PAUSE));
+    if NODE_HAS_ACTIVE_CALLS.load(Ordering::Relaxed) {
+        give_way_by(|| std::thread::sleep(BACKGROUND_YIELD_PAUSE));
     }
 }
 
 fn give_way_by(pause: impl FnOnce()) {
     let Some(last) = LAST_YIELD.get() else { return };
-    if last.elapsed() >= YIELD_INTERVAL {
+    if last.elapsed() >= BACKGROUND_YIELD_INTERVAL {
         pause();
         LAST_YIELD.set(Some(Instant::now()));
     }
@@ -58,12 +58,12 @@ fn give_way_by(pause: impl FnOnce()) {
 
 /// Keeps this thread's priority low until dropped.
 #[derive(Debug)]
-pub struct LowPriority {
+pub struct LowThreadPriorityGuard {
     /// The previous nice value; `None` if unchanged.
     before: Option<i32>,
 }
 
-impl LowPriority {
+impl LowThreadPriorityGuard {
     /// Lowers this thread's priority, but only if it can be restored (`RLIMIT_NICE`, `CAP_SYS_NICE`), since the thread
     /// is reused for other work.
     #[must_use]
@@ -78,7 +78,7 @@ impl LowPriority {
     }
 }
 
-impl Drop for LowPriority {
+impl Drop for LowThreadPriorityGuard {
     fn drop(&mut self) {
         if let Some(before) = self.before {
             LAST_YIELD.set(None);
@@ -91,11 +91,11 @@ impl Drop for LowPriority {
 /// affects only the calling thread.
 fn lower() -> Option<i32> {
     let before = getpriority_process(None).ok().filter(|before| *before < BACKGROUND_NICE)?;
-    set(0, BACKGROUND_NICE, BACKGROUND_SLICE_NS).then_some(before)
+    set(0, BACKGROUND_NICE, BACKGROUND_TIME_SLICE_NS).then_some(before)
 }
 
 fn raise(to: i32) -> bool {
-    set(0, to, DEFAULT_SLICE)
+    set(0, to, DEFAULT_TIME_SLICE_NS)
 }
 
 /// Lowers the priority of RocksDB's process-wide background threads. Writes go to memory first, so a writer waits for
@@ -108,7 +108,7 @@ pub(crate) fn lower_rocksdb() {
         if let Some(id) = id.filter(|_| name.starts_with("rocksdb:"))
             && let Ok(before) = getpriority_process(Pid::from_raw(id))
         {
-            set(id, before.max(BACKGROUND_NICE), BACKGROUND_SLICE_NS);
+            set(id, before.max(BACKGROUND_NICE), BACKGROUND_TIME_SLICE_NS);
         }
     }
 }
@@ -154,14 +154,14 @@ mod tests {
     fn a_thread_has_a_low_priority_only_for_the_requested_time() {
         let before = (nice(), slice(0));
         {
-            let _low = LowPriority::begin();
+            let _low = LowThreadPriorityGuard::begin();
             // If the priority could not be restored afterwards, it is left unchanged.
             let may_return =
-                std::thread::spawn(move || set(0, BACKGROUND_NICE, BACKGROUND_SLICE_NS) && raise(before.0));
+                std::thread::spawn(move || set(0, BACKGROUND_NICE, BACKGROUND_TIME_SLICE_NS) && raise(before.0));
             let expected = if may_return.join().expect("it ends") { before.0.max(BACKGROUND_NICE) } else { before.0 };
             assert_eq!(nice(), expected);
             if expected > before.0 && before.1 > 0 {
-                assert_eq!(slice(0), BACKGROUND_SLICE_NS);
+                assert_eq!(slice(0), BACKGROUND_TIME_SLICE_NS);
             }
         }
         assert_eq!((nice(), slice(0)), before);
@@ -175,15 +175,15 @@ mod tests {
             paused
         };
         let wait = |since: Instant| {
-            while since.elapsed() < YIELD_INTERVAL {
+            while since.elapsed() < BACKGROUND_YIELD_INTERVAL {
                 std::hint::spin_loop();
             }
         };
         wait(Instant::now());
         assert!(!paused(), "its priority is the usual one");
-        let low = LowPriority::begin();
+        let low = LowThreadPriorityGuard::begin();
         if let Some(began) = LAST_YIELD.get() {
-            assert!(!paused() || began.elapsed() >= YIELD_INTERVAL, "it has just begun");
+            assert!(!paused() || began.elapsed() >= BACKGROUND_YIELD_INTERVAL, "it has just begun");
             let last = LAST_YIELD.get().expect("its priority is low");
             wait(last);
             assert!(paused(), "a while has passed");
@@ -206,7 +206,7 @@ mod tests {
             let id: i32 = thread.file_name().to_str().and_then(|id| id.parse().ok()).expect("a number");
             if name.starts_with("rocksdb:") && slice(0) > 0 {
                 found += 1;
-                assert_eq!(slice(id), BACKGROUND_SLICE_NS, "{name}");
+                assert_eq!(slice(id), BACKGROUND_TIME_SLICE_NS, "{name}");
             }
         }
         assert!(found > 0 || slice(0) == 0, "RocksDB names its threads otherwise now");

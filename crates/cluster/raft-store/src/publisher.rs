@@ -17,7 +17,7 @@ const MAX_RETIRED_VIEWS: usize = 16;
 /// Publishes in-memory views of the tables to calls. Freeing a view with a million prefixes takes a tenth of a second,
 /// so the publisher keeps each old view until no call uses it, and then frees it itself.
 #[derive(Debug)]
-pub(crate) struct Publisher {
+pub(crate) struct ViewPublisher {
     current: ArcSwap<View>,
     retired: Mutex<Vec<Arc<View>>>,
     history: Mutex<VecDeque<RevisionInfo>>,
@@ -27,7 +27,7 @@ pub(crate) struct Publisher {
     pub(crate) view_changed: watch::Sender<()>,
 }
 
-impl Publisher {
+impl ViewPublisher {
     pub(crate) fn new(view: View, history: VecDeque<RevisionInfo>, cluster: Arc<Cluster>, kept: usize) -> Self {
         metrics::gauge!("tandem_table_revision").set(view.revision as f64);
         let cluster_version = watch::channel(cluster.version).0;

@@ -14,8 +14,8 @@ pub(crate) use core::{RaftContext, RaftInstance};
 pub(crate) use log::forgetting;
 #[cfg(test)]
 pub(crate) use messages::assert_compatible;
-pub(crate) use messages::{Message, NO_OUTCOME, read as read_message, write as write_message};
-pub use timeouts::NO_VOTE_PERIOD;
+pub(crate) use messages::{RpcMessage, UNKNOWN_OUTCOME_ERROR, read as read_message, write as write_message};
+pub use timeouts::NO_VOTE_AFTER_HEARTBEAT_PERIOD;
 
 use crate::raft_types::{Entry, EntryId, Members, Types, Vote};
 

@@ -13,7 +13,7 @@ openraft::declare_raft_types!(
     pub(crate) Types:
         D = Command,
         R = RequestResult,
-        AsyncRuntime = runtime::Runtime,
+        AsyncRuntime = runtime::SeededTokioRuntime,
 );
 
 /// The log ID of an entry.

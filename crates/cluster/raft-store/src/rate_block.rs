@@ -1,39 +1,43 @@
 //! The binary form in which an import's rates are replicated.
 //!
-//! Neighbouring rates mostly differ only in prefix and price. A block therefore starts with the distinct remainders, its
-//! templates, as JSON, so that new columns need no new format. After a NUL, each rate has its prefix (8 bytes), its
+//! Neighbouring rates mostly differ only in prefix and price. A block therefore starts with the distinct remainders,
+//! its templates, as JSON, so that new columns need no new format. After a NUL, each rate has its prefix (8 bytes), its
 //! price (16) and the index of its template (4), all little-endian.
 
-use crate::Error;
+use crate::TableStoreError;
 use rust_decimal::Decimal;
-use schema::{Breakout, Prefix, Rate};
+use schema::{DestinationName, Prefix, Rate};
 use std::collections::HashMap;
 
-const ENTRY_BYTES: usize = 28;
+const RATE_BLOCK_ENTRY_BYTES: usize = 28;
 /// How many of a destination's latest templates are compared with a rate.
-const TEMPLATES_SEARCHED: usize = 16;
+const MAX_RATE_TEMPLATES_SEARCHED: usize = 16;
 
 /// A block that is being written.
 #[derive(Default)]
-pub(crate) struct RateBlock {
-    known: HashMap<Breakout, Vec<(u32, Rate)>>,
+pub(crate) struct RateBlockWriter {
+    known: HashMap<DestinationName, Vec<(u32, Rate)>>,
     template_count: u32,
     templates: Vec<u8>,
     entries: Vec<u8>,
 }
 
-impl RateBlock {
-    pub(crate) fn push(&mut self, rate: &Rate) -> Result<(), Error> {
+impl RateBlockWriter {
+    pub(crate) fn push(&mut self, rate: &Rate) -> Result<(), TableStoreError> {
         let template = Rate { prefix: Prefix::EMPTY, rate: Decimal::ZERO, ..rate.clone() };
         let known = self.known.entry(rate.destination).or_default();
-        let found =
-            known.iter().rev().take(TEMPLATES_SEARCHED).find(|(_, it)| *it == template).map(|(index, _)| *index);
+        let found = known
+            .iter()
+            .rev()
+            .take(MAX_RATE_TEMPLATES_SEARCHED)
+            .find(|(_, it)| *it == template)
+            .map(|(index, _)| *index);
         self.entries.extend(rate.prefix.word().to_le_bytes());
         self.entries.extend(rate.rate.serialize());
         self.entries.extend(found.unwrap_or(self.template_count).to_le_bytes());
         if found.is_none() {
             serde_json::to_writer(&mut self.templates, rate)
-                .map_err(|error| Error::Fault(format!("failed to encode a rate: {error}")))?;
+                .map_err(|error| TableStoreError::Fault(format!("failed to encode a rate: {error}")))?;
             known.push((self.template_count, template));
             self.template_count += 1;
         }
@@ -75,7 +79,7 @@ pub(crate) fn read(block: &[u8], mut take: impl FnMut(Rate)) -> Result<(), Strin
         })
     };
     entries
-        .chunks(ENTRY_BYTES)
+        .chunks(RATE_BLOCK_ENTRY_BYTES)
         .try_for_each(|entry| decode(entry).map(&mut take).ok_or_else(|| "a rate is damaged".to_owned()))
 }
 
@@ -92,7 +96,8 @@ mod tests {
             });
             serde_json::from_value::<Rate>(row).expect("a rate")
         };
-        let (rates, mut block, mut chunk) = (Vec::from_iter((0..1000).map(rate)), RateBlock::default(), b"{}".to_vec());
+        let (rates, mut block, mut chunk) =
+            (Vec::from_iter((0..1000).map(rate)), RateBlockWriter::default(), b"{}".to_vec());
         rates.iter().for_each(|rate| block.push(rate).expect("encoded"));
         assert_eq!(block.template_count, 12);
         block.append_to(&mut chunk);

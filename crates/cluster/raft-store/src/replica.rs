@@ -13,16 +13,16 @@ pub(crate) use apply::LogPayload;
 pub(crate) use imports::{filled, heads};
 pub(crate) use snapshot::{OutgoingSnapshot, ReceivedSnapshot, remove};
 
-use crate::Error;
 use crate::Options;
 use crate::Revision;
+use crate::TableStoreError;
 use crate::command::RequestId;
 use crate::history::RevisionInfo;
-use crate::publisher::Publisher;
+use crate::publisher::ViewPublisher;
 use crate::raft_types::{EntryId, Members};
-use crate::store::{self, Batch, Engine, Family};
+use crate::store::{self, ColumnFamilyId, KeyValueBatch, KeyValueEngine};
 use crate::tables_digest::{DigestHistory, RowsDigest, TablesDigest};
-use imports::Imports;
+use imports::OpenImports;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use placement::{Cluster, NodeId};
 use reply_cache::ReplyCache;
@@ -35,20 +35,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
 /// The key under which the [`Cluster`] state is stored, as JSON.
-const CLUSTER_KEY: &[u8] = b"cluster";
+const CLUSTER_STATE_KEY: &[u8] = b"cluster";
 /// The key under which the ID of the last applied Raft log entry is stored.
 const APPLIED_KEY: &[u8] = b"applied";
 /// The key under which the Raft voters and learners are stored.
 const MEMBERS_KEY: &[u8] = b"members";
 
-/// The key in [`Family::Meta`] under which the reason for a resynchronisation is stored while it lasts.
-pub(crate) const RESYNC_KEY: &[u8] = b"astray";
+/// The key in [`ColumnFamilyId::Meta`] under which the reason for a resynchronisation is stored while it lasts.
+pub(crate) const RESYNC_REASON_KEY: &[u8] = b"astray";
 
 /// The replicated state, its store and its published views.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    pub(crate) engine: Arc<Engine>,
-    pub(crate) publisher: Publisher,
+    pub(crate) engine: Arc<KeyValueEngine>,
+    pub(crate) publisher: ViewPublisher,
     /// The IP addresses of this node's SIP listeners. They are not replicated.
     pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
     pub(crate) side: SideState,
@@ -92,22 +92,22 @@ pub(crate) struct ReplicaState {
     former: Option<NodeId>,
     pub(crate) members: Members,
     pub(crate) answers: ReplyCache,
-    pub(crate) imports: Imports,
+    pub(crate) imports: OpenImports,
     /// See [`side_state::history_hash`].
     side_history_hash: u64,
 }
 
 impl Replica {
     /// Loads the state from the store.
-    pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
+    pub(crate) fn open(engine: Arc<KeyValueEngine>, options: &Options) -> Result<Self, TableStoreError> {
         let (state, history) = ReplicaState::load(&engine)?;
         let side = SideState::load(&*engine, state.revision)?;
         let view = side.add_to_view(View::build(&state.tables, state.revision));
-        let publisher = Publisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
+        let publisher = ViewPublisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
         let kept = options.revisions_kept.max(1) as u64;
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
-        let whole = AtomicBool::new(engine.get(Family::Meta, RESYNC_KEY)?.is_none());
+        let whole = AtomicBool::new(engine.get(ColumnFamilyId::Meta, RESYNC_REASON_KEY)?.is_none());
         let (listeners, state) = (RwLock::default(), Mutex::new(state));
         let replica = Self { engine, publisher, listeners, side, applied, past, whole, summary, state, kept };
         replica.settle(&replica.state());
@@ -115,7 +115,7 @@ impl Replica {
     }
 
     /// Reloads the state after the store was reopened, and publishes it if it differs.
-    pub(crate) fn reload(&self) -> Result<(), Error> {
+    pub(crate) fn reload(&self) -> Result<(), TableStoreError> {
         let mut state = self.state.lock();
         let (loaded, history) = ReplicaState::load(&self.engine)?;
         *state = loaded;
@@ -177,7 +177,7 @@ impl Replica {
     }
 
     /// The diff of a past revision, as lines.
-    pub(crate) fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
+    pub(crate) fn show(&self, revision: Revision) -> Result<Vec<String>, TableStoreError> {
         // The undo data has the old rows, so later revisions, which may be imports, need not be undone.
         let (now, mut before) = (self.publisher.view(), Tables::default());
         let undo = self.inverse(revision, now.revision)?;
@@ -193,7 +193,7 @@ impl Replica {
     }
 
     /// The diffs of the latest revisions, latest first, for as long as they have at most `rows` rows together.
-    pub(crate) fn recent_diffs(&self, mut rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, Error> {
+    pub(crate) fn recent_diffs(&self, mut rows: u64) -> Result<Vec<(RevisionInfo, Vec<String>)>, TableStoreError> {
         let now = self.publisher.view();
         let (mut tables, mut diffs) = (now.tables().clone(), Vec::new());
         for info in self.publisher.history().into_iter().rev().filter(|info| info.revision <= now.revision) {
@@ -207,7 +207,7 @@ impl Replica {
     }
 
     /// The tables before a past revision, and that revision's change.
-    pub(crate) fn change(&self, revision: Revision) -> Result<(Tables, Change), Error> {
+    pub(crate) fn change(&self, revision: Revision) -> Result<(Tables, Change), TableStoreError> {
         let now = self.publisher.view();
         // Revision 0 has no change.
         let Some(previous) = revision.checked_sub(1) else { return Ok(Default::default()) };
@@ -217,12 +217,12 @@ impl Replica {
     }
 
     /// The rows that a revision in the history added or changed.
-    pub(crate) fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, Error> {
+    pub(crate) fn written(&self, revision: Revision) -> Result<Vec<schema::Row>, TableStoreError> {
         Ok(store::change(&self.engine, revision)?.put)
     }
 
     /// The change that undoes a revision.
-    pub(crate) fn inverse(&self, revision: Revision, newest: Revision) -> Result<Change, Error> {
+    pub(crate) fn inverse(&self, revision: Revision, newest: Revision) -> Result<Change, TableStoreError> {
         self.known(revision, newest)?;
         // Revision 0 has no change.
         let Some(previous) = revision.checked_sub(1) else { return Ok(Change::default()) };
@@ -231,7 +231,7 @@ impl Replica {
     }
 
     /// Reconstructs the tables at revision `to` from those at `newest`.
-    pub(crate) fn tables_at(&self, now: &Tables, newest: Revision, to: Revision) -> Result<Tables, Error> {
+    pub(crate) fn tables_at(&self, now: &Tables, newest: Revision, to: Revision) -> Result<Tables, TableStoreError> {
         self.known(to, newest)?;
         let mut tables = now.clone();
         for revision in (to + 1..=newest).rev() {
@@ -241,9 +241,13 @@ impl Replica {
     }
 
     /// Checks that a revision is available. The oldest available revision is the one before the oldest retained change.
-    pub(crate) fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
+    pub(crate) fn known(&self, asked: Revision, newest: Revision) -> Result<(), TableStoreError> {
         let oldest = self.publisher.oldest().map_or(newest, |oldest| oldest.saturating_sub(1));
-        if (oldest..=newest).contains(&asked) { Ok(()) } else { Err(Error::NoRevision { asked, oldest, newest }) }
+        if (oldest..=newest).contains(&asked) {
+            Ok(())
+        } else {
+            Err(TableStoreError::NoRevision { asked, oldest, newest })
+        }
     }
 }
 
@@ -264,7 +268,7 @@ impl ReplicaState {
         }
     }
 
-    fn load(engine: &Engine) -> Result<(Self, VecDeque<RevisionInfo>), Error> {
+    fn load(engine: &KeyValueEngine) -> Result<(Self, VecDeque<RevisionInfo>), TableStoreError> {
         let loaded = store::load(engine)?;
         let state = Self {
             tables: loaded.tables,
@@ -272,11 +276,11 @@ impl ReplicaState {
             rows: loaded.rows,
             sum: loaded.sum,
             first: loaded.history.front().map_or(loaded.revision + 1, |info| info.revision),
-            cluster: store::read(engine, Family::Cluster, CLUSTER_KEY)?.unwrap_or_default(),
-            applied: store::read(engine, Family::Cluster, APPLIED_KEY)?,
-            members: store::read(engine, Family::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
+            cluster: store::read(engine, ColumnFamilyId::Cluster, CLUSTER_STATE_KEY)?.unwrap_or_default(),
+            applied: store::read(engine, ColumnFamilyId::Cluster, APPLIED_KEY)?,
+            members: store::read(engine, ColumnFamilyId::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
             answers: ReplyCache::load(engine)?,
-            imports: Imports::load(engine)?,
+            imports: OpenImports::load(engine)?,
             side_history_hash: side_state::history_hash(engine)?,
             former: None,
         };
@@ -287,9 +291,14 @@ impl ReplicaState {
 /// Adds to `batch` the initial state of a new single-node cluster, stored as if it came from a Raft snapshot. The table
 /// rows that the node already has are not in the Raft log, and this makes Raft send them to every joining node as a
 /// snapshot.
-pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: EntryId, members: &Members) -> Result<(), Error> {
-    batch.put(Family::Cluster, CLUSTER_KEY, store::encode(cluster)?);
-    batch.put(Family::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);
-    batch.put(Family::Cluster, MEMBERS_KEY, store::encode(members)?);
+pub(crate) fn founding(
+    batch: &mut KeyValueBatch,
+    cluster: &Cluster,
+    applied: EntryId,
+    members: &Members,
+) -> Result<(), TableStoreError> {
+    batch.put(ColumnFamilyId::Cluster, CLUSTER_STATE_KEY, store::encode(cluster)?);
+    batch.put(ColumnFamilyId::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);
+    batch.put(ColumnFamilyId::Cluster, MEMBERS_KEY, store::encode(members)?);
     Ok(())
 }

@@ -5,10 +5,10 @@
 
 use crate::blocking::blocking;
 use crate::leader_op::LeaderOp;
-use crate::replica::{RESYNC_KEY, Replica};
+use crate::replica::{RESYNC_REASON_KEY, Replica};
 use crate::shared::SharedState;
-use crate::store::{self, Batch, Engine, Family, HEAD_KEY, Head};
-use crate::{Error, backup, client, raft};
+use crate::store::{self, ColumnFamilyId, HEAD_REVISION_KEY, HeadRevision, KeyValueBatch, KeyValueEngine};
+use crate::{TableStoreError, backup, client, raft};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -30,8 +30,8 @@ pub(crate) struct ResyncState {
 }
 
 /// Whether a resynchronisation is in progress, possibly started by an earlier process.
-fn is_under_way(engine: &Engine) -> Result<bool, Error> {
-    Ok(engine.get(Family::Meta, RESYNC_KEY)?.is_some())
+fn is_under_way(engine: &KeyValueEngine) -> Result<bool, TableStoreError> {
+    Ok(engine.get(ColumnFamilyId::Meta, RESYNC_REASON_KEY)?.is_some())
 }
 
 impl ResyncState {
@@ -80,7 +80,7 @@ impl ResyncState {
     }
 }
 
-fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
+fn throw_away(replica: &Replica, why: &str) -> Result<(), TableStoreError> {
     match keep(replica) {
         Ok(Some(path)) => {
             tracing::warn!(path = %path.display(), "tables: saved this node's diverged tables to a file before replacing them")
@@ -90,12 +90,18 @@ fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
             tracing::warn!(%error, "tables: failed to save this node's diverged tables to a file before replacing them")
         }
     }
-    let mut batch = Batch::default();
-    let families = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
+    let mut batch = KeyValueBatch::default();
+    let families = [
+        ColumnFamilyId::Rows,
+        ColumnFamilyId::History,
+        ColumnFamilyId::Changes,
+        ColumnFamilyId::Cluster,
+        ColumnFamilyId::Staged,
+    ];
     families.into_iter().for_each(|family| batch.delete_all(family));
     raft::forgetting(&mut batch);
-    batch.put(Family::Meta, HEAD_KEY, store::encode(&Head::default())?);
-    batch.put(Family::Meta, RESYNC_KEY, why.into());
+    batch.put(ColumnFamilyId::Meta, HEAD_REVISION_KEY, store::encode(&HeadRevision::default())?);
+    batch.put(ColumnFamilyId::Meta, RESYNC_REASON_KEY, why.into());
     replica.engine.write(batch, true)?;
     replica.reload()
 }
@@ -133,12 +139,12 @@ fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
 }
 
 /// Waits until this node has caught up with the leader, and returns the revision.
-async fn end(shared: &SharedState) -> Result<u64, Error> {
+async fn end(shared: &SharedState) -> Result<u64, TableStoreError> {
     client::ask(shared, LeaderOp::ReadIndex, None).await?;
     let replica = Arc::clone(&shared.core.replica);
     let forget = move || {
-        let mut batch = Batch::default();
-        batch.delete(Family::Meta, RESYNC_KEY);
+        let mut batch = KeyValueBatch::default();
+        batch.delete(ColumnFamilyId::Meta, RESYNC_REASON_KEY);
         replica.engine.write(batch, true)
     };
     blocking(&shared.core.replica, forget).await?;

@@ -1,14 +1,14 @@
 //! State shared by the service, its handles and its tasks.
 
-use crate::Error;
+use crate::TableStoreError;
 use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::RequestAssembler;
 use crate::leader_op::LeaderOp;
-use crate::outcome::Reply;
+use crate::outcome::ReplyFromLeader;
 use crate::raft::{RaftContext, RaftInstance};
 use crate::replica::Replica;
-use crate::{Identity, Leadership, Options, Transport, raft_types};
+use crate::{DataDirIdentity, LeadershipStatus, Options, Transport, raft_types};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use ractor::ActorRef;
@@ -18,32 +18,32 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use supervise::{Slot, Slots};
+use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 /// How long after an import is abandoned a chunk may still arrive.
-const LATE_CHUNK_WINDOW: Duration = Duration::from_secs(60);
+const LATE_IMPORT_CHUNK_WINDOW: Duration = Duration::from_secs(60);
 /// Queue capacity for proposals forwarded by other nodes.
-const FORWARDED_QUEUE_CAPACITY: usize = 1024;
+const FORWARDED_PROPOSAL_QUEUE_CAPACITY: usize = 1024;
 /// A node's separate queue capacity for customers' changes. It is small, because the provider's next change waits
 /// for those that are queued.
-pub(crate) const CUSTOMER_QUEUE_CAPACITY: usize = 16;
-/// The part of [`CUSTOMER_QUEUE_CAPACITY`] that one account may use.
-const MAX_QUEUED_PER_CUSTOMER: usize = 2;
+pub(crate) const CUSTOMER_CHANGE_QUEUE_CAPACITY: usize = 16;
+/// The part of [`CUSTOMER_CHANGE_QUEUE_CAPACITY`] that one account may use.
+const MAX_QUEUED_CHANGES_PER_CUSTOMER: usize = 2;
 /// The number of other nodes whose full queues of customers' changes the leader accepts at once.
-const MAX_FORWARDING_NODES: usize = 8;
+const MAX_FORWARDED_CUSTOMER_QUEUES: usize = 8;
 
 /// State shared by the service and its handles.
 pub(crate) struct SharedState {
     pub(crate) core: RaftContext,
     pub(crate) running: ArcSwapOption<RaftInstance>,
-    pub(crate) identity: Mutex<Option<Identity>>,
-    pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
+    pub(crate) identity: Mutex<Option<DataDirIdentity>>,
+    pub(crate) actor: ArcSwapOption<ActorRef<ActorMessage>>,
     /// The free slots in the queue of changes proposed on this node. `forwarded` has those for changes from other
     /// nodes.
-    pub(crate) queue: Slots,
-    pub(crate) forwarded: Slots,
+    pub(crate) queue: AccountConcurrencyLimiter,
+    pub(crate) forwarded: AccountConcurrencyLimiter,
     /// Pending requests by ID.
     pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<ReplySlot>>>,
     pub(crate) parts: RequestAssembler,
@@ -56,7 +56,7 @@ pub(crate) struct SharedState {
 }
 
 /// The result of a queued request, once available.
-pub(crate) type ReplySlot = Option<Result<Reply, Error>>;
+pub(crate) type ReplySlot = Option<Result<ReplyFromLeader, TableStoreError>>;
 
 /// A proposed change that is waiting in the leader's queue.
 #[derive(Debug)]
@@ -65,12 +65,12 @@ pub(crate) struct QueuedProposal {
     pub(crate) ask: Arc<LeaderOp>,
     pub(crate) to: watch::Sender<ReplySlot>,
     /// The change's slot in the queue of proposed changes, released before the reply is sent.
-    pub(crate) place: Option<Slot>,
+    pub(crate) place: Option<ConcurrencyPermit>,
 }
 
 /// A message to the actor that runs Raft for the tables. Only a `Handle` can create one.
 #[derive(Debug)]
-pub struct Message(pub(crate) Request);
+pub struct ActorMessage(pub(crate) Request);
 
 #[derive(Debug)]
 pub(crate) enum Request {
@@ -79,9 +79,9 @@ pub(crate) enum Request {
     /// The current batch of proposed changes has been processed.
     Ended,
     /// Start Raft with the directory's current identity.
-    Run(oneshot::Sender<Result<(), Error>>),
+    Run(oneshot::Sender<Result<(), TableStoreError>>),
     /// Turn this node into a single-node cluster.
-    Rescue(oneshot::Sender<Result<Identity, Error>>),
+    Rescue(oneshot::Sender<Result<DataDirIdentity, TableStoreError>>),
     /// Resynchronise the tables, for this reason.
     Renew(String),
     Tick,
@@ -98,7 +98,7 @@ impl SharedState {
         options: &Options,
         replica: Arc<Replica>,
         transport: Arc<dyn Transport>,
-        identity: Option<Identity>,
+        identity: Option<DataDirIdentity>,
     ) -> Self {
         let mut random = options.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
         let process = random.next_u64();
@@ -107,14 +107,18 @@ impl SharedState {
         }
         Self {
             identity: Mutex::new(identity),
-            core: RaftContext { replica, transport, leadership: watch::channel(Leadership::default()).0 },
+            core: RaftContext { replica, transport, leadership: watch::channel(LeadershipStatus::default()).0 },
             running: ArcSwapOption::empty(),
             actor: ArcSwapOption::empty(),
-            queue: Slots::new(options.queue.max(1), CUSTOMER_QUEUE_CAPACITY, MAX_QUEUED_PER_CUSTOMER),
-            forwarded: Slots::new(
-                FORWARDED_QUEUE_CAPACITY,
-                MAX_FORWARDING_NODES * CUSTOMER_QUEUE_CAPACITY,
-                MAX_FORWARDING_NODES * MAX_QUEUED_PER_CUSTOMER,
+            queue: AccountConcurrencyLimiter::new(
+                options.queue.max(1),
+                CUSTOMER_CHANGE_QUEUE_CAPACITY,
+                MAX_QUEUED_CHANGES_PER_CUSTOMER,
+            ),
+            forwarded: AccountConcurrencyLimiter::new(
+                FORWARDED_PROPOSAL_QUEUE_CAPACITY,
+                MAX_FORWARDED_CUSTOMER_QUEUES * CUSTOMER_CHANGE_QUEUE_CAPACITY,
+                MAX_FORWARDED_CUSTOMER_QUEUES * MAX_QUEUED_CHANGES_PER_CUSTOMER,
             ),
             waiting: Mutex::default(),
             parts: RequestAssembler::default(),
@@ -135,13 +139,13 @@ impl SharedState {
         self.random.lock().next_u64()
     }
 
-    pub(crate) fn running(&self) -> Result<Arc<RaftInstance>, Error> {
-        self.running.load_full().ok_or(Error::Stopped)
+    pub(crate) fn running(&self) -> Result<Arc<RaftInstance>, TableStoreError> {
+        self.running.load_full().ok_or(TableStoreError::Stopped)
     }
 
-    pub(crate) fn refuse(&self) -> Error {
+    pub(crate) fn refuse(&self) -> TableStoreError {
         metrics::counter!("tandem_queue_full_total", "queue" => "tables").increment(1);
-        Error::Busy
+        TableStoreError::Busy
     }
 
     /// Marks an import as abandoned.
@@ -153,31 +157,31 @@ impl SharedState {
     /// that have no stored chunks, once no delayed chunk can still arrive.
     pub(crate) fn abandoned(&self, open: &[RequestId]) -> Vec<RequestId> {
         let mut abandoned = self.abandoned.lock();
-        abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE_CHUNK_WINDOW);
+        abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE_IMPORT_CHUNK_WINDOW);
         abandoned.keys().filter(|import| open.contains(import)).copied().collect()
     }
 
     /// Restarts Raft if it has stopped on its own, such as after a failed write.
-    pub(crate) async fn revive(&self) -> Result<(), Error> {
+    pub(crate) async fn revive(&self) -> Result<(), TableStoreError> {
         if self.running.load().as_ref().is_some_and(|running| running.failed().is_none()) {
             return Ok(());
         }
         if self.identity.lock().is_none() {
-            return Err(Error::NotFounded);
+            return Err(TableStoreError::NotFounded);
         }
         self.run().await
     }
 
     /// Asks the actor to start Raft.
-    pub(crate) async fn run(&self) -> Result<(), Error> {
+    pub(crate) async fn run(&self) -> Result<(), TableStoreError> {
         let (to, answer) = oneshot::channel();
-        let actor = self.actor.load_full().ok_or(Error::Stopped)?;
-        actor.send_message(Message(Request::Run(to))).map_err(|_| Error::Stopped)?;
-        answer.await.map_err(|_| Error::Stopped)?
+        let actor = self.actor.load_full().ok_or(TableStoreError::Stopped)?;
+        actor.send_message(ActorMessage(Request::Run(to))).map_err(|_| TableStoreError::Stopped)?;
+        answer.await.map_err(|_| TableStoreError::Stopped)?
     }
 
     /// Starts Raft, or restarts it if it has failed.
-    pub(crate) async fn start(&self) -> Result<(), Error> {
+    pub(crate) async fn start(&self) -> Result<(), TableStoreError> {
         let Some(me) = self.identity.lock().as_ref().map(|identity| identity.node) else { return Ok(()) };
         if let Some(running) = self.running.load_full() {
             let Some(failed) = running.failed() else { return Ok(()) };

@@ -1,27 +1,27 @@
 //! Detects a stalled Raft log: one whose new entries no quorum accepts. While it is stalled, no changes and no
 //! takeovers are possible.
 
-use crate::Leadership;
+use crate::LeadershipStatus;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a stall lasts before it is logged. Elections finish much sooner.
-const STALL_THRESHOLD: Duration = Duration::from_secs(5);
+const COMMIT_STALL_THRESHOLD: Duration = Duration::from_secs(5);
 /// Interval between repeated log messages.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const COMMIT_STALL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The stall detector's last observation of the log.
 #[derive(Debug, Default)]
-pub(crate) struct StallDetector {
+pub(crate) struct CommitStallDetector {
     committed: u64,
     /// Since when uncommitted entries have been waiting.
     since: Option<Instant>,
     logged: Option<Instant>,
 }
 
-impl StallDetector {
+impl CommitStallDetector {
     /// How long the log has been stalled.
-    fn look(&mut self, now: Instant, raft: &Leadership) -> Duration {
+    fn look(&mut self, now: Instant, raft: &LeadershipStatus) -> Duration {
         if raft.log <= raft.committed || raft.committed != self.committed {
             (self.since, self.logged) = (None, None);
         }
@@ -33,11 +33,13 @@ impl StallDetector {
     }
 
     /// Checks the log, updates the metric and logs a stall.
-    pub(crate) fn watch(&mut self, raft: &Leadership) {
+    pub(crate) fn watch(&mut self, raft: &LeadershipStatus) {
         let now = Instant::now();
         let waits = self.look(now, raft);
         metrics::gauge!("tandem_raft_waiting_seconds").set(waits.as_secs_f64());
-        if waits < STALL_THRESHOLD || self.logged.is_some_and(|logged| now.duration_since(logged) < WARNING_INTERVAL) {
+        if waits < COMMIT_STALL_THRESHOLD
+            || self.logged.is_some_and(|logged| now.duration_since(logged) < COMMIT_STALL_WARNING_INTERVAL)
+        {
             return;
         }
         self.logged = Some(now);
@@ -60,9 +62,9 @@ mod tests {
     #[test]
     fn log_is_stalled_only_if_entries_wait_and_none_commits() {
         let began = Instant::now();
-        let mut stall_detector = StallDetector::default();
+        let mut stall_detector = CommitStallDetector::default();
         let mut look = |second: u64, log: u64, committed: u64| {
-            let raft = Leadership { log, committed, ..Leadership::default() };
+            let raft = LeadershipStatus { log, committed, ..LeadershipStatus::default() };
             stall_detector.look(began + Duration::from_secs(second), &raft).as_secs()
         };
         assert_eq!([look(0, 10, 10), look(100, 10, 10)], [0, 0], "nothing waits");

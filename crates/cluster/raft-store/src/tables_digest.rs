@@ -51,7 +51,7 @@ impl RowsDigest {
 
     /// Updates the digest with a diff.
     #[cfg(test)]
-    fn follow(&mut self, difference: &dyn crate::delta::Difference) {
+    fn follow(&mut self, difference: &dyn crate::delta::TablesDiff) {
         let was = difference.back(&mut |step| {
             step.row().into_iter().for_each(|row| self.take(row));
             Ok(())
@@ -66,11 +66,11 @@ impl RowsDigest {
 
 /// The recent summaries of this node's tables, by Raft log entry.
 #[derive(Debug, Default)]
-pub(crate) struct DigestHistory(VecDeque<DigestSpan>);
+pub(crate) struct DigestHistory(VecDeque<TablesDigestLogRange>);
 
 /// A summary of the tables that was valid from log entry `first` to `content.entry`.
 #[derive(Clone, Copy, Debug)]
-struct DigestSpan {
+struct TablesDigestLogRange {
     first: u64,
     content: TablesDigest,
 }
@@ -89,7 +89,7 @@ impl DigestHistory {
         if self.0.len() == MAX_PAST_DIGESTS {
             self.0.pop_front();
         }
-        self.0.push_back(DigestSpan { first: content.entry, content });
+        self.0.push_back(TablesDigestLogRange { first: content.entry, content });
     }
 
     /// Whether another node's summary of the tables matches this node's at the same log entry; `None` if that is not

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use placement::NodeId;
-use proto::Encoding;
+use proto::BodyEncoding;
 use std::pin::Pin;
 use std::time::Duration;
 
 /// The RPC type. The discriminant is its wire code and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u8)]
-pub enum RaftCall {
+pub enum RpcKind {
     /// Entries of the log, or a heartbeat.
     Append = 1,
     /// A vote or pre-vote request.
@@ -22,7 +22,7 @@ pub enum RaftCall {
     Forward = 5,
 }
 
-impl RaftCall {
+impl RpcKind {
     /// The wire code.
     #[must_use]
     pub const fn code(self) -> u8 {
@@ -30,12 +30,12 @@ impl RaftCall {
     }
 
     /// The newest encoding of this RPC that a node of a protocol version reads.
-    pub(crate) const fn encoding(self, protocol: u32) -> Encoding {
+    pub(crate) const fn encoding(self, protocol: u32) -> BodyEncoding {
         let since = match self {
             Self::Append | Self::Vote | Self::Snapshot => 14,
             Self::Transfer | Self::Forward => 16,
         };
-        if protocol >= since { Encoding::Protobuf } else { Encoding::Legacy }
+        if protocol >= since { BodyEncoding::Protobuf } else { BodyEncoding::Legacy }
     }
 
     /// The RPC type for a wire code; `None` if this version does not know it.
@@ -58,7 +58,7 @@ pub type ReplyFuture = Pin<Box<dyn Future<Output = Result<Bytes, UnreachableErro
 /// Carries Raft's messages to other nodes.
 pub trait Transport: Send + Sync + 'static {
     /// Calls the node at `address` (gRPC host and port), with timeout `timeout`.
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture;
+    fn call(&self, to: NodeId, address: &str, call: RpcKind, body: Bytes, timeout: Duration) -> ReplyFuture;
 
     /// The protocol version of the link to a node; 0 while it is down. It must not be taken from the tables, because a
     /// downgraded node needs Raft to record its version there.
@@ -77,7 +77,7 @@ pub struct UnreachableError(pub String);
 pub struct StandaloneTransport;
 
 impl Transport for StandaloneTransport {
-    fn call(&self, to: NodeId, _: &str, _: RaftCall, _: Bytes, _: Duration) -> ReplyFuture {
+    fn call(&self, to: NodeId, _: &str, _: RpcKind, _: Bytes, _: Duration) -> ReplyFuture {
         Box::pin(
             async move { Err(UnreachableError(format!("node {to} cannot be reached: this node runs without a mesh"))) },
         )

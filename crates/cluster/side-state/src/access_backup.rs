@@ -1,7 +1,8 @@
-//! The logins, API tokens, audit log and waiting texts: the part of a complete backup that only a lost cluster gets back.
+//! The logins, API tokens, audit log and waiting texts: the part of a complete backup that only a lost cluster gets
+//! back.
 
 use crate::commands::money::all_can_recover;
-use crate::{Error, SideHandle};
+use crate::{SideHandle, TableStoreError};
 use access::logins::{self, AuditEntry, Login, LoginOperation, SignInPolicy};
 use access::tokens::{self, Token};
 use serde::{Deserialize, Serialize};
@@ -36,13 +37,13 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::submit`]. It can then be repeated.
-    pub async fn restore_access(&self, backup: AccessBackup, by: AuditEntry) -> Result<Vec<String>, Error> {
+    pub async fn restore_access(&self, backup: AccessBackup, by: AuditEntry) -> Result<Vec<String>, TableStoreError> {
         all_can_recover(&self.0.cluster())?;
         let mut skipped = Vec::new();
         let warning = |name: String| format!("the {name} is not restored: its name is taken, or its account is gone");
         for token in backup.tokens {
             let name = format!("token {}", token.name);
-            if self.submit(tokens::TokenChange::Create(token)).await? != tokens::TokenOutcome::Done {
+            if self.submit(tokens::TokenChange::Create(token)).await? != tokens::TokenChangeOutcome::Done {
                 skipped.push(warning(name));
             }
         }
@@ -64,7 +65,7 @@ impl SideHandle {
             let entry = AuditEntry { action: format!("{} {name}", by.action), ..by.clone() };
             let login = Some((login.name.clone(), LoginOperation::Restore(Box::new(login))));
             if self.submit(logins::LoginChange { id: self.0.random_id(), entry, login, policy: None }).await?
-                != logins::LoginOutcome::Done
+                != logins::LoginChangeOutcome::Done
             {
                 skipped.push(warning(name));
             }
@@ -72,7 +73,7 @@ impl SideHandle {
         let mut left_out = 0;
         for text in backup.texts {
             let outcome = self.submit(messaging::Change::Store(Box::new(text))).await?;
-            left_out += usize::from(outcome != messaging::Outcome::Done);
+            left_out += usize::from(outcome != messaging::ChangeOutcome::Done);
         }
         if left_out > 0 {
             skipped.push(format!("{left_out} texts are not restored: their recipients are gone, or have no room"));

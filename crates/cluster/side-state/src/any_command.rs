@@ -1,6 +1,6 @@
 //! The list of side commands, with their names in the Raft log and between nodes.
 
-use crate::{Error, SideCommand, SideOutcome, SideTransaction, json_fields};
+use crate::{NonRevisionCommand, SideOutcome, SideTransaction, TableStoreError, json_fields};
 use placement::Cluster;
 use proto::leader_request::Operation;
 use serde::de::MapAccess;
@@ -8,7 +8,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize};
 
 /// A command that [`AnySideCommand`] can carry.
-pub trait ListedCommand: SideCommand {
+pub trait ListedCommand: NonRevisionCommand {
     /// Wraps the command.
     fn into_any(self) -> AnySideCommand;
 
@@ -39,7 +39,7 @@ macro_rules! side_commands {
             }
 
             /// The request in `leader.proto`.
-            pub fn to_wire(&self) -> Result<Operation, Error> {
+            pub fn to_wire(&self) -> Result<Operation, TableStoreError> {
                 match self { $(Self::$variant(command) => json_fields::write(command).map(Operation::$operation),)* }
             }
 
@@ -53,14 +53,14 @@ macro_rules! side_commands {
         }
 
         #[allow(unused_parens, reason = "they are the unit outcome if they are empty")]
-        impl SideCommand for AnySideCommand {
+        impl NonRevisionCommand for AnySideCommand {
             type Outcome = SideOutcome;
 
-            fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+            fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {
                 match self { $(Self::$variant(command) => command.check_members(cluster),)* }
             }
 
-            fn check_size(&self) -> Result<(), Error> {
+            fn check_size(&self) -> Result<(), TableStoreError> {
                 match self { $(Self::$variant(command) => command.check_size(),)* }
             }
 
@@ -68,7 +68,7 @@ macro_rules! side_commands {
                 match self { $(Self::$variant(command) => command.reads_records(),)* }
             }
 
-            fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<SideOutcome, Error> {
+            fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<SideOutcome, TableStoreError> {
                 match self {
                     $(Self::$variant(command) => {
                         let ($($value)?) = command.apply(tx)?;
@@ -94,11 +94,11 @@ macro_rules! side_commands {
 side_commands! {
     Money(ledger::Change), "money", Ledger, Money(outcome);
     Tokens(access::tokens::TokenChange), "tokens", Tokens, Tokens(outcome);
-    Fraud(fraud::Change), "fraud", Fraud, Fraud(outcome);
+    Fraud(fraud::StoreChange), "fraud", Fraud, Fraud(outcome);
     Logins(access::logins::LoginChange), "logins", Logins, Logins(outcome);
     Mail(mail_queue::Change), "mail", Mail, Mail(outcome);
     Voicemail(mailboxes::Change), "voicemail", Voicemail, Nothing;
     Messaging(messaging::Change), "messaging", Messaging, Messaging(outcome);
     Receipts(access::receipts::ReceiptChange), "receipts", Receipts, Nothing;
-    Availability(availability::Change), "availability", Availability, Nothing;
+    Availability(availability::SpanLogChange), "availability", Availability, Nothing;
 }

@@ -1,12 +1,12 @@
 //! The fields of `leader.proto` that hold JSON.
 
-use crate::Error;
+use crate::TableStoreError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Encodes a field.
-pub fn write(value: &impl Serialize) -> Result<String, Error> {
-    serde_json::to_string(value).map_err(|error| Error::Fault(format!("failed to encode a message: {error}")))
+pub fn write(value: &impl Serialize) -> Result<String, TableStoreError> {
+    serde_json::to_string(value).map_err(|error| TableStoreError::Fault(format!("failed to encode a message: {error}")))
 }
 
 /// Decodes a field.
@@ -16,7 +16,7 @@ pub fn read<T: DeserializeOwned>(json: &str) -> Result<T, String> {
 }
 
 /// Encodes a repeated field.
-pub fn write_all(values: &[impl Serialize]) -> Result<Vec<String>, Error> {
+pub fn write_all(values: &[impl Serialize]) -> Result<Vec<String>, TableStoreError> {
     values.iter().map(write).collect()
 }
 

@@ -2,15 +2,15 @@
 
 use crate::commands::entries::stored_entries;
 use crate::size::portions;
-use crate::{Error, SideHandle};
+use crate::{SideHandle, TableStoreError};
 use ledger::credit::Money;
-use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, RecoveryStep};
+use ledger::{BillingRecord, Change, DayCharge, FeeAndBundleBackup, Payment, RecoveryStep};
 use schema::{Billing, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most bytes of payments that one ledger change restores from a backup.
-const RESTORE_BATCH_BYTES: usize = 1 << 20;
+const PAYMENT_RESTORE_BATCH_BYTES: usize = 1 << 20;
 
 /// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct LedgerBackup {
     pub payments: Vec<Payment>,
     /// The fees, bundle usage and ledger entries of each account that has any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub plans: Vec<PlanBackup>,
+    pub plans: Vec<FeeAndBundleBackup>,
     /// All invoices, credit notes and re-ratings, each account's in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub billing: Vec<BillingRecord>,
@@ -87,17 +87,18 @@ impl LedgerBackup {
     /// cluster.
     #[must_use]
     pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
-        let payments = portions(self.payments_from(cluster, at, opening), RESTORE_BATCH_BYTES);
-        let plans = portions(self.plans.clone(), RESTORE_BATCH_BYTES).into_iter();
+        let payments = portions(self.payments_from(cluster, at, opening), PAYMENT_RESTORE_BATCH_BYTES);
+        let plans = portions(self.plans.clone(), PAYMENT_RESTORE_BATCH_BYTES).into_iter();
         let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
-        let billing = portions(self.billing.clone(), RESTORE_BATCH_BYTES).into_iter().map(Change::RestoreBilling);
+        let billing =
+            portions(self.billing.clone(), PAYMENT_RESTORE_BATCH_BYTES).into_iter().map(Change::RestoreBilling);
         plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
     }
 
     /// The steps that restore `recent` from the backup of `cluster`.
     #[must_use]
     pub fn days_from(&self, cluster: &str) -> Vec<RecoveryStep> {
-        let parts = (0..).zip(portions(self.recent.clone(), RESTORE_BATCH_BYTES));
+        let parts = (0..).zip(portions(self.recent.clone(), PAYMENT_RESTORE_BATCH_BYTES));
         parts.map(|(part, charges)| RecoveryStep::Days { cluster: cluster.to_owned(), part, charges }).collect()
     }
 
@@ -128,7 +129,7 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::payments`].
-    pub async fn statement(&self) -> Result<LedgerBackup, Error> {
+    pub async fn statement(&self) -> Result<LedgerBackup, TableStoreError> {
         let billing = self.billing_records(None).await?;
         let payments = self.payments(None, LedgerBackup::MAX_PAYMENTS).await?;
         let entries = self.read(|records| stored_entries(records, None, |_| true, LedgerBackup::MAX_ENTRIES)).await?;

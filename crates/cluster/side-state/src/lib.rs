@@ -25,7 +25,7 @@ pub use transaction::{RecordVisitor, SideEffects, SideTransaction, StoredRecords
 
 use parking_lot::RwLock;
 use placement::Cluster;
-use schema::revision::Error;
+use schema::revision::TableStoreError;
 use tokio::sync::{broadcast, watch};
 
 /// One node's copy of the state. A committed change counts as soon as it is applied, even before it is on this disk.
@@ -34,26 +34,26 @@ pub struct SideState {
     ledger: RwLock<ledger::Ledger>,
     tokens: RwLock<access::tokens::Tokens>,
     logins: RwLock<access::logins::LoginStore>,
-    receipts: RwLock<access::receipts::Receipts>,
-    fraud: RwLock<fraud::Store>,
+    receipts: RwLock<access::receipts::IdempotencyReceipts>,
+    fraud: RwLock<fraud::IncidentAndHistoryStore>,
     mail: RwLock<mail_queue::Queue>,
-    voicemail: RwLock<mailboxes::Index>,
+    voicemail: RwLock<mailboxes::VoicemailIndex>,
     messaging: RwLock<messaging::Store>,
-    availability: RwLock<availability::Log>,
+    availability: RwLock<availability::SpanLog>,
     ledger_changes: watch::Sender<u64>,
-    notices: broadcast::Sender<messaging::Notice>,
+    notices: broadcast::Sender<messaging::PhoneUpdateNotice>,
 }
 
 /// A change with a log entry of its own. It is applied again if its reply is lost, so a repetition must be harmless.
-pub trait SideCommand {
+pub trait NonRevisionCommand {
     /// What the requester gets back.
     type Outcome;
 
-    /// Fails with [`Error::Older`] while a member runs a release that would ignore the change.
-    fn check_members(&self, cluster: &Cluster) -> Result<(), Error>;
+    /// Fails with [`TableStoreError::Older`] while a member runs a release that would ignore the change.
+    fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError>;
 
     /// Fails if the change is too large for a log entry.
-    fn check_size(&self) -> Result<(), Error> {
+    fn check_size(&self) -> Result<(), TableStoreError> {
         Ok(())
     }
 
@@ -63,18 +63,18 @@ pub trait SideCommand {
     }
 
     /// Applies the change, identically on every node. An error is a failure of the store, not a refusal.
-    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, Error>;
+    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, TableStoreError>;
 }
 
-/// Fails with [`Error::Older`], which begins with `what`, while a member speaks a protocol before this one.
-pub fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {
+/// Fails with [`TableStoreError::Older`], which begins with `what`, while a member speaks a protocol before this one.
+pub fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), TableStoreError> {
     let older = cluster.members().values().filter(|member| member.protocol < protocol);
     let older: Vec<&str> = older.map(|member| &*member.name).collect();
     if older.is_empty() {
         return Ok(());
     }
     let names = older.join(", ");
-    Err(Error::Older(format!(
+    Err(TableStoreError::Older(format!(
         "{what} while some nodes run an older release: {names}; upgrade them, or remove those that are permanently lost"
     )))
 }

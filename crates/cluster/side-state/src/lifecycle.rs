@@ -1,7 +1,7 @@
 //! How the state is loaded, and how it follows the tables and the members.
 
 use crate::commands::{availability, fraud, logins, mail, messaging, money, receipts, tokens, voicemail};
-use crate::{Error, SideState, SideTransaction, StoredRecords};
+use crate::{SideState, SideTransaction, StoredRecords, TableStoreError};
 use memchr::memmem;
 use primitives::clock::Wall;
 use routing::View;
@@ -9,11 +9,11 @@ use schema::Tables;
 use tokio::sync::{broadcast, watch};
 
 /// How many notices a reader may be behind before it has to check all users.
-const NOTICE_CAPACITY: usize = 1_024;
+const MESSAGING_NOTICE_CAPACITY: usize = 1_024;
 
 impl SideState {
     /// Reads the state of a store whose tables are at `revision`. Fails if a record is unreadable.
-    pub fn load(records: &dyn StoredRecords, revision: u64) -> Result<Self, Error> {
+    pub fn load(records: &dyn StoredRecords, revision: u64) -> Result<Self, TableStoreError> {
         Ok(Self {
             ledger: money::load(records)?.into(),
             voicemail: voicemail::load(records, revision)?.into(),
@@ -25,12 +25,12 @@ impl SideState {
             messaging: messaging::load(records)?.into(),
             availability: availability::load(records)?.into(),
             ledger_changes: watch::Sender::new(0),
-            notices: broadcast::Sender::new(NOTICE_CAPACITY),
+            notices: broadcast::Sender::new(MESSAGING_NOTICE_CAPACITY),
         })
     }
 
     /// Reads the state again after the store was reopened or replaced.
-    pub fn reload(&self, records: &dyn StoredRecords, revision: u64) -> Result<(), Error> {
+    pub fn reload(&self, records: &dyn StoredRecords, revision: u64) -> Result<(), TableStoreError> {
         let new = Self::load(records, revision)?;
         *self.tokens.write() = new.tokens.into_inner();
         *self.logins.write() = new.logins.into_inner();
@@ -64,8 +64,9 @@ impl SideState {
         *view.blocks() == self.fraud.read().blocks()
     }
 
-    /// Fails with [`Error::Membership`] if a joining node's release would ignore credentials or blocks that exist.
-    pub fn check_joining(&self, node: &placement::Member) -> Result<(), Error> {
+    /// Fails with [`TableStoreError::Membership`] if a joining node's release would ignore credentials or blocks that
+    /// exist.
+    pub fn check_joining(&self, node: &placement::Member) -> Result<(), TableStoreError> {
         tokens::check_joining(&self.tokens.read(), node)?;
         logins::check_joining(&self.logins.read(), node)?;
         fraud::check_joining(&self.fraud.read().blocks(), node)
@@ -86,7 +87,7 @@ impl SideTransaction<'_> {
         revision: u64,
         at: Wall,
         deleted_by: Option<&str>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), TableStoreError> {
         self.effects.wakes_readers = true;
         self.follow_mailbox_owners(before, revision, at)?;
         let Some(by) = deleted_by else { return Ok(()) };
@@ -95,7 +96,7 @@ impl SideTransaction<'_> {
     }
 
     /// Follows the last revision of a log entry.
-    pub fn after_last_revision(&mut self) -> Result<(), Error> {
+    pub fn after_last_revision(&mut self) -> Result<(), TableStoreError> {
         self.prune_messaging()
     }
 }

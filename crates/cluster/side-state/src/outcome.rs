@@ -1,6 +1,6 @@
 //! The results of side commands, and their form in `leader.proto`.
 
-use crate::{Error, json_fields};
+use crate::{TableStoreError, json_fields};
 use proto::Empty;
 use proto::leader_reply::Outcome as Wire;
 use proto::ledger_outcome::Result as LedgerResult;
@@ -14,18 +14,18 @@ const NO_OUTCOME: &str = "its outcome is unknown to this release";
 pub enum SideOutcome {
     Nothing,
     Money(ledger::ChangeOutcome),
-    Tokens(access::tokens::TokenOutcome),
+    Tokens(access::tokens::TokenChangeOutcome),
     Fraud(fraud::ChangeOutcome),
-    Logins(access::logins::LoginOutcome),
-    Mail(mail_queue::Outcome),
-    Messaging(messaging::Outcome),
+    Logins(access::logins::LoginChangeOutcome),
+    Mail(mail_queue::ChangeOutcome),
+    Messaging(messaging::ChangeOutcome),
 }
 
 proto::enumerations! {
-    access::tokens::TokenOutcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
-    access::logins::LoginOutcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
+    access::tokens::TokenChangeOutcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
+    access::logins::LoginChangeOutcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
     fraud::ChangeOutcome => FraudOutcome { Done, NotFound, Closed, Full }
-    messaging::Outcome => MessagingOutcome { Done, NotFound, TooLarge, Full, Unpriced, OverLimit, NoCredit }
+    messaging::ChangeOutcome => MessagingOutcome { Done, NotFound, TooLarge, Full, Unpriced, OverLimit, NoCredit }
 }
 
 impl SideOutcome {
@@ -38,14 +38,14 @@ impl SideOutcome {
             Wire::Fraud(number) => Self::Fraud(Enumeration::from_number(number)?),
             Wire::Messaging(number) => Self::Messaging(Enumeration::from_number(number)?),
             Wire::Logins(number) => Self::Logins(Enumeration::from_number(number)?),
-            Wire::Mail(outcome) if outcome.is_full => Self::Mail(mail_queue::Outcome::Full),
-            Wire::Mail(outcome) => Self::Mail(mail_queue::Outcome::Done(outcome.ids)),
+            Wire::Mail(outcome) if outcome.is_full => Self::Mail(mail_queue::ChangeOutcome::Full),
+            Wire::Mail(outcome) => Self::Mail(mail_queue::ChangeOutcome::Done(outcome.ids)),
             _ => return Err(NO_OUTCOME.into()),
         })
     }
 
     /// The leader's reply.
-    pub fn into_wire(self) -> Result<Wire, Error> {
+    pub fn into_wire(self) -> Result<Wire, TableStoreError> {
         Ok(match self {
             Self::Nothing => Wire::Done(Empty {}),
             Self::Money(outcome) => Wire::Ledger(proto::LedgerOutcome { result: Some(write_ledger(outcome)?) }),
@@ -53,13 +53,15 @@ impl SideOutcome {
             Self::Fraud(outcome) => Wire::Fraud(outcome.number()),
             Self::Messaging(outcome) => Wire::Messaging(outcome.number()),
             Self::Logins(outcome) => Wire::Logins(outcome.number()),
-            Self::Mail(mail_queue::Outcome::Done(ids)) => Wire::Mail(proto::MailOutcome { ids, is_full: false }),
-            Self::Mail(mail_queue::Outcome::Full) => Wire::Mail(proto::MailOutcome { ids: Vec::new(), is_full: true }),
+            Self::Mail(mail_queue::ChangeOutcome::Done(ids)) => Wire::Mail(proto::MailOutcome { ids, is_full: false }),
+            Self::Mail(mail_queue::ChangeOutcome::Full) => {
+                Wire::Mail(proto::MailOutcome { ids: Vec::new(), is_full: true })
+            }
         })
     }
 }
 
-fn write_ledger(outcome: ledger::ChangeOutcome) -> Result<LedgerResult, Error> {
+fn write_ledger(outcome: ledger::ChangeOutcome) -> Result<LedgerResult, TableStoreError> {
     Ok(match outcome {
         ledger::ChangeOutcome::Done => LedgerResult::Done(Empty {}),
         ledger::ChangeOutcome::Known(payment) => LedgerResult::Duplicate(json_fields::write(&payment)?),

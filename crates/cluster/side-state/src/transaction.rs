@@ -1,26 +1,26 @@
 //! What a log entry reads and writes. Values are JSON, and all keys begin with `$`.
 
-use crate::{Error, SideState};
+use crate::{SideState, TableStoreError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const HISTORY_HASH_KEY: &[u8] = b"$m";
+const LEDGER_HISTORY_HASH_KEY: &[u8] = b"$m";
 
 /// Takes a key and its value, and returns whether to continue.
-pub type RecordVisitor<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
+pub type RecordVisitor<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, TableStoreError>;
 
 /// The records on this node's disk.
 pub trait StoredRecords {
     /// A key's value.
-    fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error>;
+    fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TableStoreError>;
     /// Visits the keys from `first` on, in order.
-    fn scan_from(&self, first: &[u8], visitor: RecordVisitor<'_>) -> Result<(), Error>;
+    fn scan_from(&self, first: &[u8], visitor: RecordVisitor<'_>) -> Result<(), TableStoreError>;
     /// The error for unreadable data.
-    fn damaged(&self, what: String) -> Error;
+    fn damaged(&self, what: String) -> TableStoreError;
 }
 
 impl dyn StoredRecords + '_ {
-    pub(crate) fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, Error> {
+    pub(crate) fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, TableStoreError> {
         self.value(key)?.map(|value| self.decode(key, &value)).transpose()
     }
 
@@ -30,7 +30,7 @@ impl dyn StoredRecords + '_ {
         prefix: &[u8],
         first: &[u8],
         mut take: impl FnMut(&[u8], T),
-    ) -> Result<(), Error> {
+    ) -> Result<(), TableStoreError> {
         self.scan_from(first, &mut |key, value| {
             let Some(rest) = key.strip_prefix(prefix) else { return Ok(false) };
             take(rest, self.decode(key, value)?);
@@ -39,13 +39,13 @@ impl dyn StoredRecords + '_ {
     }
 
     /// The values under a key prefix, each with the rest of its key.
-    pub(crate) fn read_all<T: DeserializeOwned>(&self, prefix: &[u8]) -> Result<Vec<(String, T)>, Error> {
+    pub(crate) fn read_all<T: DeserializeOwned>(&self, prefix: &[u8]) -> Result<Vec<(String, T)>, TableStoreError> {
         let mut values = Vec::new();
         self.visit(prefix, prefix, |rest, value| values.push((String::from_utf8_lossy(rest).into_owned(), value)))?;
         Ok(values)
     }
 
-    fn decode<T: DeserializeOwned>(&self, key: &[u8], value: &[u8]) -> Result<T, Error> {
+    fn decode<T: DeserializeOwned>(&self, key: &[u8], value: &[u8]) -> Result<T, TableStoreError> {
         serde_json::from_slice(value)
             .map_err(|error| self.damaged(format!("the value of {}: {error}", key.escape_ascii())))
     }
@@ -82,27 +82,27 @@ pub struct SideEffects {
 
 impl SideTransaction<'_> {
     /// Writes or deletes a record.
-    pub(crate) fn set(&mut self, key: Vec<u8>, value: Option<impl Serialize>) -> Result<(), Error> {
+    pub(crate) fn set(&mut self, key: Vec<u8>, value: Option<impl Serialize>) -> Result<(), TableStoreError> {
         self.effects.writes.push((key, value.as_ref().map(encode).transpose()?));
         Ok(())
     }
 
     /// Mixes this entry into the [`history_hash`]. All releases must do so equally often.
-    pub(crate) fn advance_history_hash(&mut self) -> Result<(), Error> {
+    pub(crate) fn advance_history_hash(&mut self) -> Result<(), TableStoreError> {
         *self.history_hash = primitives::splitmix::mix(*self.history_hash ^ self.entry);
-        self.set(HISTORY_HASH_KEY.to_vec(), Some(*self.history_hash))
+        self.set(LEDGER_HISTORY_HASH_KEY.to_vec(), Some(*self.history_hash))
     }
 }
 
 /// The stored hash of the entries that changed the state, with which members detect divergence.
-pub fn history_hash(records: &dyn StoredRecords) -> Result<u64, Error> {
-    Ok(records.read(HISTORY_HASH_KEY)?.unwrap_or(0))
+pub fn history_hash(records: &dyn StoredRecords) -> Result<u64, TableStoreError> {
+    Ok(records.read(LEDGER_HISTORY_HASH_KEY)?.unwrap_or(0))
 }
 
 pub(crate) fn record_key(prefix: &[u8], name: impl std::fmt::Display) -> Vec<u8> {
     [prefix, name.to_string().as_bytes()].concat()
 }
 
-pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
+pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, TableStoreError> {
     crate::json_fields::write(value).map(String::into_bytes)
 }

@@ -1,7 +1,7 @@
 //! The console's logins, their sessions and the audit log: the state that every node replicates, and its changes.
 //!
-//! The node that receives a request verifies passwords and codes, and proposes the result as a [`LoginChange`]. A change
-//! names the version of the credentials that were verified, so it fails if they have been replaced meanwhile.
+//! The node that receives a request verifies passwords and codes, and proposes the result as a [`LoginChange`]. A
+//! change names the version of the credentials that were verified, so it fails if they have been replaced meanwhile.
 
 #[cfg(test)]
 mod tests;
@@ -14,13 +14,13 @@ use std::fmt;
 /// The most logins of a cluster.
 pub const MAX_LOGINS: usize = 20_000;
 /// The most sessions of one login. A further one ends the oldest.
-pub const MAX_SESSIONS: usize = 20;
+pub const MAX_SESSIONS_PER_LOGIN: usize = 20;
 /// The most entries of the audit log. A further one drops the oldest.
 pub const MAX_AUDIT_ENTRIES: usize = 20_000;
 /// The least time between two recovery codes of a login, since anybody can ask for one.
-const RECOVERY_INTERVAL_MS: u64 = 15 * 60_000;
+const MIN_RECOVERY_CODE_INTERVAL_MS: u64 = 15 * 60_000;
 /// How many recent entries of the audit log are searched to recognise a repeated change.
-const DEDUP_WINDOW_ENTRIES: usize = 1000;
+const AUDIT_DEDUP_WINDOW_ENTRIES: usize = 1000;
 
 /// One user of the console or the portal.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -57,14 +57,14 @@ impl Login {
     /// can redirect the cluster's mail.
     #[must_use]
     pub fn may_recover_with(&self, code: &ExpiringSecret) -> bool {
-        let is_due = |last: &ExpiringSecret| last.expires.0.abs_diff(code.expires.0) >= RECOVERY_INTERVAL_MS;
+        let is_due = |last: &ExpiringSecret| last.expires.0.abs_diff(code.expires.0) >= MIN_RECOVERY_CODE_INTERVAL_MS;
         self.account.is_some() && self.password.is_some() && self.recovery.as_ref().is_none_or(is_due)
     }
 
     fn start_session(&mut self, session: ExpiringSecret, now: Wall) {
         self.sessions.retain(|session| now < session.expires);
         self.sessions.push(session);
-        self.sessions.drain(..self.sessions.len().saturating_sub(MAX_SESSIONS));
+        self.sessions.drain(..self.sessions.len().saturating_sub(MAX_SESSIONS_PER_LOGIN));
         self.last_login = Some(now);
     }
 }
@@ -183,7 +183,7 @@ pub enum LoginOperation {
 
 /// The result of a [`LoginChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum LoginOutcome {
+pub enum LoginChangeOutcome {
     /// The change is in effect.
     Done,
     /// A login has this name.
@@ -200,7 +200,7 @@ pub enum LoginOutcome {
 
 /// A record that has to be stored again, or deleted if it no longer exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum RecordKey {
+pub enum LoginStoreKey {
     /// The login of this name.
     Login(String),
     /// The entry of the audit log with this sequence number.
@@ -226,28 +226,28 @@ impl LoginStore {
         &mut self,
         change: &LoginChange,
         has_account: impl Fn(&str) -> bool,
-    ) -> (LoginOutcome, Vec<RecordKey>) {
-        if self.audit.values().rev().take(DEDUP_WINDOW_ENTRIES).any(|(id, _)| *id == change.id) {
-            return (LoginOutcome::Done, Vec::new());
+    ) -> (LoginChangeOutcome, Vec<LoginStoreKey>) {
+        if self.audit.values().rev().take(AUDIT_DEDUP_WINDOW_ENTRIES).any(|(id, _)| *id == change.id) {
+            return (LoginChangeOutcome::Done, Vec::new());
         }
         let mut keys = Vec::new();
         if let Some((name, operation)) = &change.login {
             if let Err(outcome) = self.operate(change, name, operation.clone(), &has_account) {
                 return (outcome, keys);
             }
-            keys.push(RecordKey::Login(name.clone()));
+            keys.push(LoginStoreKey::Login(name.clone()));
         }
         if let Some(policy) = &change.policy {
             self.policy = policy.clone();
-            keys.push(RecordKey::Policy);
+            keys.push(LoginStoreKey::Policy);
         }
         let number = self.audit.last_key_value().map_or(0, |(last, _)| last + 1);
         self.audit.insert(number, (change.id, change.entry.clone()));
-        keys.push(RecordKey::Entry(number));
+        keys.push(LoginStoreKey::Entry(number));
         if self.audit.len() > MAX_AUDIT_ENTRIES {
-            keys.extend(self.audit.pop_first().map(|(number, _)| RecordKey::Entry(number)));
+            keys.extend(self.audit.pop_first().map(|(number, _)| LoginStoreKey::Entry(number)));
         }
-        (LoginOutcome::Done, keys)
+        (LoginChangeOutcome::Done, keys)
     }
 
     /// The login that an operation starts from; `None` if the operation is already in effect.
@@ -256,11 +256,11 @@ impl LoginStore {
         name: &str,
         operation: &LoginOperation,
         has_account: &dyn Fn(&str) -> bool,
-    ) -> Result<Option<Login>, LoginOutcome> {
+    ) -> Result<Option<Login>, LoginChangeOutcome> {
         if let LoginOperation::Create { account, .. } | LoginOperation::SetRole { account, .. } = operation
             && account.as_deref().is_some_and(|account| !has_account(account))
         {
-            return Err(LoginOutcome::NoAccount);
+            return Err(LoginChangeOutcome::NoAccount);
         }
         let adds = matches!(
             operation,
@@ -269,23 +269,23 @@ impl LoginStore {
         match (self.logins.get(name), operation) {
             (Some(known), LoginOperation::Restore(login)) if known.version == login.version => Ok(None),
             (Some(known), LoginOperation::Restore(_)) if known.password.is_some() || known.subject.is_some() => {
-                Err(LoginOutcome::NameTaken)
+                Err(LoginChangeOutcome::NameTaken)
             }
             (_, LoginOperation::Restore(login)) if login.account.as_deref().is_some_and(|it| !has_account(it)) => {
-                Err(LoginOutcome::NoAccount)
+                Err(LoginChangeOutcome::NoAccount)
             }
-            (Some(_), LoginOperation::Create { .. }) => Err(LoginOutcome::NameTaken),
+            (Some(_), LoginOperation::Create { .. }) => Err(LoginChangeOutcome::NameTaken),
             // Users can often choose their name at the provider, so an equal name proves nothing.
             (Some(known), LoginOperation::SingleSignOn { subject, .. }) if known.subject.as_ref() != Some(subject) => {
-                Err(LoginOutcome::NameTaken)
+                Err(LoginChangeOutcome::NameTaken)
             }
             // A password would keep working after the provider has removed the user.
             (Some(known), LoginOperation::Reset { .. } | LoginOperation::SetRole { .. }) if known.subject.is_some() => {
-                Err(LoginOutcome::Stale)
+                Err(LoginChangeOutcome::Stale)
             }
             (Some(known), _) => Ok(Some(known.clone())),
-            (None, _) if !adds => Err(LoginOutcome::NoLogin),
-            (None, _) if self.logins.len() >= MAX_LOGINS => Err(LoginOutcome::Full),
+            (None, _) if !adds => Err(LoginChangeOutcome::NoLogin),
+            (None, _) if self.logins.len() >= MAX_LOGINS => Err(LoginChangeOutcome::Full),
             (None, _) => Ok(Some(Login { name: name.to_owned(), ..Login::default() })),
         }
     }
@@ -296,14 +296,14 @@ impl LoginStore {
         name: &str,
         operation: LoginOperation,
         has_account: &dyn Fn(&str) -> bool,
-    ) -> Result<(), LoginOutcome> {
+    ) -> Result<(), LoginChangeOutcome> {
         let Some(mut login) = self.target(name, &operation, has_account)? else { return Ok(()) };
         if let LoginOperation::SetPassword { version, .. }
         | LoginOperation::SetTotp { version, .. }
         | LoginOperation::StartSession { version, .. } = &operation
             && *version != login.version
         {
-            return Err(LoginOutcome::Stale);
+            return Err(LoginChangeOutcome::Stale);
         }
         let (version, now) = (change.id, change.entry.at);
         match operation {
@@ -329,7 +329,7 @@ impl LoginStore {
             }
             LoginOperation::StartSession { step, session, .. } => {
                 if let Some(totp) = &mut login.totp {
-                    totp.last_step = step.filter(|step| *step > totp.last_step).ok_or(LoginOutcome::Stale)?;
+                    totp.last_step = step.filter(|step| *step > totp.last_step).ok_or(LoginChangeOutcome::Stale)?;
                 }
                 login.start_session(session, now);
             }
@@ -342,7 +342,7 @@ impl LoginStore {
             LoginOperation::OfferRecovery { recovery } if login.may_recover_with(&recovery) => {
                 login.recovery = Some(recovery)
             }
-            LoginOperation::OfferRecovery { .. } => return Err(LoginOutcome::Stale),
+            LoginOperation::OfferRecovery { .. } => return Err(LoginChangeOutcome::Stale),
         }
         // New credentials use up the code.
         if login.version == version {
@@ -354,8 +354,8 @@ impl LoginStore {
 
     /// Deletes the logins of deleted accounts. An account that is later created under the same name may belong to
     /// another customer.
-    pub fn delete_orphans(&mut self, has_account: impl Fn(&str) -> bool) -> Vec<RecordKey> {
+    pub fn delete_orphans(&mut self, has_account: impl Fn(&str) -> bool) -> Vec<LoginStoreKey> {
         let is_orphan = |_: &String, login: &mut Login| login.account.as_deref().is_some_and(|name| !has_account(name));
-        self.logins.extract_if(.., is_orphan).map(|(name, _)| RecordKey::Login(name)).collect()
+        self.logins.extract_if(.., is_orphan).map(|(name, _)| LoginStoreKey::Login(name)).collect()
     }
 }

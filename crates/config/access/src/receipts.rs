@@ -9,8 +9,9 @@ use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The bytes of receipts that are kept for the provider's tokens, and again for all accounts.
-const POOL_BYTES: usize = 16 << 20;
-/// The bytes that a receipt counts as, apart from its response. All nodes must agree on this and on [`POOL_BYTES`].
+const RECEIPT_POOL_BYTES: usize = 16 << 20;
+/// The bytes that a receipt counts as, apart from its response. All nodes must agree on this and on
+/// [`RECEIPT_POOL_BYTES`].
 const RECEIPT_OVERHEAD_BYTES: usize = 512;
 
 /// Whose space a receipt takes.
@@ -24,7 +25,7 @@ pub enum ReceiptOwner {
 
 /// The record of one idempotency key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct IdempotencyReceipt {
     /// The hash of the key and its client.
     pub key: String,
     /// Whose space it takes.
@@ -32,12 +33,12 @@ pub struct Receipt {
     /// A random number that tells the attempts with this key apart.
     pub attempt: u64,
     /// What became of that attempt.
-    pub progress: RequestProgress,
+    pub progress: IdempotentRequestState,
 }
 
 /// What became of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum RequestProgress {
+pub enum IdempotentRequestState {
     /// A node is executing it. If this time passes, the node has failed.
     RunningUntil(Wall),
     /// It failed, but may have taken effect.
@@ -49,7 +50,7 @@ pub enum RequestProgress {
 /// A successful request and its response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoredResponse {
-    /// The request's [`Fingerprint`].
+    /// The request's [`RequestFingerprint`].
     pub request: String,
     /// The HTTP status.
     pub status: u16,
@@ -61,9 +62,9 @@ pub struct StoredResponse {
 
 /// The hash of a request, computed while it arrives.
 #[derive(Clone, Default)]
-pub struct Fingerprint(Sha256);
+pub struct RequestFingerprint(Sha256);
 
-impl Fingerprint {
+impl RequestFingerprint {
     /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
@@ -80,10 +81,10 @@ impl Fingerprint {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ReceiptChange {
     /// Claims a free key, or records the end of an attempt. The first success is final.
-    Put(Receipt),
+    Put(IdempotencyReceipt),
     /// Frees a key whose attempt had no effect.
     Release {
-        /// As in [`Receipt`].
+        /// As in [`IdempotencyReceipt`].
         key: String,
         /// The attempt that has claimed the key.
         attempt: u64,
@@ -92,14 +93,14 @@ pub enum ReceiptChange {
 
 /// All receipts, numbered in the order of their last change.
 #[derive(Debug, Default)]
-pub struct Receipts {
-    by_number: BTreeMap<u64, Receipt>,
+pub struct IdempotencyReceipts {
+    by_number: BTreeMap<u64, IdempotencyReceipt>,
     by_key: BTreeMap<String, u64>,
     /// The provider's pool, and that of the accounts.
     pools: [ReceiptPool; 2],
 }
 
-/// The use of [`POOL_BYTES`]. Beyond that, the owner that uses the most loses its oldest receipt.
+/// The use of [`RECEIPT_POOL_BYTES`]. Beyond that, the owner that uses the most loses its oldest receipt.
 #[derive(Debug, Default)]
 struct ReceiptPool {
     bytes: usize,
@@ -109,20 +110,20 @@ struct ReceiptPool {
 
 impl ReceiptPool {
     fn excess(&self) -> Option<u64> {
-        if self.bytes <= POOL_BYTES {
+        if self.bytes <= RECEIPT_POOL_BYTES {
             return None;
         }
         self.owners.values().max_by_key(|(bytes, _)| *bytes)?.1.first().copied()
     }
 }
 
-impl Receipt {
+impl IdempotencyReceipt {
     fn pool(&self) -> usize {
         usize::from(matches!(self.owner, ReceiptOwner::Account(_)))
     }
 
     fn bytes(&self) -> usize {
-        let RequestProgress::Done(StoredResponse { headers, body, .. }) = &self.progress else {
+        let IdempotentRequestState::Done(StoredResponse { headers, body, .. }) = &self.progress else {
             return RECEIPT_OVERHEAD_BYTES;
         };
         let headers: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -131,33 +132,33 @@ impl Receipt {
 
     fn yields_to(&self, change: &ReceiptChange) -> bool {
         match change {
-            _ if matches!(self.progress, RequestProgress::Done(_)) => false,
+            _ if matches!(self.progress, IdempotentRequestState::Done(_)) => false,
             ReceiptChange::Release { attempt, .. } => *attempt == self.attempt,
             ReceiptChange::Put(new) => match new.progress {
-                RequestProgress::RunningUntil(_) => false,
-                RequestProgress::Unknown => new.attempt == self.attempt,
-                RequestProgress::Done(_) => true,
+                IdempotentRequestState::RunningUntil(_) => false,
+                IdempotentRequestState::Unknown => new.attempt == self.attempt,
+                IdempotentRequestState::Done(_) => true,
             },
         }
     }
 }
 
-impl Receipts {
-    /// The receipt with this [`Receipt::key`].
+impl IdempotencyReceipts {
+    /// The receipt with this [`IdempotencyReceipt::key`].
     #[must_use]
-    pub fn find(&self, key: &str) -> Option<&Receipt> {
+    pub fn find(&self, key: &str) -> Option<&IdempotencyReceipt> {
         self.get(*self.by_key.get(key)?)
     }
 
     /// The receipt with this number.
     #[must_use]
-    pub fn get(&self, number: u64) -> Option<&Receipt> {
+    pub fn get(&self, number: u64) -> Option<&IdempotencyReceipt> {
         self.by_number.get(&number)
     }
 
     /// Applies a change, and returns the numbers of the receipts that were added or removed.
     pub fn apply(&mut self, change: &ReceiptChange) -> Vec<u64> {
-        let (ReceiptChange::Put(Receipt { key, .. }) | ReceiptChange::Release { key, .. }) = change;
+        let (ReceiptChange::Put(IdempotencyReceipt { key, .. }) | ReceiptChange::Release { key, .. }) = change;
         let mut changed = Vec::new();
         if let Some(&number) = self.by_key.get(key) {
             if !self.by_number[&number].yields_to(change) {
@@ -179,7 +180,7 @@ impl Receipts {
     }
 
     /// Adds a stored receipt. Its number and key must be new.
-    pub fn insert(&mut self, number: u64, receipt: Receipt) {
+    pub fn insert(&mut self, number: u64, receipt: IdempotencyReceipt) {
         let pool = &mut self.pools[receipt.pool()];
         pool.bytes += receipt.bytes();
         let (bytes, numbers) = pool.owners.entry(receipt.owner.clone()).or_default();
@@ -207,26 +208,32 @@ impl Receipts {
 mod tests {
     use super::*;
 
-    fn done(bytes: usize) -> RequestProgress {
-        RequestProgress::Done(StoredResponse { body: Some("x".repeat(bytes)), ..StoredResponse::default() })
+    fn done(bytes: usize) -> IdempotentRequestState {
+        IdempotentRequestState::Done(StoredResponse { body: Some("x".repeat(bytes)), ..StoredResponse::default() })
     }
 
     #[test]
     fn one_attempt_holds_a_key_and_the_first_success_is_final() {
         let put = |attempt, progress| {
-            ReceiptChange::Put(Receipt { key: "k".into(), owner: ReceiptOwner::Token("t".into()), attempt, progress })
+            ReceiptChange::Put(IdempotencyReceipt {
+                key: "k".into(),
+                owner: ReceiptOwner::Token("t".into()),
+                attempt,
+                progress,
+            })
         };
         let release = |attempt| ReceiptChange::Release { key: "k".into(), attempt };
-        let (mut receipts, running) = (Receipts::default(), || RequestProgress::RunningUntil(Wall(9)));
+        let (mut receipts, running) =
+            (IdempotencyReceipts::default(), || IdempotentRequestState::RunningUntil(Wall(9)));
         for (change, expected) in [
             (put(1, running()), Some((1, running()))),
             (put(2, running()), Some((1, running()))),
-            (put(2, RequestProgress::Unknown), Some((1, running()))),
+            (put(2, IdempotentRequestState::Unknown), Some((1, running()))),
             (release(2), Some((1, running()))),
             (release(1), None),
             (put(3, running()), Some((3, running()))),
-            (put(3, RequestProgress::Unknown), Some((3, RequestProgress::Unknown))),
-            (put(3, running()), Some((3, RequestProgress::Unknown))),
+            (put(3, IdempotentRequestState::Unknown), Some((3, IdempotentRequestState::Unknown))),
+            (put(3, running()), Some((3, IdempotentRequestState::Unknown))),
             (put(4, done(1)), Some((4, done(1)))),
             (put(5, done(2)), Some((4, done(1)))),
             (release(4), Some((4, done(1)))),
@@ -238,18 +245,19 @@ mod tests {
 
     #[test]
     fn busy_owner_displaces_only_its_own_oldest_receipts() {
-        let (mut receipts, mut stored) = (Receipts::default(), BTreeSet::new());
+        let (mut receipts, mut stored) = (IdempotencyReceipts::default(), BTreeSet::new());
         let mut put = |key: &str, owner, bytes| {
-            let change = ReceiptChange::Put(Receipt { key: key.into(), owner, attempt: 0, progress: done(bytes) });
+            let change =
+                ReceiptChange::Put(IdempotencyReceipt { key: key.into(), owner, attempt: 0, progress: done(bytes) });
             for number in receipts.apply(&change) {
                 stored.remove(&number);
                 stored.extend(receipts.get(number).map(|_| number));
             }
         };
-        put("provider", ReceiptOwner::Token("billing".into()), POOL_BYTES - RECEIPT_OVERHEAD_BYTES);
+        put("provider", ReceiptOwner::Token("billing".into()), RECEIPT_POOL_BYTES - RECEIPT_OVERHEAD_BYTES);
         put("quiet", ReceiptOwner::Account("quiet".into()), 1);
         for key in ["1", "2", "3", "4", "5"] {
-            put(key, ReceiptOwner::Account("busy".into()), POOL_BYTES / 4);
+            put(key, ReceiptOwner::Account("busy".into()), RECEIPT_POOL_BYTES / 4);
         }
         assert_eq!(Vec::from_iter(receipts.by_key.keys()), ["3", "4", "5", "provider", "quiet"]);
         assert!(stored.iter().eq(receipts.by_number.keys()));

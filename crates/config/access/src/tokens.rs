@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// The start of every secret, by which secret scanners and the server recognise it.
-pub const SECRET_PREFIX: &str = "tandem_";
+pub const TOKEN_SECRET_PREFIX: &str = "tandem_";
 /// The most tokens that are kept. At the limit, revoked and expired ones are dropped.
 pub const MAX_TOKENS: usize = 20_000;
 /// The maximum length of a token's name, in bytes.
-pub const MAX_NAME_BYTES: usize = 64;
+pub const MAX_TOKEN_NAME_BYTES: usize = 64;
 
 /// Formats 256 random bits as a secret.
 #[must_use]
 pub fn secret(random: [u8; 32]) -> String {
-    format!("{SECRET_PREFIX}{}", hex(&random))
+    format!("{TOKEN_SECRET_PREFIX}{}", hex(&random))
 }
 
 /// The stored form of a secret.
@@ -30,10 +30,10 @@ pub fn hash(secret: &[u8]) -> String {
 }
 
 /// Whether a name is safe in a URL path, a log line and a spreadsheet cell: a letter or digit, followed by letters,
-/// digits and `-_.@`, [`MAX_NAME_BYTES`] in all.
+/// digits and `-_.@`, [`MAX_TOKEN_NAME_BYTES`] in all.
 #[must_use]
 pub fn is_valid_name(name: &str) -> bool {
-    name.len() <= MAX_NAME_BYTES
+    name.len() <= MAX_TOKEN_NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte))
 }
@@ -91,7 +91,7 @@ pub enum TokenChange {
 
 /// The result of a [`TokenChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum TokenOutcome {
+pub enum TokenChangeOutcome {
     /// The change is in effect.
     Done,
     /// An active token has this name.
@@ -154,36 +154,40 @@ impl Tokens {
     }
 
     /// Applies a change. Also returns the names of the tokens that were written or removed.
-    pub fn apply(&mut self, change: &TokenChange, has_account: impl Fn(&str) -> bool) -> (TokenOutcome, Vec<String>) {
+    pub fn apply(
+        &mut self,
+        change: &TokenChange,
+        has_account: impl Fn(&str) -> bool,
+    ) -> (TokenChangeOutcome, Vec<String>) {
         match change {
             TokenChange::Create(token) => self.create(token, has_account),
             TokenChange::Revoke { hash, stamp } => {
-                (TokenOutcome::Done, self.revoke(stamp, |token| token.hash == *hash))
+                (TokenChangeOutcome::Done, self.revoke(stamp, |token| token.hash == *hash))
             }
         }
     }
 
-    fn create(&mut self, token: &Token, has_account: impl Fn(&str) -> bool) -> (TokenOutcome, Vec<String>) {
+    fn create(&mut self, token: &Token, has_account: impl Fn(&str) -> bool) -> (TokenChangeOutcome, Vec<String>) {
         let now = token.created.at;
         match self.get(&token.name) {
-            Some(known) if known.hash == token.hash => return (TokenOutcome::Done, Vec::new()),
-            Some(known) if known.is_active(now) => return (TokenOutcome::NameTaken, Vec::new()),
+            Some(known) if known.hash == token.hash => return (TokenChangeOutcome::Done, Vec::new()),
+            Some(known) if known.is_active(now) => return (TokenChangeOutcome::NameTaken, Vec::new()),
             Some(_) | None => {}
         }
         if token.account.as_deref().is_some_and(|account| !has_account(account)) {
-            return (TokenOutcome::NoAccount, Vec::new());
+            return (TokenChangeOutcome::NoAccount, Vec::new());
         }
         let mut changed = Vec::new();
         if self.len() >= MAX_TOKENS {
             changed.extend(self.after(None).filter(|old| !old.is_active(now)).map(|old| old.name.clone()));
             if changed.is_empty() {
-                return (TokenOutcome::Full, changed);
+                return (TokenChangeOutcome::Full, changed);
             }
             changed.iter().for_each(|name| self.remove(name));
         }
         self.insert(token.clone());
         changed.push(token.name.clone());
-        (TokenOutcome::Done, changed)
+        (TokenChangeOutcome::Done, changed)
     }
 
     /// Revokes the tokens of deleted accounts and returns their names. An account that is later created under the same
@@ -215,7 +219,7 @@ mod tests {
         Token { name, role, account: None, hash, created: stamp(10), expires: None, revoked: None }
     }
 
-    fn create(tokens: &mut Tokens, token: Token) -> TokenOutcome {
+    fn create(tokens: &mut Tokens, token: Token) -> TokenChangeOutcome {
         tokens.apply(&TokenChange::Create(token), |account| account == "acme").0
     }
 
@@ -227,12 +231,12 @@ mod tests {
     fn repeated_changes_neither_revive_a_token_nor_revoke_its_successor() {
         let mut tokens = Tokens::default();
         let revoke = TokenChange::Revoke { hash: hash(b"first"), stamp: stamp(10) };
-        assert_eq!(create(&mut tokens, token("portal", "first")), TokenOutcome::Done);
-        assert_eq!(create(&mut tokens, token("portal", "second")), TokenOutcome::NameTaken);
+        assert_eq!(create(&mut tokens, token("portal", "first")), TokenChangeOutcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "second")), TokenChangeOutcome::NameTaken);
         tokens.apply(&revoke, |_| true);
-        assert_eq!(create(&mut tokens, token("portal", "first")), TokenOutcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "first")), TokenChangeOutcome::Done);
         assert!(!works(&tokens, "first"));
-        assert_eq!(create(&mut tokens, token("portal", "second")), TokenOutcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "second")), TokenChangeOutcome::Done);
         tokens.apply(&revoke, |_| true);
         assert!(works(&tokens, "second") && !works(&tokens, "first"));
     }
@@ -241,7 +245,7 @@ mod tests {
     fn token_of_an_account_needs_the_account_and_ends_with_it() {
         let mut tokens = Tokens::default();
         let of = |account: &str| Token { account: Some(account.into()), ..token(account, account) };
-        assert_eq!(create(&mut tokens, of("other")), TokenOutcome::NoAccount);
+        assert_eq!(create(&mut tokens, of("other")), TokenChangeOutcome::NoAccount);
         create(&mut tokens, of("acme"));
         create(&mut tokens, token("staff", "staff"));
         assert_eq!(tokens.revoke_orphans(&stamp(10), |_| false), ["acme"]);
@@ -254,8 +258,8 @@ mod tests {
         let template = token("", "");
         (1..MAX_TOKENS).for_each(|at| tokens.insert(Token { name: at.to_string(), ..template.clone() }));
         tokens.insert(Token { expires: Some(Wall(11)), ..token("brief", "brief") });
-        assert_eq!(create(&mut tokens, token("new", "new")), TokenOutcome::Full);
-        assert_eq!(create(&mut tokens, Token { created: stamp(11), ..token("new", "new") }), TokenOutcome::Done);
+        assert_eq!(create(&mut tokens, token("new", "new")), TokenChangeOutcome::Full);
+        assert_eq!(create(&mut tokens, Token { created: stamp(11), ..token("new", "new") }), TokenChangeOutcome::Done);
         assert!(tokens.get("brief").is_none() && tokens.len() == MAX_TOKENS);
     }
 

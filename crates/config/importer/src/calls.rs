@@ -4,13 +4,13 @@ mod parties;
 
 pub use parties::CallParties;
 
-use super::cells::{Cells, ReportedError};
-use super::columns::{Column, Layout};
+use super::cells::{AlreadyReportedError, RecordCells};
+use super::columns::{ColumnLayout, FieldSpec};
 use super::dates::{CellDateTime, DateParser};
 use super::file_errors::FileErrors;
-use super::list::Report;
+use super::list::InterpretationReport;
 use super::money::{PriceCell, PriceUnit, may_part_thousands, money};
-use super::preview::Answer;
+use super::preview::ImportQuestionAnswer;
 use super::sheet::{ImportFormat, SheetReader, reader};
 use super::spelling::words;
 use super::values::{CellResult, problem, whole};
@@ -22,41 +22,42 @@ use schema::import_options::{DecimalSign, ImportOptions};
 use std::path::Path;
 use std::sync::LazyLock;
 
-const CALLED: usize = 0;
-const CALLER: usize = 1;
-const START: usize = 2;
-const ANSWER: usize = 3;
-const END: usize = 4;
-const DATE: usize = 5;
-const BILLED: usize = 6;
-const DURATION: usize = 7;
-const DURATION_MS: usize = 8;
-const MINUTES: usize = 9;
-const AMOUNT: usize = 10;
-const CURRENCY: usize = 11;
-const DESTINATION: usize = 12;
-const CALLED_IN: usize = 13;
-/// The fields of [`parties::PARTY_COLUMNS`].
-const ACCOUNT: usize = CallFormat::COLUMNS.len();
-const VENDOR: usize = ACCOUNT + 1;
-const COST: usize = ACCOUNT + 2;
+const CDR_CALLED_FIELD: usize = 0;
+const CDR_CALLER_FIELD: usize = 1;
+const CDR_START_FIELD: usize = 2;
+const CDR_ANSWER_FIELD: usize = 3;
+const CDR_END_FIELD: usize = 4;
+const CDR_DATE_FIELD: usize = 5;
+const CDR_BILLED_DURATION_FIELD: usize = 6;
+const CDR_DURATION_FIELD: usize = 7;
+const CDR_DURATION_MS_FIELD: usize = 8;
+const CDR_MINUTES_FIELD: usize = 9;
+const CDR_AMOUNT_FIELD: usize = 10;
+const CDR_CURRENCY_FIELD: usize = 11;
+const CDR_DESTINATION_FIELD: usize = 12;
+const CDR_CALLED_IN_FIELD: usize = 13;
+/// The fields of [`parties::CDR_PARTY_COLUMNS`].
+const CDR_ACCOUNT_FIELD: usize = CdrFileFormat::COLUMNS.len();
+const CDR_VENDOR_FIELD: usize = CDR_ACCOUNT_FIELD + 1;
+const CDR_COST_FIELD: usize = CDR_ACCOUNT_FIELD + 2;
 
 /// The fields that can give a call's time and its duration, the preferred one first.
-const TIME_FIELDS: [usize; 4] = [ANSWER, START, END, DATE];
-const DURATION_FIELDS: [usize; 4] = [BILLED, DURATION, DURATION_MS, MINUTES];
+const CDR_TIME_FIELDS: [usize; 4] = [CDR_ANSWER_FIELD, CDR_START_FIELD, CDR_END_FIELD, CDR_DATE_FIELD];
+const CDR_DURATION_SOURCE_FIELDS: [usize; 4] =
+    [CDR_BILLED_DURATION_FIELD, CDR_DURATION_FIELD, CDR_DURATION_MS_FIELD, CDR_MINUTES_FIELD];
 
 const MINUTE_WORDS: [&str; 5] = ["min", "mins", "minute", "minutes", "minuten"];
 /// The longest duration that is accepted, in milliseconds: 31 days.
-const MAX_DURATION_MS: u64 = 31 * 86_400_000;
+const MAX_CALL_DURATION_MS: u64 = 31 * 86_400_000;
 /// The longest phone number that is accepted, with any prefix.
-const MAX_DIGITS: usize = 40;
+const MAX_CDR_NUMBER_DIGITS: usize = 40;
 
 /// One call in a partner's file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartnerCall {
     /// Its line in the file.
     pub line: u32,
-    /// When it started or was answered, or ended if [`CallList::has_end_times`].
+    /// When it started or was answered, or ended if [`PartnerCallList::has_end_times`].
     pub time: Wall,
     /// The digits of the calling number; empty if it is unknown.
     pub caller: Box<str>,
@@ -70,7 +71,7 @@ pub struct PartnerCall {
 
 /// The calls in a partner's file.
 #[derive(Clone, Debug, Default)]
-pub struct CallList {
+pub struct PartnerCallList {
     /// The calls that have a duration or a charge, in the order of the file.
     pub calls: Vec<PartnerCall>,
     /// For the file of another switch: the parties of each of `calls`.
@@ -88,12 +89,12 @@ pub struct CallList {
     /// The ISO 4217 code of the amounts, if the file names one.
     pub currency: Option<String>,
     /// How the file was read.
-    pub report: Report,
+    pub report: InterpretationReport,
 }
 
 reader! {
     /// Reads a partner's CDR file.
-    Calls of CallFormat => CallList
+    Calls of CdrFileFormat => PartnerCallList
 }
 
 impl Calls {
@@ -103,18 +104,18 @@ impl Calls {
     /// Creates a reader. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path) -> Self {
-        Self { sheet: SheetReader::new(file, CallFormat::default()) }
+        Self { sheet: SheetReader::new(file, CdrFileFormat::default()) }
     }
 
     /// Creates a reader for the CDRs of another switch, which name each call's customer and vendor.
     #[must_use]
     pub fn of_switch(file: &Path) -> Self {
-        Self { sheet: SheetReader::new(file, CallFormat { is_of_switch: true, ..CallFormat::default() }) }
+        Self { sheet: SheetReader::new(file, CdrFileFormat { is_of_switch: true, ..CdrFileFormat::default() }) }
     }
 }
 
 #[derive(Default)]
-struct CallFormat {
+struct CdrFileFormat {
     dates: DateParser,
     decimal: Option<DecimalSign>,
     /// The fields from which the time and the duration are read.
@@ -131,18 +132,18 @@ struct CallFormat {
     grouped_line: Option<u32>,
     /// The time of each call as written, until the order of day and month is known. `None` for a Unix time.
     stamps: Vec<Option<CellDateTime>>,
-    list: CallList,
+    list: PartnerCallList,
 }
 
-impl CallFormat {
-    fn into_list(self) -> CallList {
+impl CdrFileFormat {
+    fn into_list(self) -> PartnerCallList {
         self.list
     }
 
-    fn call(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
+    fn call(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
         let duration_ms = cells.get(self.duration, errors, |text| self.duration_ms(text))?.unwrap_or(0);
-        let amount = cells.get(AMOUNT, errors, |text| self.amount(AMOUNT, text))?.unwrap_or(0);
-        for text in [self.duration, AMOUNT, COST].map(|field| cells.text(field)) {
+        let amount = cells.get(CDR_AMOUNT_FIELD, errors, |text| self.amount(CDR_AMOUNT_FIELD, text))?.unwrap_or(0);
+        for text in [self.duration, CDR_AMOUNT_FIELD, CDR_COST_FIELD].map(|field| cells.text(field)) {
             self.has_decimal_comma |= text.rfind(',') > text.rfind('.');
             if may_part_thousands(text, Some(DecimalSign::Comma)) {
                 self.grouped_line.get_or_insert(cells.line());
@@ -152,19 +153,27 @@ impl CallFormat {
             self.list.unanswered += 1;
             return Ok(());
         }
-        cells.get(CURRENCY, errors, |text| self.note_currency(text))?;
-        let mut called = cells.need(CALLED, errors, digits)?;
+        cells.get(CDR_CURRENCY_FIELD, errors, |text| self.note_currency(text))?;
+        let mut called = cells.need(CDR_CALLED_FIELD, errors, digits)?;
         // The customer's trunk needs its tech prefix as it was dialled.
-        if let Some(end) = cells.text(CALLED).rfind(['#', '*']).filter(|end| self.is_of_switch && *end < MAX_DIGITS) {
-            let (tech_prefix, number) = cells.text(CALLED).split_at(end + 1);
+        if let Some(end) = cells
+            .text(CDR_CALLED_FIELD)
+            .rfind(['#', '*'])
+            .filter(|end| self.is_of_switch && *end < MAX_CDR_NUMBER_DIGITS)
+        {
+            let (tech_prefix, number) = cells.text(CDR_CALLED_FIELD).split_at(end + 1);
             called = [tech_prefix, &digits(number).unwrap_or_default()].concat().into();
         }
         // A partner that bills an unanswered call has no answer time for it.
-        let field = if self.time == ANSWER && cells.text(ANSWER).is_empty() { START } else { self.time };
+        let field = if self.time == CDR_ANSWER_FIELD && cells.text(CDR_ANSWER_FIELD).is_empty() {
+            CDR_START_FIELD
+        } else {
+            self.time
+        };
         let field = if cells.layout.place(field).is_some() { field } else { self.time };
-        let (time, stamp) = cells.need(field, errors, |text| self.time(cells.text(DATE), text))?;
-        let caller = digits(cells.text(CALLER)).unwrap_or_default();
-        let amount = cells.layout.place(AMOUNT).map(|_| amount);
+        let (time, stamp) = cells.need(field, errors, |text| self.time(cells.text(CDR_DATE_FIELD), text))?;
+        let caller = digits(cells.text(CDR_CALLER_FIELD)).unwrap_or_default();
+        let amount = cells.layout.place(CDR_AMOUNT_FIELD).map(|_| amount);
         if self.is_of_switch {
             self.add_parties(cells, errors)?;
         }
@@ -173,13 +182,14 @@ impl CallFormat {
         Ok(())
     }
 
-    fn add_parties(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
-        let account = cells.need(ACCOUNT, errors, |text| self.names.shared(&whole(text)))?;
-        let vendor = cells.get(VENDOR, errors, |text| self.names.shared(&whole(text)))?.unwrap_or_default();
-        let cost = cells.get(COST, errors, |text| self.amount(COST, text))?;
+    fn add_parties(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
+        let account = cells.need(CDR_ACCOUNT_FIELD, errors, |text| self.names.shared(&whole(text)))?;
+        let vendor = cells.get(CDR_VENDOR_FIELD, errors, |text| self.names.shared(&whole(text)))?.unwrap_or_default();
+        let cost = cells.get(CDR_COST_FIELD, errors, |text| self.amount(CDR_COST_FIELD, text))?;
         // Customers have different currencies, so each line has its own.
         let currency = self.list.currency.take().and_then(|code| self.names.shared(&code).ok()).unwrap_or_default();
-        let has_plus = [CALLER, CALLED].map(|field| cells.text(field).trim_start_matches("sip:").starts_with('+'));
+        let has_plus = [CDR_CALLER_FIELD, CDR_CALLED_FIELD]
+            .map(|field| cells.text(field).trim_start_matches("sip:").starts_with('+'));
         self.list.parties.push(CallParties { account, vendor, currency, cost, has_plus });
         Ok(())
     }
@@ -221,17 +231,18 @@ impl CallFormat {
         let minutes = larger.iter().try_fold(0, |sum, part| Some(sum * 60 + u64::from(part.parse::<u32>().ok()?)));
         let rest = number.checked_mul(unit.into()).and_then(|ms| ms.round().to_u64());
         let total = minutes.zip(rest).and_then(|(minutes, rest)| (minutes * 60_000).checked_add(rest));
-        total.filter(|ms| *ms <= MAX_DURATION_MS).map_or_else(invalid, Ok)
+        total.filter(|ms| *ms <= MAX_CALL_DURATION_MS).map_or_else(invalid, Ok)
     }
 
     fn amount(&mut self, field: usize, text: &str) -> CellResult<i64> {
         let PriceCell::Amount(amount, unit) = money(text, self.decimal)? else { return Ok(0) };
-        let header = if field == COST { self.cost_unit } else { self.amount_unit };
-        if let Some(currency) = unit.currency.or(header.currency).filter(|_| field != COST) {
+        let header = if field == CDR_COST_FIELD { self.cost_unit } else { self.amount_unit };
+        if let Some(currency) = unit.currency.or(header.currency).filter(|_| field != CDR_COST_FIELD) {
             self.note_currency(currency)?;
         }
         let (shift, factor) = if unit.is_cents || header.is_cents { (2, 10_000) } else { (0, 1_000_000) };
-        let decimals = if field == COST { &mut self.list.cost_decimals } else { &mut self.list.amount_decimals };
+        let decimals =
+            if field == CDR_COST_FIELD { &mut self.list.cost_decimals } else { &mut self.list.amount_decimals };
         *decimals = (*decimals).max(amount.scale() + shift);
         let millionths = amount.checked_mul(Decimal::from(factor)).and_then(|amount| amount.round().to_i64());
         millionths.map_or_else(|| problem(format!("{text:?} is too large"), "correct it"), Ok)
@@ -260,7 +271,7 @@ fn digits(text: &str) -> CellResult<Box<str>> {
         return problem(format!("{text:?} is masked"), "ask for a file with complete numbers");
     }
     let digits: String = user.rsplit(':').next().unwrap_or_default().chars().filter(char::is_ascii_digit).collect();
-    if !(1..=MAX_DIGITS).contains(&digits.len()) {
+    if !(1..=MAX_CDR_NUMBER_DIGITS).contains(&digits.len()) {
         return problem(format!("{text:?} is not a phone number"), "map the called number with --column HEADER=called");
     }
     Ok(digits.into())
@@ -270,42 +281,42 @@ fn mentions_minutes(header: &str) -> bool {
     words(header).any(|word| MINUTE_WORDS.contains(&&*word))
 }
 
-impl ImportFormat for CallFormat {
+impl ImportFormat for CdrFileFormat {
     #[rustfmt::skip]
-    const COLUMNS: &'static [Column] = &[
-        Column::needed("called", &[
+    const COLUMNS: &'static [FieldSpec] = &[
+        FieldSpec::needed("called", &[
             "callednumber", "calledparty", "calledout", "callee", "dialed", "dialled", "dialednumber", "diallednumber",
             "destinationnumber", "dst", "to", "tonumber", "bnumber", "bparty", "dnis", "cld", "number", "zielrufnummer",
         ]),
-        Column::optional("caller", &[
+        FieldSpec::optional("caller", &[
             "calling", "callingnumber", "callingparty", "callernumber", "callerid", "calleridnumber", "callerout", "src",
             "source", "from", "fromnumber", "anumber", "aparty", "ani", "cli", "anrufer",
         ]),
-        Column::optional("start", &[
+        FieldSpec::optional("start", &[
             "started", "starttime", "startstamp", "callstart", "setuptime", "time", "calltime", "datetime", "timestamp",
             "beginn", "uhrzeit",
         ]),
-        Column::optional("answer", &["answered", "answertime", "answerstamp", "connect", "connected", "connecttime"]),
-        Column::optional("end", &["ended", "endtime", "endstamp", "callend", "disconnecttime", "releasetime", "ende"]),
-        Column::optional("date", &["calldate", "startdate", "day", "datum"]),
-        Column::optional("billed", &[
+        FieldSpec::optional("answer", &["answered", "answertime", "answerstamp", "connect", "connected", "connecttime"]),
+        FieldSpec::optional("end", &["ended", "endtime", "endstamp", "callend", "disconnecttime", "releasetime", "ende"]),
+        FieldSpec::optional("date", &["calldate", "startdate", "day", "datum"]),
+        FieldSpec::optional("billed", &[
             "billsec", "billedseconds", "billedduration", "billableduration", "billableseconds", "billedminutes",
             "chargedduration", "chargedtime", "ratedduration", "buybilledseconds",
         ]),
-        Column::optional("duration", &["callduration", "seconds", "secs", "talktime", "length", "dauer"]),
-        Column::optional("duration_ms", &[]),
-        Column::optional("minutes", &["mins", "minuten"]),
-        Column::optional("amount", &[
+        FieldSpec::optional("duration", &["callduration", "seconds", "secs", "talktime", "length", "dauer"]),
+        FieldSpec::optional("duration_ms", &[]),
+        FieldSpec::optional("minutes", &["mins", "minuten"]),
+        FieldSpec::optional("amount", &[
             "cost", "callcost", "totalcost", "charge", "charged", "chargedamount", "price", "total", "sellamount",
             "buyamount", "betrag", "kosten",
         ]),
-        Column::optional("currency", &["buycurrency"]),
+        FieldSpec::optional("currency", &["buycurrency"]),
         // Holds the called number if no other column does, and otherwise a name.
-        Column::optional("destination", &[]),
+        FieldSpec::optional("destination", &[]),
         // The called number in another Tandem's export for a customer, whose `called_out` may be empty.
-        Column::optional("called_in", &[]),
+        FieldSpec::optional("called_in", &[]),
         // Not compared. These headers would otherwise be taken for the amount.
-        Column::repeated("rate", &[
+        FieldSpec::repeated("rate", &[
             "pricemin", "pricepermin", "priceperminute", "costmin", "costpermin", "costperminute",
         ]),
     ];
@@ -315,26 +326,31 @@ impl ImportFormat for CallFormat {
     /// Includes our own CDR of each call.
     const ROW_BYTES: usize = 600;
 
-    fn columns(&self) -> &'static [Column] {
-        static SWITCH_CDR_COLUMNS: LazyLock<Vec<Column>> = LazyLock::new(|| parties::with_parties(CallFormat::COLUMNS));
+    fn columns(&self) -> &'static [FieldSpec] {
+        static SWITCH_CDR_COLUMNS: LazyLock<Vec<FieldSpec>> =
+            LazyLock::new(|| parties::with_parties(CdrFileFormat::COLUMNS));
         if self.is_of_switch { &SWITCH_CDR_COLUMNS } else { Self::COLUMNS }
     }
 
-    fn settle(layout: &mut Layout) {
+    fn settle(layout: &mut ColumnLayout) {
         // In a list of customers' calls, the cost is theirs.
-        if layout.lacks(&[AMOUNT, VENDOR, COST]) == [AMOUNT, VENDOR] && !layout.is_explicit(COST) {
-            layout.rename(COST, AMOUNT);
+        if layout.lacks(&[CDR_AMOUNT_FIELD, CDR_VENDOR_FIELD, CDR_COST_FIELD]) == [CDR_AMOUNT_FIELD, CDR_VENDOR_FIELD]
+            && !layout.is_explicit(CDR_COST_FIELD)
+        {
+            layout.rename(CDR_COST_FIELD, CDR_AMOUNT_FIELD);
         }
-        if !layout.is_explicit(CALLED) {
-            layout.rename(CALLED_IN, CALLED);
+        if !layout.is_explicit(CDR_CALLED_FIELD) {
+            layout.rename(CDR_CALLED_IN_FIELD, CDR_CALLED_FIELD);
         }
-        if layout.place(CALLED).is_none() {
-            layout.rename(DESTINATION, CALLED);
+        if layout.place(CDR_CALLED_FIELD).is_none() {
+            layout.rename(CDR_DESTINATION_FIELD, CDR_CALLED_FIELD);
         }
     }
 
-    fn is_row(cells: &Cells<'_>) -> bool {
-        DURATION_FIELDS.into_iter().any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
+    fn is_row(cells: &RecordCells<'_>) -> bool {
+        CDR_DURATION_SOURCE_FIELDS
+            .into_iter()
+            .any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
     }
 
     fn configure(&mut self, profile: &ImportOptions) {
@@ -343,9 +359,9 @@ impl ImportFormat for CallFormat {
         self.decimal = profile.decimal;
     }
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         let mut choose = |fields: [usize; 4], name: &str| {
-            let mapped = fields.into_iter().find(|field| *field != DATE && layout.is_explicit(*field));
+            let mapped = fields.into_iter().find(|field| *field != CDR_DATE_FIELD && layout.is_explicit(*field));
             mapped.or_else(|| fields.into_iter().find(|field| layout.place(*field).is_some())).unwrap_or_else(|| {
                 let hint = format!("map one with --column HEADER={name}");
                 errors.line(layout.line, format!("no column holds the calls' {name}"), hint);
@@ -353,28 +369,36 @@ impl ImportFormat for CallFormat {
             })
         };
         // A call is priced by its start and its talk time, which Asterisk and FreeSWITCH call `billsec`.
-        let is_rounded =
-            layout.header(BILLED).is_some_and(|header| !crate::spelling::plain(header).starts_with("billsec"));
-        let times = if self.is_of_switch { [START, ANSWER, END, DATE] } else { TIME_FIELDS };
-        let durations =
-            if self.is_of_switch && is_rounded { [DURATION_MS, DURATION, BILLED, MINUTES] } else { DURATION_FIELDS };
+        let is_rounded = layout
+            .header(CDR_BILLED_DURATION_FIELD)
+            .is_some_and(|header| !crate::spelling::plain(header).starts_with("billsec"));
+        let times = if self.is_of_switch {
+            [CDR_START_FIELD, CDR_ANSWER_FIELD, CDR_END_FIELD, CDR_DATE_FIELD]
+        } else {
+            CDR_TIME_FIELDS
+        };
+        let durations = if self.is_of_switch && is_rounded {
+            [CDR_DURATION_MS_FIELD, CDR_DURATION_FIELD, CDR_BILLED_DURATION_FIELD, CDR_MINUTES_FIELD]
+        } else {
+            CDR_DURATION_SOURCE_FIELDS
+        };
         (self.time, self.duration) = (choose(times, "start"), choose(durations, "duration"));
-        self.cost_unit = layout.header(COST).map(PriceUnit::of_header).unwrap_or_default();
-        self.list.has_end_times = self.time == END;
+        self.cost_unit = layout.header(CDR_COST_FIELD).map(PriceUnit::of_header).unwrap_or_default();
+        self.list.has_end_times = self.time == CDR_END_FIELD;
         self.duration_unit = match self.duration {
-            DURATION_MS => 1,
-            field if field == MINUTES || layout.header(field).is_some_and(mentions_minutes) => 60_000,
+            CDR_DURATION_MS_FIELD => 1,
+            field if field == CDR_MINUTES_FIELD || layout.header(field).is_some_and(mentions_minutes) => 60_000,
             _ => 1_000,
         };
-        let Some((place, header)) = layout.place(AMOUNT).zip(layout.header(AMOUNT)) else { return };
+        let Some((place, header)) = layout.place(CDR_AMOUNT_FIELD).zip(layout.header(CDR_AMOUNT_FIELD)) else { return };
         self.amount_unit = PriceUnit::of_header(header);
-        if mentions_minutes(header) && !layout.is_explicit(AMOUNT) {
+        if mentions_minutes(header) && !layout.is_explicit(CDR_AMOUNT_FIELD) {
             let hint = format!("use {} or {}", layout.ignore_option(place), layout.map_option(place, "amount"));
             errors.cell(layout.line, place, header, "this may be a rate and not the call's charge".into(), hint);
         }
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         // An error is already in `errors`.
         let _ = self.call(cells, errors);
         self.list.currency.take_if(|_| self.is_of_switch);
@@ -384,7 +408,7 @@ impl ImportFormat for CallFormat {
         self.list.calls.len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.list.report = report;
         if let Some(line) = self.grouped_line.filter(|_| self.has_decimal_comma && self.decimal.is_none()) {
             let what = "a point may separate thousands here, because other numbers have a decimal comma";
@@ -401,7 +425,7 @@ impl ImportFormat for CallFormat {
                     "the date is ambiguous: the day or the month may come first".into(),
                     hint.into(),
                 );
-                return errors.offer(Answer::each("dates", &["day-first", "month-first"]));
+                return errors.offer(ImportQuestionAnswer::each("dates", &["day-first", "month-first"]));
             };
             call.time = time;
         }

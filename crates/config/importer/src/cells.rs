@@ -1,8 +1,8 @@
 //! Access to the cells of one CSV record by field, with error reporting.
 
-use super::columns::Layout;
+use super::columns::ColumnLayout;
 use super::file_errors::FileErrors;
-use super::record::Record;
+use super::record::CsvRecord;
 use super::values::{CellError, CellResult, problem};
 use std::fmt::Display;
 
@@ -20,15 +20,15 @@ pub(super) fn is_struck(text: &str) -> bool {
 }
 
 /// The error for a row whose problems have already been reported.
-pub(super) struct ReportedError;
+pub(super) struct AlreadyReportedError;
 
 /// The cells of a record, indexed by the import format's columns.
-pub(super) struct Cells<'r> {
-    pub(super) layout: &'r Layout,
-    pub(super) record: &'r Record,
+pub(super) struct RecordCells<'r> {
+    pub(super) layout: &'r ColumnLayout,
+    pub(super) record: &'r CsvRecord,
 }
 
-impl Cells<'_> {
+impl RecordCells<'_> {
     /// A cell's text; empty if the file has no such column.
     pub(super) fn text(&self, column: usize) -> &str {
         self.layout.place(column).and_then(|place| self.record.field(place)).unwrap_or_default()
@@ -45,32 +45,32 @@ impl Cells<'_> {
         column: usize,
         errors: &mut FileErrors,
         read: impl FnOnce(&str) -> CellResult<T>,
-    ) -> Result<Option<T>, ReportedError> {
+    ) -> Result<Option<T>, AlreadyReportedError> {
         self.read(self.layout.place(column), errors, read, &EMPTY_PLACEHOLDERS)
     }
 
-    /// Like [`Cells::need`], for one of several columns of a field.
+    /// Like [`RecordCells::need`], for one of several columns of a field.
     pub(super) fn need_at<T>(
         &self,
         place: usize,
         errors: &mut FileErrors,
         read: impl FnOnce(&str) -> CellResult<T>,
-    ) -> Result<T, ReportedError> {
+    ) -> Result<T, AlreadyReportedError> {
         self.read(Some(place), errors, read, &[])?.ok_or_else(|| {
             let header = &self.layout.headers[place];
             errors.cell(self.line(), place, header, "the cell is empty".into(), "fill it in".into());
-            ReportedError
+            AlreadyReportedError
         })
     }
 
-    /// Like [`Cells::get`]. `nothing` lists the placeholders, which apply only if parsing fails.
+    /// Like [`RecordCells::get`]. `nothing` lists the placeholders, which apply only if parsing fails.
     fn read<T>(
         &self,
         place: Option<usize>,
         errors: &mut FileErrors,
         read: impl FnOnce(&str) -> CellResult<T>,
         nothing: &[&str],
-    ) -> Result<Option<T>, ReportedError> {
+    ) -> Result<Option<T>, AlreadyReportedError> {
         let Some(place) = place else { return Ok(None) };
         let text = self.record.field(place).unwrap_or_default();
         if text.is_empty() {
@@ -90,7 +90,7 @@ impl Cells<'_> {
             Err(CellError { what, hint, answers }) => {
                 errors.cell(self.line(), place, &self.layout.headers[place], what, hint);
                 errors.offer(answers);
-                Err(ReportedError)
+                Err(AlreadyReportedError)
             }
         }
     }
@@ -101,12 +101,12 @@ impl Cells<'_> {
         column: usize,
         errors: &mut FileErrors,
         read: impl FnOnce(&str) -> CellResult<T>,
-    ) -> Result<T, ReportedError> {
+    ) -> Result<T, AlreadyReportedError> {
         if let Some(value) = self.read(self.layout.place(column), errors, read, &[])? {
             return Ok(value);
         }
         self.wrong(column, errors, "the cell is empty", "fill it in");
-        Err(ReportedError)
+        Err(AlreadyReportedError)
     }
 
     /// Reports a row whose key already appeared on an earlier line.

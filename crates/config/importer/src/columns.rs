@@ -3,8 +3,8 @@
 use super::currency;
 use super::file_errors::{FileErrors, begin};
 use super::phrase::HeaderPhrase;
-use super::preview::Answer;
-use super::record::Record;
+use super::preview::ImportQuestionAnswer;
+use super::record::CsvRecord;
 use super::spelling::plain;
 use super::values::{CellResult, problem};
 use schema::import_options::{ImportOptions, normalized, quoted};
@@ -14,7 +14,7 @@ pub(super) const MAX_COLUMNS: usize = 1_024;
 
 /// A field that a column can hold.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Column {
+pub(super) struct FieldSpec {
     /// The field's name in the manual and in `--column`.
     pub(super) name: &'static str,
     /// Alternative headers for the field, normalised by [`plain`].
@@ -27,7 +27,7 @@ pub(super) struct Column {
     repeats: bool,
 }
 
-impl Column {
+impl FieldSpec {
     /// A required column.
     pub(super) const fn needed(name: &'static str, spellings: &'static [&'static str]) -> Self {
         Self { name, spellings, phrases: &[], needed: true, repeats: false }
@@ -55,18 +55,18 @@ impl Column {
 }
 
 /// Required fields that an option can supply instead.
-const FIELD_OPTIONS: [(&str, &str); 1] = [("to", "--to")];
+const FIELDS_SUPPLIED_BY_OPTIONS: [(&str, &str); 1] = [("to", "--to")];
 
 /// Unit words in a header, which are ignored when matching it to a field.
-const UNIT_WORDS: [&str; 19] = [
+const IGNORED_HEADER_UNITS: [&str; 19] = [
     "per", "min", "mins", "minute", "minuten", "in", "us", "cent", "cents", "ct", "cts", "p", "pence", "s", "sec",
     "secs", "seconds", "net", "the",
 ];
 
 /// The fields of one kind of file, and the operator's mapping of headers to them.
 #[derive(Debug)]
-pub(super) struct Schema {
-    pub(super) columns: &'static [Column],
+pub(super) struct FileSchema {
+    pub(super) columns: &'static [FieldSpec],
     /// The operator's mapping from a header or column number to a field.
     mapped: Vec<(String, HeaderMatch)>,
 }
@@ -79,12 +79,12 @@ enum HeaderMatch {
     Nothing,
 }
 
-impl Schema {
-    pub(super) const fn unmapped(columns: &'static [Column]) -> Self {
+impl FileSchema {
+    pub(super) const fn unmapped(columns: &'static [FieldSpec]) -> Self {
         Self { columns, mapped: Vec::new() }
     }
 
-    pub(super) fn new(columns: &'static [Column], profile: &ImportOptions) -> CellResult<Self> {
+    pub(super) fn new(columns: &'static [FieldSpec], profile: &ImportOptions) -> CellResult<Self> {
         let mut schema = Self::unmapped(columns);
         for (header, field) in &profile.columns {
             let found =
@@ -131,10 +131,10 @@ impl Schema {
     /// Matches a header to a field, ignoring case, spaces, punctuation and units: `Dial Code` equals `dial_code`, and
     /// `Rate (EUR/min)` equals `Rate`.
     fn by_spelling(&self, text: &str) -> HeaderMatch {
-        let is_unit = |word: &&str| UNIT_WORDS.contains(&&*plain(word)) || currency::of_word(word).is_some();
+        let is_unit = |word: &&str| IGNORED_HEADER_UNITS.contains(&&*plain(word)) || currency::of_word(word).is_some();
         let bare: String = text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !is_unit(word)).collect();
         let field = |plain: String| {
-            let is_name = |column: &Column| column.name.bytes().filter(u8::is_ascii_alphanumeric).eq(plain.bytes());
+            let is_name = |column: &FieldSpec| column.name.bytes().filter(u8::is_ascii_alphanumeric).eq(plain.bytes());
             self.columns.iter().position(|column| is_name(column) || column.spellings.contains(&&*plain))
         };
         let by_phrase = || {
@@ -150,7 +150,7 @@ impl Schema {
     }
 
     /// The fields that a CSV record's cells would name if the record were the header line.
-    pub(super) fn named(&self, record: &Record) -> Vec<usize> {
+    pub(super) fn named(&self, record: &CsvRecord) -> Vec<usize> {
         let field = |text: &str| match self.by_header(text).unwrap_or_else(|| self.by_spelling(text)) {
             HeaderMatch::Column(at) => Some(at),
             HeaderMatch::Ignored | HeaderMatch::Nothing => None,
@@ -166,12 +166,12 @@ impl Schema {
 
 /// The position of each field in a record, as a column index ("place") counted from 0.
 #[derive(Debug, Default)]
-pub(super) struct Layout {
+pub(super) struct ColumnLayout {
     /// The column of each field.
     places: Vec<Option<usize>>,
     /// The field and column index of each additional column of a repeated field.
     further: Vec<(usize, usize)>,
-    /// The fields that [`Layout::rename`] moved, as (from, to).
+    /// The fields that [`ColumnLayout::rename`] moved, as (from, to).
     renamed: Vec<(usize, usize)>,
     /// The columns that the operator mapped explicitly.
     explicit: Vec<usize>,
@@ -186,7 +186,7 @@ pub(super) struct Layout {
     pub(super) separator: u8,
 }
 
-impl Layout {
+impl ColumnLayout {
     /// The column index of a field.
     pub(super) fn place(&self, column: usize) -> Option<usize> {
         self.places.get(column).copied().flatten()
@@ -221,7 +221,7 @@ impl Layout {
         }
     }
 
-    /// The field that a column had before [`Layout::rename`].
+    /// The field that a column had before [`ColumnLayout::rename`].
     pub(super) fn origin(&self, column: usize) -> usize {
         self.renamed.iter().find(|(_, to)| *to == column).map_or(column, |(from, _)| *from)
     }
@@ -253,32 +253,35 @@ impl Layout {
     }
 
     /// The answer that maps a column to `field`.
-    pub(super) fn map_answer(&self, place: usize, field: &str) -> Answer {
-        Answer::new("column", format!("{}={field}", self.key(place)))
+    pub(super) fn map_answer(&self, place: usize, field: &str) -> ImportQuestionAnswer {
+        ImportQuestionAnswer::new("column", format!("{}={field}", self.key(place)))
     }
 
-    pub(super) fn ignore_answer(&self, place: usize) -> Answer {
-        Answer::new("ignore_column", self.key(place))
+    pub(super) fn ignore_answer(&self, place: usize) -> ImportQuestionAnswer {
+        ImportQuestionAnswer::new("ignore_column", self.key(place))
     }
 
     /// The answers for a column of unknown meaning: one of the `likely` fields, any other field, or none.
-    pub(super) fn answers(&self, place: usize, likely: &[&str]) -> Vec<Answer> {
-        let rest = [Answer::input("column", format!("{}=", self.key(place)), "FIELD"), self.ignore_answer(place)];
+    pub(super) fn answers(&self, place: usize, likely: &[&str]) -> Vec<ImportQuestionAnswer> {
+        let rest = [
+            ImportQuestionAnswer::input("column", format!("{}=", self.key(place)), "FIELD"),
+            self.ignore_answer(place),
+        ];
         let answer = |field: &&str| match field.strip_suffix("ZONE") {
-            Some(start) => Answer { input: Some("ZONE"), ..self.map_answer(place, start) },
+            Some(start) => ImportQuestionAnswer { input: Some("ZONE"), ..self.map_answer(place, start) },
             None => self.map_answer(place, field),
         };
         likely.iter().map(answer).chain(rest).collect()
     }
 
     /// The name of the field that a column holds.
-    pub(super) fn field(&self, schema: &Schema, place: usize) -> Option<&'static str> {
+    pub(super) fn field(&self, schema: &FileSchema, place: usize) -> Option<&'static str> {
         let field = (0..self.places.len()).find(|column| self.places(*column).any(|known| known == place));
         field.map(|column| schema.columns[column].name)
     }
 
     /// Each column that has a header or a field, with the name of that field.
-    pub(super) fn describe(&self, schema: &Schema) -> Vec<(String, Option<&'static str>)> {
+    pub(super) fn describe(&self, schema: &FileSchema) -> Vec<(String, Option<&'static str>)> {
         let describe = |(place, header): (usize, &String)| {
             let field = self.field(schema, place);
             let name = if header.is_empty() { (place + 1).to_string() } else { begin(header) };
@@ -290,8 +293,8 @@ impl Layout {
     /// Parses a header and reports all its errors. `settle` runs before required fields are checked; the fields in
     /// `given` are supplied by options.
     pub(super) fn read(
-        schema: &Schema,
-        header: &Record,
+        schema: &FileSchema,
+        header: &CsvRecord,
         settle: fn(&mut Self),
         given: &[usize],
         errors: &mut FileErrors,
@@ -318,7 +321,7 @@ impl Layout {
         layout
     }
 
-    fn assign(&mut self, at: usize, place: usize, column: &Column, errors: &mut FileErrors) {
+    fn assign(&mut self, at: usize, place: usize, column: &FieldSpec, errors: &mut FileErrors) {
         match self.places[at] {
             None => self.places[at] = Some(place),
             Some(_) if column.repeats => self.further.push((at, place)),
@@ -340,7 +343,7 @@ impl Layout {
     }
 
     /// Reports options that name no column, and required fields that no column holds.
-    fn report_missing(&self, schema: &Schema, given: &[usize], errors: &mut FileErrors) {
+    fn report_missing(&self, schema: &FileSchema, given: &[usize], errors: &mut FileErrors) {
         let list = |places: &mut dyn Iterator<Item = usize>| {
             places.take(30).map(|place| format!("`{}`", begin(&self.headers[place]))).collect::<Vec<_>>().join(", ")
         };
@@ -359,12 +362,12 @@ impl Layout {
             if !self.unmapped.is_empty() {
                 what += &format!(" (unmapped: {})", list(&mut self.unmapped.iter().copied()));
             }
-            let option = FIELD_OPTIONS.iter().find(|(name, _)| *name == column.name);
+            let option = FIELDS_SUPPLIED_BY_OPTIONS.iter().find(|(name, _)| *name == column.name);
             let option = option.map_or_else(String::new, |(_, option)| format!(", or give {option} for all rows"));
             let hint = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
             errors.line(self.line, what, hint);
             let free = self.unmapped.iter().chain(&self.unnamed).take(30);
-            let any = Answer::input("column", "", "HEADER=FIELD");
+            let any = ImportQuestionAnswer::input("column", "", "HEADER=FIELD");
             errors.offer(free.map(|place| self.map_answer(*place, column.name)).chain([any]));
         }
     }

@@ -1,7 +1,7 @@
 //! Parses dates in common formats. Whether `03/02/2027` starts with the day or the month is inferred from the file's
 //! other dates, such as `18/02/2027`.
 
-use super::preview::Answer;
+use super::preview::ImportQuestionAnswer;
 use super::values::{CellResult, problem, question};
 use jiff::tz::TimeZone;
 use primitives::clock::{DAY_MS, Wall};
@@ -9,7 +9,7 @@ use schema::import_options::DateOrder;
 use schema::time::in_zone;
 
 /// An end time at or after this second of the day means the end of that day.
-const LAST_MINUTE_START_S: u32 = 86_340;
+const END_OF_DAY_THRESHOLD_SECONDS: u32 = 86_340;
 
 /// The date of a cell, with its time of day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,10 +64,14 @@ impl DateParser {
             return Ok(*stamp);
         }
         let stamp = self.stamp(text)?;
-        let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE_START_S;
+        let is_end_of_day = column == 1 && stamp.seconds >= END_OF_DAY_THRESHOLD_SECONDS;
         if stamp.seconds > 0 && !stamp.is_utc && self.zone.is_none() && !is_end_of_day {
             let hint = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
-            return question(format!("{text:?} has a time of day but no time zone"), hint, Answer::timezones());
+            return question(
+                format!("{text:?} has a time of day but no time zone"),
+                hint,
+                ImportQuestionAnswer::timezones(),
+            );
         }
         self.last[column] = Some((text.to_owned(), stamp));
         Ok(stamp)
@@ -206,7 +210,7 @@ impl CellDateTime {
     pub(super) fn end(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
         match self.seconds {
             0 if self.has_time => self.begin(order, zone),
-            0 | LAST_MINUTE_START_S.. => self.after_midnight(DAY_MS, order, zone),
+            0 | END_OF_DAY_THRESHOLD_SECONDS.. => self.after_midnight(DAY_MS, order, zone),
             _ => self.begin(order, zone),
         }
     }

@@ -1,9 +1,9 @@
 //! The do-not-originate (DNO) list: one column of numbers.
 
-use super::cells::Cells;
-use super::columns::{Column, Layout};
+use super::cells::RecordCells;
+use super::columns::{ColumnLayout, FieldSpec};
 use super::file_errors::FileErrors;
-use super::list::{ImportList, Report, Sample, Summary, spread};
+use super::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow, spread};
 use super::phones::PhoneParser;
 use super::ported::NUMBER_HEADERS;
 use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
@@ -23,7 +23,7 @@ impl Dno {
     /// applies to numbers without a country code.
     #[must_use]
     pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
-        let list = DnoList { replace, numbers: DnoRows::default(), report: Report::default() };
+        let list = DnoList { replace, numbers: DnoRows::default(), report: InterpretationReport::default() };
         Self { sheet: SheetReader::new(file, DnoFormat { list, phones: PhoneParser::of(country) }) }
     }
 }
@@ -33,15 +33,15 @@ impl Dno {
 pub struct DnoList {
     replace: bool,
     numbers: DnoRows,
-    report: Report,
+    report: InterpretationReport,
 }
 
 impl ImportList for DnoList {
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         spread(self.numbers.iter(), self.numbers.len())
             .map(|number: E164| vec![("number", number.to_string())])
             .collect()
@@ -51,8 +51,8 @@ impl ImportList for DnoList {
         self.numbers.iter().map(Row::Dno)
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary::default();
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary::default();
         self.numbers.iter().for_each(|number| summary.span(number.digits()));
         tables.dno().differences(&self.numbers, |_, is_added| {
             if is_added || self.replace {
@@ -79,7 +79,7 @@ struct DnoFormat {
 }
 
 impl ImportFormat for DnoFormat {
-    const COLUMNS: &'static [Column] = &[Column::needed("number", NUMBER_HEADERS)];
+    const COLUMNS: &'static [FieldSpec] = &[FieldSpec::needed("number", NUMBER_HEADERS)];
 
     const MAX_ROWS: usize = 100_000_000;
 
@@ -87,7 +87,7 @@ impl ImportFormat for DnoFormat {
 
     const LISTS_NUMBERS: bool = true;
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
     }
 
@@ -95,13 +95,13 @@ impl ImportFormat for DnoFormat {
         self.list.numbers.len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.phones.finish(errors);
         self.list.report = report;
     }
 
     /// A repeated number is no error, because lists are merged from several sources and the rows cannot disagree.
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         if let Ok(number) = cells.need(0, errors, |text| self.phones.read(text, cells.line())) {
             self.list.numbers.put(number);
         }

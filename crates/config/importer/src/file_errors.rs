@@ -1,18 +1,18 @@
 //! Collects up to a hundred errors in a file.
 
-use super::preview::{Answer, Question};
+use super::preview::{ImportQuestionAnswer, PreviewQuestion};
 use schema::error::{Error, SourceLine};
 use std::path::Path;
 use std::sync::Arc;
 
 /// The most errors reported. A file of the wrong kind has one on every line.
-const MAX_ERRORS: usize = 100;
+const MAX_FILE_ERRORS: usize = 100;
 
 /// The maximum length of a message that quotes a cell.
-const MAX_CELL_MESSAGE_LEN: usize = 300;
+const MAX_CELL_ERROR_LEN: usize = 300;
 
 /// The maximum length of any other message, in characters.
-const MAX_MESSAGE_CHARS: usize = 2_000;
+const MAX_ERROR_MESSAGE_CHARS: usize = 2_000;
 
 /// The start of a text from a file, safe to print on one line.
 pub(super) fn excerpt(text: &str, length: usize) -> String {
@@ -34,7 +34,7 @@ pub(super) fn begin(text: &str) -> String {
 #[derive(Debug)]
 pub(super) struct FileErrors {
     file: Arc<Path>,
-    errors: Vec<Question>,
+    errors: Vec<PreviewQuestion>,
     /// Whether the rest of the file cannot be read.
     fatal: bool,
     /// The index of the error that the latest answers belong to.
@@ -60,7 +60,7 @@ impl FileErrors {
     pub(super) fn cell(&mut self, line: u32, place: usize, header: &str, what: String, hint: String) {
         let column = u32::try_from(place + 1).unwrap_or(u32::MAX);
         let (header, what, hint) =
-            (excerpt(header, 64), excerpt(&what, MAX_CELL_MESSAGE_LEN), excerpt(&hint, MAX_MESSAGE_CHARS));
+            (excerpt(header, 64), excerpt(&what, MAX_CELL_ERROR_LEN), excerpt(&hint, MAX_ERROR_MESSAGE_CHARS));
         self.push(Error::Cell { place: self.place(line), column, header, what, hint });
     }
 
@@ -73,8 +73,8 @@ impl FileErrors {
     pub(super) fn at(&mut self, place: SourceLine, what: String, hint: String) {
         self.push(Error::Written {
             place,
-            what: excerpt(&what, MAX_MESSAGE_CHARS),
-            hint: excerpt(&hint, MAX_MESSAGE_CHARS),
+            what: excerpt(&what, MAX_ERROR_MESSAGE_CHARS),
+            hint: excerpt(&hint, MAX_ERROR_MESSAGE_CHARS),
         });
     }
 
@@ -90,17 +90,17 @@ impl FileErrors {
     }
 
     fn push(&mut self, error: Error) {
-        if self.errors.len() < MAX_ERRORS {
-            self.errors.push(Question { error, answers: Vec::new() });
+        if self.errors.len() < MAX_FILE_ERRORS {
+            self.errors.push(PreviewQuestion { error, answers: Vec::new() });
         }
     }
 
     /// Lists the options that resolve the last error. It is dropped if they also resolve an earlier one.
-    pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = Answer>) {
-        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX_ERRORS);
+    pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = ImportQuestionAnswer>) {
+        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX_FILE_ERRORS);
         self.offered = None;
         let Some((last, earlier)) = self.errors.split_last_mut().filter(|_| !is_full) else { return };
-        let is_same = |question: &Question| {
+        let is_same = |question: &PreviewQuestion| {
             question.answers.iter().map(|it| (it.option, &it.value)).eq(answers.iter().map(|it| (it.option, &it.value)))
         };
         if !answers.is_empty() && earlier.iter().any(is_same) {
@@ -113,11 +113,11 @@ impl FileErrors {
 
     /// Offers to leave a line out, for its errors from index `first` on that no other option resolves.
     pub(super) fn offer_to_skip(&mut self, first: usize, line: &str) {
-        let line = excerpt(line, MAX_CELL_MESSAGE_LEN);
+        let line = excerpt(line, MAX_CELL_ERROR_LEN);
         // An excerpt may end within a word.
         let line = line.strip_suffix('…').and_then(|cut| cut.rsplit_once(' ')).map_or(&*line, |(whole, _)| whole);
         for (at, question) in self.errors.iter_mut().enumerate().skip(first).filter(|(_, it)| it.answers.is_empty()) {
-            question.answers.push(Answer::new("skip_line", line));
+            question.answers.push(ImportQuestionAnswer::new("skip_line", line));
             if let (0, Error::Cell { hint, .. } | Error::Written { hint, .. }) = (at, &mut question.error) {
                 *hint += &format!(", or leave the line out with --skip-line{}", schema::import_options::quoted(line));
             }
@@ -136,7 +136,7 @@ impl FileErrors {
     }
 
     pub(super) const fn has_failed(&self) -> bool {
-        self.fatal || self.errors.len() >= MAX_ERRORS
+        self.fatal || self.errors.len() >= MAX_FILE_ERRORS
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -144,15 +144,15 @@ impl FileErrors {
     }
 
     /// All errors. If there were too many, a last one states where reading stopped.
-    pub(super) fn into_questions(self) -> Vec<Question> {
+    pub(super) fn into_questions(self) -> Vec<PreviewQuestion> {
         let mut errors = self.errors;
-        if errors.len() >= MAX_ERRORS
+        if errors.len() >= MAX_FILE_ERRORS
             && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) =
                 errors.last().map(|last| last.error.clone())
         {
-            let what = format!("stopped after {MAX_ERRORS} errors");
+            let what = format!("stopped after {MAX_FILE_ERRORS} errors");
             let error = Error::Written { place, what, hint: "fix these and import again".into() };
-            errors.push(Question { error, answers: Vec::new() });
+            errors.push(PreviewQuestion { error, answers: Vec::new() });
         }
         errors
     }

@@ -1,21 +1,21 @@
 //! The start of a file: its separator, its header line, and the title lines above the header.
 
-use super::columns::Schema;
-use super::record::{CsvParser, CsvSyntaxError, Record};
+use super::columns::FileSchema;
+use super::record::{CsvParser, CsvRecord, CsvSyntaxError};
 
 /// The header must be within this many lines.
 const MAX_TITLE_LINES: u32 = 60;
 
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const CSV_SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// A header that was found.
 #[derive(Debug)]
 pub(super) struct DetectedHeader {
     pub(super) separator: u8,
     /// The lines above the header that are not empty.
-    pub(super) titles: Vec<Record>,
+    pub(super) titles: Vec<CsvRecord>,
     /// The header line. All its fields are empty if the file has no header and the operator mapped columns by number.
-    pub(super) header: Record,
+    pub(super) header: CsvRecord,
     /// The offset and line at which the rows begin.
     pub(super) end: usize,
     pub(super) next_line: u32,
@@ -30,16 +30,16 @@ pub(super) enum HeaderError {
     /// Two CSV separators fit the header line equally well.
     Unclear(u32),
     /// No line names a field. Holds the line that looks most like a header, or else the first row, and the next lines.
-    Nameless(Vec<Record>),
+    Nameless(Vec<CsvRecord>),
     /// The first line cannot be parsed.
     Broken(CsvSyntaxError, u32),
 }
 
 /// Finds the header in the first bytes of a file.
-pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<DetectedHeader, HeaderError> {
+pub(super) fn open(schema: &FileSchema, head: &[u8]) -> Result<DetectedHeader, HeaderError> {
     let (separators, start) = match declared_separator(head) {
         Some((separator, end)) => (vec![separator], end),
-        None => (SEPARATORS.to_vec(), 0),
+        None => (CSV_SEPARATORS.to_vec(), 0),
     };
     let first_line = if start > 0 { 2 } else { 1 };
     let scans: Vec<HeaderScan> =
@@ -56,13 +56,13 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<DetectedHeader, Heade
     openings.sort_by_key(|opening| std::cmp::Reverse(opening.score));
     // A single field name may just be a value in a row, such as `HeaderError`, unless the field is required and the
     // line has no number.
-    let is_header = |line: &Record| {
+    let is_header = |line: &CsvRecord| {
         let is_required = |field: &usize| schema.columns[*field].needed;
         schema.named(line).iter().any(is_required) && line.written().all(|text| text.contains(char::is_alphabetic))
     };
     let has_header = openings.first().is_some_and(|best| best.score > (false, 1) || is_header(&best.header));
     if let (false, Some(width), Some((separator, first))) = (has_header, schema.numbered_width(), &first) {
-        let header = Record::empty(width.max(first.len()), first.line);
+        let header = CsvRecord::empty(width.max(first.len()), first.line);
         let (separator, titles) = (*separator, Vec::new());
         return Ok(DetectedHeader { separator, titles, header, end: start, next_line: first_line, score: (false, 0) });
     }
@@ -89,7 +89,7 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<DetectedHeader, Heade
 }
 
 /// The first `count` records of `text` that are not blank.
-pub(super) fn first_records(mut text: &[u8], separator: u8, count: usize) -> Vec<Record> {
+pub(super) fn first_records(mut text: &[u8], separator: u8, count: usize) -> Vec<CsvRecord> {
     let (mut records, mut found) = (CsvParser::new(separator, 1), Vec::new());
     while !text.is_empty() && found.len() < count {
         let record = match records.next(&mut text) {
@@ -103,14 +103,15 @@ pub(super) fn first_records(mut text: &[u8], separator: u8, count: usize) -> Vec
 }
 
 /// The lines that may be the header, under each separator.
-pub(super) fn header_candidates(head: &[u8]) -> impl Iterator<Item = Record> {
-    SEPARATORS.into_iter().flat_map(move |separator| first_records(head, separator, MAX_TITLE_LINES as usize))
+pub(super) fn header_candidates(head: &[u8]) -> impl Iterator<Item = CsvRecord> {
+    CSV_SEPARATORS.into_iter().flat_map(move |separator| first_records(head, separator, MAX_TITLE_LINES as usize))
 }
 
 /// The table of a file without a known header, from its first line of full width.
-fn unnamed_table(head: &[u8]) -> Vec<Record> {
-    let width = |records: &[Record]| records.iter().map(|record| record.written().count()).max().unwrap_or(0);
-    let tables = SEPARATORS.into_iter().rev().map(|separator| first_records(head, separator, MAX_TITLE_LINES as usize));
+fn unnamed_table(head: &[u8]) -> Vec<CsvRecord> {
+    let width = |records: &[CsvRecord]| records.iter().map(|record| record.written().count()).max().unwrap_or(0);
+    let tables =
+        CSV_SEPARATORS.into_iter().rev().map(|separator| first_records(head, separator, MAX_TITLE_LINES as usize));
     let table = tables.max_by_key(|records| width(records)).unwrap_or_default();
     let full = width(&table);
     table.into_iter().skip_while(|record| record.written().count() < full.min(3)).collect()
@@ -120,12 +121,12 @@ fn unnamed_table(head: &[u8]) -> Vec<Record> {
 struct HeaderScan {
     separator: u8,
     best: Option<DetectedHeader>,
-    first: Option<Record>,
+    first: Option<CsvRecord>,
     broken: Option<(CsvSyntaxError, u32)>,
 }
 
 impl HeaderScan {
-    fn of(schema: &Schema, head: &[u8], start: usize, line: u32, separator: u8) -> Self {
+    fn of(schema: &FileSchema, head: &[u8], start: usize, line: u32, separator: u8) -> Self {
         let mut scan = Self { separator, best: None, first: None, broken: None };
         let (mut records, mut rest, mut above) = (CsvParser::new(separator, line), &head[start..], Vec::new());
         while !rest.is_empty() && records.line() <= MAX_TITLE_LINES {

@@ -1,6 +1,6 @@
 //! Import logic shared by DIDs and SIP users: rows with a unique number or name, compared with their table.
 
-use super::list::Summary;
+use super::list::ChangeSummary;
 use schema::CowMap;
 use schema::change::Change;
 use schema::digits::E164;
@@ -92,7 +92,7 @@ impl<T: KeyedRow> RowsByKey<T> {
     }
 
     /// Counts the rows that the import would add, change, remove or leave unchanged.
-    pub(super) fn count(&self, tables: &Tables, summary: &mut Summary) {
+    pub(super) fn count(&self, tables: &Tables, summary: &mut ChangeSummary) {
         for (key, row) in &self.rows {
             let was = T::there(tables).get(key);
             summary.count(was.is_some(), true, was == Some(row));

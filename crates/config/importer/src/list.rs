@@ -17,13 +17,13 @@ pub trait ImportList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_;
 
     /// The row count, the range covered, and the changes that the list would make to these tables.
-    fn summary(&self, tables: &Tables) -> Summary;
+    fn summary(&self, tables: &Tables) -> ChangeSummary;
 
     /// The report of how the file's columns and lines were interpreted.
-    fn report(&self) -> &Report;
+    fn report(&self) -> &InterpretationReport;
 
     /// A few rows as they were understood, for the operator to compare with the file.
-    fn samples(&self) -> Vec<Sample>;
+    fn samples(&self) -> Vec<SampleRow>;
 
     /// Copies the values of columns that the file lacks from the existing rows, so that the import leaves those values
     /// unchanged.
@@ -72,7 +72,7 @@ pub trait ImportList {
 
 /// A report of how a file was interpreted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Report {
+pub struct InterpretationReport {
     /// Each header, with its field if the column was imported.
     pub columns: Vec<(String, Option<&'static str>)>,
     /// Notes on what was skipped or counted.
@@ -82,7 +82,7 @@ pub struct Report {
 }
 
 /// One imported row shown as an example: the name and value of each field.
-pub type Sample = Vec<(&'static str, String)>;
+pub type SampleRow = Vec<(&'static str, String)>;
 
 /// The first and the last of `count` rows, and three evenly between them.
 pub(super) fn spread<T>(rows: impl Iterator<Item = T>, count: usize) -> impl Iterator<Item = T> {
@@ -90,7 +90,7 @@ pub(super) fn spread<T>(rows: impl Iterator<Item = T>, count: usize) -> impl Ite
     rows.enumerate().filter(move |(at, _)| picked.contains(at)).map(|(_, row)| row)
 }
 
-/// A value of a [`Sample`] that may be absent.
+/// A value of a [`SampleRow`] that may be absent.
 pub(super) fn optional(value: Option<impl fmt::Display>) -> String {
     value.map_or_else(String::new, |value| value.to_string())
 }
@@ -105,7 +105,7 @@ pub(super) fn batches<T>(mut rows: impl Iterator<Item = T>, size: usize) -> impl
 
 /// What a list holds, and what it would change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Summary {
+pub struct ChangeSummary {
     /// The number of rows in the list.
     pub rows: usize,
     /// The first prefix or number, in the order of the digits; absent if there is no row.
@@ -124,7 +124,7 @@ pub struct Summary {
     pub same: usize,
 }
 
-impl Summary {
+impl ChangeSummary {
     /// Counts a key by whether its row existed before, exists now, and is unchanged.
     pub(super) const fn count(&mut self, was: bool, is: bool, alike: bool) {
         match (was, is) {
@@ -149,7 +149,7 @@ impl Summary {
 }
 
 /// The summary that an operator reads before confirming.
-impl fmt::Display for Summary {
+impl fmt::Display for ChangeSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.rows, if self.rows == 1 { "row" } else { "rows" })?;
         if let (Some(first), Some(last)) = (self.first, self.last) {
@@ -170,16 +170,16 @@ impl fmt::Display for Summary {
 /// The line number of each prefix or number seen so far in a file, for detecting duplicates.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateTracker {
-    lines: SortedArray<KeyLine>,
+    lines: SortedArray<KeyWithLineNumber>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct KeyLine {
+struct KeyWithLineNumber {
     key: (u64, u64),
     line: u32,
 }
 
-impl SortedEntry for KeyLine {
+impl SortedEntry for KeyWithLineNumber {
     type Key = (u64, u64);
     const FULL: usize = 512;
 
@@ -194,7 +194,7 @@ impl DuplicateTracker {
         let key = (digits.word(), from.map_or(0, |from| from.0.saturating_add(1)));
         let before = self.lines.get(key).map(|seen| seen.line);
         if before.is_none() {
-            self.lines.put(KeyLine { key, line });
+            self.lines.put(KeyWithLineNumber { key, line });
         }
         before
     }

@@ -1,7 +1,7 @@
 //! Parses prices in common formats: with currency symbols, in cents, and with a decimal comma or point.
 
 use super::currency;
-use super::preview::Answer;
+use super::preview::ImportQuestionAnswer;
 use super::spelling::words;
 use super::values::{CellResult, problem, question};
 use rust_decimal::Decimal;
@@ -93,7 +93,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> CellResult<PriceCe
                 // Suggest `--decimal` only if it would resolve the ambiguity.
                 let can_be_specified = decimal_point(rest, Some(DecimalSign::Point)).is_some();
                 let what = format!("{text:?} is ambiguous: the comma may separate thousands");
-                let answers = Answer::each("decimal", &["comma", "point"]);
+                let answers = ImportQuestionAnswer::each("decimal", &["comma", "point"]);
                 match can_be_specified {
                     true => question(what, "choose with --decimal comma or --decimal point", answers),
                     false => problem(what, hint),

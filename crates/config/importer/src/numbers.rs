@@ -1,10 +1,10 @@
 //! Imports DIDs. The columns are the keys of `[[number]]`.
 
-use super::cells::{Cells, ReportedError};
-use super::columns::{Column, Layout};
+use super::cells::{AlreadyReportedError, RecordCells};
+use super::columns::{ColumnLayout, FieldSpec};
 use super::file_errors::FileErrors;
 use super::keyed::RowsByKey;
-use super::list::{DuplicateTracker, ImportList, Report, Sample, Summary, optional, spread};
+use super::list::{ChangeSummary, DuplicateTracker, ImportList, InterpretationReport, SampleRow, optional, spread};
 use super::phones::{PhoneParser, range};
 use super::ported::NUMBER_HEADERS;
 use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
@@ -15,19 +15,19 @@ use schema::digits::E164;
 use schema::error::Error;
 use schema::row::Row;
 use schema::tables::Tables;
-use schema::{ByReason, Destination, Name, Number, NumberStatus, is_name};
+use schema::{Destination, FallbackDestinations, Name, Number, NumberStatus, is_name};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 reader! {
     /// Reads a file of DIDs.
-    Numbers of NumberFormat => NumberList
+    Numbers of DidFileFormat => DidList
 }
 
 /// The options for importing a file of DIDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct NumberOptions {
+pub struct DidImportOptions {
     /// Whether the file replaces the whole table.
     pub replace: bool,
     /// The account for rows without one.
@@ -45,13 +45,13 @@ pub struct NumberOptions {
 impl Numbers {
     /// Creates a reader for a file of DIDs. `file` is the path shown in error messages.
     #[must_use]
-    pub fn new(file: &Path, options: NumberOptions) -> Self {
-        let NumberOptions { replace, account, to, country, stock, label } = options;
-        let list = NumberList { file: Some(file.into()), ..NumberList::new(replace) };
+    pub fn new(file: &Path, options: DidImportOptions) -> Self {
+        let DidImportOptions { replace, account, to, country, stock, label } = options;
+        let list = DidList { file: Some(file.into()), ..DidList::new(replace) };
         Self {
             sheet: SheetReader::new(
                 file,
-                NumberFormat { list, phones: PhoneParser::of(country), account, to, stock, label },
+                DidFileFormat { list, phones: PhoneParser::of(country), account, to, stock, label },
             ),
         }
     }
@@ -59,22 +59,22 @@ impl Numbers {
 
 /// A list of unique DIDs.
 #[derive(Debug)]
-pub struct NumberList {
+pub struct DidList {
     numbers: RowsByKey<Number>,
     /// The file that the list was read from.
     file: Option<Arc<Path>>,
     seen: DuplicateTracker,
-    report: Report,
+    report: InterpretationReport,
     /// Columns that the file does not have. Their existing values are kept.
     silent: Vec<usize>,
 }
 
-impl NumberList {
+impl DidList {
     /// Creates an empty list, to be filled row by row.
     #[must_use]
     pub fn new(replace: bool) -> Self {
         let (numbers, seen) = (RowsByKey::new(replace), DuplicateTracker::default());
-        Self { numbers, file: None, seen, report: Report::default(), silent: Vec::new() }
+        Self { numbers, file: None, seen, report: InterpretationReport::default(), silent: Vec::new() }
     }
 
     /// Whether the list replaces the whole table.
@@ -116,12 +116,12 @@ impl NumberList {
     }
 }
 
-impl ImportList for NumberList {
-    fn report(&self) -> &Report {
+impl ImportList for DidList {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         let sample = |row: &Arc<Number>| {
             vec![
                 ("number", row.number.to_string()),
@@ -145,13 +145,15 @@ impl ImportList for NumberList {
             row.recording.clone_from(&was.recording);
             for column in &self.silent {
                 match *column {
-                    ACCOUNT => row.account.clone_from(&was.account),
-                    ON_FAILURE => row.on_failure.clone_from(&was.on_failure),
-                    EMERGENCY_ADDRESS => row.emergency_address.clone_from(&was.emergency_address),
-                    LABEL => row.label.clone_from(&was.label),
-                    OPEN_LENGTH => row.open_length = was.open_length,
-                    RING_SECONDS => row.ring_seconds = was.ring_seconds,
-                    ON_BUSY | ON_NO_ANSWER | ON_UNREACHABLE => keep_reason(row, was, *column),
+                    DID_ACCOUNT_FIELD => row.account.clone_from(&was.account),
+                    DID_ON_FAILURE_FIELD => row.on_failure.clone_from(&was.on_failure),
+                    DID_EMERGENCY_ADDRESS_FIELD => row.emergency_address.clone_from(&was.emergency_address),
+                    DID_LABEL_FIELD => row.label.clone_from(&was.label),
+                    DID_OPEN_LENGTH_FIELD => row.open_length = was.open_length,
+                    DID_RING_SECONDS_FIELD => row.ring_seconds = was.ring_seconds,
+                    DID_ON_BUSY_FIELD | DID_ON_NO_ANSWER_FIELD | DID_ON_UNREACHABLE_FIELD => {
+                        keep_reason(row, was, *column)
+                    }
                     _ => {}
                 }
             }
@@ -168,8 +170,8 @@ impl ImportList for NumberList {
         self.numbers.rows()
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary::default();
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary::default();
         self.numbers().keys().for_each(|number| summary.span(number.digits()));
         self.numbers.count(tables, &mut summary);
         summary
@@ -190,8 +192,8 @@ impl ImportList for NumberList {
 
 /// The DID import format and the rows read so far.
 #[derive(Debug)]
-struct NumberFormat {
-    list: NumberList,
+struct DidFileFormat {
+    list: DidList,
     phones: PhoneParser,
     account: Option<Name>,
     to: Option<Destination>,
@@ -199,37 +201,46 @@ struct NumberFormat {
     label: Option<Name>,
 }
 
-const NUMBER: usize = 0;
-const ACCOUNT: usize = 1;
-const TO: usize = 2;
-const ON_FAILURE: usize = 3;
-const EMERGENCY_ADDRESS: usize = 4;
-const RING_SECONDS: usize = 5;
-const ON_BUSY: usize = 6;
-const ON_NO_ANSWER: usize = 7;
-const ON_UNREACHABLE: usize = 8;
-const LAST: usize = 9;
-const OPEN_LENGTH: usize = 10;
-const LABEL: usize = 11;
+const DID_NUMBER_FIELD: usize = 0;
+const DID_ACCOUNT_FIELD: usize = 1;
+const DID_DESTINATION_FIELD: usize = 2;
+const DID_ON_FAILURE_FIELD: usize = 3;
+const DID_EMERGENCY_ADDRESS_FIELD: usize = 4;
+const DID_RING_SECONDS_FIELD: usize = 5;
+const DID_ON_BUSY_FIELD: usize = 6;
+const DID_ON_NO_ANSWER_FIELD: usize = 7;
+const DID_ON_UNREACHABLE_FIELD: usize = 8;
+const DID_RANGE_END_FIELD: usize = 9;
+const DID_OPEN_LENGTH_FIELD: usize = 10;
+const DID_LABEL_FIELD: usize = 11;
 
 /// The columns whose existing values are kept if a file lacks them.
-const PRESERVED_FIELDS: [usize; 9] =
-    [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE, OPEN_LENGTH, LABEL];
+const PRESERVED_DID_FIELDS: [usize; 9] = [
+    DID_ACCOUNT_FIELD,
+    DID_ON_FAILURE_FIELD,
+    DID_EMERGENCY_ADDRESS_FIELD,
+    DID_RING_SECONDS_FIELD,
+    DID_ON_BUSY_FIELD,
+    DID_ON_NO_ANSWER_FIELD,
+    DID_ON_UNREACHABLE_FIELD,
+    DID_OPEN_LENGTH_FIELD,
+    DID_LABEL_FIELD,
+];
 
-impl ImportFormat for NumberFormat {
-    const COLUMNS: &'static [Column] = &[
-        Column::needed("number", NUMBER_HEADERS),
-        Column::optional("account", &[]),
-        Column::needed("to", &["destination", "route", "leadsto"]),
-        Column::optional("on_failure", &[]),
-        Column::optional("emergency_address", &[]),
-        Column::optional("ring_seconds", &[]),
-        Column::optional("on_busy", &[]),
-        Column::optional("on_no_answer", &[]),
-        Column::optional("on_unreachable", &[]),
-        Column::optional("last_number", &["last", "lastdid", "endnumber"]),
-        Column::optional("open_length", &[]),
-        Column::optional("label", &[]),
+impl ImportFormat for DidFileFormat {
+    const COLUMNS: &'static [FieldSpec] = &[
+        FieldSpec::needed("number", NUMBER_HEADERS),
+        FieldSpec::optional("account", &[]),
+        FieldSpec::needed("to", &["destination", "route", "leadsto"]),
+        FieldSpec::optional("on_failure", &[]),
+        FieldSpec::optional("emergency_address", &[]),
+        FieldSpec::optional("ring_seconds", &[]),
+        FieldSpec::optional("on_busy", &[]),
+        FieldSpec::optional("on_no_answer", &[]),
+        FieldSpec::optional("on_unreachable", &[]),
+        FieldSpec::optional("last_number", &["last", "lastdid", "endnumber"]),
+        FieldSpec::optional("open_length", &[]),
+        FieldSpec::optional("label", &[]),
     ];
 
     const MAX_ROWS: usize = 10_000_000;
@@ -239,15 +250,22 @@ impl ImportFormat for NumberFormat {
     const LISTS_NUMBERS: bool = true;
 
     fn given(&self) -> Vec<usize> {
-        Vec::from_iter((self.stock || self.to.is_some()).then_some(TO))
+        Vec::from_iter((self.stock || self.to.is_some()).then_some(DID_DESTINATION_FIELD))
     }
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
-        self.list.silent = layout.lacks(&PRESERVED_FIELDS);
-        self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
-        self.list.silent.retain(|column| *column != LABEL || self.label.is_none());
-        let assigning = [ACCOUNT, TO, ON_FAILURE, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
+        self.list.silent = layout.lacks(&PRESERVED_DID_FIELDS);
+        self.list.silent.retain(|column| *column != DID_ACCOUNT_FIELD || self.account.is_none());
+        self.list.silent.retain(|column| *column != DID_LABEL_FIELD || self.label.is_none());
+        let assigning = [
+            DID_ACCOUNT_FIELD,
+            DID_DESTINATION_FIELD,
+            DID_ON_FAILURE_FIELD,
+            DID_ON_BUSY_FIELD,
+            DID_ON_NO_ANSWER_FIELD,
+            DID_ON_UNREACHABLE_FIELD,
+        ];
         for place in assigning.into_iter().filter(|_| self.stock).filter_map(|column| layout.place(column)) {
             let hint = format!("remove the column, or skip it with {}", layout.ignore_option(place));
             let what = "a number in stock has no account or destination".into();
@@ -259,17 +277,17 @@ impl ImportFormat for NumberFormat {
         self.list.file = Some(file.clone());
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         let row = self.read(cells, errors);
-        let last = cells.get(LAST, errors, |text| self.phones.read(text, cells.line()));
+        let last = cells.get(DID_RANGE_END_FIELD, errors, |text| self.phones.read(text, cells.line()));
         let (Ok(row), Ok(last)) = (row, last) else { return };
         if let Some((what, hint)) = row.block_fault() {
-            cells.wrong(OPEN_LENGTH, errors, what, hint);
+            cells.wrong(DID_OPEN_LENGTH_FIELD, errors, what, hint);
             return;
         }
         let block = match last {
             None => Ok(Some(vec![row.number])),
-            Some(last) => cells.get(LAST, errors, |_| range(row.number, last)),
+            Some(last) => cells.get(DID_RANGE_END_FIELD, errors, |_| range(row.number, last)),
         };
         for number in block.ok().flatten().unwrap_or_default() {
             match self.list.seen.again(number.digits(), None, cells.line()) {
@@ -279,7 +297,7 @@ impl ImportFormat for NumberFormat {
                     }
                     self.list.add(Number { number, ..row.clone() }.into());
                 }
-                Some(first) => cells.twice(NUMBER, errors, number, first),
+                Some(first) => cells.twice(DID_NUMBER_FIELD, errors, number, first),
             }
         }
     }
@@ -288,39 +306,40 @@ impl ImportFormat for NumberFormat {
         self.list.numbers().len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.phones.finish(errors);
         self.list.report = report;
         self.list.report.warnings.extend(self.phones.note());
     }
 }
 
-impl NumberFormat {
-    fn into_list(self) -> NumberList {
+impl DidFileFormat {
+    fn into_list(self) -> DidList {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Number, ReportedError> {
-        let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
-        let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
+    fn read(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<Number, AlreadyReportedError> {
+        let number = cells.need(DID_NUMBER_FIELD, errors, |text| self.phones.read(text, cells.line()));
+        let account =
+            cells.get(DID_ACCOUNT_FIELD, errors, name).map(|account| account.or_else(|| self.account.clone()));
         let to = match &self.to {
             _ if self.stock => Ok(Destination::Unassigned),
-            Some(to) if cells.text(TO).is_empty() => Ok(to.clone()),
-            Some(_) | None => cells.need(TO, errors, destination),
+            Some(to) if cells.text(DID_DESTINATION_FIELD).is_empty() => Ok(to.clone()),
+            Some(_) | None => cells.need(DID_DESTINATION_FIELD, errors, destination),
         };
-        let on_failure = cells.get(ON_FAILURE, errors, destination);
-        let emergency_address = cells.get(EMERGENCY_ADDRESS, errors, words);
-        let ring_seconds = cells.get(RING_SECONDS, errors, |text| seconds(text, 1, 3600));
-        let busy = cells.get(ON_BUSY, errors, destination);
-        let no_answer = cells.get(ON_NO_ANSWER, errors, destination);
-        let unreachable = cells.get(ON_UNREACHABLE, errors, destination);
-        let open_length = cells.get(OPEN_LENGTH, errors, |text| match text.to_ascii_lowercase().as_str() {
+        let on_failure = cells.get(DID_ON_FAILURE_FIELD, errors, destination);
+        let emergency_address = cells.get(DID_EMERGENCY_ADDRESS_FIELD, errors, words);
+        let ring_seconds = cells.get(DID_RING_SECONDS_FIELD, errors, |text| seconds(text, 1, 3600));
+        let busy = cells.get(DID_ON_BUSY_FIELD, errors, destination);
+        let no_answer = cells.get(DID_ON_NO_ANSWER_FIELD, errors, destination);
+        let unreachable = cells.get(DID_ON_UNREACHABLE_FIELD, errors, destination);
+        let open_length = cells.get(DID_OPEN_LENGTH_FIELD, errors, |text| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "1" => Ok(true),
             "false" | "no" | "0" => Ok(false),
             _ => super::values::problem(format!("{text:?} is neither true nor false"), "write `true` for a block"),
         });
-        let label = cells.get(LABEL, errors, words);
-        let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
+        let label = cells.get(DID_LABEL_FIELD, errors, words);
+        let by_reason = FallbackDestinations { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
         Ok(Number {
             number: number?,
             external_id: None,
@@ -337,7 +356,7 @@ impl NumberFormat {
             label: label?.map(Name::from).or_else(|| self.label.clone()),
             status: if self.stock { NumberStatus::Free } else { NumberStatus::Active },
             until: None,
-            by_reason: (by_reason != ByReason::default()).then(|| by_reason.into()),
+            by_reason: (by_reason != FallbackDestinations::default()).then(|| by_reason.into()),
         })
     }
 }
@@ -345,13 +364,13 @@ impl NumberFormat {
 /// Keeps a DID's existing destination for one failure reason.
 fn keep_reason(row: &mut Number, was: &Number, column: usize) {
     let was = was.by_reason.as_deref();
-    let mut by_reason = row.by_reason.take().map_or_else(ByReason::default, |by_reason| *by_reason);
+    let mut by_reason = row.by_reason.take().map_or_else(FallbackDestinations::default, |by_reason| *by_reason);
     match column {
-        ON_BUSY => by_reason.busy = was.and_then(|was| was.busy.clone()),
-        ON_NO_ANSWER => by_reason.no_answer = was.and_then(|was| was.no_answer.clone()),
+        DID_ON_BUSY_FIELD => by_reason.busy = was.and_then(|was| was.busy.clone()),
+        DID_ON_NO_ANSWER_FIELD => by_reason.no_answer = was.and_then(|was| was.no_answer.clone()),
         _ => by_reason.unreachable = was.and_then(|was| was.unreachable.clone()),
     }
-    row.by_reason = (by_reason != ByReason::default()).then(|| by_reason.into());
+    row.by_reason = (by_reason != FallbackDestinations::default()).then(|| by_reason.into());
 }
 
 /// Parses a destination such as `trunk:acme-pbx`, ignoring spaces.

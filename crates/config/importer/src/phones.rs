@@ -12,7 +12,7 @@ use schema::digits::{E164, ParseDigitsError};
 const MAX_RANGE_NUMBERS: u64 = 10_000;
 
 /// How many numbers are checked for a valid length in their country.
-const MAX_LENGTH_CHECKS: usize = 10_000;
+const MAX_NUMBER_LENGTH_CHECKS: usize = 10_000;
 
 /// The phone number parser of one file.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl PhoneParser {
     /// Checks a DID's length, because one with an extra digit would never be dialled.
     pub(super) fn look_at(&mut self, number: E164, line: u32) {
         self.looked_at += 1;
-        if self.looked_at <= MAX_LENGTH_CHECKS && !has_usual_length(number) {
+        if self.looked_at <= MAX_NUMBER_LENGTH_CHECKS && !has_usual_length(number) {
             let (count, first, line) = self.odd.unwrap_or((0, number, line));
             self.odd = Some((count + 1, first, line));
         }

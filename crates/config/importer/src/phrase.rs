@@ -7,7 +7,7 @@ use crate::currency;
 use crate::spelling::{plain, words};
 
 /// Units that do not change which field a header names. The import format checks whether they fit that field.
-const UNIT_WORDS: [&str; 7] = ["in", "cent", "cents", "ct", "s", "sec", "secs"];
+const HEADER_PHRASE_UNITS: [&str; 7] = ["in", "cent", "cents", "ct", "s", "sec", "secs"];
 
 /// The words of a header without its units. `per minute`, `per call` and `set up` count as one word each.
 pub(super) struct HeaderPhrase(Vec<String>);
@@ -15,7 +15,8 @@ pub(super) struct HeaderPhrase(Vec<String>);
 impl HeaderPhrase {
     pub(super) fn of(header: &str) -> Self {
         let (header, mut joined) = (header.replace('/', " per "), Vec::<String>::new());
-        let is_unit = |token: &&str| UNIT_WORDS.contains(&&*plain(token)) || currency::of_word(token).is_some();
+        let is_unit =
+            |token: &&str| HEADER_PHRASE_UNITS.contains(&&*plain(token)) || currency::of_word(token).is_some();
         // A unit within a token, as in `RateCents`, stays a word, because the checks of units would not see it.
         let tokens = header.split(|sign: char| !sign.is_alphanumeric()).filter(|token| !is_unit(token));
         for word in tokens.flat_map(header_words) {

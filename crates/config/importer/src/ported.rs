@@ -1,15 +1,15 @@
 //! Ported numbers: `number,lrn`.
 
-use super::cells::{Cells, ReportedError};
-use super::columns::{Column, Layout};
+use super::cells::{AlreadyReportedError, RecordCells};
+use super::columns::{ColumnLayout, FieldSpec};
 use super::file_errors::FileErrors;
-use super::list::{DuplicateTracker, ImportList, Report, Sample, Summary, batches, spread};
+use super::list::{ChangeSummary, DuplicateTracker, ImportList, InterpretationReport, SampleRow, batches, spread};
 use super::phones::PhoneParser;
 use super::prefix_cell::is_shortened;
 use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
 use schema::Ported as Line;
 use schema::RoutingNumber;
-use schema::block::{self, BlockError};
+use schema::block::{self, BlockDecodeError};
 use schema::country::Country;
 use schema::row::Row;
 use schema::tables::{PortedRows, Tables};
@@ -39,14 +39,14 @@ impl Ported {
 pub struct PortedList {
     replace: bool,
     ported: PortedRows,
-    report: Report,
+    report: InterpretationReport,
 }
 
 impl PortedList {
     /// Creates an empty list, to be filled from encoded blocks of ported numbers.
     #[must_use]
     pub fn new(replace: bool) -> Self {
-        Self { replace, ported: PortedRows::default(), report: Report::default() }
+        Self { replace, ported: PortedRows::default(), report: InterpretationReport::default() }
     }
 
     /// Whether the list replaces the whole table.
@@ -63,25 +63,25 @@ impl PortedList {
 
     /// The list encoded as blocks for sending, in order.
     pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
-        batches(self.ported.iter(), block::MAX_ROWS).map(|rows| block::encode_ported(&rows))
+        batches(self.ported.iter(), block::MAX_BLOCK_ROWS).map(|rows| block::encode_ported(&rows))
     }
 
     /// Adds the numbers of a block.
     ///
     /// # Errors
     /// Fails if the bytes are not a valid block of ported numbers.
-    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockError> {
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockDecodeError> {
         block::decode_ported(bytes)?.into_iter().for_each(|row| self.ported.put(row));
         Ok(())
     }
 }
 
 impl ImportList for PortedList {
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         let sample = |row: Line| vec![("number", row.number.to_string()), ("lrn", row.lrn.to_string())];
         spread(self.ported.iter(), self.ported.len()).map(sample).collect()
     }
@@ -106,8 +106,8 @@ impl ImportList for PortedList {
         self.ported.iter().map(Row::Ported)
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary::default();
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary::default();
         self.ported.iter().for_each(|row| summary.span(row.number.digits()));
         tables.ported().differences(&self.ported, |was, is| {
             if is.is_some() || self.replace {
@@ -134,8 +134,8 @@ struct PortedFormat {
     phones: PhoneParser,
 }
 
-const NUMBER: usize = 0;
-const LRN: usize = 1;
+const PORTED_NUMBER_FIELD: usize = 0;
+const PORTED_LRN_FIELD: usize = 1;
 
 /// Header aliases for a column of phone numbers.
 pub(super) const NUMBER_HEADERS: &[&str] = &[
@@ -154,8 +154,10 @@ pub(super) const NUMBER_HEADERS: &[&str] = &[
 ];
 
 impl ImportFormat for PortedFormat {
-    const COLUMNS: &'static [Column] =
-        &[Column::needed("number", NUMBER_HEADERS), Column::needed("lrn", &["routingnumber", "locationroutingnumber"])];
+    const COLUMNS: &'static [FieldSpec] = &[
+        FieldSpec::needed("number", NUMBER_HEADERS),
+        FieldSpec::needed("lrn", &["routingnumber", "locationroutingnumber"]),
+    ];
 
     const MAX_ROWS: usize = 100_000_000;
 
@@ -163,7 +165,7 @@ impl ImportFormat for PortedFormat {
 
     const LISTS_NUMBERS: bool = true;
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
     }
 
@@ -171,16 +173,16 @@ impl ImportFormat for PortedFormat {
         self.list.ported.len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.phones.finish(errors);
         self.list.report = report;
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         let Ok(row) = self.read(cells, errors) else { return };
         match self.seen.again(row.number.digits(), None, cells.line()) {
             None => self.list.ported.put(row),
-            Some(first) => cells.twice(NUMBER, errors, row.number, first),
+            Some(first) => cells.twice(PORTED_NUMBER_FIELD, errors, row.number, first),
         }
     }
 }
@@ -190,19 +192,19 @@ impl PortedFormat {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Line, ReportedError> {
-        let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
-        if cells.text(LRN).is_empty() {
+    fn read(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<Line, AlreadyReportedError> {
+        let number = cells.need(PORTED_NUMBER_FIELD, errors, |text| self.phones.read(text, cells.line()));
+        if cells.text(PORTED_LRN_FIELD).is_empty() {
             let what = "the number has no LRN";
             cells.wrong(
-                LRN,
+                PORTED_LRN_FIELD,
                 errors,
                 what,
                 "to remove numbers that were ported back, import the full list without them and with --replace",
             );
-            return Err(ReportedError);
+            return Err(AlreadyReportedError);
         }
-        let lrn = cells.need(LRN, errors, |text| match text.parse::<RoutingNumber>() {
+        let lrn = cells.need(PORTED_LRN_FIELD, errors, |text| match text.parse::<RoutingNumber>() {
             Ok(code) if code.as_lrn().is_none() && !is_shortened(text) => Ok(code),
             Ok(_) | Err(_) => self.phones.read(text, cells.line()).map(RoutingNumber::from),
         });

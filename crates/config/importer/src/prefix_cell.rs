@@ -1,11 +1,11 @@
 //! Parses destination prefixes as carriers write them: with punctuation, with an international prefix, or several per
 //! cell.
 
-use super::preview::Answer;
+use super::preview::ImportQuestionAnswer;
 use super::values::{CellResult, problem, question, whole};
 use schema::country::code_of;
 use schema::digits::{ParseDigitsError, Prefix};
-use schema::import_options::DashMeaning;
+use schema::import_options::PrefixDashMeaning;
 use smallvec::{SmallVec, smallvec};
 
 /// The most prefixes that one cell may expand to.
@@ -20,7 +20,7 @@ pub(super) fn codes(text: &str, country: &str) -> CellResult<CellPrefixes> {
 }
 
 /// Like [`codes`], with the meaning that the operator gave to dashes.
-pub(super) fn codes_with(text: &str, country: &str, dash: Option<DashMeaning>) -> CellResult<CellPrefixes> {
+pub(super) fn codes_with(text: &str, country: &str, dash: Option<PrefixDashMeaning>) -> CellResult<CellPrefixes> {
     if country.is_empty()
         && !text.starts_with('0')
         && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -44,7 +44,7 @@ pub(super) fn codes_with(text: &str, country: &str, dash: Option<DashMeaning>) -
     let (mut codes, mut shared) = (CellPrefixes::new(), None);
     for part in text.split([',', ';', '/', '|', '&', '\n', '\u{2028}']).map(str::trim).filter(|part| !part.is_empty()) {
         let own = country_and_area(part)
-            .filter(|_| country.is_empty() && (dash != Some(DashMeaning::Range) || part.contains(' ')));
+            .filter(|_| country.is_empty() && (dash != Some(PrefixDashMeaning::Range) || part.contains(' ')));
         let inherited = match shared.filter(|_| own.is_none() && !part.starts_with(['+', '0'])) {
             // `61 38,39` writes the country code once.
             Some((code, _)) if !part.starts_with(code) => code,
@@ -94,7 +94,7 @@ pub(super) fn is_shortened(text: &str) -> bool {
 }
 
 /// Parses a prefix, a range of prefixes, or several separated by spaces.
-fn part_of(part: &str, country: &str, dash: Option<DashMeaning>, codes: &mut CellPrefixes) -> CellResult<()> {
+fn part_of(part: &str, country: &str, dash: Option<PrefixDashMeaning>, codes: &mut CellPrefixes) -> CellResult<()> {
     // A range may have spaces around its dash.
     let joined = part.split(['-', '–', '—']).map(str::trim).collect::<Vec<_>>().join("-");
     let part = joined.as_str();
@@ -126,8 +126,8 @@ fn part_of(part: &str, country: &str, dash: Option<DashMeaning>, codes: &mut Cel
     let text = runs.concat();
     match text.split_once('-') {
         None => codes.push(code(&text, country)?),
-        Some(_) if dash == Some(DashMeaning::Join) => codes.push(code(&text.replace('-', ""), country)?),
-        Some((first, last)) if dash == Some(DashMeaning::Range) => {
+        Some(_) if dash == Some(PrefixDashMeaning::Join) => codes.push(code(&text.replace('-', ""), country)?),
+        Some((first, last)) if dash == Some(PrefixDashMeaning::Range) => {
             // `34615-17` omits the digits that both ends share.
             let last = [first.get(..first.len().saturating_sub(last.len())).unwrap_or_default(), last].concat();
             if first.len() != last.len() || first > last.as_str() {
@@ -151,7 +151,11 @@ fn part_of(part: &str, country: &str, dash: Option<DashMeaning>, codes: &mut Cel
         Some((first, last)) => {
             let long = first.get(..first.len().saturating_sub(last.len())).unwrap_or_default();
             let what = format!("{part:?} can be {first} to {long}{last}, or {first}{last}");
-            return question(what, "choose with --dash range or --dash join", Answer::each("dash", &["range", "join"]));
+            return question(
+                what,
+                "choose with --dash range or --dash join",
+                ImportQuestionAnswer::each("dash", &["range", "join"]),
+            );
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use schema::error::Error;
 
 /// The start of a file as it is written, and how it was interpreted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Preview {
+pub struct FilePreview {
     /// Every column in order: its header, or its number if it has none, and its field if it is imported.
     pub columns: Vec<(String, Option<&'static str>)>,
     /// The cells of the first rows below the header.
@@ -15,21 +15,21 @@ pub struct Preview {
     /// The file's headers and the options in effect, both stored and given.
     pub profile: ImportProfile,
     /// Everything that stops the import.
-    pub questions: Vec<Question>,
+    pub questions: Vec<PreviewQuestion>,
 }
 
 /// An error, and the options that resolve it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Question {
+pub struct PreviewQuestion {
     /// What is unclear or wrong, and where.
     pub error: Error,
     /// The alternatives. Empty if the file must be corrected.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<ImportQuestionAnswer>,
 }
 
-/// An import option that answers a [`Question`].
+/// An import option that answers a [`PreviewQuestion`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Answer {
+pub struct ImportQuestionAnswer {
     /// The name of the option, as a query parameter.
     pub option: &'static str,
     /// The option's value, or its start if there is an `input`.
@@ -40,7 +40,7 @@ pub struct Answer {
     pub is_proposed: bool,
 }
 
-impl Answer {
+impl ImportQuestionAnswer {
     pub(super) fn new(option: &'static str, value: impl Into<String>) -> Self {
         Self { option, value: value.into(), input: None, is_proposed: false }
     }

@@ -19,18 +19,18 @@ mod stored_options;
 mod vocabulary;
 
 use super::currency;
-use super::list::{ImportList, Report, Sample, Summary, batches, optional, spread};
+use super::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow, batches, optional, spread};
 use super::sheet::{SheetReader, reader};
 use crate::DateOrder;
-use format::RateFormat;
+use format::RateSheetFormat;
 use primitives::clock::Wall;
 use schedule::END_OF_TIME;
-use schema::Breakout;
-use schema::block::{self, BlockError};
+use schema::DestinationName;
+use schema::block::{self, BlockDecodeError};
 use schema::digits::Prefix;
 use schema::error::Error;
-use schema::import_options::{DecimalSign, DeletionPolicy};
-use schema::qualifier::{INVALID_ORIGIN, Qualifier};
+use schema::import_options::{DecimalSign, DeletedPrefixPolicy};
+use schema::qualifier::{INVALID_CALLER_ORIGIN, RateQualifier};
 use schema::row::{Row, RowKey};
 use schema::tables::{Rates as Body, Tables};
 use schema::time::show_short;
@@ -53,21 +53,21 @@ pub struct RateOptions {
     /// The meaning of a comma in an ambiguous price.
     pub decimal: Option<DecimalSign>,
     /// How to treat prefixes that the file marks as deleted.
-    pub deleted: DeletionPolicy,
+    pub deleted: DeletedPrefixPolicy,
     /// The current time. When a deck is replaced, current rates stay active until the new ones take effect.
     pub now: Wall,
 }
 
 reader! {
     /// Reads a file of rates.
-    Rates of RateFormat => RateList
+    Rates of RateSheetFormat => RateList
 }
 
 impl Rates {
     /// Creates a reader for a file of rates. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: RateOptions) -> Self {
-        Self { sheet: SheetReader::new(file, RateFormat::new(options)) }
+        Self { sheet: SheetReader::new(file, RateSheetFormat::new(options)) }
     }
 
     /// Lets the labels in the file's origin and band columns refer to the zones and bands of these tables.
@@ -84,7 +84,7 @@ pub struct RateList {
     deck: Name,
     replace: bool,
     rates: Body,
-    removed: Vec<Removal>,
+    removed: Vec<RateRemoval>,
     /// The zones that the file defines by listing caller prefixes next to its rates.
     zones: BTreeMap<Name, Arc<Zone>>,
     now: Wall,
@@ -96,13 +96,13 @@ pub struct RateList {
     begin: Option<Wall>,
     /// Existing rates that are deleted although the list does not replace the whole deck.
     superseded: Body,
-    report: Report,
+    report: InterpretationReport,
     /// Only the rates that the file lists. Set once the deck's existing rates have been merged into `rates`.
     listed: Option<Body>,
     /// Whether the file has no way to give a price for some calls only, apart from surcharges.
     is_flat: bool,
     /// Fields missing from the file, which keep their existing values.
-    silent: MissingColumns,
+    silent: AbsentRateColumns,
     /// The prefixes for which an option gives the increments, even if the file does not.
     given_increments: Vec<Prefix>,
     currency: Option<CurrencyMention>,
@@ -110,10 +110,10 @@ pub struct RateList {
 
 /// Rates that the file withdraws.
 #[derive(Clone, Copy, Debug)]
-struct Removal {
+struct RateRemoval {
     prefix: Prefix,
     /// `None` stands for every qualifier.
-    qualifier: Option<Qualifier>,
+    qualifier: Option<RateQualifier>,
     /// `None` is at once.
     since: Option<Wall>,
 }
@@ -130,7 +130,7 @@ struct CurrencyMention {
 
 /// Columns that a file does not have.
 #[derive(Clone, Copy, Debug, Default)]
-struct MissingColumns {
+struct AbsentRateColumns {
     connect_fee: bool,
     steps: bool,
     grace: bool,
@@ -153,10 +153,10 @@ impl RateList {
             has_past: false,
             begin: None,
             superseded: Body::default(),
-            report: Report::default(),
+            report: InterpretationReport::default(),
             listed: None,
             is_flat: false,
-            silent: MissingColumns::default(),
+            silent: AbsentRateColumns::default(),
             given_increments: Vec::new(),
             currency: None,
         }
@@ -193,7 +193,7 @@ impl RateList {
 
     /// Encodes the list as ordered blocks for sending.
     pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
-        batches(self.prices(), block::MAX_ROWS).map(|prices| block::encode_rates(&prices))
+        batches(self.prices(), block::MAX_BLOCK_ROWS).map(|prices| block::encode_rates(&prices))
     }
 
     /// Drops the destination names. A node on an older release cannot store them, and rates must not wait for its
@@ -202,7 +202,7 @@ impl RateList {
     pub fn without_names(mut self) -> Self {
         if !std::mem::replace(&mut self.silent.destination, true) {
             let mut rates = Body::default();
-            self.prices().for_each(|price| rates.put(&Price { destination: Breakout::NONE, ..price }));
+            self.prices().for_each(|price| rates.put(&Price { destination: DestinationName::NONE, ..price }));
             self.rates = rates;
             self.report.notes.push("destination names are not imported until all nodes are upgraded".to_owned());
         }
@@ -219,7 +219,7 @@ impl RateList {
         self.prices().filter(|price| !price.qualifier.is_none()).find_map(|price| {
             let conditions = price.qualifier.conditions();
             let is_zone = |name: &str| {
-                name == INVALID_ORIGIN || self.zones.contains_key(name) || tables.zones().contains_key(name)
+                name == INVALID_CALLER_ORIGIN || self.zones.contains_key(name) || tables.zones().contains_key(name)
             };
             if let Some(zone) = conditions.origin.filter(|name| !is_zone(name)) {
                 let hint = "first import the carrier's origin list with `tandem import zones`, or apply a [[zone]]";
@@ -238,7 +238,7 @@ impl RateList {
     ///
     /// # Errors
     /// Returns an error if `bytes` is not a rate block.
-    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockError> {
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockDecodeError> {
         block::decode_rates(bytes)?.iter().for_each(|price| self.rates.put(price));
         Ok(())
     }
@@ -250,8 +250,8 @@ impl ImportList for RateList {
         zones.chain(self.prices().map(|price| Row::Rate(price.of_deck(&self.deck).into())))
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary::default();
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary::default();
         let none = Body::default();
         let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
         for price in self.listed().iter() {
@@ -264,11 +264,11 @@ impl ImportList for RateList {
         summary
     }
 
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         let sample = |price: Price| {
             let ShortCalls { grace_seconds, seconds, fee } = price.short_calls;
             let open = |text: String| if price.closed { String::new() } else { text };

@@ -4,11 +4,11 @@
 //! quote.
 
 /// Maximum record size in bytes. A longer record indicates an unclosed quote.
-pub(super) const MAX_RECORD_BYTES: usize = 64 * 1024;
+pub(super) const MAX_CSV_RECORD_BYTES: usize = 64 * 1024;
 
 /// One CSV record, with its fields unquoted.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Record {
+pub(super) struct CsvRecord {
     bytes: Vec<u8>,
     /// The end offset of each field.
     ends: Vec<usize>,
@@ -16,7 +16,7 @@ pub(super) struct Record {
     pub(super) line: u32,
 }
 
-impl Record {
+impl CsvRecord {
     pub(super) const fn len(&self) -> usize {
         self.ends.len()
     }
@@ -78,13 +78,13 @@ pub(super) enum CsvSyntaxError {
     AfterQuote,
     /// A quote that is open at the end of the file.
     OpenQuote,
-    /// Longer than [`MAX_RECORD_BYTES`].
+    /// Longer than [`MAX_CSV_RECORD_BYTES`].
     Long,
 }
 
 /// The parser's position within a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ParserState {
+enum CsvParserState {
     /// Before the first byte of a record.
     Start,
     /// At the start of a field.
@@ -99,34 +99,34 @@ enum ParserState {
 #[derive(Debug)]
 pub(super) struct CsvParser {
     separator: u8,
-    at: ParserState,
+    at: CsvParserState,
     line: u32,
-    record: Record,
+    record: CsvRecord,
 }
 
 impl CsvParser {
     /// `line` is the line number of the first input byte.
     pub(super) fn new(separator: u8, line: u32) -> Self {
-        Self { separator, at: ParserState::Start, line, record: Record { line, ..Record::default() } }
+        Self { separator, at: CsvParserState::Start, line, record: CsvRecord { line, ..CsvRecord::default() } }
     }
 
     /// Consumes `bytes` up to the end of the next record. Returns `None` if the input ends first.
-    pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<&Record>, CsvSyntaxError> {
-        if self.at == ParserState::Start {
+    pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<&CsvRecord>, CsvSyntaxError> {
+        if self.at == CsvParserState::Start {
             self.record.clear(self.line);
         }
         while let Some((&byte, rest)) = bytes.split_first() {
-            if self.record.bytes.len() + self.record.ends.len() > MAX_RECORD_BYTES {
+            if self.record.bytes.len() + self.record.ends.len() > MAX_CSV_RECORD_BYTES {
                 return Err(CsvSyntaxError::Long);
             }
-            if self.at == ParserState::Plain && byte != self.separator && byte != b'\n' {
+            if self.at == CsvParserState::Plain && byte != self.separator && byte != b'\n' {
                 self.run(bytes);
                 continue;
             }
             *bytes = rest;
             if byte == b'\n' {
                 self.line += 1;
-                if self.at != ParserState::Quoted {
+                if self.at != CsvParserState::Quoted {
                     return Ok(Some(self.close()));
                 }
             }
@@ -136,11 +136,11 @@ impl CsvParser {
     }
 
     /// Returns the record after the last line break, if any.
-    pub(super) fn last(&mut self) -> Result<Option<&Record>, CsvSyntaxError> {
-        if self.at == ParserState::Quoted {
+    pub(super) fn last(&mut self) -> Result<Option<&CsvRecord>, CsvSyntaxError> {
+        if self.at == CsvParserState::Quoted {
             return Err(CsvSyntaxError::OpenQuote);
         }
-        Ok(if self.at == ParserState::Start { None } else { Some(self.close()) })
+        Ok(if self.at == CsvParserState::Start { None } else { Some(self.close()) })
     }
 
     /// Consumes the available part of an unquoted field.
@@ -154,32 +154,32 @@ impl CsvParser {
 
     fn take(&mut self, byte: u8) -> Result<(), CsvSyntaxError> {
         match (self.at, byte) {
-            (ParserState::Start | ParserState::Begin | ParserState::Plain | ParserState::Quote, byte)
+            (CsvParserState::Start | CsvParserState::Begin | CsvParserState::Plain | CsvParserState::Quote, byte)
                 if byte == self.separator =>
             {
                 self.record.ends.push(self.record.bytes.len());
-                self.at = ParserState::Begin;
+                self.at = CsvParserState::Begin;
             }
-            (ParserState::Start | ParserState::Begin, b'"') => self.at = ParserState::Quoted,
-            (ParserState::Quoted, b'"') => self.at = ParserState::Quote,
-            (ParserState::Quote, b'"') => {
+            (CsvParserState::Start | CsvParserState::Begin, b'"') => self.at = CsvParserState::Quoted,
+            (CsvParserState::Quoted, b'"') => self.at = CsvParserState::Quote,
+            (CsvParserState::Quote, b'"') => {
                 self.record.bytes.push(byte);
-                self.at = ParserState::Quoted;
+                self.at = CsvParserState::Quoted;
             }
-            (ParserState::Quote, b' ' | b'\t' | b'\r') => {}
-            (ParserState::Quote, _) => return Err(CsvSyntaxError::AfterQuote),
-            (ParserState::Start | ParserState::Begin | ParserState::Plain, _) => {
+            (CsvParserState::Quote, b' ' | b'\t' | b'\r') => {}
+            (CsvParserState::Quote, _) => return Err(CsvSyntaxError::AfterQuote),
+            (CsvParserState::Start | CsvParserState::Begin | CsvParserState::Plain, _) => {
                 self.record.bytes.push(byte);
-                self.at = ParserState::Plain;
+                self.at = CsvParserState::Plain;
             }
-            (ParserState::Quoted, _) => self.record.bytes.push(byte),
+            (CsvParserState::Quoted, _) => self.record.bytes.push(byte),
         }
         Ok(())
     }
 
-    fn close(&mut self) -> &Record {
+    fn close(&mut self) -> &CsvRecord {
         self.record.ends.push(self.record.bytes.len());
-        self.at = ParserState::Start;
+        self.at = CsvParserState::Start;
         &self.record
     }
 
@@ -198,7 +198,7 @@ mod tests {
     fn read(text: &[u8], size: usize) -> Result<Vec<(u32, Vec<String>)>, CsvSyntaxError> {
         let mut records = CsvParser::new(b',', 1);
         let mut found = Vec::new();
-        let own = |record: &Record| {
+        let own = |record: &CsvRecord| {
             let fields = (0..record.len()).map(|at| record.field(at).expect("within").to_owned()).collect();
             (record.line, fields)
         };
@@ -230,10 +230,10 @@ mod tests {
     fn ambiguous_input_is_refused() {
         assert_eq!(read(b"\"a\"b,c\n", 4), Err(CsvSyntaxError::AfterQuote));
         assert_eq!(read(b"a,\"b\n", 4), Err(CsvSyntaxError::OpenQuote));
-        let long = [b"\"".to_vec(), vec![b'\n'; MAX_RECORD_BYTES + 10]].concat();
+        let long = [b"\"".to_vec(), vec![b'\n'; MAX_CSV_RECORD_BYTES + 10]].concat();
         assert_eq!(read(&long, 1000), Err(CsvSyntaxError::Long));
         assert_eq!(
-            read(&[b','; MAX_RECORD_BYTES + 10], 1000),
+            read(&[b','; MAX_CSV_RECORD_BYTES + 10], 1000),
             Err(CsvSyntaxError::Long),
             "empty fields take memory too"
         );

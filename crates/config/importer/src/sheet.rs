@@ -4,15 +4,15 @@ mod format;
 mod lines;
 mod unreadable;
 
-pub(super) use format::{ImportFormat, Note};
+pub(super) use format::{ImportFormat, SheetNote};
 pub(super) use lines::is_total_label;
 
-use super::columns::{Layout, MAX_COLUMNS, Schema};
+use super::columns::{ColumnLayout, FileSchema, MAX_COLUMNS};
 use super::file_errors::{FileErrors, begin, excerpt};
 use super::header_search::{DetectedHeader, HeaderError, first_records, open};
-use super::list::Report;
-use super::preview::{Answer, Preview};
-use super::record::{CsvParser, MAX_RECORD_BYTES, Record};
+use super::list::InterpretationReport;
+use super::preview::{FilePreview, ImportQuestionAnswer};
+use super::record::{CsvParser, CsvRecord, MAX_CSV_RECORD_BYTES};
 use super::spelling::words;
 use super::stored::{self, LayoutChange};
 use super::survey::ColumnSurvey;
@@ -46,13 +46,13 @@ pub struct ReadOptions {
 }
 
 /// Bytes collected before the header is looked for.
-const HEADER_SEARCH_BYTES: usize = MAX_RECORD_BYTES + 4096;
+const HEADER_SEARCH_BYTES: usize = MAX_CSV_RECORD_BYTES + 4096;
 
-/// The number of rows in a [`Preview`].
+/// The number of rows in a [`FilePreview`].
 const PREVIEW_ROWS: usize = 5;
 
 /// The number of rows from which a missing column is proposed.
-const SURVEYED_ROWS: usize = 200;
+const COLUMN_SURVEY_ROWS: usize = 200;
 
 /// The size limit of a file after decompression, in bytes.
 const MAX_FILE_BYTES: u64 = 8 << 30;
@@ -60,7 +60,7 @@ const MAX_FILE_BYTES: u64 = 8 << 30;
 pub(super) struct SheetReader<F> {
     form: F,
     errors: FileErrors,
-    schema: Schema,
+    schema: FileSchema,
     reading: ReadOptions,
     /// The decoder of the uploaded file; `None` after an error.
     file: Option<FileDecoder>,
@@ -72,13 +72,13 @@ pub(super) struct SheetReader<F> {
     left_out: SkippedLines,
     /// How the file's headers differ from the stored ones.
     change: Option<LayoutChange>,
-    preview: Preview,
+    preview: FilePreview,
     survey: ColumnSurvey,
 }
 
 struct SheetBody {
     records: CsvParser,
-    layout: Layout,
+    layout: ColumnLayout,
     count: usize,
 }
 
@@ -106,10 +106,10 @@ impl From<ReadError> for DecodeError {
 impl<F: ImportFormat> SheetReader<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
         let (errors, schema, reading) =
-            (FileErrors::of(file), Schema::unmapped(form.columns()), ReadOptions::default());
+            (FileErrors::of(file), FileSchema::unmapped(form.columns()), ReadOptions::default());
         let (file, skipped) = (Some(FileDecoder::new(MAX_FILE_BYTES)), SkippedLines::default());
         let preview =
-            Preview { fields: form.columns().iter().map(|column| column.name).collect(), ..Preview::default() };
+            FilePreview { fields: form.columns().iter().map(|column| column.name).collect(), ..FilePreview::default() };
         Self {
             form,
             errors,
@@ -128,7 +128,7 @@ impl<F: ImportFormat> SheetReader<F> {
 
     pub(super) fn configure(&mut self, mut reading: ReadOptions) {
         reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
-        match Schema::new(self.schema.columns, &reading.profile) {
+        match FileSchema::new(self.schema.columns, &reading.profile) {
             Ok(schema) => self.schema = schema,
             Err(problem) => self.errors.fatal(1, &problem.what, &problem.hint),
         }
@@ -142,13 +142,13 @@ impl<F: ImportFormat> SheetReader<F> {
 
     /// Adds the options of the stored profile that fits the file, once. `text` returns the table that a schema and a
     /// sheet name select.
-    fn recall<'t>(&mut self, text: impl Fn(&Schema, Option<&str>) -> Option<Cow<'t, [u8]>>) {
+    fn recall<'t>(&mut self, text: impl Fn(&FileSchema, Option<&str>) -> Option<Cow<'t, [u8]>>) {
         let known = std::mem::take(&mut self.reading.stored);
         if known.is_empty() {
             return;
         }
         let headers = |profile: &ImportOptions| {
-            let schema = Schema::new(self.schema.columns, profile).ok()?;
+            let schema = FileSchema::new(self.schema.columns, profile).ok()?;
             match open(&schema, &text(&schema, profile.sheet.as_deref())?) {
                 Ok(opening) => Some(stored::headers(&opening.header)),
                 Err(HeaderError::Nameless(table)) => table.first().map(stored::headers),
@@ -157,7 +157,7 @@ impl<F: ImportFormat> SheetReader<F> {
         };
         let (profile, change) = stored::recall(&known, &self.reading.profile, |one| headers(one).unwrap_or_default());
         self.change = change;
-        match Schema::new(self.schema.columns, &profile) {
+        match FileSchema::new(self.schema.columns, &profile) {
             Ok(schema) => self.schema = schema,
             Err(problem) => self.errors.fatal(1, &problem.what, &format!("{}, or use --layout new", problem.hint)),
         }
@@ -170,7 +170,7 @@ impl<F: ImportFormat> SheetReader<F> {
         let columns = self.reading.profile.columns.len();
         self.form.recognise(head, &mut self.reading.profile);
         if self.reading.profile.columns.len() > columns
-            && let Ok(schema) = Schema::new(self.schema.columns, &self.reading.profile)
+            && let Ok(schema) = FileSchema::new(self.schema.columns, &self.reading.profile)
         {
             self.schema = schema;
         }
@@ -246,7 +246,7 @@ impl<F: ImportFormat> SheetReader<F> {
     }
 
     /// Processes the rest of the input after the last bytes, and returns the filled import format or the errors.
-    pub(super) fn finish(mut self) -> (Result<F, Vec<Error>>, Preview) {
+    pub(super) fn finish(mut self) -> (Result<F, Vec<Error>>, FilePreview) {
         if let Some(file) = self.file.take().filter(|_| !self.has_failed())
             && let Err(stop) = self.end_file(file)
         {
@@ -264,7 +264,7 @@ impl<F: ImportFormat> SheetReader<F> {
                 [self.skipped.note("as titles, headings, notes or totals"), self.left_out.note("by --skip-line")];
             let notes = notes.into_iter().flatten().collect();
             let warnings = self.change.take().map(|change| change.what).into_iter().collect();
-            self.form.finish(Report { columns, notes, warnings }, &mut self.errors);
+            self.form.finish(InterpretationReport { columns, notes, warnings }, &mut self.errors);
         }
         let Self { form, errors: file_errors, mut reading, mut preview, survey, .. } = self;
         form.amend(&mut reading.profile);
@@ -288,7 +288,7 @@ impl<F: ImportFormat> SheetReader<F> {
             None => Workbook::read(&bytes)?,
         };
         let (given, named) = (self.form.given(), self.reading.sheet.clone());
-        let choose = |schema: &Schema, stored: Option<&str>| {
+        let choose = |schema: &FileSchema, stored: Option<&str>| {
             // Senders rename their sheets, so a stored name is only a preference.
             let stored = stored.filter(|name| book.sheets.iter().any(|sheet| sheet.name.eq_ignore_ascii_case(name)));
             workbook::choose(schema, F::settle, &given, named.as_deref().or(stored), &book)
@@ -305,7 +305,7 @@ impl<F: ImportFormat> SheetReader<F> {
             Err(error) => {
                 self.errors.fatal(1, &error.what, &error.hint);
                 let sheets = book.sheets.iter().filter(|_| named.is_none()).take(30);
-                self.errors.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
+                self.errors.offer(sheets.map(|sheet| ImportQuestionAnswer::new("sheet", sheet.name.clone())));
                 return Err(DecodeError::Failed);
             }
         };
@@ -326,23 +326,23 @@ impl<F: ImportFormat> SheetReader<F> {
         let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
             if !self.errors.has_failed() && !lines::is_left_out(&self.reading.profile, || text.to_owned()) {
                 let place = SourceLine { file: file.clone(), line };
-                self.form.note(&Note { place, text, sheet, is_pair }, &mut self.errors);
+                self.form.note(&SheetNote { place, text, sheet, is_pair }, &mut self.errors);
             }
             !self.errors.has_failed()
         };
         show(workbook, 1, chosen.name, None, false);
-        let comments = sheet_path(workbook, COMMENTS_LABEL);
+        let comments = sheet_path(workbook, CELL_COMMENTS_LABEL);
         for (line, comment) in (1..).zip(&book.comments) {
             // Excel starts a comment with its author's name.
             let text =
                 comment.split_once(":\n").filter(|(name, _)| !name.contains('\n')).map_or(&**comment, |(_, text)| text);
-            show(&comments, line, text, Some(COMMENTS_LABEL), false);
+            show(&comments, line, text, Some(CELL_COMMENTS_LABEL), false);
         }
         for other in &chosen.others {
             let (file, name) = (sheet_path(workbook, &other.sheet.name), Some(&*other.sheet.name));
             show(&file, 1, &other.sheet.name, name, false);
             let each =
-                |record: &Record| show(&file, record.line, &record.text(b','), name, record.written().count() > 1);
+                |record: &CsvRecord| show(&file, record.line, &record.text(b','), name, record.written().count() > 1);
             if let Err(line) = other.each_note(each) {
                 show(&file, line, "this line is too long to be checked", name, false);
             }
@@ -366,7 +366,8 @@ impl<F: ImportFormat> SheetReader<F> {
             }
         };
         self.report_change(opening.header.line);
-        let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.errors);
+        let mut layout =
+            ColumnLayout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.errors);
         layout.separator = opening.separator;
         self.show(&opening, &layout, &head);
         self.form.check(&layout, &mut self.errors);
@@ -379,7 +380,7 @@ impl<F: ImportFormat> SheetReader<F> {
                 self.left_out.add(title.line);
                 continue;
             }
-            let note = Note { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
+            let note = SheetNote { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
             self.form.note(&note, &mut self.errors);
             self.skipped.add(title.line);
         }
@@ -393,23 +394,23 @@ impl<F: ImportFormat> SheetReader<F> {
             let hint = "map a renamed column with --column, confirm the other stored options with --layout changed, or \
                         read the file without them with --layout new";
             self.errors.line(line, change.what, hint.into());
-            self.errors.offer(Answer::each("layout", &["changed", "new"]));
+            self.errors.offer(ImportQuestionAnswer::each("layout", &["changed", "new"]));
         }
     }
 
     /// Records the header and the first rows for the preview.
-    fn show(&mut self, opening: &DetectedHeader, layout: &Layout, head: &[u8]) {
+    fn show(&mut self, opening: &DetectedHeader, layout: &ColumnLayout, head: &[u8]) {
         let headers = stored::headers(&opening.header);
         let column = |(place, header): (usize, &String)| (header.clone(), layout.field(&self.schema, place));
         self.preview.columns = headers.iter().enumerate().map(column).collect();
-        let records = first_records(&head[opening.end..], opening.separator, SURVEYED_ROWS);
+        let records = first_records(&head[opening.end..], opening.separator, COLUMN_SURVEY_ROWS);
         (self.preview.rows, self.survey) = (shown(&records), ColumnSurvey::of(headers.len(), &records));
         self.preview.profile.headers = headers;
     }
 }
 
 /// What messages and `--ignore-note` call the cell comments, text boxes, page headers and footers of a workbook.
-const COMMENTS_LABEL: &str = "cell comments";
+const CELL_COMMENTS_LABEL: &str = "cell comments";
 
 fn sheet_path(workbook: &Path, sheet: &str) -> Arc<Path> {
     PathBuf::from(format!("{} ({})", workbook.display(), begin(sheet))).into()
@@ -432,22 +433,22 @@ impl SkippedLines {
 }
 
 /// The cells of the first rows, safe to print.
-fn shown(records: &[Record]) -> Vec<Vec<String>> {
-    let cells = |record: &Record| {
+fn shown(records: &[CsvRecord]) -> Vec<Vec<String>> {
+    let cells = |record: &CsvRecord| {
         (0..record.len().min(MAX_COLUMNS)).map(|at| excerpt(record.field(at).unwrap_or_default(), 80)).collect()
     };
     records.iter().take(PREVIEW_ROWS).map(cells).collect()
 }
 
 /// Words in a header that switch a row on or off.
-const TOGGLE_HEADERS: [&str; 8] =
+const ROW_ON_OFF_HEADERS: [&str; 8] =
     ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
 
 /// Rejects unmapped columns that enable or disable rows. Used by import formats that otherwise ignore unmapped columns.
-pub(super) fn reject_switches(layout: &Layout, errors: &mut FileErrors) {
+pub(super) fn reject_switches(layout: &ColumnLayout, errors: &mut FileErrors) {
     for &place in &layout.unmapped {
         let header = &layout.headers[place];
-        if words(header).any(|word| TOGGLE_HEADERS.contains(&&*word)) {
+        if words(header).any(|word| ROW_ON_OFF_HEADERS.contains(&&*word)) {
             let what = "the column may mark rows as out of service, but every row would be imported as active";
             let hint = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
             errors.cell(layout.line, place, header, what.into(), hint);
@@ -491,7 +492,7 @@ macro_rules! reader {
             }
 
             /// Like [`finish`](Self::finish), but also returns what was seen of the file, even if it has errors.
-            pub fn finish_with_preview(self) -> (Result<$list, Vec<schema::Error>>, crate::Preview) {
+            pub fn finish_with_preview(self) -> (Result<$list, Vec<schema::Error>>, crate::FilePreview) {
                 let (form, preview) = self.sheet.finish();
                 (form.map(<$form>::into_list), preview)
             }
@@ -503,19 +504,19 @@ pub(super) use reader;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cells::Cells;
-    use crate::columns::Column;
+    use crate::cells::RecordCells;
+    use crate::columns::FieldSpec;
 
     struct LimitedFormat(usize);
 
     impl ImportFormat for LimitedFormat {
-        const COLUMNS: &'static [Column] = &[Column::needed("a", &[])];
+        const COLUMNS: &'static [FieldSpec] = &[FieldSpec::needed("a", &[])];
         const MAX_ROWS: usize = 3;
         const ROW_BYTES: usize = 100;
 
-        fn check(&mut self, _layout: &Layout, _errors: &mut FileErrors) {}
+        fn check(&mut self, _layout: &ColumnLayout, _errors: &mut FileErrors) {}
 
-        fn row(&mut self, _cells: &Cells<'_>, _errors: &mut FileErrors) {
+        fn row(&mut self, _cells: &RecordCells<'_>, _errors: &mut FileErrors) {
             self.0 += 1;
         }
 
@@ -523,7 +524,7 @@ mod tests {
             self.0
         }
 
-        fn finish(&mut self, _report: Report, _errors: &mut FileErrors) {}
+        fn finish(&mut self, _report: InterpretationReport, _errors: &mut FileErrors) {}
     }
 
     #[test]

@@ -3,9 +3,9 @@
 //! One sender often has several layouts, such as a full list and a list of surcharges, so each layout has a profile.
 
 use super::file_errors::{begin, excerpt};
-use super::record::Record;
+use super::record::CsvRecord;
 use schema::ImportProfile;
-use schema::import_options::{ImportOptions, LayoutAnswer, normalized};
+use schema::import_options::{ImportOptions, SheetLayoutChangeAnswer, normalized};
 
 /// How the headers of a file differ from those of the most similar stored profile.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct LayoutChange {
 }
 
 /// The headers as a profile stores them, with a column's number in place of an empty one.
-pub(super) fn headers(record: &Record) -> Vec<String> {
+pub(super) fn headers(record: &CsvRecord) -> Vec<String> {
     let text = |place: usize| record.field(place).unwrap_or_default();
     let width = (0..record.len()).rposition(|place| !text(place).is_empty()).map_or(record.len(), |last| last + 1);
     let header = |place: usize| match text(place) {
@@ -38,7 +38,7 @@ pub(super) fn recall(
     given: &ImportOptions,
     read: impl Fn(&ImportOptions) -> Vec<String>,
 ) -> (ImportOptions, Option<LayoutChange>) {
-    let candidates = stored.iter().filter(|_| given.layout != Some(LayoutAnswer::New));
+    let candidates = stored.iter().filter(|_| given.layout != Some(SheetLayoutChangeAnswer::New));
     let candidates = candidates.map(|known| (known, read(&given.over(known, |_| true))));
     // Of equally good profiles `max_by_key` returns the last, and the newest is stored first.
     let best = candidates.rev().max_by_key(|(known, found)| {

@@ -6,16 +6,16 @@ mod keys;
 mod list;
 mod value;
 
-pub use list::{ParsedRows, RowList};
+pub use list::{ParsedRows, ResolvedTableChange};
 
-use crate::cells::Cells;
-use crate::columns::{Column, Layout};
+use crate::cells::RecordCells;
+use crate::columns::{ColumnLayout, FieldSpec};
 use crate::file_errors::FileErrors;
-use crate::list::Report;
+use crate::list::InterpretationReport;
 use crate::prefix_cell::codes;
 use crate::sheet::{ImportFormat, SheetReader, reader};
 use crate::values::CellResult;
-use keys::{ColumnKey, TableKeys};
+use keys::{ColumnKey, ImportableTableKeys};
 use list::ParsedRow;
 use schema::import_options::ImportOptions;
 use schema::{Kind, RowKey};
@@ -28,7 +28,7 @@ use value::CellReader;
 
 reader! {
     /// Reads a file with rows of one table.
-    TableRows of TableFormat => ParsedRows
+    TableRows of ConfigTableFormat => ParsedRows
 }
 
 impl TableRows {
@@ -40,20 +40,21 @@ impl TableRows {
     /// Creates a reader; `None` unless `kind` is one of [`Self::KINDS`]. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, kind: Kind) -> Option<Self> {
-        let written = ParsedRows { kind, file: file.into(), rows: BTreeMap::new(), report: Report::default() };
-        let form = TableFormat { keys: TableKeys::of(kind)?, reader: CellReader::default(), written };
+        let written =
+            ParsedRows { kind, file: file.into(), rows: BTreeMap::new(), report: InterpretationReport::default() };
+        let form = ConfigTableFormat { keys: ImportableTableKeys::of(kind)?, reader: CellReader::default(), written };
         Some(Self { sheet: SheetReader::new(file, form) })
     }
 }
 
-struct TableFormat {
-    keys: &'static TableKeys,
+struct ConfigTableFormat {
+    keys: &'static ImportableTableKeys,
     reader: CellReader,
     written: ParsedRows,
 }
 
-impl ImportFormat for TableFormat {
-    const COLUMNS: &'static [Column] = &[];
+impl ImportFormat for ConfigTableFormat {
+    const COLUMNS: &'static [FieldSpec] = &[];
 
     const MAX_ROWS: usize = 100_000;
 
@@ -61,7 +62,7 @@ impl ImportFormat for TableFormat {
 
     const HAS_DIGITS: bool = false;
 
-    fn columns(&self) -> &'static [Column] {
+    fn columns(&self) -> &'static [FieldSpec] {
         &self.keys.columns
     }
 
@@ -70,7 +71,7 @@ impl ImportFormat for TableFormat {
     }
 
     /// An unknown column may hold a limit or a balance, so none is skipped unasked.
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         for &place in &layout.unmapped {
             let header = &layout.headers[place];
             let map = layout.map_option(place, self.keys.nearest(header).unwrap_or("KEY"));
@@ -83,7 +84,7 @@ impl ImportFormat for TableFormat {
         self.written.file = file.clone();
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         self.reader.line = cells.line();
         let (known_errors, mut fields, mut prefixes) = (errors.count(), json!({}), Vec::new());
         for (at, key) in self.keys.keys.iter().enumerate() {
@@ -117,7 +118,7 @@ impl ImportFormat for TableFormat {
         self.written.rows.len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         if let Some((line, amount)) = self.reader.ambiguous_amount() {
             let what = format!("the point in {amount} may separate thousands");
             errors.line(*line, what, "save the file without thousands separators, or give --decimal point".into());
@@ -126,7 +127,7 @@ impl ImportFormat for TableFormat {
     }
 }
 
-impl TableFormat {
+impl ConfigTableFormat {
     fn into_list(self) -> ParsedRows {
         self.written
     }
@@ -147,7 +148,7 @@ impl TableFormat {
 }
 
 /// The most entries that several lines may add to one list.
-const MAX_MERGED_ENTRIES: usize = 1_000;
+const MAX_MERGED_LIST_ENTRIES: usize = 1_000;
 
 fn route_prefixes(text: &str) -> CellResult<Vec<schema::Prefix>> {
     if text == "*" || text.eq_ignore_ascii_case("default") {
@@ -178,8 +179,8 @@ fn merge(known: &mut Value, more: Value, key: &str) -> Result<(), String> {
             }
         }
         (Value::Array(known), Value::Array(mut more)) => {
-            if known.len() + more.len() > MAX_MERGED_ENTRIES {
-                return Err(format!("and would have more than {MAX_MERGED_ENTRIES} entries in `{key}`"));
+            if known.len() + more.len() > MAX_MERGED_LIST_ENTRIES {
+                return Err(format!("and would have more than {MAX_MERGED_LIST_ENTRIES} entries in `{key}`"));
             }
             more.retain(|item| !known.contains(item));
             known.extend(more);

@@ -1,14 +1,14 @@
 //! Import of SIP users: one per row, with the keys of `[[user]]` as columns.
 
-use super::cells::{Cells, ReportedError};
-use super::columns::{Column, Layout};
+use super::cells::{AlreadyReportedError, RecordCells};
+use super::columns::{ColumnLayout, FieldSpec};
 use super::file_errors::FileErrors;
 use super::keyed::RowsByKey;
-use super::list::{ImportList, Report, Sample, Summary, optional, spread};
+use super::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow, optional, spread};
 use super::phones::PhoneParser;
 use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
 use super::values::{CellResult, name, problem, whole};
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use schema::DEFAULT_REALM;
 use schema::change::Change;
 use schema::country::Country;
@@ -22,12 +22,12 @@ use std::sync::Arc;
 
 reader! {
     /// Reads a file of SIP users.
-    Users of UserFormat => UserList
+    Users of UserFileFormat => UserList
 }
 
 /// Options for a SIP user import.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct UserOptions {
+pub struct UserImportOptions {
     /// Whether the file replaces the whole table.
     pub replace: bool,
     /// The account for rows without one.
@@ -39,18 +39,18 @@ pub struct UserOptions {
 impl Users {
     /// Creates a reader for a file of SIP users. `file` is the path shown in error messages.
     #[must_use]
-    pub fn new(file: &Path, options: UserOptions) -> Self {
-        let UserOptions { replace, account, country } = options;
+    pub fn new(file: &Path, options: UserImportOptions) -> Self {
+        let UserImportOptions { replace, account, country } = options;
         let (users, written, silent, report) =
-            (RowsByKey::new(replace), BTreeMap::new(), Vec::new(), Report::default());
+            (RowsByKey::new(replace), BTreeMap::new(), Vec::new(), InterpretationReport::default());
         let list = UserList { users, file: file.into(), written, silent, report };
-        Self { sheet: SheetReader::new(file, UserFormat { list, phones: PhoneParser::of(country), account }) }
+        Self { sheet: SheetReader::new(file, UserFileFormat { list, phones: PhoneParser::of(country), account }) }
     }
 }
 
 /// How a user appears in the file.
 #[derive(Clone, Copy, Debug)]
-struct UserSource {
+struct UserSourceLine {
     line: u32,
     /// Whether the row has a password. If not, the user keeps its existing password.
     has_secret: bool,
@@ -61,10 +61,10 @@ struct UserSource {
 pub struct UserList {
     users: RowsByKey<User>,
     file: Arc<Path>,
-    written: BTreeMap<Name, UserSource>,
+    written: BTreeMap<Name, UserSourceLine>,
     /// Columns that the file does not have.
     silent: Vec<usize>,
-    report: Report,
+    report: InterpretationReport,
 }
 
 impl ImportList for UserList {
@@ -72,11 +72,11 @@ impl ImportList for UserList {
         self.users.rows()
     }
 
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         let sample = |user: &Arc<User>| {
             vec![
                 ("name", user.name.to_string()),
@@ -91,8 +91,8 @@ impl ImportList for UserList {
     /// Checks that every new user has a password.
     fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
         let is_new =
-            |(name, written): &(&Name, &UserSource)| !written.has_secret && !tables.users().contains_key(*name);
-        let describe = |(name, written): (&Name, &UserSource)| Error::Written {
+            |(name, written): &(&Name, &UserSourceLine)| !written.has_secret && !tables.users().contains_key(*name);
+        let describe = |(name, written): (&Name, &UserSourceLine)| Error::Written {
             place: SourceLine { file: self.file.clone(), line: written.line },
             what: format!("{name} is new and has no password"),
             hint: "add one in a `password` column".into(),
@@ -126,19 +126,19 @@ impl ImportList for UserList {
             user.voicemail.clone_from(&was.voicemail);
             for column in &self.silent {
                 match *column {
-                    ACCOUNT => user.account.clone_from(&was.account),
-                    CALLER => user.caller = was.caller,
-                    PLAN => user.plan.clone_from(&was.plan),
-                    EXTENSION => user.extension.clone_from(&was.extension),
-                    CHANNELS => user.channels = was.channels,
+                    USER_ACCOUNT_FIELD => user.account.clone_from(&was.account),
+                    USER_CALLER_ID_FIELD => user.caller = was.caller,
+                    USER_PLAN_FIELD => user.plan.clone_from(&was.plan),
+                    USER_EXTENSION_FIELD => user.extension.clone_from(&was.extension),
+                    USER_CHANNELS_FIELD => user.channels = was.channels,
                     _ => {}
                 }
             }
         }
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary { rows: self.users.rows.len(), ..Summary::default() };
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary { rows: self.users.rows.len(), ..ChangeSummary::default() };
         self.users.count(tables, &mut summary);
         summary
     }
@@ -157,41 +157,42 @@ impl ImportList for UserList {
 }
 
 #[derive(Debug)]
-struct UserFormat {
+struct UserFileFormat {
     list: UserList,
     phones: PhoneParser,
     account: Option<Name>,
 }
 
-const NAME: usize = 0;
-const PASSWORD: usize = 1;
-const ACCOUNT: usize = 2;
-const CALLER: usize = 3;
-const PLAN: usize = 4;
-const EXTENSION: usize = 5;
-const CHANNELS: usize = 6;
+const USER_NAME_FIELD: usize = 0;
+const USER_PASSWORD_FIELD: usize = 1;
+const USER_ACCOUNT_FIELD: usize = 2;
+const USER_CALLER_ID_FIELD: usize = 3;
+const USER_PLAN_FIELD: usize = 4;
+const USER_EXTENSION_FIELD: usize = 5;
+const USER_CHANNELS_FIELD: usize = 6;
 
 /// Fields that keep their values if the file has no column for them.
-const PRESERVED_FIELDS: [usize; 5] = [ACCOUNT, CALLER, PLAN, EXTENSION, CHANNELS];
+const PRESERVED_USER_FIELDS: [usize; 5] =
+    [USER_ACCOUNT_FIELD, USER_CALLER_ID_FIELD, USER_PLAN_FIELD, USER_EXTENSION_FIELD, USER_CHANNELS_FIELD];
 
-impl ImportFormat for UserFormat {
-    const COLUMNS: &'static [Column] = &[
-        Column::needed(
+impl ImportFormat for UserFileFormat {
+    const COLUMNS: &'static [FieldSpec] = &[
+        FieldSpec::needed(
             "name",
             &["user", "username", "login", "sipuser", "authuser", "benutzer", "benutzername", "utilisateur", "usuario"],
         ),
-        Column::optional(
+        FieldSpec::optional(
             "password",
             &["secret", "sippassword", "pass", "passwort", "kennwort", "motdepasse", "contrasena"],
         ),
-        Column::optional("account", &["customer", "client", "konto", "kunde", "compte", "cuenta"]),
-        Column::optional(
+        FieldSpec::optional("account", &["customer", "client", "konto", "kunde", "compte", "cuenta"]),
+        FieldSpec::optional(
             "caller",
             &["callerid", "callernumber", "clid", "number", "phonenumber", "did", "ddi", "rufnummer"],
         ),
-        Column::optional("plan", &[]),
-        Column::optional("extension", &["ext", "shortnumber", "durchwahl", "nebenstelle"]),
-        Column::optional("channels", &["maxcalls"]),
+        FieldSpec::optional("plan", &[]),
+        FieldSpec::optional("extension", &["ext", "shortnumber", "durchwahl", "nebenstelle"]),
+        FieldSpec::optional("channels", &["maxcalls"]),
     ];
 
     const MAX_ROWS: usize = 1_000_000;
@@ -200,22 +201,22 @@ impl ImportFormat for UserFormat {
 
     const HAS_DIGITS: bool = false;
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
-        self.list.silent = layout.lacks(&PRESERVED_FIELDS);
-        self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
+        self.list.silent = layout.lacks(&PRESERVED_USER_FIELDS);
+        self.list.silent.retain(|column| *column != USER_ACCOUNT_FIELD || self.account.is_none());
     }
 
     fn stands_in(&mut self, file: &Arc<Path>) {
         self.list.file = file.clone();
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         let Ok((user, has_secret)) = self.read(cells, errors) else { return };
         if let Some(first) = self.list.written.get(&user.name) {
-            return cells.twice(NAME, errors, &user.name, first.line);
+            return cells.twice(USER_NAME_FIELD, errors, &user.name, first.line);
         }
-        self.list.written.insert(user.name.clone(), UserSource { line: cells.line(), has_secret });
+        self.list.written.insert(user.name.clone(), UserSourceLine { line: cells.line(), has_secret });
         self.list.users.rows.insert(user.name.clone(), user.into());
     }
 
@@ -223,26 +224,28 @@ impl ImportFormat for UserFormat {
         self.list.written.len()
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.phones.finish(errors);
         self.list.report = report;
     }
 }
 
-impl UserFormat {
+impl UserFileFormat {
     fn into_list(self) -> UserList {
         self.list
     }
 
     /// Returns the user and whether the row has a password.
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(User, bool), ReportedError> {
-        let user = cells.need(NAME, errors, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
-        let password = cells.get(PASSWORD, errors, password);
-        let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
-        let caller = cells.get(CALLER, errors, |text| self.phones.read(text, cells.line()));
-        let plan = cells.get(PLAN, errors, name);
-        let extension = cells.get(EXTENSION, errors, extension);
-        let channels = cells.get(CHANNELS, errors, channels);
+    fn read(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(User, bool), AlreadyReportedError> {
+        let user =
+            cells.need(USER_NAME_FIELD, errors, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
+        let password = cells.get(USER_PASSWORD_FIELD, errors, password);
+        let account =
+            cells.get(USER_ACCOUNT_FIELD, errors, name).map(|account| account.or_else(|| self.account.clone()));
+        let caller = cells.get(USER_CALLER_ID_FIELD, errors, |text| self.phones.read(text, cells.line()));
+        let plan = cells.get(USER_PLAN_FIELD, errors, name);
+        let extension = cells.get(USER_EXTENSION_FIELD, errors, extension);
+        let channels = cells.get(USER_CHANNELS_FIELD, errors, channels);
         let (user, password) = (user?, password?);
         let (login, domain) = split_user(&user);
         let ha1 = Ha1::of_password(login, domain.unwrap_or(DEFAULT_REALM), password.as_deref().unwrap_or_default());
@@ -255,7 +258,7 @@ impl UserFormat {
             name: user,
             account: account?,
             ha1,
-            digest: Algorithm::default(),
+            digest: DigestAlgorithm::default(),
             caller: caller?,
             plan: plan?,
             channels: channels?.unwrap_or(User::DEFAULT_CHANNELS),

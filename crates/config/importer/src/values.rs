@@ -1,6 +1,6 @@
 //! Parses the text of one cell. An ambiguous value is an error.
 
-use super::preview::Answer;
+use super::preview::ImportQuestionAnswer;
 pub(super) use increment::{MAX_INCREMENT_SECONDS, whole};
 use schema::import_options::{ImportOptionError, increment};
 use schema::{Name, check_words, is_name};
@@ -13,7 +13,7 @@ pub(super) struct CellError {
     pub(super) what: String,
     pub(super) hint: String,
     /// The options that resolve the error.
-    pub(super) answers: Vec<Answer>,
+    pub(super) answers: Vec<ImportQuestionAnswer>,
 }
 
 /// The result of parsing a cell.
@@ -25,7 +25,7 @@ pub(super) fn problem<T>(what: impl Display, hint: impl Display) -> CellResult<T
 }
 
 /// Returns a [`CellError`] that an option resolves.
-pub(super) fn question<T>(what: impl Display, hint: impl Display, answers: Vec<Answer>) -> CellResult<T> {
+pub(super) fn question<T>(what: impl Display, hint: impl Display, answers: Vec<ImportQuestionAnswer>) -> CellResult<T> {
     Err(CellError { what: what.to_string(), hint: hint.to_string(), answers })
 }
 

@@ -1,17 +1,17 @@
 //! Chooses the sheet of a workbook to import. Some senders put rates on one sheet and prefixes on another: those two
 //! are joined on the columns that they share.
 
-use super::columns::{Layout, Schema};
+use super::columns::{ColumnLayout, FileSchema};
 use super::file_errors::{FileErrors, begin};
 use super::header_search::{DetectedHeader, open};
-use super::record::{CsvParser, MAX_RECORD_BYTES, Record};
-use sheets::{MAX_TEXT_BYTES, ReadError, Sheet, Workbook};
+use super::record::{CsvParser, CsvRecord, MAX_CSV_RECORD_BYTES};
+use sheets::{MAX_WORKBOOK_TEXT_BYTES, ReadError, Sheet, Workbook};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::Path;
 
 /// The most shared columns that a join compares.
-const MAX_JOIN_KEYS: usize = 8;
+const MAX_SHEET_JOIN_COLUMNS: usize = 8;
 
 /// The table to import.
 pub(super) struct SelectedSheet<'b> {
@@ -32,7 +32,7 @@ pub(super) struct OtherSheet<'b> {
 impl OtherSheet<'_> {
     /// Visits the lines that are not part of a table, until `visit` returns false. Returns the number of a line that is
     /// too long.
-    pub(super) fn each_note(&self, mut visit: impl FnMut(&Record) -> bool) -> Result<(), u32> {
+    pub(super) fn each_note(&self, mut visit: impl FnMut(&CsvRecord) -> bool) -> Result<(), u32> {
         each(&self.sheet.text, 1, |record, _| {
             let is_table = self.joined_at.is_some_and(|header| record.line >= header) && record.written().count() > 1;
             record.is_blank() || is_table || visit(record)
@@ -44,15 +44,15 @@ impl OtherSheet<'_> {
 struct CandidateSheet<'b> {
     sheet: &'b Sheet,
     opening: DetectedHeader,
-    layout: Layout,
+    layout: ColumnLayout,
     /// The required fields for which the sheet has no column.
     lacks: Vec<usize>,
 }
 
 /// Chooses the sheet to import: the one named `wanted`, or else the only one that has all required columns.
 pub(super) fn choose<'b>(
-    schema: &Schema,
-    settle: fn(&mut Layout),
+    schema: &FileSchema,
+    settle: fn(&mut ColumnLayout),
     given: &[usize],
     wanted: Option<&str>,
     book: &'b Workbook,
@@ -98,9 +98,14 @@ fn names<'s>(sheets: impl Iterator<Item = &'s Sheet>) -> String {
     sheets.map(|sheet| format!("`{}`", begin(&sheet.name))).collect::<Vec<_>>().join(", ")
 }
 
-fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'b Sheet) -> Option<CandidateSheet<'b>> {
+fn find<'b>(
+    schema: &FileSchema,
+    settle: fn(&mut ColumnLayout),
+    given: &[usize],
+    sheet: &'b Sheet,
+) -> Option<CandidateSheet<'b>> {
     let opening = open(schema, sheet.text.as_bytes()).ok()?;
-    let layout = Layout::read(schema, &opening.header, settle, &[], &mut FileErrors::of(Path::new("")));
+    let layout = ColumnLayout::read(schema, &opening.header, settle, &[], &mut FileErrors::of(Path::new("")));
     let needed: Vec<usize> =
         (0..schema.columns.len()).filter(|at| schema.columns[*at].needed && !given.contains(at)).collect();
     Some(CandidateSheet { sheet, opening, lacks: layout.lacks(&needed), layout })
@@ -127,7 +132,7 @@ impl<'j, 'b> SheetJoin<'j, 'b> {
             if matches!(&*header, "" | "#" | "no" | "no." | "nr" | "nr.") {
                 continue;
             }
-            match ours.iter().position(|ours| *ours == header).filter(|_| keys.len() < MAX_JOIN_KEYS) {
+            match ours.iter().position(|ours| *ours == header).filter(|_| keys.len() < MAX_SHEET_JOIN_COLUMNS) {
                 Some(ours) => keys.push((ours, theirs)),
                 None => taken.push(theirs),
             }
@@ -146,9 +151,9 @@ impl<'j, 'b> SheetJoin<'j, 'b> {
             text.push_str(line);
             let found = values.get(&key(record, self.keys.iter().map(|(ours, _)| *ours)));
             extend(&mut text, (0..self.taken.len()).map(|at| found.map_or("", |cells| &cells[at])));
-            text.len() <= MAX_TEXT_BYTES
+            text.len() <= MAX_WORKBOOK_TEXT_BYTES
         });
-        if result.is_ok() && text.len() <= MAX_TEXT_BYTES { Ok(text) } else { Err(too_large()) }
+        if result.is_ok() && text.len() <= MAX_WORKBOOK_TEXT_BYTES { Ok(text) } else { Err(too_large()) }
     }
 
     /// The cells that the right sheet adds, indexed by the values of the shared columns. Different values of one key
@@ -163,14 +168,14 @@ impl<'j, 'b> SheetJoin<'j, 'b> {
                 });
             for (cell, place) in cells.iter_mut().zip(&self.taken) {
                 let value = record.field(*place).unwrap_or_default();
-                if !value.is_empty() && cell != value && cell.len() <= MAX_RECORD_BYTES {
+                if !value.is_empty() && cell != value && cell.len() <= MAX_CSV_RECORD_BYTES {
                     cell.extend([if cell.is_empty() { "" } else { "; " }, value]);
                     bytes += value.len() + 2;
                 }
             }
-            bytes <= MAX_TEXT_BYTES
+            bytes <= MAX_WORKBOOK_TEXT_BYTES
         });
-        (result.is_ok() && bytes <= MAX_TEXT_BYTES).then_some(values)
+        (result.is_ok() && bytes <= MAX_WORKBOOK_TEXT_BYTES).then_some(values)
     }
 }
 
@@ -180,13 +185,13 @@ fn extend<'c>(text: &mut String, cells: impl Iterator<Item = &'c str>) {
     text.push('\n');
 }
 
-fn key(record: &Record, places: impl Iterator<Item = usize>) -> String {
+fn key(record: &CsvRecord, places: impl Iterator<Item = usize>) -> String {
     places.map(|at| record.field(at).unwrap_or_default().to_lowercase()).collect::<Vec<_>>().join("\n")
 }
 
 /// Visits each record of a sheet's text with its line, until `visit` returns false. Returns the number of a line that
 /// is too long.
-fn each(text: &str, first_line: u32, mut visit: impl FnMut(&Record, &str) -> bool) -> Result<(), u32> {
+fn each(text: &str, first_line: u32, mut visit: impl FnMut(&CsvRecord, &str) -> bool) -> Result<(), u32> {
     let mut records = CsvParser::new(b',', first_line);
     for line in text.split_inclusive('\n') {
         let number = records.line();

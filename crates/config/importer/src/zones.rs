@@ -1,22 +1,22 @@
 //! Import of origin zones from a carrier's list of caller prefixes.
 
-use super::cells::Cells;
-use super::columns::{Column, Layout};
+use super::cells::RecordCells;
+use super::columns::{ColumnLayout, FieldSpec};
 use super::file_errors::FileErrors;
-use super::list::{ImportList, Report, Sample, Summary, spread};
+use super::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow, spread};
 use super::prefix_cell::codes;
 use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
 use super::values::{CellResult, problem};
 use schema::digits::Prefix;
-use schema::qualifier::INVALID_ORIGIN;
+use schema::qualifier::INVALID_CALLER_ORIGIN;
 use schema::row::Row;
 use schema::tables::Tables;
 use schema::{Name, Zone, is_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-const ZONE: usize = 0;
-const PREFIX: usize = 1;
+const ZONE_NAME_FIELD: usize = 0;
+const ZONE_PREFIX_FIELD: usize = 1;
 
 /// The name of the zone or band for a carrier's label: `Non EEA` is `non-eea`, or `alpha-non-eea` for the deck `alpha`.
 pub(super) fn name_of(deck: Option<&str>, label: &str) -> String {
@@ -35,44 +35,44 @@ pub(super) fn caller_prefixes(text: &str) -> CellResult<BTreeSet<Prefix>> {
 
 reader! {
     /// Reads a file of origin zones.
-    Zones of ZoneFormat => ZoneList
+    Zones of OriginZoneFormat => OriginZoneList
 }
 
 impl Zones {
     /// Creates a reader. `file` is the path shown in error messages. With a `deck`, its name begins each zone's name.
     #[must_use]
     pub fn new(file: &Path, deck: Option<Name>) -> Self {
-        Self { sheet: SheetReader::new(file, ZoneFormat { deck, count: 0, list: ZoneList::default() }) }
+        Self { sheet: SheetReader::new(file, OriginZoneFormat { deck, count: 0, list: OriginZoneList::default() }) }
     }
 }
 
-struct ZoneFormat {
+struct OriginZoneFormat {
     deck: Option<Name>,
     count: usize,
-    list: ZoneList,
+    list: OriginZoneList,
 }
 
-impl ZoneFormat {
-    fn into_list(self) -> ZoneList {
+impl OriginZoneFormat {
+    fn into_list(self) -> OriginZoneList {
         self.list
     }
 
     fn name(&self, label: &str) -> CellResult<Name> {
         let name = name_of(self.deck.as_deref(), label);
-        match is_name(&name) && name != INVALID_ORIGIN && label.contains(char::is_alphanumeric) {
+        match is_name(&name) && name != INVALID_CALLER_ORIGIN && label.contains(char::is_alphanumeric) {
             true => Ok(name.into()),
             false => problem(format!("{name:?} cannot be the name of a zone"), "use up to 64 Latin letters and digits"),
         }
     }
 }
 
-impl ImportFormat for ZoneFormat {
-    const COLUMNS: &'static [Column] = &[
-        Column::needed(
+impl ImportFormat for OriginZoneFormat {
+    const COLUMNS: &'static [FieldSpec] = &[
+        FieldSpec::needed(
             "zone",
             &["origin", "originzone", "originname", "origingroup", "originset", "zonename", "group"],
         ),
-        Column::needed(
+        FieldSpec::needed(
             "prefix",
             &["prefixes", "code", "codes", "dialcode", "origincode", "origincodes", "originprefix", "originprefixes"],
         ),
@@ -82,13 +82,13 @@ impl ImportFormat for ZoneFormat {
 
     const ROW_BYTES: usize = 200;
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
-        let name = cells.need(ZONE, errors, |label| self.name(label));
-        if let (Ok(name), Ok(prefixes)) = (name, cells.need(PREFIX, errors, caller_prefixes)) {
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
+        let name = cells.need(ZONE_NAME_FIELD, errors, |label| self.name(label));
+        if let (Ok(name), Ok(prefixes)) = (name, cells.need(ZONE_PREFIX_FIELD, errors, caller_prefixes)) {
             self.count += prefixes.len();
             self.list.zones.entry(name).or_default().extend(prefixes);
         }
@@ -98,19 +98,19 @@ impl ImportFormat for ZoneFormat {
         self.count
     }
 
-    fn finish(&mut self, report: Report, _errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, _errors: &mut FileErrors) {
         self.list.report = report;
     }
 }
 
 /// Origin zones. Each replaces the zone of its name; other zones stay.
 #[derive(Clone, Debug, Default)]
-pub struct ZoneList {
+pub struct OriginZoneList {
     zones: BTreeMap<Name, BTreeSet<Prefix>>,
-    report: Report,
+    report: InterpretationReport,
 }
 
-impl ImportList for ZoneList {
+impl ImportList for OriginZoneList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let zone = |(name, prefixes): (&Name, &BTreeSet<Prefix>)| Zone {
             name: name.clone(),
@@ -119,8 +119,8 @@ impl ImportList for ZoneList {
         self.zones.iter().map(zone).map(|zone| Row::Zone(zone.into()))
     }
 
-    fn summary(&self, tables: &Tables) -> Summary {
-        let mut summary = Summary { rows: self.zones.len(), ..Summary::default() };
+    fn summary(&self, tables: &Tables) -> ChangeSummary {
+        let mut summary = ChangeSummary { rows: self.zones.len(), ..ChangeSummary::default() };
         for row in self.rows() {
             let was = tables.get(&row.key());
             summary.count(was.is_some(), true, was == Some(row));
@@ -128,11 +128,11 @@ impl ImportList for ZoneList {
         summary
     }
 
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         let sample = |(name, prefixes): (&Name, &BTreeSet<Prefix>)| {
             let first = prefixes.iter().take(8).map(ToString::to_string).collect::<Vec<_>>().join(" ");
             let more = if prefixes.len() > 8 { format!(" and {} more", prefixes.len() - 8) } else { String::new() };

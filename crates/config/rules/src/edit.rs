@@ -1,11 +1,11 @@
 //! The four changes that a rule can make to a header, a part of an address, an SDP line or a body part.
 
-use crate::template::{Template, Variable, Variables};
+use crate::template::{Template, Variable, VariableLookup};
 use regex_lite::Regex;
 use std::borrow::Cow;
 
 /// The most bytes that rules write into one message. A peer's long header must not multiply.
-const MAX_WRITTEN_BYTES: usize = 4096;
+const MAX_WRITTEN_BYTES_PER_MESSAGE: usize = 4096;
 
 /// A change, whatever it is made to.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl Edit {
 
 /// Expands the values for one message.
 pub(crate) struct ValueExpander<'a, 'v> {
-    variables: Variables<'a, 'v>,
+    variables: VariableLookup<'a, 'v>,
     /// The current rule's variables that come from the message itself.
     pub(crate) of_message: Vec<(Variable, String)>,
     /// The bytes that rules may still write.
@@ -61,8 +61,8 @@ pub(crate) struct ValueExpander<'a, 'v> {
 }
 
 impl<'a, 'v> ValueExpander<'a, 'v> {
-    pub(crate) fn new(variables: Variables<'a, 'v>) -> Self {
-        Self { variables, of_message: Vec::new(), room: MAX_WRITTEN_BYTES, failure: None }
+    pub(crate) fn new(variables: VariableLookup<'a, 'v>) -> Self {
+        Self { variables, of_message: Vec::new(), room: MAX_WRITTEN_BYTES_PER_MESSAGE, failure: None }
     }
 
     /// The value that `add` or `set` writes.

@@ -1,15 +1,15 @@
 //! Reads and checks single keys of a rule.
 
 use crate::names;
-use crate::spec::Spec;
+use crate::spec::RuleSpec;
 use regex_lite::{Regex, RegexBuilder};
 
 /// The most memory of a compiled expression, in bytes. It also bounds the time per byte of input.
-const MAX_REGEX_BYTES: usize = 16 << 10;
+const MAX_COMPILED_REGEX_BYTES: usize = 16 << 10;
 /// The longest `match` or `value`, in bytes.
-const MAX_TEXT_BYTES: usize = 512;
+const MAX_MATCH_OR_VALUE_BYTES: usize = 512;
 /// The most entries of `headers`.
-const MAX_HEADERS: usize = 64;
+const MAX_HEADER_LIST_ENTRIES: usize = 64;
 
 /// Why a rule is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -27,14 +27,14 @@ pub(crate) fn invalid(key: &'static str, what: impl Into<String>, hint: impl Int
     RuleError { key, what: what.into(), hint: hint.into() }
 }
 
-pub(crate) fn needed<'s, T>(spec: &Spec, key: &'static str, value: Option<&'s T>) -> Result<&'s T, RuleError> {
+pub(crate) fn needed<'s, T>(spec: &RuleSpec, key: &'static str, value: Option<&'s T>) -> Result<&'s T, RuleError> {
     let what = || format!("the action `{}` needs `{key}`", spec.action.as_str());
     value.ok_or_else(|| invalid(key, what(), format!("write `{key} = …`")))
 }
 
-pub(crate) fn text<'s>(spec: &Spec, key: &'static str, value: Option<&'s String>) -> Result<&'s str, RuleError> {
-    let too_long = || invalid(key, format!("`{key}` is longer than {MAX_TEXT_BYTES} bytes"), "shorten it");
-    Some(needed(spec, key, value)?.as_str()).filter(|text| text.len() <= MAX_TEXT_BYTES).ok_or_else(too_long)
+pub(crate) fn text<'s>(spec: &RuleSpec, key: &'static str, value: Option<&'s String>) -> Result<&'s str, RuleError> {
+    let too_long = || invalid(key, format!("`{key}` is longer than {MAX_MATCH_OR_VALUE_BYTES} bytes"), "shorten it");
+    Some(needed(spec, key, value)?.as_str()).filter(|text| text.len() <= MAX_MATCH_OR_VALUE_BYTES).ok_or_else(too_long)
 }
 
 pub(crate) fn check_name(key: &'static str, name: &str, is_barred: &dyn Fn(&str) -> bool) -> Result<(), RuleError> {
@@ -48,18 +48,22 @@ pub(crate) fn check_name(key: &'static str, name: &str, is_barred: &dyn Fn(&str)
     Ok(())
 }
 
-pub(crate) fn headers(spec: &Spec, is_barred: &dyn Fn(&str) -> bool) -> Result<Vec<String>, RuleError> {
+pub(crate) fn headers(spec: &RuleSpec, is_barred: &dyn Fn(&str) -> bool) -> Result<Vec<String>, RuleError> {
     let list = needed(spec, "headers", spec.headers.as_ref())?;
-    if list.len() > MAX_HEADERS {
-        return Err(invalid("headers", format!("there are more than {MAX_HEADERS} names"), "use prefixes: \"X-*\""));
+    if list.len() > MAX_HEADER_LIST_ENTRIES {
+        return Err(invalid(
+            "headers",
+            format!("there are more than {MAX_HEADER_LIST_ENTRIES} names"),
+            "use prefixes: \"X-*\"",
+        ));
     }
     let is_prefix = |entry: &&String| entry.len() <= 64 && entry.strip_suffix('*').is_some_and(names::is_name_part);
     list.iter().filter(|entry| !is_prefix(entry)).try_for_each(|name| check_name("headers", name, is_barred))?;
     Ok(list.clone())
 }
 
-pub(crate) fn regex(spec: &Spec, key: &'static str, value: Option<&String>) -> Result<Regex, RuleError> {
-    RegexBuilder::new(text(spec, key, value)?).size_limit(MAX_REGEX_BYTES).build().map_err(|error| {
+pub(crate) fn regex(spec: &RuleSpec, key: &'static str, value: Option<&String>) -> Result<Regex, RuleError> {
+    RegexBuilder::new(text(spec, key, value)?).size_limit(MAX_COMPILED_REGEX_BYTES).build().map_err(|error| {
         let hint = "write a regular expression in single quotes, without look-around or backreferences";
         invalid(key, format!("`{key}` cannot be used: {error}"), hint)
     })

@@ -1,8 +1,8 @@
 //! A trunk's rules for SIP messages, numbers and failure responses.
 //!
-//! A [`Spec`] is a rule as the operator wrote it, and [`Rules`] is a validated, compiled list. Validation keeps rules
-//! away from whatever a dialog depends on, and matching takes time linear in the input. This crate does not
-//! parse or write SIP messages: it changes a [`Draft`].
+//! A [`RuleSpec`] is a rule as the operator wrote it, and [`Rules`] is a validated, compiled list. Validation keeps
+//! rules away from whatever a dialog depends on, and matching takes time linear in the input. This crate does not parse
+//! or write SIP messages: it changes a [`EditableMessage`].
 
 mod address;
 mod edit;
@@ -17,12 +17,12 @@ mod template;
 
 pub use address::AddressPart;
 pub use keys::RuleError;
-pub use message::{BodyPart, Draft, Header, Outcome, Scope};
+pub use message::{BodyPart, EditableMessage, Header, MessageEditOutcome, MessageScope};
 pub use rule::Rule;
-pub use spec::{Action, Phase, Spec};
-pub use template::{Variable, Variables};
+pub use spec::{Action, MessagePhase, RuleSpec};
+pub use template::{Variable, VariableLookup};
 
-use rule::Operation;
+use rule::CompiledAction;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub const MAX_RULES: usize = 32;
 /// The longest number that a rule reads or writes, in bytes.
 const MAX_NUMBER_BYTES: usize = 64;
 
-/// The rules for one direction of a trunk, in order. They are stored as their [`Spec`]s.
+/// The rules for one direction of a trunk, in order. They are stored as their [`RuleSpec`]s.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rules(Arc<[Rule]>);
 
@@ -46,7 +46,7 @@ pub enum NumberField {
 
 /// The status and cause of a failure response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Status {
+pub struct FailureStatus {
     /// The SIP status code.
     pub code: u16,
     /// The Q.850 cause in the Reason header (RFC 3326).
@@ -70,14 +70,14 @@ impl Rules {
     }
 
     /// The rules as they were written.
-    pub fn specs(&self) -> impl Iterator<Item = &Spec> {
+    pub fn specs(&self) -> impl Iterator<Item = &RuleSpec> {
         self.0.iter().map(|rule| &rule.spec)
     }
 
     /// The rules for our REGISTER, as they were written.
     #[must_use]
-    pub fn for_register(&self) -> Vec<Spec> {
-        self.specs().filter(|spec| spec.on == Phase::Register).cloned().collect()
+    pub fn for_register(&self) -> Vec<RuleSpec> {
+        self.specs().filter(|spec| spec.on == MessagePhase::Register).cloned().collect()
     }
 
     fn numbered(&self) -> impl Iterator<Item = (u32, &Rule)> {
@@ -91,7 +91,7 @@ impl Rules {
             return None;
         }
         self.numbered().find_map(|(position, rule)| {
-            let Operation::Number(of, pattern, template) = &rule.operation else { return None };
+            let CompiledAction::Number(of, pattern, template) = &rule.operation else { return None };
             let new = (*of == which).then(|| template.replace(pattern, number, &|_| None))??;
             let name = if which == NumberField::Called { "called number" } else { "caller ID" };
             let acted = AppliedRule { rule: position, what: format!("rewrote the {name} {number} to {new}") };
@@ -102,20 +102,20 @@ impl Rules {
     /// Maps a failure response by the first rule that matches it. A new code without a new cause drops the old cause,
     /// which would otherwise still decide the failover.
     #[must_use]
-    pub fn response(&self, status: Status) -> Option<(Status, AppliedRule)> {
-        let matches = |spec: &Spec| {
+    pub fn response(&self, status: FailureStatus) -> Option<(FailureStatus, AppliedRule)> {
+        let matches = |spec: &RuleSpec| {
             spec.action == Action::Map
                 && spec.code.is_none_or(|code| code == status.code)
                 && spec.cause.is_none_or(|cause| Some(cause) == status.cause)
         };
         let (position, Rule { spec, .. }) =
             self.numbered().find(|(_, rule)| rule::is_mappable(status.code) && matches(&rule.spec))?;
-        let new = Status { code: spec.to_code.unwrap_or(status.code), cause: spec.to_cause };
+        let new = FailureStatus { code: spec.to_code.unwrap_or(status.code), cause: spec.to_cause };
         Some((new, AppliedRule { rule: position, what: format!("mapped {status} to {new}") }))
     }
 }
 
-impl std::fmt::Display for Status {
+impl std::fmt::Display for FailureStatus {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", self.code)?;
         self.cause.map_or(Ok(()), |cause| write!(f, " (cause {cause})"))

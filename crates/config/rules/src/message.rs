@@ -2,11 +2,11 @@
 
 use crate::address::{self, Address, AddressPart};
 use crate::edit::{Edit, ValueExpander};
-use crate::rule::{Operation, Rule};
+use crate::rule::{CompiledAction, Rule};
 use crate::sdp::Sdp;
-use crate::spec::Phase;
-use crate::target::Target;
-use crate::template::{Variable, Variables};
+use crate::spec::MessagePhase;
+use crate::target::EditTarget;
+use crate::template::{Variable, VariableLookup};
 use crate::{AppliedRule, Rules, names};
 use regex_lite::Regex;
 use std::borrow::Cow;
@@ -39,7 +39,7 @@ impl BodyPart<'_> {
 
 /// The parts of a message that rules can change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Draft<'m> {
+pub struct EditableMessage<'m> {
     /// The Request-URI; empty in a response.
     pub uri: Cow<'m, str>,
     /// The headers, without Content-Type and Content-Length.
@@ -50,9 +50,9 @@ pub struct Draft<'m> {
 
 /// A message's place in its call, which selects the rules for it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Scope<'a> {
+pub struct MessageScope<'a> {
     /// The values of `on` that describe the message.
-    pub phases: &'a [Phase],
+    pub phases: &'a [MessagePhase],
     /// The method in CSeq.
     pub method: &'a str,
     /// The message is a request of ours or a response to one, so From is our address.
@@ -70,7 +70,7 @@ pub struct Scope<'a> {
 
 /// What rules did to a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Outcome<'m> {
+pub struct MessageEditOutcome<'m> {
     /// The rules that acted, in order.
     pub acted: Vec<AppliedRule>,
     /// The headers for the CDR.
@@ -78,15 +78,17 @@ pub struct Outcome<'m> {
 }
 
 impl Rule {
-    fn is_for(&self, phases: &[Phase]) -> bool {
+    fn is_for(&self, phases: &[MessagePhase]) -> bool {
         match self.operation {
-            Operation::Number(..) | Operation::Map => false,
-            Operation::RemoveMedia(_) => phases.iter().any(|phase| phase.is_whole_call()),
-            Operation::Allow(_) | Operation::Record(_) | Operation::Edit(..) => phases.contains(&self.spec.on),
+            CompiledAction::Number(..) | CompiledAction::Map => false,
+            CompiledAction::RemoveMedia(_) => phases.iter().any(|phase| phase.is_whole_call()),
+            CompiledAction::Allow(_) | CompiledAction::Record(_) | CompiledAction::Edit(..) => {
+                phases.contains(&self.spec.on)
+            }
         }
     }
 
-    fn applies(&self, scope: &Scope<'_>) -> bool {
+    fn applies(&self, scope: &MessageScope<'_>) -> bool {
         let is_renewed = self.spec.part.is_some() || self.spec.sdp.is_some() || self.removed_media().is_some();
         self.is_for(scope.phases)
             && self.spec.methods.as_ref().is_none_or(|methods| methods.iter().any(|method| method == scope.method))
@@ -94,45 +96,50 @@ impl Rule {
     }
 
     fn removed_media(&self) -> Option<&str> {
-        if let Operation::RemoveMedia(kind) = &self.operation { Some(kind) } else { None }
+        if let CompiledAction::RemoveMedia(kind) = &self.operation { Some(kind) } else { None }
     }
 }
 
 impl Rules {
     /// Whether any rule may read or change the messages of these phases.
     #[must_use]
-    pub fn has_message_rules(&self, phases: &[Phase]) -> bool {
+    pub fn has_message_rules(&self, phases: &[MessagePhase]) -> bool {
         self.0.iter().any(|rule| rule.is_for(phases))
     }
 
     /// Applies the rules for a message in order. Each sees the result of those before it.
-    pub fn apply<'m>(&'m self, scope: &Scope<'_>, draft: &mut Draft<'m>, variables: Variables<'_, '_>) -> Outcome<'m> {
-        let (mut outcome, mut writer) = (Outcome::default(), ValueExpander::new(variables));
+    pub fn apply<'m>(
+        &'m self,
+        scope: &MessageScope<'_>,
+        draft: &mut EditableMessage<'m>,
+        variables: VariableLookup<'_, '_>,
+    ) -> MessageEditOutcome<'m> {
+        let (mut outcome, mut writer) = (MessageEditOutcome::default(), ValueExpander::new(variables));
         // The first such rule acts for all, because removing a stream shifts the positions of the others.
         let mut removed_media = Vec::from_iter(self.0.iter().filter_map(Rule::removed_media));
         for (position, rule) in self.numbered().filter(|(_, rule)| rule.applies(scope)) {
             let on = rule.spec.on;
             let what = match &rule.operation {
-                Operation::Allow(list) => {
+                CompiledAction::Allow(list) => {
                     draft.remove(on, &|it| !names::selects(list, it.name) && !names::is_always_allowed(it.name))
                 }
-                Operation::Record(list) => {
+                CompiledAction::Record(list) => {
                     let from = outcome.recorded.len();
                     let is_wanted = |it: &&Header<'_>| names::selects(list, it.name) && !names::is_secret(it.name);
                     outcome.recorded.extend(draft.headers.iter().filter(is_wanted).cloned());
                     described("recorded", &outcome.recorded[from..])
                 }
-                Operation::Edit(Target::Headers(list), edit @ Edit::Remove(_)) => {
+                CompiledAction::Edit(EditTarget::Headers(list), edit @ Edit::Remove(_)) => {
                     draft.remove(on, &|it| names::selects(list, it.name) && edit.removes(&it.value))
                 }
-                Operation::Edit(target, edit) => {
+                CompiledAction::Edit(target, edit) => {
                     writer.of_message = edit.variables().filter_map(|it| draft.variable(scope, it)).collect();
                     let is_changed = draft.edit(scope, target, edit, &mut writer);
                     let failure = writer.failure.take().map(|why| format!("did not write {target}: {why}"));
                     failure.or_else(|| is_changed.then(|| format!("{} {target}", edit.verb())))
                 }
-                Operation::RemoveMedia(_) => draft.remove_media(scope, &std::mem::take(&mut removed_media)),
-                Operation::Number(..) | Operation::Map => None,
+                CompiledAction::RemoveMedia(_) => draft.remove_media(scope, &std::mem::take(&mut removed_media)),
+                CompiledAction::Number(..) | CompiledAction::Map => None,
             };
             outcome.acted.extend(what.map(|what| AppliedRule { rule: position, what }));
         }
@@ -140,9 +147,9 @@ impl Rules {
     }
 }
 
-impl<'m> Draft<'m> {
+impl<'m> EditableMessage<'m> {
     /// A variable with its value, if that comes from From or To.
-    fn variable(&self, scope: &Scope<'_>, variable: &Variable) -> Option<(Variable, String)> {
+    fn variable(&self, scope: &MessageScope<'_>, variable: &Variable) -> Option<(Variable, String)> {
         let (local, remote) = if scope.is_our_request { ("From", "To") } else { ("To", "From") };
         let sources =
             [(Variable::LocalUser, local, AddressPart::User), (Variable::RemoteHost, remote, AddressPart::Host)];
@@ -150,21 +157,27 @@ impl<'m> Draft<'m> {
         Some((variable, part.of_header(&self.headers.iter().find(|header| header.name == name)?.value)?))
     }
 
-    fn remove(&mut self, on: Phase, is_unwanted: &dyn Fn(&Header<'_>) -> bool) -> Option<String> {
+    fn remove(&mut self, on: MessagePhase, is_unwanted: &dyn Fn(&Header<'_>) -> bool) -> Option<String> {
         let removed =
             self.headers.extract_if(.., |header| is_unwanted(header) && !names::is_protected(header.name, on));
         described("removed", &Vec::from_iter(removed))
     }
 
     /// Returns whether the rule had an effect.
-    fn edit(&mut self, scope: &Scope<'_>, target: &'m Target, edit: &Edit, writer: &mut ValueExpander<'_, '_>) -> bool {
+    fn edit(
+        &mut self,
+        scope: &MessageScope<'_>,
+        target: &'m EditTarget,
+        edit: &Edit,
+        writer: &mut ValueExpander<'_, '_>,
+    ) -> bool {
         match target {
-            Target::Headers(list) => self.write_header(&list[0], edit, writer),
-            Target::Address { headers, part, if_user, .. } => self.edit_addresses(scope, headers, |address| {
+            EditTarget::Headers(list) => self.write_header(&list[0], edit, writer),
+            EditTarget::Address { headers, part, if_user, .. } => self.edit_addresses(scope, headers, |address| {
                 changed_address(address, part, if_user.as_ref(), edit, writer)
             }),
-            Target::Sdp { key, media } => self.edit_sdp(|sdp| sdp.edit(key, media.as_deref(), edit, writer)),
-            Target::Body(media_type) => self.edit_body(media_type, edit, writer),
+            EditTarget::Sdp { key, media } => self.edit_sdp(|sdp| sdp.edit(key, media.as_deref(), edit, writer)),
+            EditTarget::Body(media_type) => self.edit_body(media_type, edit, writer),
         }
     }
 
@@ -182,7 +195,7 @@ impl<'m> Draft<'m> {
 
     fn edit_addresses(
         &mut self,
-        scope: &Scope<'_>,
+        scope: &MessageScope<'_>,
         list: &[String],
         mut change: impl FnMut(Address) -> Option<Address>,
     ) -> bool {
@@ -205,7 +218,7 @@ impl<'m> Draft<'m> {
     }
 
     fn edit_sdp(&mut self, change: impl FnOnce(&mut Sdp)) -> bool {
-        let part = self.body.iter_mut().find(|part| part.media_type().eq_ignore_ascii_case(names::SDP));
+        let part = self.body.iter_mut().find(|part| part.media_type().eq_ignore_ascii_case(names::SDP_CONTENT_TYPE));
         let Some(part) = part else { return false };
         let old = Sdp::parse(&part.content);
         let mut new = old.clone();
@@ -217,8 +230,8 @@ impl<'m> Draft<'m> {
         is_changed
     }
 
-    fn remove_media(&mut self, scope: &Scope<'_>, kinds: &[&str]) -> Option<String> {
-        let change = if scope.phases.contains(&Phase::Sent) { Sdp::hide } else { Sdp::restore };
+    fn remove_media(&mut self, scope: &MessageScope<'_>, kinds: &[&str]) -> Option<String> {
+        let change = if scope.phases.contains(&MessagePhase::Sent) { Sdp::hide } else { Sdp::restore };
         self.edit_sdp(|sdp| change(sdp, kinds, &Sdp::parse(scope.negotiated)))
             .then(|| format!("removed m={}", kinds.join(", m=")))
     }
@@ -267,8 +280,8 @@ fn changed_address(
 
 /// The verb with the first names of `headers`; `None` if there are none.
 fn described(verb: &str, headers: &[Header<'_>]) -> Option<String> {
-    const MAX_SHOWN_HEADERS: usize = 8;
-    let names: Vec<&str> = headers.iter().take(MAX_SHOWN_HEADERS).map(|header| header.name).collect();
-    let more = if headers.len() > MAX_SHOWN_HEADERS { " and more" } else { "" };
+    const MAX_TRACED_HEADER_NAMES: usize = 8;
+    let names: Vec<&str> = headers.iter().take(MAX_TRACED_HEADER_NAMES).map(|header| header.name).collect();
+    let more = if headers.len() > MAX_TRACED_HEADER_NAMES { " and more" } else { "" };
     (!names.is_empty()).then(|| [verb, " ", &names.join(", "), more].concat())
 }

@@ -1,12 +1,13 @@
 //! Header names and media types in rules, and those that rules may not touch.
 
-use crate::spec::Phase;
+use crate::spec::MessagePhase;
 
 /// The name by which a rule with `part` selects the Request-URI.
 pub(crate) const REQUEST_URI: &str = "Request-URI";
-pub(crate) const SDP: &str = "application/sdp";
+pub(crate) const SDP_CONTENT_TYPE: &str = "application/sdp";
 
-/// The headers that transactions, dialogs, session timers and bodies depend on. Rules may read them, but not change them.
+/// The headers that transactions, dialogs, session timers and bodies depend on. Rules may read them, but not change
+/// them.
 const PROTECTED_HEADERS: [&str; 25] = [
     "Via",
     "From",
@@ -36,10 +37,11 @@ const PROTECTED_HEADERS: [&str; 25] = [
 ];
 
 /// The further headers that transfers, subscriptions, INFO packages and registrations depend on.
-const PROTECTED_BEYOND_SETUP: [&str; 7] =
+const HEADERS_PROTECTED_BEYOND_SETUP: [&str; 7] =
     ["Refer-To", "Refer-Sub", "Event", "Subscription-State", "Info-Package", "Expires", "Min-Expires"];
 
-/// The protected headers on which nothing depends in REGISTER and OPTIONS. Bulk registration needs them (RFC 6140 §5.1).
+/// The protected headers on which nothing depends in REGISTER and OPTIONS. Bulk registration needs them (RFC 6140
+/// §5.1).
 const CAPABILITY_HEADERS: [&str; 4] = ["Allow", "Supported", "Require", "Proxy-Require"];
 
 /// The headers of digest authentication, which rules may neither change nor read.
@@ -48,7 +50,7 @@ const AUTH_HEADERS: [&str; 5] =
 
 /// The headers that an allow-list need not name, because a call that loses one by oversight discloses a withheld
 /// number, or loses its signature, its emergency location or its cause.
-const ALWAYS_ALLOWED: [&str; 7] =
+const ALWAYS_ALLOWED_HEADERS: [&str; 7] =
     ["P-Asserted-Identity", "Privacy", "Identity", "Date", "Geolocation", "Geolocation-Routing", "Reason"];
 
 pub(crate) fn is_in(list: &[&str], name: &str) -> bool {
@@ -56,17 +58,17 @@ pub(crate) fn is_in(list: &[&str], name: &str) -> bool {
 }
 
 /// Whether rules for these messages must leave a header's lines alone.
-pub(crate) fn is_protected(name: &str, on: Phase) -> bool {
+pub(crate) fn is_protected(name: &str, on: MessagePhase) -> bool {
     if on.is_probe() && is_in(&CAPABILITY_HEADERS, name) {
         return false;
     }
-    let is_setup = matches!(on, Phase::Invite | Phase::Responses);
-    is_in(&PROTECTED_HEADERS, name) || is_secret(name) || !is_setup && is_in(&PROTECTED_BEYOND_SETUP, name)
+    let is_setup = matches!(on, MessagePhase::Invite | MessagePhase::Responses);
+    is_in(&PROTECTED_HEADERS, name) || is_secret(name) || !is_setup && is_in(&HEADERS_PROTECTED_BEYOND_SETUP, name)
 }
 
 /// Whether a body describes the media, or the result of a transfer (RFC 3515 §2.4.5).
 pub(crate) fn is_protected_body(media_type: &str) -> bool {
-    is_in(&[SDP, "message/sipfrag"], media_type)
+    is_in(&[SDP_CONTENT_TYPE, "message/sipfrag"], media_type)
 }
 
 /// Whether a media type or prefix selects a body part. An emergency location goes only if it is named in full.
@@ -80,7 +82,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 }
 
 pub(crate) fn is_always_allowed(name: &str) -> bool {
-    is_in(&ALWAYS_ALLOWED, name)
+    is_in(&ALWAYS_ALLOWED_HEADERS, name)
 }
 
 /// Whether `text` is a header's full name. A single letter is a compact form (RFC 3261 §7.3.3), which could stand for

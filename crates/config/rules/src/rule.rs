@@ -2,14 +2,14 @@
 
 use crate::edit::Edit;
 use crate::keys::{RuleError, headers, invalid, needed, regex, text};
-use crate::spec::{Action, Phase, Spec};
-use crate::target::{self, Target};
+use crate::spec::{Action, MessagePhase, RuleSpec};
+use crate::target::{self, EditTarget};
 use crate::template::Template;
 use crate::{NumberField, names};
 use regex_lite::Regex;
 
 /// Responses that the caller must act on, or that need headers of their own.
-const UNMAPPABLE_CODES: [u16; 7] = [401, 407, 420, 421, 422, 423, 487];
+const UNMAPPABLE_STATUS_CODES: [u16; 7] = [401, 407, 420, 421, 422, 423, 487];
 /// The methods that occur in a call.
 const CALL_METHODS: [&str; 12] =
     ["INVITE", "ACK", "CANCEL", "BYE", "PRACK", "UPDATE", "INFO", "OPTIONS", "REFER", "NOTIFY", "SUBSCRIBE", "MESSAGE"];
@@ -17,15 +17,15 @@ const CALL_METHODS: [&str; 12] =
 /// A validated rule.
 #[derive(Clone, Debug)]
 pub struct Rule {
-    pub(crate) spec: Spec,
-    pub(crate) operation: Operation,
+    pub(crate) spec: RuleSpec,
+    pub(crate) operation: CompiledAction,
 }
 
 /// The compiled form of an [`Action`].
 #[derive(Clone, Debug)]
-pub(crate) enum Operation {
+pub(crate) enum CompiledAction {
     Allow(Vec<String>),
-    Edit(Target, Edit),
+    Edit(EditTarget, Edit),
     RemoveMedia(String),
     Record(Vec<String>),
     Number(NumberField, Regex, Template),
@@ -45,17 +45,17 @@ impl Rule {
     ///
     /// # Errors
     /// Returns the first key that is missing, has no meaning for the action, or has an invalid value.
-    pub fn new(spec: Spec) -> Result<Self, RuleError> {
+    pub fn new(spec: RuleSpec) -> Result<Self, RuleError> {
         check_keys(&spec)?;
         check_methods(&spec)?;
-        let editing = |edit: Edit| Target::new(&spec, &edit).map(|target| Operation::Edit(target, edit));
+        let editing = |edit: Edit| EditTarget::new(&spec, &edit).map(|target| CompiledAction::Edit(target, edit));
         let operation = match spec.action {
-            Action::Allow => Operation::Allow(headers(&spec, &|_| false)?),
+            Action::Allow => CompiledAction::Allow(headers(&spec, &|_| false)?),
             Action::Remove => match (&spec.media, &spec.sdp) {
-                (Some(kind), None) => Operation::RemoveMedia(target::removed_media(kind)?),
+                (Some(kind), None) => CompiledAction::RemoveMedia(target::removed_media(kind)?),
                 _ => editing(Edit::Remove(spec.pattern.as_ref().map(|_| pattern(&spec)).transpose()?))?,
             },
-            Action::Record => Operation::Record(headers(&spec, &names::is_secret)?),
+            Action::Record => CompiledAction::Record(headers(&spec, &names::is_secret)?),
             Action::Add => editing(Edit::Add(value(&spec, None)?))?,
             Action::Set => editing(Edit::Set(value(&spec, None)?))?,
             Action::Rewrite => {
@@ -71,7 +71,7 @@ impl Rule {
     }
 }
 
-impl Spec {
+impl RuleSpec {
     /// Checks what only a rule for calls from a trunk must meet.
     ///
     /// # Errors
@@ -92,7 +92,7 @@ impl Spec {
 }
 
 /// The keys that a rule with this action and target may have.
-fn keys_of(spec: &Spec) -> Vec<&'static str> {
+fn keys_of(spec: &RuleSpec) -> Vec<&'static str> {
     let of_action: &[&str] = match spec.action {
         Action::Allow | Action::Record => return vec!["headers", "on", "methods"],
         Action::Called | Action::Caller => return vec!["match", "value"],
@@ -102,18 +102,18 @@ fn keys_of(spec: &Spec) -> Vec<&'static str> {
         Action::Rewrite => &["match", "value", "on"],
     };
     let of_target: &[&str] = match spec {
-        Spec { part: Some(_), headers: Some(_), .. } => &["headers", "part", "if_user", "methods"],
-        Spec { part: Some(_), .. } => &["header", "part", "if_user", "methods"],
-        Spec { sdp: Some(_), .. } => &["sdp", "media"],
-        Spec { body: Some(_), .. } => &["body", "methods"],
-        Spec { action: Action::Remove, media: Some(_), .. } => return vec!["media"],
-        Spec { action: Action::Remove, .. } => &["headers", "methods"],
-        Spec { .. } => &["header", "methods"],
+        RuleSpec { part: Some(_), headers: Some(_), .. } => &["headers", "part", "if_user", "methods"],
+        RuleSpec { part: Some(_), .. } => &["header", "part", "if_user", "methods"],
+        RuleSpec { sdp: Some(_), .. } => &["sdp", "media"],
+        RuleSpec { body: Some(_), .. } => &["body", "methods"],
+        RuleSpec { action: Action::Remove, media: Some(_), .. } => return vec!["media"],
+        RuleSpec { action: Action::Remove, .. } => &["headers", "methods"],
+        RuleSpec { .. } => &["header", "methods"],
     };
     [of_target, of_action].concat()
 }
 
-fn check_methods(spec: &Spec) -> Result<(), RuleError> {
+fn check_methods(spec: &RuleSpec) -> Result<(), RuleError> {
     let Some(methods) = &spec.methods else { return Ok(()) };
     if !spec.on.is_whole_call() {
         let hint = "write `on = \"sent\"` or `on = \"received\"`";
@@ -132,10 +132,10 @@ fn check_methods(spec: &Spec) -> Result<(), RuleError> {
 }
 
 /// Rejects keys that the action does not use.
-fn check_keys(spec: &Spec) -> Result<(), RuleError> {
+fn check_keys(spec: &RuleSpec) -> Result<(), RuleError> {
     let used = keys_of(spec);
     let keys = [
-        ("on", spec.on != Phase::default()),
+        ("on", spec.on != MessagePhase::default()),
         ("header", spec.header.is_some()),
         ("headers", spec.headers.is_some()),
         ("match", spec.pattern.is_some()),
@@ -160,11 +160,11 @@ fn check_keys(spec: &Spec) -> Result<(), RuleError> {
     })
 }
 
-fn pattern(spec: &Spec) -> Result<Regex, RuleError> {
+fn pattern(spec: &RuleSpec) -> Result<Regex, RuleError> {
     regex(spec, "match", spec.pattern.as_ref())
 }
 
-fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, RuleError> {
+fn value(spec: &RuleSpec, pattern: Option<&Regex>) -> Result<Template, RuleError> {
     let value = Template::parse(text(spec, "value", spec.value.as_ref())?, pattern.map_or(0, Regex::captures_len))
         .map_err(|(what, hint)| invalid("value", format!("`value` cannot be used: {what}"), hint))?;
     if !value.variables().all(|variable| variable.is_known_in(spec.on)) {
@@ -178,28 +178,28 @@ fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, RuleError> {
     Ok(value)
 }
 
-fn number(spec: &Spec, which: NumberField) -> Result<Operation, RuleError> {
+fn number(spec: &RuleSpec, which: NumberField) -> Result<CompiledAction, RuleError> {
     let pattern = pattern(spec)?;
     let value = value(spec, Some(&pattern))?;
     if !value.is_number() {
         let hint = "use only digits, letters, `+`, `*`, `#` and groups such as `${1}`";
         return Err(invalid("value", "`value` is not a number", hint));
     }
-    Ok(Operation::Number(which, pattern, value))
+    Ok(CompiledAction::Number(which, pattern, value))
 }
 
 pub(crate) fn is_mappable(code: u16) -> bool {
-    (400..=699).contains(&code) && !UNMAPPABLE_CODES.contains(&code)
+    (400..=699).contains(&code) && !UNMAPPABLE_STATUS_CODES.contains(&code)
 }
 
-fn map(spec: &Spec) -> Result<Operation, RuleError> {
+fn map(spec: &RuleSpec) -> Result<CompiledAction, RuleError> {
     needed(spec, "code", spec.code.or(spec.cause).as_ref())?;
     needed(spec, "to_code", spec.to_code.or(spec.to_cause).as_ref())?;
     for (key, code) in [("code", spec.code), ("to_code", spec.to_code)] {
         if let Some(code) = code.filter(|code| !is_mappable(*code)) {
-            let hint = format!("write a code from 400 to 699, except {UNMAPPABLE_CODES:?}");
+            let hint = format!("write a code from 400 to 699, except {UNMAPPABLE_STATUS_CODES:?}");
             return Err(invalid(key, format!("{code} cannot be mapped"), hint));
         }
     }
-    Ok(Operation::Map)
+    Ok(CompiledAction::Map)
 }

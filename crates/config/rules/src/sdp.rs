@@ -1,23 +1,23 @@
 //! Changes the lines of an SDP body, and keeps a kind of media from a trunk.
 //!
-//! The call pairs streams by position (RFC 3264 §6, §8), so a stream that the trunk never sees must still have its place
-//! in the SDP that the call reads from that trunk. That placeholder is an `m=` line with port 0 and no other line. A
-//! stream that the trunk has listed itself always gets another line. The trunk's last negotiated SDP therefore shows
-//! which streams it knows, also after a failed offer or a takeover.
+//! The call pairs streams by position (RFC 3264 §6, §8), so a stream that the trunk never sees must still have its
+//! place in the SDP that the call reads from that trunk. That placeholder is an `m=` line with port 0 and no other
+//! line. A stream that the trunk has listed itself always gets another line. The trunk's last negotiated SDP therefore
+//! shows which streams it knows, also after a failed offer or a takeover.
 
 use crate::edit::{Edit, ValueExpander};
 use crate::names;
 
 /// The attributes on which the addresses, formats, direction, keys and preconditions of a stream depend.
-const PROTECTED_ATTRIBUTES: &str = "rtpmap sendrecv sendonly recvonly inactive rtcp rtcp-mux mid group crypto fingerprint setup \
+const PROTECTED_SDP_ATTRIBUTES: &str = "rtpmap sendrecv sendonly recvonly inactive rtcp rtcp-mux mid group crypto fingerprint setup \
     connection tls-id ice-ufrag ice-pwd ice-lite candidate curr des conf";
 /// The value of `media` for the lines before the first `m=`.
-pub(crate) const SESSION_SECTION: &str = "session";
+pub(crate) const SDP_SESSION_SECTION_NAME: &str = "session";
 
 /// Whether a rule may change the lines that begin with `key`, such as `a=ptime`.
 pub(crate) fn is_changeable(key: &str) -> bool {
     match key.split_once('=') {
-        Some(("a", name)) => !PROTECTED_ATTRIBUTES.split(' ').any(|protected| protected.eq_ignore_ascii_case(name)),
+        Some(("a", name)) => !PROTECTED_SDP_ATTRIBUTES.split(' ').any(|protected| protected.eq_ignore_ascii_case(name)),
         Some((kind, _)) => ["b", "s", "i", "u", "e", "p"].contains(&kind),
         None => false,
     }
@@ -43,12 +43,16 @@ fn key_and_value(line: &str) -> (&str, &str) {
 
 /// The session's own lines, or those of one stream.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Section(Vec<String>);
+struct SdpSection(Vec<String>);
 
-impl Section {
+impl SdpSection {
     /// The fields of the `m=` line: kind, port, protocol and formats.
     fn fields(&self) -> impl Iterator<Item = &str> {
-        self.0.first().and_then(|line| line.strip_prefix("m=")).unwrap_or(SESSION_SECTION).split_ascii_whitespace()
+        self.0
+            .first()
+            .and_then(|line| line.strip_prefix("m="))
+            .unwrap_or(SDP_SESSION_SECTION_NAME)
+            .split_ascii_whitespace()
     }
 
     fn is(&self, kind: &str) -> bool {
@@ -100,8 +104,8 @@ impl Section {
 /// An SDP body, cut into lines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Sdp {
-    session: Section,
-    streams: Vec<Section>,
+    session: SdpSection,
+    streams: Vec<SdpSection>,
 }
 
 impl Sdp {
@@ -109,7 +113,7 @@ impl Sdp {
         let mut sdp = Self::default();
         for line in String::from_utf8_lossy(body).lines().filter(|line| !line.trim().is_empty()) {
             if line.starts_with("m=") {
-                sdp.streams.push(Section::default());
+                sdp.streams.push(SdpSection::default());
             }
             sdp.streams.last_mut().unwrap_or(&mut sdp.session).0.push(line.into());
         }

@@ -52,7 +52,7 @@ impl Action {
 /// The messages that a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Phase {
+pub enum MessagePhase {
     /// The INVITE that starts the call.
     #[default]
     Invite,
@@ -68,7 +68,7 @@ pub enum Phase {
     Options,
 }
 
-impl Phase {
+impl MessagePhase {
     /// The configuration keywords, in the order of the variants.
     pub const WORDS: &'static [&'static str] = &["invite", "responses", "sent", "received", "register", "options"];
 
@@ -97,11 +97,11 @@ impl Phase {
 
 /// One rule, not yet validated. The action determines which other fields it needs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Spec {
+pub struct RuleSpec {
     /// What the rule does.
     pub action: Action,
     /// The messages that a rule applies to.
-    pub on: Phase,
+    pub on: MessagePhase,
     /// The header that is written.
     pub header: Option<String>,
     /// The selected headers. A name that ends in `*` is a prefix.

@@ -5,17 +5,17 @@ use crate::edit::Edit;
 use crate::keys::{RuleError, check_name, headers, invalid, needed, regex};
 use crate::names::{self, REQUEST_URI};
 use crate::sdp;
-use crate::spec::{Action, Phase, Spec};
+use crate::spec::{Action, MessagePhase, RuleSpec};
 use crate::template::Template;
 use regex_lite::Regex;
 use std::fmt;
 
 /// The kinds of media that a call can do without. Fax replaces the audio stream, so it is not one of them.
-const OPTIONAL_MEDIA: [&str; 4] = ["video", "text", "application", "message"];
+const REMOVABLE_MEDIA_KINDS: [&str; 4] = ["video", "text", "application", "message"];
 
 /// The object of an [`Edit`].
 #[derive(Clone, Debug)]
-pub(crate) enum Target {
+pub(crate) enum EditTarget {
     /// Whole header lines. There is exactly one name, unless they are removed.
     Headers(Vec<String>),
     /// One part of each address in these headers. `label` is the part as written.
@@ -26,15 +26,15 @@ pub(crate) enum Target {
     Body(String),
 }
 
-impl Target {
-    pub(crate) fn new(spec: &Spec, edit: &Edit) -> Result<Self, RuleError> {
+impl EditTarget {
+    pub(crate) fn new(spec: &RuleSpec, edit: &Edit) -> Result<Self, RuleError> {
         let is_protected = |name: &str| names::is_protected(name, spec.on);
         match spec {
-            Spec { part: Some(part), .. } => of_address(spec, part, edit),
-            Spec { sdp: Some(key), .. } => of_sdp(spec, key, edit),
-            Spec { body: Some(media_type), .. } => of_body(spec, media_type),
-            Spec { action: Action::Remove, .. } => headers(spec, &is_protected).map(Self::Headers),
-            Spec { header, .. } => {
+            RuleSpec { part: Some(part), .. } => of_address(spec, part, edit),
+            RuleSpec { sdp: Some(key), .. } => of_sdp(spec, key, edit),
+            RuleSpec { body: Some(media_type), .. } => of_body(spec, media_type),
+            RuleSpec { action: Action::Remove, .. } => headers(spec, &is_protected).map(Self::Headers),
+            RuleSpec { header, .. } => {
                 let name = needed(spec, "header", header.as_ref())?;
                 check_name("header", name, &is_protected).map(|()| Self::Headers(vec![name.clone()]))
             }
@@ -42,7 +42,7 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for EditTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Headers(names) => f.write_str(&names.join(", ")),
@@ -57,7 +57,7 @@ fn require(holds: bool, key: &'static str, what: &str, hint: &str) -> Result<(),
     if holds { Ok(()) } else { Err(invalid(key, what, hint)) }
 }
 
-fn of_address(spec: &Spec, label: &str, edit: &Edit) -> Result<Target, RuleError> {
+fn of_address(spec: &RuleSpec, label: &str, edit: &Edit) -> Result<EditTarget, RuleError> {
     let unknown = || {
         invalid("part", format!("there is no part {label:?}"), format!("the parts are {}", AddressPart::SYNTAX_HINT))
     };
@@ -80,22 +80,27 @@ fn of_address(spec: &Spec, label: &str, edit: &Edit) -> Result<Target, RuleError
         check_address(spec, key, name, &part)?;
     }
     let if_user = spec.if_user.as_ref().map(|text| regex(spec, "if_user", Some(text))).transpose()?;
-    Ok(Target::Address { headers: list, part, label: label.into(), if_user })
+    Ok(EditTarget::Address { headers: list, part, label: label.into(), if_user })
 }
 
-fn check_address(spec: &Spec, key: &'static str, name: &str, part: &AddressPart) -> Result<(), RuleError> {
+fn check_address(spec: &RuleSpec, key: &'static str, name: &str, part: &AddressPart) -> Result<(), RuleError> {
     if names::is_in(&[REQUEST_URI, "From", "To"], name) {
         let is_in_uri = !matches!(part, AddressPart::Name | AddressPart::HeaderParam(_));
         let has_part = is_in_uri || !name.eq_ignore_ascii_case(REQUEST_URI);
         require(has_part, "part", "a Request-URI has no such part", "use user, host, param:NAME or user-param:NAME")?;
         // RFC 3261 §8.2.6.2, §12.2.1.1
         let what = format!("`{name}` cannot change within a dialog");
-        require(spec.on == Phase::Invite || spec.on.is_probe(), "on", &what, "remove `on`: the call follows its INVITE")
+        require(
+            spec.on == MessagePhase::Invite || spec.on.is_probe(),
+            "on",
+            &what,
+            "remove `on`: the call follows its INVITE",
+        )
     } else if name.eq_ignore_ascii_case("Contact") {
         let what = "the host of Contact is protected, because the peer's requests go there";
         require(*part != AddressPart::Host, "part", what, "set the address that the node advertises instead")?;
         // Any re-INVITE or UPDATE would otherwise undo the rule (RFC 3261 §12.2).
-        let is_lasting = spec.on == Phase::Sent && spec.methods.is_none() || spec.on.is_probe();
+        let is_lasting = spec.on == MessagePhase::Sent && spec.methods.is_none() || spec.on.is_probe();
         require(
             is_lasting,
             "on",
@@ -109,7 +114,7 @@ fn check_address(spec: &Spec, key: &'static str, name: &str, part: &AddressPart)
     }
 }
 
-fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, RuleError> {
+fn of_sdp(spec: &RuleSpec, key: &str, edit: &Edit) -> Result<EditTarget, RuleError> {
     let stem = key.strip_suffix('*').filter(|_| spec.action == Action::Remove).unwrap_or(key);
     let is_key = match stem.split_once('=') {
         Some(("a" | "b", name)) => (3..=64).contains(&key.len()) && address::is_token(name) && !name.contains('*'),
@@ -135,24 +140,24 @@ fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, RuleError> {
     require(edit.variables().next().is_none(), "value", what, "use only text and groups such as `${1}`")?;
     let is_valid = edit.addition().and_then(Template::literal).is_none_or(|value| sdp::line(key, &value).is_some());
     require(is_valid, "value", &format!("`value` does not fit `{key}`"), "write a number for `b=`, or else some text")?;
-    let usual = edit.addition().map(|_| if is_named { "audio" } else { sdp::SESSION_SECTION });
+    let usual = edit.addition().map(|_| if is_named { "audio" } else { sdp::SDP_SESSION_SECTION_NAME });
     let media = spec.media.as_deref().or(usual);
-    let is_stream = |kind: &str| ["audio", "image"].contains(&kind) || OPTIONAL_MEDIA.contains(&kind);
+    let is_stream = |kind: &str| ["audio", "image"].contains(&kind) || REMOVABLE_MEDIA_KINDS.contains(&kind);
     let has_line =
-        media.is_none_or(|kind| kind == sdp::SESSION_SECTION || is_stream(kind) && (is_named || key == "i="));
+        media.is_none_or(|kind| kind == sdp::SDP_SESSION_SECTION_NAME || is_stream(kind) && (is_named || key == "i="));
     let hint = "write \"session\", or a kind of stream such as \"audio\", \"video\" or \"image\"";
     require(has_line, "media", &format!("`media` is not a section that can have `{key}`"), hint)?;
-    Ok(Target::Sdp { key: key.into(), media: media.map(Into::into) })
+    Ok(EditTarget::Sdp { key: key.into(), media: media.map(Into::into) })
 }
 
 /// The kind of media that a rule removes.
 pub(crate) fn removed_media(kind: &str) -> Result<String, RuleError> {
-    let hint = format!("the kinds that can be removed are {}", OPTIONAL_MEDIA.join(", "));
-    require(OPTIONAL_MEDIA.contains(&kind), "media", &format!("{kind:?} cannot be removed"), &hint)
+    let hint = format!("the kinds that can be removed are {}", REMOVABLE_MEDIA_KINDS.join(", "));
+    require(REMOVABLE_MEDIA_KINDS.contains(&kind), "media", &format!("{kind:?} cannot be removed"), &hint)
         .map(|()| kind.into())
 }
 
-fn of_body(spec: &Spec, media_type: &str) -> Result<Target, RuleError> {
+fn of_body(spec: &RuleSpec, media_type: &str) -> Result<EditTarget, RuleError> {
     let is_removal = spec.action == Action::Remove;
     let is_word = |word: &str| (1..=127).contains(&word.len()) && address::is_token(word);
     let stem = media_type.strip_suffix('*').filter(|_| is_removal).unwrap_or(media_type);
@@ -163,7 +168,7 @@ fn of_body(spec: &Spec, media_type: &str) -> Result<Target, RuleError> {
     let is_allowed = !names::is_protected_body(media_type) && (is_removal || !is_structured);
     let what = format!("`{media_type}` is protected, because the call depends on it");
     require(is_allowed, "body", &what, "use `sdp` to change SDP lines, and the trunk's `isup` for ISUP")?;
-    let has_room = spec.on == Phase::Invite || !matches!(spec.action, Action::Add | Action::Set);
+    let has_room = spec.on == MessagePhase::Invite || !matches!(spec.action, Action::Add | Action::Set);
     require(has_room, "on", "only the INVITE can get a new body part", "remove `on`")?;
-    Ok(Target::Body(media_type.into()))
+    Ok(EditTarget::Body(media_type.into()))
 }

@@ -2,7 +2,7 @@
 
 use crate::address::AddressPart;
 use crate::names;
-use crate::spec::Phase;
+use crate::spec::MessagePhase;
 use regex_lite::{Captures, Regex};
 use std::borrow::Cow;
 
@@ -39,11 +39,11 @@ pub enum Variable {
 
 impl Variable {
     /// Whether the variable can have a value in these messages. A call drops its INVITE once it is answered.
-    pub(crate) const fn is_known_in(&self, phase: Phase) -> bool {
+    pub(crate) const fn is_known_in(&self, phase: MessagePhase) -> bool {
         match self {
             Self::LocalUser | Self::RemoteHost | Self::Username => true,
             Self::Header(_) | Self::HeaderPart(..) | Self::UriPart(_) => {
-                matches!(phase, Phase::Invite | Phase::Responses)
+                matches!(phase, MessagePhase::Invite | MessagePhase::Responses)
             }
             Self::Caller
             | Self::Called
@@ -57,7 +57,7 @@ impl Variable {
 }
 
 /// Looks up a variable; `None` if the call has no such value, or the receiver may not see it.
-pub type Variables<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
+pub type VariableLookup<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
 
 const VARIABLE_NAMES: [(&str, Variable); 10] = [
     ("caller", Variable::Caller),
@@ -84,7 +84,8 @@ enum TemplateSegment {
 pub(crate) struct Template(Vec<TemplateSegment>);
 
 impl Template {
-    /// Parses a value for a pattern with this many groups, including the whole match. The error is a message and a hint.
+    /// Parses a value for a pattern with this many groups, including the whole match. The error is a message and a
+    /// hint.
     pub(crate) fn parse(text: &str, groups: usize) -> Result<Self, (String, String)> {
         if text.chars().any(char::is_control) {
             return Err(("it holds a control character".into(), "write one line; use one rule per header".into()));
@@ -130,7 +131,7 @@ impl Template {
     }
 
     /// The value for a call; `None` if a variable is unknown or empty.
-    pub(crate) fn expand(&self, groups: Option<&Captures<'_>>, variables: Variables<'_, '_>) -> Option<String> {
+    pub(crate) fn expand(&self, groups: Option<&Captures<'_>>, variables: VariableLookup<'_, '_>) -> Option<String> {
         let mut out = String::with_capacity(64);
         for piece in &self.0 {
             match piece {
@@ -147,7 +148,7 @@ impl Template {
     }
 
     /// `text` with the first match of `pattern` replaced. Replacing every match could take quadratic time.
-    pub(crate) fn replace(&self, pattern: &Regex, text: &str, variables: Variables<'_, '_>) -> Option<String> {
+    pub(crate) fn replace(&self, pattern: &Regex, text: &str, variables: VariableLookup<'_, '_>) -> Option<String> {
         let groups = pattern.captures(text)?;
         let whole = groups.get(0)?;
         Some([&text[..whole.start()], &self.expand(Some(&groups), variables)?, &text[whole.end()..]].concat())

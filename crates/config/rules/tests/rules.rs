@@ -1,29 +1,32 @@
 //! Rules as an operator writes them, applied to messages, numbers and responses.
 
 use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
-use rules::{Action, BodyPart, Draft, Header, NumberField, Phase, Rule, Rules, Scope, Spec, Status, Variable};
+use rules::{
+    Action, BodyPart, EditableMessage, FailureStatus, Header, MessagePhase, MessageScope, NumberField, Rule, RuleSpec,
+    Rules, Variable,
+};
 use sip::addr::NameAddr;
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use std::borrow::Cow;
 use std::time::Instant;
 
-fn selecting(action: Action, headers: &[&str]) -> Spec {
-    Spec { action, headers: Some(headers.iter().map(ToString::to_string).collect()), ..Spec::default() }
+fn selecting(action: Action, headers: &[&str]) -> RuleSpec {
+    RuleSpec { action, headers: Some(headers.iter().map(ToString::to_string).collect()), ..RuleSpec::default() }
 }
 
-fn writing(action: Action, header: &str, value: &str) -> Spec {
-    Spec { action, header: Some(header.into()), value: Some(value.into()), ..Spec::default() }
+fn writing(action: Action, header: &str, value: &str) -> RuleSpec {
+    RuleSpec { action, header: Some(header.into()), value: Some(value.into()), ..RuleSpec::default() }
 }
 
-fn rewriting(header: &str, pattern: &str, value: &str) -> Spec {
-    Spec { pattern: Some(pattern.into()), ..writing(Action::Rewrite, header, value) }
+fn rewriting(header: &str, pattern: &str, value: &str) -> RuleSpec {
+    RuleSpec { pattern: Some(pattern.into()), ..writing(Action::Rewrite, header, value) }
 }
 
-fn renumbering(action: Action, pattern: &str, value: &str) -> Spec {
-    Spec { action, header: None, ..rewriting("", pattern, value) }
+fn renumbering(action: Action, pattern: &str, value: &str) -> RuleSpec {
+    RuleSpec { action, header: None, ..rewriting("", pattern, value) }
 }
 
-fn compiled(specs: impl IntoIterator<Item = Spec>) -> Rules {
+fn compiled(specs: impl IntoIterator<Item = RuleSpec>) -> Rules {
     specs.into_iter().map(|spec| Rule::new(spec).expect("a valid rule")).collect()
 }
 
@@ -32,23 +35,33 @@ fn variable(variable: &Variable) -> Option<Cow<'static, str>> {
     known.into_iter().find(|(name, _)| name == variable).map(|(_, value)| value.into())
 }
 
-fn scope() -> Scope<'static> {
-    Scope { phases: &[Phase::Invite, Phase::Sent], is_our_request: true, ..Scope::default() }
+fn scope() -> MessageScope<'static> {
+    MessageScope {
+        phases: &[MessagePhase::Invite, MessagePhase::Sent],
+        is_our_request: true,
+        ..MessageScope::default()
+    }
 }
 
-fn of_part(part: &str, spec: Spec) -> Spec {
-    Spec { part: Some(part.into()), ..spec }
+fn of_part(part: &str, spec: RuleSpec) -> RuleSpec {
+    RuleSpec { part: Some(part.into()), ..spec }
 }
 
-fn of_sdp(action: Action, key: &str, value: Option<&str>) -> Spec {
-    Spec { action, on: Phase::Sent, sdp: Some(key.into()), value: value.map(Into::into), ..Spec::default() }
+fn of_sdp(action: Action, key: &str, value: Option<&str>) -> RuleSpec {
+    RuleSpec {
+        action,
+        on: MessagePhase::Sent,
+        sdp: Some(key.into()),
+        value: value.map(Into::into),
+        ..RuleSpec::default()
+    }
 }
 
 /// The header lines after the rules.
 fn applied(rules: &Rules, lines: &[&str]) -> Vec<String> {
     let parts = lines.iter().map(|line| line.split_once(": ").expect("a header"));
     let headers = parts.map(|(name, value)| Header { name, value: value.into() }).collect();
-    let mut draft = Draft { headers, ..Draft::default() };
+    let mut draft = EditableMessage { headers, ..EditableMessage::default() };
     rules.apply(&scope(), &mut draft, &variable);
     draft.headers.iter().map(|header| format!("{}: {}", header.name, header.value)).collect()
 }
@@ -56,11 +69,11 @@ fn applied(rules: &Rules, lines: &[&str]) -> Vec<String> {
 #[test]
 fn each_rule_sees_the_result_of_those_before_it() {
     let rules = compiled([
-        Spec { pattern: Some("^drop".into()), ..selecting(Action::Remove, &["x-*"]) },
+        RuleSpec { pattern: Some("^drop".into()), ..selecting(Action::Remove, &["x-*"]) },
         writing(Action::Add, "X-From", "$$${caller}"),
         rewriting("x-from", r"\+44(\d)", "0${1}"),
         writing(Action::Set, "Subject", "new"),
-        Spec { on: Phase::Responses, ..selecting(Action::Remove, &["X-Keep"]) },
+        RuleSpec { on: MessagePhase::Responses, ..selecting(Action::Remove, &["X-Keep"]) },
     ]);
     let lines = ["X-A: drop me", "X-Keep: no drop", "Subject: a", "subject: b"];
     assert_eq!(applied(&rules, &lines), ["X-Keep: no drop", "X-From: $02071230001", "Subject: new"]);
@@ -72,7 +85,10 @@ fn wildcards_and_allow_lists_spare_what_the_call_needs() {
     assert_eq!(applied(&compiled([selecting(Action::Allow, &[])]), &lines), lines[..3]);
     assert_eq!(applied(&compiled([selecting(Action::Remove, &["*"])]), &lines), lines[..2]);
     let rules = compiled([selecting(Action::Record, &["*"])]);
-    let mut draft = Draft { headers: vec![Header { name: "Authorization", value: "p".into() }], ..Draft::default() };
+    let mut draft = EditableMessage {
+        headers: vec![Header { name: "Authorization", value: "p".into() }],
+        ..EditableMessage::default()
+    };
     assert_eq!(rules.apply(&scope(), &mut draft, &variable).recorded, []);
 }
 
@@ -104,9 +120,10 @@ fn the_first_matching_number_rule_applies() {
 
 #[test]
 fn a_cause_is_mapped_unless_the_caller_must_see_the_response() {
-    let rules = compiled([Spec { action: Action::Map, cause: Some(16), to_code: Some(480), ..Spec::default() }]);
-    let mapped = |code, cause| rules.response(Status { code, cause }).map(|(new, _)| new);
-    assert_eq!(mapped(500, Some(16)), Some(Status { code: 480, cause: None }));
+    let rules =
+        compiled([RuleSpec { action: Action::Map, cause: Some(16), to_code: Some(480), ..RuleSpec::default() }]);
+    let mapped = |code, cause| rules.response(FailureStatus { code, cause }).map(|(new, _)| new);
+    assert_eq!(mapped(500, Some(16)), Some(FailureStatus { code: 480, cause: None }));
     assert_eq!([mapped(487, Some(16)), mapped(200, Some(16)), mapped(500, None)], [None; 3]);
 }
 
@@ -127,8 +144,11 @@ fn invalid_rules_name_the_key_and_the_problem() {
         (rewriting("X-A", "(?=a)", "x"), "`match` cannot be used"),
         (rewriting("X-A", "(a{100}){100}", "x"), "`match` cannot be used"),
         (renumbering(Action::Called, "^", "1@host"), "is not a number"),
-        (Spec { action: Action::Map, code: Some(404), ..Spec::default() }, "needs `to_code`"),
-        (Spec { action: Action::Map, code: Some(404), to_code: Some(407), ..Spec::default() }, "407 cannot be mapped"),
+        (RuleSpec { action: Action::Map, code: Some(404), ..RuleSpec::default() }, "needs `to_code`"),
+        (
+            RuleSpec { action: Action::Map, code: Some(404), to_code: Some(407), ..RuleSpec::default() },
+            "407 cannot be mapped",
+        ),
     ] {
         let error = Rule::new(spec).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
@@ -138,7 +158,7 @@ fn invalid_rules_name_the_key_and_the_problem() {
 #[test]
 fn rules_that_could_break_a_call_are_rejected() {
     let set = |header, part, value| of_part(part, writing(Action::Set, header, value));
-    let sent = |spec| Spec { on: Phase::Sent, ..spec };
+    let sent = |spec| RuleSpec { on: MessagePhase::Sent, ..spec };
     for (spec, expected) in [
         (set("From", "header-param:TAG", "x"), "is protected"),
         (set("From", "port", "1"), "the parts are name"),
@@ -153,15 +173,15 @@ fn rules_that_could_break_a_call_are_rejected() {
         (of_part("user", selecting(Action::Remove, &["C*"])), "is not a header name"),
         (sent(selecting(Action::Remove, &["Refer-To"])), "is protected"),
         (sent(writing(Action::Add, "X-A", "${header:To}")), "does not exist with `on = \"sent\"`"),
-        (Spec { on: Phase::Register, ..writing(Action::Set, "Expires", "0") }, "is protected"),
-        (Spec { methods: Some(vec!["bye".into()]), ..sent(writing(Action::Add, "X-A", "1")) }, "use INVITE, ACK"),
+        (RuleSpec { on: MessagePhase::Register, ..writing(Action::Set, "Expires", "0") }, "is protected"),
+        (RuleSpec { methods: Some(vec!["bye".into()]), ..sent(writing(Action::Add, "X-A", "1")) }, "use INVITE, ACK"),
         (of_sdp(Action::Remove, "a=crypto", None), "is protected"),
         (of_sdp(Action::Set, "c=", Some("x")), "is protected"),
         (of_sdp(Action::Set, "a=ptime:20", Some("")), "does not name an SDP line"),
         (of_sdp(Action::Set, "b=AS", Some("x")), "write a number"),
-        (Spec { on: Phase::Invite, ..of_sdp(Action::Remove, "a=ptime", None) }, "throughout a call"),
-        (Spec { media: Some("audio".into()), ..Spec::default() }, "cannot be removed"),
-        (Spec { body: Some("application/SDP".into()), ..Spec::default() }, "is protected"),
+        (RuleSpec { on: MessagePhase::Invite, ..of_sdp(Action::Remove, "a=ptime", None) }, "throughout a call"),
+        (RuleSpec { media: Some("audio".into()), ..RuleSpec::default() }, "cannot be removed"),
+        (RuleSpec { body: Some("application/SDP".into()), ..RuleSpec::default() }, "is protected"),
     ] {
         let error = Rule::new(spec).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
@@ -174,7 +194,7 @@ fn rules_that_could_break_a_call_are_rejected() {
 fn each_address_of_a_header_is_changed_in_its_own_form() {
     let set = |part, value| of_part(part, writing(Action::Set, "Diversion", value));
     let rules = compiled([
-        Spec { if_user: Some(r"^\d{4}$".into()), ..set("user-param:phone-context", "+33") },
+        RuleSpec { if_user: Some(r"^\d{4}$".into()), ..set("user-param:phone-context", "+33") },
         set("param:user", "phone"),
         set("host", "${remote_host}"),
         set("user", "${source_ip}"),
@@ -200,8 +220,8 @@ fn sdp_lines_are_changed_in_their_section_and_order() {
         of_sdp(Action::Set, "a=ptime", Some("20")),
         of_sdp(Action::Set, "s=", Some("SBC")),
         of_sdp(Action::Add, "b=AS", Some("80")),
-        Spec { pattern: Some("=yes".into()), ..of_sdp(Action::Rewrite, "a=fmtp", Some("=no")) },
-        Spec { media: Some("video".into()), ..Spec::default() },
+        RuleSpec { pattern: Some("=yes".into()), ..of_sdp(Action::Rewrite, "a=fmtp", Some("=no")) },
+        RuleSpec { media: Some("video".into()), ..RuleSpec::default() },
     ]);
     let old = "v=0|s=-|t=0 0|a=group:LS 0 1|m=audio 4 RTP/AVP 18|a=ptime:30|a=rtpmap:18 G729/8000|a=rtcp-xr|\
         a=fmtp:18 annexb=yes|m=video 6 RTP/AVP 31|a=mid:1|m=audio 0 RTP/AVP 0|m=image 8 udptl t38|";
@@ -209,12 +229,12 @@ fn sdp_lines_are_changed_in_their_section_and_order() {
         a=fmtp:18 annexb=no|a=ptime:20|m=audio 0 RTP/AVP 0|m=image 8 udptl t38|";
     let content = old.replace('|', "\r\n").into_bytes().into();
     let body = vec![BodyPart { content_type: "application/sdp", headers: Vec::new(), content }];
-    let mut draft = Draft { body, ..Draft::default() };
+    let mut draft = EditableMessage { body, ..EditableMessage::default() };
     rules.apply(&scope(), &mut draft, &variable);
     assert_eq!(String::from_utf8_lossy(&draft.body[0].content).replace("\r\n", "|"), new);
 }
 
-fn address_rule() -> impl Strategy<Value = Spec> {
+fn address_rule() -> impl Strategy<Value = RuleSpec> {
     let value = r#"([a1%;:@<>"\\,?= é\[\]]|;tag=x|\$\{0\}|\$\{account\}){0,6}"#;
     ("name|user|host|param:x|user-param:x|header-param:x", r"\^|\$|\.|\.\*", value)
         .prop_map(|(part, pattern, value)| of_part(&part, rewriting("From", &pattern, &value)))
@@ -256,9 +276,9 @@ fn cost(rules: &Rules) -> f64 {
             invite.fields().iter().filter(|field| ![Name::ContentType, Name::ContentLength].contains(&field.name));
         let headers =
             fields.map(|field| Header { name: name(field), value: text(invite.field_value(field)) }).collect();
-        let mut draft = Draft { headers, ..Draft::default() };
+        let mut draft = EditableMessage { headers, ..EditableMessage::default() };
         assert_eq!(rules.apply(&scope(), &mut draft, &variable).acted.len(), 10);
-        let mut builder = Builder::request_as(invite.method_text(), invite.uri());
+        let mut builder = MessageBuilder::request_as(invite.method_text(), invite.uri());
         draft.headers.iter().for_each(|header| builder.add_as(header.name, &header.value));
         std::hint::black_box(builder.finish_with("application/sdp", &invite.body()));
     }

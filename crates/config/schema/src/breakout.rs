@@ -13,21 +13,21 @@ use std::sync::{PoisonError, RwLock};
 
 /// An interned destination name; empty if the rate deck has none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Breakout(u32);
+pub struct DestinationName(u32);
 
 /// The names by index, starting at 1, and the reverse map.
-struct NameInterner {
+struct DestinationNameInterner {
     texts: Vec<&'static str>,
     numbers: FxHashMap<&'static str, u32>,
 }
 
 /// The most destination names that a process interns, which take about 130 MB. Imports add no names beyond this limit.
-const MAX_NAMES: usize = 1_000_000;
+const MAX_DESTINATION_NAMES: usize = 1_000_000;
 
-static INTERNED_NAMES: RwLock<NameInterner> =
-    RwLock::new(NameInterner { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
+static INTERNED_DESTINATION_NAMES: RwLock<DestinationNameInterner> =
+    RwLock::new(DestinationNameInterner { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
 
-impl Breakout {
+impl DestinationName {
     /// The value for a rate without a destination name.
     pub const NONE: Self = Self(0);
 
@@ -44,10 +44,12 @@ impl Breakout {
         if text.is_empty() {
             return Self::default();
         }
-        if let Some(number) = INTERNED_NAMES.read().unwrap_or_else(PoisonError::into_inner).numbers.get(text) {
+        if let Some(number) =
+            INTERNED_DESTINATION_NAMES.read().unwrap_or_else(PoisonError::into_inner).numbers.get(text)
+        {
             return Self(*number);
         }
-        let mut known = INTERNED_NAMES.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = INTERNED_DESTINATION_NAMES.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(number) = known.numbers.get(text) {
             return Self(*number);
         }
@@ -58,15 +60,15 @@ impl Breakout {
         Self(number)
     }
 
-    /// As [`Breakout::named`] for an uploaded file. Names are never freed, so there is a limit: `None` for a new name
-    /// beyond it.
+    /// As [`DestinationName::named`] for an uploaded file. Names are never freed, so there is a limit: `None` for a new
+    /// name beyond it.
     pub fn imported(text: &str) -> Option<Self> {
-        let known = INTERNED_NAMES.read().unwrap_or_else(PoisonError::into_inner);
+        let known = INTERNED_DESTINATION_NAMES.read().unwrap_or_else(PoisonError::into_inner);
         let cut = text[..text.floor_char_boundary(Self::MAX_BYTES)].trim();
         if let Some(number) = known.numbers.get(cut) {
             return Some(Self(*number));
         }
-        let has_room = cut.is_empty() || known.texts.len() < MAX_NAMES;
+        let has_room = cut.is_empty() || known.texts.len() < MAX_DESTINATION_NAMES;
         drop(known);
         has_room.then(|| Self::named(text))
     }
@@ -76,7 +78,7 @@ impl Breakout {
     #[inline]
     pub fn as_str(self) -> &'static str {
         let Some(place) = self.0.checked_sub(1) else { return "" };
-        INTERNED_NAMES
+        INTERNED_DESTINATION_NAMES
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .texts
@@ -96,13 +98,13 @@ impl Breakout {
         self.0
     }
 
-    /// The inverse of [`Breakout::number`].
+    /// The inverse of [`DestinationName::number`].
     pub(crate) const fn of_number(number: u32) -> Self {
         Self(number)
     }
 }
 
-impl FromStr for Breakout {
+impl FromStr for DestinationName {
     type Err = Infallible;
 
     fn from_str(text: &str) -> Result<Self, Infallible> {
@@ -110,19 +112,19 @@ impl FromStr for Breakout {
     }
 }
 
-impl fmt::Display for Breakout {
+impl fmt::Display for DestinationName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-impl fmt::Debug for Breakout {
+impl fmt::Debug for DestinationName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.as_str())
     }
 }
 
-serde_by_text!(Breakout, "the name of a destination");
+serde_by_text!(DestinationName, "the name of a destination");
 
 #[cfg(test)]
 mod tests {
@@ -130,12 +132,12 @@ mod tests {
 
     #[test]
     fn equal_names_are_interned_once() {
-        let ghana = Breakout::named("Ghana mobile");
-        assert_eq!((ghana, ghana.as_str()), (Breakout::named(" Ghana mobile "), "Ghana mobile"));
-        assert_ne!(ghana, Breakout::named("Ghana"));
-        assert_eq!(Breakout::named("Ghana\nmobile"), ghana);
-        assert!(Breakout::named("  ").is_empty() && Breakout::default().as_str().is_empty());
+        let ghana = DestinationName::named("Ghana mobile");
+        assert_eq!((ghana, ghana.as_str()), (DestinationName::named(" Ghana mobile "), "Ghana mobile"));
+        assert_ne!(ghana, DestinationName::named("Ghana"));
+        assert_eq!(DestinationName::named("Ghana\nmobile"), ghana);
+        assert!(DestinationName::named("  ").is_empty() && DestinationName::default().as_str().is_empty());
         let long = "ü".repeat(40);
-        assert_eq!(Breakout::named(&long).as_str().len(), 64);
+        assert_eq!(DestinationName::named(&long).as_str().len(), 64);
     }
 }

@@ -18,7 +18,7 @@ pub use json::JsonFieldError;
 
 /// The columns of a table, or of a table nested in a row.
 #[derive(Debug)]
-pub struct Section {
+pub struct TableDescription {
     /// The heading on the reference page, such as `` `[trunk.ingress]` ``. OpenAPI schemas are named after it.
     pub heading: &'static str,
     /// The description, in Markdown.
@@ -58,7 +58,7 @@ pub struct Column {
     pub later_values: Vec<(&'static str, u32)>,
     /// What a customer may do with the column in its own rows.
     pub customer: CustomerAccess,
-    exported: ExportPolicy,
+    exported: ColumnExportPolicy,
     /// The most items of a list, and the hint for a longer one.
     most: Option<(usize, &'static str)>,
 }
@@ -111,7 +111,7 @@ pub enum JsonType {
     /// `true` or `false`.
     Boolean,
     /// A nested table.
-    Object(&'static Section),
+    Object(&'static TableDescription),
 }
 
 /// What a customer may do with a column.
@@ -154,13 +154,13 @@ pub enum CustomerRight {
 
 /// When a column appears in exported TOML.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ExportPolicy {
+enum ColumnExportPolicy {
     UnlessDefault,
     Always,
     Never,
 }
 
-impl Section {
+impl TableDescription {
     /// The first sentence about the table, without links.
     #[must_use]
     pub fn summary(&self) -> String {
@@ -201,7 +201,7 @@ impl Column {
 
     /// The nested table, if the value is one or a list of them.
     #[must_use]
-    pub const fn nested(&self) -> Option<&'static Section> {
+    pub const fn nested(&self) -> Option<&'static TableDescription> {
         if let JsonType::Object(section) = self.value.kind { Some(section) } else { None }
     }
 
@@ -213,7 +213,7 @@ impl Column {
 
     /// Whether exports have the key even at its default.
     pub(crate) fn is_always_exported(&self) -> bool {
-        self.exported == ExportPolicy::Always
+        self.exported == ColumnExportPolicy::Always
     }
 
     /// The only values of a column that takes a keyword.

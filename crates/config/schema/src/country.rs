@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::LazyLock;
-use table::PLANS;
+use table::NUMBERING_PLANS;
 
 /// A country, identified by its ISO 3166-1 two-letter code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,12 +56,12 @@ pub struct ParseCountryError;
 impl Country {
     fn plan(self) -> &'static NumberingPlan {
         // The index is valid, because it is only created from a position in the table.
-        &PLANS[usize::from(self.0)]
+        &NUMBERING_PLANS[usize::from(self.0)]
     }
 
     /// All countries, ordered by their two-letter codes.
     pub fn all() -> impl Iterator<Item = Self> {
-        (0..=u8::MAX).take(PLANS.len()).map(Self)
+        (0..=u8::MAX).take(NUMBERING_PLANS.len()).map(Self)
     }
 
     /// The two-letter code.
@@ -104,7 +104,7 @@ impl FromStr for Country {
     type Err = ParseCountryError;
 
     fn from_str(text: &str) -> Result<Self, ParseCountryError> {
-        let place = PLANS.binary_search_by(|plan| plan.letters.cmp(text)).map_err(|_| ParseCountryError)?;
+        let place = NUMBERING_PLANS.binary_search_by(|plan| plan.letters.cmp(text)).map_err(|_| ParseCountryError)?;
         u8::try_from(place).map(Self).map_err(|_| ParseCountryError)
     }
 }
@@ -124,13 +124,13 @@ impl fmt::Debug for Country {
 serde_by_text!(Country, "a country of two letters");
 
 /// The most digits of a country code.
-const MAX_CODE_DIGITS: usize = 3;
+const MAX_COUNTRY_CODE_DIGITS: usize = 3;
 
 /// All country codes, sorted by digits. None is a prefix of another.
 #[must_use]
 pub fn codes() -> &'static [Prefix] {
     static CALLING_CODES: LazyLock<Vec<Prefix>> = LazyLock::new(|| {
-        let mut codes: Vec<Prefix> = PLANS.iter().map(|plan| Prefix::leading(plan.code)).collect();
+        let mut codes: Vec<Prefix> = NUMBERING_PLANS.iter().map(|plan| Prefix::leading(plan.code)).collect();
         codes.sort_unstable();
         codes.dedup();
         codes
@@ -141,13 +141,13 @@ pub fn codes() -> &'static [Prefix] {
 /// The country code of an international number; `None` for non-geographic codes, such as satellite networks.
 #[must_use]
 pub fn code_of(digits: Prefix) -> Option<Prefix> {
-    (1..=MAX_CODE_DIGITS).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
+    (1..=MAX_COUNTRY_CODE_DIGITS).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
 }
 
 /// The national trunk prefix of the countries with this code; empty if there is none.
 #[must_use]
 pub fn trunk_prefix_of(code: &str) -> &'static str {
-    PLANS.iter().find(|plan| plan.code == code).map_or("", |plan| plan.trunk)
+    NUMBERING_PLANS.iter().find(|plan| plan.code == code).map_or("", |plan| plan.trunk)
 }
 
 /// Whether a number's length is valid in its country. Non-geographic numbers, such as those of satellite networks,
@@ -155,29 +155,31 @@ pub fn trunk_prefix_of(code: &str) -> &'static str {
 #[must_use]
 pub fn has_usual_length(number: E164) -> bool {
     let digits = number.digits().to_string();
-    let mut plans = PLANS.iter().filter(|plan| digits.starts_with(plan.code)).peekable();
+    let mut plans = NUMBERING_PLANS.iter().filter(|plan| digits.starts_with(plan.code)).peekable();
     plans.peek().is_none() || plans.any(|plan| plan.lengths >> (digits.len() - plan.code.len()) & 1 == 1)
 }
 
-/// Whether digits are a possible caller ID: an assigned country code and a valid length, and in North America an NPA and
-/// NXX that begin with 2 to 9. This is what carriers test before they bill a call as having an invalid origin.
+/// Whether digits are a possible caller ID: an assigned country code and a valid length, and in North America an NPA
+/// and NXX that begin with 2 to 9. This is what carriers test before they bill a call as having an invalid origin.
 #[must_use]
 pub fn is_valid_caller(digits: Prefix) -> bool {
     /// Satellite and international networks, which have no national numbering plan.
     const GLOBAL_NETWORK_CODES: [&str; 4] = ["870", "881", "882", "883"];
-    const NETWORK_LENGTHS: u16 = 0b1_1111_1000_0000;
-    static LENGTHS_BY_CODE: LazyLock<FxHashMap<Prefix, u16>> = LazyLock::new(|| {
-        let mut lengths =
-            FxHashMap::from_iter(GLOBAL_NETWORK_CODES.map(|code| (Prefix::leading(code), NETWORK_LENGTHS)));
-        PLANS.iter().for_each(|plan| *lengths.entry(Prefix::leading(plan.code)).or_default() |= plan.lengths);
+    const GLOBAL_NETWORK_NUMBER_LENGTHS: u16 = 0b1_1111_1000_0000;
+    static NUMBER_LENGTHS_BY_COUNTRY_CODE: LazyLock<FxHashMap<Prefix, u16>> = LazyLock::new(|| {
+        let mut lengths = FxHashMap::from_iter(
+            GLOBAL_NETWORK_CODES.map(|code| (Prefix::leading(code), GLOBAL_NETWORK_NUMBER_LENGTHS)),
+        );
+        NUMBERING_PLANS.iter().for_each(|plan| *lengths.entry(Prefix::leading(plan.code)).or_default() |= plan.lengths);
         lengths
     });
     if digits.symbols().next() == Some(b'1') {
         return digits.len() == 11 && digits.symbols().skip(1).step_by(3).take(2).all(|first| first >= b'2');
     }
-    let fits =
-        |code: usize| LENGTHS_BY_CODE.get(&digits.first(code)).is_some_and(|set| set >> (digits.len() - code) & 1 == 1);
-    (1..=MAX_CODE_DIGITS.min(digits.len())).any(fits)
+    let fits = |code: usize| {
+        NUMBER_LENGTHS_BY_COUNTRY_CODE.get(&digits.first(code)).is_some_and(|set| set >> (digits.len() - code) & 1 == 1)
+    };
+    (1..=MAX_COUNTRY_CODE_DIGITS.min(digits.len())).any(fits)
 }
 
 /// Whether text like `+442079460103-9` may mean a number block: the whole has an invalid length, but the part before
@@ -207,7 +209,7 @@ pub fn is_american_alone(digits: &str) -> bool {
         let next = digits.strip_prefix(plan.code).and_then(|rest| rest.bytes().next());
         next.is_some_and(|next| next.is_ascii_digit() && plan.ten >> (next - b'0') & 1 == 1)
     };
-    dialled_there && bytes.iter().all(u8::is_ascii_digit) && !PLANS.iter().any(fits)
+    dialled_there && bytes.iter().all(u8::is_ascii_digit) && !NUMBERING_PLANS.iter().any(fits)
 }
 
 #[cfg(test)]
@@ -220,7 +222,7 @@ mod tests {
 
     #[test]
     fn every_country_is_found_by_its_iso_code() {
-        for plan in &PLANS {
+        for plan in &NUMBERING_PLANS {
             let country = country(plan.letters);
             assert_eq!((country.as_str(), country.to_string()), (plan.letters, plan.letters.to_owned()));
             assert!(country.exits().all(|exit| !exit.is_empty()) && plan.lengths > 0, "{country}");

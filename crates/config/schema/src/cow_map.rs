@@ -7,17 +7,17 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Maximum entries per chunk.
-const MAX_CHUNK_ENTRIES: usize = 512;
+const MAX_COW_MAP_CHUNK_ENTRIES: usize = 512;
 
 /// A map sorted by key, with cheap clones.
 #[derive(Clone, Debug)]
 pub struct CowMap<K, V> {
-    chunks: Arc<Vec<Chunk<K, V>>>,
+    chunks: Arc<Vec<CowMapChunk<K, V>>>,
     len: usize,
 }
 
 #[derive(Clone, Debug)]
-struct Chunk<K, V> {
+struct CowMapChunk<K, V> {
     /// A copy of the first key, so that a search reads only one chunk.
     first: K,
     /// The chunk's entries, sorted by key. Never empty.
@@ -100,8 +100,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         };
         self.len += 1;
         // Ascending inserts, as when loading, fill every chunk completely.
-        if chunks.is_empty() || (at == MAX_CHUNK_ENTRIES && index + 1 == chunks.len()) {
-            chunks.push(Chunk { first: key.clone(), entries: Arc::new(vec![(key, value)]) });
+        if chunks.is_empty() || (at == MAX_COW_MAP_CHUNK_ENTRIES && index + 1 == chunks.len()) {
+            chunks.push(CowMapChunk { first: key.clone(), entries: Arc::new(vec![(key, value)]) });
             return None;
         }
         let chunk = &mut chunks[index];
@@ -110,13 +110,13 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
         let entries = Arc::make_mut(&mut chunk.entries);
         if entries.len() == entries.capacity() {
-            entries.reserve_exact(MAX_CHUNK_ENTRIES / 16);
+            entries.reserve_exact(MAX_COW_MAP_CHUNK_ENTRIES / 16);
         }
         entries.insert(at, (key, value));
-        if entries.len() > MAX_CHUNK_ENTRIES {
-            let upper = entries.split_off(MAX_CHUNK_ENTRIES / 2);
+        if entries.len() > MAX_COW_MAP_CHUNK_ENTRIES {
+            let upper = entries.split_off(MAX_COW_MAP_CHUNK_ENTRIES / 2);
             entries.shrink_to_fit();
-            chunks.insert(index + 1, Chunk { first: upper[0].0.clone(), entries: Arc::new(upper) });
+            chunks.insert(index + 1, CowMapChunk { first: upper[0].0.clone(), entries: Arc::new(upper) });
         }
         None
     }
@@ -147,7 +147,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         if Arc::ptr_eq(&self.chunks, &after.chunks) {
             return;
         }
-        let (mut old, mut new) = (Cursor { chunks: &self.chunks, at: 0 }, Cursor { chunks: &after.chunks, at: 0 });
+        let (mut old, mut new) =
+            (CowMapCursor { chunks: &self.chunks, at: 0 }, CowMapCursor { chunks: &after.chunks, at: 0 });
         loop {
             if let (Some(a), Some(b), 0, 0) = (old.chunks.first(), new.chunks.first(), old.at, new.at)
                 && Arc::ptr_eq(&a.entries, &b.entries)
@@ -175,17 +176,17 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
     {
         let index = self.chunks.partition_point(|chunk| chunk.first.borrow() <= key).saturating_sub(1);
-        let within = |chunk: &Chunk<K, V>| chunk.entries.binary_search_by(|(known, _)| known.borrow().cmp(key));
+        let within = |chunk: &CowMapChunk<K, V>| chunk.entries.binary_search_by(|(known, _)| known.borrow().cmp(key));
         (index, self.chunks.get(index).map_or(Err(0), within))
     }
 }
 
-struct Cursor<'m, K, V> {
-    chunks: &'m [Chunk<K, V>],
+struct CowMapCursor<'m, K, V> {
+    chunks: &'m [CowMapChunk<K, V>],
     at: usize,
 }
 
-impl<'m, K, V> Cursor<'m, K, V> {
+impl<'m, K, V> CowMapCursor<'m, K, V> {
     fn key(&self) -> Option<&'m K> {
         self.chunks.first().map(|chunk| &chunk.entries[self.at].0)
     }

@@ -6,7 +6,7 @@ use crate::Numbering;
 use crate::country::{Country, is_american_alone, may_be_block};
 use crate::notation::MIN_NATIONAL_DIGITS;
 use crate::phone::{self, without_trunk_prefix};
-use crate::{E164, Notation, Prefix};
+use crate::{E164, PeerNumberNotation, Prefix};
 use std::fmt;
 
 /// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
@@ -47,7 +47,7 @@ pub enum DiallingError {
 
 /// A partner's dialling rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DiallingRules(Notation);
+pub struct DiallingRules(PeerNumberNotation);
 
 /// Formats as in `no number in GB, where +, 00 and 0 are understood (dials = national, international)`.
 impl fmt::Display for DiallingRules {
@@ -71,7 +71,7 @@ impl fmt::Display for DiallingRules {
 ///
 /// # Errors
 /// The digits are not a number under these rules.
-pub fn read(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
+pub fn read(text: &str, notation: &PeerNumberNotation) -> Result<DialledNumber, DiallingError> {
     let mut found = by_rules(text, notation)?;
     while let Some(number) = without_trunk_prefix(&found.number) {
         found.number = number;
@@ -79,18 +79,19 @@ pub fn read(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingEr
     Ok(found)
 }
 
-/// Reads a number with separators exactly as if a caller in `country` had dialled it. Without a country, it needs a `+`.
+/// Reads a number with separators exactly as if a caller in `country` had dialled it. Without a country, it needs a
+/// `+`.
 #[must_use]
 pub fn typed(text: &str, country: Option<Country>) -> Option<E164> {
     if country.is_none() || text.trim_start().starts_with('+') {
         return phone::read(text).map(phone::normalised);
     }
-    let notation = Notation::of(Some(&Numbering { country, ..Numbering::default() }), None);
+    let notation = PeerNumberNotation::of(Some(&Numbering { country, ..Numbering::default() }), None);
     let number = read(&phone::without_separators(text), &notation).ok()?.number.parse().ok()?;
     (!may_be_block(text, number)).then_some(number)
 }
 
-fn by_rules(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
+fn by_rules(text: &str, notation: &PeerNumberNotation) -> Result<DialledNumber, DiallingError> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     // Names and codes such as *21 are left to the routing plan.
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -142,7 +143,7 @@ pub fn behind_code(text: &str) -> Option<&str> {
 ///
 /// # Errors
 /// The digits are not a number under these rules.
-pub fn service_code(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
+pub fn service_code(text: &str, notation: &PeerNumberNotation) -> Result<DialledNumber, DiallingError> {
     let signs = text.len() - text.trim_start_matches(KEYPAD_SYMBOLS).len();
     let code_digits = text[signs..].bytes().take(SERVICE_CODE_DIGITS).take_while(u8::is_ascii_digit).count();
     let (code, rest) = text.split_at(if signs > 0 { signs + code_digits } else { 0 });
@@ -168,7 +169,7 @@ pub fn service_code(text: &str, notation: &Notation) -> Result<DialledNumber, Di
 }
 
 /// Parses digits from a caller without a configured country, assuming that they include the country code.
-fn anywhere(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
+fn anywhere(text: &str, notation: &PeerNumberNotation) -> Result<DialledNumber, DiallingError> {
     if let Some(number) = text.strip_prefix("00").and_then(marked) {
         return Ok(DialledNumber { number, way: Some(Dials::International) });
     }
@@ -182,7 +183,7 @@ fn anywhere(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingEr
 
 /// Converts a calling number to international format. It also accepts a national number without its prefix, as ISDN
 /// presents it. Such guessing is safe here, because no call is placed to this number.
-pub fn shown(text: &str, notation: &Notation) -> Option<String> {
+pub fn shown(text: &str, notation: &PeerNumberNotation) -> Option<String> {
     let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
     // Anything shorter is an extension.
     let country = notation.country.filter(|_| text.len() >= MIN_INTERNATIONAL_DIGITS);
@@ -213,13 +214,13 @@ fn of_country(nsn: &str, country: Country) -> Option<String> {
     good.then(|| ["+", country.code(), nsn].concat())
 }
 
-fn international(text: &str, country: Country, notation: &Notation) -> Option<String> {
+fn international(text: &str, country: Country, notation: &PeerNumberNotation) -> Option<String> {
     let exits = country.exits().filter(|_| notation.understands(Dials::International));
     exits.filter_map(|exit| text.strip_prefix(exit).and_then(unmarked)).next()
 }
 
 /// Parses the national format, or the country's own code without an exit code, which is unambiguous.
-fn national(text: &str, country: Country, notation: &Notation) -> Option<String> {
+fn national(text: &str, country: Country, notation: &PeerNumberNotation) -> Option<String> {
     if !notation.understands(Dials::National) {
         return None;
     }
@@ -233,7 +234,7 @@ fn national(text: &str, country: Country, notation: &Notation) -> Option<String>
 }
 
 /// Parses a local number. It cannot begin with 0 or 1, which are used for services and long-distance calls.
-fn local(text: &str, country: Country, notation: &Notation) -> Option<String> {
+fn local(text: &str, country: Country, notation: &PeerNumberNotation) -> Option<String> {
     let area: Prefix = notation.area_code;
     let good = notation.understands(Dials::Local)
         && !area.is_empty()
@@ -242,10 +243,10 @@ fn local(text: &str, country: Country, notation: &Notation) -> Option<String> {
     good.then(|| format!("{area}{text}")).and_then(|nsn| of_country(&nsn, country))
 }
 
-fn nsn(text: &str, country: Country, notation: &Notation) -> Option<String> {
+fn nsn(text: &str, country: Country, notation: &PeerNumberNotation) -> Option<String> {
     Some(text).filter(|_| notation.understands(Dials::Nsn)).and_then(|nsn| of_country(nsn, country))
 }
 
-fn e164(text: &str, notation: &Notation) -> Option<String> {
+fn e164(text: &str, notation: &PeerNumberNotation) -> Option<String> {
     Some(text).filter(|_| notation.understands(Dials::E164)).and_then(unmarked)
 }

@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The most symbols that a prefix or a number has.
-pub const MAX_DIGITS: usize = 15;
+pub const MAX_PHONE_NUMBER_DIGITS: usize = 15;
 
 /// The leading digits of a number, `*` and `#` allowed; empty matches every number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -42,7 +42,7 @@ impl Prefix {
         let mut prefix = Self::EMPTY;
         for byte in dialled.strip_prefix('+').unwrap_or(dialled).bytes() {
             match symbol(byte) {
-                Some(nibble) if prefix.len() < MAX_DIGITS => prefix = prefix.with(nibble),
+                Some(nibble) if prefix.len() < MAX_PHONE_NUMBER_DIGITS => prefix = prefix.with(nibble),
                 Some(_) | None => break,
             }
         }
@@ -127,7 +127,7 @@ impl Prefix {
         let mut prefix = Self::EMPTY;
         for sign in text.strip_prefix('+').unwrap_or(text).chars() {
             let nibble = u8::try_from(sign).ok().and_then(&symbol).ok_or(ParseDigitsError::Sign(sign))?;
-            if prefix.len() == MAX_DIGITS {
+            if prefix.len() == MAX_PHONE_NUMBER_DIGITS {
                 return Err(ParseDigitsError::Long);
             }
             prefix = prefix.with(nibble);
@@ -176,7 +176,7 @@ impl FromStr for Prefix {
 
 impl fmt::Display for Prefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [0u8; MAX_DIGITS];
+        let mut text = [0u8; MAX_PHONE_NUMBER_DIGITS];
         for (slot, byte) in text.iter_mut().zip(self.symbols()) {
             *slot = byte;
         }

@@ -22,7 +22,7 @@ use crate::column::value::kind_of;
 use crate::error::{Error, SourceLine};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Name, Rate, Route};
-use chunks::{SplitError, TextChunk, TextChunks};
+use chunks::{TomlChunk, TomlChunks, TomlSplitError};
 use located_rows::LocatedRows;
 use source::{SourceErrors, SourceFile};
 use std::collections::BTreeSet;
@@ -88,7 +88,7 @@ impl Document {
         for (path, text) in files {
             let (file, mut found, mut left) = (Arc::<Path>::from(path.as_path()), SourceErrors::default(), None);
             document.last = <(ParentRow, ParentRow)>::default();
-            let mut pieces = TextChunks::of(text);
+            let mut pieces = TomlChunks::of(text);
             while let Some(piece) = pieces.next() {
                 document.read_piece(&file, piece, &mut found);
                 if found.is_full() {
@@ -105,7 +105,7 @@ impl Document {
     /// Parses the first rows of a large file, with an error stating that the rest was not read. `None` for a small
     /// file, or if those rows are invalid themselves.
     pub(crate) fn begin(path: &Path, text: &str) -> Option<(Self, Error)> {
-        let (file, mut pieces) = (Arc::<Path>::from(path), TextChunks::of(text));
+        let (file, mut pieces) = (Arc::<Path>::from(path), TomlChunks::of(text));
         let piece = pieces.next()?;
         let line = pieces.left()?;
         let (mut document, mut found) = (Self::default(), SourceErrors::default());
@@ -115,10 +115,10 @@ impl Document {
         (found.is_empty() && document.rows.settle().is_empty()).then_some((document, left))
     }
 
-    fn read_piece(&mut self, file: &Arc<Path>, piece: Result<TextChunk<'_>, SplitError>, found: &mut SourceErrors) {
+    fn read_piece(&mut self, file: &Arc<Path>, piece: Result<TomlChunk<'_>, TomlSplitError>, found: &mut SourceErrors) {
         let piece = match piece {
             Ok(piece) => piece,
-            Err(SplitError { line, what, hint }) => {
+            Err(TomlSplitError { line, what, hint }) => {
                 return found.push(Error::Written { place: SourceLine { file: Arc::clone(file), line }, what, hint });
             }
         };
@@ -178,13 +178,13 @@ impl Document {
                     let what = format!("`{name}` is managed by the cluster and cannot be applied");
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
-                _ if DOCUMENT_KEYS.contains(&name) => self.read_rows(source, name, value),
+                _ if TOP_LEVEL_TABLE_NAMES.contains(&name) => self.read_rows(source, name, value),
                 _ => match NESTED_TABLES.iter().find(|(within, _)| *within == name) {
                     Some((_, heading)) => {
                         let what = format!("`{name}` is outside any table");
                         source.report(key.span(), what, format!("write `{heading}` below the row that it belongs to"));
                     }
-                    None => source.unknown(key, "a document", &DOCUMENT_KEYS),
+                    None => source.unknown(key, "a document", &TOP_LEVEL_TABLE_NAMES),
                 },
             }
         }
@@ -283,5 +283,5 @@ impl Document {
 }
 
 /// The tables that are not nested in another.
-static DOCUMENT_KEYS: LazyLock<Vec<&str>> =
+static TOP_LEVEL_TABLE_NAMES: LazyLock<Vec<&str>> =
     LazyLock::new(|| Kind::all().filter(|kind| kind.parent().is_none()).map(Kind::as_str).collect());

@@ -4,7 +4,7 @@ use crate::document::Document;
 use crate::row::Row;
 
 /// A column, or some of its values, that is stored but has no effect yet.
-struct DormantColumn {
+struct UnimplementedColumn {
     column: &'static str,
     is_used: fn(&Row) -> bool,
     /// The behaviour that applies regardless of the column's value.
@@ -12,7 +12,7 @@ struct DormantColumn {
 }
 
 /// The columns that have no effect yet. When implementing a column, remove it here and update its description.
-const DORMANT_COLUMNS: &[DormantColumn] = &[DormantColumn {
+const UNIMPLEMENTED_COLUMNS: &[UnimplementedColumn] = &[UnimplementedColumn {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),
     meanwhile: "it is not sent with calls; write `location`",
@@ -22,10 +22,10 @@ impl Document {
     /// One note per column that the document sets but that has no effect yet, with its first location.
     #[must_use]
     pub fn not_in_force(&self) -> Vec<String> {
-        DORMANT_COLUMNS.iter().filter_map(|column| self.use_of(column)).collect()
+        UNIMPLEMENTED_COLUMNS.iter().filter_map(|column| self.use_of(column)).collect()
     }
 
-    fn use_of(&self, DormantColumn { column, is_used, meanwhile }: &DormantColumn) -> Option<String> {
+    fn use_of(&self, UnimplementedColumn { column, is_used, meanwhile }: &UnimplementedColumn) -> Option<String> {
         let mut uses = self.rows().filter(|row| is_used(row));
         let first = uses.next()?.key();
         let place = self.place(&first, column).map_or_else(|| first.to_string(), |place| place.to_string());

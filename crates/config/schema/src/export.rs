@@ -1,6 +1,6 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
-use crate::column::output::{OutputEntry, RowOutput};
+use crate::column::output::{TomlOutputEntry, TomlRowOutput};
 use crate::row::Row;
 use crate::tables::Tables;
 use std::fmt::Write;
@@ -40,11 +40,11 @@ pub(crate) fn write_row(text: &mut String, row: &Row) {
 /// The keys under one header. A row's first section has no name.
 pub(crate) struct ExportSection {
     pub(crate) name: &'static str,
-    pub(crate) keys: Vec<OutputEntry>,
+    pub(crate) keys: Vec<TomlOutputEntry>,
 }
 
 impl ExportSection {
-    pub(crate) fn get(&self, key: &str) -> Option<&OutputEntry> {
+    pub(crate) fn get(&self, key: &str) -> Option<&TomlOutputEntry> {
         self.keys.iter().find(|entry| entry.key == key)
     }
 }
@@ -54,7 +54,7 @@ pub(crate) fn sections(row: &Row) -> Vec<ExportSection> {
     split(row.output())
 }
 
-fn split(output: RowOutput) -> Vec<ExportSection> {
+fn split(output: TomlRowOutput) -> Vec<ExportSection> {
     let mut sections = vec![ExportSection { name: "", keys: Vec::new() }];
     for entry in output.entries {
         match entry.nested {

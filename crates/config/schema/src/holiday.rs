@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The year in which yearly holidays are stored, so that 29 February is valid.
-const LEAP_YEAR: i16 = 2000;
+const YEARLY_HOLIDAY_LEAP_YEAR: i16 = 2000;
 
 /// A day or a range of days, once (`2026-12-24..2027-01-01`) or every year (`12-25`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
@@ -48,7 +48,8 @@ impl FromStr for Holiday {
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let is_yearly = first.trim().len() == "12-25".len();
         let date = |text: &str| {
-            let full = if is_yearly { format!("{LEAP_YEAR}-{}", text.trim()) } else { text.trim().to_owned() };
+            let full =
+                if is_yearly { format!("{YEARLY_HOLIDAY_LEAP_YEAR}-{}", text.trim()) } else { text.trim().to_owned() };
             // The parser would also accept a time of day, and drop it.
             full.parse::<Date>().ok().filter(|_| full.len() == "2026-12-25".len()).ok_or(ParseHolidayError::Form)
         };

@@ -8,7 +8,7 @@ pub mod increment;
 use crate::country::code_of;
 use crate::digits::Prefix;
 use crate::keyword::{Name, is_name};
-use crate::qualifier::Qualifier;
+use crate::qualifier::RateQualifier;
 use crate::time::{date, in_zone};
 use increment::steps;
 use jiff::tz::{Offset, TimeZone};
@@ -16,19 +16,19 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 
 /// The most entries of each kind in a profile.
-const MAX_ENTRIES: usize = 256;
+const MAX_IMPORT_PROFILE_ENTRIES: usize = 256;
 
 /// The longest value of an option, in bytes.
-const MAX_VALUE_BYTES: usize = 1_024;
+const MAX_IMPORT_OPTION_BYTES: usize = 1_024;
 
 /// Begins the field of a price column with conditions: `rate:band=peak`.
-const QUALIFIED_RATE_PREFIX: &str = "rate:";
+const QUALIFIED_RATE_FIELD_PREFIX: &str = "rate:";
 
 /// Stands for an empty cell in `--remark`.
 pub const EMPTY_CELL_MARKER: &str = "(empty)";
 
 /// All options. The first two apply to one import only.
-const ALL_OPTIONS: &[&str] = &[
+const ALL_IMPORT_OPTIONS: &[&str] = &[
     "layout",
     "from",
     "sheet",
@@ -59,7 +59,7 @@ const ALL_OPTIONS: &[&str] = &[
 pub enum PrefixStatus {
     /// The remark does not affect the rate.
     Open,
-    /// The carrier has withdrawn the prefix. [`DeletionPolicy`] decides whether it can still be called.
+    /// The carrier has withdrawn the prefix. [`DeletedPrefixPolicy`] decides whether it can still be called.
     Deleted,
     /// Calls are blocked.
     Closed,
@@ -67,7 +67,7 @@ pub enum PrefixStatus {
 
 /// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum DeletionPolicy {
+pub enum DeletedPrefixPolicy {
     /// The prefix is blocked.
     #[default]
     Closed,
@@ -75,7 +75,7 @@ pub enum DeletionPolicy {
     Removed,
 }
 
-impl DeletionPolicy {
+impl DeletedPrefixPolicy {
     /// Parses the operator's keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
@@ -131,7 +131,7 @@ impl DecimalSign {
 
 /// The operator's answer to a changed layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LayoutAnswer {
+pub enum SheetLayoutChangeAnswer {
     /// The sender has changed the sheet, and the stored options still apply.
     Changed,
     /// The file is another kind of sheet, to which no stored option applies.
@@ -140,7 +140,7 @@ pub enum LayoutAnswer {
 
 /// The meaning of a dash between two runs of digits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DashMeaning {
+pub enum PrefixDashMeaning {
     /// `20-22` is 20, 21 and 22.
     Range,
     /// `20-22` is 2022.
@@ -149,7 +149,7 @@ pub enum DashMeaning {
 
 /// Which of two different rates for one prefix and date is imported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DuplicatePolicy {
+pub enum DuplicateRatePolicy {
     /// The higher rate.
     Highest,
     /// The lower rate.
@@ -158,7 +158,7 @@ pub enum DuplicatePolicy {
 
 /// The unit of a price column, as the operator gives it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PriceScale {
+pub struct PriceColumnUnit {
     /// Whether prices are in hundredths of the currency.
     pub is_cents: bool,
     /// The duration that a rate buys.
@@ -209,29 +209,29 @@ pub struct ImportOptions {
     /// The destination of all rows, for a file that has no column for it.
     pub prefix: Option<Prefix>,
     /// The conditions of the price columns that were mapped with some, by header or number.
-    pub qualified: Vec<(String, Qualifier)>,
+    pub qualified: Vec<(String, RateQualifier)>,
     /// Normalized labels of the file, and the zone that each stands for; `None` for all other callers.
     pub origins: Vec<(String, Option<Name>)>,
     /// The same for time bands.
     pub bands: Vec<(String, Option<Name>)>,
     /// The meaning of a dash in a prefix.
-    pub dash: Option<DashMeaning>,
+    pub dash: Option<PrefixDashMeaning>,
     /// The order of day and month.
     pub dates: Option<DateOrder>,
     /// The decimal separator.
     pub decimal: Option<DecimalSign>,
     /// How to treat deleted prefixes.
-    pub deleted: Option<DeletionPolicy>,
+    pub deleted: Option<DeletedPrefixPolicy>,
     /// Which of two conflicting rates to import.
-    pub duplicates: Option<DuplicatePolicy>,
+    pub duplicates: Option<DuplicateRatePolicy>,
     /// The unit of the rates.
-    pub rate_unit: Option<PriceScale>,
+    pub rate_unit: Option<PriceColumnUnit>,
     /// The unit of the connection fees.
-    pub fee_unit: Option<PriceScale>,
+    pub fee_unit: Option<PriceColumnUnit>,
     /// The sheet of a workbook.
     pub sheet: Option<String>,
     /// The answer to a changed layout.
-    pub layout: Option<LayoutAnswer>,
+    pub layout: Option<SheetLayoutChangeAnswer>,
     /// The options that come from a stored profile rather than from this import.
     recalled: Vec<(String, String)>,
     /// The indices of the columns whose header the stored profile does not have.
@@ -272,9 +272,9 @@ impl ImportOptions {
     /// The options that apply to every kind of file.
     pub const COLUMN_OPTIONS: &[&str] = &["column", "ignore_column"];
     /// The options that apply to rate sheets.
-    pub const RATE_OPTIONS: &[&str] = ALL_OPTIONS;
+    pub const RATE_OPTIONS: &[&str] = ALL_IMPORT_OPTIONS;
     /// The options that are stored with a deck: all but `layout` and `from`.
-    pub const STORED_OPTIONS: &[&str] = ALL_OPTIONS.split_at(2).1;
+    pub const STORED_OPTIONS: &[&str] = ALL_IMPORT_OPTIONS.split_at(2).1;
 
     /// Whether an option takes several values.
     #[must_use]
@@ -286,7 +286,8 @@ impl ImportOptions {
     /// Splits the value of an option such as `column` into its subject and its meaning. Both may contain `=`.
     #[must_use]
     pub fn split(value: &str) -> Option<(&str, &str)> {
-        let qualified = value.rfind(&format!("={QUALIFIED_RATE_PREFIX}")).map(|at| (&value[..at], &value[at + 1..]));
+        let qualified =
+            value.rfind(&format!("={QUALIFIED_RATE_FIELD_PREFIX}")).map(|at| (&value[..at], &value[at + 1..]));
         qualified.or_else(|| value.rsplit_once('='))
     }
 
@@ -296,14 +297,20 @@ impl ImportOptions {
     /// Fails if the option is unknown or its value is malformed. Headers and fields are checked when the file is read.
     pub fn set(&mut self, option: &str, value: &str) -> Result<(), ImportOptionError> {
         let bad = |what: String, hint: &str| ImportOptionError { what, hint: hint.to_owned() };
-        let Some(&option) = ALL_OPTIONS.iter().find(|known| **known == option) else {
+        let Some(&option) = ALL_IMPORT_OPTIONS.iter().find(|known| **known == option) else {
             return Err(bad(format!("`{option}` is not an option"), "remove it"));
         };
-        if self.options.iter().filter(|(name, _)| *name == option).count() >= MAX_ENTRIES {
-            return Err(bad(format!("an import option is repeated more than {MAX_ENTRIES} times"), "give fewer"));
+        if self.options.iter().filter(|(name, _)| *name == option).count() >= MAX_IMPORT_PROFILE_ENTRIES {
+            return Err(bad(
+                format!("an import option is repeated more than {MAX_IMPORT_PROFILE_ENTRIES} times"),
+                "give fewer",
+            ));
         }
-        if value.len() > MAX_VALUE_BYTES {
-            return Err(bad(format!("the value of `{option}` is longer than {MAX_VALUE_BYTES} bytes"), "shorten it"));
+        if value.len() > MAX_IMPORT_OPTION_BYTES {
+            return Err(bad(
+                format!("the value of `{option}` is longer than {MAX_IMPORT_OPTION_BYTES} bytes"),
+                "shorten it",
+            ));
         }
         let value = value.trim();
         match Self::is_repeatable(option) {
@@ -332,7 +339,8 @@ impl ImportOptions {
         match option {
             "column" => {
                 let (header, field) = pair.ok_or("write HEADER=FIELD, for example \"Blocked=closed\"")?;
-                let Some(conditions) = written.and_then(|(_, field)| field.strip_prefix(QUALIFIED_RATE_PREFIX)) else {
+                let Some(conditions) = written.and_then(|(_, field)| field.strip_prefix(QUALIFIED_RATE_FIELD_PREFIX))
+                else {
                     self.columns.push((header.to_owned(), Some(field)));
                     return Ok(());
                 };
@@ -387,14 +395,14 @@ impl ImportOptions {
                 self.prefix = Some(prefix.ok_or("write digits that start with a country code, for example 33")?);
             }
             "dash" => {
-                let words = [("range", DashMeaning::Range), ("join", DashMeaning::Join)];
+                let words = [("range", PrefixDashMeaning::Range), ("join", PrefixDashMeaning::Join)];
                 self.dash = Some(keyword(value, words).ok_or("write `range` or `join`")?);
             }
             "dates" => self.dates = Some(DateOrder::of_word(value).ok_or("write `day-first` or `month-first`")?),
             "decimal" => self.decimal = Some(DecimalSign::of_word(value).ok_or("write `comma` or `point`")?),
-            "deleted" => self.deleted = Some(DeletionPolicy::of_word(value).ok_or("write `closed` or `removed`")?),
+            "deleted" => self.deleted = Some(DeletedPrefixPolicy::of_word(value).ok_or("write `closed` or `removed`")?),
             "duplicates" => {
-                let words = [("highest", DuplicatePolicy::Highest), ("lowest", DuplicatePolicy::Lowest)];
+                let words = [("highest", DuplicateRatePolicy::Highest), ("lowest", DuplicateRatePolicy::Lowest)];
                 self.duplicates = Some(keyword(value, words).ok_or("write `highest` or `lowest`")?);
             }
             "rate_unit" => {
@@ -409,7 +417,7 @@ impl ImportOptions {
                 self.from = Some(value.to_owned());
             }
             "layout" => {
-                let words = [("changed", LayoutAnswer::Changed), ("new", LayoutAnswer::New)];
+                let words = [("changed", SheetLayoutChangeAnswer::Changed), ("new", SheetLayoutChangeAnswer::New)];
                 self.layout = Some(keyword(value, words).ok_or("write `changed` or `new`")?);
             }
             _ if value.is_empty() => return Err("give a text"),
@@ -530,10 +538,10 @@ fn keyword<T, const N: usize>(text: &str, words: [(&str, T); N]) -> Option<T> {
 }
 
 /// Parses `whole`, `cents` or `cents/30`.
-fn scale(text: &str) -> Option<PriceScale> {
+fn scale(text: &str) -> Option<PriceColumnUnit> {
     let (unit, seconds) = text.split_once('/').unwrap_or((text, "60"));
     let seconds = seconds.parse().ok().filter(|seconds| (1..=3_600).contains(seconds))?;
-    Some(PriceScale { is_cents: keyword(unit, [("whole", false), ("cents", true)])?, seconds })
+    Some(PriceColumnUnit { is_cents: keyword(unit, [("whole", false), ("cents", true)])?, seconds })
 }
 
 /// Converts to lower case and collapses whitespace.

@@ -1,6 +1,6 @@
 //! Enums configured by keyword, and validation of names and free text.
 
-use primitives::secret::Algorithm;
+use primitives::secret::DigestAlgorithm;
 use std::sync::Arc;
 
 /// The name of a row: a short string shared by many rows.
@@ -33,9 +33,9 @@ macro_rules! keywords {
 }
 pub(crate) use keywords;
 
-keywords!(Algorithm, TOKENS, of_token, token);
+keywords!(DigestAlgorithm, TOKENS, of_token, token);
 keywords!(rules::Action, WORDS, of_word, as_str);
-keywords!(rules::Phase, WORDS, of_word, as_str);
+keywords!(rules::MessagePhase, WORDS, of_word, as_str);
 
 /// Declares an enum with a keyword per variant. The first variant is the default.
 macro_rules! words {

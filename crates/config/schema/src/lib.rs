@@ -1,7 +1,7 @@
 //! The configuration tables: their rows, input formats and diffs.
 //!
-//! Rows are read from TOML ([`document`]) or bulk lists (the `importer` crate), validated together, and turned into a [`Change`].
-//! Decisions based on them are made in `routing`.
+//! Rows are read from TOML ([`document`]) or bulk lists (the `importer` crate), validated together, and turned into a
+//! [`Change`]. Decisions based on them are made in `routing`.
 //!
 //! Pure: no file access, clock or randomness. Documents are passed in as text, and time as [`primitives::clock::Wall`].
 
@@ -39,7 +39,7 @@ pub mod time;
 mod validate;
 mod version_gate;
 
-pub use breakout::Breakout;
+pub use breakout::DestinationName;
 pub use change::{Change, RowDiff};
 pub use column::CustomerRight;
 pub use country::Country;
@@ -47,12 +47,12 @@ pub use cow_map::CowMap;
 pub use digits::{E164, Prefix};
 pub use document::{ApplyScope, Document};
 pub use error::{Error, SourceLine};
-pub use notation::Notation;
-pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
+pub use notation::PeerNumberNotation;
+pub use qualifier::{CallRatingClass, Jurisdiction, RateConditions, RateQualifier};
 pub use routing_number::{ParsePortingPrefixError, ParseRoutingNumberError, PortingPrefix, RoutingNumber};
 pub use row::{Kind, Row, RowKey};
 pub use rows::*;
-pub use tables::{NumberFilter, Tables};
+pub use tables::{DidSearchFilter, Tables};
 pub use version_gate::VersionGate;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.

@@ -10,7 +10,7 @@ pub const MIN_NATIONAL_DIGITS: usize = 8;
 
 /// The effective number format of a peer. Without a country, only international numbers are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Notation {
+pub struct PeerNumberNotation {
     /// The peer's country.
     pub country: Option<Country>,
     /// Prepended to the peer's local numbers; empty if not configured.
@@ -36,7 +36,7 @@ pub struct Notation {
     identity: u8,
 }
 
-impl Notation {
+impl PeerNumberNotation {
     /// Merges a peer's own settings with its account's.
     #[must_use]
     pub fn of(own: Option<&Numbering>, account: Option<&Numbering>) -> Self {
@@ -115,7 +115,7 @@ mod tests {
             ..Numbering::default()
         };
         let own = Numbering { called: Some(Format::E164), names: Some(true), ..Numbering::default() };
-        let notation = Notation::of(Some(&own), Some(&account));
+        let notation = PeerNumberNotation::of(Some(&own), Some(&account));
         assert_eq!((notation.country, notation.called, notation.is_nameless), (country, Format::E164, false));
         assert_eq!(notation.ways().collect::<Vec<_>>(), [Dials::National]);
         assert!(notation.reads(Identity::RemoteParty) && !notation.reads(Identity::From));
@@ -126,11 +126,14 @@ mod tests {
         let ways = |area_code: Option<&str>| {
             let area_code = area_code.map(|code| code.parse().expect("digits"));
             let row = Numbering { country: "US".parse().ok(), area_code, ..Numbering::default() };
-            Notation::of(None, Some(&row)).ways().collect::<Vec<_>>()
+            PeerNumberNotation::of(None, Some(&row)).ways().collect::<Vec<_>>()
         };
         assert_eq!(ways(None), [Dials::National, Dials::International]);
         assert_eq!(ways(Some("202")), [Dials::National, Dials::International, Dials::Local]);
-        assert_eq!(Notation::default().ways().collect::<Vec<_>>(), [Dials::E164]);
-        assert!(Notation::default().reads(Identity::From) && !Notation::default().reads(Identity::Preferred));
+        assert_eq!(PeerNumberNotation::default().ways().collect::<Vec<_>>(), [Dials::E164]);
+        assert!(
+            PeerNumberNotation::default().reads(Identity::From)
+                && !PeerNumberNotation::default().reads(Identity::Preferred)
+        );
     }
 }

@@ -35,7 +35,7 @@ pub fn normalised(number: E164) -> E164 {
 }
 
 /// The trunk prefix of each country code that has one.
-static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
+static NATIONAL_DIALLING_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
     let letters = ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}")));
     let countries = letters.filter_map(|letters| letters.parse::<Country>().ok());
     countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
@@ -45,7 +45,8 @@ static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock
 /// there is none. Carriers would connect such a number, but it would match no blocklist entry or rate.
 pub(crate) fn without_trunk_prefix(number: &str) -> Option<String> {
     let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
+    let (&code, &trunk) =
+        (1..=3_usize).find_map(|length| NATIONAL_DIALLING_PREFIXES.get_key_value(digits.get(..length)?))?;
     let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
     let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
     // Real numbers may begin with the digit of the trunk prefix (+7 812…), and in rare cases with 0, so the length

@@ -6,20 +6,20 @@
 mod catalogue;
 mod overrides;
 
-pub use catalogue::{CatalogueEntry, Origin};
+pub use catalogue::{Origin, TrunkProfileCatalogueEntry};
 
 use crate::change::Change;
 use crate::document::json::{self, JsonRowError};
 use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
-use crate::rows::{Inheritance, Name, Trunk, TrunkProfile};
+use crate::rows::{Name, Trunk, TrunkProfile, TrunkProfileInheritance};
 use crate::tables::Tables;
-use crate::validate::{MAX_ERRORS, ValidationError};
+use crate::validate::{MAX_VALIDATION_ERRORS, ValidationError};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
 /// The dotted paths of the keys that a profile can set.
-static PROFILE_KEY_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| TrunkProfile::settings().paths());
+static TRUNK_PROFILE_KEY_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| TrunkProfile::settings().paths());
 
 impl Tables {
     /// Extends a change of stored rows, such as an undone revision, so that every trunk agrees with its profile.
@@ -50,7 +50,7 @@ impl Tables {
         }
         let mut faults = Vec::new();
         for trunk in &trunks {
-            let Some(Inheritance { name, .. }) = trunk.profile.as_deref() else { continue };
+            let Some(TrunkProfileInheritance { name, .. }) = trunk.profile.as_deref() else { continue };
             if !self.profiles().contains_key(name) {
                 match catalogue::shipped(name) {
                     Some((profile, _)) => self.put(Row::Profile(Arc::clone(profile))),
@@ -64,13 +64,15 @@ impl Tables {
                 Err(errors) => faults.extend(errors.into_iter().map(|error| fault(trunk, name, error))),
             }
         }
-        faults.truncate(MAX_ERRORS);
+        faults.truncate(MAX_VALIDATION_ERRORS);
         if faults.is_empty() { Ok(()) } else { Err(faults) }
     }
 
     /// The trunk with the current settings of its profile, if it has one.
     pub(crate) fn merged(&self, trunk: &Arc<Trunk>) -> Result<Arc<Trunk>, Vec<JsonRowError>> {
-        let Some(Inheritance { name, unset, .. }) = trunk.profile.as_deref() else { return Ok(Arc::clone(trunk)) };
+        let Some(TrunkProfileInheritance { name, unset, .. }) = trunk.profile.as_deref() else {
+            return Ok(Arc::clone(trunk));
+        };
         let Some(profile) = self.profiles().get(name).or_else(|| catalogue::shipped(name).map(|(row, _)| row)) else {
             let known: Vec<&str> = self.profile_names().into_iter().collect();
             let hint = format!("use one of {}, or add that profile first", known.join(", "));
@@ -81,15 +83,19 @@ impl Tables {
             return Err(vec![JsonRowError::new("unset", &what, "write a key with its tables, such as `egress.proxy`")]);
         }
         let mut keys = overrides::own_keys(trunk);
-        let overrides =
-            PROFILE_KEY_PATHS.iter().filter(|path| !get(&keys, path).is_null()).map(|it| it.as_str().into()).collect();
+        let overrides = TRUNK_PROFILE_KEY_PATHS
+            .iter()
+            .filter(|path| !get(&keys, path).is_null())
+            .map(|it| it.as_str().into())
+            .collect();
         remove(&mut keys, "profile");
         remove(&mut keys, "unset");
         inherit(&mut keys, profile, unset);
         let Some(Row::Trunk(mut merged)) = json::read(Kind::Trunk, None, &keys)?.pop() else {
             unreachable!("a trunk is read, or has errors")
         };
-        let inheritance = Inheritance { name: name.clone(), unset: unset.clone(), overrides, unmerged: None };
+        let inheritance =
+            TrunkProfileInheritance { name: name.clone(), unset: unset.clone(), overrides, unmerged: None };
         Arc::make_mut(&mut merged).profile = Some(Box::new(inheritance));
         Ok(merged)
     }
@@ -98,7 +104,7 @@ impl Tables {
 /// Adds the profile's keys to a trunk's own.
 fn inherit(keys: &mut Value, profile: &TrunkProfile, unset: &[Name]) {
     let (has_ingress, has_egress) = (!keys["ingress"].is_null(), !keys["egress"].is_null());
-    for path in PROFILE_KEY_PATHS.iter().filter(|path| !is_unset(unset, path)) {
+    for path in TRUNK_PROFILE_KEY_PATHS.iter().filter(|path| !is_unset(unset, path)) {
         set_if_absent(keys, path, get(&profile.trunk, path));
     }
     // A carrier's addresses are shared by all its customers, so accepting calls from them must be the trunk's choice.

@@ -1,6 +1,6 @@
 //! Rate qualifiers: the conditions besides the destination under which a rate applies, and how well a call meets them.
 
-use crate::breakout::Breakout;
+use crate::breakout::DestinationName;
 use crate::keyword::{is_name, words};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use smallvec::SmallVec;
@@ -24,18 +24,18 @@ words! {
 }
 
 /// The `origin` of calls whose caller ID is missing or invalid. No zone may have this name.
-pub const INVALID_ORIGIN: &str = "invalid";
+pub const INVALID_CALLER_ORIGIN: &str = "invalid";
 
 /// The interned name of a zone or band, which compares as fast as an integer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Label(Breakout);
+pub struct ZoneOrBandName(DestinationName);
 
-impl Label {
+impl ZoneOrBandName {
     /// Interns a name.
     #[must_use]
     #[inline]
     pub fn of(name: &str) -> Self {
-        Self(Breakout::named(name))
+        Self(DestinationName::named(name))
     }
 
     /// The name.
@@ -46,10 +46,10 @@ impl Label {
     }
 }
 
-/// The parts of a [`Qualifier`]. An absent part matches every call.
+/// The parts of a [`RateQualifier`]. An absent part matches every call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Conditions<'a> {
-    /// The name of the caller's zone, or [`INVALID_ORIGIN`].
+pub struct RateConditions<'a> {
+    /// The name of the caller's zone, or [`INVALID_CALLER_ORIGIN`].
     pub origin: Option<&'a str>,
     /// The call's jurisdiction.
     pub jurisdiction: Option<Jurisdiction>,
@@ -59,7 +59,7 @@ pub struct Conditions<'a> {
     pub surcharge: bool,
 }
 
-impl<'a> Conditions<'a> {
+impl<'a> RateConditions<'a> {
     fn parse(text: &'a str) -> Result<Self, QualifierError> {
         let mut conditions = Self::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
@@ -91,20 +91,20 @@ impl<'a> Conditions<'a> {
 /// The conditions of a rate, and part of its key. Its text form is `origin=eea,band=peak`.
 ///
 /// A million rates share a few qualifiers, so each is stored once per process and never freed. Qualifiers sort by their
-/// text, with [`Qualifier::NONE`] first.
+/// text, with [`RateQualifier::NONE`] first.
 #[derive(Clone, Copy, Default)]
-pub struct Qualifier(Option<&'static InternedQualifier>);
+pub struct RateQualifier(Option<&'static InternedQualifier>);
 
 struct InternedQualifier {
     text: String,
-    origin: Option<Label>,
+    origin: Option<ZoneOrBandName>,
     jurisdiction: Option<Jurisdiction>,
-    band: Option<Label>,
+    band: Option<ZoneOrBandName>,
     surcharge: bool,
 }
 
 /// The most qualifiers that a process interns from user input.
-const MAX_QUALIFIERS: usize = 100_000;
+const MAX_INTERNED_QUALIFIERS: usize = 100_000;
 
 static INTERNED_QUALIFIERS: RwLock<BTreeMap<&'static str, &'static InternedQualifier>> = RwLock::new(BTreeMap::new());
 
@@ -118,11 +118,13 @@ pub enum QualifierError {
     #[error("{0:?} is not a valid name for a zone or band; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`")]
     Name(String),
     /// The process has interned too many qualifiers.
-    #[error("there are more than {MAX_QUALIFIERS} combinations of origin, jurisdiction and band; use fewer zones")]
+    #[error(
+        "there are more than {MAX_INTERNED_QUALIFIERS} combinations of origin, jurisdiction and band; use fewer zones"
+    )]
     TooMany,
 }
 
-impl Qualifier {
+impl RateQualifier {
     /// The qualifier of a rate that applies to every call.
     pub const NONE: Self = Self(None);
 
@@ -130,20 +132,20 @@ impl Qualifier {
     ///
     /// # Errors
     /// Fails for an invalid name, or if there are too many different qualifiers.
-    pub fn new(conditions: Conditions<'_>) -> Result<Self, QualifierError> {
-        Self::intern(conditions, MAX_QUALIFIERS)
+    pub fn new(conditions: RateConditions<'_>) -> Result<Self, QualifierError> {
+        Self::intern(conditions, MAX_INTERNED_QUALIFIERS)
     }
 
     /// Parses a stored or replicated qualifier. It was accepted before, so no limit applies.
     pub(crate) fn stored(text: &str) -> Result<Self, QualifierError> {
-        Self::intern(Conditions::parse(text)?, usize::MAX)
+        Self::intern(RateConditions::parse(text)?, usize::MAX)
     }
 
-    fn intern(conditions: Conditions<'_>, limit: usize) -> Result<Self, QualifierError> {
-        if conditions == Conditions::default() {
+    fn intern(conditions: RateConditions<'_>, limit: usize) -> Result<Self, QualifierError> {
+        if conditions == RateConditions::default() {
             return Ok(Self::NONE);
         }
-        let Conditions { origin, jurisdiction, band, surcharge } = conditions;
+        let RateConditions { origin, jurisdiction, band, surcharge } = conditions;
         if let Some(name) = origin.into_iter().chain(band).find(|name| !is_name(name)) {
             return Err(QualifierError::Name(name.to_owned()));
         }
@@ -158,14 +160,14 @@ impl Qualifier {
         if known.len() >= limit {
             return Err(QualifierError::TooMany);
         }
-        let (origin, band) = (origin.map(Label::of), band.map(Label::of));
+        let (origin, band) = (origin.map(ZoneOrBandName::of), band.map(ZoneOrBandName::of));
         let new: &'static InternedQualifier =
             Box::leak(Box::new(InternedQualifier { text, origin, jurisdiction, band, surcharge }));
         known.insert(&new.text, new);
         Ok(Self(Some(new)))
     }
 
-    /// Whether this is [`Qualifier::NONE`].
+    /// Whether this is [`RateQualifier::NONE`].
     #[must_use]
     pub const fn is_none(self) -> bool {
         self.0.is_none()
@@ -179,7 +181,7 @@ impl Qualifier {
 
     /// The origin that the rate is restricted to.
     #[must_use]
-    pub fn origin(self) -> Option<Label> {
+    pub fn origin(self) -> Option<ZoneOrBandName> {
         self.0?.origin
     }
 
@@ -191,16 +193,16 @@ impl Qualifier {
 
     /// The qualifier's parts.
     #[must_use]
-    pub fn conditions(self) -> Conditions<'static> {
-        self.0.map_or_else(Conditions::default, |known| Conditions {
-            origin: known.origin.map(Label::as_str),
+    pub fn conditions(self) -> RateConditions<'static> {
+        self.0.map_or_else(RateConditions::default, |known| RateConditions {
+            origin: known.origin.map(ZoneOrBandName::as_str),
             jurisdiction: known.jurisdiction,
-            band: known.band.map(Label::as_str),
+            band: known.band.map(ZoneOrBandName::as_str),
             surcharge: known.surcharge,
         })
     }
 
-    /// The text form; empty for [`Qualifier::NONE`].
+    /// The text form; empty for [`RateQualifier::NONE`].
     #[must_use]
     pub fn as_str(self) -> &'static str {
         self.0.map_or("", |known| &known.text)
@@ -211,59 +213,59 @@ impl Qualifier {
     }
 }
 
-impl PartialEq for Qualifier {
+impl PartialEq for RateQualifier {
     fn eq(&self, other: &Self) -> bool {
         self.address() == other.address()
     }
 }
 
-impl Eq for Qualifier {}
+impl Eq for RateQualifier {}
 
-impl Hash for Qualifier {
+impl Hash for RateQualifier {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.address().hash(state);
     }
 }
 
-impl Ord for Qualifier {
+impl Ord for RateQualifier {
     fn cmp(&self, other: &Self) -> Ordering {
         if self == other { Ordering::Equal } else { self.as_str().cmp(other.as_str()) }
     }
 }
 
-impl PartialOrd for Qualifier {
+impl PartialOrd for RateQualifier {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl FromStr for Qualifier {
+impl FromStr for RateQualifier {
     type Err = QualifierError;
 
     fn from_str(text: &str) -> Result<Self, QualifierError> {
-        Self::new(Conditions::parse(text)?)
+        Self::new(RateConditions::parse(text)?)
     }
 }
 
-impl fmt::Display for Qualifier {
+impl fmt::Display for RateQualifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-impl fmt::Debug for Qualifier {
+impl fmt::Debug for RateQualifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.as_str())
     }
 }
 
-impl Serialize for Qualifier {
+impl Serialize for RateQualifier {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.as_str())
     }
 }
 
-impl<'de> Deserialize<'de> for Qualifier {
+impl<'de> Deserialize<'de> for RateQualifier {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::stored(&String::deserialize(deserializer)?).map_err(de::Error::custom)
     }
@@ -271,31 +273,31 @@ impl<'de> Deserialize<'de> for Qualifier {
 
 /// The properties of a call that qualifiers test. The default matches only unqualified rates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct CallClass<'a> {
-    /// The zones that contain the caller, most specific first, or only [`INVALID_ORIGIN`].
-    pub origins: &'a [Label],
+pub struct CallRatingClass<'a> {
+    /// The zones that contain the caller, most specific first, or only [`INVALID_CALLER_ORIGIN`].
+    pub origins: &'a [ZoneOrBandName],
     /// `None` unless the called number is North American.
     pub jurisdiction: Option<Jurisdiction>,
     /// The bands that contain the call's start, most specific first.
-    pub bands: SmallVec<[Label; 8]>,
+    pub bands: SmallVec<[ZoneOrBandName; 8]>,
 }
 
 /// How closely a qualifier fits a call. Among the rates of one prefix, the greatest wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct MatchRank(u32);
+pub struct QualifierMatchRank(u32);
 
-impl CallClass<'_> {
+impl CallRatingClass<'_> {
     /// How closely a qualifier fits this call; `None` if it does not apply. The origin counts most, then the
     /// jurisdiction, then the band.
     #[must_use]
-    pub fn fit(&self, qualifier: Qualifier) -> Option<MatchRank> {
-        const LIST_BITS: u32 = 15;
-        let Some(wanted) = qualifier.0 else { return Some(MatchRank::default()) };
-        let in_list = |list: &[Label], wanted: Option<Label>| match wanted {
+    pub fn fit(&self, qualifier: RateQualifier) -> Option<QualifierMatchRank> {
+        const QUALIFIER_RANK_POSITION_BITS: u32 = 15;
+        let Some(wanted) = qualifier.0 else { return Some(QualifierMatchRank::default()) };
+        let in_list = |list: &[ZoneOrBandName], wanted: Option<ZoneOrBandName>| match wanted {
             None => Some(0),
             Some(wanted) => {
                 let position = list.iter().position(|label| *label == wanted)?;
-                Some(((1u32 << LIST_BITS) - 1).saturating_sub(position as u32))
+                Some(((1u32 << QUALIFIER_RANK_POSITION_BITS) - 1).saturating_sub(position as u32))
             }
         };
         let jurisdiction: u32 = match (wanted.jurisdiction, self.jurisdiction) {
@@ -306,6 +308,6 @@ impl CallClass<'_> {
             (Some(_), _) => return None,
         };
         let (origin, band) = (in_list(self.origins, wanted.origin)?, in_list(&self.bands, wanted.band)?);
-        Some(MatchRank((origin << 2 | jurisdiction) << LIST_BITS | band))
+        Some(QualifierMatchRank((origin << 2 | jurisdiction) << QUALIFIER_RANK_POSITION_BITS | band))
     }
 }

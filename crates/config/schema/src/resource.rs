@@ -13,11 +13,11 @@ mod reference;
 mod rights;
 mod sources;
 
-pub use customer::ClusterContext;
-pub use edit::{Edit, EditAction, EditOutcome, Edits, MIN_PASSWORD_CHARS};
-pub use json_row::{JsonRow, MAX_INLINE_ROWS};
-pub use ownership::{Audience, EditPermissions};
-pub use sources::AddressVerdict;
+pub use customer::CustomerEditContext;
+pub use edit::{EditAction, EditOutcome, MIN_PASSWORD_CHARS, RowEdit, RowEdits};
+pub use json_row::{JsonRow, MAX_INLINE_CHILD_ROWS};
+pub use ownership::{Audience, RiskyEditOptIns};
+pub use sources::SourceAddressApproval;
 
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 mod error;
 
-pub use error::Error;
+pub use error::TableStoreError;
 use serde::{Deserialize, Serialize};
 
 /// A revision number. Revision 0 is the empty tables, and every change increments it.

@@ -1,7 +1,7 @@
 //! Routing numbers (RFC 4694), which identify the network that serves a ported number.
 
 use crate::country::code_of;
-use crate::digits::{E164, MAX_DIGITS, Prefix, serde_by_text};
+use crate::digits::{E164, MAX_PHONE_NUMBER_DIGITS, Prefix, serde_by_text};
 use crate::keyword::Name;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt::{self, Write as _};
@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// The length of a network code without its country code. Anything longer may be a phone number that lacks its `+`.
-const NETWORK_CODE_DIGITS: RangeInclusive<usize> = 3..=6;
+const PORTING_NETWORK_CODE_DIGITS: RangeInclusive<usize> = 3..=6;
 
 /// A location routing number (LRN), which looks like a phone number and stands in for the dialled one, or a network
 /// code such as `+49D123`, `D123` or `10200`, which says nothing about the kind of destination.
@@ -63,11 +63,11 @@ impl FromStr for RoutingNumber {
         }
         let (mark, digits) = text.strip_prefix('+').map_or(("0", text), |digits| ("", digits));
         let is_code = if mark.is_empty() {
-            digits.len() <= MAX_DIGITS
+            digits.len() <= MAX_PHONE_NUMBER_DIGITS
                 && code_of(Prefix::leading(text)).is_some_and(|code| code.len() + 1 < digits.len())
         } else {
             // A word such as "bad" consists of hexadecimal digits too.
-            NETWORK_CODE_DIGITS.contains(&digits.len()) && digits.contains(|sign: char| sign.is_ascii_digit())
+            PORTING_NETWORK_CODE_DIGITS.contains(&digits.len()) && digits.contains(|sign: char| sign.is_ascii_digit())
         };
         if !is_code {
             return Err(ParseRoutingNumberError);

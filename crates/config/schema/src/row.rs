@@ -1,11 +1,11 @@
 //! Table rows, the unit of storage and change, and their keys.
 
 use crate::column::fields::FieldReader;
-use crate::column::output::RowOutput;
+use crate::column::output::TomlRowOutput;
 use crate::column::table::DeclaredTable;
-use crate::column::{Column, Section};
+use crate::column::{Column, TableDescription};
 use crate::digits::{E164, Prefix};
-use crate::qualifier::Qualifier;
+use crate::qualifier::RateQualifier;
 use crate::rows::{
     Account, Announcement, Band, Brand, CdrSink, Currency, Deck, Exchange, Group, Lookup, Mailer, Menu, Name, Number,
     PlanHead, PortOrder, Ported, Price, Queue, Rate, Room, Route, Schedule, Screen, State, Storage, Stream, Template,
@@ -39,7 +39,7 @@ macro_rules! kinds {
         impl Kind {
             /// The table's columns.
             #[must_use]
-            pub fn section(self) -> &'static Section {
+            pub fn section(self) -> &'static TableDescription {
                 match self { $(Self::$kind => <$declared>::section(),)+ }
             }
 
@@ -49,7 +49,7 @@ macro_rules! kinds {
         }
 
         impl Row {
-            fn write(&self, output: &mut RowOutput) {
+            fn write(&self, output: &mut TomlRowOutput) {
                 match self { $(Self::$kind(row) => row.write(output),)+ }
             }
         }
@@ -85,7 +85,7 @@ kinds! {
         from: Option<Wall>,
         /// The conditions under which the rate applies.
         #[serde(default)]
-        qualifier: Qualifier,
+        qualifier: RateQualifier,
     };
     /// A routing plan's header.
     Plan(Arc<PlanHead>) = "plan", b'P', PlanHead, key(Name);
@@ -171,11 +171,11 @@ impl Kind {
     /// Whether the table's rows may hold passwords, their hashes, signing keys or URLs with credentials.
     #[must_use]
     pub fn has_secrets(self) -> bool {
-        static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
+        static TABLE_KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
             let has_any = |kind: &Kind| kind.section().all_columns().iter().any(|column| column.value.is_sensitive);
             Kind::all().filter(has_any).collect()
         });
-        KINDS.contains(&self)
+        TABLE_KINDS.contains(&self)
     }
 
     /// The table's name in URLs, such as `numbers`.
@@ -211,8 +211,8 @@ impl Row {
     }
 
     /// The row's keys as TOML, and the protocol versions that it needs.
-    pub(crate) fn output(&self) -> RowOutput {
-        let (kind, mut output) = (self.key().kind(), RowOutput::default());
+    pub(crate) fn output(&self) -> TomlRowOutput {
+        let (kind, mut output) = (self.key().kind(), TomlRowOutput::default());
         output.uses(kind.as_str(), kind.section().since, false);
         self.write(&mut output);
         kind.section().sort(&mut output);
@@ -394,7 +394,7 @@ impl RowKey {
             Kind::Rate => {
                 let (deck, prefix, rest) = split_owner(rest)?;
                 let (from, qualifier) = rest.split_at_checked(8)?;
-                let qualifier = Qualifier::stored(std::str::from_utf8(qualifier).ok()?).ok()?;
+                let qualifier = RateQualifier::stored(std::str::from_utf8(qualifier).ok()?).ok()?;
                 Self::Rate { deck, prefix, from: word(from)?.checked_sub(1).map(Wall), qualifier }
             }
             Kind::Exchange => {

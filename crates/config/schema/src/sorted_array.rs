@@ -33,7 +33,7 @@ pub struct SortedArray<E: SortedEntry> {
 
 /// The position of an entry, valid until the next change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct EntryPosition {
+pub(crate) struct SortedArrayPosition {
     piece: usize,
     at: usize,
 }
@@ -71,15 +71,15 @@ impl<E: SortedEntry> SortedArray<E> {
     }
 
     /// The position of the greatest key <= `key`.
-    pub(crate) fn last_up_to(&self, key: E::Key) -> Option<EntryPosition> {
+    pub(crate) fn last_up_to(&self, key: E::Key) -> Option<SortedArrayPosition> {
         let piece = self.piece_of(key);
         let at = self.pieces.get(piece)?.partition_point(|entry| entry.key() <= key);
-        Some(EntryPosition { piece, at: at.checked_sub(1)? })
+        Some(SortedArrayPosition { piece, at: at.checked_sub(1)? })
     }
 
-    /// Like [`SortedArray::last_up_to`], for a key less than that of the entry after `place`. Uses exponential search from
-    /// there, because nearby entries are in the CPU cache.
-    pub(crate) fn last_up_to_before(&self, place: EntryPosition, key: E::Key) -> Option<EntryPosition> {
+    /// Like [`SortedArray::last_up_to`], for a key less than that of the entry after `place`. Uses exponential search
+    /// from there, because nearby entries are in the CPU cache.
+    pub(crate) fn last_up_to_before(&self, place: SortedArrayPosition, key: E::Key) -> Option<SortedArrayPosition> {
         if self.firsts[place.piece] > key {
             return self.last_up_to(key);
         }
@@ -89,23 +89,23 @@ impl<E: SortedEntry> SortedArray<E> {
             let at = above.saturating_sub(step);
             if piece[at].key() <= key {
                 let within = piece[at..above].partition_point(|entry| entry.key() <= key);
-                return Some(EntryPosition { at: at + within - 1, ..place });
+                return Some(SortedArrayPosition { at: at + within - 1, ..place });
             }
             (above, step) = (at, step * 2);
         }
     }
 
-    pub(crate) fn at(&self, place: EntryPosition) -> &E {
+    pub(crate) fn at(&self, place: SortedArrayPosition) -> &E {
         &self.pieces[place.piece][place.at]
     }
 
     /// The previous position, if any.
-    pub(crate) fn before(&self, place: EntryPosition) -> Option<EntryPosition> {
+    pub(crate) fn before(&self, place: SortedArrayPosition) -> Option<SortedArrayPosition> {
         if let Some(at) = place.at.checked_sub(1) {
-            return Some(EntryPosition { at, ..place });
+            return Some(SortedArrayPosition { at, ..place });
         }
         let piece = place.piece.checked_sub(1)?;
-        Some(EntryPosition { piece, at: self.pieces[piece].len() - 1 })
+        Some(SortedArrayPosition { piece, at: self.pieces[piece].len() - 1 })
     }
 
     /// Inserts an entry, replacing any with the same key.

@@ -17,7 +17,7 @@ pub use deck::DeckRows;
 pub use deck::Rates;
 pub use dno::DnoRows;
 pub use indexed::{IndexTerm, IndexedRow, IndexedTable};
-pub use number_filter::NumberFilter;
+pub use number_filter::DidSearchFilter;
 pub use plan_routes::{PlanRows, RouteVariant};
 pub use ported::PortedRows;
 
@@ -35,7 +35,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// An exchange rate's currency pair and effective date.
-pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
+pub(crate) type ExchangeRateKey = (Currency, Currency, Option<Wall>);
 
 /// All rows of all configuration tables at one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,7 +49,7 @@ pub struct Tables {
     ported: Arc<PortedRows>,
     dno: Arc<DnoRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
-    exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
+    exchanges: Arc<BTreeMap<ExchangeRateKey, Exchange>>,
     small: SmallTables,
 }
 
@@ -137,14 +137,14 @@ impl Tables {
     /// Each currency pair that has a rate, once. Skips over a pair's successive rates, because this may run per call.
     pub fn exchanged(&self) -> impl Iterator<Item = (Currency, Currency)> + '_ {
         let rows = self.exchange_rows();
-        let after = move |last: Bound<ExchangeKey>| {
+        let after = move |last: Bound<ExchangeRateKey>| {
             rows.range((last, Bound::Unbounded)).next().map(|(&(from, to, _), _)| (from, to))
         };
         let next = move |&(from, to): &(Currency, Currency)| after(Bound::Excluded((from, to, Some(Wall(u64::MAX)))));
         std::iter::successors(after(Bound::Unbounded), next)
     }
 
-    pub(crate) fn exchange_rows(&self) -> &BTreeMap<ExchangeKey, Exchange> {
+    pub(crate) fn exchange_rows(&self) -> &BTreeMap<ExchangeRateKey, Exchange> {
         &self.exchanges
     }
 

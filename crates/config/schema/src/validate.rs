@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::row::{Kind, RowKey};
 use crate::rows::{Account, Name, Screen, Trunk, User, Webhook};
 use crate::tables::{IndexedTable, Tables};
-use affected_rows::AffectedRows;
+use affected_rows::RowsToRevalidate;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use std::sync::Arc;
 const MAX_SUGGESTION_CANDIDATES: usize = 10_000;
 
 /// Maximum number of errors reported.
-pub(crate) const MAX_ERRORS: usize = 100;
+pub(crate) const MAX_VALIDATION_ERRORS: usize = 100;
 
 impl Tables {
     /// Checks that the rows are consistent: every reference resolves, and nothing is ambiguous.
@@ -55,10 +55,10 @@ impl Tables {
     }
 
     pub(crate) fn faults_since(&self, before: &Self) -> Vec<ValidationError> {
-        self.faults_in(AffectedRows::of(before, self).as_ref())
+        self.faults_in(RowsToRevalidate::of(before, self).as_ref())
     }
 
-    fn faults_in(&self, focus: Option<&AffectedRows>) -> Vec<ValidationError> {
+    fn faults_in(&self, focus: Option<&RowsToRevalidate>) -> Vec<ValidationError> {
         let mut rules = Validator { tables: self, focus, faults: Vec::new() };
         rules.account_rows().for_each(|row| rules.account(row));
         rules.user_rows().for_each(|row| rules.user(row));
@@ -80,7 +80,7 @@ impl Tables {
         rules.port_orders();
         rules.caller_ids();
         rules.numberings();
-        rules.faults.truncate(MAX_ERRORS);
+        rules.faults.truncate(MAX_VALIDATION_ERRORS);
         for fault in rules.faults.iter_mut().filter(|fault| fault.absent.is_none()) {
             if let RowKey::Trunk(name) = &fault.key
                 && let Some(profile) = self.trunks().get(name).and_then(|trunk| trunk.profile.as_ref())
@@ -131,7 +131,7 @@ impl Error {
 struct Validator<'t> {
     tables: &'t Tables,
     /// The rows to check; `None` is all.
-    focus: Option<&'t AffectedRows>,
+    focus: Option<&'t RowsToRevalidate>,
     faults: Vec<ValidationError>,
 }
 
@@ -142,7 +142,7 @@ impl<'t> Validator<'t> {
     fn rows<K: Ord + Clone, R>(
         &self,
         table: &'t IndexedTable<K, R>,
-        keys: fn(&AffectedRows) -> &BTreeSet<K>,
+        keys: fn(&RowsToRevalidate) -> &BTreeSet<K>,
     ) -> SharedRowIter<'t, R> {
         match self.focus {
             Some(focus) => Box::new(keys(focus).iter().filter_map(|key| table.get(key))),
@@ -166,14 +166,14 @@ impl<'t> Validator<'t> {
 
 impl Validator<'_> {
     fn fault(&mut self, key: RowKey, field: &'static str, what: String, hint: impl Into<String>) {
-        if self.faults.len() < MAX_ERRORS {
+        if self.faults.len() < MAX_VALIDATION_ERRORS {
             self.faults.push(ValidationError { key, field, what, hint: hint.into(), other: None, absent: None });
         }
     }
 
     /// Reports two conflicting fields; `here` is the one to fix.
     fn clash(&mut self, here: (RowKey, &'static str), there: (RowKey, &'static str), what: String, hint: &str) {
-        if self.faults.len() < MAX_ERRORS {
+        if self.faults.len() < MAX_VALIDATION_ERRORS {
             let (key, field) = here;
             self.faults.push(ValidationError { key, field, what, hint: hint.into(), other: Some(there), absent: None });
         }
@@ -185,7 +185,7 @@ impl Validator<'_> {
         let is_built_in = kind == Kind::Announcement && prompts::BUILT_IN_NAMES.contains(&&**name);
         let there = is_built_in || self.tables.by_name(kind).is_some_and(|table| table.has(name));
         // Finding a suggestion is slow, and a list may have a million wrong names.
-        if !there && self.faults.len() < MAX_ERRORS {
+        if !there && self.faults.len() < MAX_VALIDATION_ERRORS {
             let hint = match self.like(kind, name) {
                 Some(near) => format!("did you mean `{near}`? Else write [[{kind}]] with `name = \"{name}\"`"),
                 None => format!("write [[{kind}]] with `name = \"{name}\"`, or correct `{field}`"),

@@ -9,13 +9,13 @@ use crate::document::Document;
 use crate::error::Error;
 use crate::row::{Kind, Row, all_columns};
 use crate::tables::Tables;
-use crate::validate::{MAX_ERRORS, ValidationError};
+use crate::validate::{MAX_VALIDATION_ERRORS, ValidationError};
 use placement::Cluster;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// For each table, the first protocol version that supports all of it.
-static COMPLETE_SINCE: LazyLock<BTreeMap<Kind, u32>> = LazyLock::new(|| {
+static TABLE_FULL_SUPPORT_PROTOCOLS: LazyLock<BTreeMap<Kind, u32>> = LazyLock::new(|| {
     let newest = |kind: Kind| {
         let columns = kind.section().all_columns();
         let values = columns.iter().flat_map(|column| &column.later_values).map(|(_, since)| *since);
@@ -55,7 +55,8 @@ impl VersionGate {
     }
 
     fn of(nodes: &[(&str, u32)]) -> Self {
-        let older = nodes.iter().filter(|(_, protocol)| COMPLETE_SINCE.values().any(|since| protocol < since));
+        let older =
+            nodes.iter().filter(|(_, protocol)| TABLE_FULL_SUPPORT_PROTOCOLS.values().any(|since| protocol < since));
         Self(older.map(|(name, protocol)| ((*name).to_owned(), *protocol)).collect())
     }
 
@@ -76,7 +77,7 @@ impl VersionGate {
             return Ok(());
         }
         let faults = rows.into_iter().flat_map(|row| self.faults(row));
-        let errors: Vec<Error> = faults.take(MAX_ERRORS).map(|fault| fault.into_error(document)).collect();
+        let errors: Vec<Error> = faults.take(MAX_VALIDATION_ERRORS).map(|fault| fault.into_error(document)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
@@ -90,7 +91,7 @@ impl VersionGate {
         }
         let mut errors = Vec::new();
         Tables::default().steps(tables, |step| {
-            if let Some(row) = step.row().filter(|_| errors.len() < MAX_ERRORS) {
+            if let Some(row) = step.row().filter(|_| errors.len() < MAX_VALIDATION_ERRORS) {
                 errors.extend(self.check([row], None).err().into_iter().flatten());
             }
         });
@@ -99,7 +100,11 @@ impl VersionGate {
 
     fn faults<'w>(&'w self, row: &'w Row) -> impl Iterator<Item = ValidationError> + 'w {
         // There may be millions of rates, so look only at the rows of tables that have changed.
-        let additions = if self.lacks(COMPLETE_SINCE[&row.key().kind()]) { row.output().additions } else { Vec::new() };
+        let additions = if self.lacks(TABLE_FULL_SUPPORT_PROTOCOLS[&row.key().kind()]) {
+            row.output().additions
+        } else {
+            Vec::new()
+        };
         additions.into_iter().filter(|addition| self.lacks(addition.since)).map(|addition| self.fault(row, &addition))
     }
 

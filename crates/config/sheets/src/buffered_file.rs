@@ -6,13 +6,13 @@ use std::io::{Cursor, Read as _};
 use zip::ZipArchive;
 
 /// Size limit of a workbook or archive as uploaded, in bytes.
-const MAX_BYTES: usize = 64 << 20;
+const MAX_BUFFERED_UPLOAD_BYTES: usize = 64 << 20;
 
 /// Size limit of the file in an archive, in bytes.
 const MAX_EXTRACTED_BYTES: u64 = 1 << 30;
 
 /// The most entries per archive. Its directory is held in memory, at several times its size.
-const MAX_ENTRIES: usize = 10_000;
+const MAX_ARCHIVE_ENTRIES: usize = 10_000;
 
 /// Unsupported archive formats, each with the offset of its signature.
 const UNSUPPORTED_ARCHIVES: [(&str, usize, &[u8]); 6] = [
@@ -62,8 +62,8 @@ impl BufferedFile {
     }
 
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), ReadError> {
-        if self.bytes.len() + bytes.len() > MAX_BYTES {
-            let what = format!("the workbook or archive is larger than {} MB", MAX_BYTES >> 20);
+        if self.bytes.len() + bytes.len() > MAX_BUFFERED_UPLOAD_BYTES {
+            let what = format!("the workbook or archive is larger than {} MB", MAX_BUFFERED_UPLOAD_BYTES >> 20);
             return Err(ReadError::new(what, "save the sheet as CSV, or split it into several files"));
         }
         self.bytes.extend_from_slice(bytes);
@@ -80,8 +80,8 @@ impl BufferedFile {
         if !self.is_archive {
             return Ok(DetectedFile::Workbook(self.bytes));
         }
-        if memchr::memmem::find_iter(&self.bytes, b"PK\x01\x02").nth(MAX_ENTRIES).is_some() {
-            let what = format!("the archive has more than {MAX_ENTRIES} files");
+        if memchr::memmem::find_iter(&self.bytes, b"PK\x01\x02").nth(MAX_ARCHIVE_ENTRIES).is_some() {
+            let what = format!("the archive has more than {MAX_ARCHIVE_ENTRIES} files");
             return Err(ReadError::new(what, "import one file at a time").into());
         }
         let mut archive = ZipArchive::new(Cursor::new(&*self.bytes)).map_err(damaged)?;

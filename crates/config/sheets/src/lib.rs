@@ -1,15 +1,16 @@
 //! Turns uploaded files into UTF-8 text, in bounded memory.
 //!
 //! Bytes are fed in chunks, and text is emitted as soon as it is decoded. All common encodings and line endings are
-//! supported, in plain, gzip or ZIP files. A workbook can only be parsed whole, so [`FileDecoder::finish`] returns its bytes
-//! and [`Workbook::read`] converts its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
+//! supported, in plain, gzip or ZIP files. A workbook can only be parsed whole, so [`FileDecoder::finish`] returns its
+//! bytes and [`Workbook::read`] converts its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no
+//! files.
 
 mod buffered_file;
 mod text;
 mod workbook;
 pub mod write;
 
-pub use workbook::{FORMULA_PLACEHOLDER, MAX_TEXT_BYTES, STRIKETHROUGH_MARKER, Sheet, Workbook};
+pub use workbook::{FORMULA_PLACEHOLDER, MAX_WORKBOOK_TEXT_BYTES, STRIKETHROUGH_MARKER, Sheet, Workbook};
 
 use buffered_file::BufferedFile;
 use flate2::write::MultiGzDecoder;
@@ -54,10 +55,10 @@ pub enum DetectedFile {
 pub type TextSink<'s, E> = dyn FnMut(&str) -> Result<(), E> + 's;
 
 /// Bytes needed to recognize a file type.
-const SIGNATURE_BYTES: usize = 512;
+const FILE_SIGNATURE_BYTES: usize = 512;
 
 /// The most levels of nested compression. Some archives contain themselves.
-const MAX_NESTING: u8 = 4;
+const MAX_COMPRESSION_NESTING: u8 = 4;
 
 /// Compressed bytes inflated at a time. Deflate expands by a factor of 1,032 at most.
 const COMPRESSED_CHUNK_BYTES: usize = 1 << 10;
@@ -94,7 +95,7 @@ impl FileDecoder {
     /// Creates a reader for an uploaded file. `most` is the size limit in bytes, after decompression.
     #[must_use]
     pub const fn new(most: u64) -> Self {
-        Self { left: most, nesting: MAX_NESTING, state: DecoderState::Begin(Vec::new()) }
+        Self { left: most, nesting: MAX_COMPRESSION_NESTING, state: DecoderState::Begin(Vec::new()) }
     }
 
     /// Creates a reader for the content of a compressed file.
@@ -113,7 +114,7 @@ impl FileDecoder {
         self.left = self.left.checked_sub(bytes.len() as u64).ok_or_else(too_large)?;
         if let DecoderState::Begin(head) = &mut self.state {
             head.extend_from_slice(bytes);
-            return if head.len() < SIGNATURE_BYTES { Ok(()) } else { self.recognize(sink) };
+            return if head.len() < FILE_SIGNATURE_BYTES { Ok(()) } else { self.recognize(sink) };
         }
         self.state.feed(bytes, sink)
     }

@@ -15,7 +15,7 @@ use zip::ZipArchive;
 use zip::result::ZipError;
 
 /// Limit on the text of all sheets of a workbook, in bytes.
-pub const MAX_TEXT_BYTES: usize = 256 << 20;
+pub const MAX_WORKBOOK_TEXT_BYTES: usize = 256 << 20;
 
 /// The marker around the text of a struck-through cell. Carriers mark withdrawn rows that way.
 pub const STRIKETHROUGH_MARKER: &str = "~~";
@@ -76,8 +76,9 @@ pub struct Sheet {
 impl Workbook {
     /// Parses the bytes of [`End::Workbook`](crate::DetectedFile::Workbook).
     ///
-    /// The result is limited to [`MAX_TEXT_BYTES`], but the parsers' working memory is not: a crafted file of a few kilobytes
-    /// can make them allocate gigabytes. Call this in a process with a memory limit unless the file is trusted.
+    /// The result is limited to [`MAX_WORKBOOK_TEXT_BYTES`], but the parsers' working memory is not: a crafted file of
+    /// a few kilobytes can make them allocate gigabytes. Call this in a process with a memory limit unless the file is
+    /// trusted.
     ///
     /// # Errors
     /// Fails if the workbook is damaged, encrypted, empty or too large.
@@ -107,7 +108,7 @@ impl Workbook {
 
     /// The remaining size budget for further sheets, in bytes.
     fn room(&self) -> usize {
-        MAX_TEXT_BYTES.saturating_sub(self.sheets.iter().map(|sheet| sheet.text.len()).sum())
+        MAX_WORKBOOK_TEXT_BYTES.saturating_sub(self.sheets.iter().map(|sheet| sheet.text.len()).sum())
     }
 
     fn add_sheet(&mut self, name: &str, text: String) -> Result<(), ReadError> {

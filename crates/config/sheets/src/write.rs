@@ -10,12 +10,12 @@ use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 /// The most rows below the header that a worksheet can have.
-const MAX_ROWS: usize = 1_048_575;
+const MAX_WRITTEN_ROWS: usize = 1_048_575;
 
 /// The significant digits that a spreadsheet keeps of a number.
-const MAX_DIGITS: usize = 15;
+const MAX_SIGNIFICANT_DIGITS: usize = 15;
 
-const MAIN_NAMESPACE: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
+const SPREADSHEET_XML_NAMESPACE: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
 const PACKAGE_NAMESPACE: &str = "http://schemas.openxmlformats.org/package/2006";
 const RELATIONSHIPS_NAMESPACE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
 const MEDIA_TYPE_PREFIX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml";
@@ -38,7 +38,7 @@ const STYLES_XML: &str = concat!(
 
 /// What the cells of a column contain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Content {
+pub enum ColumnContentKind {
     /// Text, even if it consists of digits.
     Text,
     /// Whole numbers.
@@ -53,10 +53,10 @@ pub enum Content {
 /// Fails if there are more rows than a worksheet can have.
 pub fn workbook(
     title: &'static str,
-    columns: &[(&str, Content)],
+    columns: &[(&str, ColumnContentKind)],
     mut rows: impl Iterator<Item = Vec<String>>,
 ) -> Result<Vec<u8>, ReadError> {
-    let bytes = package(title, columns, rows.by_ref().take(MAX_ROWS))
+    let bytes = package(title, columns, rows.by_ref().take(MAX_WRITTEN_ROWS))
         .map_err(|error| ReadError::new(format!("failed to write the workbook: {error}"), "use CSV"))?;
     match rows.next() {
         Some(_) => Err(ReadError::new("a worksheet cannot have more than 1,048,575 rows", "use CSV")),
@@ -64,7 +64,11 @@ pub fn workbook(
     }
 }
 
-fn package(title: &str, columns: &[(&str, Content)], rows: impl Iterator<Item = Vec<String>>) -> io::Result<Vec<u8>> {
+fn package(
+    title: &str,
+    columns: &[(&str, ColumnContentKind)],
+    rows: impl Iterator<Item = Vec<String>>,
+) -> io::Result<Vec<u8>> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, text) in fixed_parts(title) {
         zip.start_file(name, SimpleFileOptions::default())?;
@@ -74,7 +78,7 @@ fn package(title: &str, columns: &[(&str, Content)], rows: impl Iterator<Item = 
     let mut out = BufWriter::with_capacity(1 << 16, &mut zip);
     write!(
         out,
-        r#"{XML_DECLARATION}<worksheet xmlns="{MAIN_NAMESPACE}"><sheetViews><sheetView workbookViewId="0"><pane ySplit="1" topLeftCell="A2" state="frozen"/></sheetView></sheetViews><cols><col min="1" max="{}" width="21" customWidth="1"/></cols><sheetData>"#,
+        r#"{XML_DECLARATION}<worksheet xmlns="{SPREADSHEET_XML_NAMESPACE}"><sheetViews><sheetView workbookViewId="0"><pane ySplit="1" topLeftCell="A2" state="frozen"/></sheetView></sheetViews><cols><col min="1" max="{}" width="21" customWidth="1"/></cols><sheetData>"#,
         columns.len()
     )?;
     let header = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
@@ -113,25 +117,28 @@ fn fixed_parts(title: &str) -> [(&'static str, String); 5] {
         ("_rels/.rels", links(link("officeDocument", "xl/workbook.xml"))),
         (
             "xl/workbook.xml",
-            format!(r#"<workbook xmlns="{MAIN_NAMESPACE}" xmlns:r="{RELATIONSHIPS_NAMESPACE}">{sheet}</workbook>"#),
+            format!(
+                r#"<workbook xmlns="{SPREADSHEET_XML_NAMESPACE}" xmlns:r="{RELATIONSHIPS_NAMESPACE}">{sheet}</workbook>"#
+            ),
         ),
         (
             "xl/_rels/workbook.xml.rels",
             links(link("worksheet", "worksheets/sheet1.xml") + &link("styles", "styles.xml")),
         ),
-        ("xl/styles.xml", format!(r#"<styleSheet xmlns="{MAIN_NAMESPACE}">{STYLES_XML}</styleSheet>"#)),
+        ("xl/styles.xml", format!(r#"<styleSheet xmlns="{SPREADSHEET_XML_NAMESPACE}">{STYLES_XML}</styleSheet>"#)),
     ]
 }
 
-fn cell(line: &mut String, (column, row): (char, usize), content: Content, text: &str) {
+fn cell(line: &mut String, (column, row): (char, usize), content: ColumnContentKind, text: &str) {
     if text.is_empty() {
         return;
     }
-    let is_number = text.len() <= MAX_DIGITS && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_number =
+        text.len() <= MAX_SIGNIFICANT_DIGITS && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let _ = match content {
-        Content::Count if is_number => write!(line, r#"<c r="{column}{row}"><v>{text}</v></c>"#),
-        Content::Amount if is_number => write!(line, r#"<c r="{column}{row}" s="3"><v>{text}</v></c>"#),
-        Content::Text | Content::Count | Content::Amount => {
+        ColumnContentKind::Count if is_number => write!(line, r#"<c r="{column}{row}"><v>{text}</v></c>"#),
+        ColumnContentKind::Amount if is_number => write!(line, r#"<c r="{column}{row}" s="3"><v>{text}</v></c>"#),
+        ColumnContentKind::Text | ColumnContentKind::Count | ColumnContentKind::Amount => {
             let (style, text) = (if row == 1 { 2 } else { 1 }, escaped(text));
             write!(line, r#"<c r="{column}{row}" s="{style}" t="inlineStr"><is><t>{text}</t></is></c>"#)
         }

@@ -15,11 +15,11 @@ pub struct InvoiceContent {
     /// Dates and references, each with its label.
     pub facts: Vec<(&'static str, String)>,
     /// The lines, taxes and total.
-    pub charges: Table,
+    pub charges: InvoiceTable,
     /// Tax notices, payment terms and the parties' own notes.
     pub notes: Vec<String>,
     /// The calls by jurisdiction and the account's balance, where the invoice has them.
-    pub summaries: Vec<Table>,
+    pub summaries: Vec<InvoiceTable>,
 }
 
 /// The seller or the customer.
@@ -31,16 +31,16 @@ pub struct Party {
 }
 
 /// A column of text, followed by columns of figures.
-pub struct Table {
+pub struct InvoiceTable {
     /// The names of all columns.
     pub header: Vec<String>,
     /// The rows.
     pub rows: Vec<Row>,
     /// The sums below the last column.
-    pub totals: Vec<Total>,
+    pub totals: Vec<InvoiceTotalLine>,
 }
 
-/// A row of a [`Table`].
+/// A row of a [`InvoiceTable`].
 pub struct Row {
     /// The first column.
     pub text: String,
@@ -50,8 +50,8 @@ pub struct Row {
     pub figures: Vec<String>,
 }
 
-/// A sum below a [`Table`].
-pub struct Total {
+/// A sum below a [`InvoiceTable`].
+pub struct InvoiceTotalLine {
     /// What is summed.
     pub label: String,
     /// The amount, with its currency if it is bold.
@@ -66,7 +66,7 @@ impl Row {
     }
 }
 
-impl Total {
+impl InvoiceTotalLine {
     fn plain(label: &str, amount: &str) -> Self {
         Self { label: label.to_owned(), amount: amount.to_owned(), is_bold: false }
     }
@@ -204,7 +204,7 @@ fn tax_mark(invoice: &Invoice, index: usize) -> String {
     if invoice.taxes.len() > 1 { format!("({}) ", index + 1) } else { String::new() }
 }
 
-fn charges(invoice: &Invoice) -> Table {
+fn charges(invoice: &Invoice) -> InvoiceTable {
     let row = |line: &InvoiceLine| {
         let quantity =
             format!("{} {}", line.quantity.as_deref().unwrap_or_default(), line.unit.map_or("", InvoiceUnit::symbol));
@@ -219,20 +219,20 @@ fn charges(invoice: &Invoice) -> Table {
             figures: figures.map(str::to_owned).into(),
         }
     };
-    let mut totals = vec![Total::plain("Net", &invoice.net)];
+    let mut totals = vec![InvoiceTotalLine::plain("Net", &invoice.net)];
     totals.extend(invoice.taxes.iter().enumerate().map(|(index, tax)| {
-        Total::plain(
+        InvoiceTotalLine::plain(
             &format!("{}{} {} % of {}", tax_mark(invoice, index), tax.name, tax.percent, tax.base),
             &tax.amount,
         )
     }));
-    totals.push(Total::bold("Total", &invoice.total, invoice));
+    totals.push(InvoiceTotalLine::bold("Total", &invoice.total, invoice));
     if let Some(prepaid) = &invoice.prepaid {
-        totals.push(Total::plain("Already paid", &negated(prepaid)));
-        totals.push(Total::bold("Amount due", &amount_due(invoice), invoice));
+        totals.push(InvoiceTotalLine::plain("Already paid", &negated(prepaid)));
+        totals.push(InvoiceTotalLine::bold("Amount due", &amount_due(invoice), invoice));
     }
     let header = header(invoice, &["Description", "Quantity", "Unit price", "Tax"]);
-    Table { header, rows: invoice.lines.iter().map(row).collect(), totals }
+    InvoiceTable { header, rows: invoice.lines.iter().map(row).collect(), totals }
 }
 
 fn detail(invoice: &Invoice, line: &InvoiceLine) -> String {
@@ -249,7 +249,7 @@ fn detail(invoice: &Invoice, line: &InvoiceLine) -> String {
 }
 
 /// A document from before data format 10 keeps the columns with which it was issued.
-fn charges_without_prices(invoice: &Invoice) -> Table {
+fn charges_without_prices(invoice: &Invoice) -> InvoiceTable {
     let row = |line: &InvoiceLine| {
         let minutes = line.billed_seconds.map(|seconds| format!("{}:{:02}", seconds / 60, seconds % 60));
         let figures = [line.calls.map(|calls| calls.to_string()), minutes, Some(line.amount.clone())];
@@ -260,12 +260,12 @@ fn charges_without_prices(invoice: &Invoice) -> Table {
         }
     };
     let totals = vec![
-        Total::plain("Net", &invoice.net),
-        Total::plain(&format!("{} {} %", invoice.tax_name, invoice.tax_percent), &invoice.tax),
-        Total::bold("Total", &invoice.total, invoice),
+        InvoiceTotalLine::plain("Net", &invoice.net),
+        InvoiceTotalLine::plain(&format!("{} {} %", invoice.tax_name, invoice.tax_percent), &invoice.tax),
+        InvoiceTotalLine::bold("Total", &invoice.total, invoice),
     ];
     let header = header(invoice, &["Description", "Calls", "Minutes"]);
-    Table { header, rows: invoice.lines.iter().map(row).collect(), totals }
+    InvoiceTable { header, rows: invoice.lines.iter().map(row).collect(), totals }
 }
 
 fn notes(invoice: &Invoice) -> Vec<String> {
@@ -280,16 +280,17 @@ fn notes(invoice: &Invoice) -> Vec<String> {
     notes
 }
 
-fn jurisdictions(invoice: &Invoice) -> Option<Table> {
+fn jurisdictions(invoice: &Invoice) -> Option<InvoiceTable> {
     let rows = invoice.jurisdictions.iter().map(|total| {
         let (initial, rest) = total.jurisdiction.as_str().split_at(1);
         Row::new(&(initial.to_uppercase() + rest), &total.amount)
     });
-    let table = Table { header: header(invoice, &["Calls by jurisdiction"]), rows: rows.collect(), totals: Vec::new() };
+    let table =
+        InvoiceTable { header: header(invoice, &["Calls by jurisdiction"]), rows: rows.collect(), totals: Vec::new() };
     (!table.rows.is_empty()).then_some(table)
 }
 
-fn balance(invoice: &Invoice, summary: &AccountSummary) -> Table {
+fn balance(invoice: &Invoice, summary: &AccountSummary) -> InvoiceTable {
     let mut rows = vec![
         Row::new("Previous balance", &summary.previous_balance),
         Row::new("Payments and corrections", &summary.payments),
@@ -305,6 +306,7 @@ fn balance(invoice: &Invoice, summary: &AccountSummary) -> Table {
         if invoice.is_credit_note() { "This credit note" } else { "This invoice" },
         &negated(&invoice.total),
     ));
-    let totals = vec![Total::bold(&format!("Balance on {}", invoice.through), &summary.closing_balance, invoice)];
-    Table { header: header(invoice, &["Account balance (negative if you owe it)"]), rows, totals }
+    let totals =
+        vec![InvoiceTotalLine::bold(&format!("Balance on {}", invoice.through), &summary.closing_balance, invoice)];
+    InvoiceTable { header: header(invoice, &["Account balance (negative if you owe it)"]), rows, totals }
 }

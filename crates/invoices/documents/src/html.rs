@@ -1,6 +1,6 @@
 //! Lays out an invoice as a printable page, without scripts or external resources.
 
-use crate::content::{InvoiceContent, Party, Table};
+use crate::content::{InvoiceContent, InvoiceTable, Party};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 const STYLESHEET: &str = include_str!("invoice.css");
@@ -34,7 +34,7 @@ fn party(party: &Party) -> Markup {
     html! { address { strong dir="auto" { (party.name) } @for line in &party.lines { br; bdi { (line) } } } }
 }
 
-fn table(table: &Table) -> Markup {
+fn table(table: &InvoiceTable) -> Markup {
     html! {
         table {
             thead { tr { @for name in &table.header { th { (name) } } } }

@@ -31,7 +31,7 @@ pub type JournalRow = [String; JOURNAL_COLUMNS.len()];
 
 /// What all postings of an invoice, a credit note or a payment have in common. Unknown values are empty.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Voucher<'v> {
+pub struct JournalVoucher<'v> {
     /// The day of issue or posting.
     pub date: &'v str,
     /// `invoice`, `credit_note`, `payment` or `correction`.
@@ -52,7 +52,7 @@ pub struct Voucher<'v> {
     pub exchange: (&'v str, &'v str),
 }
 
-impl Voucher<'_> {
+impl JournalVoucher<'_> {
     /// The postings of an amount that reduces the customer's debt, against the ledger account `contra`.
     ///
     /// # Errors
@@ -96,7 +96,7 @@ impl Voucher<'_> {
 /// The stored invoice is damaged.
 pub fn postings(invoice: Invoice) -> Result<Vec<JournalRow>, Error> {
     let invoice = invoice.upgraded();
-    let voucher = Voucher {
+    let voucher = JournalVoucher {
         date: &invoice.date,
         kind: &invoice.kind,
         document: &invoice.number,

@@ -16,7 +16,7 @@ use rust_decimal::Decimal;
 
 /// A file format of an invoice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
+pub enum InvoiceFileFormat {
     /// A printable page without scripts or external resources.
     Html,
     /// A4 pages with embedded fonts.
@@ -25,7 +25,7 @@ pub enum Format {
     Xml,
 }
 
-impl Format {
+impl InvoiceFileFormat {
     /// The extension of a file name.
     #[must_use]
     pub const fn extension(self) -> &'static str {
@@ -62,7 +62,7 @@ impl Format {
 /// Checks that a draft can be written as XML, at a fraction of the cost of writing it.
 ///
 /// # Errors
-/// Those of [`Format::render`].
+/// Those of [`InvoiceFileFormat::render`].
 pub fn check_xml(draft: &Invoice) -> Result<(), Error> {
     ubl::Ubl::new(draft).map(drop)
 }

@@ -5,40 +5,40 @@ mod font;
 mod text;
 
 use crate::Error;
-use crate::content::{InvoiceContent, Party, Table};
+use crate::content::{InvoiceContent, InvoiceTable, Party};
 use std::ops::Range;
 use std::rc::Rc;
-use text::{Line, Typesetter};
+use text::{ShapedTextLine, Typesetter};
 
 const PAGE_SIZE: (f32, f32) = (595.28, 841.89);
-const CONTENT_LEFT: f32 = 56.0;
-const CONTENT_RIGHT: f32 = PAGE_SIZE.0 - 50.0;
-const RIGHT_COLUMN_X: f32 = 320.0;
-const CONTENT_TOP: f32 = PAGE_SIZE.1 - 50.0;
-const CONTENT_BOTTOM: f32 = 64.0;
+const PDF_CONTENT_LEFT_PT: f32 = 56.0;
+const PDF_CONTENT_RIGHT_PT: f32 = PAGE_SIZE.0 - 50.0;
+const PDF_RIGHT_COLUMN_X_PT: f32 = 320.0;
+const PDF_CONTENT_TOP_PT: f32 = PAGE_SIZE.1 - 50.0;
+const PDF_CONTENT_BOTTOM_PT: f32 = 64.0;
 /// The space between columns and between blocks.
-const BLOCK_GAP: f32 = 16.0;
+const PDF_BLOCK_GAP_PT: f32 = 16.0;
 /// The space above and below the text of a table's row.
-const ROW_PADDING: f32 = 3.0;
+const PDF_ROW_PADDING_PT: f32 = 3.0;
 /// Wider figures wrap, so that the descriptions keep some room.
-const MAX_FIGURE_WIDTH: f32 = 84.0;
+const MAX_NUMBER_COLUMN_WIDTH_PT: f32 = 84.0;
 
 #[derive(Clone, Copy)]
-struct Style {
+struct PdfTextStyle {
     size: f32,
     is_bold: bool,
     /// From 0 for black to 1 for white.
     grey: f32,
 }
 
-const BODY_STYLE: Style = Style { size: 8.5, is_bold: false, grey: 0.0 };
-const BOLD_STYLE: Style = Style { is_bold: true, ..BODY_STYLE };
-const LABEL_STYLE: Style = Style { grey: 0.35, ..BODY_STYLE };
-const SMALL_STYLE: Style = Style { size: 7.0, ..LABEL_STYLE };
-const NAME_STYLE: Style = Style { size: 10.0, ..BOLD_STYLE };
-const TITLE_STYLE: Style = Style { size: 16.0, ..BOLD_STYLE };
+const PDF_BODY_TEXT_STYLE: PdfTextStyle = PdfTextStyle { size: 8.5, is_bold: false, grey: 0.0 };
+const PDF_BOLD_TEXT_STYLE: PdfTextStyle = PdfTextStyle { is_bold: true, ..PDF_BODY_TEXT_STYLE };
+const PDF_LABEL_TEXT_STYLE: PdfTextStyle = PdfTextStyle { grey: 0.35, ..PDF_BODY_TEXT_STYLE };
+const PDF_SMALL_TEXT_STYLE: PdfTextStyle = PdfTextStyle { size: 7.0, ..PDF_LABEL_TEXT_STYLE };
+const PDF_PARTY_NAME_STYLE: PdfTextStyle = PdfTextStyle { size: 10.0, ..PDF_BOLD_TEXT_STYLE };
+const PDF_TITLE_TEXT_STYLE: PdfTextStyle = PdfTextStyle { size: 16.0, ..PDF_BOLD_TEXT_STYLE };
 
-impl Style {
+impl PdfTextStyle {
     fn line_height(self) -> f32 {
         self.size * 1.45
     }
@@ -59,8 +59,8 @@ struct TextBlock {
 
 #[derive(Clone)]
 struct PositionedLine {
-    line: Rc<Line>,
-    style: Style,
+    line: Rc<ShapedTextLine>,
+    style: PdfTextStyle,
     x: f32,
     /// The distance from the top of the block.
     top: f32,
@@ -83,7 +83,7 @@ impl TextBlock {
     }
 }
 
-struct Layout {
+struct PdfLayout {
     typesetter: Typesetter,
     full_pages: Vec<pdf_writer::Content>,
     page: pdf_writer::Content,
@@ -92,21 +92,23 @@ struct Layout {
 }
 
 pub(crate) fn render(content: &InvoiceContent) -> Result<Vec<u8>, Error> {
-    let mut layout = Layout {
+    let mut layout = PdfLayout {
         typesetter: Typesetter::new()?,
         full_pages: Vec::new(),
         page: pdf_writer::Content::new(),
-        y: CONTENT_TOP,
+        y: PDF_CONTENT_TOP_PT,
     };
     layout.letterhead(content)?;
-    layout.table(&content.charges, CONTENT_RIGHT)?;
+    layout.table(&content.charges, PDF_CONTENT_RIGHT_PT)?;
     for note in &content.notes {
-        let note = layout.text(note, BODY_STYLE, CONTENT_LEFT..CONTENT_RIGHT, Align::Left)?;
-        layout.place(note.padded(ROW_PADDING));
+        let note = layout.text(note, PDF_BODY_TEXT_STYLE, PDF_CONTENT_LEFT_PT..PDF_CONTENT_RIGHT_PT, Align::Left)?;
+        layout.place(note.padded(PDF_ROW_PADDING_PT));
     }
-    layout.y -= BLOCK_GAP;
+    layout.y -= PDF_BLOCK_GAP_PT;
     for summary in &content.summaries {
-        layout.make_room((summary.rows.len() + 2) as f32 * (BODY_STYLE.line_height() + 2.0 * ROW_PADDING));
+        layout.make_room(
+            (summary.rows.len() + 2) as f32 * (PDF_BODY_TEXT_STYLE.line_height() + 2.0 * PDF_ROW_PADDING_PT),
+        );
         layout.table(summary, 400.0)?;
     }
     layout.break_page();
@@ -115,7 +117,7 @@ pub(crate) fn render(content: &InvoiceContent) -> Result<Vec<u8>, Error> {
     for (index, page) in pages.iter_mut().enumerate() {
         let footer = format!("{} · Page {} of {count}", content.title, index + 1);
         for PositionedLine { line, style, x, top } in
-            layout.text(&footer, SMALL_STYLE, CONTENT_LEFT..CONTENT_RIGHT, Align::Right)?.lines
+            layout.text(&footer, PDF_SMALL_TEXT_STYLE, PDF_CONTENT_LEFT_PT..PDF_CONTENT_RIGHT_PT, Align::Right)?.lines
         {
             line.draw(page, style, (x, 40.0 - top));
         }
@@ -123,8 +125,8 @@ pub(crate) fn render(content: &InvoiceContent) -> Result<Vec<u8>, Error> {
     file::write(content, pages, layout.typesetter.fonts())
 }
 
-impl Layout {
-    fn text(&mut self, text: &str, style: Style, column: Range<f32>, align: Align) -> Result<TextBlock, Error> {
+impl PdfLayout {
+    fn text(&mut self, text: &str, style: PdfTextStyle, column: Range<f32>, align: Align) -> Result<TextBlock, Error> {
         let mut block = TextBlock::default();
         for line in self.typesetter.wrap(text, style.is_bold, (column.end - column.start) / style.size)? {
             let x = match align {
@@ -138,19 +140,19 @@ impl Layout {
     }
 
     /// The width of a column in which the text does not wrap.
-    fn width(&mut self, text: &str, style: Style) -> Result<f32, Error> {
+    fn width(&mut self, text: &str, style: PdfTextStyle) -> Result<f32, Error> {
         let lines = self.typesetter.wrap(text, style.is_bold, f32::INFINITY)?;
         Ok(lines.first().map_or(0.0, |line| line.width * style.size + 1.0))
     }
 
     fn break_page(&mut self) {
         self.full_pages.push(std::mem::replace(&mut self.page, pdf_writer::Content::new()));
-        self.y = CONTENT_TOP;
+        self.y = PDF_CONTENT_TOP_PT;
     }
 
     /// Starts a new page if that keeps this height together, and returns whether it did.
     fn make_room(&mut self, height: f32) -> bool {
-        let breaks = self.y - height < CONTENT_BOTTOM && height < CONTENT_TOP - CONTENT_BOTTOM;
+        let breaks = self.y - height < PDF_CONTENT_BOTTOM_PT && height < PDF_CONTENT_TOP_PT - PDF_CONTENT_BOTTOM_PT;
         if breaks {
             self.break_page();
         }
@@ -161,7 +163,7 @@ impl Layout {
         self.make_room(block.height);
         block.lines.sort_by(|one, other| one.top.total_cmp(&other.top));
         for PositionedLine { line, style, x, top } in block.lines {
-            if self.y - top - style.size < CONTENT_BOTTOM {
+            if self.y - top - style.size < PDF_CONTENT_BOTTOM_PT {
                 self.break_page();
                 self.y += top;
             }
@@ -180,45 +182,52 @@ impl Layout {
     }
 
     fn party(&mut self, party: &Party, column: Range<f32>, align: Align) -> Result<TextBlock, Error> {
-        let name = self.text(&party.name, NAME_STYLE, column.clone(), align)?;
-        party
-            .lines
-            .iter()
-            .try_fold(name, |block, line| Ok(block.above(self.text(line, BODY_STYLE, column.clone(), align)?)))
+        let name = self.text(&party.name, PDF_PARTY_NAME_STYLE, column.clone(), align)?;
+        party.lines.iter().try_fold(name, |block, line| {
+            Ok(block.above(self.text(line, PDF_BODY_TEXT_STYLE, column.clone(), align)?))
+        })
     }
 
     fn letterhead(&mut self, content: &InvoiceContent) -> Result<(), Error> {
-        let title = self.text(&content.title, TITLE_STYLE, CONTENT_LEFT..RIGHT_COLUMN_X - BLOCK_GAP, Align::Left)?;
-        let seller = self.party(&content.seller, RIGHT_COLUMN_X..CONTENT_RIGHT, Align::Right)?;
+        let title = self.text(
+            &content.title,
+            PDF_TITLE_TEXT_STYLE,
+            PDF_CONTENT_LEFT_PT..PDF_RIGHT_COLUMN_X_PT - PDF_BLOCK_GAP_PT,
+            Align::Left,
+        )?;
+        let seller = self.party(&content.seller, PDF_RIGHT_COLUMN_X_PT..PDF_CONTENT_RIGHT_PT, Align::Right)?;
         self.place(title.beside(seller));
-        let label = self.text("Customer", LABEL_STYLE, CONTENT_LEFT..RIGHT_COLUMN_X, Align::Left)?;
-        let customer = self.party(&content.customer, CONTENT_LEFT..RIGHT_COLUMN_X, Align::Left)?;
+        let label =
+            self.text("Customer", PDF_LABEL_TEXT_STYLE, PDF_CONTENT_LEFT_PT..PDF_RIGHT_COLUMN_X_PT, Align::Left)?;
+        let customer = self.party(&content.customer, PDF_CONTENT_LEFT_PT..PDF_RIGHT_COLUMN_X_PT, Align::Left)?;
         let mut facts = TextBlock::default();
         for (name, value) in &content.facts {
-            let name = self.text(name, LABEL_STYLE, CONTENT_RIGHT - 195.0..CONTENT_RIGHT, Align::Left)?;
+            let name =
+                self.text(name, PDF_LABEL_TEXT_STYLE, PDF_CONTENT_RIGHT_PT - 195.0..PDF_CONTENT_RIGHT_PT, Align::Left)?;
             facts = facts.above(name.beside(self.text(
                 value,
-                BODY_STYLE,
-                CONTENT_RIGHT - 125.0..CONTENT_RIGHT,
+                PDF_BODY_TEXT_STYLE,
+                PDF_CONTENT_RIGHT_PT - 125.0..PDF_CONTENT_RIGHT_PT,
                 Align::Right,
             )?));
         }
-        self.place(label.above(customer).beside(facts).padded(1.5 * BLOCK_GAP));
+        self.place(label.above(customer).beside(facts).padded(1.5 * PDF_BLOCK_GAP_PT));
         Ok(())
     }
 
     /// The columns of a table: those of figures are as wide as their content, and the text gets the rest.
-    fn columns(&mut self, table: &Table, mut right: f32) -> Result<Vec<Range<f32>>, Error> {
+    fn columns(&mut self, table: &InvoiceTable, mut right: f32) -> Result<Vec<Range<f32>>, Error> {
         let mut columns = Vec::new();
         for (index, name) in table.header.iter().skip(1).enumerate().rev() {
-            let mut width = self.width(name, BOLD_STYLE)?;
+            let mut width = self.width(name, PDF_BOLD_TEXT_STYLE)?;
             for row in &table.rows {
-                width = width.max(self.width(&row.figures[index], BODY_STYLE)?).min(MAX_FIGURE_WIDTH);
+                width =
+                    width.max(self.width(&row.figures[index], PDF_BODY_TEXT_STYLE)?).min(MAX_NUMBER_COLUMN_WIDTH_PT);
             }
             columns.push(right - width..right);
-            right -= width + BLOCK_GAP;
+            right -= width + PDF_BLOCK_GAP_PT;
         }
-        columns.push(CONTENT_LEFT..right);
+        columns.push(PDF_CONTENT_LEFT_PT..right);
         columns.reverse();
         Ok(columns)
     }
@@ -227,43 +236,44 @@ impl Layout {
         &mut self,
         text: TextBlock,
         figures: &[String],
-        style: Style,
+        style: PdfTextStyle,
         columns: &[Range<f32>],
     ) -> Result<TextBlock, Error> {
         let mut row = text;
         for (figure, column) in figures.iter().zip(&columns[1..]) {
             row = row.beside(self.text(figure, style, column.clone(), Align::Right)?);
         }
-        Ok(row.padded(ROW_PADDING))
+        Ok(row.padded(PDF_ROW_PADDING_PT))
     }
 
-    fn table(&mut self, table: &Table, right: f32) -> Result<(), Error> {
+    fn table(&mut self, table: &InvoiceTable, right: f32) -> Result<(), Error> {
         let columns = self.columns(table, right)?;
-        let header = self.text(&table.header[0], BOLD_STYLE, columns[0].clone(), Align::Left)?;
-        let header = self.row(header, &table.header[1..], BOLD_STYLE, &columns)?;
+        let header = self.text(&table.header[0], PDF_BOLD_TEXT_STYLE, columns[0].clone(), Align::Left)?;
+        let header = self.row(header, &table.header[1..], PDF_BOLD_TEXT_STYLE, &columns)?;
         for (index, row) in table.rows.iter().enumerate() {
-            let text = self.text(&row.text, BODY_STYLE, columns[0].clone(), Align::Left)?;
-            let text = text.above(self.text(&row.detail, SMALL_STYLE, columns[0].clone(), Align::Left)?);
-            let row = self.row(text, &row.figures, BODY_STYLE, &columns)?;
+            let text = self.text(&row.text, PDF_BODY_TEXT_STYLE, columns[0].clone(), Align::Left)?;
+            let text = text.above(self.text(&row.detail, PDF_SMALL_TEXT_STYLE, columns[0].clone(), Align::Left)?);
+            let row = self.row(text, &row.figures, PDF_BODY_TEXT_STYLE, &columns)?;
             if self.make_room(row.height) || index == 0 {
                 self.place(header.clone());
-                self.rule(CONTENT_LEFT..right, 0.0);
+                self.rule(PDF_CONTENT_LEFT_PT..right, 0.0);
             }
             self.place(row);
-            self.rule(CONTENT_LEFT..right, 0.8);
+            self.rule(PDF_CONTENT_LEFT_PT..right, 0.8);
         }
         let (mut amounts, mut totals) = (right, TextBlock::default());
         for total in &table.totals {
-            amounts = amounts.min(right - self.width(&total.amount, BOLD_STYLE)?);
+            amounts = amounts.min(right - self.width(&total.amount, PDF_BOLD_TEXT_STYLE)?);
         }
         for total in &table.totals {
-            let style = if total.is_bold { BOLD_STYLE } else { BODY_STYLE };
-            let label = self.text(&total.label, style, CONTENT_LEFT..amounts - BLOCK_GAP, Align::Right)?;
+            let style = if total.is_bold { PDF_BOLD_TEXT_STYLE } else { PDF_BODY_TEXT_STYLE };
+            let label =
+                self.text(&total.label, style, PDF_CONTENT_LEFT_PT..amounts - PDF_BLOCK_GAP_PT, Align::Right)?;
             let amount = self.text(&total.amount, style, amounts..right, Align::Right)?;
-            totals = totals.above(label.beside(amount).padded(ROW_PADDING));
+            totals = totals.above(label.beside(amount).padded(PDF_ROW_PADDING_PT));
         }
         self.place(totals);
-        self.y -= BLOCK_GAP;
+        self.y -= PDF_BLOCK_GAP_PT;
         Ok(())
     }
 }

@@ -8,11 +8,11 @@ use crate::{Error, decimal, is_zero, negated};
 use invoicing::{Invoice, InvoiceLine, InvoiceParty, InvoiceUnit};
 use quick_xml::escape::escape;
 use rust_decimal::Decimal;
-use vat::{OUTSIDE_SCOPE, Vat, VatCategory, country, vat_id};
+use vat::{OUTSIDE_SCOPE_VAT_CATEGORY, VatBreakdown, VatCategory, country, vat_id};
 
 const UBL_NAMESPACE: &str = "urn:oasis:names:specification:ubl:schema:xsd";
 /// The business process (BT-23) that Peppol and XRechnung expect.
-const BILLING_PROCESS: &str = "urn:fdc:peppol.eu:2017:poacc:billing:01:1.0";
+const PEPPOL_BILLING_PROCESS_ID: &str = "urn:fdc:peppol.eu:2017:poacc:billing:01:1.0";
 
 pub(crate) fn render(invoice: &Invoice) -> Result<String, Error> {
     let ubl = Ubl::new(invoice)?;
@@ -75,14 +75,14 @@ fn tax_category(name: &str, VatCategory { code, percent }: VatCategory, reason: 
 
 pub(crate) struct Ubl<'i> {
     invoice: &'i Invoice,
-    vat: Vat<'i>,
+    vat: VatBreakdown<'i>,
     root: &'static str,
 }
 
 impl<'i> Ubl<'i> {
     pub(crate) fn new(invoice: &'i Invoice) -> Result<Self, Error> {
         let root = if invoice.is_credit_note() { "CreditNote" } else { "Invoice" };
-        let ubl = Self { invoice, vat: Vat::of(invoice)?, root };
+        let ubl = Self { invoice, vat: VatBreakdown::of(invoice)?, root };
         ubl.check()?;
         Ok(ubl)
     }
@@ -136,7 +136,7 @@ impl<'i> Ubl<'i> {
             |number: &String| group("BillingReference", [group("InvoiceDocumentReference", [field("ID", number)])]);
         [
             field("CustomizationID", "urn:cen.eu:en16931:2017"),
-            optional("ProfileID", invoice.customer.endpoint.as_ref().and(Some(BILLING_PROCESS))),
+            optional("ProfileID", invoice.customer.endpoint.as_ref().and(Some(PEPPOL_BILLING_PROCESS_ID))),
             field("ID", &invoice.number),
             field("IssueDate", &invoice.date),
             optional("DueDate", invoice.due.as_ref().filter(|_| !invoice.is_credit_note())),
@@ -183,12 +183,15 @@ impl<'i> Ubl<'i> {
 
     fn payment(&self) -> String {
         /// The code of UNTDID 4461.
-        const CREDIT_TRANSFER: &str = "30";
+        const CREDIT_TRANSFER_PAYMENT_CODE: &str = "30";
         let Invoice { seller, number, .. } = self.invoice;
         let means = seller.iban.as_ref().filter(|_| !self.invoice.is_credit_note()).map(|iban| {
             let bank = group("FinancialInstitutionBranch", [optional("ID", seller.bic.as_ref())]);
             let account = group("PayeeFinancialAccount", [field("ID", &iban.replace(' ', "")), bank]);
-            group("PaymentMeans", [field("PaymentMeansCode", CREDIT_TRANSFER), field("PaymentID", number), account])
+            group(
+                "PaymentMeans",
+                [field("PaymentMeansCode", CREDIT_TRANSFER_PAYMENT_CODE), field("PaymentID", number), account],
+            )
         });
         means.unwrap_or_default() + &group("PaymentTerms", [field("Note", &payment_terms(self.invoice))])
     }
@@ -202,7 +205,7 @@ impl<'i> Ubl<'i> {
                 field("MultiplierFactorNumeric", &levy.percent),
                 self.amount("Amount", &levy.amount)?,
                 self.amount("BaseAmount", &levy.base)?,
-                tax_category("TaxCategory", OUTSIDE_SCOPE, ""),
+                tax_category("TaxCategory", OUTSIDE_SCOPE_VAT_CATEGORY, ""),
             ];
             xml += &group("AllowanceCharge", charge);
         }

@@ -4,7 +4,7 @@
 
 use crate::draft::{DraftDocument, DraftLine, prorate, stored};
 use crate::error::Error;
-use crate::history::{BillingHistory, Correction, RecordBody};
+use crate::history::{BillingHistory, BillingRecordBody, DailyCallCorrection};
 use crate::input;
 use crate::invoice::Invoice;
 use crate::period::Period;
@@ -57,10 +57,10 @@ impl AccountSnapshot<'_> {
         let reason = input::text("reason", reason)?;
         let invoice = self.history.documents().find(|it| it.number == number && !it.is_credit_note());
         let invoice = invoice.ok_or_else(|| Error::NotAnInvoice(number.to_owned()))?;
-        let body = RecordBody { token: token.to_owned(), ..RecordBody::default() };
+        let body = BillingRecordBody { token: token.to_owned(), ..BillingRecordBody::default() };
         let mut writer = AmendmentWriter::new(self);
         if let Amendment::Credit { amount, line, reference } = amendment {
-            let body = RecordBody { reference: Some(input::text("reference", reference)?), ..body };
+            let body = BillingRecordBody { reference: Some(input::text("reference", reference)?), ..body };
             writer.credit(invoice, (input::amount(amount, 1, self.account.currency)?, *line), &reason, body)?;
         } else {
             writer.cancel(invoice, reason, body.clone())?;
@@ -76,7 +76,7 @@ impl AccountSnapshot<'_> {
         &self,
         options: &RerateOptions,
         difference: Money,
-        rerated: Vec<Correction>,
+        rerated: Vec<DailyCallCorrection>,
     ) -> Result<(&'static str, Change), Error> {
         let reason = format!("Re-rating of the calls of {}: {}", options.period, options.reason);
         let (mut corrected, mut lines) = (Vec::new(), Vec::new());
@@ -95,7 +95,7 @@ impl AccountSnapshot<'_> {
                 lines.extend(shares.into_iter().map(|line| DraftLine { batch: corrected.len(), ..line }));
             }
         }
-        let body = RecordBody { rerated, token: options.token.clone(), ..RecordBody::default() };
+        let body = BillingRecordBody { rerated, token: options.token.clone(), ..BillingRecordBody::default() };
         if difference < Money::ZERO && body.rerated.iter().all(|it| self.history.covering(it.day).is_some()) {
             let (mut writer, sheet) =
                 (AmendmentWriter::new(self), DraftDocument { currency: self.account.currency, lines });
@@ -171,7 +171,7 @@ impl<'a> AmendmentWriter<'a> {
         invoice: &Invoice,
         (amount, line): (Money, Option<usize>),
         reason: &str,
-        body: RecordBody,
+        body: BillingRecordBody,
     ) -> Result<(), Error> {
         let (billing, number, net) = (self.billing, &invoice.number, Money::ZERO - amount);
         if let Some(reference) = &body.reference
@@ -203,7 +203,7 @@ impl<'a> AmendmentWriter<'a> {
         self.credit_note(&[invoice], period_of(invoice)?, &sheet, None, body)
     }
 
-    fn cancel(&mut self, invoice: &Invoice, reason: String, body: RecordBody) -> Result<(), Error> {
+    fn cancel(&mut self, invoice: &Invoice, reason: String, body: BillingRecordBody) -> Result<(), Error> {
         if let Some(note) = self.history.cancellation(invoice) {
             self.amended.documents.push(note.clone());
             return Ok(());
@@ -212,11 +212,11 @@ impl<'a> AmendmentWriter<'a> {
         for line in &mut sheet.lines {
             (line.exact, line.text.corrects) = (Money::ZERO - line.exact, Some(invoice.number.clone()));
         }
-        let body = RecordBody { cancels: Some(invoice.number.clone()), ..body };
+        let body = BillingRecordBody { cancels: Some(invoice.number.clone()), ..body };
         self.credit_note(&[invoice], period_of(invoice)?, &sheet, Some(reason), body)
     }
 
-    fn replace(&mut self, invoice: &Invoice, body: RecordBody) -> Result<(), Error> {
+    fn replace(&mut self, invoice: &Invoice, body: BillingRecordBody) -> Result<(), Error> {
         if let Some(replacement) = self.history.replacement(invoice) {
             self.amended.documents.push(replacement.clone());
             return Ok(());
@@ -228,7 +228,7 @@ impl<'a> AmendmentWriter<'a> {
         let (replaces, timezone) = (Some(invoice.number.clone()), invoice.timezone.clone());
         let mut new = Invoice { replaces, timezone, ..billing.write_invoice(period, &sheet)? };
         let reissued = self.history.covering(period.last).map(|(_, billed)| billed.clone());
-        let body = RecordBody { invoice: Some(new.clone()), reissued, ..body };
+        let body = BillingRecordBody { invoice: Some(new.clone()), reissued, ..body };
         new.prepaid = self.history.with(&body).prepaid(&billing.entries)?.map(|paid| billing.shown(paid));
         self.issue(new, parties.seller.series.clone(), &sheet, body)
     }
@@ -240,7 +240,7 @@ impl<'a> AmendmentWriter<'a> {
         period: Period,
         sheet: &DraftDocument,
         reason: Option<String>,
-        body: RecordBody,
+        body: BillingRecordBody,
     ) -> Result<(), Error> {
         let terms = |it: &Invoice| {
             let rate = it.seller_tax.as_ref().map(|tax| tax.rate.clone());
@@ -276,13 +276,19 @@ impl<'a> AmendmentWriter<'a> {
         self.issue(sheet.fill(heading, exchange), series, sheet, body)
     }
 
-    fn issue(&mut self, document: Invoice, series: Name, sheet: &DraftDocument, body: RecordBody) -> Result<(), Error> {
+    fn issue(
+        &mut self,
+        document: Invoice,
+        series: Name,
+        sheet: &DraftDocument,
+        body: BillingRecordBody,
+    ) -> Result<(), Error> {
         let (account, when) = (self.billing.account, (self.billing.today(), self.billing.now.0));
         if sheet.currency != account.currency {
             return Err(Error::OtherCurrency);
         }
         let entries = sheet.entries(&account.name, self.history.sequence(), when, Money::ZERO - sheet.exact());
-        let body = RecordBody { invoice: Some(document.clone()), ..body };
+        let body = BillingRecordBody { invoice: Some(document.clone()), ..body };
         self.amended.changes.push(self.history.append(&account.name, Some(series), &body, entries));
         self.amended.documents.push(document);
         self.history = self.history.with(&body);

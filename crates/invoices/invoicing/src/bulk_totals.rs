@@ -8,15 +8,15 @@ use crate::calls::BalanceSide;
 use crate::calls::ChargeReader;
 use crate::error::Error;
 use crate::period::Period;
-use cdr::{Cdr, Dimension, Filter, Group, Outcome, Page, Search, Store, Totals, TotalsQuery};
+use cdr::{Cdr, Dimension, Filter, GroupTotals, OutcomeFilter, Page, Search, Store, Totals, TotalsQuery};
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The most groups that [`SharedTotals`] keeps.
-const MAX_CACHED_GROUPS: usize = 100_000;
+/// The most groups that [`PayerTotalsCache`] keeps.
+const MAX_CACHED_CDR_GROUPS: usize = 100_000;
 
 /// Adds the calls of a period to the sums of their accounts, in one pass. Returns the number of answered outbound calls
 /// in the period, by UTC, that have no account to pay for them.
@@ -38,7 +38,7 @@ pub fn survey(
         sums.read = within(since)..within(until);
     }
     let filter =
-        Filter { since: Some(since), until: Some(until), outcome: Some(Outcome::Answered), ..Filter::default() };
+        Filter { since: Some(since), until: Some(until), outcome: Some(OutcomeFilter::Answered), ..Filter::default() };
     let (span, mut unowned) = (utc.start(period.first)..utc.start(period.end()), 0);
     cdr::scan(store, filter, |row| {
         let ended = row.ended();
@@ -60,18 +60,18 @@ fn payers(row: &Cdr) -> BTreeSet<String> {
     others.chain([row.customer().to_owned()]).collect()
 }
 
-type GroupsByPayer = BTreeMap<String, Vec<Group>>;
+type CdrGroupsByPayer = BTreeMap<String, Vec<GroupTotals>>;
 
 /// A store that answers a query for one payer's totals by asking once for those of all payers. Its answers age, so it
 /// serves one closing only.
-pub struct SharedTotals {
+pub struct PayerTotalsCache {
     store: Arc<dyn Store>,
     complete_until: Wall,
     /// The answers, oldest first; `None` for a query that has too many groups.
-    answers: Mutex<VecDeque<(TotalsQuery, Option<GroupsByPayer>)>>,
+    answers: Mutex<VecDeque<(TotalsQuery, Option<CdrGroupsByPayer>)>>,
 }
 
-impl SharedTotals {
+impl PayerTotalsCache {
     /// Wraps a store.
     ///
     /// # Errors
@@ -80,13 +80,13 @@ impl SharedTotals {
         Ok(Self { complete_until: store.complete_until()?, store, answers: Mutex::default() })
     }
 
-    fn by_payer(&self, mut query: TotalsQuery) -> Result<Option<GroupsByPayer>, cdr::Error> {
+    fn by_payer(&self, mut query: TotalsQuery) -> Result<Option<CdrGroupsByPayer>, cdr::Error> {
         query.by.push(Dimension::Payer);
         let groups = match self.store.totals(&query) {
             Err(cdr::Error::Invalid(_)) => return Ok(None),
             answer => answer?.groups,
         };
-        let mut payers = GroupsByPayer::new();
+        let mut payers = CdrGroupsByPayer::new();
         for mut group in groups {
             payers.entry(std::mem::take(&mut group.key.payer)).or_insert_with(|| Vec::with_capacity(1)).push(group);
         }
@@ -94,7 +94,7 @@ impl SharedTotals {
     }
 }
 
-impl Store for SharedTotals {
+impl Store for PayerTotalsCache {
     fn search(&self, search: &Search) -> Result<Page, cdr::Error> {
         self.store.search(search)
     }
@@ -106,10 +106,10 @@ impl Store for SharedTotals {
         let shared = TotalsQuery { only: Vec::new(), ..query.clone() };
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         if answers.iter().all(|(known, _)| *known != shared) {
-            let size = |(_, answer): &(TotalsQuery, Option<GroupsByPayer>)| {
+            let size = |(_, answer): &(TotalsQuery, Option<CdrGroupsByPayer>)| {
                 answer.iter().flatten().map(|it| it.1.len()).sum::<usize>()
             };
-            while answers.iter().map(size).sum::<usize>() > MAX_CACHED_GROUPS {
+            while answers.iter().map(size).sum::<usize>() > MAX_CACHED_CDR_GROUPS {
                 answers.pop_front();
             }
             answers.push_back((shared.clone(), self.by_payer(shared.clone())?));

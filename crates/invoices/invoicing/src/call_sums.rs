@@ -19,7 +19,7 @@ const MAX_CALL_LINES: usize = 5_000;
 
 /// What has a line of its own. Calls get the finest detail that stays within [`MAX_CALL_LINES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum LineDetail {
+enum CallLineGranularity {
     Rate,
     Destination,
     Country,
@@ -36,13 +36,13 @@ pub(crate) struct CallGroupKey {
 }
 
 impl CallGroupKey {
-    fn reduced_to(self, detail: LineDetail) -> Self {
+    fn reduced_to(self, detail: CallLineGranularity) -> Self {
         let label = match (detail, self.country) {
-            (LineDetail::Rate, _) => return self,
-            (LineDetail::Destination, _) => self.label,
-            (LineDetail::Country, _) if self.is_inbound => "Inbound calls".into(),
-            (LineDetail::Country, Some(country)) => format!("Calls to {}", country.name()).into(),
-            (LineDetail::Country, None) => "Calls to global networks and short codes".into(),
+            (CallLineGranularity::Rate, _) => return self,
+            (CallLineGranularity::Destination, _) => self.label,
+            (CallLineGranularity::Country, _) if self.is_inbound => "Inbound calls".into(),
+            (CallLineGranularity::Country, Some(country)) => format!("Calls to {}", country.name()).into(),
+            (CallLineGranularity::Country, None) => "Calls to global networks and short codes".into(),
         };
         Self { label, rate: None, ..self }
     }
@@ -78,7 +78,7 @@ pub struct CallSums {
     /// The part of the scope's span that has been read.
     pub(crate) read: Range<Wall>,
     groups: BTreeMap<CallGroupKey, CallGroupSum>,
-    detail: LineDetail,
+    detail: CallLineGranularity,
     /// The charges of the calls that each bundle covers.
     pub(crate) bundled: BTreeMap<(String, TaxClass), Money>,
     /// The number of answered outbound calls without a price.
@@ -88,7 +88,14 @@ pub struct CallSums {
 impl CallSums {
     pub(crate) fn new(scope: CallScope) -> Self {
         let read = scope.span.start..scope.span.start;
-        Self { scope, read, groups: BTreeMap::new(), detail: LineDetail::Rate, bundled: BTreeMap::new(), unpriced: 0 }
+        Self {
+            scope,
+            read,
+            groups: BTreeMap::new(),
+            detail: CallLineGranularity::Rate,
+            bundled: BTreeMap::new(),
+            unpriced: 0,
+        }
     }
 
     pub(crate) fn add(&mut self, calls: &ChargeReader<'_>, row: &Cdr) {
@@ -100,9 +107,12 @@ impl CallSums {
                 CallGroupKey { label, class, rate, country: country(&charge), is_inbound: charge.role.is_inbound() };
             *self.groups.entry(group.reduced_to(self.detail)).or_default() +=
                 CallGroupSum { usage, continued: (charge.is_continued() && !row.is_correction()).into() };
-            while self.groups.len() > MAX_CALL_LINES && self.detail != LineDetail::Country {
-                self.detail =
-                    if self.detail == LineDetail::Rate { LineDetail::Destination } else { LineDetail::Country };
+            while self.groups.len() > MAX_CALL_LINES && self.detail != CallLineGranularity::Country {
+                self.detail = if self.detail == CallLineGranularity::Rate {
+                    CallLineGranularity::Destination
+                } else {
+                    CallLineGranularity::Country
+                };
                 self.groups = self.merged(|group| group.reduced_to(self.detail));
             }
             if let Some(bundle) = charge.bundle() {

@@ -1,6 +1,6 @@
 //! Reads the charges that one account pays or is owed from the CDR store.
 
-use cdr::{Cdr, Charge, Column, Dimension, Filter, Group, Outcome, Store, TotalsQuery};
+use cdr::{Cdr, Charge, Column, Dimension, Filter, GroupTotals, OutcomeFilter, Store, TotalsQuery};
 use ledger::credit::Money;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -135,7 +135,8 @@ impl ChargeReader<'_> {
         let on = |side: BalanceSide| (self.side == side).then(|| self.account.to_owned());
         let (since, until, payer, vendor) =
             (Some(span.start), Some(span.end), on(BalanceSide::Customer), on(BalanceSide::Vendor));
-        let filter = Filter { since, until, payer, vendor, outcome: Some(Outcome::Answered), ..Filter::default() };
+        let filter =
+            Filter { since, until, payer, vendor, outcome: Some(OutcomeFilter::Answered), ..Filter::default() };
         cdr::scan(self.store, filter, visit)
     }
 
@@ -163,7 +164,7 @@ impl ChargeReader<'_> {
             return Ok(sum);
         }
         let party = if self.side == BalanceSide::Customer { Dimension::Payer } else { Dimension::Vendor };
-        let usage = |Group { measures, .. }: &Group| match self.side {
+        let usage = |GroupTotals { measures, .. }: &GroupTotals| match self.side {
             BalanceSide::Customer => {
                 Usage { calls: measures.charges, seconds: measures.billed_seconds, amount: Money(measures.revenue.0) }
             }

@@ -4,7 +4,7 @@ use crate::call_sums::{CallScope, CallSums};
 use crate::draft::DraftDocument;
 use crate::entry_lines::key_of;
 use crate::error::Error;
-use crate::history::{BilledAmounts, RecordBody};
+use crate::history::{BilledAmounts, BillingRecordBody};
 use crate::invoice::{AccountSummary, Invoice};
 use crate::late::LateCalls;
 use crate::period::Period;
@@ -174,12 +174,12 @@ impl AccountSnapshot<'_> {
             classes,
         });
         let (billed, backfilled) = if is_backfill { (None, billed) } else { (billed, None) };
-        let mut body = RecordBody {
+        let mut body = BillingRecordBody {
             invoice: Some(invoice.clone()),
             billed,
             backfilled,
             token: token.to_owned(),
-            ..RecordBody::default()
+            ..BillingRecordBody::default()
         };
         invoice.prepaid = self.history.with(&body).prepaid(&self.entries)?.map(|paid| self.shown(paid));
         body.invoice = Some(invoice.clone());

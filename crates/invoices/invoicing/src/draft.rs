@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// The fewest decimal places of a quantity or average price that is not exact.
-const MIN_DECIMALS: u32 = 4;
+const MIN_QUANTITY_PRICE_DECIMALS: u32 = 4;
 /// The most decimal places of either.
-const MAX_DECIMALS: u32 = 16;
+const MAX_QUANTITY_PRICE_DECIMALS: u32 = 16;
 
 /// A line that is being written.
 #[derive(Clone, Debug)]
@@ -80,9 +80,10 @@ impl DraftLine {
         let explains =
             |quantity: Decimal, price: Decimal| round(price.saturating_mul(quantity), currency).to_decimal() == size;
         // A high list price needs a more precise quantity.
-        let mut rounded = (MIN_DECIMALS..=MAX_DECIMALS).map(|places| quantity.round_dp(places));
+        let mut rounded =
+            (MIN_QUANTITY_PRICE_DECIMALS..=MAX_QUANTITY_PRICE_DECIMALS).map(|places| quantity.round_dp(places));
         let precise = rounded.find(|it| list_price.is_some_and(|price| explains(*it, price)));
-        let quantity = precise.unwrap_or(quantity.round_dp(MIN_DECIMALS)).normalize();
+        let quantity = precise.unwrap_or(quantity.round_dp(MIN_QUANTITY_PRICE_DECIMALS)).normalize();
         let fits = |price: &Decimal| explains(quantity, *price);
         let mut note = self.text.note.clone();
         let price = list_price.filter(fits).unwrap_or_else(|| {
@@ -94,7 +95,10 @@ impl DraftLine {
                 ));
             }
             let average = size.checked_div(quantity).unwrap_or(size);
-            (MIN_DECIMALS..=MAX_DECIMALS).map(|places| average.round_dp(places)).find(fits).unwrap_or(average)
+            (MIN_QUANTITY_PRICE_DECIMALS..=MAX_QUANTITY_PRICE_DECIMALS)
+                .map(|places| average.round_dp(places))
+                .find(fits)
+                .unwrap_or(average)
         });
         InvoiceLine {
             amount: ledger::shown(amount, Some(currency)),

@@ -3,7 +3,7 @@
 use crate::call_sums::CallSums;
 use crate::calls::Usage;
 use crate::draft::{DraftLine, prorate};
-use crate::history::EntryKey;
+use crate::history::LedgerEntryKey;
 use crate::invoice::InvoiceUnit;
 use crate::period::Period;
 use crate::snapshot::AccountSnapshot;
@@ -16,12 +16,12 @@ use schema::{FeeUnit, Supply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most DIDs that the line of a fee names.
-const MAX_LISTED_DIDS: usize = 50;
+const MAX_DIDS_PER_FEE_LINE: usize = 50;
 
 /// The entries that an invoice takes up.
 #[derive(Default)]
 pub(crate) struct InvoicedEntries {
-    pub(crate) entries: Vec<(EntryKey, Money)>,
+    pub(crate) entries: Vec<(LedgerEntryKey, Money)>,
     pub(crate) lines: Vec<DraftLine>,
     pub(crate) payments: Money,
     pub(crate) credit_notes: Money,
@@ -30,7 +30,7 @@ pub(crate) struct InvoicedEntries {
 impl AccountSnapshot<'_> {
     /// The entries of some days, each with the part of its amount that no invoice has taken up.
     pub(crate) fn open_entries(&self, is_due: impl Fn(Day) -> bool) -> Vec<(&LedgerEntry, Money)> {
-        let mut invoiced = BTreeMap::<&EntryKey, Money>::new();
+        let mut invoiced = BTreeMap::<&LedgerEntryKey, Money>::new();
         for (key, amount) in self.history.invoices().flat_map(|(_, billed)| &billed.entries) {
             *invoiced.entry(key).or_default() += *amount;
         }
@@ -121,12 +121,13 @@ impl AccountSnapshot<'_> {
         let fee = self.account.fees.iter().find(|it| *it.name == *fee && it.per == FeeUnit::Number)?;
         let owned = self.view.tables().numbers().find(IndexTerm::Account(&self.account.name));
         let mut numbers = owned.filter(|row| fee.counts(row)).fuse();
-        let mut named: Vec<String> = numbers.by_ref().take(MAX_LISTED_DIDS).map(|row| row.number.to_string()).collect();
+        let mut named: Vec<String> =
+            numbers.by_ref().take(MAX_DIDS_PER_FEE_LINE).map(|row| row.number.to_string()).collect();
         named.extend(Some(numbers.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
         (!named.is_empty()).then(|| format!("Numbers on {}: {}", self.today(), named.join(", ")))
     }
 }
 
-pub(crate) fn key_of(entry: &LedgerEntry) -> EntryKey {
+pub(crate) fn key_of(entry: &LedgerEntry) -> LedgerEntryKey {
     ((!matches!(entry.item, EntryKind::Payment(_))).then_some(entry.day), entry.id.clone())
 }

@@ -18,13 +18,13 @@ use std::ops::Range;
 
 /// The stored content of a [`BillingRecord`]. A new field needs `#[serde(default)]`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RecordBody {
+pub(crate) struct BillingRecordBody {
     /// The invoice or credit note. Its number is kept in the record.
     pub(crate) invoice: Option<Invoice>,
     /// What an invoice has billed.
     pub(crate) billed: Option<BilledAmounts>,
     /// What a re-rating has added to the charges of each day's calls.
-    pub(crate) rerated: Vec<Correction>,
+    pub(crate) rerated: Vec<DailyCallCorrection>,
     /// The token that authorised the record.
     pub(crate) token: String,
     /// Replaces `billed` for a period before an existing invoice. Older releases must not see it, because they continue
@@ -58,7 +58,7 @@ pub(crate) struct OneOffDetails {
 
 /// A correction of one day's calls of one jurisdiction.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Correction {
+pub(crate) struct DailyCallCorrection {
     pub(crate) day: Day,
     /// The number of the whole day's charges that could be rated.
     pub(crate) rated: u64,
@@ -81,7 +81,7 @@ pub(crate) struct BilledAmounts {
     /// The late calls of earlier invoices' periods.
     pub(crate) late: Vec<(Period, Usage)>,
     /// The amounts of ledger entries, or their changes since an earlier invoice.
-    pub(crate) entries: Vec<(EntryKey, Money)>,
+    pub(crate) entries: Vec<(LedgerEntryKey, Money)>,
     pub(crate) closing_balance: Money,
     /// `None` before data format 11, when invoices showed it exactly.
     #[serde(default)]
@@ -97,9 +97,9 @@ pub(crate) struct BilledAmounts {
 }
 
 /// Identifies a ledger entry by day and ID. A payment has no day here, because that depends on the time zone.
-pub(crate) type EntryKey = (Option<Day>, String);
+pub(crate) type LedgerEntryKey = (Option<Day>, String);
 
-impl RecordBody {
+impl BillingRecordBody {
     pub(crate) fn parse(record: &BillingRecord) -> Result<Self, Error> {
         let mut body: Self =
             serde_json::from_str(&record.body).map_err(|error| Error::Unreadable(error.to_string()))?;
@@ -115,12 +115,12 @@ impl RecordBody {
 /// # Errors
 /// The record is unreadable.
 pub fn invoice_of(record: &BillingRecord) -> Result<Option<Invoice>, Error> {
-    RecordBody::parse(record).map(|body| body.invoice)
+    BillingRecordBody::parse(record).map(|body| body.invoice)
 }
 
 /// An account's billing records, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct BillingHistory(Vec<RecordBody>);
+pub struct BillingHistory(Vec<BillingRecordBody>);
 
 impl BillingHistory {
     /// Parses all records of one account.
@@ -128,7 +128,7 @@ impl BillingHistory {
     /// # Errors
     /// A record is unreadable.
     pub fn parse(records: &[BillingRecord]) -> Result<Self, Error> {
-        records.iter().map(RecordBody::parse).collect::<Result<_, _>>().map(Self)
+        records.iter().map(BillingRecordBody::parse).collect::<Result<_, _>>().map(Self)
     }
 
     /// All invoices and credit notes, in the order of issue.
@@ -191,7 +191,7 @@ impl BillingHistory {
         Ok(DraftDocument { currency: stored(&invoice.currency)?, lines })
     }
 
-    pub(crate) fn referenced(&self, reference: &str) -> Option<&RecordBody> {
+    pub(crate) fn referenced(&self, reference: &str) -> Option<&BillingRecordBody> {
         self.0.iter().find(|body| body.reference.as_deref() == Some(reference))
     }
 
@@ -211,12 +211,12 @@ impl BillingHistory {
     }
 
     /// The history once a record is appended.
-    pub(crate) fn with(&self, body: &RecordBody) -> Self {
+    pub(crate) fn with(&self, body: &BillingRecordBody) -> Self {
         Self(self.0.iter().chain([body]).cloned().collect())
     }
 
     /// What re-ratings have added to the charges of each day.
-    pub(crate) fn rerated(&self) -> impl Iterator<Item = Correction> {
+    pub(crate) fn rerated(&self) -> impl Iterator<Item = DailyCallCorrection> {
         self.0.iter().flat_map(|body| body.rerated.iter().copied())
     }
 
@@ -230,7 +230,7 @@ impl BillingHistory {
         &self,
         account: &Name,
         series: Option<Name>,
-        body: &RecordBody,
+        body: &BillingRecordBody,
         entries: Vec<LedgerEntry>,
     ) -> Change {
         let body = serde_json::to_string(body).expect("a body has no map, so it always serialises");

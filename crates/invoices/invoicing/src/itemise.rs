@@ -3,7 +3,7 @@
 use crate::calls::BalanceSide;
 use crate::calls::{ChargeReader, Usage};
 use crate::error::Error;
-use crate::history::RecordBody;
+use crate::history::BillingRecordBody;
 use cdr::{Column, Store};
 use ledger::BillingRecord;
 use ledger::credit::Money;
@@ -38,7 +38,7 @@ pub fn itemise<E: From<Error> + From<cdr::Error>>(
     store: &dyn Store,
     mut write: impl FnMut([&str; ITEMISED_COLUMNS.len()]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let body = RecordBody::parse(record)?;
+    let body = BillingRecordBody::parse(record)?;
     let Some((invoice, billed)) = body.invoice.zip(body.billed.or(body.backfilled).or(body.reissued)) else {
         return Ok(());
     };

@@ -10,7 +10,8 @@ use crate::snapshot::AccountSnapshot;
 use crate::tax::TaxClass;
 use ledger::credit::{Day, Money};
 
-/// For how many days after its end a closed period is checked for late CDRs. Closing reports later ones as not itemised.
+/// For how many days after its end a closed period is checked for late CDRs. Closing reports later ones as not
+/// itemised.
 const LATE_CDR_DAYS: i32 = 366;
 
 /// The calls of closed periods that no invoice has.

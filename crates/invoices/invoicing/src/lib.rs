@@ -1,9 +1,9 @@
 //! Statements, invoices, credit notes and re-rating.
 //!
-//! Each operation reads a snapshot of one account ([`AccountSnapshot`]) and a [`cdr::Store`]. One that changes something
-//! returns a [`ledger::Change`], which the ledger refuses if the account was billed since the snapshot. Invoices and
-//! re-ratings post only the difference between what is due and what the account's earlier records have covered, so late
-//! CDRs, rewritten entries and repeated requests need no special case.
+//! Each operation reads a snapshot of one account ([`AccountSnapshot`]) and a [`cdr::Store`]. One that changes
+//! something returns a [`ledger::Change`], which the ledger refuses if the account was billed since the snapshot.
+//! Invoices and re-ratings post only the difference between what is due and what the account's earlier records have
+//! covered, so late CDRs, rewritten entries and repeated requests need no special case.
 //!
 //! Pure: the time and the store are passed in.
 
@@ -51,7 +51,7 @@ pub use review::{Uninvoiced, UninvoicedCause};
 pub use snapshot::AccountSnapshot;
 pub use statement_types::{Netting, Statement, VendorDestination, VendorStatement};
 
-pub use bulk_totals::{SharedTotals, survey};
+pub use bulk_totals::{PayerTotalsCache, survey};
 pub use tax_reserve::reserving_seller;
 
 #[cfg(test)]

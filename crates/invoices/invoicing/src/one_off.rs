@@ -1,7 +1,7 @@
 //! One-off charges, such as a setup fee. The balance has them at once, and the next invoice lists and taxes them.
 
 use crate::error::Error;
-use crate::history::{OneOffDetails, RecordBody};
+use crate::history::{BillingRecordBody, OneOffDetails};
 use crate::input;
 use crate::snapshot::AccountSnapshot;
 use ledger::credit::{Day, Money};
@@ -51,7 +51,12 @@ impl AccountSnapshot<'_> {
         let day = request.date.as_deref().map_or(Ok(self.today()), |date| self.open_day(date))?;
         let id = format!("charge-{}", self.history.sequence());
         let one_off = Some(OneOffDetails { entry: id.clone(), quantity, price });
-        let body = RecordBody { one_off, reference: Some(reference), token: token.to_owned(), ..RecordBody::default() };
+        let body = BillingRecordBody {
+            one_off,
+            reference: Some(reference),
+            token: token.to_owned(),
+            ..BillingRecordBody::default()
+        };
         let entry = LedgerEntry { account: self.account.name.clone(), day, id, at: Some(self.now.0), amount, item };
         Ok((entry.clone(), Some(self.history.append(&self.account.name, None, &body, vec![entry]))))
     }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// 2200-01-01. A later date is a typing error.
-const MAX_DAY: Day = Day(84_006);
+const LATEST_VALID_DAY: Day = Day(84_006);
 
 /// The days from `first` to `last`, both included.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ impl FromStr for Period {
         let (from, to) = text.split_once("..").unwrap_or((text, text));
         let period = days(from).zip(days(to)).map(|((first, _), (_, last))| Self { first, last });
         period
-            .filter(|it| Day(0) <= it.first && it.first <= it.last && it.last < MAX_DAY)
+            .filter(|it| Day(0) <= it.first && it.first <= it.last && it.last < LATEST_VALID_DAY)
             .ok_or_else(|| ParsePeriodError(text.to_owned()))
     }
 }

@@ -4,15 +4,15 @@ mod legacy;
 
 use crate::calls::label;
 use crate::error::Error;
-use crate::history::Correction;
+use crate::history::DailyCallCorrection;
 use crate::period::Period;
 use crate::snapshot::AccountSnapshot;
-use cdr::{Cdr, Charge, Column, Terms};
+use cdr::{Cdr, Charge, ChargeTerms, Column};
 use ledger::credit::{Day, Money};
 use ledger::{Change, EntryKind, LedgerEntry};
-use legacy::ContinuedCharges;
+use legacy::ChargesFromEarlierLegs;
 use primitives::clock::Wall;
-use rating::{Quote, Tariff};
+use rating::{RateLookupResult, Tariff};
 use schema::{Name, Prefix, Supply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -20,9 +20,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most destinations in a preview.
-const MAX_DESTINATIONS: usize = 20;
+const MAX_RERATE_PREVIEW_DESTINATIONS: usize = 20;
 /// How long before a period the earlier legs of its calls are looked for, in milliseconds.
-const LOOK_BACK_MS: u64 = 86_400_000;
+const EARLIER_LEG_LOOK_BACK_MS: u64 = 86_400_000;
 
 /// What to re-rate.
 #[derive(Clone, Debug)]
@@ -94,13 +94,13 @@ pub struct ReratedDestination {
 
 /// Some charges with their old and new amounts.
 #[derive(Clone, Copy, Default)]
-struct ChargeComparison {
+struct OldAndNewCharges {
     calls: u64,
     old: Money,
     new: Money,
 }
 
-impl ChargeComparison {
+impl OldAndNewCharges {
     fn add(&mut self, old: Money, new: Money) {
         *self = Self { calls: self.calls + 1, old: self.old + old, new: self.new + new };
     }
@@ -112,14 +112,14 @@ impl ChargeComparison {
 
 #[derive(Default)]
 struct RerateSums {
-    all: ChargeComparison,
+    all: OldAndNewCharges,
     unrated: u64,
     unpriced: u64,
     /// The number of rated charges per day.
-    rated: BTreeMap<Day, Correction>,
-    changed: BTreeMap<String, ChargeComparison>,
+    rated: BTreeMap<Day, DailyCallCorrection>,
+    changed: BTreeMap<String, OldAndNewCharges>,
     /// By day and covering bundle.
-    days: BTreeMap<(Day, Option<Name>), ChargeComparison>,
+    days: BTreeMap<(Day, Option<Name>), OldAndNewCharges>,
     /// The changes within each of `days`, by jurisdiction.
     changes: BTreeMap<(Day, Option<Name>, Supply), Money>,
 }
@@ -186,13 +186,15 @@ impl AccountSnapshot<'_> {
         skipped.extend(changed.filter(|day| self.history.is_waived(*day)));
         days.retain(|day, due| due.amount != Money::ZERO && !skipped.contains(day));
         let difference: Money = days.values().map(|due| due.amount).sum();
-        let rerated =
-            days.into_iter().flat_map(|(day, due)| self.by_jurisdiction(Correction { day, ..due }, &sums)).collect();
+        let rerated = days
+            .into_iter()
+            .flat_map(|(day, due)| self.by_jurisdiction(DailyCallCorrection { day, ..due }, &sums))
+            .collect();
         let posting =
             (difference != Money::ZERO).then(|| self.post_rerating(options, difference, rerated)).transpose()?;
         let mut changed: Vec<_> = sums.changed.into_iter().collect();
         changed.sort_by_key(|(_, sum)| Reverse(sum.change().0.unsigned_abs()));
-        let destination = |(description, sum): (String, ChargeComparison)| ReratedDestination {
+        let destination = |(description, sum): (String, OldAndNewCharges)| ReratedDestination {
             description,
             calls: sum.calls,
             charged: self.shown(sum.old),
@@ -211,17 +213,17 @@ impl AccountSnapshot<'_> {
             difference: self.shown(difference),
             skipped_days: skipped.iter().map(ToString::to_string).collect(),
             posts: posting.as_ref().map(|(kind, _)| (*kind).to_owned()),
-            destinations: changed.into_iter().take(MAX_DESTINATIONS).map(destination).collect(),
+            destinations: changed.into_iter().take(MAX_RERATE_PREVIEW_DESTINATIONS).map(destination).collect(),
         };
         Ok((result, posting.map(|(_, change)| change)))
     }
 
     /// Divides a day's correction among the jurisdictions of the calls that changed, because their taxes differ.
-    fn by_jurisdiction(&self, due: Correction, sums: &RerateSums) -> Vec<Correction> {
+    fn by_jurisdiction(&self, due: DailyCallCorrection, sums: &RerateSums) -> Vec<DailyCallCorrection> {
         let mut amounts = BTreeMap::<Supply, Money>::new();
         for ((day, bundle, supply), change) in sums.changes.iter().filter(|(key, _)| key.0 == due.day) {
             let all = sums.days[&(*day, bundle.clone())];
-            let own = ChargeComparison { new: all.old + *change, ..all };
+            let own = OldAndNewCharges { new: all.old + *change, ..all };
             let covered = bundle.as_ref().map_or(Money::ZERO, |bundle| self.covered(*day, bundle, own));
             *amounts.entry(*supply).or_default() += *change - covered;
         }
@@ -234,16 +236,19 @@ impl AccountSnapshot<'_> {
             *largest += rest;
         }
         amounts.retain(|_, amount| *amount != Money::ZERO);
-        amounts.into_iter().map(|(supply, amount)| Correction { supply: Some(supply), amount, ..due }).collect()
+        amounts
+            .into_iter()
+            .map(|(supply, amount)| DailyCallCorrection { supply: Some(supply), amount, ..due })
+            .collect()
     }
 
     fn compare(&self, options: &RerateOptions) -> Result<RerateSums, Error> {
         let (mut sums, mut calendar) = (RerateSums::default(), self.calendar());
         let (calls, span) = (self.calls(), self.span(options.period));
-        let (mut continuing, uncertain_days) = (ContinuedCharges::default(), self.days_of_cancelled_bundles());
+        let (mut continuing, uncertain_days) = (ChargesFromEarlierLegs::default(), self.days_of_cancelled_bundles());
         let closed: Vec<_> = self.history.invoices().map(|(_, billed)| billed).collect();
         let open = self.parties().map(|it| it.schedule().split(options.period, &calendar)).unwrap_or_default();
-        calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
+        calls.scan_answered(&(Wall(span.start.0.saturating_sub(EARLIER_LEG_LOOK_BACK_MS))..span.end), |row| {
             let (is_in_period, day) = (row.ended() >= span.start, calendar.day(row.ended()));
             sums.unpriced += u64::from(is_in_period && calls.lacks_price(row));
             for (charge, usage) in calls.charges(row) {
@@ -277,7 +282,7 @@ impl AccountSnapshot<'_> {
     }
 
     /// Repeats a charge's rate lookup in `deck`; `None` without a rate, or if a needed number is masked or erased.
-    fn tariff(&self, (row, charge): (&Cdr, &Charge), terms: &Terms, deck: &str) -> Option<Tariff> {
+    fn tariff(&self, (row, charge): (&Cdr, &Charge), terms: &ChargeTerms, deck: &str) -> Option<Tariff> {
         let digits = |stored: Option<&str>, column| {
             stored.unwrap_or(row.get(column)).trim_start_matches('+').parse::<Prefix>().ok()
         };
@@ -296,7 +301,7 @@ impl AccountSnapshot<'_> {
         let mut class = self.view.classify(caller, number, at);
         // The caller may have been ported since.
         class.jurisdiction = terms.jurisdiction.or(class.jurisdiction);
-        let tariff = Quote::of_call(&chain, number, terms.short_code, at, &class).tariff()?;
+        let tariff = RateLookupResult::of_call(&chain, number, terms.short_code, at, &class).tariff()?;
         Some(tariff.after(terms.earlier_ms.unwrap_or(0).into()))
     }
 
@@ -310,7 +315,7 @@ impl AccountSnapshot<'_> {
     }
 
     /// The part of a day's change that falls on the calls that a bundle has credited.
-    fn covered(&self, day: Day, bundle: &Name, sum: ChargeComparison) -> Money {
+    fn covered(&self, day: Day, bundle: &Name, sum: OldAndNewCharges) -> Money {
         let is_credit = |entry: &&LedgerEntry| {
             entry.day == day && matches!(&entry.item, EntryKind::Bundle { name, .. } if name == bundle)
         };

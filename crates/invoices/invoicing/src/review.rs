@@ -3,7 +3,7 @@
 use crate::call_sums::CallSums;
 use crate::close::CloseOutcome;
 use crate::error::Error;
-use crate::history::RecordBody;
+use crate::history::BillingRecordBody;
 use crate::invoice::Invoice;
 use crate::period::Period;
 use crate::settlement::previous_balance;
@@ -87,9 +87,9 @@ impl AccountSnapshot<'_> {
         match closing {
             CloseOutcome::Draft(_, change) => {
                 let body = if let Change::Bill { record, .. } = &**change {
-                    RecordBody::parse(record)?
+                    BillingRecordBody::parse(record)?
                 } else {
-                    RecordBody::default()
+                    BillingRecordBody::default()
                 };
                 let missing = body.billed.or(body.backfilled).map_or(Money::ZERO, |billed| billed.not_itemised);
                 let text = "in its balance that no stored CDR explains; check the CDR store".to_owned();

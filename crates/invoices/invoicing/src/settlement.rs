@@ -10,7 +10,7 @@ use ledger::{EntryKind, LedgerEntry};
 use std::collections::BTreeMap;
 
 /// The current invoice of a period, with its total less credit notes and the part of that which is paid.
-struct Debt<'a> {
+struct InvoiceDebt<'a> {
     invoice: &'a Invoice,
     owed: Money,
     paid: Money,
@@ -18,13 +18,13 @@ struct Debt<'a> {
 
 impl BillingHistory {
     /// Applies each payment to the invoice that its reference names, and all other funds to the oldest debt.
-    fn debts(&self, entries: &[LedgerEntry]) -> Result<Vec<Debt<'_>>, Error> {
+    fn debts(&self, entries: &[LedgerEntry]) -> Result<Vec<InvoiceDebt<'_>>, Error> {
         let Some((first, since)) = self.invoices().next() else { return Ok(Vec::new()) };
         let mut debts = Vec::new();
         for invoice in self.invoices().map(|(invoice, _)| self.current(invoice)) {
             let owed =
                 if self.cancellation(invoice).is_some() { Money::ZERO } else { self.remainder(invoice)?.total() };
-            debts.push(Debt { invoice, owed, paid: Money::ZERO });
+            debts.push(InvoiceDebt { invoice, owed, paid: Money::ZERO });
         }
         let mut funds = previous_balance((first, since))?;
         for entry in entries.iter().filter(|entry| entry.day >= since.period.first && !stands_for_calls(entry)) {

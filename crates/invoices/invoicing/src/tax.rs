@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The words that an invoice must contain if the customer owes the tax (VAT Directive, Article 226).
-const REVERSE_CHARGE: &str = "Reverse charge";
+const REVERSE_CHARGE_NOTICE: &str = "Reverse charge";
 /// The most digits of a short code, such as 911.
 const SHORT_CODE_DIGITS: usize = 6;
 
@@ -28,9 +28,9 @@ impl TaxRate {
         // EN 16931 has no standard rate of 0 % (BR-S-05).
         let category =
             if category == TaxCategory::Standard && percent.is_zero() { TaxCategory::Zero } else { category };
-        let is_stated = reason.is_some_and(|it| it.to_lowercase().contains(&REVERSE_CHARGE.to_lowercase()));
+        let is_stated = reason.is_some_and(|it| it.to_lowercase().contains(&REVERSE_CHARGE_NOTICE.to_lowercase()));
         let reason = if category == TaxCategory::ReverseCharge && !is_stated {
-            Some(format!("{REVERSE_CHARGE}: {}", reason.unwrap_or("the customer accounts for the tax")))
+            Some(format!("{REVERSE_CHARGE_NOTICE}: {}", reason.unwrap_or("the customer accounts for the tax")))
         } else {
             reason.map(str::to_owned)
         };

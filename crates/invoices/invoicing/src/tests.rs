@@ -125,7 +125,7 @@ impl World {
         let usage =
             |minutes| BundleUsage { account: account.clone(), bundle: "uk".into(), minutes, day, seconds: 60, amount };
         let (usage, until) = (bundle.map(usage).into_iter().collect(), after.unwrap_or(0) + 1);
-        let charges = vec![ledger::Charge { account, run: None, day, amount }];
+        let charges = vec![ledger::DailyCallCharge { account, run: None, day, amount }];
         let booking = CdrPosting { node: 1, outbox: 1, after, until, charges, usage, settled: Vec::new() };
         assert_eq!(self.apply(&Change::Book(booking)), ChangeOutcome::Done);
         until

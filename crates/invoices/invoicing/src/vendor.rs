@@ -2,7 +2,7 @@
 
 use crate::call_sums::{CallScope, CallSums};
 use crate::error::Error;
-use crate::history::RecordBody;
+use crate::history::BillingRecordBody;
 use crate::period::Period;
 use crate::snapshot::AccountSnapshot;
 use crate::statement_types::{Netting, Statement, VendorDestination, VendorStatement};
@@ -74,8 +74,11 @@ impl AccountSnapshot<'_> {
             statement.late = self.shown(late);
         }
         statement.closed = Some(self.today().to_string());
-        let body =
-            RecordBody { vendor_period: Some((period, statement)), token: token.to_owned(), ..RecordBody::default() };
+        let body = BillingRecordBody {
+            vendor_period: Some((period, statement)),
+            token: token.to_owned(),
+            ..BillingRecordBody::default()
+        };
         Ok(Some(self.history.append(&self.side.book_name(&self.account.name), None, &body, Vec::new())))
     }
 

@@ -61,7 +61,7 @@ impl Finding {
     }
 }
 
-impl proto::Convert<String> for Severity {
+impl proto::WireConvert<String> for Severity {
     fn into_wire(self) -> String {
         self.as_str().to_owned()
     }

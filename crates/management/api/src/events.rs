@@ -28,7 +28,7 @@ pub struct DeliveryFilter {
     /// Continue after this position, the `next` of the previous page.
     pub after: Option<String>,
     /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
 }
 

@@ -26,7 +26,7 @@ pub struct IncidentFilter {
     /// Continue after this ID, the `next` of the previous page.
     pub after: Option<u64>,
     /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
 }
 

@@ -57,7 +57,7 @@ pub struct CdrSearch {
     /// Continue after this position, the `next` of the previous response.
     pub after: Option<String>,
     /// The most CDRs to return.
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
 }
 

@@ -90,7 +90,7 @@ pub use operations::{
     AddressDecision, CustomerAddress, CustomerAddresses, Disabling, Diversion, Hangup, HungUp, Intervention, Operation,
     Suspension,
 };
-pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
+pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN_PREFIX};
 pub use problem::Problem;
 pub use provisioning::{Resynced, SetupLink, SetupLinks, SetupQuery};
 pub use queues::{
@@ -101,7 +101,7 @@ pub use recordings::{Recording, RecordingChange, RecordingGap};
 pub use rejections::{RejectedSource, Rejections};
 pub use reports::{Report, ReportQuery, ReportRow};
 pub use route_health::{FalseAnswer, FalseAnswers, FalseAnswersQuery, RouteHealth, RouteHealthList, RouteHealthQuery};
-pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
+pub use rows::{Changed, ChangedRow, Changes, Entries, MAX_ROW_CHANGES_PER_REQUEST, RowAction, RowChange};
 pub use test_call::{EchoTest, EchoTests, GatewayTest, TestCheck, TestVerdict};
 pub use test_call::{IncomingAudio, OutgoingAudio, TestAudio, TestCall, TestCallReport};
 pub use time::{now, parse_future, parse_time, show_time, span_ms};
@@ -109,10 +109,10 @@ pub use tokens::{CreatedToken, NewToken, Token, Tokens};
 pub use voicemail::{Mailbox, VoiceMessage, VoiceMessageChange};
 
 /// The most rows in a listing.
-pub const LIMIT_MAX: usize = 10_000;
+pub const MAX_LISTING_ROWS: usize = 10_000;
 
 /// The default number of rows in a listing.
-pub const LIMIT_DEFAULT: usize = 1000;
+pub const DEFAULT_LISTING_ROWS: usize = 1000;
 
 /// The User-Agent of the command-line client, for which errors advise options instead of parameters.
 pub const CLI_USER_AGENT: &str = "tandem-cli";

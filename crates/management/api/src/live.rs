@@ -33,7 +33,7 @@ pub struct CallFilter {
     pub after: Option<String>,
     /// Maximum number of calls to return; 1,000 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
 }
 
@@ -45,7 +45,7 @@ pub struct Listing {
     /// Continue after this key, the `next` of the previous page.
     pub after: Option<String>,
     /// Maximum number of rows to return. By default 1,000; but all rows for accounts and trunks.
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
 }
 
@@ -561,7 +561,7 @@ pub struct CdrFilter {
     pub after: Option<String>,
     /// The most CDRs to return: the oldest after `after` or `since`, or else the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = crate::MAX_LISTING_ROWS))]
     pub limit: Option<usize>,
     /// Show each CDR as `account` itself may see it. Set by the server, never by a request.
     #[serde(skip)]

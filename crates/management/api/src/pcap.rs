@@ -8,18 +8,18 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Link type "raw IP": the version is in the packet.
 const LINKTYPE_RAW: u32 = 101;
-const SNAP_LENGTH: u32 = 262_144;
+const PCAP_SNAP_LENGTH: u32 = 262_144;
 const UDP: u8 = 17;
 const TCP: u8 = 6;
-const HOP_LIMIT: u8 = 64;
+const PCAP_IP_HOP_LIMIT: u8 = 64;
 /// The TCP data offset (five words) and the flags PSH and ACK.
-const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
+const PCAP_TCP_OFFSET_AND_FLAGS: [u8; 2] = [0x50, 0x18];
 
 /// Returns the pcap file and its packet count.
 #[must_use]
 pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
-    for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, LINKTYPE_RAW] {
+    for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, PCAP_SNAP_LENGTH, LINKTYPE_RAW] {
         out.extend_from_slice(&u32::to_le_bytes(word));
     }
     let (mut streams, mut count) = (HashMap::new(), 0);
@@ -87,7 +87,7 @@ fn tcp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize, streams: 
     out.extend_from_slice(&to.port().to_be_bytes());
     out.extend_from_slice(&sequence.to_be_bytes());
     out.extend_from_slice(&acknowledged.to_be_bytes());
-    out.extend_from_slice(&TCP_FLAGS);
+    out.extend_from_slice(&PCAP_TCP_OFFSET_AND_FLAGS);
     out.extend_from_slice(&[0xff, 0xff, 0, 0, 0, 0]);
     out.extend_from_slice(payload);
     let sum = transport_sum(from.ip(), to.ip(), TCP, &out);
@@ -99,7 +99,7 @@ fn tcp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize, streams: 
 fn ip(from: IpAddr, to: IpAddr, protocol: u8, length: usize) -> Vec<u8> {
     if let (IpAddr::V4(from), IpAddr::V4(to)) = (from, to) {
         let total = u16::try_from(length + 20).unwrap_or(u16::MAX).to_be_bytes();
-        let mut out = vec![0x45, 0, total[0], total[1], 0, 0, 0x40, 0, HOP_LIMIT, protocol, 0, 0];
+        let mut out = vec![0x45, 0, total[0], total[1], 0, 0, 0x40, 0, PCAP_IP_HOP_LIMIT, protocol, 0, 0];
         out.extend_from_slice(&from.octets());
         out.extend_from_slice(&to.octets());
         let sum = folded(words(&out));
@@ -107,7 +107,7 @@ fn ip(from: IpAddr, to: IpAddr, protocol: u8, length: usize) -> Vec<u8> {
         return out;
     }
     let length = u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes();
-    let mut out = vec![0x60, 0, 0, 0, length[0], length[1], protocol, HOP_LIMIT];
+    let mut out = vec![0x60, 0, 0, 0, length[0], length[1], protocol, PCAP_IP_HOP_LIMIT];
     out.extend_from_slice(&six(from));
     out.extend_from_slice(&six(to));
     out

@@ -117,7 +117,7 @@ impl Role {
 }
 
 /// The start of the name of a token in node.toml that has no `name`. Its position in the list follows.
-pub const UNNAMED_TOKEN: &str = "node.toml#";
+pub const UNNAMED_TOKEN_PREFIX: &str = "node.toml#";
 
 /// The authenticated sender of a request. A handler gets it as an extractor, after the route's scope was checked.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -226,7 +226,7 @@ impl Author {
     #[must_use]
     pub fn new(token: &str, stated: &str) -> Self {
         let given = |name: &str| (!name.is_empty()).then(|| name.to_owned());
-        match token.is_empty() || token.starts_with(UNNAMED_TOKEN) {
+        match token.is_empty() || token.starts_with(UNNAMED_TOKEN_PREFIX) {
             true => Self { who: stated.to_owned(), token: given(token), on_behalf_of: None },
             false => Self { who: token.to_owned(), token: given(token), on_behalf_of: given(stated) },
         }

@@ -145,9 +145,9 @@ impl Problem {
     }
 }
 
-impl From<schema::revision::Error> for Problem {
-    fn from(error: schema::revision::Error) -> Self {
-        use schema::revision::Error as E;
+impl From<schema::revision::TableStoreError> for Problem {
+    fn from(error: schema::revision::TableStoreError) -> Self {
+        use schema::revision::TableStoreError as E;
         let status = match &error {
             E::Refused(errors) => return Self::of_tables(errors),
             E::Edit(refusals) => return Self::of_refusals(refusals),

@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// The most changes in one request.
-pub const CHANGES_MAX: usize = 1000;
+pub const MAX_ROW_CHANGES_PER_REQUEST: usize = 1000;
 
 /// Changes of rows that become one revision, or fail together.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Changes {
     /// Applied in order. References between rows are checked after the last one.
-    #[schemars(length(max = CHANGES_MAX))]
+    #[schemars(length(max = MAX_ROW_CHANGES_PER_REQUEST))]
     pub changes: Vec<RowChange>,
 }
 

@@ -26,11 +26,11 @@ impl TestCall {
     /// The default of `seconds`. It exceeds the usual RTCP interval of up to 7.5 s (RFC 3550 §6.2).
     pub const DEFAULT_SECONDS: u32 = 8;
     /// The default of `ring_seconds`.
-    pub const RING_SECONDS: u32 = 30;
+    pub const DEFAULT_RING_SECONDS: u32 = 30;
     /// The limit of both.
     pub const MAX_SECONDS: u32 = 120;
     /// The longest that the calls to all gateways take together.
-    pub const TOTAL_SECONDS: u64 = 570;
+    pub const MAX_TOTAL_SECONDS: u64 = 570;
 }
 
 /// The result of a check or of a whole test, from best to worst.

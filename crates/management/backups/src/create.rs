@@ -4,27 +4,27 @@
 
 use crate::chunks::ChunkWriter;
 use crate::destination::Destination;
-use crate::manifest::{Day, DayIndex, FORMAT_VERSION, Manifest, Recording, VoicemailEntry, parse_id};
+use crate::manifest::{DayFileIndex, FORMAT_VERSION, Manifest, ManifestDay, RecordingEntry, VoicemailEntry, parse_id};
 use bytes::Bytes;
-use cdr::{Cdr, Column, Filter, Period, Position, Store, TotalsQuery};
+use cdr::{Cdr, Column, Filter, Period, SortPosition, Store, TotalsQuery};
 use primitives::clock::Wall;
-use recordings::{Object, ObjectName};
+use recordings::{ObjectName, StoredObject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 /// For this long after a day's end, the last audio of its calls may still arrive.
-const LATE_AUDIO_MS: u64 = 600_000;
+const LATE_AUDIO_GRACE_MS: u64 = 600_000;
 /// A day is read again after this time, so that masked and erased numbers also leave the backups.
-const REFRESH_MS: u64 = 30 * 86_400_000;
+const DAY_REREAD_INTERVAL_MS: u64 = 30 * 86_400_000;
 /// How far ahead CDRs are looked for, since a node's clock may have been wrong.
 const CDR_LOOKAHEAD_MS: u64 = 3650 * 86_400_000;
 /// After so many failures in a row, no more recordings are tried: each may take a timeout.
-const MAX_CONSECUTIVE_FAILURES: u32 = 100;
+const MAX_CONSECUTIVE_RECORDING_FAILURES: u32 = 100;
 
 /// The cluster that is backed up. An error fails the backup, unless it concerns a recording.
-pub trait Source {
+pub trait SourceCluster {
     /// Writes the backup file of the tables, and returns its cluster and time.
     fn tables(&self, output: &mut dyn Write) -> io::Result<(String, Wall)>;
 
@@ -35,7 +35,7 @@ pub trait Source {
     fn calls(&self) -> CallArchive<'_>;
 
     /// Reports the day that is being read.
-    fn progress(&self, _day: &Day) {}
+    fn progress(&self, _day: &ManifestDay) {}
 }
 
 /// Finds a call's recording.
@@ -59,11 +59,11 @@ pub struct CallArchive<'s> {
 /// A message or greeting in the cluster.
 pub struct Voicemail<'s> {
     /// Where it belongs.
-    pub envelope: mailboxes::Envelope,
+    pub envelope: mailboxes::RecordingDestination,
     /// Its entry in the mailbox.
     pub message: mailboxes::Message,
     /// Reads its audio; nothing if it has been deleted meanwhile.
-    pub read: Box<dyn Fn() -> io::Result<Vec<Object>> + 's>,
+    pub read: Box<dyn Fn() -> io::Result<Vec<StoredObject>> + 's>,
 }
 
 /// A recording in the cluster.
@@ -80,7 +80,7 @@ pub struct LocatedRecording<'s> {
 ///
 /// # Errors
 /// The source or the destination has failed. The next attempt does not store the same chunks again.
-pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> io::Result<Manifest> {
+pub fn create(destination: &Destination, series: &str, source: &dyn SourceCluster) -> io::Result<Manifest> {
     let last = Manifest::ids(destination, Some(series))?.pop().unwrap_or_default();
     let previous = Manifest::load(destination, &last).unwrap_or_default();
     let number = parse_id(&last).map_or(1, |(_, number)| number + 1);
@@ -108,7 +108,7 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
         let groups = store.totals(&query).map_err(io::Error::other)?.groups;
         counts.extend(groups.iter().map(|group| (group.start.unwrap_or_default(), group.measures.attempts)));
         for (start, cdrs) in counts {
-            let day = Day { start, cdrs, ..Day::default() };
+            let day = ManifestDay { start, cdrs, ..ManifestDay::default() };
             let earlier = previous.days.iter().find(|earlier| earlier.start == day.start);
             source.progress(&day);
             let day = run.day(&*store, day, earlier)?;
@@ -140,10 +140,10 @@ impl BackupRun<'_, '_> {
             let stored = old.remove(&(message.id.clone(), message.duration_ms)).filter(|it| writer.has(&it.file));
             let audio = if let Some(audio) = stored {
                 audio
-            } else if let Some(Ok(objects)) = (failures < MAX_CONSECUTIVE_FAILURES).then(read) {
+            } else if let Some(Ok(objects)) = (failures < MAX_CONSECUTIVE_RECORDING_FAILURES).then(read) {
                 failures = 0;
                 objects.iter().try_for_each(|object| write_object(&mut writer, &object.name, &object.content))?;
-                Recording { objects: objects.len(), file: writer.finish_file()? }
+                RecordingEntry { objects: objects.len(), file: writer.finish_file()? }
             } else {
                 failures += 1;
                 self.manifest.unread_recordings += 1;
@@ -159,14 +159,19 @@ impl BackupRun<'_, '_> {
         Ok(())
     }
 
-    fn day(&mut self, store: &dyn Store, mut day: Day, earlier: Option<&Day>) -> io::Result<Day> {
+    fn day(
+        &mut self,
+        store: &dyn Store,
+        mut day: ManifestDay,
+        earlier: Option<&ManifestDay>,
+    ) -> io::Result<ManifestDay> {
         let (now, series) = (self.manifest.made, &self.manifest.series);
         let mut writer = ChunkWriter::open(self.destination, day.folder(series))?;
         let old = earlier.and_then(|earlier| earlier.load_index(self.destination, series).ok());
         let has_recordings = day.end() > self.calls.recordings_since;
         if let Some((earlier, old)) = earlier.zip(old.as_ref())
             && earlier.cdrs == day.cdrs + earlier.lost_cdrs
-            && earlier.read.is_some_and(|read| read.0.abs_diff(now.0) < REFRESH_MS)
+            && earlier.read.is_some_and(|read| read.0.abs_diff(now.0) < DAY_REREAD_INTERVAL_MS)
             && (has_recordings || earlier.recordings == 0)
             && old.files().all(|file| writer.has(file))
         {
@@ -176,8 +181,8 @@ impl BackupRun<'_, '_> {
         let old_cdrs = Some(old.cdrs).filter(|file| writer.has(file)).unwrap_or_default();
         let old_cdrs = old_cdrs.open(self.destination, &day.folder(series));
         let calls = write_cdrs(store, old_cdrs, &mut day, &mut writer).map_err(io::Error::other)?;
-        let mut index = DayIndex { cdrs: writer.finish_file()?, ..DayIndex::default() };
-        let mut is_settled = now.0 > day.end().0 + LATE_AUDIO_MS;
+        let mut index = DayFileIndex { cdrs: writer.finish_file()?, ..DayFileIndex::default() };
+        let mut is_settled = now.0 > day.end().0 + LATE_AUDIO_GRACE_MS;
         for call in calls.into_iter().filter(|_| has_recordings) {
             let mut recording = old.recordings.remove(&call).filter(|old| writer.has(&old.file));
             is_settled &= self.update_recording(&call, &mut recording, &mut writer)?;
@@ -186,18 +191,18 @@ impl BackupRun<'_, '_> {
         serde_json::to_writer(&mut writer, &index)?;
         day.index = writer.finish_file()?;
         self.manifest.added_bytes += writer.added_bytes;
-        Ok(Day { recordings: index.recordings.len() as u64, read: is_settled.then_some(now), ..day })
+        Ok(ManifestDay { recordings: index.recordings.len() as u64, read: is_settled.then_some(now), ..day })
     }
 
     /// Replaces a stored recording if the cluster has more of it. Returns whether it is certainly whole.
     fn update_recording(
         &mut self,
         call: &str,
-        stored: &mut Option<Recording>,
+        stored: &mut Option<RecordingEntry>,
         writer: &mut ChunkWriter<'_>,
     ) -> io::Result<bool> {
         let Some(locate) = &self.calls.recording else { return Ok(true) };
-        let Some(Ok(found)) = (self.failures < MAX_CONSECUTIVE_FAILURES).then(|| locate(call)) else {
+        let Some(Ok(found)) = (self.failures < MAX_CONSECUTIVE_RECORDING_FAILURES).then(|| locate(call)) else {
             self.failures += 1;
             self.manifest.unread_recordings += u64::from(stored.is_none());
             return Ok(false);
@@ -216,7 +221,7 @@ impl BackupRun<'_, '_> {
         }
         let file = writer.finish_file()?;
         if objects > known {
-            *stored = Some(Recording { objects, file });
+            *stored = Some(RecordingEntry { objects, file });
         }
         self.manifest.unread_recordings += u64::from(objects < names.len());
         Ok(is_certain && objects == names.len())
@@ -235,7 +240,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 fn write_cdrs(
     store: &dyn Store,
     old: impl Read,
-    day: &mut Day,
+    day: &mut ManifestDay,
     output: impl Write,
 ) -> Result<BTreeSet<String>, BoxError> {
     let (mut csv, mut old) = (csv::Writer::from_writer(output), csv::Reader::from_reader(old));
@@ -256,9 +261,9 @@ fn write_cdrs(
         csv.write_record(row.values()).map_err(BoxError::from)
     };
     cdr::scan::<BoxError>(store, filter, |row| {
-        let position = Position::of(row);
+        let position = SortPosition::of(row);
         while let Some(earlier) =
-            old.next_if(|it| !it.as_ref().is_ok_and(|it| Position::of(it) > position)).transpose()?
+            old.next_if(|it| !it.as_ref().is_ok_and(|it| SortPosition::of(it) > position)).transpose()?
         {
             if earlier.id() != row.id() {
                 write(&earlier, true)?;

@@ -1,6 +1,6 @@
 //! The objects of a directory or bucket, by key. Every error names its object.
 
-use recordings::{Bucket, RemovalOutcome};
+use recordings::{Bucket, S3RemovalOutcome};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder};
@@ -27,7 +27,7 @@ impl Destination {
     }
 
     /// Deletes the objects of a folder whose names are `unwanted`, with all their versions.
-    pub(crate) fn remove(&self, folder: &str, unwanted: impl Fn(&str) -> bool) -> io::Result<RemovalOutcome> {
+    pub(crate) fn remove(&self, folder: &str, unwanted: impl Fn(&str) -> bool) -> io::Result<S3RemovalOutcome> {
         let start = format!("{folder}/");
         match self {
             Self::Directory(root) => {
@@ -37,7 +37,7 @@ impl Destination {
                 }
                 // This fails unless the directory is empty.
                 let _ = fs::remove_dir(root.join(folder));
-                Ok(RemovalOutcome::Complete)
+                Ok(S3RemovalOutcome::Complete)
             }
             Self::Bucket(bucket) => {
                 let mut versions = bucket.versions(&start, |_| true).map_err(|error| self.error(folder, error))?;

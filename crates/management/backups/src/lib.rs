@@ -15,8 +15,8 @@ mod read;
 mod tests;
 
 pub use config::Config;
-pub use create::{CallArchive, LocatedRecording, Source, Voicemail, create};
+pub use create::{CallArchive, LocatedRecording, SourceCluster, Voicemail, create};
 pub use destination::Destination;
-pub use manifest::{Day, Manifest, series};
+pub use manifest::{Manifest, ManifestDay, series};
 pub use prune::prune;
 pub use read::Backup;

@@ -27,7 +27,7 @@ pub struct Manifest {
     #[serde(default)]
     pub(crate) voicemail: ChunkedFile,
     /// The days with CDRs, oldest first.
-    pub days: Vec<Day>,
+    pub days: Vec<ManifestDay>,
     /// The recordings that could not be read completely.
     pub unread_recordings: u64,
     /// The bytes that this backup added to the destination.
@@ -36,7 +36,7 @@ pub struct Manifest {
 
 /// The CDRs of one UTC day, and their recordings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Day {
+pub struct ManifestDay {
     /// Midnight.
     pub start: Wall,
     /// The number of CDRs.
@@ -47,21 +47,21 @@ pub struct Day {
     pub recordings: u64,
     /// When the day was read from the cluster; `None` if the next backup must read it again.
     pub(crate) read: Option<Wall>,
-    /// An [`DayIndex`] as JSON.
+    /// An [`DayFileIndex`] as JSON.
     pub(crate) index: ChunkedFile,
 }
 
 /// The files of a day.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct DayIndex {
+pub(crate) struct DayFileIndex {
     /// CSV with a header line.
     pub(crate) cdrs: ChunkedFile,
     /// By call ID.
-    pub(crate) recordings: BTreeMap<String, Recording>,
+    pub(crate) recordings: BTreeMap<String, RecordingEntry>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Recording {
+pub(crate) struct RecordingEntry {
     pub(crate) objects: usize,
     /// For each object, a line with its name and length, and then its content.
     pub(crate) file: ChunkedFile,
@@ -70,9 +70,9 @@ pub(crate) struct Recording {
 /// A message or greeting.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoicemailEntry {
-    pub(crate) envelope: mailboxes::Envelope,
+    pub(crate) envelope: mailboxes::RecordingDestination,
     pub(crate) message: mailboxes::Message,
-    pub(crate) audio: Recording,
+    pub(crate) audio: RecordingEntry,
 }
 
 /// The name of the series that a node of a cluster writes.
@@ -164,7 +164,7 @@ impl Manifest {
     }
 }
 
-impl Day {
+impl ManifestDay {
     /// The next midnight.
     #[must_use]
     pub const fn end(&self) -> Wall {
@@ -182,12 +182,12 @@ impl Day {
         format!("{series}/{}", self.date())
     }
 
-    pub(crate) fn load_index(&self, destination: &Destination, series: &str) -> io::Result<DayIndex> {
+    pub(crate) fn load_index(&self, destination: &Destination, series: &str) -> io::Result<DayFileIndex> {
         Ok(serde_json::from_reader(self.index.open(destination, &self.folder(series)))?)
     }
 }
 
-impl DayIndex {
+impl DayFileIndex {
     pub(crate) fn files(&self) -> impl Iterator<Item = &ChunkedFile> {
         self.recordings.values().map(|recording| &recording.file).chain([&self.cdrs])
     }

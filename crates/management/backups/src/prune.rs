@@ -2,8 +2,8 @@
 
 use crate::chunks::is_chunk;
 use crate::destination::Destination;
-use crate::manifest::{Day, MANIFEST_DIR, Manifest, parse_id};
-use recordings::RemovalOutcome;
+use crate::manifest::{MANIFEST_DIR, Manifest, ManifestDay, parse_id};
+use recordings::S3RemovalOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -19,7 +19,7 @@ pub fn prune(destination: &Destination, series: &str, keep: usize) -> io::Result
         return Ok(());
     }
     let kept = kept.iter().map(|id| Manifest::load(destination, id)).collect::<io::Result<Vec<_>>>()?;
-    let days: BTreeMap<_, &Day> =
+    let days: BTreeMap<_, &ManifestDay> =
         kept.iter().flat_map(|it| &it.days).map(|day| ((day.start, day.index.clone()), day)).collect();
     let mut changed = BTreeSet::new();
     for id in dropped {
@@ -58,6 +58,6 @@ fn is_day(folder: &str) -> bool {
     folder.trim_start_matches('/').parse::<jiff::civil::Date>().is_ok()
 }
 
-fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<RemovalOutcome> {
+fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<S3RemovalOutcome> {
     destination.remove(folder, |name| is_chunk(name.trim_end_matches(".part")) && !needed.contains(name))
 }

@@ -1,15 +1,15 @@
 //! Reads and verifies a backup. Every function fails if a chunk is missing or damaged.
 
 use crate::destination::Destination;
-use crate::manifest::{Day, Manifest, VoicemailEntry};
+use crate::manifest::{Manifest, ManifestDay, VoicemailEntry};
 use cdr::Cdr;
-use mailboxes::{Envelope, Message};
-use recordings::{Object, ObjectName};
+use mailboxes::{Message, RecordingDestination};
+use recordings::{ObjectName, StoredObject};
 use std::io::{self, BufRead, Read as _};
 
 /// How many CDRs, and how many objects of a recording, are passed on at once.
 const CDR_BATCH_ROWS: usize = 2_000;
-const OBJECT_BATCH_SIZE: usize = 16;
+const RECORDING_OBJECTS_PER_BATCH: usize = 16;
 
 /// One backup in its destination.
 pub struct Backup<'d> {
@@ -49,7 +49,7 @@ impl<'d> Backup<'d> {
     }
 
     /// Passes a day's CDRs to `take` in batches.
-    pub fn cdrs(&self, day: &Day, mut take: impl FnMut(&[Cdr]) -> io::Result<()>) -> io::Result<()> {
+    pub fn cdrs(&self, day: &ManifestDay, mut take: impl FnMut(&[Cdr]) -> io::Result<()>) -> io::Result<()> {
         let series = &self.manifest.series;
         let file = day.load_index(self.destination, series)?.cdrs.open(self.destination, &day.folder(series));
         let (mut csv, mut rows) = (csv::Reader::from_reader(file), Vec::new());
@@ -64,13 +64,17 @@ impl<'d> Backup<'d> {
     }
 
     /// Passes the objects of a day's recordings to `take` in batches.
-    pub fn recordings(&self, day: &Day, mut take: impl FnMut(Vec<Object>) -> io::Result<()>) -> io::Result<()> {
+    pub fn recordings(
+        &self,
+        day: &ManifestDay,
+        mut take: impl FnMut(Vec<StoredObject>) -> io::Result<()>,
+    ) -> io::Result<()> {
         let (folder, mut objects) = (day.folder(&self.manifest.series), Vec::new());
         for (call, recording) in day.load_index(self.destination, &self.manifest.series)?.recordings {
             let mut file = recording.file.open(self.destination, &folder);
             for _ in 0..recording.objects {
                 objects.push(self.object(&mut file, &folder, &call)?);
-                if objects.len() == OBJECT_BATCH_SIZE {
+                if objects.len() == RECORDING_OBJECTS_PER_BATCH {
                     take(std::mem::take(&mut objects))?;
                 }
             }
@@ -79,7 +83,10 @@ impl<'d> Backup<'d> {
     }
 
     /// Passes each message and greeting to `take`, with its audio. Returns the first failure after trying all.
-    pub fn voicemail(&self, mut take: impl FnMut(Envelope, Message, Vec<Object>) -> io::Result<()>) -> io::Result<()> {
+    pub fn voicemail(
+        &self,
+        mut take: impl FnMut(RecordingDestination, Message, Vec<StoredObject>) -> io::Result<()>,
+    ) -> io::Result<()> {
         let (folder, mut result) = (self.manifest.voicemail_folder(), Ok(()));
         for VoicemailEntry { envelope, message, audio } in self.manifest.load_voicemail(self.destination)? {
             let mut file = audio.file.open(self.destination, &folder);
@@ -90,18 +97,18 @@ impl<'d> Backup<'d> {
         result
     }
 
-    fn object(&self, file: &mut impl BufRead, folder: &str, call: &str) -> io::Result<Object> {
+    fn object(&self, file: &mut impl BufRead, folder: &str, call: &str) -> io::Result<StoredObject> {
         let (mut line, mut content) = (String::new(), Vec::new());
         file.read_line(&mut line)?;
         let head =
             line.trim_end().split_once(' ').and_then(|(name, size)| ObjectName::parse(name).zip(size.parse().ok()));
         let (name, size) = head.ok_or_else(|| self.destination.error(folder, "has a recording of a later release"))?;
         file.by_ref().take(size).read_to_end(&mut content)?;
-        Ok(Object { call: call.to_owned(), name, content: content.into() })
+        Ok(StoredObject { call: call.to_owned(), name, content: content.into() })
     }
 
     /// Reads everything as a restore would. `progress` is called before each day.
-    pub fn verify(&self, progress: impl Fn(&Day)) -> io::Result<()> {
+    pub fn verify(&self, progress: impl Fn(&ManifestDay)) -> io::Result<()> {
         io::copy(&mut self.tables(), &mut io::sink())?;
         self.access()?;
         self.voicemail(|_, _, _| Ok(()))?;

@@ -32,7 +32,7 @@ impl Cluster {
     }
 }
 
-impl Source for Cluster {
+impl SourceCluster for Cluster {
     fn tables(&self, output: &mut dyn Write) -> io::Result<(String, Wall)> {
         output.write_all(&vec![b't'; (1 << 20) + 1]).map(|()| ("cluster".to_owned(), NOW))
     }

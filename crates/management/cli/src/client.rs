@@ -71,7 +71,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(920);
 const EXPECT_CONTINUE_BYTES: usize = 1 << 20;
 
 /// How long a command runs before it checks whether it is waiting for its node to start.
-const STARTUP_CHECK_DELAY: Duration = Duration::from_secs(5);
+const NODE_STARTUP_CHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// An API client for one node, with the output format.
 #[derive(Clone)]
@@ -124,7 +124,7 @@ impl Client {
     fn explain_slow_start(&self) {
         let Self { agent, base, .. } = self.clone();
         std::thread::spawn(move || {
-            std::thread::sleep(STARTUP_CHECK_DELAY);
+            std::thread::sleep(NODE_STARTUP_CHECK_DELAY);
             let readiness = agent.get(format!("{base}/readyz")).call().and_then(|it| it.into_body().read_to_string());
             if readiness.is_ok_and(|text| text.contains("the node is starting")) {
                 crate::output::remark(&format!(

@@ -54,7 +54,7 @@ pub enum Command {
     /// List the trunk profiles for carriers and PBXs, or print one.
     Profiles {
         #[command(flatten)]
-        arguments: client::profiles::ProfilesArguments,
+        arguments: client::profiles::TrunkProfilesArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -110,7 +110,7 @@ pub enum Command {
     /// List and handle orders that port numbers in or out.
     Ports {
         #[command(flatten)]
-        arguments: client::ports::PortsArguments,
+        arguments: client::ports::PortOrdersArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },

@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 /// Read buffer size in bytes.
-const READ_BUFFER_BYTES: usize = 64 << 10;
+const TOML_READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Reads the text of a file of at most `most` bytes.
 ///
@@ -33,7 +33,7 @@ pub fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<(), Str
     }
     let unreadable = |error: std::io::Error| why(&error);
     let mut from = std::fs::File::open(path).map_err(unreadable)?;
-    let (mut file, mut piece) = (sheets::FileDecoder::new(most), vec![0; READ_BUFFER_BYTES]);
+    let (mut file, mut piece) = (sheets::FileDecoder::new(most), vec![0; TOML_READ_BUFFER_BYTES]);
     loop {
         let count = from.read(&mut piece).map_err(unreadable)?;
         if count == 0 {

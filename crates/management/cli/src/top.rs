@@ -16,14 +16,14 @@ use crate::client::ClientArgs;
 use crate::output::print_line;
 use anyhow::bail;
 use clap::Args;
-use poller::Poller;
+use poller::TopPoller;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui::layout::Rect;
 use std::io::{IsTerminal as _, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use view::{Key, View};
+use view::{KeyCommand, View};
 
 /// `tandem top`
 #[derive(Args)]
@@ -41,7 +41,7 @@ pub(crate) struct TopArguments {
 /// Polling interval for keys and responses.
 const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between the two samples from which `--once` computes rates.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+const TOP_ONCE_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until `q` is pressed.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: &TopArguments) -> anyhow::Result<ExitCode> {
     let mut view = View::default();
     view.hear(Instant::now(), Ok(poller::look(&client, &view.wanted())?));
     if arguments.once {
-        std::thread::sleep(SAMPLE_INTERVAL);
+        std::thread::sleep(TOP_ONCE_SAMPLE_INTERVAL);
         view.hear(Instant::now(), Ok(poller::look(&client, &view.wanted())?));
         frame(&view, arguments.columns).iter().for_each(|line| print_line(line));
         return Ok(ExitCode::SUCCESS);
@@ -61,12 +61,12 @@ pub(crate) fn run(arguments: &TopArguments) -> anyhow::Result<ExitCode> {
         bail!("standard output is not a terminal; `tandem top --once` prints one frame");
     }
     let mut terminal = ratatui::try_init()?;
-    let ended = live(&mut terminal, &mut view, Poller::start(client));
+    let ended = live(&mut terminal, &mut view, TopPoller::start(client));
     ratatui::restore();
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: Poller) -> anyhow::Result<()> {
+fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: TopPoller) -> anyhow::Result<()> {
     loop {
         terminal.draw(|frame| {
             let (columns, rows) = draw::inner(frame.area());
@@ -87,26 +87,26 @@ fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: Poller)
     }
 }
 
-fn key(pressed: KeyEvent) -> Option<Key> {
+fn key(pressed: KeyEvent) -> Option<KeyCommand> {
     if pressed.kind == KeyEventKind::Release {
         return None;
     }
     if pressed.modifiers.contains(KeyModifiers::CONTROL) {
-        return (pressed.code == KeyCode::Char('c')).then_some(Key::Quit);
+        return (pressed.code == KeyCode::Char('c')).then_some(KeyCommand::Quit);
     }
     #[allow(clippy::wildcard_enum_match_arm, reason = "a keyboard has more keys than this view")]
     match pressed.code {
-        KeyCode::Char('q') => Some(Key::Quit),
-        KeyCode::Char('?' | 'h') => Some(Key::Help),
-        KeyCode::Char('c') => Some(Key::Calls),
-        KeyCode::Up | KeyCode::Char('k') => Some(Key::Up),
-        KeyCode::Down | KeyCode::Char('j') => Some(Key::Down),
-        KeyCode::PageUp => Some(Key::PageUp),
-        KeyCode::PageDown => Some(Key::PageDown),
-        KeyCode::Home => Some(Key::Home),
-        KeyCode::End => Some(Key::End),
-        KeyCode::Enter | KeyCode::Right => Some(Key::Enter),
-        KeyCode::Esc | KeyCode::Left | KeyCode::Backspace => Some(Key::Back),
+        KeyCode::Char('q') => Some(KeyCommand::Quit),
+        KeyCode::Char('?' | 'h') => Some(KeyCommand::Help),
+        KeyCode::Char('c') => Some(KeyCommand::Calls),
+        KeyCode::Up | KeyCode::Char('k') => Some(KeyCommand::Up),
+        KeyCode::Down | KeyCode::Char('j') => Some(KeyCommand::Down),
+        KeyCode::PageUp => Some(KeyCommand::PageUp),
+        KeyCode::PageDown => Some(KeyCommand::PageDown),
+        KeyCode::Home => Some(KeyCommand::Home),
+        KeyCode::End => Some(KeyCommand::End),
+        KeyCode::Enter | KeyCode::Right => Some(KeyCommand::Enter),
+        KeyCode::Esc | KeyCode::Left | KeyCode::Backspace => Some(KeyCommand::Back),
         _ => None,
     }
 }

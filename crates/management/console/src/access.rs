@@ -6,7 +6,7 @@ use schema::CustomerRight;
 
 /// The users of a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Access {
+pub(crate) enum PageAccess {
     /// Anybody, without a session.
     Public,
     /// Any user with a session.
@@ -17,7 +17,7 @@ pub(crate) enum Access {
     Customers,
 }
 
-impl Access {
+impl PageAccess {
     pub(crate) fn admits(self, principal: &Principal) -> bool {
         match self {
             Self::Public | Self::Users => true,
@@ -59,6 +59,6 @@ pub(crate) struct MenuEntry {
     pub(crate) label: &'static str,
     pub(crate) icon: Icon,
     pub(crate) path: &'static str,
-    pub(crate) access: Access,
+    pub(crate) access: PageAccess,
     pub(crate) right: Option<CustomerRight>,
 }

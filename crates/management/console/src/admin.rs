@@ -1,8 +1,8 @@
 //! The administrator's pages: logins and the audit log.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, MenuGroup, Page, Reply, icon, segment};
 use api::{Invitation, LoginPolicy, NewLogin, Problem, Role, Scope};
 use control::logins::{listed, policy, with_portal_url};
@@ -10,12 +10,12 @@ use maud::{Markup, html};
 
 pub(crate) fn pages() -> Vec<Page> {
     let pages = [
-        Page::get("/logins", list).menu(MenuGroup::Administration, "Logins", icon::KEY),
+        Page::get("/logins", list).menu(MenuGroup::Administration, "Logins", icon::KEY_ICON),
         Page::post("/logins", create),
         Page::get("/logins/{name}", show),
         Page::post("/logins/{name}", change),
         Page::post("/login-policy", set_policy),
-        Page::get("/audit", audit).menu(MenuGroup::Administration, "Audit log", icon::LIST),
+        Page::get("/audit", audit).menu(MenuGroup::Administration, "Audit log", icon::LIST_ICON),
     ];
     pages.map(|page| page.scope(Scope::Tokens)).into()
 }
@@ -41,11 +41,11 @@ fn posted_role(cx: &Cx) -> Result<(Role, Option<String>), Problem> {
     Ok((role, cx.value("account").map(str::to_owned)))
 }
 
-pub(crate) fn state(login: &api::Login) -> Tone {
+pub(crate) fn state(login: &api::Login) -> StatusColour {
     match login.state.as_str() {
-        "active" => Tone::Good,
-        "invited" => Tone::Info,
-        _ => Tone::Warn,
+        "active" => StatusColour::Good,
+        "invited" => StatusColour::Info,
+        _ => StatusColour::Warn,
     }
 }
 
@@ -142,8 +142,8 @@ async fn show(cx: Cx) -> Reply {
     let login = named(&cx)?;
     let action = |what: &str, label: &str, tone| ui::action(&cx, cx.url_with(&[("do", what)]), label, tone);
     let actions = html! {
-        @if !login.sso { (action("reset", "Reset password", Tone::Neutral)) }
-        (action("delete", "Delete", Tone::Bad))
+        @if !login.sso { (action("reset", "Reset password", StatusColour::Neutral)) }
+        (action("delete", "Delete", StatusColour::Bad))
     };
     let role = match login.sso {
         true => {
@@ -163,7 +163,7 @@ async fn change(cx: Cx) -> Reply {
         return Err(Problem::new(409, "you cannot change your own login here").hint(hint).into());
     }
     let review = |title: String, warning: &str, button: &str| {
-        Review::new(title).warnings(vec![warning.to_owned()]).button(button).without_comment().confirm(&cx)
+        ConfirmationPage::new(title).warnings(vec![warning.to_owned()]).button(button).without_comment().confirm(&cx)
     };
     let notice = match cx.value("do") {
         Some("reset") => {

@@ -1,9 +1,9 @@
 //! The staff's settings for the portal: the provider's brand, and what each customer may do.
 
-use crate::access::Access;
+use crate::access::PageAccess;
 use crate::change::Change;
 use crate::commercial::form_card;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, MenuGroup, Page, Reply, assets, icon, segment};
 use api::{Problem, Scope};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
@@ -19,16 +19,16 @@ use std::sync::Arc;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/brand", form).scope(Scope::Tables).menu(MenuGroup::Administration, "Portal brand", icon::TAG),
+        Page::get("/brand", form).scope(Scope::Tables).menu(MenuGroup::Administration, "Portal brand", icon::TAG_ICON),
         Page::post("/brand", save),
-        Page::get("/logo", logo).access(Access::Public),
+        Page::get("/logo", logo).access(PageAccess::Public),
         Page::get("/customers/{name}/self-service", rights_form).scope(Scope::Tables),
         Page::post("/customers/{name}/self-service", save_rights),
     ]
 }
 
 /// The keys of the text fields, with their labels and hints.
-const TEXT_FIELDS: [(&str, &str, &str); 4] = [
+const BRAND_TEXT_FIELDS: [(&str, &str, &str); 4] = [
     ("title", "Name", "Shown in the portal, on its sign-in page and in its mail."),
     ("support", "Support contact", "A phone number or mail address."),
     ("portal_url", "Portal address", "Such as https://portal.example.com. Links in mail begin with it."),
@@ -45,7 +45,7 @@ async fn form(cx: Cx) -> Reply {
     let fields = html! {
         @if let Some(shown) = &shown { (ui::etag(&cx, &shown.key)) }
         div.fields {
-            @for (key, label, hint) in TEXT_FIELDS {
+            @for (key, label, hint) in BRAND_TEXT_FIELDS {
                 @let value = shown.as_ref().and_then(|shown| shown.row[key].as_str()).unwrap_or_default();
                 @let default = if key == "title" { provider_name(view.tables()) } else { "" };
                 (Field::text(&cx, key, label).value(value).placeholder(default).hint(hint))
@@ -64,7 +64,7 @@ async fn form(cx: Cx) -> Reply {
     };
     let body = html! {
         @if mail_origin(cx.tables(), cx.app.options.portal_url.as_deref()).is_none() {
-            (ui::notice(Tone::Info, html! {
+            (ui::notice(StatusColour::Info, html! {
                 p {
                     "Customers can reset a forgotten password once you have set the portal's address and a "
                     a href="/config/mailer" { "mail server" } "."
@@ -81,7 +81,7 @@ fn is_elsewhere(problem: &Problem) -> bool {
 }
 
 async fn save(cx: Cx) -> Reply {
-    let mut row: Value = TEXT_FIELDS.into_iter().map(|(key, ..)| (key, json!(cx.value(key)))).collect();
+    let mut row: Value = BRAND_TEXT_FIELDS.into_iter().map(|(key, ..)| (key, json!(cx.value(key)))).collect();
     if cx.value("logo").is_some() {
         let file = cx.file("logo")?;
         if file.bytes.len() > Brand::MAX_LOGO_BYTES {

@@ -1,6 +1,7 @@
 //! The change flow: a posted form is previewed, confirmed with a comment, and becomes one revision.
 //!
-//! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
+//! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it
+//! showed.
 
 mod diff;
 mod scheduling;
@@ -9,19 +10,19 @@ pub(crate) use diff::new_values;
 pub(crate) use scheduling::{scheduled_time, time_field};
 
 use crate::context::{Cx, EarlyReturn};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use api::{Code, Problem};
 use control::changes::advice::ChangeAdvice;
 use control::logins::random_secret;
 use maud::{Markup, Render, html};
 use raft_store::{Authorship, EditRequest};
-use routing::{RebuildScope, View};
-use schema::resource::{Edit, EditAction, EditPermissions, Edits};
+use routing::{IndexRebuildScope, View};
+use schema::resource::{EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
 /// How many recently changed rows are searched for the author of a conflicting change.
-const MAX_SEARCHED_ROWS: u64 = 1000;
+const MAX_CONFLICT_SEARCH_ROWS: u64 = 1000;
 
 impl Cx {
     /// Whether this request is the confirmation of a preview.
@@ -36,7 +37,7 @@ impl Cx {
 }
 
 /// The page on which a user confirms an action.
-pub(crate) struct Review {
+pub(crate) struct ConfirmationPage {
     title: String,
     lines: Vec<String>,
     warnings: Vec<String>,
@@ -46,7 +47,7 @@ pub(crate) struct Review {
     is_schedulable: bool,
 }
 
-impl Review {
+impl ConfirmationPage {
     pub(crate) fn new(title: impl Into<String>) -> Self {
         Self {
             title: title.into(),
@@ -95,7 +96,7 @@ impl Review {
         }
         let body = html! {
             @if cx.is_confirmed() {
-                div role="alert" { (ui::notice(Tone::Warn, "Something has changed since your preview. Check the new one.")) }
+                div role="alert" { (ui::notice(StatusColour::Warn, "Something has changed since your preview. Check the new one.")) }
             }
             @for warning in &self.warnings { (ui::warning(warning)) }
             @if !self.lines.is_empty() { (ui::card("What will change", ui::diff(&self.lines))) }
@@ -108,58 +109,58 @@ impl Review {
                 @if self.has_comment {
                     (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
                 }
-                @if self.is_schedulable { (time_field(cx, scheduling::TIME_FIELD).hint("Leave it empty to make the change now.")) }
+                @if self.is_schedulable { (time_field(cx, scheduling::SCHEDULE_TIME_FIELD).hint("Leave it empty to make the change now.")) }
                 div.row.submit {
                     button.primary { (self.button) }
                     button name="_back" value="true" data-back[!cx.has_form_page] { "Back" }
                 }
             }
         };
-        Err(cx.page_with(&self.title, ui::badge(Tone::Info, "Preview: not applied yet"), body).into())
+        Err(cx.page_with(&self.title, ui::badge(StatusColour::Info, "Preview: not applied yet"), body).into())
     }
 }
 
 /// Edits of rows that become one revision.
 pub(crate) struct Change {
-    review: Review,
-    edits: Vec<Edit>,
-    permits: EditPermissions,
+    review: ConfirmationPage,
+    edits: Vec<RowEdit>,
+    permits: RiskyEditOptIns,
 }
 
 impl Change {
     pub(crate) fn new(title: impl Into<String>) -> Self {
         // The preview shows the limits and prices that are removed.
         Self {
-            review: Review::new(title),
+            review: ConfirmationPage::new(title),
             edits: Vec::new(),
-            permits: EditPermissions { losses: true, ..EditPermissions::default() },
+            permits: RiskyEditOptIns { losses: true, ..RiskyEditOptIns::default() },
         }
     }
 
-    pub(crate) fn edit(mut self, edit: Edit) -> Self {
+    pub(crate) fn edit(mut self, edit: RowEdit) -> Self {
         self.edits.push(edit);
         self
     }
 
     /// `parent` is the deck of a rate or the plan of a route.
     pub(crate) fn create(self, kind: Kind, parent: Option<&str>, row: Value) -> Self {
-        self.edit(Edit { action: EditAction::Create { kind, parent: parent.map(Into::into), row }, if_match: None })
+        self.edit(RowEdit { action: EditAction::Create { kind, parent: parent.map(Into::into), row }, if_match: None })
     }
 
     /// Applies a JSON Merge Patch (RFC 7396), unless the row no longer has the [`ui::etag`].
     pub(crate) fn patch(self, key: RowKey, patch: Value, etag: Option<&str>) -> Self {
-        self.edit(Edit { action: EditAction::Patch(key, patch), if_match: etag.map(str::to_owned) })
+        self.edit(RowEdit { action: EditAction::Patch(key, patch), if_match: etag.map(str::to_owned) })
     }
 
     /// Deletes a row. The preview lists the trunks, users and DIDs that are deleted with an account.
     pub(crate) fn delete(self, key: RowKey, etag: Option<&str>) -> Self {
         let cascade = key.kind() == Kind::Account;
-        self.edit(Edit { action: EditAction::Delete { key, cascade }, if_match: etag.map(str::to_owned) })
+        self.edit(RowEdit { action: EditAction::Delete { key, cascade }, if_match: etag.map(str::to_owned) })
     }
 
     /// Allows rows to move between accounts, and to refer to the numbers of another account. Only for staff.
     pub(crate) fn across_accounts(self, is_allowed: bool) -> Self {
-        Self { permits: EditPermissions { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
+        Self { permits: RiskyEditOptIns { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
     }
 
     pub(crate) fn effect(self, effect: impl Render) -> Self {
@@ -169,11 +170,11 @@ impl Change {
     /// Lets staff enter a later time in the preview. [`Change::commit`] then halts, so its caller must have nothing
     /// left to do but report the change.
     pub(crate) fn schedulable(self) -> Self {
-        Self { review: Review { is_schedulable: true, ..self.review }, ..self }
+        Self { review: ConfirmationPage { is_schedulable: true, ..self.review }, ..self }
     }
 
-    pub(crate) fn edits(&self, cx: &Cx) -> Edits {
-        let mut edits = Edits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
+    pub(crate) fn edits(&self, cx: &Cx) -> RowEdits {
+        let mut edits = RowEdits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
         control::changes::rows::add_defaults(&mut edits, cx.tables());
         edits
     }
@@ -182,7 +183,7 @@ impl Change {
     pub(crate) fn view_after(&self, cx: &Cx) -> Result<View, Problem> {
         let view = cx.view();
         let edited = self.edits(cx).apply(view.tables()).map_err(|refusals| Problem::of_refusals(&refusals))?;
-        Ok(View::rebuild(&view, &edited.after, &RebuildScope::by(&edited.change), view.revision))
+        Ok(View::rebuild(&view, &edited.after, &IndexRebuildScope::by(&edited.change), view.revision))
     }
 
     /// Makes the change and returns its revision.
@@ -232,7 +233,7 @@ impl Change {
             true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
             false => cx.sign(&title),
         };
-        if let Some(at) = scheduled_time(cx, scheduling::TIME_FIELD)? {
+        if let Some(at) = scheduled_time(cx, scheduling::SCHEDULE_TIME_FIELD)? {
             let changes = later.ok_or_else(|| Problem::new(422, "this change cannot be scheduled"))?;
             return Err(scheduling::schedule(cx, &title, changes, is_risky, at, by).await.into());
         }
@@ -246,7 +247,7 @@ impl Change {
 async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
     let Some(row) = problem.place.clone().filter(|_| problem.code == Code::PreconditionFailed) else { return problem };
     let mut error = format!("{row} was changed while you were editing it");
-    let searched = if cx.principal().account.is_none() { MAX_SEARCHED_ROWS } else { 0 };
+    let searched = if cx.principal().account.is_none() { MAX_CONFLICT_SEARCH_ROWS } else { 0 };
     for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
         let head = format!("~ {row}: ");
         if let Some(line) = lines.iter().find(|line| line.starts_with(&head)) {

@@ -15,7 +15,7 @@ const MAX_AXIS_LABELS: usize = 5;
 
 /// The colour of a series.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Colour {
+pub(crate) enum SeriesColour {
     /// One of six colours without a meaning; the index wraps around.
     Series(usize),
     Good,
@@ -24,7 +24,7 @@ pub(crate) enum Colour {
     Muted,
 }
 
-impl Colour {
+impl SeriesColour {
     /// The CSS class that sets `--ink`.
     pub(crate) const fn class(self) -> &'static str {
         match self {
@@ -58,12 +58,12 @@ fn finite(values: impl IntoIterator<Item = impl Into<Option<f64>>>) -> Vec<Optio
 
 struct Series {
     name: String,
-    colour: Colour,
+    colour: SeriesColour,
     values: Vec<Option<f64>>,
 }
 
 /// The lower and upper end of a value in a stack.
-type Band = Option<(f64, f64)>;
+type StackedChartBand = Option<(f64, f64)>;
 
 /// One or more series over the same, evenly spaced points in time.
 pub(crate) struct Chart {
@@ -83,7 +83,7 @@ impl Chart {
     pub(crate) fn series(
         mut self,
         name: impl Into<String>,
-        colour: Colour,
+        colour: SeriesColour,
         values: impl IntoIterator<Item = impl Into<Option<f64>>>,
     ) -> Self {
         let mut values = finite(values);
@@ -126,7 +126,7 @@ impl Chart {
         let (axis, stacks) = self.stacks();
         // A few columns must not become slabs.
         let width = (share(1, self.labels.len()) * 0.72).min(9.0);
-        let path = |bands: &[Band]| {
+        let path = |bands: &[StackedChartBand]| {
             let mut path = String::new();
             for (index, (from, to)) in bands.iter().enumerate().filter_map(|(index, band)| Some((index, (*band)?))) {
                 let (left, from, to) = (centre(index, bands.len()) - width / 2.0, axis.y(from), axis.y(to));
@@ -147,7 +147,7 @@ impl Chart {
     }
 
     /// Stacks positive values upwards and negative ones downwards.
-    fn stacks(&self) -> (Axis, Vec<Vec<Band>>) {
+    fn stacks(&self) -> (Axis, Vec<Vec<StackedChartBand>>) {
         let mut ends = vec![[0.0; 2]; self.labels.len()];
         let stack = |(value, ends): (&Option<f64>, &mut [f64; 2])| {
             let end = &mut ends[usize::from((*value)? < 0.0)];
@@ -238,7 +238,7 @@ fn line(values: &[Option<f64>], axis: &Axis) -> String {
     stretches(values).into_iter().map(|points| polyline(points.into_iter(), axis) + "h0").collect()
 }
 
-fn area(bands: &[Band], axis: &Axis) -> String {
+fn area(bands: &[StackedChartBand], axis: &Axis) -> String {
     let outline = |points: Vec<(f64, (f64, f64))>| {
         let top = points.iter().map(|(x, (_, top))| (*x, *top));
         polyline(top.chain(points.iter().rev().map(|(x, (bottom, _))| (*x, *bottom))), axis) + "z"
@@ -249,12 +249,12 @@ fn area(bands: &[Band], axis: &Axis) -> String {
 /// A small line without axes, scaled from zero.
 pub(crate) fn sparkline(
     title: &str,
-    colour: Colour,
+    colour: SeriesColour,
     values: impl IntoIterator<Item = impl Into<Option<f64>>>,
 ) -> Markup {
     let values = finite(values);
     let axis = Axis::covering(values.iter().flatten().copied());
-    let bands: Vec<Band> = values.iter().map(|value| value.map(|value| (0.0, value))).collect();
+    let bands: Vec<StackedChartBand> = values.iter().map(|value| value.map(|value| (0.0, value))).collect();
     html! {
         svg class={ "sparkline " (colour.class()) } viewBox="0 0 100 100" preserveAspectRatio="none" role="img"
             aria-label={ (title) ": " (summary(&values, "")) } {
@@ -265,18 +265,18 @@ pub(crate) fn sparkline(
 }
 
 /// One row of a ranking.
-pub(crate) struct Bar {
+pub(crate) struct RankingBar {
     pub(crate) label: String,
     pub(crate) href: Option<String>,
     pub(crate) value: f64,
     /// The value as it is shown.
     pub(crate) text: String,
-    pub(crate) colour: Colour,
+    pub(crate) colour: SeriesColour,
 }
 
 /// A ranking as horizontal bars, in the given order. Negative values extend to the left.
-pub(crate) fn bars(bars: impl IntoIterator<Item = Bar>) -> Markup {
-    let bars: Vec<Bar> = bars.into_iter().collect();
+pub(crate) fn bars(bars: impl IntoIterator<Item = RankingBar>) -> Markup {
+    let bars: Vec<RankingBar> = bars.into_iter().collect();
     let values = || bars.iter().map(|bar| bar.value);
     let (low, high) = (values().fold(0.0, f64::min), values().fold(0.0, f64::max));
     let scaled = |value: f64| percent(100.0 * value / (high - low).max(f64::MIN_POSITIVE));
@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     fn chart(values: [Option<f64>; 4]) -> Chart {
-        Chart::new("Profit", ["a", "b", "c", "<d>"].map(str::to_owned).into()).series("EUR", Colour::Good, values)
+        Chart::new("Profit", ["a", "b", "c", "<d>"].map(str::to_owned).into()).series("EUR", SeriesColour::Good, values)
     }
 
     #[test]
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn gains_stack_upwards_and_losses_downwards() {
-        let chart = chart([Some(2.0), Some(-1.0), None, None]).series("more", Colour::Bad, [1.0, 3.0, -2.0]);
+        let chart = chart([Some(2.0), Some(-1.0), None, None]).series("more", SeriesColour::Bad, [1.0, 3.0, -2.0]);
         assert_eq!(chart.stacks().1[1], [Some((2.0, 3.0)), Some((0.0, 3.0)), Some((0.0, -2.0)), None]);
     }
 }

@@ -21,19 +21,19 @@ pub(crate) mod settings;
 
 use crate::{Cx, MenuGroup, Page, icon, segment, ui};
 use api::Scope;
-use control::invoices::invoice_files::Format;
+use control::invoices::invoice_files::InvoiceFileFormat;
 use invoicing::Amendment;
 use maud::{Markup, Render, html};
 use std::time::Duration;
 
 /// The timeout of pages that read a whole deck, or bill all accounts.
-pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(900);
+pub(crate) const BULK_PAGE_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub(crate) fn pages() -> Vec<Page> {
     let records = |page: Page| page.scope(Scope::Records);
-    let bulk = |page: Page| page.timeout(BULK_TIMEOUT);
+    let bulk = |page: Page| page.timeout(BULK_PAGE_TIMEOUT);
     vec![
-        records(Page::get("/customers", customers::list)).menu(MenuGroup::Business, "Customers", icon::USERS),
+        records(Page::get("/customers", customers::list)).menu(MenuGroup::Business, "Customers", icon::USERS_ICON),
         Page::get("/new/customer", new_customer::form).scope(Scope::Tables),
         Page::post("/new/customer", new_customer::create),
         records(Page::get("/customers/{name}/settings", settings::page)),
@@ -41,8 +41,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::post("/customers/{name}/payment", payment::post).scope(Scope::Accounts),
         Page::get("/customers/{name}/prices", derive::choose_deck).scope(Scope::Tables),
         bulk(Page::post("/customers/{name}/prices", derive::give_own_deck)),
-        records(Page::get("/balances", balances::page)).menu(MenuGroup::Business, "Balances", icon::WALLET),
-        records(Page::get("/rates", rates::list)).menu(MenuGroup::Business, "Rates", icon::TAG),
+        records(Page::get("/balances", balances::page)).menu(MenuGroup::Business, "Balances", icon::WALLET_ICON),
+        records(Page::get("/rates", rates::list)).menu(MenuGroup::Business, "Rates", icon::TAG_ICON),
         bulk(Page::get("/rates/import", import::form)).scope(Scope::Tables),
         bulk(Page::post("/rates/import", import::submit)),
         records(Page::get("/rates/{deck}", rates::show)),
@@ -51,14 +51,14 @@ pub(crate) fn pages() -> Vec<Page> {
         bulk(Page::post("/rates/{deck}/notice/mail", mail::send_notice)).scope(Scope::Accounts),
         Page::get("/rates/{deck}/derive", derive::form).scope(Scope::Tables),
         bulk(Page::post("/rates/{deck}/derive", derive::derive)),
-        records(Page::get("/profit", profit::page)).menu(MenuGroup::Business, "Profit", icon::CHART),
-        records(Page::get("/invoices", invoices::list)).menu(MenuGroup::Business, "Invoices", icon::FILE),
+        records(Page::get("/profit", profit::page)).menu(MenuGroup::Business, "Profit", icon::CHART_ICON),
+        records(Page::get("/invoices", invoices::list)).menu(MenuGroup::Business, "Invoices", icon::FILE_ICON),
         Page::get("/invoices/close", invoices::close_form).scope(Scope::Accounts),
         bulk(Page::post("/invoices/close", invoices::close)).scope(Scope::Accounts),
         records(Page::get("/invoices/{number}", invoices::show)),
-        records(Page::get("/invoices/{number}/html", |cx| invoice_files::invoice(cx, Format::Html))),
-        records(Page::get("/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf))),
-        records(Page::get("/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml))),
+        records(Page::get("/invoices/{number}/html", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Html))),
+        records(Page::get("/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Pdf))),
+        records(Page::get("/invoices/{number}/xml", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Xml))),
         records(Page::get("/invoices/{number}/calls", invoices::calls)),
         Page::get("/customers/{name}/charge", corrections::charge_form).scope(Scope::Accounts),
         Page::post("/customers/{name}/charge", corrections::charge).scope(Scope::Accounts),
@@ -72,7 +72,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/invoices/{number}/mail", mail::invoice_form).scope(Scope::Accounts),
         Page::post("/invoices/{number}/mail", mail::send_invoice).scope(Scope::Accounts),
         bulk(records(Page::get("/invoices/journal", invoice_files::journal))),
-        records(Page::get("/mail", mail::list)).menu(MenuGroup::Business, "Mail", icon::MAIL),
+        records(Page::get("/mail", mail::list)).menu(MenuGroup::Business, "Mail", icon::MAIL_ICON),
         Page::get("/mail/test", mail::test_form).scope(Scope::Accounts),
         bulk(Page::post("/mail/test", mail::send_test)).scope(Scope::Accounts),
         Page::post("/mail/retry", mail::retry).scope(Scope::Accounts),

@@ -3,23 +3,23 @@
 
 mod values;
 
-use crate::access::Access;
+use crate::access::PageAccess;
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
 use crate::row_form::{RowForm, is_editable};
-use crate::ui::{self, Field, Tone, table_title};
+use crate::ui::{self, Field, StatusColour, table_title};
 use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, history, icon, row_url, url};
 use api::{Code, Problem, Scope};
 use control::logins::random_secret;
 use maud::{Markup, html};
-use schema::column::{JsonType, Section};
+use schema::column::{JsonType, TableDescription};
 use schema::resource::{Audience, EditError};
 use schema::{Kind, Row, RowKey, Tables};
 use serde_json::{Value, json};
 
 /// The most columns of a list, and the rows that are read to choose them.
 const MAX_LIST_COLUMNS: usize = 7;
-const SAMPLE_ROWS: usize = 200;
+const COLUMN_CHOICE_SAMPLE_ROWS: usize = 200;
 /// The number of rows from which the index does not count any further.
 const MAX_COUNTED_ROWS: usize = 10_000;
 
@@ -28,8 +28,8 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get(path, move |cx| list(cx, Some(kind))).menu(MenuGroup::Configuration, label, icon)
     };
     let reading = [
-        shortcut("/config/plan", Kind::Plan, "Routing plans", icon::ROUTE),
-        Page::get("/config", index).menu(MenuGroup::Configuration, "All tables", icon::TABLE),
+        shortcut("/config/plan", Kind::Plan, "Routing plans", icon::ROUTE_ICON),
+        Page::get("/config", index).menu(MenuGroup::Configuration, "All tables", icon::TABLE_ICON),
         Page::get("/config/{kind}", |cx| list(cx, None)),
         Page::get("/config/{kind}/{id}", show),
     ];
@@ -37,7 +37,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::post("/config/{kind}/{id}", change),
         Page::get("/config/new/{kind}", new).scope(Scope::Tables),
         Page::post("/config/new/{kind}", create),
-        Page::get("/suggestions", ui::suggestions).access(Access::Users),
+        Page::get("/suggestions", ui::suggestions).access(PageAccess::Users),
     ];
     // Some tables hold prices.
     reading.map(|page| page.scope(Scope::Records)).into_iter().chain(writing).collect()
@@ -45,13 +45,13 @@ pub(crate) fn pages() -> Vec<Page> {
 
 /// A table, or the rates of one deck, or the routes of one plan.
 #[derive(Clone, Copy)]
-struct Table<'p> {
+struct ConfigTable<'p> {
     kind: Kind,
     parent: Option<&'p str>,
-    section: &'static Section,
+    section: &'static TableDescription,
 }
 
-impl<'p> Table<'p> {
+impl<'p> ConfigTable<'p> {
     fn new(kind: Kind, parent: Option<&'p str>) -> Option<Self> {
         (kind.parent().is_some() == parent.is_some()).then_some(Self { kind, parent, section: kind.section() })
     }
@@ -97,7 +97,8 @@ impl<'p> Table<'p> {
     fn list(self, cx: &Cx) -> Result<Markup, EarlyReturn> {
         let (view, account) = (cx.view(), cx.value("account"));
         let json = |row: &Row| view.tables().to_json(row, &Audience::Provider);
-        let sample: Vec<Value> = self.rows(view.tables(), account).take(SAMPLE_ROWS).map(|row| json(&row)).collect();
+        let sample: Vec<Value> =
+            self.rows(view.tables(), account).take(COLUMN_CHOICE_SAMPLE_ROWS).map(|row| json(&row)).collect();
         let is_export = cx.value("export").is_some();
         let is_used = |key: &str| is_export || sample.iter().any(|row| !row[key].is_null());
         let shown = self.section.columns.iter().enumerate().filter(|(at, column)| *at == 0 || is_used(column.key));
@@ -124,7 +125,7 @@ impl<'p> Table<'p> {
 
 async fn index(cx: Cx) -> Reply {
     let view = cx.view();
-    let tables = Kind::WORDS.iter().filter_map(|word| Table::new(Kind::of_word(word)?, None));
+    let tables = Kind::WORDS.iter().filter_map(|word| ConfigTable::new(Kind::of_word(word)?, None));
     let body = html! {
         div.tiles {
             @for table in tables {
@@ -143,7 +144,7 @@ async fn index(cx: Cx) -> Reply {
 }
 
 async fn list(cx: Cx, kind: Option<Kind>) -> Reply {
-    let table = Table::requested(&cx, kind)?;
+    let table = ConfigTable::requested(&cx, kind)?;
     let body = html! {
         @if table.kind == Kind::Number { p { "To search all of them, use " a href="/numbers" { "Numbers" } "." } }
         div.card { (table.list(&cx)?) }
@@ -171,7 +172,7 @@ fn title(key: &RowKey) -> String {
 }
 
 async fn show(cx: Cx) -> Reply {
-    let table = Table::requested(&cx, None)?;
+    let table = ConfigTable::requested(&cx, None)?;
     let (key, mut row) = table.row(&cx)?;
     if cx.value("edit").is_some() && cx.may(Scope::Tables) {
         return edit(&cx, &key);
@@ -198,7 +199,7 @@ async fn show(cx: Cx) -> Reply {
                 }
             }
         }))
-        @if let Some(child) = table.kind.child().and_then(|kind| Table::new(kind, Some(&id))) {
+        @if let Some(child) = table.kind.child().and_then(|kind| ConfigTable::new(kind, Some(&id))) {
             (ui::card_with(table_title(child.kind), child.add_button(&cx), child.list(&cx)?))
         }
         (ui::card("Recent changes", history::of_row(&cx, &key).await?))
@@ -232,7 +233,7 @@ fn edit(cx: &Cx, key: &RowKey) -> Reply {
 }
 
 async fn change(cx: Cx) -> Reply {
-    let table = Table::requested(&cx, None)?;
+    let table = ConfigTable::requested(&cx, None)?;
     let (key, _) = table.row(&cx)?;
     let (change, next) = if cx.value("delete").is_some() {
         (Change::new(format!("Delete {key}")).delete(key, Some(cx.required("etag")?)), table.url())
@@ -244,16 +245,16 @@ async fn change(cx: Cx) -> Reply {
 }
 
 async fn new(cx: Cx) -> Reply {
-    let table = Table::requested(&cx, None)?;
+    let table = ConfigTable::requested(&cx, None)?;
     let secret = (table.kind == Kind::Webhook).then(|| format!("whsec_{}", random_secret()));
     let form = RowForm::new(table.kind).preset(json!({ "secret": secret, "account": cx.value("account") }));
-    let summary = ui::notice(Tone::Neutral, ui::prose(&table.section.summary()));
+    let summary = ui::notice(StatusColour::Neutral, ui::prose(&table.section.summary()));
     let body = html! { (summary) (form_card(&cx, table.kind, &form)) };
     cx.page_with(format!("Add {}", table.kind), ui::link_button(table.url(), "Cancel"), body)
 }
 
 async fn create(cx: Cx) -> Reply {
-    let table = Table::requested(&cx, None)?;
+    let table = ConfigTable::requested(&cx, None)?;
     let change = RowForm::new(table.kind).within(table.parent).change(&cx, format!("Add {}", table.kind))?;
     let revision = change.across_accounts(cx.value("across").is_some()).schedulable().commit(&cx).await?;
     cx.redirect(table.url(), &format!("Saved as revision {revision}."))

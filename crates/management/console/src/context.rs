@@ -1,7 +1,7 @@
 //! The context of one request: the node, the user and the submitted values.
 
 use crate::app::App;
-use crate::form::{FormPairs, Upload, Uploads};
+use crate::form::{FormPairs, Upload, UploadCache};
 use crate::links::{segment, url};
 use crate::session::{User, cookie};
 use api::{Principal, Problem, Scope};
@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use control::logins::Auditor;
+use control::logins::AuditedLoginEditor;
 use control::{ControlPlane, Imports};
 use http_server::Peer;
 use jiff::tz::TimeZone;
@@ -47,8 +47,8 @@ impl From<Problem> for EarlyReturn {
     }
 }
 
-impl From<raft_store::Error> for EarlyReturn {
-    fn from(error: raft_store::Error) -> Self {
+impl From<raft_store::TableStoreError> for EarlyReturn {
+    fn from(error: raft_store::TableStoreError) -> Self {
         Problem::from(error).into()
     }
 }
@@ -85,7 +85,7 @@ pub(crate) struct Cx {
 }
 
 /// The identifiers that a picker offers; `None` if there are too many.
-type Choices = Option<Arc<[String]>>;
+type PickerChoices = Option<Arc<[String]>>;
 
 /// What the fields of a page have in common.
 #[derive(Default)]
@@ -93,7 +93,7 @@ pub(crate) struct FieldCache {
     /// Their names and labels, for the page's error message.
     pub(crate) labels: FormPairs,
     /// The choices by table and account.
-    pub(crate) choices: BTreeMap<(schema::Kind, Option<String>), Choices>,
+    pub(crate) choices: BTreeMap<(schema::Kind, Option<String>), PickerChoices>,
 }
 
 /// The node and the user.
@@ -125,7 +125,7 @@ impl Cx {
 
     /// Runs code that itself waits for asynchronous work, such as a query of the CDR store. Calls get the CPU first.
     pub(crate) fn blocking<T>(&self, job: impl FnOnce() -> T) -> T {
-        let _low = raft_store::LowPriority::begin();
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         tokio::task::block_in_place(job)
     }
 
@@ -167,13 +167,13 @@ impl Cx {
         self.audit("");
     }
 
-    pub(crate) fn auditor(&self) -> Auditor {
+    pub(crate) fn auditor(&self) -> AuditedLoginEditor {
         self.auditor_as(&self.principal().token)
     }
 
     /// For a user who is only just signing in.
-    pub(crate) fn auditor_as(&self, name: &str) -> Auditor {
-        Auditor { tables: self.tables().clone(), by: name.to_owned(), address: Some(self.peer.address) }
+    pub(crate) fn auditor_as(&self, name: &str) -> AuditedLoginEditor {
+        AuditedLoginEditor { tables: self.tables().clone(), by: name.to_owned(), address: Some(self.peer.address) }
     }
 
     /// The browser's time zone; UTC until the script has reported it.
@@ -289,7 +289,7 @@ impl Cx {
         self.value(name).map(parse).transpose()
     }
 
-    pub(crate) fn uploads(&self) -> &Uploads {
+    pub(crate) fn uploads(&self) -> &UploadCache {
         if self.principal().account.is_some() { &self.app.customer_uploads } else { &self.app.uploads }
     }
 

@@ -5,8 +5,8 @@ mod forms;
 
 use crate::commercial::account::{self, currency};
 use crate::commercial::{amount, customer_url, invoices};
-use crate::pbx::{self, RegisteredNames};
-use crate::ui::{self, Tone};
+use crate::pbx::{self, RegisteredPhonesAndTrunks};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Page, Reply, segment, service_state, url};
 use api::{IncidentFilter, Scope};
 use maud::{Markup, html};
@@ -51,7 +51,7 @@ async fn show(cx: Cx) -> Reply {
             @if is_customer { (account::stats(&cx, &balance)) }
             @if let Some(vendor) = &balance.vendor {
                 @let note = format!("Today's calls cost {}", amount::text(&vendor.cost_today, currency(&balance)));
-                @let tone = if vendor.exhausted { Tone::Bad } else { Tone::Neutral };
+                @let tone = if vendor.exhausted { StatusColour::Bad } else { StatusColour::Neutral };
                 (ui::stat("Our balance with this vendor", amount::markup(&vendor.balance, currency(&balance)), note, tone))
             }
         }))
@@ -76,7 +76,7 @@ fn incidents(cx: &Cx, account: &str) -> Markup {
     let filter = IncidentFilter { account: Some(account.to_owned()), limit: Some(5), ..IncidentFilter::default() };
     html! {
         @for incident in &control::billing::incidents::list(cx.tables(), &filter).incidents {
-            (ui::notice(Tone::Bad, html! {
+            (ui::notice(StatusColour::Bad, html! {
                 p {
                     strong { "A fraud incident is open." } " " (ui::sentence(&incident.reason)) " "
                     a href={ "/fraud/accounts/" (segment(account)) } { "Review it" }
@@ -87,7 +87,7 @@ fn incidents(cx: &Cx, account: &str) -> Markup {
 }
 
 async fn service(cx: &Cx, account: &Account, is_customer: bool) -> Result<Markup, EarlyReturn> {
-    let registered = RegisteredNames::of(cx, Some(&account.name)).await;
+    let registered = RegisteredPhonesAndTrunks::of(cx, Some(&account.name)).await;
     Ok(html! {
         div.columns.wide {
             (cards::terms(cx, account, is_customer))

@@ -1,13 +1,13 @@
 //! The choice of the days that a report covers.
 
 use crate::Cx;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use api::{Problem, Report, ReportQuery};
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use maud::{Markup, html};
 
-const PERIODS: [(&str, &str); 5] = [
+const REPORT_PERIOD_CHOICES: [(&str, &str); 5] = [
     ("month", "This month"),
     ("today", "Today"),
     ("week", "Last 7 days"),
@@ -39,7 +39,7 @@ pub(crate) fn query(cx: &Cx, (first, last): (Date, Date)) -> ReportQuery {
 }
 
 pub(crate) fn tabs(cx: &Cx) -> Markup {
-    ui::tabs(cx, "period", &PERIODS)
+    ui::tabs(cx, "period", &REPORT_PERIOD_CHOICES)
 }
 
 /// The form for other dates, if they are chosen. It passes on the parameters in `kept`.
@@ -61,7 +61,7 @@ pub(crate) fn form(cx: &Cx, (first, last): (Date, Date), kept: &[&str]) -> Marku
 pub(crate) fn incomplete(cx: &Cx, report: &Report) -> Markup {
     html! {
         @if let Some(time) = report.complete_until.as_deref().and_then(api::parse_time) {
-            (ui::notice(Tone::Warn, html! { "Calls that ended after " (ui::time(cx, time)) " may be missing." }))
+            (ui::notice(StatusColour::Warn, html! { "Calls that ended after " (ui::time(cx, time)) " may be missing." }))
         }
     }
 }

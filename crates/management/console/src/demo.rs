@@ -5,7 +5,7 @@
 use crate::context::{Cx, Reply};
 use crate::links::url;
 use crate::page::Page;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use api::{Problem, Scope};
 use maud::{Markup, html};
 use std::path::{Path, PathBuf};
@@ -37,10 +37,10 @@ pub(crate) fn bar(cx: &Cx) -> Markup {
             aside.demo aria-label="Demo" {
                 @if let Some((site, _)) = sites.iter().find(|(_, file)| file.exists()) {
                     span { strong { "Site " (site) " is killed." } " The other sites take over its calls within seconds." }
-                    (button(site, "start", format!("Bring {site} back"), Tone::Info))
+                    (button(site, "start", format!("Bring {site} back"), StatusColour::Info))
                 } @else {
                     span { strong { "Demo with simulated traffic." } " Kill a site and watch its calls continue." }
-                    @for (site, _) in &sites { (button(site, "kill", format!("Kill {site}"), Tone::Bad)) }
+                    @for (site, _) in &sites { (button(site, "kill", format!("Kill {site}"), StatusColour::Bad)) }
                 }
             }
         }

@@ -5,7 +5,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use control::logins::random_secret;
-use control::pbx::announcements::MAX_CUSTOMER_BYTES;
+use control::pbx::announcements::MAX_CUSTOMER_ANNOUNCEMENT_BYTES;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -37,12 +37,12 @@ struct CachedUpload {
 
 /// Recently uploaded files, in this node's memory.
 #[derive(Default)]
-pub(crate) struct Uploads {
+pub(crate) struct UploadCache {
     kept: Arc<Mutex<VecDeque<CachedUpload>>>,
     is_for_customers: bool,
 }
 
-impl Uploads {
+impl UploadCache {
     /// A store with smaller limits. Customers' files must not displace those of the staff.
     pub(crate) fn for_customers() -> Self {
         Self { is_for_customers: true, ..Self::default() }
@@ -85,13 +85,13 @@ pub(crate) fn decode(encoded: &[u8]) -> FormPairs {
 pub(crate) async fn read(
     headers: &HeaderMap,
     body: Body,
-    uploader: Option<(&Uploads, &str)>,
+    uploader: Option<(&UploadCache, &str)>,
 ) -> Result<FormPairs, Problem> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let boundary = multer::parse_boundary(kind).ok();
     let (most, most_text) = match uploader {
         Some((uploads, _)) if !uploads.is_for_customers => (MAX_UPLOAD_BYTES, MAX_UPLOAD_BYTES),
-        Some(_) if boundary.is_some() => (MAX_CUSTOMER_BYTES, MAX_FORM_BYTES),
+        Some(_) if boundary.is_some() => (MAX_CUSTOMER_ANNOUNCEMENT_BYTES, MAX_FORM_BYTES),
         Some(_) | None => (MAX_FORM_BYTES, MAX_FORM_BYTES),
     };
     let too_large = |most: usize| {

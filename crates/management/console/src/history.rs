@@ -1,8 +1,8 @@
 //! Who changed what, and undoing it.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, icon};
 use api::{Problem, Scope};
 use maud::{Markup, html};
@@ -11,15 +11,15 @@ use schema::RowKey;
 use std::time::Duration;
 
 /// A revision may have a million rows.
-const HISTORY_TIMEOUT: Duration = Duration::from_secs(120);
+const REVISION_HISTORY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How many changed rows of the latest revisions are read for a list.
-const MAX_DETAILED_ROWS: u64 = 1000;
+const MAX_REVISION_DIFF_ROWS: u64 = 1000;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/history", list).menu(MenuGroup::Configuration, "History", icon::CLOCK),
-        Page::get("/history/{revision}", show).timeout(HISTORY_TIMEOUT),
-        Page::post("/history/{revision}", undo).timeout(HISTORY_TIMEOUT),
+        Page::get("/history", list).menu(MenuGroup::Configuration, "History", icon::CLOCK_ICON),
+        Page::get("/history/{revision}", show).timeout(REVISION_HISTORY_TIMEOUT),
+        Page::post("/history/{revision}", undo).timeout(REVISION_HISTORY_TIMEOUT),
     ]
 }
 
@@ -52,7 +52,7 @@ fn table() -> List {
 }
 
 async fn list(cx: Cx) -> Reply {
-    let recent = cx.tables().recent_diffs(MAX_DETAILED_ROWS).await?;
+    let recent = cx.tables().recent_diffs(MAX_REVISION_DIFF_ROWS).await?;
     let oldest = recent.last().map_or(u64::MAX, |(info, _)| info.revision);
     let older = cx.tables().history().into_iter().rev().filter(|info| info.revision < oldest);
     let revisions = recent.into_iter().chain(older.map(|info| (info, Vec::new())));
@@ -70,7 +70,7 @@ pub(crate) async fn of_row(cx: &Cx, key: &RowKey) -> Result<Markup, EarlyReturn>
         row.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
             || nested.as_ref().is_some_and(|nested| row.starts_with(nested))
     };
-    let mut revisions = cx.tables().recent_diffs(MAX_DETAILED_ROWS).await?;
+    let mut revisions = cx.tables().recent_diffs(MAX_REVISION_DIFF_ROWS).await?;
     revisions.retain_mut(|(_, lines)| {
         lines.retain(names);
         !lines.is_empty()
@@ -87,7 +87,8 @@ fn requested(cx: &Cx) -> Result<RevisionInfo, Problem> {
 
 async fn show(cx: Cx) -> Reply {
     let info = requested(&cx)?;
-    let changes = match info.added + info.changed + info.deleted <= MAX_DETAILED_ROWS || cx.value("rows").is_some() {
+    let changes = match info.added + info.changed + info.deleted <= MAX_REVISION_DIFF_ROWS || cx.value("rows").is_some()
+    {
         true => ui::diff(&labelled(&cx.tables().show(info.revision).await?)),
         false => html! {
             p.muted { "This revision is large, and may take some seconds to read." }
@@ -97,9 +98,9 @@ async fn show(cx: Cx) -> Reply {
     let actions = html! {
         @if cx.may(Scope::Tables) {
             @if info.revision < cx.tables().revision() {
-                (ui::action(&cx, cx.url_with(&[("all", "true")]), "Roll back to this revision", Tone::Neutral))
+                (ui::action(&cx, cx.url_with(&[("all", "true")]), "Roll back to this revision", StatusColour::Neutral))
             }
-            (ui::action(&cx, cx.path(), "Undo this change", Tone::Info))
+            (ui::action(&cx, cx.path(), "Undo this change", StatusColour::Info))
         }
     };
     let facts = ui::facts(&[
@@ -132,15 +133,15 @@ async fn undo(cx: Cx) -> Reply {
         false => (format!("Undo revision {revision}"), Vec::new()),
     };
     warnings.extend(control::changes::advice::ChangeAdvice::on_rollback(tables, revision, !is_rollback).await.warnings);
-    let by = Review::new(&title).lines(labelled(&lines)).warnings(warnings).confirm(&cx)?;
+    let by = ConfirmationPage::new(&title).lines(labelled(&lines)).warnings(warnings).confirm(&cx)?;
     let made = run(by, false).await.map_err(reworded)?.revision;
     cx.audit(format!("{title}: revision {made}"));
     cx.redirect("/history", &format!("Saved as revision {made}."))
 }
 
 /// Replaces advice that is meant for the command line.
-fn reworded(error: raft_store::Error) -> Problem {
-    match matches!(error, raft_store::Error::Entangled { .. }) {
+fn reworded(error: raft_store::TableStoreError) -> Problem {
+    match matches!(error, raft_store::TableStoreError::Entangled { .. }) {
         true => Problem::from(error).hint("undo the later revisions first, or edit the rows"),
         false => error.into(),
     }

@@ -8,7 +8,7 @@ use importer::ImportOptions;
 use raft_store::Authorship;
 
 /// The importer yields to calls between chunks of this many bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+const IMPORT_CHUNK_BYTES: usize = 64 << 10;
 
 /// Imports the file in the name of `by`. Without that, it only reports what would change.
 pub(crate) async fn run(
@@ -23,9 +23,10 @@ pub(crate) async fn run(
     let ((chunks, upload), progress) = (Upload::channel(), running.progress());
     progress.received(file.bytes.len());
     let feed = async {
-        let starts = (0..file.bytes.len()).step_by(CHUNK_BYTES);
-        for chunk in
-            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK_BYTES)))).chain([None])
+        let starts = (0..file.bytes.len()).step_by(IMPORT_CHUNK_BYTES);
+        for chunk in starts
+            .map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + IMPORT_CHUNK_BYTES))))
+            .chain([None])
         {
             // The importer stops reading a hopeless file.
             let _ = chunks.send(chunk).await;

@@ -2,7 +2,7 @@
 
 use crate::access::{MenuEntry, MenuGroup};
 use crate::context::{Cx, NOTICE_COOKIE, Reply};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{assets, demo, icon, service_state};
 use api::Problem;
 use axum::http::StatusCode;
@@ -25,7 +25,7 @@ impl Cx {
         let main = html! {
             main #main tabindex="-1" {
                 div.title { h1 { (title.as_ref()) } div.row { (actions) } }
-                @if let Some(notice) = &notice { div role="status" { (ui::notice(Tone::Good, notice)) } }
+                @if let Some(notice) = &notice { div role="status" { (ui::notice(StatusColour::Good, notice)) } }
                 @if let Some(account) = account.and_then(|name| view.account(name)) { (service_state::notices(self, account)) }
                 @match &self.problem {
                     // The details may name the provider's nodes.
@@ -145,19 +145,19 @@ fn top_bar(cx: &Cx) -> Markup {
     html! {
         header.top {
             button.plain.narrow-only type="button" data-menu aria-label="Menu" aria-controls="menu" aria-expanded="false" {
-                (icon::MENU)
+                (icon::MENU_ICON)
             }
             form.search role="search" aria-label="Everything" action="/search" {
-                (icon::SEARCH)
+                (icon::SEARCH_ICON)
                 input #search type="search" name="q" aria-label="Search" placeholder=(hint) aria-keyshortcuts="/"
                     value=[cx.value("q").filter(|_| cx.path == "/search")];
                 kbd.wide-only aria-hidden="true" { "/" }
             }
             span #offline .badge.bad role="status" hidden { "Connection lost" }
-            button.plain type="button" data-theme-switch aria-label="Switch between light and dark" { (icon::THEME) }
+            button.plain type="button" data-theme-switch aria-label="Switch between light and dark" { (icon::THEME_ICON) }
             @if cx.user.session.is_some() {
-                a.user href="/profile" { (icon::USERS) span { (principal.token) } }
-                (ui::action(cx, "/logout", "Sign out", Tone::Neutral))
+                a.user href="/profile" { (icon::USERS_ICON) span { (principal.token) } }
+                (ui::action(cx, "/logout", "Sign out", StatusColour::Neutral))
             } @else {
                 a.badge.warn.wide-only href="/logins" { "No login required" }
             }

@@ -1,7 +1,8 @@
 //! The web console and the customer portal: HTML pages that every node renders and serves at `/`.
 //!
-//! Like the REST API, the console is a client of [`control`] and [`raft_store`], and has the same roles. A page is a function
-//! from a request context to a response (`page.rs`), built from the components in `ui.rs`, `list.rs` and `change.rs`.
+//! Like the REST API, the console is a client of [`control`] and [`raft_store`], and has the same roles. A page is a
+//! function from a request context to a response (`page.rs`), built from the components in `ui.rs`, `list.rs` and
+//! `change.rs`.
 
 mod access;
 mod admin;
@@ -45,7 +46,7 @@ mod throttle;
 mod tokens;
 mod ui;
 
-pub use app::Options;
+pub use app::NodeDependencies;
 pub use demo::kill_file;
 pub use oidc::OidcOptions;
 
@@ -55,7 +56,7 @@ use links::{row_url, segment, url};
 use page::Page;
 
 /// The router for all pages and assets. Each request must have an [`http_server::Peer`] as an extension.
-pub fn router(options: Options) -> axum::Router {
+pub fn router(options: NodeDependencies) -> axum::Router {
     let pages = [
         operations::pages(),
         test_call::pages(),

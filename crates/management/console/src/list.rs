@@ -8,16 +8,16 @@ pub(crate) use cell::Cell;
 
 use crate::context::{Cx, EarlyReturn};
 use crate::icon;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use api::Problem;
 use cdr_log::csv_cell;
 use maud::{Markup, Render, html};
 
 /// The most rows that are read to sort, filter or export.
-pub(crate) const ROWS_MAX: usize = 100_000;
+pub(crate) const MAX_LOADED_LIST_ROWS: usize = 100_000;
 
 /// How many rows of a paged source are loaded to sort or filter them.
-const MAX_SEARCHED_ROWS: usize = 2000;
+const MAX_PAGED_LIST_SEARCH_ROWS: usize = 2000;
 /// The parameter with the cursor of a paged source.
 const CURSOR_PARAMETER: &str = "after";
 
@@ -26,8 +26,8 @@ type Row = Vec<Cell>;
 /// How many rows to load for a list whose source is paged: `usual`, or more to sort, filter or export them.
 pub(crate) fn batch(cx: &Cx, list: &str, usual: usize) -> usize {
     match cx.value("export") == Some(list) {
-        true => api::LIMIT_MAX,
-        false if is_rearranged(cx, list) => usual.max(MAX_SEARCHED_ROWS),
+        true => api::MAX_LISTING_ROWS,
+        false if is_rearranged(cx, list) => usual.max(MAX_PAGED_LIST_SEARCH_ROWS),
         false => usual,
     }
 }
@@ -92,7 +92,16 @@ struct FilteredRows {
 impl List {
     pub(crate) fn new(id: impl Into<String>, columns: impl IntoIterator<Item = Column>) -> Self {
         let (id, columns, empty) = (id.into(), columns.into_iter().collect(), ui::empty("Nothing here yet", ""));
-        Self { id, columns, sort: None, empty, page_size: 50, is_live: false, more: None, searched: ROWS_MAX }
+        Self {
+            id,
+            columns,
+            sort: None,
+            empty,
+            page_size: 50,
+            is_live: false,
+            more: None,
+            searched: MAX_LOADED_LIST_ROWS,
+        }
     }
 
     pub(crate) fn sorted_by(self, title: &str) -> Self {
@@ -113,7 +122,7 @@ impl List {
 
     /// Sorts and filters only the first rows, for a large table that has an indexed search elsewhere.
     pub(crate) fn searched_briefly(self) -> Self {
-        Self { searched: MAX_SEARCHED_ROWS, ..self }
+        Self { searched: MAX_PAGED_LIST_SEARCH_ROWS, ..self }
     }
 
     /// Refreshes the rows every two seconds.
@@ -155,14 +164,18 @@ impl List {
 
     fn render_rows(self, cx: &Cx, rows: &mut dyn Iterator<Item = Row>) -> Result<Markup, EarlyReturn> {
         // Not for the whole handler, because a thread that it starts would inherit the low priority.
-        let _low = raft_store::LowPriority::begin();
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         let (filter, sort) =
             (cx.value(&self.parameter("q")), cx.value(&self.parameter("sort")).or(self.sort.as_deref()));
         let (page, needs_all) = (self.page(cx), self.needs_all(cx));
         let is_export = cx.value("export") == Some(&self.id);
-        let all = if is_export { ROWS_MAX } else { self.searched };
+        let all = if is_export { MAX_LOADED_LIST_ROWS } else { self.searched };
         // Reading ahead gives a short list its total.
-        let most = if needs_all { all } else { page.saturating_add(20).saturating_mul(self.page_size).min(ROWS_MAX) };
+        let most = if needs_all {
+            all
+        } else {
+            page.saturating_add(20).saturating_mul(self.page_size).min(MAX_LOADED_LIST_ROWS)
+        };
         let selection = self.select(rows, most, filter, sort);
         if is_export {
             return Err(cx
@@ -175,8 +188,8 @@ impl List {
             div.list {
                 @if !is_empty { (self.tools(cx, filter)) }
                 div id=(self.parameter("rows")) data-live=[self.is_live.then_some(2)] {
-                    @if selection.is_partial && (is_rearranged(cx, &self.id) || selection.read == ROWS_MAX) {
-                        (ui::notice(Tone::Warn, html! {
+                    @if selection.is_partial && (is_rearranged(cx, &self.id) || selection.read == MAX_LOADED_LIST_ROWS) {
+                        (ui::notice(StatusColour::Warn, html! {
                             "Sorting and filtering cover only " (ui::count(selection.read as u64))
                             " rows. There are more: narrow the search to cover them all."
                         }))
@@ -260,7 +273,7 @@ impl List {
                 input type="search" name=(name) value=[filter] placeholder="Filter" aria-label={ "Filter " (self.id) };
                 // Enter presses the first button.
                 button hidden {}
-                button.small name="export" value=(self.id) { (icon::DOWNLOAD) "CSV" }
+                button.small name="export" value=(self.id) { (icon::DOWNLOAD_ICON) "CSV" }
             }
         }
     }

@@ -8,7 +8,11 @@ use schema::Trunk;
 pub(crate) fn pages() -> Vec<Page> {
     vec![
         Page::get("/network-test", page).scope(Scope::Records),
-        Page::get("/portal/network-test", page).for_customers().menu(MenuGroup::Service, "Network test", icon::PULSE),
+        Page::get("/portal/network-test", page).for_customers().menu(
+            MenuGroup::Service,
+            "Network test",
+            icon::PULSE_ICON,
+        ),
     ]
 }
 

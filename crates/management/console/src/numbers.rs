@@ -13,21 +13,25 @@ use maud::{Markup, html};
 use schema::NumberStatus;
 use std::time::Duration;
 
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
+const DID_IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/numbers", list::show).menu(MenuGroup::Configuration, "Numbers", icon::HASH),
+        Page::get("/numbers", list::show).menu(MenuGroup::Configuration, "Numbers", icon::HASH_ICON),
         Page::get("/numbers/change", bulk::form).scope(Scope::Tables),
         Page::post("/numbers/change", bulk::submit),
         Page::get("/numbers/import", import::form).scope(Scope::Tables),
-        Page::post("/numbers/import", import::submit).timeout(IMPORT_TIMEOUT),
-        Page::get("/ports", ports::list).menu(MenuGroup::Configuration, "Port orders", icon::CLOCK),
+        Page::post("/numbers/import", import::submit).timeout(DID_IMPORT_TIMEOUT),
+        Page::get("/ports", ports::list).menu(MenuGroup::Configuration, "Port orders", icon::CLOCK_ICON),
         Page::get("/new/port", ports::form).scope(Scope::Tables),
         Page::post("/new/port", ports::create),
         Page::get("/ports/{name}", ports::show),
         Page::post("/ports/{name}", ports::advance),
-        Page::get("/portal/ports", ports::list).for_customers().menu(MenuGroup::Service, "Number porting", icon::CLOCK),
+        Page::get("/portal/ports", ports::list).for_customers().menu(
+            MenuGroup::Service,
+            "Number porting",
+            icon::CLOCK_ICON,
+        ),
         Page::get("/portal/ports/{name}", ports::show).for_customers(),
     ]
 }

@@ -19,17 +19,17 @@ use tokio::sync::Semaphore;
 use ureq::http::Response;
 
 /// The timeout of each request. A sign-in takes up to four.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const OIDC_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size limit of a response, in bytes.
-const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+const MAX_OIDC_RESPONSE_BYTES: u64 = 1 << 20;
 /// How long the provider's metadata is cached. Its keys are fetched for each sign-in, so a rotation needs no delay.
-const METADATA_TTL: Duration = Duration::from_secs(300);
+const OIDC_METADATA_TTL: Duration = Duration::from_secs(300);
 /// How many of the threads that render pages may wait for the provider, since any client can cause such a wait.
-const MAX_WAITING_THREADS: usize = 4;
+const MAX_OIDC_WAITING_THREADS: usize = 4;
 
 /// A user whom the provider has authenticated.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct Identity {
+pub(crate) struct OidcIdentity {
     /// As [`access::logins::Login::subject`].
     pub(crate) subject: String,
     /// A valid name for a login.
@@ -38,14 +38,14 @@ pub(crate) struct Identity {
 }
 
 /// The parameters that bind one sign-in to one browser.
-pub(crate) struct SignInAttempt {
+pub(crate) struct OidcSignInAttempt {
     pub(crate) state: String,
     nonce: String,
     verifier: String,
     redirect_uri: String,
 }
 
-impl SignInAttempt {
+impl OidcSignInAttempt {
     /// Derives them from a random secret that only the browser keeps (OIDC Core §15.5.2).
     pub(crate) fn new(secret: &str, redirect_uri: String) -> Self {
         let [state, nonce, verifier] = ["state", "nonce", "verifier"].map(|label| s256(&format!("{label} {secret}")));
@@ -60,7 +60,7 @@ fn s256(text: &str) -> String {
 
 /// OIDC Discovery §3.
 #[derive(Deserialize)]
-struct ProviderMetadata {
+struct OidcProviderMetadata {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
@@ -72,17 +72,17 @@ struct ProviderMetadata {
 /// The identity provider. It is contacted only during a sign-in, so its outage affects nothing else.
 pub(crate) struct IdentityProvider {
     options: OidcOptions,
-    metadata: Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
+    metadata: Mutex<Option<(Instant, Arc<OidcProviderMetadata>)>>,
     waiting: Semaphore,
 }
 
 impl IdentityProvider {
     pub(crate) fn new(options: OidcOptions) -> Self {
-        Self { options, metadata: Mutex::default(), waiting: Semaphore::new(MAX_WAITING_THREADS) }
+        Self { options, metadata: Mutex::default(), waiting: Semaphore::new(MAX_OIDC_WAITING_THREADS) }
     }
 
     /// Where the browser signs in.
-    pub(crate) fn authorization_url(&self, attempt: &SignInAttempt) -> Result<String, Problem> {
+    pub(crate) fn authorization_url(&self, attempt: &OidcSignInAttempt) -> Result<String, Problem> {
         let metadata = self.contact(|| self.metadata())?;
         let others = self.options.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
         let scopes: Vec<&str> = std::iter::once("openid").chain(others).collect();
@@ -101,7 +101,7 @@ impl IdentityProvider {
     }
 
     /// Redeems the code with which the browser has returned.
-    pub(crate) fn identify(&self, attempt: &SignInAttempt, code: &str) -> Result<Identity, Problem> {
+    pub(crate) fn identify(&self, attempt: &OidcSignInAttempt, code: &str) -> Result<OidcIdentity, Problem> {
         let claims = self.contact(|| self.claims(attempt, code))?;
         self.options.identity(&claims).map_err(|why| Problem::new(403, why).hint("ask an administrator"))
     }
@@ -117,16 +117,17 @@ impl IdentityProvider {
     }
 
     fn client() -> ureq::Agent {
-        net::http::client(net::http::config(REQUEST_TIMEOUT).accept("application/json"), None)
+        net::http::client(net::http::config(OIDC_REQUEST_TIMEOUT).accept("application/json"), None)
     }
 
-    fn metadata(&self) -> Result<Arc<ProviderMetadata>, String> {
-        if let Some((_, known)) = self.metadata.lock().as_ref().filter(|(since, _)| since.elapsed() < METADATA_TTL) {
+    fn metadata(&self) -> Result<Arc<OidcProviderMetadata>, String> {
+        if let Some((_, known)) = self.metadata.lock().as_ref().filter(|(since, _)| since.elapsed() < OIDC_METADATA_TTL)
+        {
             return Ok(Arc::clone(known));
         }
         let url = format!("{}/.well-known/openid-configuration", self.options.issuer.trim_end_matches('/'));
         let document = read(&url, Self::client().get(&url).call())?;
-        let metadata: Arc<ProviderMetadata> =
+        let metadata: Arc<OidcProviderMetadata> =
             serde_json::from_value(document).map_err(|error| format!("{url}: {error}"))?;
         // OIDC Discovery §4.3.
         if metadata.issuer != self.options.issuer {
@@ -142,7 +143,7 @@ impl IdentityProvider {
         Ok(metadata)
     }
 
-    fn claims(&self, attempt: &SignInAttempt, code: &str) -> Result<Value, String> {
+    fn claims(&self, attempt: &OidcSignInAttempt, code: &str) -> Result<Value, String> {
         let (metadata, client) = (self.metadata()?, Self::client());
         let tokens = self.redeem(&client, &metadata, attempt, code)?;
         let token = |name: &str| tokens[name].as_str().ok_or_else(|| format!("the token response has no `{name}`"));
@@ -160,8 +161,8 @@ impl IdentityProvider {
     fn redeem(
         &self,
         client: &ureq::Agent,
-        metadata: &ProviderMetadata,
-        attempt: &SignInAttempt,
+        metadata: &OidcProviderMetadata,
+        attempt: &OidcSignInAttempt,
         code: &str,
     ) -> Result<Value, String> {
         let (mut request, id) = (client.post(&metadata.token_endpoint), self.options.client_id.as_str());
@@ -191,7 +192,7 @@ impl IdentityProvider {
 fn read(url: &str, response: Result<Response<ureq::Body>, ureq::Error>) -> Result<Value, String> {
     let failed = |error: ureq::Error| format!("{url}: {error}");
     let mut response = response.map_err(failed)?;
-    let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(failed)?;
+    let body = response.body_mut().with_config().limit(MAX_OIDC_RESPONSE_BYTES).read_to_vec().map_err(failed)?;
     let json = serde_json::from_slice::<Value>(&body);
     if response.status().is_success() {
         return json.map_err(|_| format!("{url}: the response is not JSON"));

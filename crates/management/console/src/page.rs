@@ -1,6 +1,6 @@
 //! The declaration of one page: its path, handler, users and menu entry.
 
-use crate::access::{Access, MenuEntry, MenuGroup};
+use crate::access::{MenuEntry, MenuGroup, PageAccess};
 use crate::context::{Cx, Reply};
 use crate::icon::Icon;
 use api::Scope;
@@ -8,13 +8,13 @@ use futures_util::future::LocalBoxFuture;
 use schema::CustomerRight;
 use std::time::Duration;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A page, or the target of a form. Its handler runs on a blocking thread, so that rendering never delays a call.
 pub(crate) struct Page {
     pub(crate) is_post: bool,
     pub(crate) path: &'static str,
-    pub(crate) access: Access,
+    pub(crate) access: PageAccess,
     pub(crate) right: Option<CustomerRight>,
     pub(crate) timeout: Duration,
     pub(crate) handler: Box<dyn Fn(Cx) -> LocalBoxFuture<'static, Reply> + Send + Sync>,
@@ -31,9 +31,9 @@ impl Page {
         Self {
             is_post: false,
             path,
-            access: Access::Staff(Scope::Read),
+            access: PageAccess::Staff(Scope::Read),
             right: None,
-            timeout: DEFAULT_TIMEOUT,
+            timeout: DEFAULT_PAGE_TIMEOUT,
             handler,
             menu: None,
         }
@@ -48,18 +48,18 @@ impl Page {
         Self { is_post: true, ..Self::get(path, handler).scope(Scope::Tables) }
     }
 
-    pub(crate) fn access(self, access: Access) -> Self {
+    pub(crate) fn access(self, access: PageAccess) -> Self {
         Self { access, ..self }
     }
 
     pub(crate) fn scope(self, scope: Scope) -> Self {
         // A later scope must not turn a portal page into a staff page.
-        if self.access == Access::Customers { self } else { self.access(Access::Staff(scope)) }
+        if self.access == PageAccess::Customers { self } else { self.access(PageAccess::Staff(scope)) }
     }
 
     /// Makes this a page of the portal.
     pub(crate) fn for_customers(self) -> Self {
-        self.access(Access::Customers)
+        self.access(PageAccess::Customers)
     }
 
     /// Customers without this right get neither the page nor its menu entry.

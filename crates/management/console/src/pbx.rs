@@ -12,12 +12,12 @@ mod owner;
 mod provisioning;
 pub(crate) mod voicemail;
 
-pub(crate) use lists::{RegisteredNames, card, list};
+pub(crate) use lists::{RegisteredPhonesAndTrunks, card, list};
 pub(crate) use owner::staff_url;
 
 use crate::Page;
 use api::Scope;
-use control::pbx::announcements::UPLOAD_TIMEOUT;
+use control::pbx::announcements::ANNOUNCEMENT_UPLOAD_TIMEOUT;
 use schema::{CustomerRight, Kind};
 
 /// The path of a page for staff, and in the portal.
@@ -30,7 +30,7 @@ macro_rules! paths {
 /// All pages but the portal's lists, which are in its menu.
 pub(crate) fn pages() -> Vec<Page> {
     let row = |kind, path| {
-        let post = Page::post(path, move |cx| editor::submit(cx, kind)).timeout(UPLOAD_TIMEOUT);
+        let post = Page::post(path, move |cx| editor::submit(cx, kind)).timeout(ANNOUNCEMENT_UPLOAD_TIMEOUT);
         vec![Page::get(path, move |cx| editor::page(cx, kind)).scope(Scope::Records), post]
     };
     let opening = |kind, path| {

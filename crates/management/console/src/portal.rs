@@ -11,12 +11,12 @@ mod messages;
 mod numbers;
 mod settings;
 
-use crate::commercial::{BULK_TIMEOUT, account, invoice_files, invoices, rates};
+use crate::commercial::{BULK_PAGE_TIMEOUT, account, invoice_files, invoices, rates};
 use crate::operations::recording;
 use crate::ui;
 use crate::{Cx, MenuGroup, Page, Reply, icon, pbx, url};
 use api::Problem;
-use control::invoices::invoice_files::Format;
+use control::invoices::invoice_files::InvoiceFileFormat;
 use maud::{Markup, html};
 use schema::resource::JsonRow;
 use schema::{CustomerRight, Kind, Row, RowKey};
@@ -27,67 +27,67 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get(path, move |cx| pbx::list(cx, kind)).right(CustomerRight::CallFlows).menu(Service, label, icon)
     };
     let pages = [
-        Page::get("/portal", overview).menu(Calls, "Overview", icon::HOME),
-        Page::get("/portal/live", calls::live).menu(Calls, "Live calls", icon::PULSE),
+        Page::get("/portal", overview).menu(Calls, "Overview", icon::HOME_ICON),
+        Page::get("/portal/live", calls::live).menu(Calls, "Live calls", icon::PULSE_ICON),
         Page::get("/portal/dial", call_control::dial_form).right(CustomerRight::CallControl).menu(
             Calls,
             "Place a call",
-            icon::ROUTE,
+            icon::ROUTE_ICON,
         ),
         Page::post("/portal/dial", call_control::dial).right(CustomerRight::CallControl),
         Page::get("/portal/live/{id}", call_control::show).right(CustomerRight::CallControl),
         Page::post("/portal/live/{id}", call_control::act).right(CustomerRight::CallControl),
-        Page::get("/portal/calls", calls::history).menu(Calls, "Call history", icon::PHONE),
-        Page::get("/portal/messages", messages::show).menu(Calls, "Presence and texts", icon::USERS),
+        Page::get("/portal/calls", calls::history).menu(Calls, "Call history", icon::PHONE_ICON),
+        Page::get("/portal/messages", messages::show).menu(Calls, "Presence and texts", icon::USERS_ICON),
         Page::post("/portal/messages", messages::change),
-        Page::get("/portal/voicemail", pbx::voicemail::list).menu(Calls, "Voicemail", icon::MAIL),
-        Page::get("/portal/reports", crate::reports::page).menu(Calls, "Reports", icon::CHART),
+        Page::get("/portal/voicemail", pbx::voicemail::list).menu(Calls, "Voicemail", icon::MAIL_ICON),
+        Page::get("/portal/reports", crate::reports::page).menu(Calls, "Reports", icon::CHART_ICON),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),
         Page::get("/portal/calls/{id}/recording", recording::audio).right(CustomerRight::Recordings),
         Page::get("/portal/recordings", calls::recorded).right(CustomerRight::Recordings).menu(
             Calls,
             "Recordings",
-            icon::DOWNLOAD,
+            icon::DOWNLOAD_ICON,
         ),
-        Page::get("/portal/numbers", numbers::list).menu(Service, "Numbers", icon::HASH),
+        Page::get("/portal/numbers", numbers::list).menu(Service, "Numbers", icon::HASH_ICON),
         Page::get("/portal/numbers/{number}", numbers::form).right(CustomerRight::Forwarding),
         Page::post("/portal/numbers/{number}", numbers::forward),
-        Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Service, "Phones", icon::PHONE),
-        call_flows("/portal/groups", Kind::Group, "Ring groups", icon::USERS),
-        call_flows("/portal/menus", Kind::Menu, "Voice menus", icon::ROUTE),
-        call_flows("/portal/queues", Kind::Queue, "Queues", icon::CLOCK),
-        call_flows("/portal/rooms", Kind::Room, "Conference rooms", icon::USERS),
-        call_flows("/portal/announcements", Kind::Announcement, "Announcements", icon::LIST),
-        Page::get("/portal/equipment", equipment::list).menu(Service, "Trunks and devices", icon::TRUNK),
+        Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Service, "Phones", icon::PHONE_ICON),
+        call_flows("/portal/groups", Kind::Group, "Ring groups", icon::USERS_ICON),
+        call_flows("/portal/menus", Kind::Menu, "Voice menus", icon::ROUTE_ICON),
+        call_flows("/portal/queues", Kind::Queue, "Queues", icon::CLOCK_ICON),
+        call_flows("/portal/rooms", Kind::Room, "Conference rooms", icon::USERS_ICON),
+        call_flows("/portal/announcements", Kind::Announcement, "Announcements", icon::LIST_ICON),
+        Page::get("/portal/equipment", equipment::list).menu(Service, "Trunks and devices", icon::TRUNK_ICON),
         Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),
         Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
         Page::get("/portal/equipment/users/{name}", equipment::moved_user),
         Page::get("/portal/countries", settings::countries).right(CustomerRight::Countries).menu(
             Service,
             "Allowed countries",
-            icon::SHIELD,
+            icon::SHIELD_ICON,
         ),
         Page::post("/portal/countries", settings::change_countries),
-        Page::get("/portal/rates", prices).menu(Portal, "Prices", icon::TAG),
-        Page::get("/portal/rates/{deck}/export", rates::export).timeout(BULK_TIMEOUT),
-        Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(BULK_TIMEOUT),
-        Page::get("/portal/invoices", billing).menu(Portal, "Billing", icon::FILE),
+        Page::get("/portal/rates", prices).menu(Portal, "Prices", icon::TAG_ICON),
+        Page::get("/portal/rates/{deck}/export", rates::export).timeout(BULK_PAGE_TIMEOUT),
+        Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(BULK_PAGE_TIMEOUT),
+        Page::get("/portal/invoices", billing).menu(Portal, "Billing", icon::FILE_ICON),
         Page::get("/portal/invoices/{number}", invoices::show),
-        Page::get("/portal/invoices/{number}/html", |cx| invoice_files::invoice(cx, Format::Html)),
-        Page::get("/portal/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf)),
-        Page::get("/portal/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml)),
+        Page::get("/portal/invoices/{number}/html", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Html)),
+        Page::get("/portal/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Pdf)),
+        Page::get("/portal/invoices/{number}/xml", |cx| invoice_files::invoice(cx, InvoiceFileFormat::Xml)),
         Page::get("/portal/invoices/{number}/calls", invoices::calls),
         Page::get("/portal/notifications", settings::notifications).right(CustomerRight::Notifications).menu(
             Portal,
             "Notifications",
-            icon::MAIL,
+            icon::MAIL_ICON,
         ),
         Page::post("/portal/notifications", settings::change_notifications),
         Page::get("/portal/colleagues", colleagues::list).right(CustomerRight::Colleagues).menu(
             Portal,
             "Colleagues",
-            icon::USERS,
+            icon::USERS_ICON,
         ),
         Page::post("/portal/colleagues", colleagues::change).right(CustomerRight::Colleagues),
     ];

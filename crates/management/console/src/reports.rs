@@ -3,9 +3,9 @@
 
 mod availability;
 
-use crate::chart::{self, Chart, Colour};
+use crate::chart::{self, Chart, SeriesColour};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, dates, icon};
 use api::{Problem, Report, ReportQuery, ReportRow, Scope};
 use control::reports::ReportKind;
@@ -20,7 +20,7 @@ const CUSTOMER_REPORTS: &[(&str, &str)] = &[
 const PROVIDER_REPORTS: &[(&str, &str)] = &[("trunks", "Trunks"), ("customers", "Customers")];
 
 pub(crate) fn pages() -> Vec<Page> {
-    vec![Page::get("/reports", page).scope(Scope::Records).menu(MenuGroup::Business, "Reports", icon::CLOCK)]
+    vec![Page::get("/reports", page).scope(Scope::Records).menu(MenuGroup::Business, "Reports", icon::CLOCK_ICON)]
 }
 
 pub(crate) async fn page(cx: Cx) -> Reply {
@@ -59,7 +59,12 @@ fn count(value: Option<u64>) -> Cell {
 
 /// A figure that should be zero.
 fn losses(label: &str, value: Option<u64>, note: &str) -> Markup {
-    ui::stat(label, ui::count(value.unwrap_or(0)), note, if value > Some(0) { Tone::Warn } else { Tone::Good })
+    ui::stat(
+        label,
+        ui::count(value.unwrap_or(0)),
+        note,
+        if value > Some(0) { StatusColour::Warn } else { StatusColour::Good },
+    )
 }
 
 async fn incoming(cx: &Cx, query: ReportQuery, by_user: bool) -> Result<Markup, EarlyReturn> {
@@ -91,8 +96,8 @@ async fn incoming(cx: &Cx, query: ReportQuery, by_user: bool) -> Result<Markup, 
     Ok(html! {
         (dates::incomplete(cx, &report))
         (ui::stats(html! {
-            (ui::stat("Incoming calls", ui::count(total.attempts.unwrap_or(0)), "From outside callers", Tone::Neutral))
-            (ui::stat("Answered", ui::count(total.answered.unwrap_or(0)), minutes, Tone::Neutral))
+            (ui::stat("Incoming calls", ui::count(total.attempts.unwrap_or(0)), "From outside callers", StatusColour::Neutral))
+            (ui::stat("Answered", ui::count(total.answered.unwrap_or(0)), minutes, StatusColour::Neutral))
             (losses("Missed", total.missed, "Unanswered, or ended in a menu or announcement"))
         }))
         (ui::card(format!("By {}", label.to_lowercase()), html! {
@@ -117,7 +122,11 @@ async fn channels(cx: &Cx, query: ReportQuery, unit: &str) -> Result<Markup, Ear
     };
     let period = |row: &ReportRow| row.day.as_deref().or(time_of_day(row.hour.as_deref())).unwrap_or("").to_owned();
     let chart = Chart::new("Peak concurrent calls", report.rows.iter().map(period).collect())
-        .series("Concurrent calls", Colour::Series(0), report.rows.iter().map(|row| row.peak_calls.map(chart::float)))
+        .series(
+            "Concurrent calls",
+            SeriesColour::Series(0),
+            report.rows.iter().map(|row| row.peak_calls.map(chart::float)),
+        )
         .columns();
     let row = |row: &ReportRow| {
         vec![
@@ -141,7 +150,7 @@ async fn channels(cx: &Cx, query: ReportQuery, unit: &str) -> Result<Markup, Ear
     ];
     let list = List::new("channels", columns).render(cx, report.rows.iter().map(row))?;
     let (needed, busy_hour) = (total.channels_needed.unwrap_or(0), total.busy_hour.as_deref());
-    let tone = if limit > 0 && needed > limit { Tone::Warn } else { Tone::Neutral };
+    let tone = if limit > 0 && needed > limit { StatusColour::Warn } else { StatusColour::Neutral };
     let allowed =
         if limit > 0 { format!("The account's limit is {limit}") } else { "Incoming and outgoing".to_owned() };
     let day = busy_hour.and_then(|hour| hour.get(..10)).unwrap_or("");
@@ -149,9 +158,9 @@ async fn channels(cx: &Cx, query: ReportQuery, unit: &str) -> Result<Markup, Ear
     Ok(html! {
         (dates::incomplete(cx, &report))
         (ui::stats(html! {
-            (ui::stat("Peak concurrent calls", ui::count(total.peak_calls.unwrap_or(0)), allowed, Tone::Neutral))
+            (ui::stat("Peak concurrent calls", ui::count(total.peak_calls.unwrap_or(0)), allowed, StatusColour::Neutral))
             (losses("Refused calls", total.refused, "No channel was free"))
-            (ui::stat("Busy hour", time_of_day(busy_hour).unwrap_or(""), load, Tone::Neutral))
+            (ui::stat("Busy hour", time_of_day(busy_hour).unwrap_or(""), load, StatusColour::Neutral))
             (ui::stat("Channels needed", ui::count(needed), "To carry 99 % of that hour's calls (Erlang B)", tone))
         }))
         (ui::card(format!("Peak per {unit} with calls"), chart))

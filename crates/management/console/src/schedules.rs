@@ -2,7 +2,7 @@
 
 use crate::change::{Change, new_values, scheduled_time, time_field};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, MenuGroup, Page, Reply, icon, segment};
 use api::{Problem, Scope};
 use maud::html;
@@ -15,7 +15,7 @@ pub(crate) fn pages() -> Vec<Page> {
         Page::get("/schedules", list).scope(Scope::Records).menu(
             MenuGroup::Configuration,
             "Scheduled changes",
-            icon::CLOCK,
+            icon::CLOCK_ICON,
         ),
         Page::get("/schedules/{name}", show).scope(Scope::Records),
         Page::post("/schedules/{name}", change),
@@ -49,7 +49,11 @@ async fn list(cx: Cx) -> Reply {
             Cell::time(row.at),
             Cell::text(what).link(format!("/schedules/{}", segment(&row.name))),
             Cell::text(&row.name),
-            if row.error.is_some() { Cell::badge(Tone::Bad, "Failed") } else { Cell::badge(Tone::Info, "Pending") },
+            if row.error.is_some() {
+                Cell::badge(StatusColour::Bad, "Failed")
+            } else {
+                Cell::badge(StatusColour::Info, "Pending")
+            },
         ]
     });
     let columns =
@@ -79,12 +83,12 @@ async fn show(cx: Cx) -> Reply {
     let fields = html! { (ui::etag(&cx, &key)) (time_field(&cx, "at").value(ui::input_time(&cx, row.at)).required()) };
     let body = html! {
         @if let Some(error) = &row.error {
-            (ui::notice(Tone::Bad, html! { "Nothing was changed. " (ui::sentence(error)) " Set a new time to try again." }))
+            (ui::notice(StatusColour::Bad, html! { "Nothing was changed. " (ui::sentence(error)) " Set a new time to try again." }))
         }
         (ui::card(html! { "Due " (ui::time(&cx, row.at)) }, ui::diff(&lines)))
         @if cx.may(Scope::Tables) { div.card { (ui::form(&cx, "", "Change the time", fields)) } }
     };
-    let cancel = ui::action(&cx, cx.url_with(&[("delete", "true")]), "Cancel the change", Tone::Bad);
+    let cancel = ui::action(&cx, cx.url_with(&[("delete", "true")]), "Cancel the change", StatusColour::Bad);
     cx.page_with(format!("Schedule {}", row.name), html! { @if cx.may(Scope::Tables) { (cancel) } }, body)
 }
 

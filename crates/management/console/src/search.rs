@@ -1,25 +1,25 @@
 //! The search box of every page.
 
-use crate::access::Access;
+use crate::access::PageAccess;
 use crate::ui;
 use crate::{Cx, Page, Reply, pbx, row_url, segment, url};
 use api::{CallFilter, CdrSearch, Scope};
 use cdr::{Cdr, Column};
 use maud::html;
-use schema::{Account, Cidr, Kind, NumberFilter, Row, RowKey, Tables, Trunk};
+use schema::{Account, Cidr, DidSearchFilter, Kind, Row, RowKey, Tables, Trunk};
 use std::net::{IpAddr, SocketAddr};
 
 /// The most rows of one table that are compared with the text. A complete key is always found, and so is a DID.
-const MAX_SCANNED_ROWS: usize = 100_000;
+const MAX_SEARCHED_ROWS_PER_TABLE: usize = 100_000;
 /// The most results per table.
 const MAX_RESULTS_PER_TABLE: usize = 12;
 
 pub(crate) fn pages() -> Vec<Page> {
-    vec![Page::get("/search", search).access(Access::Users)]
+    vec![Page::get("/search", search).access(PageAccess::Users)]
 }
 
 /// Links with their labels, under a heading.
-type ResultGroup = (String, Vec<(String, String)>);
+type SearchResultGroup = (String, Vec<(String, String)>);
 
 /// The text without the punctuation of a phone number, if it is one.
 fn as_number(text: &str) -> Option<String> {
@@ -60,12 +60,13 @@ fn trunk_address(trunk: &Trunk, wanted: &str, block: Option<Cidr>) -> Option<Str
 fn candidates<'t>(tables: &'t Tables, kind: Kind, text: &str, is_number: bool) -> impl Iterator<Item = Row> + use<'t> {
     let exact = RowKey::of_id(kind, None, text).and_then(|key| tables.get(&key));
     let prefix = text.trim_start_matches('+').parse().ok().filter(|_| kind == Kind::Number && is_number);
-    let filter = prefix.map(|prefix| NumberFilter { prefix, ..NumberFilter::default() });
+    let filter = prefix.map(|prefix| DidSearchFilter { prefix, ..DidSearchFilter::default() });
     let beginning = filter.into_iter().flat_map(move |filter| tables.find_numbers(&filter, None));
     let part = prefix.filter(|_| !text.starts_with('+'));
     let containing = part.into_iter().flat_map(move |digits| tables.numbers_containing(digits, MAX_RESULTS_PER_TABLE));
     let is_skipped = matches!(kind, Kind::Ported | Kind::Dno | Kind::Number);
-    let scanned = tables.list((kind, None), None, (None, None)).take(if is_skipped { 0 } else { MAX_SCANNED_ROWS });
+    let scanned =
+        tables.list((kind, None), None, (None, None)).take(if is_skipped { 0 } else { MAX_SEARCHED_ROWS_PER_TABLE });
     exact.into_iter().chain(beginning.chain(containing).cloned().map(Row::Number)).chain(scanned)
 }
 
@@ -135,7 +136,7 @@ async fn calls_by_id(cx: &Cx, text: &str) -> Result<Vec<(String, String)>, api::
     Ok(links)
 }
 
-fn groups(cx: &Cx, text: &str) -> Vec<ResultGroup> {
+fn groups(cx: &Cx, text: &str) -> Vec<SearchResultGroup> {
     let (view, number) = (cx.view(), as_number(text));
     let mut calls = Vec::new();
     if let Some(number) = &number {

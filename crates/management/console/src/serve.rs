@@ -1,9 +1,9 @@
 //! What happens around every handler: authentication, CSRF checks, the audit log, error pages and security headers.
 
-use crate::access::Access;
-use crate::app::{App, Options};
+use crate::access::PageAccess;
+use crate::app::{App, NodeDependencies};
 use crate::context::{Cx, EarlyReturn, Reply};
-use crate::form::{self, Uploads};
+use crate::form::{self, UploadCache};
 use crate::oidc::IdentityProvider;
 use crate::page::Page;
 use crate::session;
@@ -24,18 +24,18 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use supervise::Slots;
+use supervise::AccountConcurrencyLimiter;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// Limits the threads that render pages. Further requests wait.
-static RENDER_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(16, 16, 4));
+static RENDER_SLOTS: LazyLock<AccountConcurrencyLimiter> = LazyLock::new(|| AccountConcurrencyLimiter::new(16, 16, 4));
 /// How long a client may take to send a form, and a form with a file.
-const FORM_TIMEOUT: Duration = Duration::from_secs(15);
+const FORM_RECEIVE_TIMEOUT: Duration = Duration::from_secs(15);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long a response waits for its entry in the audit log, which takes longer only without a quorum.
-const AUDIT_WAIT: Duration = Duration::from_secs(1);
+const AUDIT_LOG_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
     (
@@ -50,19 +50,19 @@ const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
 
 /// The pages of one path.
 #[derive(Default)]
-struct Endpoint {
+struct PathHandlers {
     get: Option<Page>,
     post: Option<Page>,
 }
 
-pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
+pub(crate) fn router(options: NodeDependencies, pages: Vec<Page>) -> Router {
     let menu = pages.iter().filter_map(Page::menu_entry).collect();
     let app = Arc::new(App {
         provider: options.oidc.clone().map(IdentityProvider::new),
         options,
         menu,
-        uploads: Uploads::default(),
-        customer_uploads: Uploads::for_customers(),
+        uploads: UploadCache::default(),
+        customer_uploads: UploadCache::for_customers(),
         page_state: Mutex::default(),
         local_csrf: random_secret(),
         local_logins: Mutex::default(),
@@ -70,22 +70,22 @@ pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
         portal_throttle: Mutex::default(),
         reset_throttle: Mutex::default(),
     });
-    let mut endpoints = BTreeMap::<&str, Endpoint>::new();
+    let mut endpoints = BTreeMap::<&str, PathHandlers>::new();
     for page in pages {
         let endpoint = endpoints.entry(page.path).or_default();
         let slot = if page.is_post { &mut endpoint.post } else { &mut endpoint.get };
         assert!(slot.is_none(), "two pages have the path {}", page.path);
         *slot = Some(page);
     }
-    let service = |endpoint: Endpoint| {
+    let service = |endpoint: PathHandlers| {
         let (app, endpoint) = (Arc::clone(&app), Arc::new(endpoint));
         any(move |request: Request| serve(app, endpoint, request))
     };
-    let router = assets::router().fallback_service(service(Endpoint::default()));
+    let router = assets::router().fallback_service(service(PathHandlers::default()));
     endpoints.into_iter().fold(router, |router, (path, endpoint)| router.route(path, service(endpoint)))
 }
 
-async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Response {
+async fn serve(app: Arc<App>, endpoint: Arc<PathHandlers>, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let Some(&peer) = parts.extensions.get::<Peer>() else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     let params = RawPathParams::from_request_parts(&mut parts, &()).await;
@@ -122,7 +122,7 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
 /// Checks that the user may make this request, and reads its form.
 async fn admit(
     cx: &mut Cx,
-    endpoint: &Endpoint,
+    endpoint: &PathHandlers,
     method: &Method,
     share: Option<&QuotaPermit>,
     body: Body,
@@ -139,13 +139,15 @@ async fn admit(
     if cx.peer.is_portal && cx.path == "/" {
         return Err(cx.redirect("/portal", "").into());
     }
-    let page = page.filter(|page| !(cx.peer.is_portal && matches!(page.access, Access::Staff(_))));
+    let page = page.filter(|page| !(cx.peer.is_portal && matches!(page.access, PageAccess::Staff(_))));
     let page = page.ok_or_else(|| Problem::new(404, "there is no such page").hint("use the menu or the search"))?;
-    if page.access != Access::Public && cx.principal().role.is_none() {
+    if page.access != PageAccess::Public && cx.principal().role.is_none() {
         let next = if page.is_post || cx.path == "/" { String::new() } else { cx.url_with(&[]) };
         return Err(cx.redirect(links::url("/login", &[("next", &next)]), "").into());
     }
-    if cx.user.lacks_second_factor && page.access != Access::Public && !matches!(page.path, "/profile/totp" | "/logout")
+    if cx.user.lacks_second_factor
+        && page.access != PageAccess::Public
+        && !matches!(page.path, "/profile/totp" | "/logout")
     {
         return Err(cx.redirect("/profile/totp", "").into());
     }
@@ -170,12 +172,12 @@ async fn admit(
         None => cx.may(Scope::Tables),
     };
     let uploader = may_upload.then_some((cx.uploads(), cx.user.principal.token.as_str()));
-    let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_TIMEOUT };
+    let limit = if uploader.is_some() { UPLOAD_TIMEOUT } else { FORM_RECEIVE_TIMEOUT };
     let read = timeout(limit, form::read(&cx.headers, body, uploader)).await;
     cx.form = read.map_err(|_| Problem::new(408, "the form took too long to arrive").hint("send it again"))??;
     // Comparing hashes takes a time that reveals nothing about the token.
     let sent = access::tokens::hash(cx.raw("_csrf").unwrap_or_default().as_bytes());
-    if page.access != Access::Public && sent != access::tokens::hash(cx.user.csrf.as_bytes()) {
+    if page.access != PageAccess::Public && sent != access::tokens::hash(cx.user.csrf.as_bytes()) {
         return Err(forged().into());
     }
     Ok(())
@@ -193,7 +195,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Runs the handler on a blocking thread.
-async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
+async fn run(cx: Cx, endpoint: Arc<PathHandlers>, is_post: bool) -> Reply {
     let (permit, runtime) = (RENDER_SLOTS.acquire(cx.principal().account.as_deref()).await, Handle::current());
     let job = supervise::blocking(move || {
         let _permit = permit;
@@ -204,7 +206,7 @@ async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
             if let Some(action) = action {
                 let auditor = cx.auditor();
                 let _ = timeout(
-                    AUDIT_WAIT,
+                    AUDIT_LOG_WRITE_TIMEOUT,
                     tokio::spawn(async move { auditor.record(action.trim_end_matches('.')).await }),
                 )
                 .await;
@@ -215,7 +217,7 @@ async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
     job.await
 }
 
-async fn handle(mut cx: Cx, endpoint: &Endpoint, is_post: bool) -> Reply {
+async fn handle(mut cx: Cx, endpoint: &PathHandlers, is_post: bool) -> Reply {
     let get = endpoint.get.as_ref().filter(|page| page.access.admits(cx.principal()));
     let goes_back = cx.value("_back").is_some();
     if let Some(post) = endpoint.post.as_ref().filter(|_| is_post && !goes_back) {
@@ -239,7 +241,7 @@ async fn call(page: &Page, cx: &Cx) -> Reply {
     let hint = if page.is_post { "the change may still be applied: check before you retry" } else { "try again" };
     let late = |_| Problem::new(504, format!("the node did not finish within {} s", page.timeout.as_secs())).hint(hint);
     let response = timeout(page.timeout, (page.handler)(cx.clone())).await.map_err(late)??;
-    if page.is_post && page.access != Access::Public && response.status().is_redirection() {
+    if page.is_post && page.access != PageAccess::Public && response.status().is_redirection() {
         cx.audited.lock().get_or_insert_with(|| format!("POST {}", cx.path));
     }
     Ok(response)

@@ -1,7 +1,7 @@
 //! Says that an account is suspended or diverted.
 
 use crate::context::Cx;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use maud::{Markup, html};
 use schema::resource::MASKED_DESTINATION;
 use schema::{Account, RowKey};
@@ -23,12 +23,12 @@ pub(crate) fn notices(cx: &Cx, account: &Account) -> Markup {
     let advice = if cx.principal().account.is_some() { " Contact your provider to end this." } else { "" };
     html! {
         @if account.suspended {
-            (ui::notice(Tone::Bad, html! {
+            (ui::notice(StatusColour::Bad, html! {
                 p { strong { "This account is suspended." } " It can make only emergency calls." (advice) }
             }))
         }
         @if let Some(to) = diversion(cx, account) {
-            (ui::notice(Tone::Warn, html! {
+            (ui::notice(StatusColour::Warn, html! {
                 p { strong { "Calls to all numbers are diverted" } " to " (to) "." (advice) }
             }))
         }

@@ -16,9 +16,9 @@ pub(crate) const SESSION_COOKIE: &str = "tandem_session";
 pub(crate) const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// How long a request with an unknown session waits for this node to catch up with the leader.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+const LEADER_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits how many requests wait for that, because any client can cause such a wait.
-static CATCH_UP_PERMITS: Semaphore = Semaphore::const_new(4);
+static LEADER_CATCH_UP_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The user of a request.
 #[derive(Clone)]
@@ -70,8 +70,8 @@ pub(crate) async fn identify(app: &App, peer: Peer, headers: &HeaderMap) -> User
         return user;
     }
     // Another node may have just started the session.
-    if let Ok(_permit) = CATCH_UP_PERMITS.try_acquire() {
-        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, tables.read_index()).await;
+    if let Ok(_permit) = LEADER_CATCH_UP_PERMITS.try_acquire() {
+        let _ = tokio::time::timeout(LEADER_CATCH_UP_TIMEOUT, tables.read_index()).await;
     }
     of_cookie(app, peer, &cookie).unwrap_or_else(anonymous)
 }

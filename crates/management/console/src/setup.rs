@@ -5,25 +5,25 @@ mod company;
 mod prices;
 
 use crate::checklist::{checklist, next_step};
-use crate::commercial::BULK_TIMEOUT;
+use crate::commercial::BULK_PAGE_TIMEOUT;
 use crate::{Cx, MenuGroup, Page, Reply, icon, ui};
 use api::Scope;
 use maud::{Markup, html};
 use primitives::clock::{DAY_MS, Wall};
 
 /// For how many days an answered call counts as a test.
-const TESTED_DAYS: u64 = 7;
+const SETUP_TEST_CALL_VALID_DAYS: u64 = 7;
 
 pub(crate) fn pages() -> Vec<Page> {
     let pages = [
-        Page::get("/setup", page).menu(MenuGroup::Configuration, "Set-up", icon::LIST),
+        Page::get("/setup", page).menu(MenuGroup::Configuration, "Set-up", icon::LIST_ICON),
         Page::get("/setup/next", |cx: Cx| async move { proceed(&cx, "") }),
         Page::get("/setup/company", company::form),
         Page::post("/setup/company", company::save),
         Page::get("/new/carrier", carrier::form),
         Page::post("/new/carrier", carrier::create),
         Page::get("/setup/prices", prices::form),
-        Page::post("/setup/prices", prices::create).timeout(BULK_TIMEOUT),
+        Page::post("/setup/prices", prices::create).timeout(BULK_PAGE_TIMEOUT),
     ];
     pages.into_iter().map(|page| page.scope(Scope::Tables)).collect()
 }
@@ -34,7 +34,7 @@ fn proceed(cx: &Cx, notice: &str) -> Reply {
 
 async fn page(cx: Cx) -> Reply {
     let until = Wall((api::now().0 / DAY_MS + 1) * DAY_MS);
-    let since = Wall(until.0.saturating_sub(TESTED_DAYS * DAY_MS));
+    let since = Wall(until.0.saturating_sub(SETUP_TEST_CALL_VALID_DAYS * DAY_MS));
     let query = cdr::TotalsQuery { since, until, ..cdr::TotalsQuery::default() };
     let totals = cx.control().cdr_store().and_then(|store| cx.blocking(|| store.totals(&query)).ok());
     let has_call = totals.is_some_and(|totals| totals.groups.iter().any(|group| group.measures.answered > 0));

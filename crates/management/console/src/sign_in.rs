@@ -5,7 +5,7 @@ mod profile;
 mod recovery;
 mod single_sign_on;
 
-use crate::access::Access;
+use crate::access::PageAccess;
 use crate::session::{SESSION_COOKIE, SESSION_LIFETIME, find_login};
 use crate::ui::{self, Field};
 use crate::{Cx, Page, Reply, url};
@@ -19,8 +19,8 @@ pub(crate) fn pages() -> Vec<Page> {
     let public = [
         Page::get("/login", form),
         Page::post("/login", sign_in),
-        Page::get(single_sign_on::START_PATH, single_sign_on::start),
-        Page::get(single_sign_on::CALLBACK_PATH, single_sign_on::finish),
+        Page::get(single_sign_on::OIDC_START_PATH, single_sign_on::start),
+        Page::get(single_sign_on::OIDC_CALLBACK_PATH, single_sign_on::finish),
         Page::get("/welcome", welcome),
         Page::post("/welcome", accept),
         Page::get("/forgot", recovery::request_form),
@@ -30,9 +30,9 @@ pub(crate) fn pages() -> Vec<Page> {
     ];
     let private = profile::pages().into_iter().chain([Page::post("/logout", sign_out)]);
     public
-        .map(|page| page.access(Access::Public))
+        .map(|page| page.access(PageAccess::Public))
         .into_iter()
-        .chain(private.map(|page| page.access(Access::Users)))
+        .chain(private.map(|page| page.access(PageAccess::Users)))
         .collect()
 }
 
@@ -65,7 +65,7 @@ async fn form(cx: Cx) -> Reply {
     let body = html! {
         @if has_provider {
             // A link, because the content security policy lets no form lead to another site.
-            (ui::link_button(url(single_sign_on::START_PATH, &[("next", next(&cx))]), "Continue with single sign-on"))
+            (ui::link_button(url(single_sign_on::OIDC_START_PATH, &[("next", next(&cx))]), "Continue with single sign-on"))
             p.muted { "Or use a password:" }
         }
         (ui::form(&cx, "", "Sign in", fields))
@@ -76,7 +76,7 @@ async fn form(cx: Cx) -> Reply {
 
 async fn sign_in(cx: Cx) -> Reply {
     let name: String =
-        cx.required("name")?.chars().take(access::tokens::MAX_NAME_BYTES + 1).collect::<String>().to_lowercase();
+        cx.required("name")?.chars().take(access::tokens::MAX_TOKEN_NAME_BYTES + 1).collect::<String>().to_lowercase();
     let (login, step) = credentials::verify(&cx, &name, true).await?;
     let (secret, session) = ticket(SESSION_LIFETIME);
     let operation = LoginOperation::StartSession { version: login.version, step, session };
@@ -112,7 +112,7 @@ fn start_locally(cx: &Cx, login: Login, operation: LoginOperation) -> bool {
     let (outcome, _) =
         local.apply(&LoginChange { id: 0, entry, login: Some((name, operation)), policy: None }, |_| true);
     local.audit.clear();
-    outcome == access::logins::LoginOutcome::Done
+    outcome == access::logins::LoginChangeOutcome::Done
 }
 
 fn with_session(cx: &Cx, (name, secret): (&str, &str), to: &str, notice: &str) -> Reply {

@@ -1,23 +1,23 @@
 //! The page that tests a trunk, and the display of a test's checks.
 
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, MenuGroup, Page, Reply, icon, segment, url};
 use api::{Scope, TestCall, TestCheck, TestVerdict};
 use maud::{Markup, html};
 use std::time::Duration;
 
-const PATH: &str = "/test-call";
+const TEST_CALL_PATH: &str = "/test-call";
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get(PATH, page).scope(Scope::Tables).menu(MenuGroup::Monitor, "Test call", icon::PHONE),
-        Page::post(PATH, place).timeout(Duration::from_secs(TestCall::TOTAL_SECONDS + 20)),
+        Page::get(TEST_CALL_PATH, page).scope(Scope::Tables).menu(MenuGroup::Monitor, "Test call", icon::PHONE_ICON),
+        Page::post(TEST_CALL_PATH, place).timeout(Duration::from_secs(TestCall::MAX_TOTAL_SECONDS + 20)),
     ]
 }
 
 /// The URL of the page, with `trunk` selected.
 pub(crate) fn link(trunk: &str) -> String {
-    url(PATH, &[("trunk", trunk)])
+    url(TEST_CALL_PATH, &[("trunk", trunk)])
 }
 
 /// A card with the form that tests `trunk`.
@@ -36,7 +36,7 @@ pub(crate) fn form(cx: &Cx, trunk: &str) -> Markup {
             .hint("An echo test confirms the most. On a phone, answer, speak and let the test hang up."))
         (number("caller", "Caller ID").hint("One of your numbers. Without it, the call is anonymous."))
     };
-    ui::card("Test a trunk", ui::form(cx, PATH, "Place test call", fields))
+    ui::card("Test a trunk", ui::form(cx, TEST_CALL_PATH, "Place test call", fields))
 }
 
 async fn page(cx: Cx) -> Reply {
@@ -81,11 +81,11 @@ async fn place(cx: Cx) -> Reply {
     cx.page("Test call", body)
 }
 
-const fn tone(verdict: TestVerdict) -> Tone {
+const fn tone(verdict: TestVerdict) -> StatusColour {
     match verdict {
-        TestVerdict::Passed => Tone::Good,
-        TestVerdict::Unconfirmed => Tone::Warn,
-        TestVerdict::Failed => Tone::Bad,
+        TestVerdict::Passed => StatusColour::Good,
+        TestVerdict::Unconfirmed => StatusColour::Warn,
+        TestVerdict::Failed => StatusColour::Bad,
     }
 }
 

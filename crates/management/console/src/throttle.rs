@@ -5,18 +5,18 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 /// The number of counters from which those that have drained are dropped.
-const SWEEP_THRESHOLD: usize = 4096;
+const THROTTLE_SWEEP_THRESHOLD: usize = 4096;
 
 /// What failures are counted against.
 #[derive(PartialEq, Eq, Hash)]
-enum ThrottleKey {
+enum SignInThrottleKey {
     /// The strictest limit, so that a stranger does not easily lock a user out.
     Both(String, IpAddr),
     Address(IpAddr),
     Name(String),
 }
 
-impl ThrottleKey {
+impl SignInThrottleKey {
     fn all(name: &str, address: IpAddr) -> [Self; 3] {
         let address = match address.to_canonical() {
             // A host usually has a whole /64.
@@ -38,23 +38,23 @@ impl ThrottleKey {
 
 /// Leaky buckets of failed attempts, each stored as the time at which it is empty.
 #[derive(Default)]
-pub(crate) struct Throttle(HashMap<ThrottleKey, Instant>);
+pub(crate) struct SignInThrottle(HashMap<SignInThrottleKey, Instant>);
 
-impl Throttle {
+impl SignInThrottle {
     /// How long this client must wait before its next attempt; zero if it need not.
     pub(crate) fn wait(&self, name: &str, address: IpAddr, now: Instant) -> Duration {
-        let wait = |key: &ThrottleKey| {
+        let wait = |key: &SignInThrottleKey| {
             let (burst, interval) = key.limit();
             Some(self.0.get(key)?.saturating_duration_since(now).saturating_sub(interval * (burst - 1)))
         };
-        ThrottleKey::all(name, address).iter().filter_map(wait).max().unwrap_or_default()
+        SignInThrottleKey::all(name, address).iter().filter_map(wait).max().unwrap_or_default()
     }
 
     pub(crate) fn count_failure(&mut self, name: &str, address: IpAddr, now: Instant) {
-        if self.0.len() >= SWEEP_THRESHOLD {
+        if self.0.len() >= THROTTLE_SWEEP_THRESHOLD {
             self.0.retain(|_, empty| *empty > now);
         }
-        for key in ThrottleKey::all(name, address) {
+        for key in SignInThrottleKey::all(name, address) {
             let (_, interval) = key.limit();
             let empty = self.0.entry(key).or_insert(now);
             *empty = now.max(*empty) + interval;
@@ -68,7 +68,7 @@ mod tests {
 
     /// How many attempts are admitted at one moment.
     fn admitted(attempt: impl Fn(u16) -> (String, IpAddr)) -> usize {
-        let (mut throttle, now) = (Throttle::default(), Instant::now());
+        let (mut throttle, now) = (SignInThrottle::default(), Instant::now());
         let mut admit = |(name, address): &(String, IpAddr)| {
             let is_admitted = throttle.wait(name, *address, now).is_zero();
             if is_admitted {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn throttled_client_recovers_and_does_not_lock_out_another_address() {
-        let (mut throttle, now, minute) = (Throttle::default(), Instant::now(), Duration::from_secs(60));
+        let (mut throttle, now, minute) = (SignInThrottle::default(), Instant::now(), Duration::from_secs(60));
         let (guesser, user) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         (0..5).for_each(|_| throttle.count_failure("anna", guesser, now));
         assert_eq!(throttle.wait("anna", guesser, now), minute);

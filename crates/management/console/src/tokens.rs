@@ -1,8 +1,8 @@
 //! API tokens: all of them for an administrator, and its own for a customer.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, MenuGroup, Page, Reply, icon, url};
 use api::{NewToken, Problem, Role, Scope};
 use control::permissions::tokens;
@@ -12,9 +12,9 @@ use schema::{CustomerRight, Kind};
 pub(crate) fn pages() -> Vec<Page> {
     let for_customers = |page: Page| page.for_customers().right(CustomerRight::ApiKeys);
     vec![
-        Page::get("/tokens", list).scope(Scope::Tokens).menu(MenuGroup::Administration, "API keys", icon::KEY),
+        Page::get("/tokens", list).scope(Scope::Tokens).menu(MenuGroup::Administration, "API keys", icon::KEY_ICON),
         Page::post("/tokens", change).scope(Scope::Tokens),
-        for_customers(Page::get("/portal/tokens", list)).menu(MenuGroup::Portal, "API keys", icon::KEY),
+        for_customers(Page::get("/portal/tokens", list)).menu(MenuGroup::Portal, "API keys", icon::KEY_ICON),
         for_customers(Page::post("/portal/tokens", change)),
     ]
 }
@@ -40,10 +40,10 @@ async fn list(cx: Cx) -> Reply {
             row.extend([Cell::text(&token.role), Cell::text(token.account.as_deref().unwrap_or_default())]);
         }
         row.extend([
-            Cell::badge(if token.state == "active" { Tone::Good } else { Tone::Warn }, &token.state),
+            Cell::badge(if token.state == "active" { StatusColour::Good } else { StatusColour::Warn }, &token.state),
             time(Some(&token.created)),
             time(token.expires.as_deref()),
-            Cell::markup("", ui::action(&cx, cx.url_with(&[("revoke", &token.name)]), "Revoke", Tone::Bad)),
+            Cell::markup("", ui::action(&cx, cx.url_with(&[("revoke", &token.name)]), "Revoke", StatusColour::Bad)),
         ]);
         row
     });
@@ -82,7 +82,7 @@ fn fields(cx: &Cx) -> Markup {
 async fn change(cx: Cx) -> Reply {
     if let Some(name) = cx.value("revoke") {
         let warning = "the programs that use it lose their access at once".to_owned();
-        Review::new(format!("Revoke {name}"))
+        ConfirmationPage::new(format!("Revoke {name}"))
             .warnings(vec![warning])
             .button("Revoke")
             .without_comment()

@@ -12,7 +12,7 @@ pub(crate) use field::{
 };
 pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
 pub(crate) use labels::{destination, label, words};
-pub(crate) use message::MessageContext;
+pub(crate) use message::ErrorRewordingContext;
 pub(crate) use qr::qr_code;
 pub(crate) use revision::revision_line;
 
@@ -23,7 +23,7 @@ use schema::Kind;
 
 /// What a colour says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Tone {
+pub(crate) enum StatusColour {
     #[default]
     Neutral,
     Good,
@@ -32,7 +32,7 @@ pub(crate) enum Tone {
     Info,
 }
 
-impl Tone {
+impl StatusColour {
     /// The CSS class.
     pub(crate) const fn class(self) -> &'static str {
         match self {
@@ -63,15 +63,15 @@ pub(crate) fn stats(tiles: impl Render) -> Markup {
     html! { div.stats { (tiles) } }
 }
 
-pub(crate) fn stat(label: impl Render, value: impl Render, note: impl Render, tone: Tone) -> Markup {
+pub(crate) fn stat(label: impl Render, value: impl Render, note: impl Render, tone: StatusColour) -> Markup {
     html! { div.stat.(tone.class()) { div.label { (label) } div.value { (value) } div.note { (note) } } }
 }
 
-pub(crate) fn badge(tone: Tone, text: impl Render) -> Markup {
+pub(crate) fn badge(tone: StatusColour, text: impl Render) -> Markup {
     html! { span.badge.(tone.class()) { (text) } }
 }
 
-pub(crate) fn notice(tone: Tone, body: impl Render) -> Markup {
+pub(crate) fn notice(tone: StatusColour, body: impl Render) -> Markup {
     html! { div.notice.(tone.class()) { (body) } }
 }
 
@@ -99,13 +99,13 @@ pub(crate) fn form_problem(problem: &Problem, fields: &[(String, String)]) -> Ma
     }
 }
 
-fn wording<'f>(fields: &'f [(String, String)], problem: &'f Problem) -> MessageContext<'f> {
-    MessageContext { fields, field: problem.field.as_deref().unwrap_or_default() }
+fn wording<'f>(fields: &'f [(String, String)], problem: &'f Problem) -> ErrorRewordingContext<'f> {
+    ErrorRewordingContext { fields, field: problem.field.as_deref().unwrap_or_default() }
 }
 
 /// A warning of a lower crate.
 pub(crate) fn warning(message: &str) -> Markup {
-    notice(Tone::Warn, sentence(&MessageContext::default().statement(message)))
+    notice(StatusColour::Warn, sentence(&ErrorRewordingContext::default().statement(message)))
 }
 
 /// Formats a message of a lower crate as a sentence.
@@ -128,7 +128,7 @@ pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
 }
 
 /// A bar that is filled to `fraction`, from 0 to 1.
-pub(crate) fn meter(fraction: f64, tone: Tone, label: impl Render) -> Markup {
+pub(crate) fn meter(fraction: f64, tone: StatusColour, label: impl Render) -> Markup {
     let percent = if fraction.is_nan() { 0.0 } else { fraction.clamp(0.0, 1.0) * 100.0 };
     html! {
         span.meter.(tone.class()) {
@@ -159,7 +159,7 @@ pub(crate) fn tabs(cx: &Cx, parameter: &str, choices: &[(&str, &str)]) -> Markup
 /// A warning that figures are incomplete; nothing if all nodes have answered.
 pub(crate) fn missing(nodes: &[Missing]) -> Markup {
     let names: Vec<String> = nodes.iter().map(|missing| format!("{} ({})", missing.node, missing.why)).collect();
-    html! { @if !names.is_empty() { (notice(Tone::Warn, format!("Not included: {}.", names.join(", ")))) } }
+    html! { @if !names.is_empty() { (notice(StatusColour::Warn, format!("Not included: {}.", names.join(", ")))) } }
 }
 
 /// A region that the browser replaces every two seconds with its namesake from a new copy of the page.
@@ -197,7 +197,7 @@ pub(crate) fn table_title(kind: Kind) -> String {
 
 /// The lines of a diff, coloured by their first character.
 pub(crate) fn diff(lines: &[String]) -> Markup {
-    const MAX_SHOWN_LINES: usize = 500;
+    const MAX_SHOWN_DIFF_LINES: usize = 500;
     let class = |line: &str| match line.get(..2) {
         Some("+ ") => "good",
         Some("- ") => "bad",
@@ -206,8 +206,8 @@ pub(crate) fn diff(lines: &[String]) -> Markup {
     };
     html! {
         ul.diff {
-            @for line in lines.iter().take(MAX_SHOWN_LINES) { li.(class(line)) { (line.replace(" -> ", " → ")) } }
-            @if lines.len() > MAX_SHOWN_LINES { li { "and " (count((lines.len() - MAX_SHOWN_LINES) as u64)) " more" } }
+            @for line in lines.iter().take(MAX_SHOWN_DIFF_LINES) { li.(class(line)) { (line.replace(" -> ", " → ")) } }
+            @if lines.len() > MAX_SHOWN_DIFF_LINES { li { "and " (count((lines.len() - MAX_SHOWN_DIFF_LINES) as u64)) " more" } }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Searches a CDR store, and shows each row as the staff, a customer or a carrier may see it.
 
 use api::{CdrPage, CdrSearch, Problem, parse_time, show_time};
-use cdr::{Cdr, Column, Filter, Order, Outcome, Position, Search, Store};
+use cdr::{Cdr, Column, Filter, OutcomeFilter, Search, SortOrder, SortPosition, Store};
 use cdr_log::{export, read};
 use primitives::clock::Wall;
 use std::collections::BTreeSet;
@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long one request may search before it returns what it has.
-const SEARCH_TIME: Duration = Duration::from_secs(5);
+const CDR_SEARCH_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// How far a store may lag before a response says so, in milliseconds.
-const USUAL_LAG_MS: u64 = 15_000;
+const CDR_SEARCH_LAG_WARNING_MS: u64 = 15_000;
 
-const CALL_LOGS: [&str; 5] = ["all", "incoming", "missed", "outgoing", "recorded"];
+const CALL_LOG_KINDS: [&str; 5] = ["all", "incoming", "missed", "outgoing", "recorded"];
 
 /// The HTTP error for a store's error.
 #[must_use]
@@ -35,22 +35,23 @@ pub fn switched_off() -> Problem {
 /// # Errors
 /// 400 for an invalid parameter, and 503 if the store is unavailable.
 pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option<&str>) -> Result<CdrPage, Problem> {
-    let (wanted, deadline) = (filter(asked)?, Instant::now() + SEARCH_TIME);
+    let (wanted, deadline) = (filter(asked)?, Instant::now() + CDR_SEARCH_TIME_LIMIT);
     let (complete_until, now) = (store.complete_until().map_err(problem)?, supervise::now().wall);
-    let needed = wanted.until.unwrap_or(now).min(Wall(now.0.saturating_sub(USUAL_LAG_MS)));
+    let needed = wanted.until.unwrap_or(now).min(Wall(now.0.saturating_sub(CDR_SEARCH_LAG_WARNING_MS)));
     let loss = store.first_loss(wanted.since.unwrap_or_default()..wanted.until.unwrap_or(now));
     let mut search = Search {
         // A store matches the prefix with a column that customers cannot see.
         filter: Filter { prefix: wanted.prefix.clone().filter(|_| customer.is_none()), ..wanted.clone() },
-        order: if asked.oldest_first { Order::Oldest } else { Order::Newest },
+        order: if asked.oldest_first { SortOrder::Oldest } else { SortOrder::Newest },
         after: asked.after.as_deref().map(position).transpose()?,
         limit: limit + 1,
     };
     let mut shown = Vec::new();
     let mut next = loop {
         let page = page_of(store, &search)?;
-        shown
-            .extend(page.rows.iter().filter_map(|row| Some((Position::of(row), view(asked, &wanted, customer, row)?))));
+        shown.extend(
+            page.rows.iter().filter_map(|row| Some((SortPosition::of(row), view(asked, &wanted, customer, row)?))),
+        );
         if shown.len() > limit || page.next.is_none() {
             break None;
         }
@@ -60,7 +61,7 @@ pub fn page(store: &dyn Store, asked: &CdrSearch, limit: usize, customer: Option
             let too_slow = || Problem::new(400, "the search takes too long").hint("narrow it with `since` and `until`");
             break if customer.is_none() { page.next } else { Some(last_shown.ok_or_else(too_slow)?) };
         }
-        (search.after, search.limit) = (page.next, search.limit.max(api::LIMIT_DEFAULT));
+        (search.after, search.limit) = (page.next, search.limit.max(api::DEFAULT_LISTING_ROWS));
     };
     if shown.len() > limit {
         shown.truncate(limit);
@@ -92,7 +93,7 @@ pub(crate) fn erase(stores: &[Arc<dyn Store>], number: &str) -> Result<u64, Prob
 fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
     let digits = cdr::digits_to_erase(number).map_err(problem)?;
     let filter = Filter { number: Some(digits.clone()), ..Filter::default() };
-    let mut search = Search { filter, limit: api::LIMIT_MAX, ..Search::default() };
+    let mut search = Search { filter, limit: api::MAX_LISTING_ROWS, ..Search::default() };
     let (mut count, mut international) = (0, BTreeSet::new());
     loop {
         let page = page_of(store, &search)?;
@@ -112,12 +113,12 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
 }
 
 /// The text that [`position`] reads.
-pub(crate) fn cursor(Position { ended, id }: Position) -> String {
+pub(crate) fn cursor(SortPosition { ended, id }: SortPosition) -> String {
     format!("{}_{id}", ended.0)
 }
 
-pub(crate) fn position(text: &str) -> Result<Position, Problem> {
-    let read = |(ended, id): (&str, &str)| Some(Position { ended: Wall(ended.parse().ok()?), id: id.to_owned() });
+pub(crate) fn position(text: &str) -> Result<SortPosition, Problem> {
+    let read = |(ended, id): (&str, &str)| Some(SortPosition { ended: Wall(ended.parse().ok()?), id: id.to_owned() });
     text.split_once('_').and_then(read).ok_or_else(|| {
         Problem::parameter("after", "this is not a position in a search").hint("use `next` from the previous response")
     })
@@ -138,8 +139,11 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
     if asked.attestation.as_deref().is_some_and(|level| schema::Attestation::of_word(level).is_none()) {
         return Err(Problem::parameter("attestation", "choose one of `A`, `B` and `C`"));
     }
-    if asked.call_log.as_deref().is_some_and(|kind| !CALL_LOGS.contains(&kind) || asked.account.is_none()) {
-        return Err(Problem::parameter("call_log", format!("name an account, and one of {}", CALL_LOGS.join(", "))));
+    if asked.call_log.as_deref().is_some_and(|kind| !CALL_LOG_KINDS.contains(&kind) || asked.account.is_none()) {
+        return Err(Problem::parameter(
+            "call_log",
+            format!("name an account, and one of {}", CALL_LOG_KINDS.join(", ")),
+        ));
     }
     let (since, until) = (time("since", &asked.since)?, time("until", &asked.until)?);
     if since.zip(until).is_some_and(|(since, until)| since > until) {
@@ -149,9 +153,9 @@ pub(crate) fn filter(asked: &CdrSearch) -> Result<Filter, Problem> {
         asked.clone();
     let outcome = match (asked.outcome.as_deref(), asked.failed) {
         (None, false) => None,
-        (None | Some("failed"), true) | (Some("failed"), false) => Some(Outcome::Failed),
-        (Some("answered"), false) => Some(Outcome::Answered),
-        (Some("final"), false) => Some(Outcome::Final),
+        (None | Some("failed"), true) | (Some("failed"), false) => Some(OutcomeFilter::Failed),
+        (Some("answered"), false) => Some(OutcomeFilter::Answered),
+        (Some("final"), false) => Some(OutcomeFilter::Final),
         (Some(_), _) => return Err(Problem::parameter("outcome", "choose one of `answered`, `failed` and `final`")),
     };
     let either = |name: &str, export: Option<String>, plain: &Option<String>| match (export, plain) {
@@ -185,7 +189,7 @@ fn page_of(store: &dyn Store, search: &Search) -> Result<cdr::Page, Problem> {
     Ok(page)
 }
 
-/// Whether a row is in one of the [`CALL_LOGS`] of an account.
+/// Whether a row is in one of the [`CALL_LOG_KINDS`] of an account.
 fn is_logged(kind: &str, account: &str, row: &Cdr) -> bool {
     let incoming = row.incoming(account);
     let is_own_wait = row.service() == Some("queue") && row.get(Column::EgressAccount) == account;

@@ -9,7 +9,7 @@ use switch::cluster::majority_time;
 
 const HOUR_MS: u64 = 3_600_000;
 /// How far the saved times may lag, so that an idle node seldom writes.
-const SAVE_INTERVAL_MS: u64 = HOUR_MS / 6;
+const CLOCK_SAVE_INTERVAL_MS: u64 = HOUR_MS / 6;
 
 /// A kind of work that must not run by a wrong clock.
 #[derive(Clone, Copy)]
@@ -22,27 +22,27 @@ pub(crate) enum ClockPurpose {
     Fees,
 }
 
-/// The largest jump that a single node accepts, by [`ClockPurpose`]. It cannot distinguish a jump from downtime, so each
-/// weighs the harm of acting early against that of waiting: an early fee would have become due anyway.
-const TOLERANCES_MS: [u64; 3] = [12 * HOUR_MS, 7 * 24 * HOUR_MS, 62 * 24 * HOUR_MS];
+/// The largest jump that a single node accepts, by [`ClockPurpose`]. It cannot distinguish a jump from downtime, so
+/// each weighs the harm of acting early against that of waiting: an early fee would have become due anyway.
+const CLOCK_JUMP_TOLERANCES_MS: [u64; 3] = [12 * HOUR_MS, 7 * 24 * HOUR_MS, 62 * 24 * HOUR_MS];
 
 /// One node's view of the cluster's time.
-pub(crate) struct Clock {
+pub(crate) struct ClusterClock {
     parts: Arc<Components>,
     file: PathBuf,
-    expected: Mutex<ExpectedTime>,
+    expected: Mutex<ExpectedWallTime>,
     /// What this process last wrote to the file.
     saved: Mutex<Option<[Wall; 3]>>,
     last_for_deletion: Mutex<Wall>,
 }
 
 /// What the wall clock should show at a monotonic time, by [`ClockPurpose`].
-struct ExpectedTime {
+struct ExpectedWallTime {
     times: [Wall; 3],
     at: Instant,
 }
 
-impl ExpectedTime {
+impl ExpectedWallTime {
     const fn trusting(now: Now) -> Self {
         Self { times: [now.wall; 3], at: now.mono }
     }
@@ -52,7 +52,7 @@ impl ExpectedTime {
     fn check(&mut self, now: Now) -> [bool; 3] {
         let elapsed_ms = (now.mono.as_micros() / 1000).saturating_sub(self.at.as_micros() / 1000);
         self.at = now.mono;
-        for (time, tolerance_ms) in self.times.iter_mut().zip(TOLERANCES_MS) {
+        for (time, tolerance_ms) in self.times.iter_mut().zip(CLOCK_JUMP_TOLERANCES_MS) {
             let nearest = now.wall.0.clamp(time.0, time.0.saturating_add(2 * elapsed_ms));
             *time = if nearest.abs_diff(now.wall.0) <= tolerance_ms { now.wall } else { Wall(nearest) };
         }
@@ -60,10 +60,10 @@ impl ExpectedTime {
     }
 }
 
-impl Clock {
+impl ClusterClock {
     pub(crate) fn new(parts: Arc<Components>, data_dir: &Path) -> Self {
         let (file, now) = (data_dir.join("clock"), supervise::now());
-        let expected = ExpectedTime { times: state_file::load(&file).unwrap_or([now.wall; 3]), at: now.mono };
+        let expected = ExpectedWallTime { times: state_file::load(&file).unwrap_or([now.wall; 3]), at: now.mono };
         Self {
             parts,
             file,
@@ -82,7 +82,7 @@ impl Clock {
         }
         times.push(now.wall);
         let wall = majority_time(times)?;
-        *expected = ExpectedTime::trusting(Now { wall, ..now });
+        *expected = ExpectedWallTime::trusting(Now { wall, ..now });
         Some(wall)
     }
 
@@ -114,11 +114,12 @@ impl Clock {
         let mut saved = self.saved.lock();
         if self.now(ClockPurpose::Deletion).is_none() && saved.is_some() && matches!(self.file.try_exists(), Ok(false))
         {
-            (*self.expected.lock(), *saved) = (ExpectedTime::trusting(supervise::now()), None);
+            (*self.expected.lock(), *saved) = (ExpectedWallTime::trusting(supervise::now()), None);
         }
         let times = self.expected.lock().times;
-        let is_due = saved
-            .is_none_or(|saved| saved.iter().zip(times).any(|(old, new)| old.0.abs_diff(new.0) > SAVE_INTERVAL_MS));
+        let is_due = saved.is_none_or(|saved| {
+            saved.iter().zip(times).any(|(old, new)| old.0.abs_diff(new.0) > CLOCK_SAVE_INTERVAL_MS)
+        });
         // The CDR log reports a failing disk.
         if is_due && state_file::save(&self.file, &times).is_ok() {
             *saved = Some(times);
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn single_node_waits_until_a_jump_is_undone_or_has_lasted() {
-        let mut expected = ExpectedTime::trusting(at(0, 1000));
+        let mut expected = ExpectedWallTime::trusting(at(0, 1000));
         assert_eq!(expected.check(at(1, 1100)), [false; 3]);
         assert_eq!(expected.check(at(2, 0)), [false; 3]);
         assert_eq!(expected.check(at(3, 1003)), [true; 3]);

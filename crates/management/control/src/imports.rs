@@ -4,13 +4,13 @@
 
 pub mod workbook;
 
-use crate::simulate::RecentCalls;
+use crate::simulate::RecentCallsForSimulation;
 use api::Problem;
 use bytes::Bytes;
-use importer::{ImportOptions, NumberOptions, UserOptions};
+use importer::{DidImportOptions, ImportOptions, UserImportOptions};
 use raft_store::Authorship;
 use schema::Country;
-use schema::resource::EditPermissions;
+use schema::resource::RiskyEditOptIns;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +22,7 @@ const MAX_CONCURRENT_IMPORTS: usize = 2;
 /// How many imports are kept for status queries.
 const MAX_RETAINED_IMPORTS: usize = 32;
 /// The most chunks of an uploaded file that may wait to be parsed.
-const MAX_QUEUED_CHUNKS: usize = 16;
+const MAX_QUEUED_UPLOAD_CHUNKS: usize = 16;
 
 /// What is imported.
 #[derive(Clone, Debug)]
@@ -34,10 +34,10 @@ pub enum ImportTarget {
         /// Answer with a preview, and with the errors of the file as its questions. Implies a dry run.
         preview: bool,
         /// Past calls on which to simulate the rates.
-        past: Option<RecentCalls>,
+        past: Option<RecentCallsForSimulation>,
     },
     /// DIDs.
-    Numbers(NumberOptions, EditPermissions),
+    Numbers(DidImportOptions, RiskyEditOptIns),
     /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
     /// The do-not-originate list, with the country for numbers written without one.
@@ -45,9 +45,9 @@ pub enum ImportTarget {
     /// Origin zones, with the deck whose name begins their names.
     Zones(Option<String>),
     /// SIP users.
-    Users(UserOptions, EditPermissions),
+    Users(UserImportOptions, RiskyEditOptIns),
     /// Rows of one of [`importer::TableRows::KINDS`].
-    Table(schema::Kind, EditPermissions),
+    Table(schema::Kind, RiskyEditOptIns),
     /// All tables, from a backup.
     Backup,
 }
@@ -55,14 +55,14 @@ pub enum ImportTarget {
 impl ImportTarget {
     /// The past calls on which to simulate the import.
     #[must_use]
-    pub const fn past(&self) -> Option<&RecentCalls> {
+    pub const fn past(&self) -> Option<&RecentCallsForSimulation> {
         if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
     }
 
     /// The requested exceptions to the ownership rules, such as moving rows between accounts. `None` if the imported
     /// rows belong to no account.
     #[must_use]
-    pub const fn permits(&self) -> Option<EditPermissions> {
+    pub const fn permits(&self) -> Option<RiskyEditOptIns> {
         if let Self::Numbers(_, permits) | Self::Users(_, permits) | Self::Table(_, permits) = self {
             Some(*permits)
         } else {
@@ -113,7 +113,7 @@ pub struct Import {
 }
 
 /// Converts the error of an import. A conflict with another change has the status and code of an unexpected revision.
-pub(crate) fn failure(tables: &raft_store::Handle, error: raft_store::Error) -> Problem {
+pub(crate) fn failure(tables: &raft_store::Handle, error: raft_store::TableStoreError) -> Problem {
     let problem = Problem::from(error);
     if problem.code != api::Code::PreconditionFailed {
         return problem;
@@ -131,7 +131,7 @@ impl Upload {
     /// Creates an upload and the queue that feeds it. `None` in the queue marks the end of the file.
     #[must_use]
     pub fn channel() -> (mpsc::Sender<Option<Bytes>>, Self) {
-        let (sender, pieces) = mpsc::channel(MAX_QUEUED_CHUNKS);
+        let (sender, pieces) = mpsc::channel(MAX_QUEUED_UPLOAD_CHUNKS);
         (sender, Self { pieces })
     }
 

@@ -25,9 +25,9 @@ use std::sync::Arc;
 /// How often an account is billed again after a concurrent request has changed its history.
 const MAX_BILLING_ATTEMPTS: usize = 4;
 /// The maximum length of a re-rating's reason, in characters.
-const MAX_REASON_CHARS: usize = 200;
+const MAX_RERATING_REASON_CHARS: usize = 200;
 /// The size of the chunks of itemised calls, in bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+const ITEMISED_CALLS_CHUNK_BYTES: usize = 64 << 10;
 
 /// The billing operations of one request.
 pub struct Invoicing {
@@ -90,7 +90,11 @@ impl Invoicing {
                 csv.write_record(invoicing::ITEMISED_COLUMNS)?;
                 invoicing::itemise(&record, view.tables(), &*store, |cells| {
                     csv.write_record(cells.map(|cell| cdr_log::csv_cell(cell).into_owned()))?;
-                    if csv.get_ref().len() < CHUNK_BYTES { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
+                    if csv.get_ref().len() < ITEMISED_CALLS_CHUNK_BYTES {
+                        Ok(())
+                    } else {
+                        flush(std::mem::replace(&mut csv, new()))
+                    }
                 })?;
                 flush(csv)
             };
@@ -130,10 +134,10 @@ impl Invoicing {
     fn options(&self, request: &Rerate) -> Result<RerateOptions, Problem> {
         let (period, reason) = (parse(&request.period)?, request.reason.trim().to_owned());
         if request.post && reason.is_empty()
-            || reason.chars().count() > MAX_REASON_CHARS
+            || reason.chars().count() > MAX_RERATING_REASON_CHARS
             || reason.contains(char::is_control)
         {
-            let what = format!("a re-rating needs a reason of 1 to {MAX_REASON_CHARS} characters on one line");
+            let what = format!("a re-rating needs a reason of 1 to {MAX_RERATING_REASON_CHARS} characters on one line");
             return Err(Problem::new(422, what).field("reason").hint("explain the correction to the customer"));
         }
         if let Some(deck) = &request.deck {

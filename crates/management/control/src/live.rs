@@ -38,10 +38,10 @@ mod traces;
 mod traffic;
 mod voicemail;
 
-use crate::node::machine::Machine;
-use crate::storage::policy::{NodeSettings, StoragePolicy};
-use crate::{ControlPlane, Import, ReplyFuture, Sample};
-use ::events::{Cursor, Filter, Subscription};
+use crate::node::machine::HostMonitor;
+use crate::storage::policy::{NodeStorageSettings, StoragePolicy};
+use crate::{ControlPlane, Import, MetricSample, ReplyFuture};
+use ::events::{Cursor, Filter, StreamSubscription};
 use api::Problem;
 use local::{LocalResponder, parse};
 use node_query::{NodeQuery, NodeReply as RenderedTrace, Page};
@@ -64,15 +64,15 @@ pub struct Control {
     parts: Arc<Components>,
     local: Arc<LocalResponder>,
     peers: Peers,
-    admission: Option<crate::Admission>,
+    admission: Option<crate::NodeAdmissionSettings>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
     backup_parts: Vec<backup::BackupHandlers>,
     backup_jobs: parking_lot::Mutex<Option<Arc<crate::BackupJobs>>>,
-    uptime: parking_lot::Mutex<availability::Uptime>,
+    uptime: parking_lot::Mutex<availability::NodeUptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
     second: tokio::sync::Notify,
-    essential_calls: crate::changes::essential_calls::EssentialCalls,
+    essential_calls: crate::changes::essential_calls::EssentialCallDefects,
 }
 
 impl Control {
@@ -82,10 +82,10 @@ impl Control {
     /// The event log cannot be opened.
     fn new(
         node: &Node,
-        machine: Arc<Machine>,
+        machine: Arc<HostMonitor>,
         options: cdr_store::Options,
         event_storage: ::events::Storage,
-        settings: NodeSettings,
+        settings: NodeStorageSettings,
     ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
         let policy =
@@ -197,7 +197,7 @@ impl ControlPlane for Control {
         Some((self.parts.calls.settings()?, &self.parts.locals))
     }
 
-    fn quality(&self) -> Arc<routing::Quality> {
+    fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
         Arc::clone(&self.parts.trunks.quality)
     }
 
@@ -224,7 +224,7 @@ impl ControlPlane for Control {
         Err("the node is joining the cluster".to_owned())
     }
 
-    fn admission(&self) -> Option<&crate::Admission> {
+    fn admission(&self) -> Option<&crate::NodeAdmissionSettings> {
         self.admission.as_ref()
     }
 
@@ -282,15 +282,15 @@ impl ControlPlane for Control {
         bans::lift(&self.parts, subject)
     }
 
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<MetricSample> {
         let mut all = samples::of(&self.parts);
         all.extend(self.local.machine.samples());
         all.extend(self.storage_samples());
         all.extend(self.copy_samples());
         let is_overdue = self.local.policy.is_backup_overdue();
-        all.extend(is_overdue.map(|it| Sample::new("tandem_backup_overdue", &[], f64::from(it))));
+        all.extend(is_overdue.map(|it| MetricSample::new("tandem_backup_overdue", &[], f64::from(it))));
         let lag = |(name, lag): (String, Duration)| {
-            Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
+            MetricSample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
         };
         all.extend(self.events().lags().into_iter().map(lag));
         all.extend(crate::live::balances::samples(&self.parts.tables));
@@ -304,7 +304,7 @@ impl ControlPlane for Control {
     fn calls(&self, filter: api::CallFilter) -> ReplyFuture<'_, api::Calls> {
         Box::pin(async move {
             let api::CallFilter { trunk, account, call_id, after: begin, limit } = filter;
-            let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
+            let limit = limit.unwrap_or(api::DEFAULT_LISTING_ROWS);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
                 let what = format!("`{id}` is not a valid call ID");
                 return Err(Problem::new(400, what).field("after").hint("use the last ID of the previous listing"));
@@ -366,7 +366,7 @@ impl ControlPlane for Control {
         id: String,
         paused: bool,
         account: Option<String>,
-    ) -> ReplyFuture<'_, Option<switch::PauseOutcome>> {
+    ) -> ReplyFuture<'_, Option<switch::RecordingPauseOutcome>> {
         Box::pin(self.pause_anywhere(id, paused, account))
     }
 
@@ -436,7 +436,7 @@ impl ControlPlane for Control {
         Box::pin(async move { Ok(self.registrations_of(destinations).await) })
     }
 
-    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> ReplyFuture<'_, Subscription> {
+    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> ReplyFuture<'_, StreamSubscription> {
         let failed = |error: ::events::Error| Problem::new(503, error.to_string()).hint("use another node");
         Box::pin(async move { self.events().subscribe(filter, cursor).await.map_err(failed) })
     }
@@ -498,7 +498,7 @@ impl ControlPlane for Control {
         self.backup_jobs.lock().clone()
     }
 
-    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+    fn erasures(&self) -> Vec<cdr_store::NumberErasure> {
         self.local.history.erasures().unwrap_or_else(|error| {
             tracing::warn!(%error, "backup: failed to read the erasures; the backup lacks them");
             Vec::new()

@@ -1,7 +1,7 @@
 //! Administration of the console's logins, and the audit log. The caller checks the scope.
 
 use access::logins::{
-    AuditEntry, ExpiringSecret, Login, LoginChange, LoginOperation, LoginOutcome, MAX_LOGINS, SignInPolicy,
+    AuditEntry, ExpiringSecret, Login, LoginChange, LoginChangeOutcome, LoginOperation, MAX_LOGINS, SignInPolicy,
 };
 use api::{Code, Invitation, LoginPolicy, NewLogin, Problem, Role, now, show_time};
 use primitives::clock::Wall;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// How long an invitation works.
 const INVITATION_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 /// The most characters of an action in the audit log.
-const MAX_ACTION_CHARS: usize = 300;
+const MAX_AUDIT_ACTION_CHARS: usize = 300;
 
 /// A secret of 256 random bits, as hexadecimal digits.
 #[must_use]
@@ -76,7 +76,7 @@ pub fn with_portal_url(invitation: Invitation, tables: &Handle, portal: Option<&
 
 /// Changes the logins on behalf of one client, and records that in the audit log.
 #[derive(Clone)]
-pub struct Auditor {
+pub struct AuditedLoginEditor {
     /// The replicated tables.
     pub tables: Handle,
     /// The name of the client's login or token.
@@ -85,7 +85,7 @@ pub struct Auditor {
     pub address: Option<IpAddr>,
 }
 
-impl Auditor {
+impl AuditedLoginEditor {
     /// Creates a login without a password.
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Auditor {
     /// Changes the role of a login.
     ///
     /// # Errors
-    /// As [`Auditor::create`] and [`Auditor::reset`].
+    /// As [`AuditedLoginEditor::create`] and [`AuditedLoginEditor::reset`].
     pub async fn set_role(&self, name: &str, role: Role, account: Option<String>) -> Result<(), Problem> {
         self.require_password_login(name)?;
         let action = format!("Changed the login {name} to {}", described(role, account.as_deref())?);
@@ -168,19 +168,21 @@ impl Auditor {
     /// The operation is refused, or the cluster has no quorum.
     pub async fn change(&self, name: &str, operation: LoginOperation, action: &str) -> Result<(), Problem> {
         Err(match self.submit(Some((name.to_owned(), operation)), None, action).await? {
-            LoginOutcome::Done => return Ok(()),
-            LoginOutcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
+            LoginChangeOutcome::Done => return Ok(()),
+            LoginChangeOutcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
                 .code(Code::AlreadyExists)
                 .field("name")
                 .hint("choose another name, or reset that login"),
-            LoginOutcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).hint("check the name"),
-            LoginOutcome::NoAccount => {
+            LoginChangeOutcome::NoLogin => {
+                Problem::new(404, format!("there is no login `{name}`")).hint("check the name")
+            }
+            LoginChangeOutcome::NoAccount => {
                 Problem::new(422, "there is no such account").field("account").hint("create the account first")
             }
-            LoginOutcome::Stale => {
+            LoginChangeOutcome::Stale => {
                 Problem::new(409, "the code was already used, or the password has just changed").hint("try again")
             }
-            LoginOutcome::Full => {
+            LoginChangeOutcome::Full => {
                 Problem::new(409, format!("the cluster has reached its limit of {MAX_LOGINS} logins"))
                     .hint("delete logins that are no longer used")
             }
@@ -198,14 +200,14 @@ impl Auditor {
         login: Option<(String, LoginOperation)>,
         policy: Option<SignInPolicy>,
         action: &str,
-    ) -> Result<LoginOutcome, raft_store::Error> {
-        let action: String = action.chars().take(MAX_ACTION_CHARS).collect();
+    ) -> Result<LoginChangeOutcome, raft_store::TableStoreError> {
+        let action: String = action.chars().take(MAX_AUDIT_ACTION_CHARS).collect();
         let (by, address) = (self.by.clone(), self.address.map(|ip| ip.to_string()).unwrap_or_default());
         let entry = AuditEntry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
         let id = StdRng::from_os_rng().random();
         let result = self.tables.submit(LoginChange { id, entry, login, policy }).await;
         match &result {
-            Ok(LoginOutcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
+            Ok(LoginChangeOutcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
             Ok(_) => {}
             Err(error) => tracing::warn!(by, address, action, %error, "audit: failed to replicate an action"),
         }
@@ -217,7 +219,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
     if access::tokens::is_valid_name(name) && name == name.to_ascii_lowercase() {
         return Ok(());
     }
-    let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::MAX_NAME_BYTES);
+    let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::MAX_TOKEN_NAME_BYTES);
     Err(Problem::new(422, "this is not a valid login name").field("name").hint(hint))
 }
 

@@ -3,10 +3,10 @@
 mod compose;
 pub(crate) mod sender;
 
-use crate::{Sample, changes::decks};
+use crate::{MetricSample, changes::decks};
 use api::{MailFilter, MailNotice, Mails, Principal, Problem, RateNotice};
 use invoicing::Invoice;
-use mail_queue::{Change, Content, MAX_UNSENT, Mail, Message, Outcome, Status};
+use mail_queue::{Change, ChangeOutcome, Content, MAX_UNSENT, Mail, Message, Status};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use schema::resource::Audience;
@@ -14,7 +14,7 @@ use schema::{Account, Mailer, Row, Tables};
 use std::sync::Arc;
 
 /// The most messages in one Raft log entry.
-const MAX_BATCH_MESSAGES: usize = 1_000;
+const MAX_MAILS_PER_RAFT_ENTRY: usize = 1_000;
 
 /// A page of mails, newest first.
 #[must_use]
@@ -27,7 +27,8 @@ pub fn list(tables: &Handle, filter: &MailFilter) -> Mails {
     };
     let queue = tables.mail();
     let mut found = queue.mails.range(..filter.after.unwrap_or(u64::MAX)).rev().map(|(_, mail)| mail).filter(selects);
-    let mail: Vec<api::Mail> = found.by_ref().take(filter.limit.unwrap_or(api::LIMIT_DEFAULT)).map(shown).collect();
+    let mail: Vec<api::Mail> =
+        found.by_ref().take(filter.limit.unwrap_or(api::DEFAULT_LISTING_ROWS)).map(shown).collect();
     let next = found.next().and(mail.last()).map(|last| last.id.to_string());
     Mails { mail, without_email: Vec::new(), more: next.is_some(), next }
 }
@@ -78,7 +79,7 @@ pub async fn send_notice(tables: &Handle, principal: &Principal, request: &MailN
         let what = format!("no account's prices change with the deck `{}` from {since}", request.deck);
         return Err(Problem::new(409, what).hint("choose an earlier date, or a deck that accounts pay by"));
     }
-    for batch in messages.chunks(MAX_BATCH_MESSAGES) {
+    for batch in messages.chunks(MAX_MAILS_PER_RAFT_ENTRY) {
         match request.dry_run {
             true => result.mail.extend(batch.iter().map(draft)),
             false => result.mail.extend(change(tables, Change::Enqueue(batch.to_vec())).await?.mail),
@@ -105,13 +106,13 @@ pub(crate) async fn warn_of_low_balance(
     account: &Account,
     occurrence: &str,
     [balance, below]: [&str; 2],
-) -> Result<(), raft_store::Error> {
+) -> Result<(), raft_store::TableStoreError> {
     if account.email.is_empty() || mailer(tables).is_err() {
         return Ok(());
     }
     let (key, content) =
         (format!("balance {} {occurrence}", account.name), compose::low_balance(account, balance, below));
-    if tables.submit(Change::Enqueue(addressed(account, &key, &content))).await? == Outcome::Full {
+    if tables.submit(Change::Enqueue(addressed(account, &key, &content))).await? == ChangeOutcome::Full {
         metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         tracing::warn!(account = &*account.name, "mail: the queue is full, so a low-balance warning is not mailed");
     }
@@ -163,11 +164,11 @@ pub async fn cancel(tables: &Handle, id: u64) -> Result<Mails, Problem> {
 }
 
 /// The number of unsent mails by status. Only the leader reports it, since all nodes have the same.
-pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
+pub(crate) fn samples(tables: &Handle) -> Vec<MetricSample> {
     let leads = tables.leadership().borrow().me;
     let sample = |wanted| {
         let count = tables.mail().mails.values().filter(|mail| status(mail) == wanted).count();
-        Sample::new("tandem_mail_unsent", &[("status", wanted)], count as f64)
+        MetricSample::new("tandem_mail_unsent", &[("status", wanted)], count as f64)
     };
     ["queued", "retrying", "failed"].into_iter().filter(|_| leads).map(sample).collect()
 }
@@ -182,7 +183,7 @@ fn require_open(tables: &Handle, id: u64) -> Result<(), Problem> {
 }
 
 async fn change(tables: &Handle, change: Change) -> Result<Mails, Problem> {
-    let Outcome::Done(ids) = tables.submit(change).await? else {
+    let ChangeOutcome::Done(ids) = tables.submit(change).await? else {
         metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         let what = format!("the mail queue holds at most {MAX_UNSENT} unsent mails");
         return Err(Problem::new(409, what).hint("retry or cancel the failed ones"));

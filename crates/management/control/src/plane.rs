@@ -1,7 +1,7 @@
 //! The interface to live state that the HTTP server uses, so that it can be tested without a switch.
 
 use crate::imports::Import;
-use crate::sample::Sample;
+use crate::sample::MetricSample;
 use api::Problem;
 use ledger::credit::Money;
 use primitives::clock::Wall;
@@ -28,11 +28,11 @@ pub struct Recording {
     pub(crate) names: Vec<recordings::ObjectName>,
     pub(crate) timeline: recordings::Timeline,
     pub(crate) missing: Vec<api::Missing>,
-    pub(crate) fetch: Box<dyn Fn(recordings::ObjectName) -> ObjectFuture + Send + Sync>,
+    pub(crate) fetch: Box<dyn Fn(recordings::ObjectName) -> RecordingObjectFuture + Send + Sync>,
 }
 
 /// The content of one object of a recording.
-type ObjectFuture = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
+type RecordingObjectFuture = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
 
 /// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
 pub trait ControlPlane: Send + Sync + 'static {
@@ -43,7 +43,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn ready(&self) -> Result<(), String>;
 
     /// Current metric samples for trunks, peer nodes and the machine. Called on a blocking thread.
-    fn samples(&self) -> Vec<Sample>;
+    fn samples(&self) -> Vec<MetricSample>;
 
     /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
     /// Nodes of an older release also return those of other accounts.
@@ -53,7 +53,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Fails if a node that could have it does not respond.
     fn call(&self, asked: api::CallQuery) -> ReplyFuture<'_, Option<api::Call>>;
 
-    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
+    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as
+    /// [`ControlPlane::call`].
     fn hangup(&self, id: String) -> ReplyFuture<'_, bool>;
 
     /// Places a call from this node, or from another if this one takes none.
@@ -88,7 +89,7 @@ pub trait ControlPlane: Send + Sync + 'static {
         _id: String,
         _paused: bool,
         _account: Option<String>,
-    ) -> ReplyFuture<'_, Option<switch::PauseOutcome>> {
+    ) -> ReplyFuture<'_, Option<switch::RecordingPauseOutcome>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -102,7 +103,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn trunks(&self) -> ReplyFuture<'_, api::Trunks>;
 
     /// Recent call quality per trunk.
-    fn quality(&self) -> Arc<routing::Quality> {
+    fn quality(&self) -> Arc<routing::CarrierRuntimeState> {
         Arc::default()
     }
 
@@ -138,7 +139,7 @@ pub trait ControlPlane: Send + Sync + 'static {
         &self,
         filter: events::Filter,
         cursor: Option<events::Cursor>,
-    ) -> ReplyFuture<'_, events::Subscription>;
+    ) -> ReplyFuture<'_, events::StreamSubscription>;
 
     /// Recent webhook requests of all nodes, the newest first.
     fn deliveries(&self, filter: api::DeliveryFilter) -> ReplyFuture<'_, api::Deliveries>;
@@ -194,7 +195,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn cluster(&self) -> ReplyFuture<'_, api::Cluster>;
 
     /// What this node needs to admit new hosts, if it has the CA's key and serves HTTPS.
-    fn admission(&self) -> Option<&crate::Admission> {
+    fn admission(&self) -> Option<&crate::NodeAdmissionSettings> {
         None
     }
 
@@ -237,7 +238,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     }
 
     /// The erasures that a backup must carry. It may block.
-    fn erasures(&self) -> Vec<cdr_store::Erasure> {
+    fn erasures(&self) -> Vec<cdr_store::NumberErasure> {
         Vec::new()
     }
 

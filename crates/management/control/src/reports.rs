@@ -10,8 +10,8 @@ pub mod reconciliation;
 use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
-use cdr::{Dimension, Filter, Outcome, Period, Store};
-use cdr_reports::{BundleCredit, Figures, Kind as Sums, Range, RangeInput, Request, Row, Side};
+use cdr::{Dimension, Filter, OutcomeFilter, Period, Store};
+use cdr_reports::{BundleCredit, Kind as Sums, Request, Row, TimeRange, TimeRangeInput, TrafficFigures, TrafficSide};
 use ledger::EntryKind;
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
@@ -19,19 +19,21 @@ use schema::Tables;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
-use supervise::{Slot, Slots};
+use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 
 /// The most concurrent reports for the provider's tokens, and for accounts' tokens. One account gets half.
-const MAX_CONCURRENT_JOBS: usize = 4;
+const MAX_CONCURRENT_REPORTS: usize = 4;
 /// How long a request waits for a running job to finish.
-const JOB_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
+const REPORT_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How far the store may be behind before a result says so.
-const LAG_MS: u64 = 60_000;
+const REPORT_CDR_LAG_WARNING_MS: u64 = 60_000;
 
-pub(crate) static JOB_SLOTS: LazyLock<Slots> =
-    LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS / 2));
+pub(crate) static REPORT_SLOTS: LazyLock<AccountConcurrencyLimiter> = LazyLock::new(|| {
+    AccountConcurrencyLimiter::new(MAX_CONCURRENT_REPORTS, MAX_CONCURRENT_REPORTS, MAX_CONCURRENT_REPORTS / 2)
+});
 
-const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
+const REPORT_GROUPING_PERIODS: [(&str, Period); 3] =
+    [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
 /// What a report is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,11 +84,11 @@ pub async fn report(
         outages::timeline(control, tables, now)
     });
     let view = tables.view();
-    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, REPORT_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let mut report = request.run(store, now).map_err(problem)?;
         // A menu is no trunk, and its time in service would dilute the total.
         report.rows.retain(|row| timeline.is_none() || !schema::Trunk::names_local_party(&row.key.egress_trunk));
-        let total = |(currency, sums): (String, Figures)| ReportRow {
+        let total = |(currency, sums): (String, TrafficFigures)| ReportRow {
             currency: Some(currency).filter(|currency| !currency.is_empty()),
             ..figures(kind, &sums)
         };
@@ -94,7 +96,7 @@ pub async fn report(
         let mut shown = api::Report {
             since: show_time(report.range.since),
             until: show_time(report.range.until),
-            counts: if request.side() == Side::Vendor { "attempts" } else { "calls" }.to_owned(),
+            counts: if request.side() == TrafficSide::Vendor { "attempts" } else { "calls" }.to_owned(),
             columns: columns(&request),
             rows: report.rows.into_iter().map(|one| row(&request, one)).collect(),
             totals: report.totals.into_iter().map(total).collect(),
@@ -111,7 +113,7 @@ pub async fn report(
 }
 
 /// The range of a report that is in one time zone, and the report without its columns and rows.
-fn frame(tables: &Tables, query: &ReportQuery, now: Wall) -> Result<(Range, api::Report), Problem> {
+fn frame(tables: &Tables, query: &ReportQuery, now: Wall) -> Result<(TimeRange, api::Report), Problem> {
     let account = query.account.as_deref().or(query.vendor.as_deref());
     if let Some(name) = account.filter(|name| tables.accounts().get(*name).is_none()) {
         return Err(Problem::new(404, format!("there is no account `{name}`")));
@@ -168,7 +170,7 @@ async fn bundle_credits(
 /// Runs a job with the CDR store on a blocking thread at low priority, once it has its slot.
 pub(crate) async fn with_store<T: Send + 'static>(
     control: &dyn ControlPlane,
-    slot: impl Future<Output = Slot> + Send,
+    slot: impl Future<Output = ConcurrencyPermit> + Send,
     job: impl FnOnce(&dyn Store) -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let store = control.cdr_store().ok_or_else(switched_off)?;
@@ -177,15 +179,15 @@ pub(crate) async fn with_store<T: Send + 'static>(
 
 /// Runs a job at low priority, once it has a slot.
 pub(crate) async fn in_slot<T: Send + 'static>(
-    slot: impl Future<Output = Slot> + Send,
+    slot: impl Future<Output = ConcurrencyPermit> + Send,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let Ok(slot) = tokio::time::timeout(JOB_SLOT_TIMEOUT, slot).await else {
+    let Ok(slot) = tokio::time::timeout(REPORT_SLOT_TIMEOUT, slot).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
         return Err(Problem::new(503, "this node is busy with other reports").hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
-        let _held = (slot, raft_store::LowPriority::begin());
+        let _held = (slot, raft_store::LowThreadPriorityGuard::begin());
         job()
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
@@ -194,14 +196,14 @@ pub(crate) async fn in_slot<T: Send + 'static>(
 /// The time after which CDRs of a range may be missing from the store, unless it is up to date.
 pub(crate) fn complete_until(store: &dyn Store, since: Wall, until: Wall) -> Option<String> {
     let complete = store.complete_until().unwrap_or(since);
-    let is_behind = complete < until && complete.0.saturating_add(LAG_MS) < api::now().0;
+    let is_behind = complete < until && complete.0.saturating_add(REPORT_CDR_LAG_WARNING_MS) < api::now().0;
     is_behind.then_some(complete.max(since)).into_iter().chain(store.first_loss(since..until)).min().map(show_time)
 }
 
 /// Replaces ages such as `7d` by times.
-pub(crate) fn times(since: Option<String>, until: Option<String>, now: Wall) -> RangeInput {
+pub(crate) fn times(since: Option<String>, until: Option<String>, now: Wall) -> TimeRangeInput {
     let time = |text: String| api::span_ms(&text).map_or(text, |age| show_time(Wall(now.0.saturating_sub(age))));
-    RangeInput { since: since.map(time), until: until.map(time) }
+    TimeRangeInput { since: since.map(time), until: until.map(time) }
 }
 
 /// The time zone of an account; UTC if it has none.
@@ -276,12 +278,13 @@ fn grouping<D: Copy + PartialEq>(text: &str, known: &[(&str, D)]) -> Result<(Vec
             if !by.contains(dimension) {
                 by.push(*dimension);
             }
-        } else if let Some((_, named)) = PERIODS.iter().find(|(name, _)| *name == word) {
+        } else if let Some((_, named)) = REPORT_GROUPING_PERIODS.iter().find(|(name, _)| *name == word) {
             if period.replace(*named).is_some() {
                 return Err(Problem::parameter("by", "a report has one period").hint("choose hour, day or month"));
             }
         } else {
-            let names: Vec<&str> = known.iter().map(|(name, _)| *name).chain(PERIODS.map(|(name, _)| name)).collect();
+            let names: Vec<&str> =
+                known.iter().map(|(name, _)| *name).chain(REPORT_GROUPING_PERIODS.map(|(name, _)| name)).collect();
             let hint = format!("choose from {}", names.join(", "));
             return Err(Problem::parameter("by", format!("cannot group by `{word}`")).hint(hint));
         }
@@ -290,14 +293,15 @@ fn grouping<D: Copy + PartialEq>(text: &str, known: &[(&str, D)]) -> Result<(Vec
 }
 
 fn columns(request: &Request) -> Vec<String> {
-    let period = PERIODS.iter().filter(|(_, period)| request.period == Some(*period)).map(|(name, _)| *name);
+    let period =
+        REPORT_GROUPING_PERIODS.iter().filter(|(_, period)| request.period == Some(*period)).map(|(name, _)| *name);
     let known = dimensions(request.customer_trunks.is_some());
     let name = |dimension| known.iter().find(|(_, known)| *known == dimension).map_or("currency", |(name, _)| *name);
     let figures: &[&str] = match request.kind {
         Sums::Traffic => &["attempts", "answered", "asr", "ner", "acd_seconds", "pdd_ms", "mos", "minutes"],
         Sums::Spend => &["charges", "billed_minutes", "spend"],
         Sums::Profit => &["charges", "billed_minutes", "revenue", "cost", "profit", "margin"],
-        Sums::Availability if request.side() == Side::Customer => {
+        Sums::Availability if request.side() == TrafficSide::Customer => {
             &["attempts", "availability", "ner", "pdd_ms", "downtime_seconds", "outages"]
         }
         Sums::Availability => &["attempts", "failures", "availability", "ner", "pdd_ms", "downtime_seconds", "outages"],
@@ -336,7 +340,7 @@ fn dated(row: ReportRow, period: Option<Period>, name: Option<String>) -> Report
     }
 }
 
-fn figures(kind: Sums, figures: &Figures) -> ReportRow {
+fn figures(kind: Sums, figures: &TrafficFigures) -> ReportRow {
     let (sums, none) = (&figures.sums, ReportRow::default());
     let attempts = Some(figures.attempts());
     let (charges, billed_minutes) = (Some(sums.charges), figures.billed_minutes());
@@ -364,7 +368,7 @@ fn figures(kind: Sums, figures: &Figures) -> ReportRow {
         },
         Sums::Availability => ReportRow {
             attempts,
-            failures: (figures.side == Side::Vendor).then_some(sums.trunk_failures),
+            failures: (figures.side == TrafficSide::Vendor).then_some(sums.trunk_failures),
             ner: figures.ner(),
             pdd_ms: figures.pdd_ms(),
             ..none
@@ -375,9 +379,9 @@ fn figures(kind: Sums, figures: &Figures) -> ReportRow {
 /// The query parameters of the CDR search with a row's filter.
 fn parameters(filter: Filter) -> BTreeMap<String, String> {
     let outcome = filter.outcome.map(|outcome| match outcome {
-        Outcome::Answered => "answered",
-        Outcome::Failed => "failed",
-        Outcome::Final => "final",
+        OutcomeFilter::Answered => "answered",
+        OutcomeFilter::Failed => "failed",
+        OutcomeFilter::Final => "final",
     });
     let all = [
         ("since", filter.since.map(show_time)),

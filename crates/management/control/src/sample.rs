@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// The most accounts that get their own balance metrics. Accounts with credit control come first.
-pub(crate) const MAX_SAMPLED_ACCOUNTS: usize = 10_000;
+pub(crate) const MAX_ACCOUNTS_WITH_BALANCE_METRICS: usize = 10_000;
 
 /// Converts to currency units for a gauge, possibly with rounding.
 pub(crate) fn units(money: Money) -> f64 {
@@ -199,14 +199,14 @@ pub const SAMPLED_METRICS: &[(&str, &str, &str, &str)] = &[
 
 /// The current value of one series.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Sample {
+pub struct MetricSample {
     name: &'static str,
     suffix: &'static str,
     labels: Vec<(&'static str, String)>,
     value: f64,
 }
 
-impl Sample {
+impl MetricSample {
     /// Creates a sample for the object that its labels identify.
     #[must_use]
     pub fn new(name: &'static str, labels: &[(&'static str, &str)], value: f64) -> Self {
@@ -221,8 +221,8 @@ impl Sample {
 }
 
 /// Appends samples in Prometheus format, grouped by name. The `common` labels are added to all of them.
-pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec<Sample>) {
-    let mut by_name: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
+pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec<MetricSample>) {
+    let mut by_name: BTreeMap<&str, Vec<MetricSample>> = BTreeMap::new();
     for sample in samples {
         by_name.entry(sample.name).or_default().push(sample);
     }
@@ -230,7 +230,7 @@ pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec
         let known = SAMPLED_METRICS.iter().find(|(known, ..)| *known == name);
         let (_, kind, _, meaning) = known.unwrap_or(&("", "untyped", "", "A metric of a later version"));
         let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
-        for Sample { suffix, labels, value, .. } in samples {
+        for MetricSample { suffix, labels, value, .. } in samples {
             let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));
             let _ = writeln!(text, "{name}{suffix}{{{}}} {value}", labels.collect::<Vec<_>>().join(","));
         }
@@ -249,8 +249,8 @@ mod tests {
     #[test]
     fn samples_are_grouped_by_metric_below_their_help_text() {
         let mut text = String::new();
-        let up = |peer: &str, value| Sample::new("tandem_node_up", &[("peer", peer)], value);
-        let free = Sample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);
+        let up = |peer: &str, value| MetricSample::new("tandem_node_up", &[("peer", peer)], value);
+        let free = MetricSample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);
         render(&mut text, &[("node", "fra-1".to_owned())], vec![up("lon-1", 1.0), free, up("ams-1", 0.0)]);
         let want = "# HELP tandem_disk_free_bytes Free space available to the node on the path's disk\n\
                     # TYPE tandem_disk_free_bytes gauge\n\

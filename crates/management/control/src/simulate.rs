@@ -7,28 +7,28 @@ use api::{now, parse_time, show_time, span_ms};
 use cdr::Column;
 use primitives::clock::Wall;
 use routing::plan::{PastCall, ReplayContext};
-use routing::{Origin, Quality, View};
+use routing::{CallOrigin, CarrierRuntimeState, View};
 use std::collections::HashSet;
 use std::sync::Arc;
-use trunk::caller::{IncomingIdentity, is_anonymous, of_origin};
+use trunk::caller::{IncomingCallerIdentity, is_anonymous, of_origin};
 use trunk::translate;
 
 /// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
-const PAGE_ROWS: usize = 10_000;
-const MAX_PAGES: usize = 10;
+const SIMULATION_CDRS_PER_PAGE: usize = 10_000;
+const MAX_SIMULATION_CDR_PAGES: usize = 10;
 
 /// Recent calls as they were dialled, for simulating a configuration change before it is applied.
 #[derive(Clone, Debug)]
-pub struct RecentCalls {
+pub struct RecentCallsForSimulation {
     /// The calls, oldest first.
     calls: Vec<PastCall>,
     /// Recent call quality per trunk.
-    quality: Arc<Quality>,
+    quality: Arc<CarrierRuntimeState>,
     /// Why the list is incomplete, if it is.
     note: Option<String>,
 }
 
-impl RecentCalls {
+impl RecentCallsForSimulation {
     /// Loads the calls from trunks that ended within a span such as `1h`; `None` if no span is given.
     ///
     /// # Errors
@@ -43,9 +43,10 @@ impl RecentCalls {
             return Err(wrong(format!("`{text}` is not a valid duration"), "write it as 30m or 1h"));
         };
         let since = Wall(now().0.saturating_sub(span));
-        let mut filter = CdrFilter { since: Some(show_time(since)), limit: Some(PAGE_ROWS), ..CdrFilter::default() };
+        let mut filter =
+            CdrFilter { since: Some(show_time(since)), limit: Some(SIMULATION_CDRS_PER_PAGE), ..CdrFilter::default() };
         let (mut calls, mut records) = (Vec::new(), 0);
-        for _ in 0..MAX_PAGES {
+        for _ in 0..MAX_SIMULATION_CDR_PAGES {
             let page = control.cdrs(filter.clone()).await?;
             records += page.cdrs.len();
             // Keep only a few columns: 100,000 full CDRs would fill the memory of a node that carries calls.
@@ -53,7 +54,8 @@ impl RecentCalls {
             if !page.more || page.next.is_empty() {
                 return Ok(Some(Self { calls, quality: control.quality(), note: None }));
             }
-            filter = CdrFilter { after: Some(page.next), limit: Some(PAGE_ROWS), ..CdrFilter::default() };
+            filter =
+                CdrFilter { after: Some(page.next), limit: Some(SIMULATION_CDRS_PER_PAGE), ..CdrFilter::default() };
         }
         let note = format!("there were more calls; the first {records} records were simulated");
         Ok(Some(Self { calls, quality: control.quality(), note: Some(note) }))
@@ -104,10 +106,10 @@ fn dialled(record: &Cdr) -> Option<PastCall> {
 
 /// Normalises the numbers; `None` if the call's trunk no longer exists.
 pub(crate) fn made(view: &View, call: &PastCall) -> Option<PastCall> {
-    let origin = Origin::Trunk(view.trunk(&call.trunk)?);
+    let origin = CallOrigin::Trunk(view.trunk(&call.trunk)?);
     let called = translate::called(view, origin, &call.called).ok()?.number;
     let presented =
-        IncomingIdentity { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
+        IncomingCallerIdentity { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
     let caller = of_origin(view, origin, &presented).asserted.unwrap_or_default();
     Some(PastCall { called, caller, ..call.clone() })
 }
@@ -160,7 +162,7 @@ mod tests {
             ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
         let called = "+442071230000".into();
         let call = PastCall { trunk: "pbx".into(), caller: String::new(), called, started: wednesday, talked_ms: 1000 };
-        let past = RecentCalls { calls: vec![call], quality: Arc::default(), note: None };
+        let past = RecentCallsForSimulation { calls: vec![call], quality: Arc::default(), note: None };
         let lines = past.compare((&before, wednesday), (&earlier, march));
         assert_eq!(
             lines[..2],

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use access::tokens::Tokens;
-use api::{Code, Principal, Problem, Role, Scope, UNNAMED_TOKEN};
+use api::{Code, Principal, Problem, Role, Scope, UNNAMED_TOKEN_PREFIX};
 use arc_swap::ArcSwap;
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, FORWARDED, HOST};
@@ -85,7 +85,7 @@ impl Authenticator {
             if name.as_deref().is_some_and(|name| !access::tokens::is_valid_name(name)) {
                 return Err(Error::TokenName(at));
             }
-            let name = name.clone().unwrap_or_else(|| format!("{UNNAMED_TOKEN}{at}"));
+            let name = name.clone().unwrap_or_else(|| format!("{UNNAMED_TOKEN_PREFIX}{at}"));
             let principal =
                 Principal { token: name, role: None, scopes: scopes(at, words)?, account: None, expires: None };
             Ok((access::tokens::hash(token.as_bytes()), principal))
@@ -157,7 +157,7 @@ fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
 
 /// Whether the request's token looks like one that is created at run time.
 pub(crate) fn has_stored_form(headers: &HeaderMap) -> bool {
-    bearer(headers).is_some_and(|secret| secret.starts_with(access::tokens::SECRET_PREFIX.as_bytes()))
+    bearer(headers).is_some_and(|secret| secret.starts_with(access::tokens::TOKEN_SECRET_PREFIX.as_bytes()))
 }
 
 fn principal_of(token: &access::tokens::Token, now: Wall) -> Result<Principal, Problem> {

@@ -27,7 +27,7 @@ pub(crate) const MAX_EVENT_STREAMS: usize = 48;
 
 /// Marks a response that counts against [`MAX_EVENT_STREAMS`] instead of holding a request slot.
 #[derive(Clone, Copy)]
-pub(crate) struct StreamMarker;
+pub(crate) struct EventStreamMarker;
 
 /// The retry delay after a failed accept, such as for lack of file descriptors, and while waiting for a connection
 /// slot.

@@ -10,10 +10,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
 /// The most bytes that are read of a plain-text error of the framework.
-const MAX_TEXT_BYTES: usize = 64 << 10;
+const MAX_PLAIN_TEXT_ERROR_BYTES: usize = 64 << 10;
 
 /// The command-line options that take a value, which hints in API errors reword as query parameters.
-const CLI_OPTIONS: [&str; 16] = [
+const CLI_OPTIONS_REWORDED_IN_ERRORS: [&str; 16] = [
     "account",
     "column",
     "correction",
@@ -61,7 +61,7 @@ pub(crate) async fn apply(request: Request, next: Next) -> Response {
     let mut problem = match parts.extensions.remove::<Problem>() {
         Some(problem) => problem,
         None => {
-            let text = axum::body::to_bytes(body, MAX_TEXT_BYTES).await.unwrap_or_default();
+            let text = axum::body::to_bytes(body, MAX_PLAIN_TEXT_ERROR_BYTES).await.unwrap_or_default();
             Problem::new(parts.status.as_u16(), String::from_utf8_lossy(&text))
         }
     };
@@ -87,7 +87,8 @@ fn in_api_terms(text: &str) -> String {
     for part in parts {
         let (name, rest) =
             part.split_at(part.find(|sign: char| !sign.is_alphanumeric() && sign != '-').unwrap_or(part.len()));
-        let is_option = CLI_OPTIONS.contains(&name) && (reworded.is_empty() || reworded.ends_with([' ', '`', '(']));
+        let is_option = CLI_OPTIONS_REWORDED_IN_ERRORS.contains(&name)
+            && (reworded.is_empty() || reworded.ends_with([' ', '`', '(']));
         let parameter = name.replace('-', "_");
         reworded.push_str(&match rest.strip_prefix(' ') {
             _ if !is_option => format!("--{part}"),

@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 
 /// `[http.tls]` of node.toml: PEM files.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tls {
+pub struct TlsOptions {
     /// The certificate, with its intermediates.
     pub cert: PathBuf,
     /// The certificate's private key.
@@ -50,15 +50,15 @@ impl ResolvesServerCert for SniResolver {
 }
 
 /// The listener's reloadable TLS configuration.
-pub(crate) struct Https {
+pub(crate) struct ReloadableTlsConfig {
     /// The section of node.toml, for errors.
     section: &'static str,
-    files: Tls,
+    files: TlsOptions,
     now: ArcSwap<ServerConfig>,
 }
 
-impl Https {
-    pub(crate) fn load(section: &'static str, files: &Tls) -> Result<Self, Error> {
+impl ReloadableTlsConfig {
+    pub(crate) fn load(section: &'static str, files: &TlsOptions) -> Result<Self, Error> {
         Ok(Self { section, now: ArcSwap::from(read(section, files)?), files: files.clone() })
     }
 
@@ -73,7 +73,7 @@ impl Https {
     }
 }
 
-fn read(section: &'static str, files: &Tls) -> Result<Arc<ServerConfig>, Error> {
+fn read(section: &'static str, files: &TlsOptions) -> Result<Arc<ServerConfig>, Error> {
     let load = |section, cert: &Path, key: &Path| {
         pair(ConfiguredFile { section, key: "cert", path: cert }, ConfiguredFile { section, key: "key", path: key })
     };

@@ -26,8 +26,8 @@ mod upload;
 
 pub use auth::Token;
 pub use error::Error;
-pub use https::{ClusterCertificate, Tls};
+pub use https::{ClusterCertificate, TlsOptions};
 pub use peer::Peer;
 pub use quotas::QuotaPermit;
-pub use recorder::Recorder;
+pub use recorder::MetricsRecorder;
 pub use server::{Listener, Options, PendingServer, PortalOptions, ReloadHandle, Server};

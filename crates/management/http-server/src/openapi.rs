@@ -2,7 +2,7 @@
 
 pub(crate) mod page;
 
-use crate::route::{ACCOUNT_HEADER, Content, Header, IDEMPOTENCY_KEY, Route};
+use crate::route::{ACCOUNT_HEADER, BodyContentSpec, DocumentedHeader, IDEMPOTENCY_KEY, Route};
 use api::Problem;
 use axum::http::StatusCode;
 use schemars::generate::SchemaSettings;
@@ -14,7 +14,7 @@ const API_DESCRIPTION: &str = "Every node serves this API for the whole cluster.
     are decimal strings. A field that is unknown or does not apply is absent. Later releases may add fields and values.";
 
 /// The unit that the end of a field's name implies.
-const UNIT_SUFFIXES: [(&str, &str); 6] = [
+const FIELD_NAME_UNIT_SUFFIXES: [(&str, &str); 6] = [
     ("_us", "microseconds"),
     ("_ms", "milliseconds"),
     ("_ms_sum", "milliseconds"),
@@ -71,7 +71,7 @@ fn tidy(schema: &mut Schema) {
         *text = text.split("\n\n").map(|paragraph| paragraph.replace('\n', " ")).collect::<Vec<_>>().join("\n\n");
     }
     for (name, property) in properties(schema) {
-        if let Some((_, unit)) = UNIT_SUFFIXES.iter().find(|(end, _)| name.ends_with(end)) {
+        if let Some((_, unit)) = FIELD_NAME_UNIT_SUFFIXES.iter().find(|(end, _)| name.ends_with(end)) {
             property.entry("x-unit").or_insert_with(|| json!(unit));
         }
     }
@@ -95,7 +95,7 @@ fn never_null(schema: &mut Schema) {
 }
 
 fn operation<S>(route: &Route<S>, generators: &mut SchemaGenerators) -> Value {
-    let problem = content(&[Content::json::<Problem>()], &mut generators.responses);
+    let problem = content(&[BodyContentSpec::json::<Problem>()], &mut generators.responses);
     let mut operation = json!({
         "summary": route.summary,
         "operationId": operation_id(route),
@@ -132,7 +132,7 @@ fn operation_id<S>(route: &Route<S>) -> String {
     format!("{}{path}", route.method.as_str().to_lowercase())
 }
 
-fn content(forms: &[Content], generator: &mut SchemaGenerator) -> Value {
+fn content(forms: &[BodyContentSpec], generator: &mut SchemaGenerator) -> Value {
     forms.iter().map(|form| (form.media_type, json!({ "schema": (form.schema)(generator) }))).collect()
 }
 
@@ -140,7 +140,7 @@ fn parameters<S>(route: &Route<S>) -> Vec<Value> {
     let text = json!({ "type": "string" });
     let segments = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let in_path = segments.map(|name| json!({ "name": name, "in": "path", "required": true, "schema": text }));
-    let header = |(name, description): &Header| json!({ "name": name, "in": "header", "description": description, "schema": text });
+    let header = |(name, description): &DocumentedHeader| json!({ "name": name, "in": "header", "description": description, "schema": text });
     let headers = route
         .headers
         .iter()

@@ -1,7 +1,7 @@
 //! What the server knows about the sender of a request, apart from its credentials.
 
 use axum::http::HeaderMap;
-use primitives::ip::Network;
+use primitives::ip::IpNetwork;
 use std::net::{IpAddr, SocketAddr};
 
 /// An extension of every request.
@@ -29,7 +29,7 @@ fn elements<'h>(headers: &'h HeaderMap, name: &'static str) -> impl DoubleEndedI
 
 /// The nearest hop that is not one of `proxies`. Each proxy appends its peer to `X-Forwarded-For`, so the client may
 /// have written everything to the left of that hop.
-pub(crate) fn client_address(source: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> IpAddr {
+pub(crate) fn client_address(source: IpAddr, headers: &HeaderMap, proxies: &[IpNetwork]) -> IpAddr {
     let (mut client, mut hops) = (source.to_canonical(), elements(headers, "x-forwarded-for").rev());
     while proxies.iter().any(|proxy| proxy.holds(client))
         && let Some(hop) = hops.next().and_then(parse_hop)
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn client_is_the_nearest_hop_that_is_not_a_trusted_proxy() {
-        let proxies = [Network { address: [10, 0, 0, 0].into(), bits: 8 }];
+        let proxies = [IpNetwork { address: [10, 0, 0, 0].into(), bits: 8 }];
         for (source, lines, client) in [
             ("192.0.2.1", "192.0.2.2", "192.0.2.1"),
             ("10.0.0.1", "", "10.0.0.1"),

@@ -13,14 +13,14 @@ use std::path::Path;
 use std::pin::Pin;
 
 /// The body size in bytes from which the start is validated early.
-const LARGE_BODY_BYTES: usize = 1 << 20;
+const EARLY_VALIDATION_MIN_BODY_BYTES: usize = 1 << 20;
 
 /// How many bytes are enough to recognise the file and validate its first rows.
-const PREFIX_BYTES: usize = 3 << 20;
+const EARLY_VALIDATION_PREFIX_BYTES: usize = 3 << 20;
 
 /// Whether the request's Content-Length is large.
 pub(crate) fn is_large(request: &Request) -> bool {
-    length(request).is_some_and(|length| length >= LARGE_BODY_BYTES)
+    length(request).is_some_and(|length| length >= EARLY_VALIDATION_MIN_BODY_BYTES)
 }
 
 fn length(request: &Request) -> Option<usize> {
@@ -31,18 +31,19 @@ fn length(request: &Request) -> Option<usize> {
 pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Problem> {
     let length = length(&request);
     // A body of another content type is never read.
-    if length.is_some_and(|length| length < LARGE_BODY_BYTES) || !is_json(&request) {
+    if length.is_some_and(|length| length < EARLY_VALIDATION_MIN_BODY_BYTES) || !is_json(&request) {
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
     // Allocate the full length up front: a growing buffer is briefly held twice.
-    let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(PREFIX_BYTES).min(most)), false);
+    let (mut whole, mut is_known) =
+        (Vec::with_capacity(length.unwrap_or(EARLY_VALIDATION_PREFIX_BYTES).min(most)), false);
     while let Some(piece) = next(&mut body).await? {
         if whole.len() + piece.len() > most {
             return Err(Problem::new(413, format!("the body is longer than {most} bytes")).hint("send it in parts"));
         }
         whole.extend_from_slice(&piece);
-        if is_known || whole.len() < PREFIX_BYTES {
+        if is_known || whole.len() < EARLY_VALIDATION_PREFIX_BYTES {
             continue;
         }
         is_known = true;
@@ -113,12 +114,16 @@ mod tests {
             let whole = serde_json::json!({ "comment": "a \"text\"", "files": [{ "name": "a.toml", "text": text }] });
             whole.to_string().into_bytes()
         };
-        let problem = wrong(&body("Code,\"Rate\"\n".repeat(300_000))[..PREFIX_BYTES]).expect("no table");
+        let problem =
+            wrong(&body("Code,\"Rate\"\n".repeat(300_000))[..EARLY_VALIDATION_PREFIX_BYTES]).expect("no table");
         assert_eq!((problem.status, problem.place.as_deref()), (422, Some("a.toml:1")));
         let users =
             |key: &str| (0..100_000).map(|at| format!("[[user]]\nname = \"u{at}\"\n{key} = \"p\\\\n\"\n")).collect();
-        assert!(wrong(&body(users("password"))[..PREFIX_BYTES]).is_none());
-        assert_eq!(wrong(&body(users("pasword"))[..PREFIX_BYTES]).expect("rows are wrong").more.len(), 100);
+        assert!(wrong(&body(users("password"))[..EARLY_VALIDATION_PREFIX_BYTES]).is_none());
+        assert_eq!(
+            wrong(&body(users("pasword"))[..EARLY_VALIDATION_PREFIX_BYTES]).expect("rows are wrong").more.len(),
+            100
+        );
         assert!(wrong(b"{").is_none() && wrong(b"\xff\xfe").is_none());
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::fs;
 
 /// Ticks per second in `/proc/self/stat`. The same on every Linux that we build for.
-const TICKS_PER_SECOND: f64 = 100.0;
+const CPU_TICKS_PER_SECOND: f64 = 100.0;
 
 /// Appends the `process_*` metrics in Prometheus format. Unavailable values are omitted.
 pub(crate) fn render(text: &mut String) {
@@ -14,8 +14,8 @@ pub(crate) fn render(text: &mut String) {
     let field = |number: usize| fields.get(number - 3).and_then(|field| field.parse::<f64>().ok());
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kilobytes = |name: &str| number_after(&status, name).map(|kb| kb * 1024.0);
-    let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / TICKS_PER_SECOND);
-    let started = field(22).zip(boot_time()).map(|(ticks, boot)| boot + ticks / TICKS_PER_SECOND);
+    let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / CPU_TICKS_PER_SECOND);
+    let started = field(22).zip(boot_time()).map(|(ticks, boot)| boot + ticks / CPU_TICKS_PER_SECOND);
     put(text, "process_cpu_seconds_total", "counter", "User and system CPU time", cpu);
     put(text, "process_resident_memory_bytes", "gauge", "Resident memory size", kilobytes("VmRSS:"));
     put(text, "process_virtual_memory_bytes", "gauge", "Virtual memory size", kilobytes("VmSize:"));

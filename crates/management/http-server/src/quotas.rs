@@ -8,35 +8,38 @@ use schema::Account;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use supervise::{Slot, Slots};
+use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 
 /// The most concurrent requests of all accounts. The rest of the server's are left for the provider.
-pub(crate) const MAX_CUSTOMER_REQUESTS: usize = 128;
+pub(crate) const MAX_CONCURRENT_CUSTOMER_REQUESTS: usize = 128;
 /// The most concurrent requests of one account.
 const MAX_REQUESTS_PER_ACCOUNT: usize = 16;
 /// An account that was idle may send the requests of this long at once.
-const BURST_WINDOW: Duration = Duration::from_secs(4);
+const ACCOUNT_REQUEST_BURST_WINDOW: Duration = Duration::from_secs(4);
 
 /// What the accounts are using.
 pub(crate) struct AccountQuotas {
-    slots: Slots,
+    slots: AccountConcurrencyLimiter,
     /// The time up to which each account has used its rate, as in the generic cell rate algorithm.
     used_until: Mutex<HashMap<String, Instant>>,
 }
 
 impl Default for AccountQuotas {
     fn default() -> Self {
-        Self { slots: Slots::new(0, MAX_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT), used_until: Mutex::default() }
+        Self {
+            slots: AccountConcurrencyLimiter::new(0, MAX_CONCURRENT_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT),
+            used_until: Mutex::default(),
+        }
     }
 }
 
 impl AccountQuotas {
-    fn take(&self, account: &str, per_second: u32, now: Instant) -> Result<Slot, Problem> {
+    fn take(&self, account: &str, per_second: u32, now: Instant) -> Result<ConcurrencyPermit, Problem> {
         let slot = self.slots.try_acquire(Some(account));
         let slot = slot.ok_or_else(|| throttled("concurrency", "too many requests are in progress".to_owned()))?;
         let mut used = self.used_until.lock();
         let until = used.get(account).map_or(now, |until| now.max(*until)) + Duration::from_secs(1) / per_second.max(1);
-        if until > now + BURST_WINDOW {
+        if until > now + ACCOUNT_REQUEST_BURST_WINDOW {
             return Err(throttled("rate", format!("the account may send {per_second} requests per second")));
         }
         if used.insert(account.to_owned(), until).is_none() {
@@ -56,7 +59,7 @@ fn throttled(limit: &'static str, what: String) -> Problem {
 #[derive(Clone)]
 pub struct QuotaPermit {
     shares: Arc<AccountQuotas>,
-    slot: Arc<OnceLock<Slot>>,
+    slot: Arc<OnceLock<ConcurrencyPermit>>,
 }
 
 impl QuotaPermit {

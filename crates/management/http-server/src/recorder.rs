@@ -1,7 +1,7 @@
 //! The metrics recorder, with each metric's description and histogram buckets.
 
 use crate::{Error, process};
-use control::sample::{self, Sample};
+use control::sample::{self, MetricSample};
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use std::sync::Arc;
@@ -270,18 +270,18 @@ const DEFAULT_BUCKETS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1,
 
 /// The metrics recorder, which renders the Prometheus text.
 #[derive(Clone)]
-pub struct Recorder {
+pub struct MetricsRecorder {
     handle: PrometheusHandle,
     common: Arc<[(&'static str, String)]>,
 }
 
-impl std::fmt::Debug for Recorder {
+impl std::fmt::Debug for MetricsRecorder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Recorder")
     }
 }
 
-impl Recorder {
+impl MetricsRecorder {
     /// Installs the process's recorder. `node` and `site` become labels of every metric. Call it before creating any
     /// metric handle, because earlier handles record nothing.
     ///
@@ -297,10 +297,10 @@ impl Recorder {
     }
 
     /// Creates a recorder without installing it, for measuring the cost of metrics. Nothing is counted, and
-    /// [`Recorder::render`] returns only values sampled at scrape time.
+    /// [`MetricsRecorder::render`] returns only values sampled at scrape time.
     ///
     /// # Errors
-    /// Returns a subset of the errors of [`Recorder::install`].
+    /// Returns a subset of the errors of [`MetricsRecorder::install`].
     pub fn aside(node: &str, site: &str) -> Result<Self, Error> {
         Ok(Self::of(build(node, site)?.handle(), node, site))
     }
@@ -311,7 +311,7 @@ impl Recorder {
 
     /// Renders the Prometheus text: recorded metrics, current samples and process metrics.
     #[must_use]
-    pub fn render(&self, samples: Vec<Sample>) -> String {
+    pub fn render(&self, samples: Vec<MetricSample>) -> String {
         let mut text = self.handle.render();
         sample::render(&mut text, &self.common, samples);
         process::render(&mut text);

@@ -10,9 +10,9 @@ use futures_util::TryStreamExt as _;
 use serde::de::DeserializeOwned;
 
 /// The query parameters.
-pub(crate) struct Parameters<T>(pub(crate) T);
+pub(crate) struct QueryParameters<T>(pub(crate) T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParameters<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -86,9 +86,9 @@ async fn next_piece(body: &mut BodyDataStream) -> Result<Option<Bytes>, Problem>
 }
 
 /// A JSON body. A cross-origin page cannot send one without a CORS preflight, which we never allow.
-pub(crate) struct Body<T>(pub(crate) T);
+pub(crate) struct JsonBody<T>(pub(crate) T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {

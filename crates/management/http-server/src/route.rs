@@ -19,12 +19,12 @@ pub(crate) const FILE_MEDIA_TYPE: &str = "application/octet-stream";
 pub(crate) type MakeSchema = Box<dyn Fn(&mut SchemaGenerator) -> Schema>;
 
 /// One form of a request or response body.
-pub(crate) struct Content {
+pub(crate) struct BodyContentSpec {
     pub(crate) media_type: &'static str,
     pub(crate) schema: MakeSchema,
 }
 
-impl Content {
+impl BodyContentSpec {
     pub(crate) fn new(media_type: &'static str, schema: impl Fn(&mut SchemaGenerator) -> Schema + 'static) -> Self {
         Self { media_type, schema: Box::new(schema) }
     }
@@ -43,19 +43,19 @@ impl Content {
 }
 
 /// A header's name and description.
-pub(crate) type Header = (&'static str, &'static str);
+pub(crate) type DocumentedHeader = (&'static str, &'static str);
 
 /// The request header that limits any token to one account.
-pub(crate) const ACCOUNT_HEADER: Header = (
+pub(crate) const ACCOUNT_HEADER: DocumentedHeader = (
     "Tandem-Account",
     "Limit this request to what a `customer` token of this account may see and do. It never adds a permission",
 );
 
 /// The request header of every operation that [has an effect](Route::has_effect).
-pub(crate) const IDEMPOTENCY_KEY: Header =
+pub(crate) const IDEMPOTENCY_KEY: DocumentedHeader =
     ("Idempotency-Key", "A unique string. Repeating the request with it, on any node, returns the first result");
 /// The precondition of an operation that changes rows.
-pub(crate) const IF_MATCH: Header = ("If-Match", "Fail with 412 unless the row has this ETag");
+pub(crate) const IF_MATCH: DocumentedHeader = ("If-Match", "Fail with 412 unless the row has this ETag");
 
 /// One operation of a server whose handlers share the state `S`.
 pub(crate) struct Route<S> {
@@ -77,12 +77,12 @@ pub(crate) struct Route<S> {
     /// Object schemas whose properties are the query parameters.
     pub(crate) query: Vec<MakeSchema>,
     /// Optional request headers.
-    pub(crate) headers: Vec<Header>,
-    pub(crate) body: Vec<Content>,
+    pub(crate) headers: Vec<DocumentedHeader>,
+    pub(crate) body: Vec<BodyContentSpec>,
     /// The HTTP status codes of a successful response.
     pub(crate) statuses: Vec<StatusCode>,
-    pub(crate) response: Vec<Content>,
-    pub(crate) response_headers: Vec<Header>,
+    pub(crate) response: Vec<BodyContentSpec>,
+    pub(crate) response_headers: Vec<DocumentedHeader>,
     pub(crate) timeout: Duration,
     /// The body size limit, in bytes.
     pub(crate) body_max: usize,
@@ -164,25 +164,25 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self
     }
 
-    pub(crate) fn header(mut self, header: Header) -> Self {
+    pub(crate) fn header(mut self, header: DocumentedHeader) -> Self {
         self.headers.push(header);
         self
     }
 
     pub(crate) fn body<T: JsonSchema + 'static>(self) -> Self {
-        self.body_as(Content::json::<T>())
+        self.body_as(BodyContentSpec::json::<T>())
     }
 
-    pub(crate) fn body_as(mut self, content: Content) -> Self {
+    pub(crate) fn body_as(mut self, content: BodyContentSpec) -> Self {
         self.body.push(content);
         self
     }
 
     pub(crate) fn response<T: JsonSchema + 'static>(self) -> Self {
-        self.response_as(Content::json::<T>())
+        self.response_as(BodyContentSpec::json::<T>())
     }
 
-    pub(crate) fn response_as(mut self, content: Content) -> Self {
+    pub(crate) fn response_as(mut self, content: BodyContentSpec) -> Self {
         self.response.push(content);
         self
     }

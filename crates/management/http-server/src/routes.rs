@@ -37,7 +37,7 @@ mod vendors;
 mod voicemail;
 
 use crate::auth::Authenticator;
-use crate::recorder::Recorder;
+use crate::recorder::MetricsRecorder;
 use api::Problem;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -47,7 +47,7 @@ use control::Imports;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use self::events::StreamSlots;
+pub(crate) use self::events::EventStreamSlots;
 pub(crate) use health::LIVENESS_BODY;
 
 /// The size limit for a tables document, in bytes.
@@ -55,7 +55,7 @@ const MAX_TABLES_BYTES: usize = 384 << 20;
 /// The size limit for an imported file, in bytes. Enough for over ten million ported numbers.
 const MAX_IMPORT_BYTES: usize = 1 << 30;
 /// The timeout for exporting the tables, reading their history or rolling back.
-pub(crate) const TABLES_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const TABLES_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout for an import or for applying a tables document, including the upload.
 pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
@@ -65,10 +65,10 @@ pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 pub(crate) struct AppState {
     pub(crate) control: Arc<dyn ControlPlane>,
     pub(crate) tables: raft_store::Handle,
-    pub(crate) recorder: Recorder,
+    pub(crate) recorder: MetricsRecorder,
     pub(crate) guard: Arc<Authenticator>,
     pub(crate) imports: Imports,
-    pub(crate) streams: StreamSlots,
+    pub(crate) streams: EventStreamSlots,
     /// `[http.portal] url`.
     pub(crate) portal_url: Option<Arc<str>>,
 }
@@ -116,7 +116,7 @@ pub(crate) fn router(state: AppState) -> Router {
     let mut router = Router::new();
     let is_for_portal = |route: &Route| route.for_accounts || route.scope.is_none() && route.method.is_safe();
     for route in routes().into_iter().filter(|route| !state.guard.is_portal() || is_for_portal(route)) {
-        let gate = from_fn_with_state(gate::Gate::new(&route, state.clone()), gate::pass);
+        let gate = from_fn_with_state(gate::RouteAccessGate::new(&route, state.clone()), gate::pass);
         let handler = route.handler.layer(DefaultBodyLimit::max(route.body_max)).layer(gate);
         router = router.route(&route.path, handler);
     }

@@ -3,14 +3,14 @@
 use crate::Error;
 use crate::auth::{Authenticator, Token};
 use crate::connection::{
-    ActivityGuard, BoundedListener, ClientActivity, Connection, HEADER_TIMEOUT, MAX_CONNECTIONS, MAX_EVENT_STREAMS,
-    StreamMarker,
+    ActivityGuard, BoundedListener, ClientActivity, Connection, EventStreamMarker, HEADER_TIMEOUT, MAX_CONNECTIONS,
+    MAX_EVENT_STREAMS,
 };
-use crate::https::{Https, Tls};
+use crate::https::{ReloadableTlsConfig, TlsOptions};
 use crate::peer::{Peer, client_address, is_forwarded_https};
-use crate::quotas::{AccountQuotas, MAX_CUSTOMER_REQUESTS, QuotaPermit};
-use crate::recorder::Recorder;
-use crate::routes::{AppState, IMPORT_TIMEOUT, LIVENESS_BODY, StreamSlots, router};
+use crate::quotas::{AccountQuotas, MAX_CONCURRENT_CUSTOMER_REQUESTS, QuotaPermit};
+use crate::recorder::MetricsRecorder;
+use crate::routes::{AppState, EventStreamSlots, IMPORT_TIMEOUT, LIVENESS_BODY, router};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -25,7 +25,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use primitives::ip::Network;
+use primitives::ip::IpNetwork;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -50,7 +50,7 @@ const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONCURRENT_REQUESTS: usize = 192;
 const _: () =
     assert!(MAX_CONCURRENT_REQUESTS + MAX_EVENT_STREAMS < MAX_CONNECTIONS, "there must be some that can be given up");
-const _: () = assert!(MAX_CUSTOMER_REQUESTS < MAX_CONCURRENT_REQUESTS, "some must be left for the provider");
+const _: () = assert!(MAX_CONCURRENT_CUSTOMER_REQUESTS < MAX_CONCURRENT_REQUESTS, "some must be left for the provider");
 /// The idle timeout of a connection. It is longer than the slowest response may take.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(IMPORT_TIMEOUT.as_secs() + 30);
 
@@ -62,9 +62,9 @@ pub struct Options {
     /// The API tokens. Without any, the listener must be on loopback and every local client has full access.
     pub tokens: Vec<Token>,
     /// The certificate, if the server uses HTTPS.
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsOptions>,
     /// The reverse proxies whose `X-Forwarded-For` names the client.
-    pub trusted_proxies: Vec<Network>,
+    pub trusted_proxies: Vec<IpNetwork>,
     /// A second listener, for customers only.
     pub portal: Option<PortalOptions>,
 }
@@ -77,7 +77,7 @@ pub struct PortalOptions {
     /// The address that customers open, for their invitations.
     pub url: Option<String>,
     /// The certificate, if this listener uses HTTPS.
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsOptions>,
 }
 
 impl Options {
@@ -97,7 +97,9 @@ impl Options {
     }
 
     fn access(&self) -> Result<ReloadHandle, Error> {
-        let load = |section, tls: Option<&Tls>| tls.map(|tls| Https::load(section, tls).map(Arc::new)).transpose();
+        let load = |section, tls: Option<&TlsOptions>| {
+            tls.map(|tls| ReloadableTlsConfig::load(section, tls).map(Arc::new)).transpose()
+        };
         Ok(ReloadHandle {
             https: load("http.tls", self.tls.as_ref())?,
             portal_https: load("http.portal.tls", self.portal.as_ref().and_then(|portal| portal.tls.as_ref()))?,
@@ -115,15 +117,15 @@ pub struct Listener {
     access: ReloadHandle,
     portal: Option<TcpListener>,
     portal_url: Option<Arc<str>>,
-    proxies: Arc<[Network]>,
+    proxies: Arc<[IpNetwork]>,
 }
 
 /// A handle for reloading the tokens and the certificate while the server runs.
 #[derive(Clone)]
 pub struct ReloadHandle {
     guard: Arc<Authenticator>,
-    https: Option<Arc<Https>>,
-    portal_https: Option<Arc<Https>>,
+    https: Option<Arc<ReloadableTlsConfig>>,
+    portal_https: Option<Arc<ReloadableTlsConfig>>,
 }
 
 impl ReloadHandle {
@@ -181,7 +183,12 @@ impl Listener {
 
     /// Creates a server that serves all routes on this port.
     #[must_use]
-    pub fn server(self, control: Arc<dyn ControlPlane>, tables: raft_store::Handle, recorder: Recorder) -> Server {
+    pub fn server(
+        self,
+        control: Arc<dyn ControlPlane>,
+        tables: raft_store::Handle,
+        recorder: MetricsRecorder,
+    ) -> Server {
         let (server, opening) = self.early(recorder);
         opening.open(control, tables, Imports::default(), None);
         server
@@ -190,7 +197,7 @@ impl Listener {
     /// Creates a server that answers liveness checks at once, while API requests wait until the node is up. The node
     /// may have to wait for its cluster, and must not be killed meanwhile.
     #[must_use]
-    pub fn early(self, recorder: Recorder) -> (Server, PendingServer) {
+    pub fn early(self, recorder: MetricsRecorder) -> (Server, PendingServer) {
         let Self { listener, listen, access: ReloadHandle { guard, https, portal_https }, portal, portal_url, proxies } =
             self;
         if guard.is_open() {
@@ -216,9 +223,12 @@ impl Listener {
         // Its own connections and request slots keep a flood of customers from locking staff out.
         let portal = portal.zip(portal_guard).map(|(listener, guard)| {
             let requests = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
-            Port::new(listener, ConnectionContext { guard, https: portal_https, requests, ..front.clone() })
+            ListenerWithConnections::new(
+                listener,
+                ConnectionContext { guard, https: portal_https, requests, ..front.clone() },
+            )
         });
-        let ports = std::iter::once(Port::new(listener, front)).chain(portal).collect();
+        let ports = std::iter::once(ListenerWithConnections::new(listener, front)).chain(portal).collect();
         (Server { listening: Some(ListenerSet { ports, ending: GracefulShutdown::new() }), listen, recorder }, opening)
     }
 }
@@ -226,7 +236,7 @@ impl Listener {
 /// The handle that enables the full API on a server that so far answers only liveness checks.
 pub struct PendingServer {
     opened: watch::Sender<Option<Routers>>,
-    recorder: Recorder,
+    recorder: MetricsRecorder,
     guard: Arc<Authenticator>,
     portal_guard: Option<Arc<Authenticator>>,
     portal_url: Option<Arc<str>>,
@@ -250,7 +260,8 @@ impl PendingServer {
         pages: Option<Router>,
     ) {
         let Self { opened, recorder, guard, portal_guard, portal_url } = self;
-        let state = AppState { control, tables, recorder, guard, imports, streams: StreamSlots::default(), portal_url };
+        let state =
+            AppState { control, tables, recorder, guard, imports, streams: EventStreamSlots::default(), portal_url };
         let portal_api = portal_guard.map(|guard| router(AppState { guard, ..state.clone() })).unwrap_or_default();
         // Sending fails only if the server has already stopped.
         let _ = opened.send(Some(Routers { api: router(state), portal_api, pages }));
@@ -269,22 +280,22 @@ pub struct Server {
     /// `None` once the server has stopped.
     listening: Option<ListenerSet>,
     listen: SocketAddr,
-    recorder: Recorder,
+    recorder: MetricsRecorder,
 }
 
 struct ListenerSet {
-    ports: Vec<Port>,
+    ports: Vec<ListenerWithConnections>,
     ending: GracefulShutdown,
 }
 
 /// One listener and its open connections.
-struct Port {
+struct ListenerWithConnections {
     listener: BoundedListener,
     connections: JoinSet<()>,
     front: ConnectionContext,
 }
 
-impl Port {
+impl ListenerWithConnections {
     fn new(listener: TcpListener, front: ConnectionContext) -> Self {
         Self { listener: BoundedListener::new(listener, IDLE_TIMEOUT), connections: JoinSet::new(), front }
     }
@@ -318,7 +329,10 @@ impl Server {
 }
 
 /// The accept loop.
-async fn welcome(Port { listener, connections, front }: &mut Port, ending: &GracefulShutdown) {
+async fn welcome(
+    ListenerWithConnections { listener, connections, front }: &mut ListenerWithConnections,
+    ending: &GracefulShutdown,
+) {
     loop {
         let connection = listener.accept().await;
         while connections.try_join_next().is_some() {}
@@ -331,8 +345,8 @@ async fn welcome(Port { listener, connections, front }: &mut Port, ending: &Grac
 struct ConnectionContext {
     open: watch::Receiver<Option<Routers>>,
     guard: Arc<Authenticator>,
-    https: Option<Arc<Https>>,
-    proxies: Arc<[Network]>,
+    https: Option<Arc<ReloadableTlsConfig>>,
+    proxies: Arc<[IpNetwork]>,
     requests: Arc<Semaphore>,
     shares: Arc<AccountQuotas>,
 }
@@ -436,7 +450,7 @@ impl ConnectionContext {
             },
             None => Problem::new(503, "the node is starting").into_response(),
         };
-        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<StreamMarker>().is_some()) {
+        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<EventStreamMarker>().is_some()) {
             held.place = None;
         }
         (response, held)
@@ -478,7 +492,7 @@ impl HttpBody for GuardedBody {
     }
 }
 
-async fn upkeep(recorder: Recorder) {
+async fn upkeep(recorder: MetricsRecorder) {
     let mut clock = tokio::time::interval(METRICS_UPKEEP_INTERVAL);
     loop {
         clock.tick().await;

@@ -1,9 +1,9 @@
 //! The calling user agent. It talks to one node, over UDP.
 
 use crate::audio::{Audio, Measurements, PACKET_TIME};
-use crate::message::{Addressing, Message};
+use crate::message::{Message, SipRequestAddressing};
 use rsip::{Method, StatusCode};
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -11,18 +11,18 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, interval};
 
 /// The interval at which an unanswered request is sent again (T1 of RFC 3261 §17.1.1.1).
-const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
+const SIP_RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for the response to a CANCEL or BYE.
 const CLEARING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of the largest UDP datagram, and of the largest RTP or RTCP packet that is read.
-const SIP_BYTES: usize = 65_535;
-const RTP_BYTES: usize = 2048;
+const MAX_SIP_DATAGRAM_BYTES: usize = 65_535;
+const MAX_RTP_PACKET_BYTES: usize = 2048;
 /// Expedited forwarding (RFC 3246) as a traffic class. Phones use it, so the test shares their queue.
 const TRAFFIC_CLASS_EF: u32 = 46 << 2;
 
 /// Digest credentials.
 #[derive(Clone)]
-pub struct Login {
+pub struct DigestCredentials {
     /// The user name.
     pub username: String,
     /// The password.
@@ -37,7 +37,7 @@ pub struct Script {
     /// The URI in From; `None` calls anonymously.
     pub caller: Option<String>,
     /// The answer to a challenge.
-    pub login: Option<Login>,
+    pub login: Option<DigestCredentials>,
     /// How long to wait for the answer.
     pub ring: Duration,
     /// How long to measure the audio. DTMF takes up to three seconds more.
@@ -83,12 +83,12 @@ enum Phase {
 pub struct Leg {
     agent: Agent,
     script: Script,
-    invite: Addressing,
+    invite: SipRequestAddressing,
     started: Instant,
     phase: Phase,
     /// When the phase ends, unless it is `Talking`.
     until: Instant,
-    dialog: Option<Addressing>,
+    dialog: Option<SipRequestAddressing>,
     /// The request that has no response yet, and when it is sent next.
     pending: Option<(Vec<u8>, Instant)>,
     /// The relay's RTP and RTCP ports.
@@ -129,7 +129,7 @@ impl Agent {
     pub async fn dial(self, call_id: &str, script: Script) -> io::Result<Leg> {
         let started = Instant::now();
         let mut leg = Leg {
-            invite: Addressing::new(self.address, script.caller.as_deref(), &script.called, call_id),
+            invite: SipRequestAddressing::new(self.address, script.caller.as_deref(), &script.called, call_id),
             agent: self,
             started,
             phase: Phase::Calling,
@@ -173,7 +173,8 @@ impl Leg {
     }
 
     async fn run_until(&mut self, phase: Phase) -> io::Result<()> {
-        let (mut sip, mut rtp, mut rtcp) = (vec![0; SIP_BYTES], vec![0; RTP_BYTES], vec![0; RTP_BYTES]);
+        let (mut sip, mut rtp, mut rtcp) =
+            (vec![0; MAX_SIP_DATAGRAM_BYTES], vec![0; MAX_RTP_PACKET_BYTES], vec![0; MAX_RTP_PACKET_BYTES]);
         let mut ticks = interval(PACKET_TIME);
         while ![phase, Phase::Over].contains(&self.phase) {
             tokio::select! {
@@ -213,7 +214,7 @@ impl Leg {
             self.hang_up();
         }
         if let Some((request, due)) = self.pending.as_mut().filter(|(_, due)| *due <= Instant::now()) {
-            *due = now + RETRANSMIT_INTERVAL;
+            *due = now + SIP_RETRANSMIT_INTERVAL;
             self.agent.send(request).await?;
         }
         if self.phase != Phase::Talking {
@@ -247,8 +248,8 @@ impl Leg {
 
     async fn receive(&mut self, datagram: &[u8]) -> io::Result<()> {
         let Some(message) = &Message::parse(datagram) else { return Ok(()) };
-        let sdp = message.sdp().and_then(|body| Session::from_bytes(body).ok());
-        if let Some((_, stream)) = sdp.as_ref().and_then(Session::live_audio) {
+        let sdp = message.sdp().and_then(|body| SessionDescription::from_bytes(body).ok());
+        if let Some((_, stream)) = sdp.as_ref().and_then(SessionDescription::live_audio) {
             let events =
                 stream.payloads().find(|it| it.name.eq_ignore_ascii_case("telephone-event") && it.clock == 8000);
             self.audio.choose(stream.payloads().map(|payload| payload.number), events.map(|events| events.number));

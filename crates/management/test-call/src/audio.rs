@@ -3,7 +3,7 @@
 //! Times are durations since the start of the call.
 
 use crate::digits::ReceivedDigits;
-use crate::reception::{ReceptionStats, TICKS_PER_MS, ntp_middle};
+use crate::reception::{RTP_TICKS_PER_MS, ReceptionStats, ntp_middle};
 use api::{IncomingAudio, OutgoingAudio, TestAudio};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
@@ -19,9 +19,9 @@ const SAMPLES_PER_PACKET: u32 = 160;
 const PCMU: u8 = 0;
 const PCMA: u8 = 8;
 /// Comfort noise (RFC 3389), and the payload type that we offer for RFC 4733 events.
-const COMFORT_NOISE: u8 = 13;
+const COMFORT_NOISE_PAYLOAD_TYPE: u8 = 13;
 const DTMF_PAYLOAD_TYPE: u8 = 101;
-const HEADER_BYTES: usize = 12;
+const RTP_HEADER_BYTES: usize = 12;
 const SSRC: u32 = 0x7465_7374;
 /// The tone's phase step per sample. No signalling, fax or test line uses 1450 Hz, so only an echo contains it.
 const TONE_PHASE_STEP: f64 = TAU * 1450.0 / 8000.0;
@@ -36,7 +36,7 @@ const MIN_SOUND_PACKETS: u64 = 5;
 /// The number of packets after which the far end's RTCP must mention our stream.
 const RTCP_GRACE_PACKETS: u32 = 100;
 /// The packets per RTCP report of ours.
-const REPORT_PACKETS: u32 = 50;
+const PACKETS_PER_RTCP_REPORT: u32 = 50;
 
 /// The measurements of an answered call. `None` means that there is no evidence.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ pub struct Measurements {
 }
 
 /// A report block about our stream.
-struct RemoteReport {
+struct RemoteRtcpReport {
     lost: u32,
     /// The packets that we had sent.
     sent: u32,
@@ -98,7 +98,7 @@ pub(crate) struct Audio {
     echoed: u64,
     peak_dbov: Option<f64>,
     /// The far end's reports, at most one per packet sent.
-    reports: Vec<RemoteReport>,
+    reports: Vec<RemoteRtcpReport>,
     /// The highest sequence number that the far end has reported, and the value of `sent` when it first did.
     progress: Option<(u32, u32)>,
     /// The most packets that we sent between reports that show no progress.
@@ -172,18 +172,18 @@ impl Audio {
         let sample = |at: u32| (TONE_AMPLITUDE * (TONE_PHASE_STEP * f64::from(at)).sin()) as i16;
         let samples: Vec<i16> = (timestamp..timestamp + SAMPLES_PER_PACKET).map(sample).collect();
         let mut packet = header(codec, timestamp);
-        packet.resize(HEADER_BYTES + samples.len(), 0);
+        packet.resize(RTP_HEADER_BYTES + samples.len(), 0);
         // G.711 has one byte per sample, so the payload always fits.
         let _ = match codec {
-            PCMA => PcmaEncoder::new().encode_into(&samples, &mut packet[HEADER_BYTES..]),
-            _ => PcmuEncoder::new().encode_into(&samples, &mut packet[HEADER_BYTES..]),
+            PCMA => PcmaEncoder::new().encode_into(&samples, &mut packet[RTP_HEADER_BYTES..]),
+            _ => PcmuEncoder::new().encode_into(&samples, &mut packet[RTP_HEADER_BYTES..]),
         };
         packet
     }
 
     /// A sender report with a CNAME (RFC 3550 §6.1), if one is due after the latest packet.
     pub(crate) fn next_report(&mut self, now: Duration) -> Option<Vec<u8>> {
-        if self.sent % REPORT_PACKETS != REPORT_PACKETS / 5 {
+        if self.sent % PACKETS_PER_RTCP_REPORT != PACKETS_PER_RTCP_REPORT / 5 {
             return None;
         }
         let (block, ntp, samples) = (self.reception.report_block(now), ntp_middle(now), self.sent * SAMPLES_PER_PACKET);
@@ -207,7 +207,7 @@ impl Audio {
         let sampled = [PCMA, PCMU].contains(&kind).then_some(timestamp);
         self.reception.record(now, word(packet, 8), word(packet, 0) as u16, sampled);
         self.received += 1;
-        self.last_packet = (self.sent, kind == COMFORT_NOISE);
+        self.last_packet = (self.sent, kind == COMFORT_NOISE_PAYLOAD_TYPE);
         if self.sent <= self.length {
             self.measure(kind, payload);
         } else if let Some(code) = payload.first().filter(|_| kind == DTMF_PAYLOAD_TYPE || Some(kind) == self.events) {
@@ -275,10 +275,10 @@ impl Audio {
                 let lost = i32::from_be_bytes([block[5], block[6], block[7], 0]) >> 8;
                 let round_trip = ntp_middle(now).checked_sub(word(block, 16)).filter(|_| word(block, 16) != 0);
                 self.reports.pop_if(|last| last.sent == self.sent);
-                self.reports.push(RemoteReport {
+                self.reports.push(RemoteRtcpReport {
                     lost: u32::try_from(lost).unwrap_or(0),
                     sent: self.sent,
-                    jitter_ms: f64::from(word(block, 12)) / TICKS_PER_MS,
+                    jitter_ms: f64::from(word(block, 12)) / RTP_TICKS_PER_MS,
                     round_trip_ms: round_trip.map(|time| f64::from(time.saturating_sub(word(block, 20))) / 65.536),
                 });
             }
@@ -290,7 +290,7 @@ impl Audio {
     /// The measurements. `trusts_rtcp` says whether the reports came from the far end.
     pub(crate) fn result(&self, trusts_rtcp: bool) -> Measurements {
         let (reports, ms) = (if trusts_rtcp { &self.reports[..] } else { &[] }, PACKET_TIME.as_millis() as u32);
-        let mean = |figure: fn(&RemoteReport) -> Option<f64>| {
+        let mean = |figure: fn(&RemoteRtcpReport) -> Option<f64>| {
             let count = reports.iter().filter_map(figure).count();
             (count > 0).then(|| reports.iter().filter_map(figure).sum::<f64>() / count as f64)
         };
@@ -341,7 +341,7 @@ fn word(packet: &[u8], at: usize) -> u32 {
 /// The payload of an RTP packet, without CSRCs, header extension and padding.
 fn payload(packet: &[u8]) -> Option<&[u8]> {
     let first = *packet.first()?;
-    let mut rest = packet.get(HEADER_BYTES + 4 * usize::from(first & 0x0f)..)?;
+    let mut rest = packet.get(RTP_HEADER_BYTES + 4 * usize::from(first & 0x0f)..)?;
     if first & 0x10 != 0 {
         let words = u16::from_be_bytes([*rest.get(2)?, *rest.get(3)?]);
         rest = rest.get(4 + 4 * usize::from(words)..)?;

@@ -16,9 +16,9 @@ const MAX_JITTER_MS: f64 = 30.0;
 /// Twice the one-way delay of ITU-T G.114.
 const MAX_ROUND_TRIP_MS: f64 = 300.0;
 /// The longest interruption of the audio.
-const MAX_GAP_MS: u32 = 1000;
+const MAX_AUDIO_GAP_MS: u32 = 1000;
 /// An echo may lack a tenth of the tone or this much, because jitter buffers grow.
-const MAX_MISSING_MS: u32 = 500;
+const MAX_MISSING_ECHO_MS: u32 = 500;
 
 /// A check without a measurement.
 pub fn check(name: &str, verdict: TestVerdict, detail: impl Into<String>) -> TestCheck {
@@ -97,11 +97,11 @@ fn continuity(measured: &Measurements) -> TestCheck {
     let Measurements { gap_ms, pause_ms, echo_missing_ms: (missing_ms, period_ms), .. } = *measured;
     let (verdict, detail) = if measured.is_cut_short {
         (Failed, "the far end hung up before the test was over".to_owned())
-    } else if gap_ms > MAX_GAP_MS || measured.sound.packets_received == 0 {
+    } else if gap_ms > MAX_AUDIO_GAP_MS || measured.sound.packets_received == 0 {
         (Failed, format!("the audio stopped for {gap_ms} ms"))
-    } else if missing_ms > MAX_MISSING_MS.max(period_ms / 10) {
+    } else if missing_ms > MAX_MISSING_ECHO_MS.max(period_ms / 10) {
         (Failed, format!("the echo lacks {missing_ms} of {period_ms} ms"))
-    } else if pause_ms > MAX_GAP_MS {
+    } else if pause_ms > MAX_AUDIO_GAP_MS {
         (Unconfirmed, format!("no RTP for {pause_ms} ms, which may be silence suppression"))
     } else {
         (Passed, format!("the longest gap was {gap_ms} ms"))

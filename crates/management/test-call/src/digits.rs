@@ -6,7 +6,7 @@ pub(crate) const TEST_DIGITS: &str = "1590";
 const DIGIT_PERIOD_PACKETS: u32 = 12;
 const KEY_PRESS_PACKETS: u32 = 5;
 /// The packets after which the test ends without all digits.
-const TIMEOUT_PACKETS: u32 = 150;
+const DTMF_TEST_TIMEOUT_PACKETS: u32 = 150;
 /// The level of the events, in -dBm0.
 const DTMF_VOLUME: u8 = 10;
 
@@ -36,7 +36,7 @@ impl ReceivedDigits {
     pub(crate) const fn is_finished(&self, packets: u32) -> bool {
         packets
             >= if self.0.len() < TEST_DIGITS.len() {
-                TIMEOUT_PACKETS
+                DTMF_TEST_TIMEOUT_PACKETS
             } else {
                 DIGIT_PERIOD_PACKETS * TEST_DIGITS.len() as u32
             }

@@ -11,5 +11,5 @@ mod nat;
 pub mod readiness;
 mod reception;
 
-pub use agent::{Agent, Leg, Login, Outcome, Script};
+pub use agent::{Agent, DigestCredentials, Leg, Outcome, Script};
 pub use audio::Measurements;

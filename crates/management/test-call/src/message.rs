@@ -87,7 +87,7 @@ impl Message {
 
 /// What identifies the agent's requests: those of the INVITE transaction, or those of the dialog.
 #[derive(Clone)]
-pub(crate) struct Addressing {
+pub(crate) struct SipRequestAddressing {
     local: SocketAddr,
     /// The Request-URI.
     target: String,
@@ -99,7 +99,7 @@ pub(crate) struct Addressing {
     credentials: Option<Header>,
 }
 
-impl Addressing {
+impl SipRequestAddressing {
     /// For a call from the agent at `local` to the URI `target`. Without the URI of a `caller`, it is anonymous.
     pub(crate) fn new(local: SocketAddr, caller: Option<&str>, target: &str, call_id: &str) -> Self {
         let from = caller
@@ -177,8 +177,8 @@ mod tests {
     const HEADERS: &str = "Via: SIP/2.0/UDP [::1]:7000;branch=z9hG4bK1\r\nFrom: <sip:a@[::1]>;tag=test\r\n\
         To: <sip:b@[::1]>;tag=far\r\nCall-ID: id\r\nX-Carrier : folded\r\n line\r\nContact: <sip:1.2.3@[::1]:5060>\r\n";
 
-    fn addressing() -> Addressing {
-        Addressing::new("[::1]:7000".parse().unwrap(), None, "sip:+442079460000@[::1]:5060;user=phone", "id")
+    fn addressing() -> SipRequestAddressing {
+        SipRequestAddressing::new("[::1]:7000".parse().unwrap(), None, "sip:+442079460000@[::1]:5060;user=phone", "id")
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::audio::Audio;
 use crate::checks::check;
-use crate::message::{Addressing, Message, random};
+use crate::message::{Message, SipRequestAddressing, random};
 use api::TestCheck;
 use api::TestVerdict::{Failed, Passed, Unconfirmed};
 use bytes::Bytes;
@@ -16,12 +16,12 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// A binding must outlast the 27 s between a node's keep-alives.
-const MIN_BINDING_SECONDS: u32 = 28;
+const MIN_NAT_BINDING_SECONDS: u32 = 28;
 /// The idle times that are tried. They are just below the usual timeouts.
-const IDLE_SECONDS: [u32; 11] = [0, 1, 4, 9, 18, MIN_BINDING_SECONDS, 58, 88, 118, 178, 298];
+const NAT_PROBE_IDLE_SECONDS: [u32; 11] = [0, 1, 4, 9, 18, MIN_NAT_BINDING_SECONDS, 58, 88, 118, 178, 298];
 /// How often a request is sent, and at what interval, so that loss is not taken for a timeout.
-const MAX_TRANSMISSIONS: u32 = 8;
-const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_NAT_PROBE_TRANSMISSIONS: u32 = 8;
+const NAT_PROBE_RETRANSMIT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sends `request` from the first socket until the second one receives a datagram that `read` accepts.
 async fn exchange<T>(
@@ -31,9 +31,9 @@ async fn exchange<T>(
     read: impl Fn(&[u8]) -> Option<T>,
 ) -> io::Result<Option<T>> {
     let mut buffer = vec![0; 4096];
-    for _ in 0..MAX_TRANSMISSIONS {
+    for _ in 0..MAX_NAT_PROBE_TRANSMISSIONS {
         sender.send_to(request, node).await?;
-        let deadline = Instant::now() + RETRANSMIT_INTERVAL;
+        let deadline = Instant::now() + NAT_PROBE_RETRANSMIT_INTERVAL;
         while let Ok(length) = timeout_at(deadline, receiver.recv(&mut buffer)).await {
             if let Some(response) = read(&buffer[..length?]) {
                 return Ok(Some(response));
@@ -61,21 +61,21 @@ async fn survives(local: IpAddr, node: SocketAddr, seconds: u32) -> io::Result<O
 
 /// Measures the NAT timeout, up to `longest` seconds. The check's value is the longest idle time that was survived.
 pub(crate) async fn timeout(local: IpAddr, node: SocketAddr, longest: u32) -> io::Result<TestCheck> {
-    let times: Vec<u32> = IDLE_SECONDS.into_iter().filter(|seconds| *seconds <= longest).collect();
+    let times: Vec<u32> = NAT_PROBE_IDLE_SECONDS.into_iter().filter(|seconds| *seconds <= longest).collect();
     let results = try_join_all(times.iter().map(|seconds| survives(local, node, *seconds))).await?;
     Ok(judge_timeout(&results))
 }
 
-/// `results` are those for the first of [`IDLE_SECONDS`].
+/// `results` are those for the first of [`NAT_PROBE_IDLE_SECONDS`].
 fn judge_timeout(results: &[Option<bool>]) -> TestCheck {
-    let tried = || IDLE_SECONDS.into_iter().zip(results);
+    let tried = || NAT_PROBE_IDLE_SECONDS.into_iter().zip(results);
     let Some(kept) = tried().filter(|(_, result)| **result == Some(true)).map(|(seconds, _)| seconds).max() else {
         return check("NAT timeout", Unconfirmed, "no response to STUN on the SIP port");
     };
     let lost = tried().find(|(seconds, result)| *seconds > kept && **result == Some(false));
     let (verdict, advice) = match lost {
-        _ if kept >= MIN_BINDING_SECONDS => (Passed, ""),
-        Some((..=MIN_BINDING_SECONDS, _)) => {
+        _ if kept >= MIN_NAT_BINDING_SECONDS => (Passed, ""),
+        Some((..=MIN_NAT_BINDING_SECONDS, _)) => {
             (Failed, "; incoming calls will fail: raise the router's UDP timeout to 60 s")
         }
         _ => (Unconfirmed, "; run it with --nat-seconds 30 to confirm"),
@@ -87,9 +87,9 @@ fn judge_timeout(results: &[Option<bool>]) -> TestCheck {
 /// Sends an INVITE with the site's own address in each usual place, and compares it with what the node has received.
 pub(crate) async fn alg(local: IpAddr, node: SocketAddr) -> io::Result<TestCheck> {
     let socket = UdpSocket::bind((local, 0)).await?;
-    let (own, target) = (socket.local_addr()?, format!("sip:{}@{node}", sip::alg::TEST_USER));
+    let (own, target) = (socket.local_addr()?, format!("sip:{}@{node}", sip::alg::ALG_TEST_URI_USER));
     let addressing =
-        Addressing::new(own, Some(&format!("sip:test@{own}")), &target, &format!("{:x}@{local}", random()));
+        SipRequestAddressing::new(own, Some(&format!("sip:test@{own}")), &target, &format!("{:x}@{local}", random()));
     let sdp = Audio::new(Duration::ZERO).sdp(SocketAddr::new(local, 16_384), 16_385);
     let request = addressing.request(Method::Invite, Method::Invite, Some(sdp));
     let parse = |bytes: &[u8]| sip::Message::parse(Bytes::copy_from_slice(bytes)).ok();

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A sequence number that is further from the highest one starts a new stream.
 const MAX_DROPOUT: u16 = 3000;
 /// Timestamp units per millisecond.
-pub(crate) const TICKS_PER_MS: f64 = 8.0;
+pub(crate) const RTP_TICKS_PER_MS: f64 = 8.0;
 
 /// A time as the middle 32 bits of an NTP timestamp, in 1/65536 s.
 pub(crate) const fn ntp_middle(time: Duration) -> u32 {
@@ -64,7 +64,7 @@ impl ReceptionStats {
 
     /// The mean jitter.
     pub(crate) fn jitter_ms(&self) -> Option<f64> {
-        (self.jitters.1 > 1).then(|| self.jitters.0 / f64::from(self.jitters.1) / TICKS_PER_MS)
+        (self.jitters.1 > 1).then(|| self.jitters.0 / f64::from(self.jitters.1) / RTP_TICKS_PER_MS)
     }
 
     /// The words of a report block (RFC 3550 §6.4.1); `None` before the first packet.

@@ -60,7 +60,8 @@ pub fn decode(file: &[u8]) -> Result<Sound, Error> {
 
 fn decode_compressed(file: &[u8]) -> Result<Sound, Error> {
     let mp3_millis = mp3::min_millis(file);
-    let checks = if mp3_millis.is_some() { ffmpeg::SKIP_BAD_FRAMES } else { ffmpeg::STOP_AT_ERROR };
+    let checks =
+        if mp3_millis.is_some() { ffmpeg::FFMPEG_SKIP_BAD_FRAMES_ARGS } else { ffmpeg::FFMPEG_STOP_AT_ERROR_ARGS };
     let samples = ffmpeg::decode(file, MAX_DURATION.as_secs() + 1, checks)?;
     let millis = samples.len() as u64 * 1000 / u64::from(ffmpeg::SAMPLE_RATE_HZ);
     if u128::from(millis) > MAX_DURATION.as_millis() {
@@ -153,6 +154,6 @@ mod tests {
         let other = concat!(env!("CARGO_MANIFEST_DIR"), "/samples/tone.mp3");
         let playlist = format!("#EXTM3U\n#EXT-X-TARGETDURATION:1\n#EXTINF:1,\n{other}\n#EXT-X-ENDLIST\n");
         assert_eq!(decode(playlist.as_bytes()), Err(Error::Format));
-        assert!(ffmpeg::decode(playlist.as_bytes(), 1, ffmpeg::STOP_AT_ERROR).is_err());
+        assert!(ffmpeg::decode(playlist.as_bytes(), 1, ffmpeg::FFMPEG_STOP_AT_ERROR_ARGS).is_err());
     }
 }

@@ -7,7 +7,7 @@ use stun_types::message::{BINDING, Message, MessageClass, MessageType, MessageWr
 use stun_types::prelude::*;
 
 /// RFC 5780 §7.5.
-const RESPONSE_PORT: AttributeType = AttributeType::new(0x0027);
+const STUN_RESPONSE_PORT: AttributeType = AttributeType::new(0x0027);
 
 /// The response to a Binding request, and its destination, which is always on the sender's host. `None` for any other
 /// datagram.
@@ -17,11 +17,11 @@ pub fn respond(datagram: &[u8], from: SocketAddr) -> Option<(Vec<u8>, SocketAddr
     if !request.has_class(MessageClass::Request) || !request.has_method(BINDING) {
         return None;
     }
-    if let Some(error) = Message::check_attribute_types(&request, &[RESPONSE_PORT], &[], MessageWriteVec::new()) {
+    if let Some(error) = Message::check_attribute_types(&request, &[STUN_RESPONSE_PORT], &[], MessageWriteVec::new()) {
         return Some((error.finish(), from));
     }
     let mut to = from;
-    if let Some(port) = request.raw_attribute(RESPONSE_PORT) {
+    if let Some(port) = request.raw_attribute(STUN_RESPONSE_PORT) {
         to.set_port(u16::from_be_bytes(*port.value.first_chunk()?));
     }
     let mapped = SocketAddr::new(from.ip().to_canonical(), from.port());
@@ -36,7 +36,9 @@ pub fn request(transaction: u64, response_port: Option<u16>) -> Vec<u8> {
     let kind = MessageType::from_class_method(MessageClass::Request, BINDING);
     let mut request = Message::builder(kind, u128::from(transaction).into(), MessageWriteVec::new());
     if let Some([high, low]) = response_port.map(u16::to_be_bytes) {
-        request.add_attribute(&RawAttribute::new(RESPONSE_PORT, &[high, low, 0, 0])).expect("the first attribute fits");
+        request
+            .add_attribute(&RawAttribute::new(STUN_RESPONSE_PORT, &[high, low, 0, 0]))
+            .expect("the first attribute fits");
     }
     request.finish()
 }

@@ -2,7 +2,7 @@
 
 use crate::action::HandshakeAction;
 use crate::settings::party;
-use crate::{Identity, KeyExchangeError, Keys, SdpParameters, Suite};
+use crate::{Identity, KeyExchangeError, SdpParameters, SrtpMasterKeys, SrtpSuite};
 use bytes::BytesMut;
 use primitives::clock::Instant;
 use rtc_dtls::endpoint::{Endpoint, EndpointEvent};
@@ -96,7 +96,7 @@ impl Dtls12Handshake {
     }
 
     /// The exported keys, if the peer's certificate matches its SDP fingerprint.
-    fn keys(&self, terms: &SdpParameters) -> Result<Keys, KeyExchangeError> {
+    fn keys(&self, terms: &SdpParameters) -> Result<SrtpMasterKeys, KeyExchangeError> {
         let state = self.endpoint.get_connection_state(party()).ok_or(KeyExchangeError::Stalled)?;
         if !state.peer_certificates.first().is_some_and(|certificate| terms.allow(certificate)) {
             return Err(KeyExchangeError::WrongCertificate);
@@ -105,15 +105,15 @@ impl Dtls12Handshake {
         let (key, salt) = suite.lengths();
         let export = state.export_keying_material(SRTP_EXPORTER_LABEL, &[], 2 * (key + salt));
         let export = export.map_err(|error| KeyExchangeError::Refused(error.to_string()))?;
-        Keys::of_export(suite, export.as_ref(), self.active).ok_or(KeyExchangeError::NoSuite)
+        SrtpMasterKeys::of_export(suite, export.as_ref(), self.active).ok_or(KeyExchangeError::NoSuite)
     }
 }
 
-const fn suite(profile: SrtpProtectionProfile) -> Option<Suite> {
+const fn suite(profile: SrtpProtectionProfile) -> Option<SrtpSuite> {
     match profile {
-        SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_80 => Some(Suite::AesCm128HmacSha1_80),
-        SrtpProtectionProfile::Srtp_Aead_Aes_128_Gcm => Some(Suite::AeadAes128Gcm),
-        SrtpProtectionProfile::Srtp_Aead_Aes_256_Gcm => Some(Suite::AeadAes256Gcm),
+        SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_80 => Some(SrtpSuite::AesCm128HmacSha1_80),
+        SrtpProtectionProfile::Srtp_Aead_Aes_128_Gcm => Some(SrtpSuite::AeadAes128Gcm),
+        SrtpProtectionProfile::Srtp_Aead_Aes_256_Gcm => Some(SrtpSuite::AeadAes256Gcm),
         SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_32 | SrtpProtectionProfile::Unsupported => None,
         _ => None,
     }

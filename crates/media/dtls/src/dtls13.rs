@@ -2,7 +2,7 @@
 //! splits the exported keys.
 
 use crate::action::HandshakeAction;
-use crate::{Identity, KeyExchangeError, Keys, SdpParameters, Suite};
+use crate::{Identity, KeyExchangeError, SdpParameters, SrtpMasterKeys, SrtpSuite};
 use dimpl::{Dtls, Error, Output, SrtpProfile};
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Dtls13Handshake {
                 Output::PeerCert(_) => return Err(KeyExchangeError::WrongCertificate),
                 Output::Connected => is_connected = true,
                 Output::KeyingMaterial(export, profile) if self.is_known => {
-                    let keys = suite(profile).and_then(|suite| Keys::of_export(suite, &export, self.active));
+                    let keys = suite(profile).and_then(|suite| SrtpMasterKeys::of_export(suite, &export, self.active));
                     steps.push(HandshakeAction::Secured(keys.ok_or(KeyExchangeError::NoSuite)?));
                     self.is_secured = true;
                 }
@@ -87,11 +87,11 @@ impl Dtls13Handshake {
     }
 }
 
-const fn suite(profile: SrtpProfile) -> Option<Suite> {
+const fn suite(profile: SrtpProfile) -> Option<SrtpSuite> {
     match profile {
-        SrtpProfile::AES128_CM_SHA1_80 => Some(Suite::AesCm128HmacSha1_80),
-        SrtpProfile::AEAD_AES_128_GCM => Some(Suite::AeadAes128Gcm),
-        SrtpProfile::AEAD_AES_256_GCM => Some(Suite::AeadAes256Gcm),
+        SrtpProfile::AES128_CM_SHA1_80 => Some(SrtpSuite::AesCm128HmacSha1_80),
+        SrtpProfile::AEAD_AES_128_GCM => Some(SrtpSuite::AeadAes128Gcm),
+        SrtpProfile::AEAD_AES_256_GCM => Some(SrtpSuite::AeadAes256Gcm),
         _ => None,
     }
 }

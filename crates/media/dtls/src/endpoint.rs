@@ -4,7 +4,7 @@ use crate::action::HandshakeAction;
 use crate::association::{Association, MAX_DATAGRAM_BYTES};
 use crate::hello::{self, is_hello};
 use crate::ice_agent::IceAgent;
-use crate::{Identity, KeyExchangeError, Keys, SdpParameters, is_dtls, is_stun};
+use crate::{Identity, KeyExchangeError, SdpParameters, SrtpMasterKeys, is_dtls, is_stun};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// The time allowed from when the peer has our SDP until keys are established.
 pub const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The grace period after a peer closes DTLS. It is about to hang up, but its BYE may arrive later.
-const CLOSE_GRACE: Duration = Duration::from_secs(5);
+const PEER_CLOSE_GRACE: Duration = Duration::from_secs(5);
 /// The most concurrent handshakes while the real peer is not yet identified.
 const MAX_CONCURRENT_HANDSHAKES: usize = 4;
 /// The delay before we start another handshake after a failed one.
@@ -27,7 +27,7 @@ const HANDSHAKE_REFILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The output of an [`Endpoint`], to be processed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Output {
+pub enum EndpointOutput {
     /// Send this datagram from the port.
     Send {
         /// The destination.
@@ -38,7 +38,7 @@ pub enum Output {
     /// The peer has nominated this address for its media (RFC 8445 §8.1.1).
     Selected(SocketAddr),
     /// The handshake is complete. After a repeated handshake, these keys replace the previous ones.
-    Keys(Keys),
+    Keys(SrtpMasterKeys),
     /// The peer starts a new handshake, although its current keys were negotiated by another node. It expects that
     /// node's certificate, so the handshake cannot succeed until it is sent our fingerprint.
     Renews,
@@ -115,7 +115,7 @@ pub struct Endpoint {
     last_media: Option<Instant>,
     /// A handshake is due only because the roles have changed; the peer's certificate is the same.
     is_role_change: bool,
-    output: VecDeque<Output>,
+    output: VecDeque<EndpointOutput>,
 }
 
 impl Endpoint {
@@ -305,7 +305,7 @@ impl Endpoint {
     }
 
     /// Returns the next output, if any.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<EndpointOutput> {
         self.output.pop_front()
     }
 
@@ -323,8 +323,8 @@ impl Endpoint {
     fn check(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
         let Some(agent) = &mut self.agent else { return };
         let Some((answer, chosen)) = agent.handle(now, from, datagram) else { return };
-        self.output.push_back(Output::Send { to: from, bytes: answer });
-        self.output.extend(chosen.map(Output::Selected));
+        self.output.push_back(EndpointOutput::Send { to: from, bytes: answer });
+        self.output.extend(chosen.map(EndpointOutput::Selected));
         self.open(now);
     }
 
@@ -366,7 +366,7 @@ impl Endpoint {
             return;
         }
         if self.is_foreign {
-            return self.output.push_back(Output::Renews);
+            return self.output.push_back(EndpointOutput::Renews);
         }
         let at = match known {
             Some(at) if !begins => at,
@@ -414,16 +414,16 @@ impl Endpoint {
         let to = self.agent.as_ref().map_or(Some(with), IceAgent::address);
         for step in steps {
             match step {
-                HandshakeAction::Send(bytes) => self.output.extend(to.map(|to| Output::Send { to, bytes })),
+                HandshakeAction::Send(bytes) => self.output.extend(to.map(|to| EndpointOutput::Send { to, bytes })),
                 HandshakeAction::Secured(keys) => {
                     self.stage = SetupStage::Secured(now);
                     // The peer had closed the previous association in order to start this one.
                     self.close_deadline = None;
                     self.talks.retain(|talk| talk.with == with);
-                    self.output.push_back(Output::Keys(keys));
+                    self.output.push_back(EndpointOutput::Keys(keys));
                 }
                 HandshakeAction::Closed if matches!(self.stage, SetupStage::Secured(_)) => {
-                    self.close_deadline = Some(now + CLOSE_GRACE)
+                    self.close_deadline = Some(now + PEER_CLOSE_GRACE)
                 }
                 HandshakeAction::Closed => {}
             }
@@ -480,7 +480,7 @@ impl Endpoint {
         self.stage = SetupStage::Failed;
         self.talks.clear();
         self.close_deadline = None;
-        self.output.push_back(Output::Failed(failure));
+        self.output.push_back(EndpointOutput::Failed(failure));
     }
 }
 

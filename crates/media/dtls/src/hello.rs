@@ -1,29 +1,29 @@
 //! Inspects a ClientHello (RFC 6347 §4.2) before a DTLS library is chosen for the peer.
 
 /// The record content type for handshakes, and the ClientHello message type.
-const HANDSHAKE: u8 = 22;
+const HANDSHAKE_CONTENT_TYPE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
 /// The offsets of the handshake message, after the record header, and of its body, after the message header.
-const MESSAGE_OFFSET: usize = 13;
-const BODY_OFFSET: usize = MESSAGE_OFFSET + 12;
+const HANDSHAKE_MESSAGE_OFFSET: usize = 13;
+const HANDSHAKE_BODY_OFFSET: usize = HANDSHAKE_MESSAGE_OFFSET + 12;
 /// First byte of the cipher suites of TLS 1.3 (RFC 8446 §B.4).
-const TLS_1_3_SUITES: u8 = 0x13;
+const TLS13_SUITE_FIRST_BYTE: u8 = 0x13;
 /// Signalling values in the cipher suite list, which are not real suites (RFC 5746 §3.3, RFC 7507 §2).
 const SIGNALLING_SUITES: [[u8; 2]; 2] = [[0x00, 0xff], [0x56, 0x00]];
 
 /// Whether a datagram starts a handshake: its first record is complete and holds the initial ClientHello or a fragment
 /// of it.
 pub(crate) fn is_hello(datagram: &[u8]) -> bool {
-    let mut rest = datagram.get(MESSAGE_OFFSET - 2..).unwrap_or_default();
+    let mut rest = datagram.get(HANDSHAKE_MESSAGE_OFFSET - 2..).unwrap_or_default();
     let record = number(&mut rest, 2).and_then(|length| take(&mut rest, length));
     let is_first = |record: &[u8]| record.first() == Some(&CLIENT_HELLO) && record.get(4..6) == Some(&[0; 2][..]);
-    datagram.first() == Some(&HANDSHAKE) && record.is_some_and(is_first)
+    datagram.first() == Some(&HANDSHAKE_CONTENT_TYPE) && record.is_some_and(is_first)
 }
 
 /// The random of the initial ClientHello, which distinguishes one handshake of a peer from the next.
 pub(crate) fn random(datagram: &[u8]) -> Option<[u8; 32]> {
-    let is_begin = datagram.get(MESSAGE_OFFSET + 6..MESSAGE_OFFSET + 9) == Some(&[0; 3][..]);
-    let random = datagram.get(BODY_OFFSET + 2..BODY_OFFSET + 34)?.try_into().ok()?;
+    let is_begin = datagram.get(HANDSHAKE_MESSAGE_OFFSET + 6..HANDSHAKE_MESSAGE_OFFSET + 9) == Some(&[0; 3][..]);
+    let random = datagram.get(HANDSHAKE_BODY_OFFSET + 2..HANDSHAKE_BODY_OFFSET + 34)?.try_into().ok()?;
     (is_begin && is_hello(datagram)).then_some(random)
 }
 
@@ -32,7 +32,9 @@ pub(crate) fn random(datagram: &[u8]) -> Option<[u8; 32]> {
 pub(crate) fn requires_dtls_1_3(datagram: &[u8]) -> bool {
     let is_grease = |suite: &[u8]| suite[0] == suite[1] && suite[0] & 0x0f == 0x0a;
     let is_older = |suite: &[u8]| {
-        suite[0] != TLS_1_3_SUITES && !is_grease(suite) && SIGNALLING_SUITES.iter().all(|signal| signal != suite)
+        suite[0] != TLS13_SUITE_FIRST_BYTE
+            && !is_grease(suite)
+            && SIGNALLING_SUITES.iter().all(|signal| signal != suite)
     };
     suites(datagram).is_some_and(|suites| !suites.chunks_exact(2).any(is_older))
 }
@@ -40,8 +42,8 @@ pub(crate) fn requires_dtls_1_3(datagram: &[u8]) -> bool {
 /// The cipher suites of a ClientHello; `None` unless all of them are in the first record of this datagram.
 fn suites(datagram: &[u8]) -> Option<&[u8]> {
     random(datagram)?;
-    let length = number(&mut datagram.get(BODY_OFFSET - 3..)?, 3)?;
-    let mut rest = datagram.get(BODY_OFFSET..)?.get(..length)?;
+    let length = number(&mut datagram.get(HANDSHAKE_BODY_OFFSET - 3..)?, 3)?;
+    let mut rest = datagram.get(HANDSHAKE_BODY_OFFSET..)?.get(..length)?;
     // Version and random; then session ID and cookie, each after its length.
     take(&mut rest, 34)?;
     for _ in 0..2 {
@@ -74,7 +76,7 @@ mod tests {
         let whole = short(&body);
         body.truncate(kept);
         let header = [CLIENT_HELLO, 0, 0, whole, 0, 0, 0, 0, offset, 0, 0, short(&body)];
-        [&[HANDSHAKE, 0xfe, 0xff], &[0; 9][..], &[short(&body) + 12], &header, &body].concat()
+        [&[HANDSHAKE_CONTENT_TYPE, 0xfe, 0xff], &[0; 9][..], &[short(&body) + 12], &header, &body].concat()
     }
 
     #[test]

@@ -18,22 +18,22 @@ const PRIORITY: AttributeType = AttributeType::new(0x0024);
 const USE_CANDIDATE: AttributeType = AttributeType::new(0x0025);
 const ICE_CONTROLLED: AttributeType = AttributeType::new(0x8029);
 /// The comprehension-required attributes that we accept in a check (RFC 8489 §14).
-const KNOWN_ATTRIBUTES: [AttributeType; 6] =
+const KNOWN_STUN_ATTRIBUTES: [AttributeType; 6] =
     [Username::TYPE, MessageIntegrity::TYPE, MessageIntegritySha256::TYPE, PRIORITY, USE_CANDIDATE, Fingerprint::TYPE];
 
 /// The most addresses kept per peer. The oldest is evicted.
-const MAX_ADDRESSES: usize = 16;
+const MAX_ICE_ADDRESSES_PER_PEER: usize = 16;
 /// A peer that sends no ICE check, keepalive or media for this long is gone. Browsers check every 2 to 5 s (RFC 7675
 /// §5.1); other agents only send media, or a Binding Indication every 15 s (RFC 8445 §11).
-const PEER_TIMEOUT: Duration = Duration::from_secs(30);
+const ICE_PEER_SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One set of ICE credentials, prepared for verifying checks.
-struct CheckVerifier {
+struct IceCheckVerifier {
     ufrag: String,
     password: MessageIntegrityCredentials,
 }
 
-impl CheckVerifier {
+impl IceCheckVerifier {
     fn new(credentials: &IceCredentials) -> Self {
         let password = ShortTermCredentials::new(credentials.password.clone()).into();
         Self { ufrag: credentials.ufrag.clone(), password }
@@ -41,10 +41,10 @@ impl CheckVerifier {
 }
 
 pub(crate) struct IceAgent {
-    verifier: CheckVerifier,
+    verifier: IceCheckVerifier,
     /// The credentials before an ICE restart. Valid until the peer nominates an address with the new ones (RFC 8445
     /// §9).
-    former: Option<CheckVerifier>,
+    former: Option<IceCheckVerifier>,
     /// The source addresses of authenticated checks, most recent last.
     heard: Vec<SocketAddr>,
     selected: Option<SocketAddr>,
@@ -56,7 +56,7 @@ pub(crate) struct IceAgent {
 impl IceAgent {
     pub(crate) fn new(credentials: &IceCredentials) -> Self {
         Self {
-            verifier: CheckVerifier::new(credentials),
+            verifier: IceCheckVerifier::new(credentials),
             former: None,
             heard: Vec::new(),
             selected: None,
@@ -67,7 +67,7 @@ impl IceAgent {
 
     /// Switches to new credentials. The address is kept until the peer nominates another.
     pub(crate) fn restart(&mut self, credentials: &IceCredentials) {
-        self.former = Some(std::mem::replace(&mut self.verifier, CheckVerifier::new(credentials)));
+        self.former = Some(std::mem::replace(&mut self.verifier, IceCheckVerifier::new(credentials)));
     }
 
     /// The address to send to: the nominated one, or else the source of the last check.
@@ -85,9 +85,9 @@ impl IceAgent {
         self.was_refused && self.heard.is_empty()
     }
 
-    /// When the party counts as gone if it stays silent; at the earliest [`PEER_TIMEOUT`] after `since`.
+    /// When the party counts as gone if it stays silent; at the earliest [`ICE_PEER_SILENCE_TIMEOUT`] after `since`.
     pub(crate) fn expires(&self, since: Instant) -> Instant {
-        self.last_heard.map_or(since, |last| last.max(since)) + PEER_TIMEOUT
+        self.last_heard.map_or(since, |last| last.max(since)) + ICE_PEER_SILENCE_TIMEOUT
     }
 
     /// Handles a STUN datagram. Returns our response, and the peer's address if it has just nominated a new one.
@@ -110,7 +110,7 @@ impl IceAgent {
             return refusal(&check, 401).map(|answer| (answer.finish(), None));
         };
         let (is_new, password) = (verifier.ufrag == self.verifier.ufrag, verifier.password.clone());
-        let unknown = Message::check_attribute_types(&check, &KNOWN_ATTRIBUTES, &[], MessageWriteVec::new());
+        let unknown = Message::check_attribute_types(&check, &KNOWN_STUN_ATTRIBUTES, &[], MessageWriteVec::new());
         // A lite agent cannot be controlling, so a controlled peer must switch roles (RFC 8445 §7.3.1.1).
         let refusal = unknown.or_else(|| check.has_attribute(ICE_CONTROLLED).then(|| refusal(&check, 487)).flatten());
         if let Some(answer) = refusal {
@@ -131,7 +131,7 @@ impl IceAgent {
     }
 
     /// The credentials that authenticate a check. Its user name is our ufrag, a colon and the peer's (RFC 8445 §7.2.2).
-    fn open(&self, check: &Message<'_>) -> Option<(&CheckVerifier, IntegrityAlgorithm)> {
+    fn open(&self, check: &Message<'_>) -> Option<(&IceCheckVerifier, IntegrityAlgorithm)> {
         let username = check.attribute::<Username>().ok()?;
         let (ours, _) = username.username().split_once(':')?;
         let verifier = std::iter::once(&self.verifier).chain(&self.former).find(|verifier| verifier.ufrag == ours)?;
@@ -140,7 +140,7 @@ impl IceAgent {
 
     fn remember(&mut self, from: SocketAddr) {
         self.heard.retain(|known| *known != from);
-        if self.heard.len() == MAX_ADDRESSES {
+        if self.heard.len() == MAX_ICE_ADDRESSES_PER_PEER {
             self.heard.remove(0);
         }
         self.heard.push(from);

@@ -26,7 +26,7 @@ pub struct Identity {
 
 /// Why an identity cannot be created.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum IdentityError {
     /// Generating the key or certificate failed.
     #[error("failed to generate the DTLS certificate: {0}")]
     Certificate(#[from] rcgen::Error),
@@ -45,7 +45,7 @@ impl Identity {
     /// # Errors
     ///
     /// Fails if the system has no random source or no working cryptography.
-    pub fn generate(epoch: std::time::Instant) -> Result<Self, Error> {
+    pub fn generate(epoch: std::time::Instant) -> Result<Self, IdentityError> {
         let key = rcgen::KeyPair::generate()?;
         let mut of = rcgen::CertificateParams::new(Vec::new())?;
         of.distinguished_name = rcgen::DistinguishedName::new();
@@ -54,9 +54,9 @@ impl Identity {
         let config = |cookie| {
             let config =
                 Config::builder().flight_start_rto(INITIAL_RETRANSMIT_TIMEOUT).flight_retries(MAX_RETRANSMISSIONS);
-            config.use_server_cookie(cookie).build().map(Arc::new).map_err(Error::Setup)
+            config.use_server_cookie(cookie).build().map(Arc::new).map_err(IdentityError::Setup)
         };
-        let classic = HandshakeConfigs::new(&certificate, &key).map_err(Error::Phones)?;
+        let classic = HandshakeConfigs::new(&certificate, &key).map_err(IdentityError::Phones)?;
         Ok(Self {
             fingerprint: Fingerprint::of(HashAlgorithm::Sha256, &certificate),
             certificate: DtlsCertificate { certificate, private_key: key.serialize_der() },

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The SRTP protection profiles that a handshake can select (RFC 5764 §4.1.2, RFC 7714 §14.2).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Suite {
+pub enum SrtpSuite {
     /// AES-128 in counter mode with an 80-bit HMAC-SHA1 tag.
     AesCm128HmacSha1_80,
     /// AES-GCM with 128 bits.
@@ -13,7 +13,7 @@ pub enum Suite {
     AeadAes256Gcm,
 }
 
-impl Suite {
+impl SrtpSuite {
     /// The suite's name in `a=crypto` (RFC 4568 §6.2, RFC 7714 §14.2).
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -37,19 +37,19 @@ impl Suite {
 
 /// The master keys of both directions, each followed by its salt.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Keys {
+pub struct SrtpMasterKeys {
     /// The suite that the keys are for.
-    pub suite: Suite,
+    pub suite: SrtpSuite,
     /// The master key and salt for packets that we send.
     pub ours: Vec<u8>,
     /// The master key and salt for packets that the peer sends.
     pub theirs: Vec<u8>,
 }
 
-impl Keys {
+impl SrtpMasterKeys {
     /// Splits the exported keying material: client key, server key, client salt, server salt (RFC 5764 §4.2). `None` if
     /// its length is wrong.
-    pub(crate) fn of_export(suite: Suite, export: &[u8], we_are_client: bool) -> Option<Self> {
+    pub(crate) fn of_export(suite: SrtpSuite, export: &[u8], we_are_client: bool) -> Option<Self> {
         let (key, salt) = suite.lengths();
         if export.len() != 2 * (key + salt) {
             return None;
@@ -62,7 +62,7 @@ impl Keys {
     }
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for SrtpMasterKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keys").field("suite", &self.suite).finish_non_exhaustive()
     }
@@ -75,12 +75,12 @@ mod tests {
     #[test]
     fn exported_keys_are_split_by_role_and_hidden_from_debug() {
         let export: Vec<u8> = (0..60).collect();
-        let of_client = Keys::of_export(Suite::AesCm128HmacSha1_80, &export, true).expect("60 bytes");
+        let of_client = SrtpMasterKeys::of_export(SrtpSuite::AesCm128HmacSha1_80, &export, true).expect("60 bytes");
         assert_eq!(of_client.ours, (0..16).chain(32..46).collect::<Vec<u8>>());
         assert_eq!(of_client.theirs, (16..32).chain(46..60).collect::<Vec<u8>>());
-        let of_server = Keys::of_export(Suite::AesCm128HmacSha1_80, &export, false).expect("60 bytes");
+        let of_server = SrtpMasterKeys::of_export(SrtpSuite::AesCm128HmacSha1_80, &export, false).expect("60 bytes");
         assert_eq!((of_server.ours, of_server.theirs), (of_client.theirs.clone(), of_client.ours.clone()));
-        assert_eq!(Keys::of_export(Suite::AeadAes128Gcm, &export, true), None);
+        assert_eq!(SrtpMasterKeys::of_export(SrtpSuite::AeadAes128Gcm, &export, true), None);
         assert!(!format!("{of_client:?}").contains("33"));
     }
 }

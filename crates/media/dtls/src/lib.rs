@@ -28,11 +28,11 @@ mod settings;
 mod tests;
 
 pub use credentials::IceCredentials;
-pub use endpoint::{Endpoint, Output, SETUP_TIMEOUT};
+pub use endpoint::{Endpoint, EndpointOutput, SETUP_TIMEOUT};
 pub use failure::KeyExchangeError;
 pub use fingerprint::{Fingerprint, FingerprintError, HashAlgorithm};
-pub use identity::{Error, Identity};
-pub use keys::{Keys, Suite};
+pub use identity::{Identity, IdentityError};
+pub use keys::{SrtpMasterKeys, SrtpSuite};
 pub use sdp_parameters::SdpParameters;
 
 /// Whether a datagram is for an [`Endpoint`]: STUN or DTLS by its first byte (RFC 7983 §7). All others are RTP, RTCP or

@@ -1,4 +1,5 @@
-//! Parties on a network that loses datagrams, in virtual time. A browser is an endpoint that opens the handshake, with checks of its own.
+//! Parties on a network that loses datagrams, in virtual time. A browser is an endpoint that opens the handshake, with
+//! checks of its own.
 
 mod hostile;
 mod network;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 const RUN_DURATION: Duration = Duration::from_secs(120);
 
-fn keys(party: &Party) -> &Keys {
+fn keys(party: &Party) -> &SrtpMasterKeys {
     party.keys.first().unwrap_or_else(|| panic!("no keys at {}: {:?}", party.at, party.failure))
 }
 
@@ -76,7 +77,7 @@ fn setup_timeout_starts_when_the_peer_has_our_sdp() {
     let due = network.now + SETUP_TIMEOUT;
     assert_eq!(endpoint.poll_timeout(), Some(due));
     endpoint.handle_timeout(due);
-    assert_eq!(endpoint.poll_output(), Some(Output::Failed(KeyExchangeError::Unreachable)));
+    assert_eq!(endpoint.poll_output(), Some(EndpointOutput::Failed(KeyExchangeError::Unreachable)));
     assert_eq!((endpoint.poll_output(), endpoint.poll_timeout()), (None, None));
 }
 
@@ -235,7 +236,7 @@ fn media_or_an_indication_on_the_selected_pair_keeps_a_peer_without_consent_chec
         }
         assert_eq!(ours.endpoint.poll_output().is_none(), stays, "{source:?}");
         ours.endpoint.handle_timeout(now + Duration::from_secs(30));
-        assert_eq!(ours.endpoint.poll_output(), stays.then_some(Output::Failed(KeyExchangeError::Gone)));
+        assert_eq!(ours.endpoint.poll_output(), stays.then_some(EndpointOutput::Failed(KeyExchangeError::Gone)));
     }
 }
 
@@ -255,7 +256,7 @@ fn media_under_the_old_keys_excuses_a_handshake_after_a_new_role_but_not_after_a
         ours.endpoint.handle_timeout(network.now + SETUP_TIMEOUT);
         assert_eq!(
             ours.endpoint.poll_output(),
-            (!is_same_peer).then_some(Output::Failed(KeyExchangeError::NoHandshake))
+            (!is_same_peer).then_some(EndpointOutput::Failed(KeyExchangeError::NoHandshake))
         );
     }
 }

@@ -1,6 +1,6 @@
 //! Handshakes with `openssl s_client` and `s_server`, which print the keys that they have got.
 
-use dtls::{Endpoint, Fingerprint, HashAlgorithm, IceCredentials, Identity, Output, SdpParameters, Suite};
+use dtls::{Endpoint, EndpointOutput, Fingerprint, HashAlgorithm, IceCredentials, Identity, SdpParameters, SrtpSuite};
 use primitives::clock::Instant;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, UdpSocket};
@@ -94,14 +94,14 @@ impl Port {
         Self { socket, endpoint, start }
     }
 
-    fn until(&mut self, wanted: fn(&Output) -> bool) -> Output {
+    fn until(&mut self, wanted: fn(&EndpointOutput) -> bool) -> EndpointOutput {
         let mut buffer = [0; 2048];
         loop {
             while let Some(output) = self.endpoint.poll_output() {
                 if wanted(&output) {
                     return output;
                 }
-                let Output::Send { to, bytes } = &output else { panic!("{output:?}") };
+                let EndpointOutput::Send { to, bytes } = &output else { panic!("{output:?}") };
                 // The other side may not listen yet.
                 let _ = self.socket.send_to(bytes, to);
             }
@@ -119,10 +119,12 @@ impl Port {
 
     /// The keys in the order in which `openssl` exports them.
     fn keys(&mut self, active: bool) -> Vec<u8> {
-        let Output::Keys(keys) = self.until(|output| matches!(output, Output::Keys(_))) else { unreachable!() };
-        assert_eq!(keys.suite, Suite::AesCm128HmacSha1_80);
+        let EndpointOutput::Keys(keys) = self.until(|output| matches!(output, EndpointOutput::Keys(_))) else {
+            unreachable!()
+        };
+        assert_eq!(keys.suite, SrtpSuite::AesCm128HmacSha1_80);
         // Our last words may come after the keys.
-        while let Some(Output::Send { to, bytes }) = self.endpoint.poll_output() {
+        while let Some(EndpointOutput::Send { to, bytes }) = self.endpoint.poll_output() {
             self.socket.send_to(&bytes, to).expect("sent");
         }
         let (client, server) = if active { (keys.ours, keys.theirs) } else { (keys.theirs, keys.ours) };
@@ -141,8 +143,8 @@ fn a_client_gets_the_same_keys_and_its_close_is_received() {
         assert_eq!(ours, client.keys(), "{kind:?}");
         let mut stdin = client.process.stdin.take().expect("a pipe");
         stdin.write_all(b"Q\n").expect("written");
-        let closed = port.until(|output| matches!(output, Output::Failed(_)));
-        assert_eq!(closed, Output::Failed(dtls::KeyExchangeError::Closed));
+        let closed = port.until(|output| matches!(output, EndpointOutput::Failed(_)));
+        assert_eq!(closed, EndpointOutput::Failed(dtls::KeyExchangeError::Closed));
     }
 }
 
@@ -191,7 +193,7 @@ fn passive_gateway_found_by_ice_gets_the_same_keys() {
         assert_eq!(port.endpoint.poll_output(), None, "nobody knows yet where it is");
         port.endpoint.handle_datagram(Instant::ORIGIN, free, &check(&credentials));
         assert!(
-            matches!(port.endpoint.poll_output(), Some(Output::Send { to, .. }) if to == free),
+            matches!(port.endpoint.poll_output(), Some(EndpointOutput::Send { to, .. }) if to == free),
             "the check is answered"
         );
         let ours = port.keys(true);

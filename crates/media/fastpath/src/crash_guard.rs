@@ -3,8 +3,8 @@
 //! The kernel detaches a program with the last descriptor of its link. A pinned link or a tc filter would survive too,
 //! but would stay forever unless a privileged process removed it.
 
-use crate::layout::{self, Tuple};
-use crate::liveness_lock::{self, LivenessLock};
+use crate::layout::{self, BpfAddressTuple};
+use crate::liveness_lock::{self, ProcessLivenessLock};
 use crate::{CRASH_FORWARDING_PERIOD, drop_capabilities, now};
 use aya::maps::{Array, HashMap, Map, MapData};
 use rustix::io::retry_on_intr;
@@ -25,24 +25,24 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 
 /// The keeper's `argv[0]` and process name.
-const PROCESS_NAME: &CStr = c"rtp-keeper";
+const CRASH_GUARD_PROCESS_NAME: &CStr = c"rtp-keeper";
 /// How often the keeper checks whether the dead node has finished exiting.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const NODE_EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running keeper. Dropping it ends the process.
-pub(crate) struct CrashGuard {
+pub(crate) struct CrashGuardProcess {
     child: Child,
-    _lifeline: LivenessLock,
+    _lifeline: ProcessLivenessLock,
 }
 
-impl CrashGuard {
+impl CrashGuardProcess {
     /// Starts this executable as a keeper of `descriptors`: the maps `settings` and `flows`, and then the links.
     pub(crate) fn start<'d>(descriptors: impl Iterator<Item = BorrowedFd<'d>>) -> io::Result<Self> {
         let (socket, input) = UnixStream::pair()?;
-        let (lifeline, memory) = LivenessLock::hold()?;
+        let (lifeline, memory) = ProcessLivenessLock::hold()?;
         // This path still works after an upgrade has replaced the file.
         let child = Command::new("/proc/self/exe")
-            .arg0(OsStr::from_bytes(PROCESS_NAME.to_bytes()))
+            .arg0(OsStr::from_bytes(CRASH_GUARD_PROCESS_NAME.to_bytes()))
             .stdin(OwnedFd::from(input))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -62,7 +62,7 @@ impl CrashGuard {
     }
 }
 
-impl Drop for CrashGuard {
+impl Drop for CrashGuardProcess {
     fn drop(&mut self) {
         // These fail only if it has already ended.
         let _ = (self.child.kill(), self.child.wait());
@@ -72,18 +72,18 @@ impl Drop for CrashGuard {
 /// Runs the keeper and returns its exit code, if this process was started as one. Call it first in `main`.
 #[must_use]
 pub fn run_if_keeper() -> Option<ExitCode> {
-    let is_keeper = std::env::args_os().next()?.as_bytes() == PROCESS_NAME.to_bytes();
+    let is_keeper = std::env::args_os().next()?.as_bytes() == CRASH_GUARD_PROCESS_NAME.to_bytes();
     is_keeper.then(|| keep().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
 }
 
 fn keep() -> Result<(), Box<dyn std::error::Error>> {
     // Root and an executable with file capabilities regain them on exec.
     drop_capabilities();
-    rustix::thread::set_name(PROCESS_NAME)?;
+    rustix::thread::set_name(CRASH_GUARD_PROCESS_NAME)?;
     let node = socket_peercred(io::stdin())?.pid;
     let (Some(memory), Some(settings), Some(flows)) = (receive()?, receive()?, receive()?) else { return Ok(()) };
-    let mut settings: Array<_, layout::Settings> = Map::Array(MapData::from_fd(settings)?).try_into()?;
-    let flows: HashMap<_, Tuple, layout::Flow> = Map::HashMap(MapData::from_fd(flows)?).try_into()?;
+    let mut settings: Array<_, layout::BpfSettings> = Map::Array(MapData::from_fd(settings)?).try_into()?;
+    let flows: HashMap<_, BpfAddressTuple, layout::BpfFlow> = Map::HashMap(MapData::from_fd(flows)?).try_into()?;
     let _links = std::iter::from_fn(|| receive().transpose()).collect::<io::Result<Vec<_>>>()?;
     // A node that stops in order leaves no flows.
     if !liveness_lock::wait(memory.as_fd())? || flows.keys().next().is_none() {
@@ -95,8 +95,8 @@ fn keep() -> Result<(), Box<dyn std::error::Error>> {
     // The write is repeated, because a thread of the node may still be in the middle of its own.
     while !has_exited && now() < deadline {
         has_exited = getppid() != Some(node);
-        settings.set(0, layout::Settings { deadline_ns, died_ns, has_exited: has_exited.into(), ..last }, 0)?;
-        std::thread::sleep(EXIT_POLL_INTERVAL);
+        settings.set(0, layout::BpfSettings { deadline_ns, died_ns, has_exited: has_exited.into(), ..last }, 0)?;
+        std::thread::sleep(NODE_EXIT_POLL_INTERVAL);
     }
     std::thread::sleep(deadline.saturating_sub(now()));
     Ok(())

@@ -1,13 +1,13 @@
 //! The structs that are shared with `bpf/forward.c`. The loader checks their sizes against the maps.
 
-use crate::{AddressPair, ForwardedPacket, Rule};
+use crate::{AddressPair, ForwardedPacket, ForwardingRule};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 /// `struct tuple`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-pub(crate) struct Tuple {
+pub(crate) struct BpfAddressTuple {
     addresses: [[u8; 16]; 2],
     ports: [[u8; 2]; 2],
 }
@@ -15,7 +15,7 @@ pub(crate) struct Tuple {
 /// `struct flow`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-pub(crate) struct Flow {
+pub(crate) struct BpfFlow {
     cookie: [u64; 2],
     payload_types: [u64; 2],
     worker: u16,
@@ -26,7 +26,7 @@ pub(crate) struct Flow {
 /// `struct settings`.
 #[derive(Clone, Copy)]
 #[repr(C)]
-pub(crate) struct Settings {
+pub(crate) struct BpfSettings {
     pub(crate) deadline_ns: u64,
     pub(crate) died_ns: u64,
     pub(crate) has_exited: u64,
@@ -36,21 +36,21 @@ pub(crate) struct Settings {
 #[allow(unsafe_code, reason = "aya copies keys and values as bytes")]
 mod plain {
     // SAFETY: `repr(C)`, integers only and no padding, so every byte is initialised and any bytes are valid.
-    unsafe impl aya::Pod for super::Tuple {}
+    unsafe impl aya::Pod for super::BpfAddressTuple {}
     // SAFETY: as above.
-    unsafe impl aya::Pod for crate::layout::Flow {}
+    unsafe impl aya::Pod for crate::layout::BpfFlow {}
     // SAFETY: as above.
-    unsafe impl aya::Pod for super::Settings {}
+    unsafe impl aya::Pod for super::BpfSettings {}
 }
 
-impl From<AddressPair> for Tuple {
+impl From<AddressPair> for BpfAddressTuple {
     fn from(AddressPair { local, remote }: AddressPair) -> Self {
         Self { addresses: [local, remote].map(mapped), ports: [local, remote].map(|end| end.port().to_be_bytes()) }
     }
 }
 
-impl Flow {
-    pub(crate) const fn new(rule: &Rule, worker: u16, cookie: [u64; 2]) -> Self {
+impl BpfFlow {
+    pub(crate) const fn new(rule: &ForwardingRule, worker: u16, cookie: [u64; 2]) -> Self {
         let payload_types = [rule.payload_types as u64, (rule.payload_types >> 64) as u64];
         Self { cookie, payload_types, worker, phase_ms: rule.phase_ms, learnt: [0; 84] }
     }

@@ -1,12 +1,12 @@
 //! The kernel fast path: an eBPF program that forwards plain RTP between two sockets' addresses without waking the
 //! relay.
 //!
-//! The relay installs a [`Rule`] per direction and later reads a [`ForwardedPacket`] record for every packet, from which it
-//! derives the same statistics as for packets that it forwards itself. Nothing is forwarded after the deadline. The
-//! kernel detaches the program when the process ends, or [`CRASH_FORWARDING_PERIOD`] later with [`FastPath::ensure_keeper`]. This
-//! crate knows nothing about sessions or calls.
+//! The relay installs a [`ForwardingRule`] per direction and later reads a [`ForwardedPacket`] record for every packet,
+//! from which it derives the same statistics as for packets that it forwards itself. Nothing is forwarded after the
+//! deadline. The kernel detaches the program when the process ends, or [`CRASH_FORWARDING_PERIOD`] later with
+//! [`FastPath::ensure_keeper`]. This crate knows nothing about sessions or calls.
 //!
-//! [`Steering`] is a second, independent program, for the packets that the relay handles itself.
+//! [`SocketSteeringProgram`] is a second, independent program, for the packets that the relay handles itself.
 //!
 //! Without the `ebpf` feature, loading either always fails.
 
@@ -32,11 +32,11 @@ pub use capabilities::drop_capabilities;
 #[cfg(feature = "ebpf")]
 pub use crash_guard::run_if_keeper;
 #[cfg(feature = "ebpf")]
-pub use loader::{FastPath, Flow};
+pub use loader::{FastPath, InstalledFlow};
 #[cfg(feature = "ebpf")]
-pub use steering::Steering;
+pub use steering::SocketSteeringProgram;
 #[cfg(not(feature = "ebpf"))]
-pub use stub::{FastPath, Flow, Steering, drop_capabilities, run_if_keeper};
+pub use stub::{FastPath, InstalledFlow, SocketSteeringProgram, drop_capabilities, run_if_keeper};
 
 use rustix::time::{ClockId, clock_gettime};
 use std::net::{IpAddr, SocketAddr};
@@ -46,7 +46,7 @@ use std::time::Duration;
 /// The longest that a worker with flows should wait between calls of [`FastPath::drain`]. Its ring then holds the
 /// records of 290,000 packets per second; further packets take the socket, which wakes the worker. Reading
 /// several records of a session at once saves cache misses.
-pub const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
+pub const RING_DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the flows of a dead process are forwarded, so that its calls have audio until they have moved.
 pub const CRASH_FORWARDING_PERIOD: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ pub struct AddressPair {
 
 /// One direction of a stream. All four addresses must be of one family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct ForwardingRule {
     /// Where the packets arrive.
     pub from: AddressPair,
     /// Where they leave. The fast path starts once the relay has sent a packet there through its socket.

@@ -11,14 +11,14 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::mpsc;
 
-const MUTEX_BYTES: usize = size_of::<libc::pthread_mutex_t>();
+const PTHREAD_MUTEX_BYTES: usize = size_of::<libc::pthread_mutex_t>();
 
 /// Holds the mutex until it is dropped or the process dies.
-pub(crate) struct LivenessLock {
+pub(crate) struct ProcessLivenessLock {
     _release: mpsc::SyncSender<()>,
 }
 
-impl LivenessLock {
+impl ProcessLivenessLock {
     /// Also returns the descriptor for [`wait`].
     pub(crate) fn hold() -> io::Result<(Self, OwnedFd)> {
         let ((release, released), (report, reported)) = (mpsc::sync_channel::<()>(0), mpsc::sync_channel(1));
@@ -31,7 +31,7 @@ impl LivenessLock {
     }
 }
 
-/// Blocks until the [`LivenessLock`] of this descriptor ends, and returns whether its holder has died.
+/// Blocks until the [`ProcessLivenessLock`] of this descriptor ends, and returns whether its holder has died.
 pub(crate) fn wait(memory: BorrowedFd<'_>) -> io::Result<bool> {
     match MappedMutex::new(memory)?.lock() {
         libc::EOWNERDEAD => Ok(true),
@@ -46,14 +46,15 @@ impl MappedMutex {
     fn new(memory: BorrowedFd<'_>) -> io::Result<Self> {
         let access = libc::PROT_READ | libc::PROT_WRITE;
         // SAFETY: the kernel chooses the address, so no existing memory is affected.
-        let address =
-            unsafe { libc::mmap(std::ptr::null_mut(), MUTEX_BYTES, access, libc::MAP_SHARED, memory.as_raw_fd(), 0) };
+        let address = unsafe {
+            libc::mmap(std::ptr::null_mut(), PTHREAD_MUTEX_BYTES, access, libc::MAP_SHARED, memory.as_raw_fd(), 0)
+        };
         if address == libc::MAP_FAILED { Err(io::Error::last_os_error()) } else { Ok(Self(address.cast())) }
     }
 
     fn create_locked() -> io::Result<(Self, OwnedFd)> {
         let memory = memfd_create("lifeline", MemfdFlags::CLOEXEC)?;
-        ftruncate(&memory, MUTEX_BYTES as u64)?;
+        ftruncate(&memory, PTHREAD_MUTEX_BYTES as u64)?;
         let (mapping, mut attributes) = (Self::new(memory.as_fd())?, MaybeUninit::uninit());
         let attributes = attributes.as_mut_ptr();
         // SAFETY: the first call initialises the attributes. The mapping is page-aligned, and not shared yet.
@@ -78,7 +79,7 @@ impl Drop for MappedMutex {
         // thread's robust list, so nothing refers to the mapping.
         unsafe {
             libc::pthread_mutex_unlock(self.0);
-            libc::munmap(self.0.cast(), MUTEX_BYTES);
+            libc::munmap(self.0.cast(), PTHREAD_MUTEX_BYTES);
         }
     }
 }
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn releasing_the_lock_is_not_reported_as_a_crash() {
-        let (lifeline, memory) = LivenessLock::hold().unwrap();
+        let (lifeline, memory) = ProcessLivenessLock::hold().unwrap();
         drop(lifeline);
         assert!(!wait(memory.as_fd()).unwrap());
     }

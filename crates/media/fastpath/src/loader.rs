@@ -1,8 +1,8 @@
 //! Loads and attaches the program, and keeps its maps.
 
-use crate::crash_guard::CrashGuard;
-use crate::layout::{self, Tuple};
-use crate::{Error, ForwardedPacket, Rule, Settings, capabilities, interfaces};
+use crate::crash_guard::CrashGuardProcess;
+use crate::layout::{self, BpfAddressTuple};
+use crate::{Error, ForwardedPacket, ForwardingRule, Settings, capabilities, interfaces};
 use aya::maps::{Array, ArrayOfMaps, HashMap, IterableMap, Map, MapData, MapError, RingBuf};
 use aya::programs::{SchedClassifier, TcAttachType};
 use aya::util::KernelVersion;
@@ -22,43 +22,43 @@ use std::time::Duration;
 /// The size of each worker's ring, for 29,000 records.
 const RING_BYTES: u32 = 2 << 20;
 /// The most records per call of [`FastPath::drain`], so that a flood cannot keep a worker from its other work.
-const MAX_DRAIN_RECORDS: usize = RING_BYTES as usize / 64;
+const MAX_RING_RECORDS_PER_DRAIN: usize = RING_BYTES as usize / 64;
 
 /// The attached program. Dropping it detaches the program.
 pub struct FastPath {
-    programs: Mutex<Programs>,
+    programs: Mutex<LoadedBpfPrograms>,
     interfaces: Vec<String>,
     ports: [u32; 2],
-    settings: Mutex<Array<MapData, layout::Settings>>,
+    settings: Mutex<Array<MapData, layout::BpfSettings>>,
     tables: Mutex<BpfMaps>,
-    workers: Vec<Worker>,
+    workers: Vec<WorkerRingState>,
 }
 
 /// The programs' names and hooks.
-const PROGRAMS: [(&str, bpf_attach_type); 2] = [("learn", BPF_TCX_EGRESS), ("forward", BPF_TCX_INGRESS)];
+const BPF_PROGRAM_HOOKS: [(&str, bpf_attach_type); 2] = [("learn", BPF_TCX_EGRESS), ("forward", BPF_TCX_INGRESS)];
 
-struct Programs {
+struct LoadedBpfPrograms {
     ebpf: Ebpf,
     /// By interface name: its index, and the links that keep the programs attached.
     attached: BTreeMap<String, (u32, Vec<OwnedFd>)>,
-    keeper: Option<CrashGuard>,
+    keeper: Option<CrashGuardProcess>,
 }
 
 struct BpfMaps {
-    flows: HashMap<MapData, Tuple, layout::Flow>,
-    exits: HashMap<MapData, Tuple, Tuple>,
+    flows: HashMap<MapData, BpfAddressTuple, layout::BpfFlow>,
+    exits: HashMap<MapData, BpfAddressTuple, BpfAddressTuple>,
 }
 
-struct Worker {
+struct WorkerRingState {
     ring: Mutex<RingBuf<MapData>>,
     flows: AtomicU32,
 }
 
-/// An installed [`Rule`]. Dropping it removes the rule.
-pub struct Flow {
+/// An installed [`ForwardingRule`]. Dropping it removes the rule.
+pub struct InstalledFlow {
     path: Arc<FastPath>,
-    from: Tuple,
-    to: Tuple,
+    from: BpfAddressTuple,
+    to: BpfAddressTuple,
     worker: usize,
 }
 
@@ -87,12 +87,13 @@ impl FastPath {
             .map_max_entries("rings", settings.workers)
             .load(aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/forward.o")))
             .map_err(explain)?;
-        for (name, _) in PROGRAMS {
+        for (name, _) in BPF_PROGRAM_HOOKS {
             let loaded = classifier(&mut programs, name)?.load();
             loaded.map_err(|error| if capabilities::has_perfmon() { explain(error) } else { Error::Denied })?;
         }
         let mut rings = take(&mut programs, "rings")?;
-        let workers = (0..settings.workers).map(|index| Worker::new(&mut rings, index)).collect::<Result<_, _>>();
+        let workers =
+            (0..settings.workers).map(|index| WorkerRingState::new(&mut rings, index)).collect::<Result<_, _>>();
         let tables = BpfMaps { flows: take(&mut programs, "flows")?, exits: take(&mut programs, "exits")? };
         let path = Self {
             interfaces,
@@ -100,7 +101,7 @@ impl FastPath {
             settings: Mutex::new(take(&mut programs, "settings")?),
             tables: Mutex::new(tables),
             workers: workers.map_err(explain)?,
-            programs: Mutex::new(Programs { ebpf: programs, attached: BTreeMap::new(), keeper: None }),
+            programs: Mutex::new(LoadedBpfPrograms { ebpf: programs, attached: BTreeMap::new(), keeper: None }),
         };
         path.attach()?;
         Ok(path)
@@ -114,11 +115,12 @@ impl FastPath {
     /// The kernel refuses. Packets on that interface go to the sockets.
     pub fn attach(&self) -> Result<Vec<String>, Error> {
         let (mut programs, mut added) = (self.programs.lock(), Vec::new());
-        let Programs { ebpf, attached, keeper } = &mut *programs;
+        let LoadedBpfPrograms { ebpf, attached, keeper } = &mut *programs;
         for interface in &self.interfaces {
             let Ok(index) = if_nametoindex(interface.as_str()) else { continue };
             if attached.get(interface).is_none_or(|(known, _)| *known != index) {
-                let links = PROGRAMS.into_iter().map(|(name, hook)| link(classifier(ebpf, name)?, hook, index));
+                let links =
+                    BPF_PROGRAM_HOOKS.into_iter().map(|(name, hook)| link(classifier(ebpf, name)?, hook, index));
                 attached.insert(interface.clone(), (index, links.collect::<Result<_, Error>>()?));
                 added.push(interface.clone());
                 // It lacks the new links.
@@ -128,21 +130,21 @@ impl FastPath {
         Ok(added)
     }
 
-    /// Starts the process that lets the flows outlive this one by [`crate::CRASH_FORWARDING_PERIOD`], unless it is running. Call
-    /// this again after [`Self::attach`]. The executable must call [`crate::run_if_keeper`].
+    /// Starts the process that lets the flows outlive this one by [`crate::CRASH_FORWARDING_PERIOD`], unless it is
+    /// running. Call this again after [`Self::attach`]. The executable must call [`crate::run_if_keeper`].
     ///
     /// # Errors
     ///
     /// The process cannot be started. Forwarding then ends with this one.
     pub fn ensure_keeper(&self) -> io::Result<()> {
         let mut programs = self.programs.lock();
-        let Programs { attached, keeper, .. } = &mut *programs;
-        if !keeper.as_mut().is_some_and(CrashGuard::is_running) {
+        let LoadedBpfPrograms { attached, keeper, .. } = &mut *programs;
+        if !keeper.as_mut().is_some_and(CrashGuardProcess::is_running) {
             // Copies, so that no worker waits for a lock while the process starts.
             let settings = self.settings.lock().map().fd().as_fd().try_clone_to_owned()?;
             let flows = self.tables.lock().flows.map().fd().as_fd().try_clone_to_owned()?;
             let links = attached.values().flat_map(|(_, links)| links);
-            *keeper = Some(CrashGuard::start([&settings, &flows].into_iter().chain(links).map(AsFd::as_fd))?);
+            *keeper = Some(CrashGuardProcess::start([&settings, &flows].into_iter().chain(links).map(AsFd::as_fd))?);
         }
         Ok(())
     }
@@ -156,7 +158,7 @@ impl FastPath {
     /// Lets all flows forward until `deadline`, by [`crate::now`]. Later packets go to the sockets.
     pub fn set_deadline(&self, deadline: Duration) {
         let settings =
-            layout::Settings { deadline_ns: layout::nanos(deadline), died_ns: 0, has_exited: 0, ports: self.ports };
+            layout::BpfSettings { deadline_ns: layout::nanos(deadline), died_ns: 0, has_exited: 0, ports: self.ports };
         // Writing an existing array element cannot fail.
         let _ = self.settings.lock().set(0, settings, 0);
     }
@@ -164,11 +166,11 @@ impl FastPath {
     /// Installs a rule, whose records `worker` gets with `cookie`. No other flow may have the same `from` or `to`.
     /// Returns `None` if the kernel has no room for it.
     #[must_use]
-    pub fn insert(self: &Arc<Self>, rule: &Rule, worker: usize, cookie: [u64; 2]) -> Option<Flow> {
+    pub fn insert(self: &Arc<Self>, rule: &ForwardingRule, worker: usize, cookie: [u64; 2]) -> Option<InstalledFlow> {
         self.workers[worker].flows.fetch_add(1, Ordering::Relaxed);
-        let flow = Flow { path: Arc::clone(self), from: rule.from.into(), to: rule.to.into(), worker };
+        let flow = InstalledFlow { path: Arc::clone(self), from: rule.from.into(), to: rule.to.into(), worker };
         let mut tables = self.tables.lock();
-        let is_in = tables.flows.insert(flow.from, layout::Flow::new(rule, worker as u16, cookie), 0).is_ok()
+        let is_in = tables.flows.insert(flow.from, layout::BpfFlow::new(rule, worker as u16, cookie), 0).is_ok()
             && tables.exits.insert(flow.to, flow.from, 0).is_ok();
         drop(tables);
         is_in.then_some(flow)
@@ -183,14 +185,14 @@ impl FastPath {
     /// Passes a worker's pending records to `each`, oldest first.
     pub fn drain(&self, worker: usize, mut each: impl FnMut(&ForwardedPacket)) {
         let mut ring = self.workers[worker].ring.lock();
-        for _ in 0..MAX_DRAIN_RECORDS {
+        for _ in 0..MAX_RING_RECORDS_PER_DRAIN {
             let Some(bytes) = ring.next() else { break };
             layout::record(&bytes).iter().for_each(&mut each);
         }
     }
 }
 
-impl Worker {
+impl WorkerRingState {
     fn new(rings: &mut ArrayOfMaps<MapData, MapData>, index: u32) -> Result<Self, MapError> {
         let shape = aya_obj::Map::new_from_params(BPF_MAP_TYPE_RINGBUF as u32, 0, 0, RING_BYTES, 0);
         let ring = MapData::create(shape, "records", None)?;
@@ -199,7 +201,7 @@ impl Worker {
     }
 }
 
-impl Drop for Flow {
+impl Drop for InstalledFlow {
     fn drop(&mut self) {
         let mut tables = self.path.tables.lock();
         // These fail only if the insertion did.

@@ -11,18 +11,18 @@ use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 
 /// `struct pair`.
-type Pair = [u8; 20];
+type SteeringPortPair = [u8; 20];
 /// `struct target`.
-type Target = [u32; 3];
+type SteeringTarget = [u32; 3];
 
 /// The program, attached to this network namespace. Dropping it detaches the program.
-pub struct Steering {
+pub struct SocketSteeringProgram {
     _program: Ebpf,
     sockets: SockMap<MapData>,
-    pairs: Mutex<HashMap<MapData, Pair, Target>>,
+    pairs: Mutex<HashMap<MapData, SteeringPortPair, SteeringTarget>>,
 }
 
-impl Steering {
+impl SocketSteeringProgram {
     /// Loads and attaches the program, with room for so many sockets and port pairs.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl Steering {
     }
 }
 
-fn pair(rtp: SocketAddr) -> Pair {
+fn pair(rtp: SocketAddr) -> SteeringPortPair {
     let mut pair = [0; 20];
     pair[..16].copy_from_slice(&layout::mapped(rtp));
     pair[16..].copy_from_slice(&u32::from(rtp.port()).to_ne_bytes());

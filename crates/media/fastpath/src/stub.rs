@@ -1,7 +1,7 @@
 //! The types of a build without the `ebpf` feature. They have no values; the other modules document the methods.
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "the same interface as with the feature")]
 
-use crate::{Error, ForwardedPacket, Rule, Settings};
+use crate::{Error, ForwardedPacket, ForwardingRule, Settings};
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 pub enum FastPath {}
 
-pub enum Flow {}
+pub enum InstalledFlow {}
 
-pub struct Steering(std::convert::Infallible);
+pub struct SocketSteeringProgram(std::convert::Infallible);
 
 pub const fn drop_capabilities() {}
 
@@ -43,7 +43,7 @@ impl FastPath {
     }
 
     #[must_use]
-    pub fn insert(self: &Arc<Self>, _: &Rule, _: usize, _: [u64; 2]) -> Option<Flow> {
+    pub fn insert(self: &Arc<Self>, _: &ForwardingRule, _: usize, _: [u64; 2]) -> Option<InstalledFlow> {
         match **self {}
     }
 
@@ -57,7 +57,7 @@ impl FastPath {
     }
 }
 
-impl Steering {
+impl SocketSteeringProgram {
     pub fn load(_: u32, _: u32) -> Result<Self, Error> {
         Err(Error::NotBuilt)
     }

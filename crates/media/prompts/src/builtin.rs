@@ -52,18 +52,20 @@ fn cadence(frequencies: &[f32], periods_ms: &[usize]) -> Sound {
 /// A slow arpeggio over four chords that loops without a seam.
 fn music() -> Sound {
     /// C, A minor, F and G, in semitones from A4.
-    const CHORDS: [[i8; 4]; 4] = [[-9, -5, -2, 3], [-12, -5, 0, 3], [-9, -4, 0, 5], [-10, -7, -2, 2]];
+    const MUSIC_CHORDS: [[i8; 4]; 4] = [[-9, -5, -2, 3], [-12, -5, 0, 3], [-9, -4, 0, 5], [-10, -7, -2, 2]];
     const ARPEGGIO_PATTERN: [usize; 8] = [0, 1, 2, 3, 2, 1, 2, 1];
-    const BEAT_SAMPLES: usize = 3200;
-    let mut samples = vec![0.0; CHORDS.len() * ARPEGGIO_PATTERN.len() * BEAT_SAMPLES];
-    let (length, notes) = (samples.len(), CHORDS.iter().flat_map(|chord| ARPEGGIO_PATTERN.map(|note| chord[note])));
+    const MUSIC_BEAT_SAMPLES: usize = 3200;
+    let mut samples = vec![0.0; MUSIC_CHORDS.len() * ARPEGGIO_PATTERN.len() * MUSIC_BEAT_SAMPLES];
+    let (length, notes) =
+        (samples.len(), MUSIC_CHORDS.iter().flat_map(|chord| ARPEGGIO_PATTERN.map(|note| chord[note])));
     for (beat, note) in notes.enumerate() {
         let hz = 440.0 * (f32::from(note) / 12.0).exp2();
-        for index in 0..3 * BEAT_SAMPLES {
-            let (seconds, left) = (index as f32 / SAMPLE_RATE_HZ, 1.0 - index as f32 / (3 * BEAT_SAMPLES) as f32);
+        for index in 0..3 * MUSIC_BEAT_SAMPLES {
+            let (seconds, left) = (index as f32 / SAMPLE_RATE_HZ, 1.0 - index as f32 / (3 * MUSIC_BEAT_SAMPLES) as f32);
             let level = 0.15 * (seconds * 100.0).min(1.0) * left * left * left;
             let phase = TAU * hz * seconds;
-            samples[(beat * BEAT_SAMPLES + index) % length] += level * (phase.sin() + 0.3 * left * (2.0 * phase).sin());
+            samples[(beat * MUSIC_BEAT_SAMPLES + index) % length] +=
+                level * (phase.sin() + 0.3 * left * (2.0 * phase).sin());
         }
     }
     Sound::encoded(&samples, false)

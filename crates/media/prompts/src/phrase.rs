@@ -17,13 +17,13 @@ words! {
 }
 
 /// The longest phrase in bytes, which bounds its audio.
-const MAX_PHRASE_BYTES: usize = 128;
+const MAX_PHRASE_TEXT_BYTES: usize = 128;
 /// One second of silence in µ-law.
 static PAUSE_AUDIO: [u8; 8000] = [0xff; 8000];
 
 /// Joins words, numbers up to 999, `beep` and `pause`; `None` if anything else is among them, or they are too many.
 pub(crate) fn phrase(text: &str) -> Option<Sound> {
-    if text.len() > MAX_PHRASE_BYTES {
+    if text.len() > MAX_PHRASE_TEXT_BYTES {
         return None;
     }
     let mut ulaw = Vec::new();

@@ -11,8 +11,8 @@ const FORMAT_ALAW: u16 = 6;
 const FORMAT_ULAW: u16 = 7;
 const FORMAT_EXTENSIBLE: u16 = 0xfffe;
 /// The zero crossings on each side of the resampling filter, and the values that are tabulated per crossing.
-const FILTER_ZERO_CROSSINGS: usize = 16;
-const STEPS_PER_CROSSING: usize = 512;
+const RESAMPLER_ZERO_CROSSINGS: usize = 16;
+const RESAMPLER_STEPS_PER_CROSSING: usize = 512;
 
 /// Why an audio file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,7 +63,7 @@ impl Error {
 }
 
 /// The `fmt ` chunk.
-struct Format {
+struct WavFormat {
     tag: u16,
     channels: usize,
     rate: u32,
@@ -79,7 +79,7 @@ impl Sound {
         let (format, data) = chunks(file)?;
         let frames = data.len() / (format.channels * usize::from(format.bits / 8));
         Self::check_length(frames, format.rate)?;
-        if matches!(format, Format { tag: FORMAT_ULAW, channels: 1, rate: 8000 | 16_000, .. }) {
+        if matches!(format, WavFormat { tag: FORMAT_ULAW, channels: 1, rate: 8000 | 16_000, .. }) {
             return Ok(Self { ulaw: data.into(), is_wideband: format.rate == 16_000 });
         }
         let samples = decode(&format, data);
@@ -121,7 +121,7 @@ impl Sound {
 }
 
 /// The format and the sample data of a file.
-fn chunks(file: &[u8]) -> Result<(Format, &[u8]), Error> {
+fn chunks(file: &[u8]) -> Result<(WavFormat, &[u8]), Error> {
     if file.len() > MAX_FILE_BYTES {
         return Err(Error::TooLarge);
     }
@@ -150,7 +150,7 @@ fn chunks(file: &[u8]) -> Result<(Format, &[u8]), Error> {
     }
 }
 
-fn read_format(chunk: &[u8]) -> Result<Format, Error> {
+fn read_format(chunk: &[u8]) -> Result<WavFormat, Error> {
     let word = |at: usize| {
         chunk.get(at..).and_then(<[u8]>::first_chunk).map(|bytes| u16::from_le_bytes(*bytes)).ok_or(Error::Damaged)
     };
@@ -159,14 +159,14 @@ fn read_format(chunk: &[u8]) -> Result<Format, Error> {
     match (tag, bits) {
         _ if channels == 0 => Err(Error::Damaged),
         (FORMAT_PCM, 8 | 16 | 24 | 32) | (FORMAT_FLOAT, 32) | (FORMAT_ALAW | FORMAT_ULAW, 8) => {
-            Ok(Format { tag, channels, rate, bits })
+            Ok(WavFormat { tag, channels, rate, bits })
         }
         _ => Err(Error::Encoding { tag, bits }),
     }
 }
 
 /// All samples of all channels, from -1 to 1.
-fn decode(format: &Format, data: &[u8]) -> Vec<f32> {
+fn decode(format: &WavFormat, data: &[u8]) -> Vec<f32> {
     let companded = |decoder: &mut dyn audio_codec::Decoder| {
         let mut linear = vec![0; data.len()];
         decoder.decode_into(data, &mut linear).expect("one sample per byte");
@@ -192,21 +192,22 @@ fn resample(samples: Vec<f32>, from: u32, to: u32) -> Vec<f32> {
         return samples;
     }
     let weight = |step: usize| {
-        let x = PI * step as f64 / STEPS_PER_CROSSING as f64;
+        let x = PI * step as f64 / RESAMPLER_STEPS_PER_CROSSING as f64;
         let window = 0.42
-            + 0.5 * (x / FILTER_ZERO_CROSSINGS as f64).cos()
-            + 0.08 * (2.0 * x / FILTER_ZERO_CROSSINGS as f64).cos();
+            + 0.5 * (x / RESAMPLER_ZERO_CROSSINGS as f64).cos()
+            + 0.08 * (2.0 * x / RESAMPLER_ZERO_CROSSINGS as f64).cos();
         (if step == 0 { 1.0 } else { x.sin() / x } * window) as f32
     };
-    let filter: Vec<f32> = (0..=FILTER_ZERO_CROSSINGS * STEPS_PER_CROSSING).map(weight).collect();
+    let filter: Vec<f32> = (0..=RESAMPLER_ZERO_CROSSINGS * RESAMPLER_STEPS_PER_CROSSING).map(weight).collect();
     // The cutoff is 10 % below half the new rate, so that the filter's slope does not alias.
     let (stride, scale) = (f64::from(from) / f64::from(to), 0.9 * f64::from(to) / f64::from(from));
-    let reach = FILTER_ZERO_CROSSINGS as f64 / scale;
+    let reach = RESAMPLER_ZERO_CROSSINGS as f64 / scale;
     let sample = |index: usize| {
         let centre = index as f64 * stride;
         let (first, end) = ((centre - reach).ceil() as usize, ((centre + reach) as usize + 1).min(samples.len()));
-        let weighted =
-            |at: usize| samples[at] * filter[((at as f64 - centre).abs() * scale * STEPS_PER_CROSSING as f64) as usize];
+        let weighted = |at: usize| {
+            samples[at] * filter[((at as f64 - centre).abs() * scale * RESAMPLER_STEPS_PER_CROSSING as f64) as usize]
+        };
         (first..end).map(weighted).sum::<f32>() * scale as f32
     };
     (0..(samples.len() as f64 / stride).ceil() as usize).map(sample).collect()

@@ -5,16 +5,16 @@
 
 use crate::object::is_call;
 use crate::s3::{RetryPolicy, is_outage};
-use crate::{Bucket, Object, ObjectName, Version};
+use crate::{Bucket, ObjectName, S3ObjectVersion, StoredObject};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::io;
 
 /// After this many outages in a row, the storage has failed, and not just single recordings.
-const MAX_CONSECUTIVE_OUTAGES: u32 = 5;
+const MAX_CONSECUTIVE_S3_OUTAGES: u32 = 5;
 
 impl Bucket {
-    pub(crate) fn put(&self, Object { call, name, content }: &Object) -> io::Result<()> {
+    pub(crate) fn put(&self, StoredObject { call, name, content }: &StoredObject) -> io::Result<()> {
         let bucket = self.with(RetryPolicy::LIVE);
         if let ObjectName::Start(at) = name {
             bucket.write(&format!("days/{}/{call}", date(*at)), b"")?;
@@ -37,7 +37,7 @@ impl Bucket {
 
     /// Deletes the recordings that began on a day before that of `cutoff`, including those that are only hidden.
     pub(crate) fn expire(&self, cutoff: Wall) -> io::Result<()> {
-        let (end, mut index) = (format!("days/{}", date(cutoff)), BTreeMap::<String, Vec<Version>>::new());
+        let (end, mut index) = (format!("days/{}", date(cutoff)), BTreeMap::<String, Vec<S3ObjectVersion>>::new());
         for entry in self.versions("days/", |key| *key < *end)? {
             if let Some(call) = entry.key.splitn(3, '/').nth(2).filter(|call| is_call(call)) {
                 index.entry(call.to_owned()).or_default().push(entry);
@@ -53,7 +53,7 @@ impl Bucket {
     /// Deletes all versions of a call's objects.
     pub(crate) fn delete_call(&self, call: &str) -> io::Result<()> {
         let folder = format!("calls/{call}/");
-        let name = |version: &Version| ObjectName::parse(version.key.strip_prefix(&folder)?);
+        let name = |version: &S3ObjectVersion| ObjectName::parse(version.key.strip_prefix(&folder)?);
         let ours = self.versions(&folder, |_| true)?.into_iter().filter(|it| name(it).is_some());
         // The mark of an erasure must outlast the audio.
         let (mark, rest): (Vec<_>, Vec<_>) = ours.partition(|it| name(it) == Some(ObjectName::Erased));
@@ -71,7 +71,7 @@ pub(crate) fn for_each_call(
         let (call, result) = (call.as_ref(), job(call.as_ref()));
         outages = if result.as_ref().is_err_and(is_outage) { outages + 1 } else { 0 };
         first = first.and(result.map_err(|error| io::Error::new(error.kind(), format!("call {call}: {error}"))));
-        if outages == MAX_CONSECUTIVE_OUTAGES {
+        if outages == MAX_CONSECUTIVE_S3_OUTAGES {
             break;
         }
     }

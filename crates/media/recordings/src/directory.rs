@@ -2,7 +2,7 @@
 
 use crate::bucket::for_each_call;
 use crate::object::is_call;
-use crate::{Object, ObjectName};
+use crate::{ObjectName, StoredObject};
 use primitives::clock::Wall;
 use std::fs::{self, DirBuilder, DirEntry};
 use std::io::{self, ErrorKind};
@@ -20,7 +20,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn put(&self, object: &Object) -> io::Result<()> {
+    pub(crate) fn put(&self, object: &StoredObject) -> io::Result<()> {
         let folder = self.folder(&object.call)?;
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let disk = rustix::fs::statvfs(&folder)?;

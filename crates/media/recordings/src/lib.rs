@@ -15,8 +15,8 @@ mod timeline;
 pub mod voice;
 
 pub use config::{Config, S3Config};
-pub use object::{Object, ObjectName};
+pub use object::{ObjectName, StoredObject};
 pub use recorder::{Recorder, SEGMENT_MS};
-pub use s3::{Bucket, RemovalOutcome, Version};
+pub use s3::{Bucket, S3ObjectVersion, S3RemovalOutcome};
 pub use store::{Replicator, Store};
 pub use timeline::{Gap, GapReason, Timeline};

@@ -7,7 +7,7 @@ use std::fmt;
 
 /// One object of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Object {
+pub struct StoredObject {
     /// The call's ID.
     pub call: String,
     /// The object's name within the recording.

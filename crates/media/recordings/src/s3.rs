@@ -5,25 +5,25 @@ mod location;
 mod responses;
 mod transport;
 
-pub use responses::Version;
-pub(crate) use transport::{MAX_CONCURRENT_REQUESTS, RetryPolicy, is_outage};
+pub use responses::S3ObjectVersion;
+pub(crate) use transport::{MAX_CONCURRENT_S3_REQUESTS, RetryPolicy, is_outage};
 
 use crate::S3Config;
 use location::BucketLocation;
-use responses::{DeleteResponse, Listing};
+use responses::{DeleteResponse, S3ListPage};
 use rusty_s3::S3Action as _;
 use rusty_s3::actions::ObjectIdentifier;
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, OnceLock};
-use transport::{Transport, signed};
+use transport::{S3Transport, signed};
 
 /// The most keys in one request to delete objects.
-const MAX_DELETE_KEYS: usize = 1000;
+const MAX_KEYS_PER_S3_DELETE: usize = 1000;
 
 /// A client of one bucket. Keys are relative to the prefix in its URL.
 #[derive(Clone)]
 pub struct Bucket {
-    transport: Arc<Transport>,
+    transport: Arc<S3Transport>,
     /// What the URL may mean; never empty.
     candidates: Arc<[BucketLocation]>,
     /// The index of the candidate that the server has confirmed.
@@ -34,14 +34,14 @@ pub struct Bucket {
 /// What has become of removed objects, from better to worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[must_use]
-pub enum RemovalOutcome {
+pub enum S3RemovalOutcome {
     /// No version is left.
     Complete,
     /// Delete markers hide the objects, but the bucket keeps their versions.
     Hidden,
 }
 
-impl RemovalOutcome {
+impl S3RemovalOutcome {
     /// Checks that no version is left.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ impl Bucket {
                         letters, digits, `.`, `_` and `-` in the names";
             ("recording.s3.url", what.to_owned())
         })?;
-        let transport = Arc::new(Transport::new(config)?);
+        let transport = Arc::new(S3Transport::new(config)?);
         Ok(Self { transport, candidates: candidates.into(), confirmed: Arc::default(), patience: RetryPolicy::BACKUP })
     }
 
@@ -101,12 +101,12 @@ impl Bucket {
         Ok(objects.iter().filter_map(|it| it.key.strip_prefix(&folder)).map(str::to_owned).collect())
     }
 
-    /// The versions and delete markers of the keys that begin with `start`, up to the first key that is not `wanted`. If
-    /// the server or the access key cannot list versions, these are only the current objects.
+    /// The versions and delete markers of the keys that begin with `start`, up to the first key that is not `wanted`.
+    /// If the server or the access key cannot list versions, these are only the current objects.
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub fn versions(&self, start: &str, wanted: impl Fn(&str) -> bool) -> io::Result<Vec<Version>> {
+    pub fn versions(&self, start: &str, wanted: impl Fn(&str) -> bool) -> io::Result<Vec<S3ObjectVersion>> {
         let location = self.location(start)?;
         match self.pages(location, start, true, &wanted) {
             Err(error) if !is_outage(&error) => self.pages(location, start, false, &wanted),
@@ -118,32 +118,32 @@ impl Bucket {
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub fn remove(&self, versions: &[Version]) -> io::Result<RemovalOutcome> {
+    pub fn remove(&self, versions: &[S3ObjectVersion]) -> io::Result<S3RemovalOutcome> {
         let of_kind = |is_marker| versions.iter().filter(move |it| it.is_marker == is_marker);
         if versions.iter().all(|it| it.id.is_some()) {
             // The markers last, because deleting one reveals the version below it.
             match self.delete(of_kind(false), true).and_then(|_| self.delete(of_kind(true), true)) {
                 Err(error) if !is_outage(&error) => {}
-                deleted => return deleted.map(|_| RemovalOutcome::Complete),
+                deleted => return deleted.map(|_| S3RemovalOutcome::Complete),
             }
         }
         let has_marked = self.delete(of_kind(false).filter(|it| it.is_latest != Some(false)), false)?;
-        Ok(if has_marked || versions.iter().any(Version::is_versioned) {
-            RemovalOutcome::Hidden
+        Ok(if has_marked || versions.iter().any(S3ObjectVersion::is_versioned) {
+            S3RemovalOutcome::Hidden
         } else {
-            RemovalOutcome::Complete
+            S3RemovalOutcome::Complete
         })
     }
 
     /// Deletes versions `by_id`, or else their objects. Returns whether a delete marker was involved.
-    fn delete<'a>(&self, versions: impl Iterator<Item = &'a Version>, by_id: bool) -> io::Result<bool> {
+    fn delete<'a>(&self, versions: impl Iterator<Item = &'a S3ObjectVersion>, by_id: bool) -> io::Result<bool> {
         let BucketLocation { bucket, prefix, .. } = self.location("")?;
-        let identify = |it: &Version| ObjectIdentifier {
+        let identify = |it: &S3ObjectVersion| ObjectIdentifier {
             key: format!("{prefix}{}", it.key),
             version_id: it.id.clone().filter(|_| by_id),
         };
         let mut has_marked = false;
-        for objects in Vec::from_iter(versions.map(identify)).chunks(MAX_DELETE_KEYS) {
+        for objects in Vec::from_iter(versions.map(identify)).chunks(MAX_KEYS_PER_S3_DELETE) {
             let (body, _) = bucket.delete_objects(None, objects.iter()).body_with_md5();
             let deleted = self.transport.send(
                 self.patience,
@@ -170,7 +170,7 @@ impl Bucket {
         start: &str,
         with_versions: bool,
         wanted: impl Fn(&str) -> bool,
-    ) -> io::Result<Vec<Version>> {
+    ) -> io::Result<Vec<S3ObjectVersion>> {
         let (mut all, mut position) = (Vec::new(), Vec::<(&str, String)>::new());
         loop {
             let request = |keys: &rusty_s3::Credentials| {
@@ -189,7 +189,7 @@ impl Bucket {
                 }
                 signed(action, b"")
             };
-            let page: Listing = self.transport.send(self.patience, request, |body| responses::parse(&body))?;
+            let page: S3ListPage = self.transport.send(self.patience, request, |body| responses::parse(&body))?;
             let next = page.next_position();
             let (within, beyond): (Vec<_>, Vec<_>) = page.entries(prefix).partition(|it| wanted(&it.key));
             all.extend(within.into_iter().filter(|it| it.key.starts_with(start)));
@@ -203,8 +203,8 @@ impl Bucket {
 
     /// The bucket and the full key of an object.
     fn object(&self, key: &str) -> io::Result<(&rusty_s3::Bucket, String)> {
-        // An object has the same URL in both styles. But if the URL is only a server, by mistake, the key's first folder
-        // would name a different bucket.
+        // An object has the same URL in both styles. But if the URL is only a server, by mistake, the key's first
+        // folder would name a different bucket.
         let first = &self.candidates[0];
         let location = if first.is_in_path { first } else { self.location(key)? };
         Ok((&location.bucket, format!("{}{key}", location.prefix)))

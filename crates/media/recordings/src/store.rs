@@ -3,8 +3,8 @@
 use crate::bucket::for_each_call;
 use crate::directory::Directory;
 use crate::object::is_call;
-use crate::s3::{Bucket, MAX_CONCURRENT_REQUESTS, RetryPolicy};
-use crate::{Config, Object, ObjectName, Recorder, S3Config};
+use crate::s3::{Bucket, MAX_CONCURRENT_S3_REQUESTS, RetryPolicy};
+use crate::{Config, ObjectName, Recorder, S3Config, StoredObject};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -24,13 +24,13 @@ const MAX_QUEUED_OBJECTS: usize = 2048;
 const BUCKET_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_UPLOADS: usize = 16;
 /// The most calls that [`Store::take_written`] remembers.
-const MAX_WRITTEN_CALLS: usize = 100_000;
+const MAX_REMEMBERED_WRITTEN_CALLS: usize = 100_000;
 /// The shortest time between two warnings in the log.
-const WARNING_INTERVAL_MS: u64 = 60_000;
+const LOG_WARNING_INTERVAL_MS: u64 = 60_000;
 
 /// Stores an object on another node. The result is `None` if the cluster has no other node, and otherwise whether one
 /// has stored it.
-pub type Replicator = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
+pub type Replicator = Box<dyn Fn(StoredObject) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
 
 /// The recordings of one node, and its access to the bucket.
 pub struct Store {
@@ -43,7 +43,7 @@ pub struct Store {
     threads: Semaphore,
     /// See [`Store::take_written`].
     written: Mutex<Option<BTreeSet<String>>>,
-    /// The number of [`WriteGuard`]s of each call that has any.
+    /// The number of [`PendingWritesGuard`]s of each call that has any.
     writers: Mutex<BTreeMap<String, usize>>,
     /// Gets the key of each object that is written to the disk.
     arrivals: Option<mpsc::Sender<String>>,
@@ -52,19 +52,19 @@ pub struct Store {
 }
 
 /// Lives as long as a recorder, or any of its objects that is not stored yet.
-struct WriteGuard {
+struct PendingWritesGuard {
     store: Arc<Store>,
     call: String,
 }
 
-impl WriteGuard {
+impl PendingWritesGuard {
     fn new(store: Arc<Store>, call: String) -> Arc<Self> {
         *store.writers.lock().entry(call.clone()).or_default() += 1;
         Arc::new(Self { store, call })
     }
 }
 
-impl Drop for WriteGuard {
+impl Drop for PendingWritesGuard {
     fn drop(&mut self) {
         let mut writers = self.store.writers.lock();
         if let Some((call, count @ 2..)) = writers.remove_entry(&self.call) {
@@ -100,8 +100,8 @@ impl Store {
         Ok(Arc::new(Self { bucket, ..Self::on_disk(directory, copier) }))
     }
 
-    /// Creates the store of voicemail, which syncs every object and has no bucket. `arrivals` gets the key of each object
-    /// that is written to this node's disk, and must be read at all times.
+    /// Creates the store of voicemail, which syncs every object and has no bucket. `arrivals` gets the key of each
+    /// object that is written to this node's disk, and must be read at all times.
     #[must_use]
     pub fn of_voicemail(
         config: &Config,
@@ -121,7 +121,7 @@ impl Store {
             copier,
             is_bucket_down: AtomicBool::new(false),
             waiting: Arc::new(Semaphore::new(MAX_QUEUED_OBJECTS)),
-            threads: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            threads: Semaphore::new(MAX_CONCURRENT_S3_REQUESTS),
             written: Mutex::default(),
             writers: Mutex::default(),
             warned: AtomicU64::new(0),
@@ -155,8 +155,8 @@ impl Store {
         accounts: Vec<String>,
         on_loss: Arc<dyn Fn() + Send + Sync>,
     ) -> Recorder {
-        let (runtime, writer) = (tokio::runtime::Handle::current(), WriteGuard::new(self, call.clone()));
-        let emit = move |object: Object| {
+        let (runtime, writer) = (tokio::runtime::Handle::current(), PendingWritesGuard::new(self, call.clone()));
+        let emit = move |object: StoredObject| {
             let (writer, on_loss) = (Arc::clone(&writer), Arc::clone(&on_loss));
             let place = Arc::clone(&writer.store.waiting).try_acquire_owned();
             runtime.spawn(async move {
@@ -177,7 +177,7 @@ impl Store {
     }
 
     /// Stores an object in the bucket or on two nodes. Returns whether it was stored anywhere.
-    pub async fn put(self: &Arc<Self>, object: Object) -> bool {
+    pub async fn put(self: &Arc<Self>, object: StoredObject) -> bool {
         if self.is_uploading() {
             let object = object.clone();
             if self.upload(move |bucket| bucket.put(&object)).await.is_ok() {
@@ -195,13 +195,13 @@ impl Store {
     ///
     /// # Errors
     /// The disk is full or failing.
-    pub async fn put_here(self: &Arc<Self>, object: Object) -> io::Result<()> {
+    pub async fn put_here(self: &Arc<Self>, object: StoredObject) -> io::Result<()> {
         let call = object.call.clone();
         let result = self.blocking(move |store| store.directory.put(&object)).await;
         if let Some(arrivals) = &self.arrivals {
             let _ = arrivals.send(call.clone()).await;
         }
-        self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > MAX_WRITTEN_CALLS);
+        self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > MAX_REMEMBERED_WRITTEN_CALLS);
         result.inspect_err(|error| self.note_failure("disk", error))
     }
 
@@ -311,13 +311,13 @@ impl Store {
         self.bucket().is_none() && self.directory.calls().is_ok_and(|mut calls| calls.next().is_none())
     }
 
-    /// Erases recordings on this node's disk and in the bucket. Each gets [`ObjectName::Erased`], unless this `deletes` them
-    /// and the storage allows that. It blocks.
+    /// Erases recordings on this node's disk and in the bucket. Each gets [`ObjectName::Erased`], unless this `deletes`
+    /// them and the storage allows that. It blocks.
     ///
     /// # Errors
     /// The first failure. The other recordings have been erased, unless their storage is down.
     pub fn erase(&self, calls: &BTreeSet<String>, deletes: bool) -> io::Result<()> {
-        let mark = |call: &str| Object { call: call.to_owned(), name: ObjectName::Erased, content: Bytes::new() };
+        let mark = |call: &str| StoredObject { call: call.to_owned(), name: ObjectName::Erased, content: Bytes::new() };
         let lacks_mark = |names: Vec<ObjectName>| !names.is_empty() && !names.contains(&ObjectName::Erased);
         let erase = |delete: &dyn Fn(&str) -> io::Result<()>, add_mark: &dyn Fn(&str) -> io::Result<()>| {
             for_each_call(calls.iter().filter(|call| is_call(call)), |call| match deletes {
@@ -342,7 +342,7 @@ impl Store {
                 async move {
                     // An unreadable object must not hold up the others. Retention deletes it.
                     let Ok(content) = self.get_here(call.clone(), name.clone()).await else { return Ok(()) };
-                    let object = Object { call: call.clone(), name: name.clone(), content };
+                    let object = StoredObject { call: call.clone(), name: name.clone(), content };
                     self.upload(move |bucket| bucket.put(&object)).await?;
                     self.blocking(move |store| store.directory.remove(&call, &name)).await
                 }
@@ -373,7 +373,7 @@ impl Store {
     fn note_failure(&self, storage: &'static str, error: &io::Error) {
         metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(1);
         let now = supervise::now().wall.0;
-        let is_due = |last: u64| (now.abs_diff(last) >= WARNING_INTERVAL_MS).then_some(now);
+        let is_due = |last: u64| (now.abs_diff(last) >= LOG_WARNING_INTERVAL_MS).then_some(now);
         if self.warned.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok() {
             tracing::warn!(storage, %error, "recording: storage failed; audio is lost unless another storage has it");
         }

@@ -9,11 +9,11 @@ use std::io;
 use std::ops::Range;
 
 /// Two channels at 8 kHz.
-const SAMPLES_PER_MS: u64 = 16;
-const BYTES_PER_MS: u64 = 2 * SAMPLES_PER_MS;
-const HEADER_BYTES: u64 = 44;
+const STEREO_SAMPLES_PER_MS: u64 = 16;
+const WAV_BYTES_PER_MS: u64 = 2 * STEREO_SAMPLES_PER_MS;
+const WAV_HEADER_BYTES: u64 = 44;
 /// The longest audio that a WAV header can describe: 37 hours.
-const MAX_WAV_MS: u64 = (u32::MAX as u64 - HEADER_BYTES) / BYTES_PER_MS;
+const MAX_WAV_MS: u64 = (u32::MAX as u64 - WAV_HEADER_BYTES) / WAV_BYTES_PER_MS;
 /// How many objects a download fetches at the same time.
 const READ_AHEAD_OBJECTS: usize = 8;
 
@@ -115,7 +115,7 @@ impl Timeline {
     /// The size of the WAV file in bytes.
     #[must_use]
     pub const fn wav_bytes(&self) -> u64 {
-        HEADER_BYTES + self.duration_ms * BYTES_PER_MS
+        WAV_HEADER_BYTES + self.duration_ms * WAV_BYTES_PER_MS
     }
 
     /// These `bytes` of the recording as a stereo WAV file with 16-bit samples. `fetch` reads an object.
@@ -124,9 +124,9 @@ impl Timeline {
         F: Fn(ObjectName) -> R + Send,
         R: Future<Output = io::Result<Bytes>> + Send,
     {
-        let header = part(wav_header(2, (self.duration_ms * BYTES_PER_MS) as u32), 0, &bytes);
-        let to_ms = |offset: u64| offset.saturating_sub(HEADER_BYTES) / BYTES_PER_MS;
-        let blocks = self.blocks(to_ms(bytes.start)..to_ms(bytes.end + BYTES_PER_MS - 1).min(self.duration_ms));
+        let header = part(wav_header(2, (self.duration_ms * WAV_BYTES_PER_MS) as u32), 0, &bytes);
+        let to_ms = |offset: u64| offset.saturating_sub(WAV_HEADER_BYTES) / WAV_BYTES_PER_MS;
+        let blocks = self.blocks(to_ms(bytes.start)..to_ms(bytes.end + WAV_BYTES_PER_MS - 1).min(self.duration_ms));
         let render = move |block: Range<u64>| {
             let first = self.audio.partition_point(|(span, _)| span.start + u64::from(SEGMENT_MS) <= block.start);
             let near = self.audio[first..].iter().take_while(|(span, _)| span.start <= block.start);
@@ -134,15 +134,15 @@ impl Timeline {
             let sources: Vec<_> = overlapping.map(|(span, name)| (span.start, fetch(name.clone()))).collect();
             let bytes = bytes.clone();
             async move {
-                let mut samples = vec![0_i16; ((block.end - block.start) * SAMPLES_PER_MS) as usize];
+                let mut samples = vec![0_i16; ((block.end - block.start) * STEREO_SAMPLES_PER_MS) as usize];
                 // Two nodes record for a moment while a call moves. Each has the parties that send to it.
                 for (start, source) in sources {
                     let decoded = transcoder::from_ulaw(&source.await?);
-                    let decoded = decoded.into_iter().skip(((block.start - start) * SAMPLES_PER_MS) as usize);
+                    let decoded = decoded.into_iter().skip(((block.start - start) * STEREO_SAMPLES_PER_MS) as usize);
                     samples.iter_mut().zip(decoded).for_each(|(sum, sample)| *sum = sum.saturating_add(sample));
                 }
                 let rendered = samples.into_iter().flat_map(i16::to_le_bytes).collect();
-                Ok(part(rendered, HEADER_BYTES + block.start * BYTES_PER_MS, &bytes))
+                Ok(part(rendered, WAV_HEADER_BYTES + block.start * WAV_BYTES_PER_MS, &bytes))
             }
         };
         stream::iter([Ok(header)]).chain(stream::iter(blocks).map(render).buffered(READ_AHEAD_OBJECTS))

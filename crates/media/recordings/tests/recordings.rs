@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use primitives::clock::Wall;
-use recordings::{Config, Gap, GapReason, Object, ObjectName, Recorder, S3Config, Store, Timeline};
+use recordings::{Config, Gap, GapReason, ObjectName, Recorder, S3Config, Store, StoredObject, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
-use transcoder::{FRAME_SAMPLES, Frame, UnpausedRecordings};
+use transcoder::{FRAME_SAMPLES, TapFrame, UnpausedRecordings};
 
 const CALL: &str = "1f.1.abc";
 const DAY_MS: u64 = 86_400_000;
@@ -24,7 +24,7 @@ const RIGHT_SAMPLE: i16 = -1980;
 fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bool) {
     for at in ms.step_by(20) {
         let samples = levels.map(|level| [level; FRAME_SAMPLES]);
-        recorder.hear(&Frame {
+        recorder.hear(&TapFrame {
             at: Wall(at),
             samples,
             voices: samples,
@@ -39,13 +39,13 @@ type Span = (Range<u64>, [i16; 2], bool);
 
 /// The objects of nodes that each record these spans.
 fn objects(nodes: &[&[Span]]) -> BTreeMap<ObjectName, Bytes> {
-    let (sender, emitted) = mpsc::channel::<Object>();
+    let (sender, emitted) = mpsc::channel::<StoredObject>();
     for spans in nodes {
         let sender = sender.clone();
         let mut recorder = Recorder::new(CALL.into(), vec!["a+b".into()], Box::new(move |it| drop(sender.send(it))));
         spans.iter().for_each(|(ms, levels, is_paused)| feed(&mut recorder, ms.clone(), *levels, *is_paused));
     }
-    let reread = |object: Object| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
+    let reread = |object: StoredObject| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
     emitted.try_iter().map(reread).collect()
 }
 
@@ -104,14 +104,14 @@ fn pause_that_spans_a_takeover_is_one_pause() {
 
 #[tokio::test]
 async fn paused_audio_is_missing_only_for_the_account_that_paused() {
-    let (sender, emitted) = mpsc::channel::<Object>();
+    let (sender, emitted) = mpsc::channel::<StoredObject>();
     let accounts = ["acme", "bravo", "carol"].map(String::from);
     let mut recorder = Recorder::new(CALL.into(), accounts.to_vec(), Box::new(move |it| drop(sender.send(it))));
     let samples = [[LEFT_SAMPLE; FRAME_SAMPLES]; 2];
     let unpaused = UnpausedRecordings { accounts: accounts[1..].to_vec(), recorders: Vec::new() };
-    recorder.hear(&Frame { at: Wall(0), samples, voices: samples, is_paused: true, unpaused });
+    recorder.hear(&TapFrame { at: Wall(0), samples, voices: samples, is_paused: true, unpaused });
     drop(recorder);
-    let reread = |object: Object| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
+    let reread = |object: StoredObject| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
     let objects: BTreeMap<_, _> = emitted.try_iter().map(reread).collect();
     let all = Timeline::new(objects.keys().cloned()).expect("a recording");
     let of = |account| all.clone().of_account(account);

@@ -5,7 +5,7 @@
 //! audio, to measure their overhead. The load generator is a thread of its own, whose time is not counted.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
-use relay::{Event, Gauges, Options, Relay, Side, SideStats, Update};
+use relay::{MetricsSnapshot, Options, SessionEvent, Side, SideStats, StandaloneRelay, StreamSdpUpdate};
 use socket2::{Domain, SockRef, Socket, Type};
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -14,7 +14,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 const FRAME_DURATION: Duration = Duration::from_millis(20);
-const PACKET_BYTES: usize = 172;
+const BENCHMARK_PACKET_BYTES: usize = 172;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1).map(|text| text.parse::<usize>());
@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut options = Options::new(addresses, 20000..=59999);
     options.workers = workers;
     println!("descriptors needed: {}", options.descriptors_for((sessions + held) as u64));
-    let relay = Relay::start(options)?;
+    let relay = StandaloneRelay::start(options)?;
     let parties = [party()?, party()?];
 
     let before = resident_kb()?;
@@ -38,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         allocating += began.elapsed();
         for side in Side::BOTH {
             let remote = parties[side.index()].local_addr()?;
-            while relay.handle().update(allocation.id, Update::new(0, side, Some(remote))).is_err() {
+            while relay.handle().update(allocation.id, StreamSdpUpdate::new(0, side, Some(remote))).is_err() {
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
@@ -82,8 +82,9 @@ fn print_delay(mut delays_us: Vec<u32>) {
 
 /// Prints the quality figures that CDRs would show, including the effects of the generator, the machine and the
 /// workers' sleeps.
-fn print_quality(events: &[Event]) {
-    let stats = events.iter().filter_map(|event| if let Event::Released(stats) = event { Some(stats) } else { None });
+fn print_quality(events: &[SessionEvent]) {
+    let stats =
+        events.iter().filter_map(|event| if let SessionEvent::Released(stats) = event { Some(stats) } else { None });
     let sides: Vec<_> = stats.filter_map(|stats| stats.side(Side::A)).filter(|side| side.packets > 0).collect();
     let worst = |figure: fn(&SideStats) -> f32| sides.iter().map(|side| figure(side)).fold(0.0, f32::max);
     println!(
@@ -95,7 +96,7 @@ fn print_quality(events: &[Event]) {
     );
 }
 
-fn print_span(from: &Gauges, to: &Gauges, arrived: u64, took: Duration) {
+fn print_span(from: &MetricsSnapshot, to: &MetricsSnapshot, arrived: u64, took: Duration) {
     let packets = to.packets - from.packets;
     let cpu_us = (to.cpu.saturating_sub(from.cpu)).as_secs_f64() * 1e6;
     println!(
@@ -120,7 +121,7 @@ fn party() -> Result<UdpSocket, Box<dyn Error>> {
 /// ms.
 fn generate(parties: &[UdpSocket; 2], ports: &[[SocketAddr; 2]], stop: &AtomicBool, received: &AtomicU64) -> Vec<u32> {
     let (began, mut buffer, mut delays_us) = (Instant::now(), [0; 2048], Vec::new());
-    let mut packet = [0_u8; PACKET_BYTES];
+    let mut packet = [0_u8; BENCHMARK_PACKET_BYTES];
     let total = ports.len() as u128 * 2;
     let mut sent = 0_u128;
     while !stop.load(Ordering::Relaxed) && total > 0 {

@@ -1,9 +1,9 @@
 //! Commands from the switch to a relay worker, and their bounded queue.
 
 use crate::event::{EventSink, RtcpTap};
-use crate::slots::{Endpoint, Endpoints, SessionSlot};
+use crate::slots::{SessionSlot, SessionSockets, SideSockets};
 use crate::sys::Wakeup;
-use crate::{EngineCommand, Error, Listener, ListenerPurpose, SessionId, Side, Update};
+use crate::{AudioTapListener, AudioTapPurpose, Error, MediaEngineCommand, SessionId, Side, StreamSdpUpdate};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -14,22 +14,22 @@ use std::time::Duration;
 
 /// How long the commands of ordinary calls may wait for a worker that has just handled some. A call has five, and
 /// waking the worker costs more than any of them.
-const BATCH_DELAY: Duration = Duration::from_millis(4);
+const COMMAND_BATCH_DELAY: Duration = Duration::from_millis(4);
 
 /// For each stream and side, an optional endpoint that replaces the current one or starts a new stream.
-pub(crate) type EndpointChanges = SmallVec<[[Option<Endpoint>; 2]; 1]>;
+pub(crate) type SideSocketChanges = SmallVec<[[Option<SideSockets>; 2]; 1]>;
 
 /// A change to an existing session's endpoints.
-pub(crate) struct SessionChange {
-    pub(crate) endpoints: EndpointChanges,
+pub(crate) struct SessionSocketChange {
+    pub(crate) endpoints: SideSocketChanges,
     /// The IP addresses from which parties A and B are expected to send media.
     pub(crate) hosts: [IpAddr; 2],
 }
 
 /// The request for a worker to open a new session: its ID, bound sockets and event receivers.
-pub(crate) struct OpenRequest {
+pub(crate) struct OpenSessionRequest {
     pub(crate) id: SessionId,
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: SessionSockets,
     /// The parties' expected hosts, before any media has arrived.
     pub(crate) hosts: [IpAddr; 2],
     pub(crate) events: EventSink,
@@ -44,24 +44,24 @@ pub(crate) struct ResolvedHost {
     pub(crate) addresses: SmallVec<[IpAddr; 2]>,
 }
 
-pub(crate) enum Command {
-    Open(Box<OpenRequest>),
-    Change(SessionId, Box<SessionChange>),
-    Update(SessionId, Box<Update>),
+pub(crate) enum WorkerCommand {
+    Open(Box<OpenSessionRequest>),
+    Change(SessionId, Box<SessionSocketChange>),
+    Update(SessionId, Box<StreamSdpUpdate>),
     Locate(SessionId, Box<ResolvedHost>),
     Watch(SessionId),
     Measure(SessionId),
     ReportQuiet(SessionId),
     /// Another party has answered on this side.
     Transfer(SessionId, Side),
-    Engine(SessionId, Box<EngineCommand>),
-    Listen(SessionId, Box<(ListenerPurpose, Option<Listener>)>),
+    Engine(SessionId, Box<MediaEngineCommand>),
+    Listen(SessionId, Box<(AudioTapPurpose, Option<AudioTapListener>)>),
     /// A running session that moves to an engine worker.
     Adopt(Box<SessionSlot>),
     Release(SessionId),
 }
 
-impl Command {
+impl WorkerCommand {
     /// The existing session that the command refers to.
     pub(crate) const fn session(&self) -> Option<SessionId> {
         match self {
@@ -76,7 +76,8 @@ impl Command {
         }
     }
 
-    /// Whether the command may wait for [`BATCH_DELAY`]. It still precedes every packet that the worker reads later.
+    /// Whether the command may wait for [`COMMAND_BATCH_DELAY`]. It still precedes every packet that the worker reads
+    /// later.
     const fn can_wait(&self) -> bool {
         matches!(self, Self::Open(_) | Self::Update(..) | Self::Watch(_) | Self::Release(_))
     }
@@ -87,8 +88,8 @@ impl Command {
         match self {
             Self::Release(_) | Self::Adopt(_) | Self::Listen(..) => true,
             Self::Engine(_, command) => {
-                matches!(&**command, EngineCommand::Configure(Some(plan)) if plan.is_paused || !plan.links.is_empty())
-                    || matches!(**command, EngineCommand::PlayLive { .. })
+                matches!(&**command, MediaEngineCommand::Configure(Some(plan)) if plan.is_paused || !plan.links.is_empty())
+                    || matches!(**command, MediaEngineCommand::PlayLive { .. })
             }
             Self::Open(_)
             | Self::Change(..)
@@ -104,8 +105,8 @@ impl Command {
 
 #[derive(Default)]
 struct PendingCommands {
-    commands: VecDeque<Command>,
-    /// The worker returns within [`BATCH_DELAY`] without a wakeup.
+    commands: VecDeque<WorkerCommand>,
+    /// The worker returns within [`COMMAND_BATCH_DELAY`] without a wakeup.
     is_batching: bool,
     /// The worker has been woken for these commands.
     is_woken: bool,
@@ -132,7 +133,7 @@ impl CommandQueue {
     }
 
     /// Queues a command, or returns it if the queue is full and the command is not essential.
-    pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
+    pub(crate) fn push(&self, command: WorkerCommand) -> Result<(), WorkerCommand> {
         let mut waiting = self.waiting.lock();
         if waiting.commands.len() >= self.limit && !command.is_essential() {
             self.refused.fetch_add(1, Ordering::Relaxed);
@@ -149,14 +150,14 @@ impl CommandQueue {
         Ok(())
     }
 
-    /// Moves all queued commands into `into`, which must be empty. Returns how soon the worker must call this again even
-    /// without a wakeup.
-    pub(crate) fn take(&self, into: &mut VecDeque<Command>) -> Option<Duration> {
+    /// Moves all queued commands into `into`, which must be empty. Returns how soon the worker must call this again
+    /// even without a wakeup.
+    pub(crate) fn take(&self, into: &mut VecDeque<WorkerCommand>) -> Option<Duration> {
         let mut waiting = self.waiting.lock();
         std::mem::swap(&mut waiting.commands, into);
         waiting.is_woken = false;
-        waiting.is_batching = into.iter().any(Command::can_wait);
-        waiting.is_batching.then_some(BATCH_DELAY)
+        waiting.is_batching = into.iter().any(WorkerCommand::can_wait);
+        waiting.is_batching.then_some(COMMAND_BATCH_DELAY)
     }
 
     /// The number of commands rejected because the queue was full.
@@ -187,10 +188,10 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_updates_but_takes_releases() {
         let (queue, id) = (CommandQueue::new(1).expect("eventfd"), SessionId::new(0, 1));
-        let update = || Command::Update(id, Box::new(Update::new(0, Side::A, None)));
+        let update = || WorkerCommand::Update(id, Box::new(StreamSdpUpdate::new(0, Side::A, None)));
         assert!(queue.push(update()).is_ok());
-        assert!(matches!(queue.push(update()), Err(Command::Update(..))));
-        assert!(queue.push(Command::Release(id)).is_ok());
+        assert!(matches!(queue.push(update()), Err(WorkerCommand::Update(..))));
+        assert!(queue.push(WorkerCommand::Release(id)).is_ok());
         assert_eq!(queue.refused(), 1);
         let mut taken = VecDeque::new();
         queue.take(&mut taken);
@@ -205,11 +206,11 @@ mod tests {
             rustix::io::read(queue.wakeup.fd(), &mut [0_u8; 8]).is_ok()
         };
         let take = || queue.take(&mut VecDeque::new());
-        assert!(wakes(Command::Watch(id)));
-        assert_eq!(take(), Some(BATCH_DELAY));
-        assert!(!wakes(Command::Watch(id)));
-        assert!(wakes(Command::Measure(id)));
-        assert_eq!([take(), take()], [Some(BATCH_DELAY), None]);
-        assert!(wakes(Command::Release(id)));
+        assert!(wakes(WorkerCommand::Watch(id)));
+        assert_eq!(take(), Some(COMMAND_BATCH_DELAY));
+        assert!(!wakes(WorkerCommand::Watch(id)));
+        assert!(wakes(WorkerCommand::Measure(id)));
+        assert_eq!([take(), take()], [Some(COMMAND_BATCH_DELAY), None]);
+        assert!(wakes(WorkerCommand::Release(id)));
     }
 }

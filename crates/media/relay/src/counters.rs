@@ -8,7 +8,7 @@ const DROP_REASON_COUNT: usize = DropReason::ALL.len();
 
 /// A snapshot of the relay's metrics, summed over its workers. Counters are cumulative since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Gauges {
+pub struct MetricsSnapshot {
     /// Sessions that hold ports.
     pub sessions: u64,
     /// Free port pairs across all addresses.
@@ -31,7 +31,7 @@ pub struct Gauges {
     pub cpu: Duration,
 }
 
-impl Gauges {
+impl MetricsSnapshot {
     /// The number of packets dropped for `reason`.
     #[must_use]
     pub const fn dropped(&self, reason: DropReason) -> u64 {
@@ -41,7 +41,7 @@ impl Gauges {
 
 /// A worker's local counts before they are published.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct LocalCounters {
+pub(crate) struct UnpublishedWorkerCounters {
     pub(crate) packets: u64,
     pub(crate) kernel_packets: u64,
     pub(crate) bytes: u64,
@@ -50,7 +50,7 @@ pub(crate) struct LocalCounters {
     pub(crate) dropped_any: bool,
 }
 
-impl LocalCounters {
+impl UnpublishedWorkerCounters {
     pub(crate) fn forwarded(&mut self, bytes: usize) {
         self.packets += 1;
         self.bytes += bytes as u64;
@@ -82,7 +82,7 @@ pub(crate) struct WorkerCounters {
 
 impl WorkerCounters {
     /// Adds the counts of one worker loop iteration to the shared counters, and resets the tally.
-    pub(crate) fn publish(&self, tally: &mut LocalCounters) {
+    pub(crate) fn publish(&self, tally: &mut UnpublishedWorkerCounters) {
         self.packets.fetch_add(tally.packets, Ordering::Relaxed);
         self.kernel_packets.fetch_add(tally.kernel_packets, Ordering::Relaxed);
         self.bytes.fetch_add(tally.bytes, Ordering::Relaxed);
@@ -92,7 +92,7 @@ impl WorkerCounters {
                 total.fetch_add(new, Ordering::Relaxed);
             }
         }
-        *tally = LocalCounters::default();
+        *tally = UnpublishedWorkerCounters::default();
     }
 
     pub(crate) fn add_cpu(&self, more: Duration) {
@@ -100,7 +100,7 @@ impl WorkerCounters {
     }
 
     /// Adds this worker's counters to the totals over all workers.
-    pub(crate) fn add_to(&self, sum: &mut Gauges) {
+    pub(crate) fn add_to(&self, sum: &mut MetricsSnapshot) {
         sum.sessions += self.sessions.load(Ordering::Relaxed);
         sum.packets += self.packets.load(Ordering::Relaxed);
         sum.kernel_packets += self.kernel_packets.load(Ordering::Relaxed);

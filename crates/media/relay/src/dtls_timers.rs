@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 
 /// The minimum delay of a handshake timer.
-const MIN_TIMER_DELAY: Duration = Duration::from_millis(10);
+const MIN_HANDSHAKE_TIMER_DELAY: Duration = Duration::from_millis(10);
 
 /// A min-heap of sessions by handshake deadline. A session may appear more than once.
 #[derive(Default)]
@@ -18,7 +18,7 @@ impl HandshakeTimers {
     /// Schedules a session's handshake timer for `due`. A deadline at or after `next` is ignored, because the worker's
     /// periodic check of all sessions at that time covers it.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
-        let soon = due.map(|due| due.max(now + MIN_TIMER_DELAY)).filter(|due| *due < next);
+        let soon = due.map(|due| due.max(now + MIN_HANDSHAKE_TIMER_DELAY)).filter(|due| *due < next);
         self.0.extend(soon.map(|due| Reverse((due, session))));
     }
 

@@ -8,14 +8,14 @@ use std::net::SocketAddr;
 
 /// Hashes of the source address and SSRC of two streams.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct EndedStreams {
+pub(crate) struct PreviousCallStreams {
     /// The stream of the last call that had one.
     latest: u64,
     /// A stream that has outlived its call, and may outlive further ones.
     lingering: u64,
 }
 
-impl EndedStreams {
+impl PreviousCallStreams {
     /// These, after a call with this stream has ended.
     pub(crate) fn with(self, source: SocketAddr, ssrc: u32) -> Self {
         Self { latest: stream_hash(source, ssrc), ..self }

@@ -14,7 +14,7 @@ pub enum Error {
     /// The process has no file descriptors left: see [`crate::Options::descriptors`].
     #[error("no file descriptors left for media sockets")]
     DescriptorsExhausted,
-    /// The stream count is not between one and [`crate::session::MAX_STREAMS`].
+    /// The stream count is not between one and [`crate::session::MAX_STREAMS_PER_SESSION`].
     #[error("a media session cannot have {0} streams")]
     Streams(usize),
     /// The worker is overloaded and its command queue is full.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// A media event for the call.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Event {
+pub enum SessionEvent {
     /// The first valid media packet from a side arrived. Sent once per party and stream.
     FirstPacket {
         /// The sending side.
@@ -19,8 +19,8 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
     },
-    /// Whether the kernel forwards the audio both ways, and would do so for [`crate::CRASH_FORWARDING_PERIOD`] without this process.
-    /// Sent when that changes.
+    /// Whether the kernel forwards the audio both ways, and would do so for [`crate::CRASH_FORWARDING_PERIOD`] without
+    /// this process. Sent when that changes.
     SurvivesCrash(bool),
     /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. The event repeats
     /// at that interval, in case the call ignored it while ringing.
@@ -28,13 +28,13 @@ pub enum Event {
         /// Time since the last packet, or since the answer or the end of a hold if that was later.
         quiet: Duration,
     },
-    /// The gaps in the audio from sides A and B. Sent when one has ended, has lasted for [`crate::Options::unheard`], or
-    /// is open at the release.
+    /// The gaps in the audio from sides A and B. Sent when one has ended, has lasted for [`crate::Options::unheard`],
+    /// or is open at the release.
     Gaps([AudioGaps; 2]),
     /// After a takeover, neither party sends its RTP here. They may have returned to the previous relay.
     Missing,
     /// The statistics so far, on request.
-    Measured(Box<Stats>),
+    Measured(Box<FinalSessionStats>),
     /// On request: the time since the last packet of sides A and B. `None` on hold, and before the first packet.
     Quiet([Option<Duration>; 2]),
     /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.
@@ -42,7 +42,7 @@ pub enum Event {
         /// The side whose packets cannot be decrypted.
         side: Side,
     },
-    /// A DTLS handshake produced a side's keys, which are now in use: see [`crate::Protection::Keys`].
+    /// A DTLS handshake produced a side's keys, which are now in use: see [`crate::SrtpProtection::Keys`].
     Secured {
         /// The side whose handshake completed.
         side: Side,
@@ -89,12 +89,12 @@ pub enum Event {
         digit: transcoder::Digit,
     },
     /// The session is gone and its ports are free. The last event.
-    Released(Box<Stats>),
+    Released(Box<FinalSessionStats>),
 }
 
 /// The receiver of a session's events. It runs on the packet thread, so it must hand off the event and return
 /// immediately.
-pub type EventSink = Box<dyn Fn(Event) + Send + Sync>;
+pub type EventSink = Box<dyn Fn(SessionEvent) + Send + Sync>;
 
 /// An RTCP packet received from a party and forwarded, decrypted if it was encrypted. Its lengths are validated (RFC
 /// 3550 §6), but its content is not.
@@ -123,7 +123,7 @@ pub struct AudioGaps {
 
 /// A session's final statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Stats {
+pub struct FinalSessionStats {
     /// The statistics of the packets received from side A and from side B, for each stream.
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
     /// The gaps in the audio from sides A and B.
@@ -139,7 +139,7 @@ pub struct Stats {
     pub failed: bool,
 }
 
-impl Stats {
+impl FinalSessionStats {
     /// A side's statistics for the first stream that was used, which is the audio in a voice call. Some peers offer
     /// audio twice, with and without SRTP, and there may also be a fax stream.
     #[must_use]
@@ -182,7 +182,8 @@ pub struct SideStats {
     pub acknowledges_nothing: bool,
     /// The jitter in this side's last RTCP report, in milliseconds.
     pub downstream_jitter_ms: Option<f32>,
-    /// The DSCP with which this side's RTP arrives. It costs system calls, so only sessions with a media engine have it.
+    /// The DSCP with which this side's RTP arrives. It costs system calls, so only sessions with a media engine have
+    /// it.
     pub dscp: Option<u8>,
     /// Changes of the SSRC, which restart the sequence.
     pub ssrc_changes: u32,

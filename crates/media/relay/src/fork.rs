@@ -3,28 +3,28 @@
 //! The streams are a listener of the session, so they run on its engine worker and end with it. Their sockets are never
 //! read.
 
-use crate::handle::{ForkTargets, Handle};
-use crate::slots::Endpoint;
-use crate::{Component, Error, ForkTarget, ListenerPurpose, SessionId};
+use crate::handle::{Handle, RecorderForkTargets};
+use crate::slots::SideSockets;
+use crate::{AudioTapPurpose, Component, Error, RecorderForkTarget, SessionId};
 use srtp::{Keys, Protector};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use transcoder::{Frame, Output};
+use transcoder::{EngineOutput, TapFrame};
 
-struct ForkStream {
-    endpoint: Endpoint,
-    fork: transcoder::Fork,
+struct RecorderForkStream {
+    endpoint: SideSockets,
+    fork: transcoder::RecorderForkStream,
     protector: Option<Protector>,
 }
 
 /// The listener's state. Dropping it frees the ports.
-struct ForkListener {
+struct RecorderForkListener {
     handle: Handle,
     /// The session, and the recorder's name.
     key: (SessionId, String),
-    streams: Vec<ForkStream>,
-    targets: ForkTargets,
+    streams: Vec<RecorderForkStream>,
+    targets: RecorderForkTargets,
     packet: Vec<u8>,
 }
 
@@ -43,21 +43,21 @@ impl Handle {
         keys: Option<&[Keys; 2]>,
     ) -> Result<[SocketAddr; 2], Error> {
         let (endpoints, local) = self.bind_two(peer)?;
-        let stream = |(leg, endpoint): (usize, Endpoint)| ForkStream {
+        let stream = |(leg, endpoint): (usize, SideSockets)| RecorderForkStream {
             endpoint,
-            fork: transcoder::Fork::new(leg, RandomState::new().hash_one((id, leg))),
+            fork: transcoder::RecorderForkStream::new(leg, RandomState::new().hash_one((id, leg))),
             protector: keys.map(|keys| Protector::new(&keys[leg])),
         };
-        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
+        let (streams, targets) = (endpoints.enumerate().map(stream).collect(), RecorderForkTargets::default());
         let key = (id, recorder.to_owned());
         self.shared.forks.lock().insert(key.clone(), Arc::clone(&targets));
-        let mut forked = ForkListener { handle: self.clone(), key, streams, targets, packet: Vec::new() };
-        self.listen(id, ListenerPurpose::Siprec(recorder.to_owned()), Some(Box::new(move |frame| forked.send(frame))));
+        let mut forked = RecorderForkListener { handle: self.clone(), key, streams, targets, packet: Vec::new() };
+        self.listen(id, AudioTapPurpose::Siprec(recorder.to_owned()), Some(Box::new(move |frame| forked.send(frame))));
         Ok(local)
     }
 
     /// Sets where the audio of legs A and B is sent; `None` stops a stream.
-    pub fn aim_fork(&self, id: SessionId, recorder: &str, targets: [Option<ForkTarget>; 2]) {
+    pub fn aim_fork(&self, id: SessionId, recorder: &str, targets: [Option<RecorderForkTarget>; 2]) {
         if let Some(known) = self.shared.forks.lock().get(&(id, recorder.to_owned())) {
             *known.lock() = targets;
         }
@@ -65,7 +65,7 @@ impl Handle {
 
     /// Ends the streams to a recorder and frees their ports.
     pub fn close_fork(&self, id: SessionId, recorder: &str) {
-        self.listen(id, ListenerPurpose::Siprec(recorder.to_owned()), None);
+        self.listen(id, AudioTapPurpose::Siprec(recorder.to_owned()), None);
     }
 
     /// Ends the streams to all recorders of a session.
@@ -78,16 +78,16 @@ impl Handle {
     }
 }
 
-impl ForkListener {
-    fn send(&mut self, frame: &Frame) {
+impl RecorderForkListener {
+    fn send(&mut self, frame: &TapFrame) {
         let targets = *self.targets.lock();
-        for (ForkStream { endpoint, fork, protector }, target) in self.streams.iter_mut().zip(targets) {
+        for (RecorderForkStream { endpoint, fork, protector }, target) in self.streams.iter_mut().zip(targets) {
             let Some(target) = target else { continue };
             fork.send(frame, target.encoding, |output| {
                 let (is_rtcp, packet) = match output {
-                    Output::Rtp(packet) => (false, packet),
-                    Output::Rtcp(packet) => (true, packet),
-                    Output::Digit(_) | Output::Undecodable => return,
+                    EngineOutput::Rtp(packet) => (false, packet),
+                    EngineOutput::Rtcp(packet) => (true, packet),
+                    EngineOutput::Digit(_) | EngineOutput::Undecodable => return,
                 };
                 let packet = match target.is_encrypted {
                     true => protector.as_mut().and_then(|protector| seal(protector, is_rtcp, packet, &mut self.packet)),
@@ -111,7 +111,7 @@ fn seal<'b>(protector: &mut Protector, is_rtcp: bool, packet: &[u8], buffer: &'b
     buffer.get(..length.ok()?)
 }
 
-impl Drop for ForkListener {
+impl Drop for RecorderForkListener {
     fn drop(&mut self) {
         let shared = &self.handle.shared;
         shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));

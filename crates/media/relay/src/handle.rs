@@ -1,20 +1,22 @@
 //! The switch's handle to the relay: allocates ports and passes on SDP parameters.
 
-use crate::command::{Command, CommandQueue, EndpointChanges, OpenRequest, ResolvedHost, SessionChange};
-use crate::counters::{Gauges, WorkerCounters};
-use crate::event::{Event, EventSink, RtcpTap};
-use crate::interfaces::Interfaces;
-use crate::lease::Lease;
+use crate::command::{
+    CommandQueue, OpenSessionRequest, ResolvedHost, SessionSocketChange, SideSocketChanges, WorkerCommand,
+};
+use crate::counters::{MetricsSnapshot, WorkerCounters};
+use crate::event::{EventSink, RtcpTap, SessionEvent};
+use crate::interfaces::MediaInterfaces;
+use crate::lease::NodeLeaseDeadline;
 use crate::null_relay::{NullRelay, NullSession, PortPairs};
 use crate::parked_ports::ParkedPorts;
 use crate::port_pool::{PortPair, PortPool};
-use crate::session::MAX_STREAMS;
-use crate::slots::{Endpoint, Endpoints};
+use crate::session::MAX_STREAMS_PER_SESSION;
+use crate::slots::{SessionSockets, SideSockets};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
 use crate::{
-    EngineCommand, Error, ForkTarget, LinkSender, Listener, ListenerPurpose, Options, PortRequest, RemoteAddress,
-    SessionId, Side, Update, stray_media,
+    AudioTapListener, AudioTapPurpose, BridgeAudioSender, Error, MediaEngineCommand, Options, PortRequest,
+    RecorderForkTarget, RemoteAddress, SessionId, Side, StreamSdpUpdate, stray_media,
 };
 use dtls::Identity;
 use parking_lot::Mutex;
@@ -33,29 +35,29 @@ const BIND_ATTEMPTS: usize = 16;
 
 /// A session with its ports bound.
 #[derive(Clone, Debug)]
-pub struct Allocation {
+pub struct AllocatedSession {
     /// The session ID for later requests.
     pub id: SessionId,
     /// The session's local RTP addresses, for use in SDP.
-    pub local: Ports,
+    pub local: StreamRtpAddresses,
 }
 
 /// For each stream the RTP address to put into the SDP sent to side A and to side B; RTCP is on the next port.
-pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
+pub type StreamRtpAddresses = SmallVec<[[SocketAddr; 2]; 1]>;
 
 /// The newly allocated port pair or sockets for each side of each stream; `None` where the existing ones are kept.
-type NewAllocations<T> = SmallVec<[[Option<T>; 2]; 1]>;
+type NewPortAllocations<T> = SmallVec<[[Option<T>; 2]; 1]>;
 
 /// The targets of a session's forked streams, which the call sets and the engine worker reads.
-pub(crate) type ForkTargets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
+pub(crate) type RecorderForkTargets = Arc<Mutex<[Option<RecorderForkTarget>; 2]>>;
 
 /// State shared between one worker and the handle.
-pub(crate) struct ShardState {
+pub(crate) struct WorkerSharedState {
     pub(crate) queue: CommandQueue,
     pub(crate) counters: WorkerCounters,
     /// The values already reported to the metrics recorder. They are kept here so that they survive a restart of the
     /// worker's actor.
-    pub(crate) published: Mutex<Gauges>,
+    pub(crate) published: Mutex<MetricsSnapshot>,
     /// The sessions that have moved from this worker to an engine worker, with that worker's index.
     pub(crate) moved: Mutex<FxHashMap<SessionId, usize>>,
     pub(crate) parked: Mutex<ParkedPorts>,
@@ -63,15 +65,15 @@ pub(crate) struct ShardState {
 
 pub(crate) struct RelayState {
     pub(crate) options: Options,
-    interfaces: Interfaces,
+    interfaces: MediaInterfaces,
     pub(crate) pool: Mutex<PortPool>,
     /// The relay workers, followed by the engine workers.
-    pub(crate) shards: Vec<ShardState>,
+    pub(crate) shards: Vec<WorkerSharedState>,
     /// The sessions that have streams to an external recorder.
-    pub(crate) forks: Mutex<FxHashMap<(SessionId, String), ForkTargets>>,
-    pub(crate) links: std::sync::OnceLock<LinkSender>,
+    pub(crate) forks: Mutex<FxHashMap<(SessionId, String), RecorderForkTargets>>,
+    pub(crate) links: std::sync::OnceLock<BridgeAudioSender>,
     pub(crate) rooms: Arc<transcoder::Rooms>,
-    pub(crate) lease: Lease,
+    pub(crate) lease: NodeLeaseDeadline,
     sequence: AtomicU64,
     exhausted: AtomicU64,
     /// The null relay, which forwards nothing and replaces the worker threads in simulations.
@@ -94,8 +96,8 @@ impl Handle {
     pub fn prepare(options: Options) -> Result<Self, Error> {
         options.check()?;
         let shard = |_| {
-            let (counters, published) = (WorkerCounters::default(), Mutex::new(Gauges::default()));
-            Ok(ShardState {
+            let (counters, published) = (WorkerCounters::default(), Mutex::new(MetricsSnapshot::default()));
+            Ok(WorkerSharedState {
                 queue: CommandQueue::new(options.queue)?,
                 counters,
                 published,
@@ -108,7 +110,7 @@ impl Handle {
         if let Some(first) = shards.first() {
             reserve_descriptors(options.descriptors(), first.queue.wakeup.fd());
         }
-        let interfaces = Interfaces::new(&options);
+        let interfaces = MediaInterfaces::new(&options);
         let mut pool = PortPool::new(&options, &interfaces);
         if !options.still && !options.listens.is_zero() {
             let strays = stray_media::find(&options, &pool.pairs());
@@ -131,7 +133,7 @@ impl Handle {
             forks,
             links: Default::default(),
             rooms: Arc::default(),
-            lease: Lease::default(),
+            lease: NodeLeaseDeadline::default(),
             sequence,
             exhausted,
             still,
@@ -145,7 +147,7 @@ impl Handle {
     /// # Errors
     ///
     /// As [`Self::allocate_for`].
-    pub fn allocate(&self, streams: usize, events: EventSink) -> Result<Allocation, Error> {
+    pub fn allocate(&self, streams: usize, events: EventSink) -> Result<AllocatedSession, Error> {
         let port = PortRequest { peer: self.shared.options.addresses[0], held: None };
         self.allocate_for(&vec![[port; 2]; streams], events, None)
     }
@@ -163,33 +165,33 @@ impl Handle {
         ports: &[[PortRequest; 2]],
         events: EventSink,
         tap: Option<RtcpTap>,
-    ) -> Result<Allocation, Error> {
-        if ports.is_empty() || ports.len() > MAX_STREAMS {
+    ) -> Result<AllocatedSession, Error> {
+        if ports.is_empty() || ports.len() > MAX_STREAMS_PER_SESSION {
             return Err(Error::Streams(ports.len()));
         }
         if let Some(still) = &self.shared.still {
             let (pairs, local) = self.take_pairs(ports)?;
             let id = SessionId::new(0, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
             still.open(id, pairs, local[0], events);
-            return Ok(Allocation { id, local });
+            return Ok(AllocatedSession { id, local });
         }
         let shard = self.shared.least_loaded(0..self.shared.options.workers);
         // A further stream may be video, which must not get a port of the shared sockets.
         let (changes, local) = self.bind(ports, (ports.len() == 1).then_some(shard))?;
-        let endpoints: Endpoints = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
+        let endpoints: SessionSockets = changes.into_iter().filter_map(|[a, b]| Some([a?, b?])).collect();
 
         let id = SessionId::new(shard, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
         let state = &self.shared.shards[shard];
         state.counters.sessions.fetch_add(1, Ordering::Relaxed);
-        let opening = Box::new(OpenRequest { id, endpoints, hosts: hosts(ports), events, tap });
-        if let Err(refused) = state.queue.push(Command::Open(opening)) {
+        let opening = Box::new(OpenSessionRequest { id, endpoints, hosts: hosts(ports), events, tap });
+        if let Err(refused) = state.queue.push(WorkerCommand::Open(opening)) {
             state.counters.sessions.fetch_sub(1, Ordering::Relaxed);
-            if let Command::Open(opening) = refused {
+            if let WorkerCommand::Open(opening) = refused {
                 self.shared.give_back(opening.endpoints.into_iter().flatten());
             }
             return Err(Error::Busy);
         }
-        Ok(Allocation { id, local })
+        Ok(AllocatedSession { id, local })
     }
 
     /// Whether the new ports among `ports` are available without those reserved for emergency calls. Allocation itself
@@ -206,8 +208,8 @@ impl Handle {
     /// # Errors
     ///
     /// As [`Self::allocate_for`]; the session is then unchanged.
-    pub fn reallocate(&self, id: SessionId, ports: &[[PortRequest; 2]]) -> Result<Ports, Error> {
-        if ports.is_empty() || ports.len() > MAX_STREAMS {
+    pub fn reallocate(&self, id: SessionId, ports: &[[PortRequest; 2]]) -> Result<StreamRtpAddresses, Error> {
+        if ports.is_empty() || ports.len() > MAX_STREAMS_PER_SESSION {
             return Err(Error::Streams(ports.len()));
         }
         if let Some(still) = &self.shared.still {
@@ -217,9 +219,12 @@ impl Handle {
         }
         let (endpoints, local) = self.bind(ports, None)?;
         let Some(shard) = self.shared.shards.get(id.shard()) else { return Ok(local) };
-        match shard.queue.push(Command::Change(id, Box::new(SessionChange { endpoints, hosts: hosts(ports) }))) {
+        match shard
+            .queue
+            .push(WorkerCommand::Change(id, Box::new(SessionSocketChange { endpoints, hosts: hosts(ports) })))
+        {
             Ok(()) => Ok(local),
-            Err(Command::Change(_, change)) => {
+            Err(WorkerCommand::Change(_, change)) => {
                 self.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 Err(Error::Busy)
             }
@@ -232,7 +237,7 @@ impl Handle {
     /// # Errors
     ///
     /// [`Error::Busy`] if the worker is overloaded; the update was not applied and may be retried.
-    pub fn update(&self, id: SessionId, mut update: Update) -> Result<(), Error> {
+    pub fn update(&self, id: SessionId, mut update: StreamSdpUpdate) -> Result<(), Error> {
         if let Some(still) = &self.shared.still {
             still.update(id, &update);
         }
@@ -242,7 +247,7 @@ impl Handle {
         }
         update.rtcp = update.rtcp.map(|rtcp| interfaces.own(rtcp));
         match self.shared.shards.get(id.shard()) {
-            Some(shard) => shard.queue.push(Command::Update(id, Box::new(update))).map_err(|_| Error::Busy),
+            Some(shard) => shard.queue.push(WorkerCommand::Update(id, Box::new(update))).map_err(|_| Error::Busy),
             None => Ok(()),
         }
     }
@@ -252,7 +257,7 @@ impl Handle {
     pub fn locate(&self, id: SessionId, side: Side, host: Arc<str>, addresses: SmallVec<[IpAddr; 2]>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             // If rejected, the relay latches onto the party's packets instead. The rejection is counted.
-            let _ = shard.queue.push(Command::Locate(id, Box::new(ResolvedHost { side, host, addresses })));
+            let _ = shard.queue.push(WorkerCommand::Locate(id, Box::new(ResolvedHost { side, host, addresses })));
         }
     }
 
@@ -260,42 +265,42 @@ impl Handle {
     pub fn watch(&self, id: SessionId) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             // A rejection only affects a statistic, and is counted.
-            let _ = shard.queue.push(Command::Watch(id));
+            let _ = shard.queue.push(WorkerCommand::Watch(id));
         }
     }
 
-    /// Requests [`crate::Event::Measured`]. Skipped if the worker is overloaded.
+    /// Requests [`crate::SessionEvent::Measured`]. Skipped if the worker is overloaded.
     pub fn measure(&self, id: SessionId) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            let _ = shard.queue.push(Command::Measure(id));
+            let _ = shard.queue.push(WorkerCommand::Measure(id));
         }
     }
 
-    /// Requests [`crate::Event::Quiet`]. Skipped if the worker is overloaded.
+    /// Requests [`crate::SessionEvent::Quiet`]. Skipped if the worker is overloaded.
     pub fn report_quiet(&self, id: SessionId) {
         if let Some(still) = &self.shared.still {
             still.request_quiet(id);
         } else if let Some(shard) = self.shared.shards.get(id.shard()) {
-            let _ = shard.queue.push(Command::ReportQuiet(id));
+            let _ = shard.queue.push(WorkerCommand::ReportQuiet(id));
         }
     }
 
     /// Starts measuring anew, because another party has answered on `side`. Skipped if the worker is overloaded.
     pub fn transfer(&self, id: SessionId, side: Side) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            let _ = shard.queue.push(Command::Transfer(id, side));
+            let _ = shard.queue.push(WorkerCommand::Transfer(id, side));
         }
     }
 
     /// Sends a request to a session's media engine. It is dropped, and counted, if the worker is overloaded.
-    pub fn command_engine(&self, id: SessionId, command: EngineCommand) {
+    pub fn command_engine(&self, id: SessionId, command: MediaEngineCommand) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            let _ = shard.queue.push(Command::Engine(id, Box::new(command)));
+            let _ = shard.queue.push(WorkerCommand::Engine(id, Box::new(command)));
         }
     }
 
     /// Sets the receiver of the audio between the calls of a bridge, unless there is one.
-    pub fn send_links_with(&self, sender: impl FnOnce() -> LinkSender) {
+    pub fn send_links_with(&self, sender: impl FnOnce() -> BridgeAudioSender) {
         self.shared.links.get_or_init(sender);
     }
 
@@ -307,9 +312,9 @@ impl Handle {
 
     /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is
     /// dropped with the session.
-    pub fn listen(&self, id: SessionId, purpose: ListenerPurpose, listener: Option<Listener>) {
+    pub fn listen(&self, id: SessionId, purpose: AudioTapPurpose, listener: Option<AudioTapListener>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            let _ = shard.queue.push(Command::Listen(id, Box::new((purpose, listener))));
+            let _ = shard.queue.push(WorkerCommand::Listen(id, Box::new((purpose, listener))));
         }
     }
 
@@ -341,14 +346,14 @@ impl Handle {
         engines.map(|shard| shard.counters.sessions.load(Ordering::Relaxed)).sum()
     }
 
-    /// Ends a session: closes its sockets, frees its ports and emits [`crate::Event::Released`]. An unknown ID is
+    /// Ends a session: closes its sockets, frees its ports and emits [`crate::SessionEvent::Released`]. An unknown ID is
     /// ignored.
     pub fn release(&self, id: SessionId) {
         if let Some(still) = &self.shared.still {
             still.release(id, |pairs| self.shared.put_back(pairs));
         } else if let Some(shard) = self.shared.shards.get(id.shard()) {
             // A release is never rejected.
-            let _ = shard.queue.push(Command::Release(id));
+            let _ = shard.queue.push(WorkerCommand::Release(id));
         }
     }
 
@@ -359,7 +364,7 @@ impl Handle {
     }
 
     /// Makes a session of a null relay ([`Options::still`]) emit an event, as a worker would.
-    pub fn emit_null_event(&self, id: SessionId, event: Event) {
+    pub fn emit_null_event(&self, id: SessionId, event: SessionEvent) {
         if let Some(still) = &self.shared.still {
             still.emit(id, event);
         }
@@ -373,11 +378,11 @@ impl Handle {
 
     /// The current totals over all workers.
     #[must_use]
-    pub fn gauges(&self) -> Gauges {
-        let mut sum = Gauges {
+    pub fn gauges(&self) -> MetricsSnapshot {
+        let mut sum = MetricsSnapshot {
             free_pairs: self.shared.pool.lock().len() as u64,
             exhausted: self.shared.exhausted.load(Ordering::Relaxed),
-            ..Gauges::default()
+            ..MetricsSnapshot::default()
         };
         sum.sessions += self.shared.still.as_ref().map_or(0, NullRelay::sessions);
         for shard in &self.shared.shards {
@@ -395,15 +400,16 @@ impl Handle {
     }
 
     /// Allocates ports without binding sockets.
-    fn take_pairs(&self, ports: &[[PortRequest; 2]]) -> Result<(PortPairs, Ports), Error> {
+    fn take_pairs(&self, ports: &[[PortRequest; 2]]) -> Result<(PortPairs, StreamRtpAddresses), Error> {
         let take = |peer| self.shared.take(peer).map(|pair| (pair, pair)).ok_or(Error::PortsExhausted);
-        let give_back = |pairs: NewAllocations<PortPair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
+        let give_back =
+            |pairs: NewPortAllocations<PortPair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
         let (pairs, local) = self.fill(ports, take, give_back)?;
         Ok((pairs.into_iter().flatten().flatten().collect(), local))
     }
 
     /// Binds two port pairs that `peer` can reach, and returns them with their RTP addresses. A null relay has none.
-    pub(crate) fn bind_two(&self, peer: IpAddr) -> Result<(impl Iterator<Item = Endpoint>, [SocketAddr; 2]), Error> {
+    pub(crate) fn bind_two(&self, peer: IpAddr) -> Result<(impl Iterator<Item = SideSockets>, [SocketAddr; 2]), Error> {
         if self.shared.still.is_some() {
             return Err(Error::PortsExhausted);
         }
@@ -412,7 +418,11 @@ impl Handle {
     }
 
     /// Prefers the ports that are parked at `worker`.
-    fn bind(&self, ports: &[[PortRequest; 2]], worker: Option<usize>) -> Result<(EndpointChanges, Ports), Error> {
+    fn bind(
+        &self,
+        ports: &[[PortRequest; 2]],
+        worker: Option<usize>,
+    ) -> Result<(SideSocketChanges, StreamRtpAddresses), Error> {
         let parked = |peer| self.shared.unpark(worker?, peer);
         let take =
             |peer| parked(peer).map_or_else(|| self.bind_endpoint(peer), Ok).map(|endpoint| (endpoint.pair, endpoint));
@@ -425,9 +435,9 @@ impl Handle {
         &self,
         ports: &[[PortRequest; 2]],
         take: impl Fn(IpAddr) -> Result<(PortPair, T), Error>,
-        give_back: impl FnOnce(NewAllocations<T>),
-    ) -> Result<(NewAllocations<T>, Ports), Error> {
-        let (mut taken, mut local) = (NewAllocations::new(), Ports::new());
+        give_back: impl FnOnce(NewPortAllocations<T>),
+    ) -> Result<(NewPortAllocations<T>, StreamRtpAddresses), Error> {
+        let (mut taken, mut local) = (NewPortAllocations::new(), StreamRtpAddresses::new());
         for sides in ports {
             taken.push([None, None]);
             local.push(sides.map(|port| port.held.unwrap_or(SocketAddr::new(port.peer, 0))));
@@ -450,14 +460,14 @@ impl Handle {
     }
 
     /// Tries port pairs until one binds. A pair in use elsewhere goes to the back of the pool.
-    pub(crate) fn bind_endpoint(&self, peer: IpAddr) -> Result<Endpoint, Error> {
+    pub(crate) fn bind_endpoint(&self, peer: IpAddr) -> Result<SideSockets, Error> {
         let options = &self.shared.options;
         for _ in 0..BIND_ATTEMPTS {
             let pair = self.shared.take(peer).ok_or(Error::PortsExhausted)?;
             let opened = open_pair(options.addresses[usize::from(pair.address)], pair.port, options.dscp);
             match opened {
                 Ok([rtp, rtcp]) => {
-                    return Ok(Endpoint { offloaded: None, shared: None, rtp: Some(rtp), rtcp: Some(rtcp), pair });
+                    return Ok(SideSockets { offloaded: None, shared: None, rtp: Some(rtp), rtcp: Some(rtcp), pair });
                 }
                 Err(error) => {
                     self.shared.pool.lock().put(pair);
@@ -484,7 +494,7 @@ fn is_taken(error: &Error) -> bool {
 
 impl RelayState {
     /// Closes the endpoints' sockets, and only then returns their ports to the pool.
-    pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = Endpoint>) {
+    pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = SideSockets>) {
         let pairs: SmallVec<[PortPair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
         self.put_back(pairs);
     }
@@ -503,7 +513,7 @@ impl RelayState {
         Some(pair)
     }
 
-    fn unpark(&self, worker: usize, peer: IpAddr) -> Option<Endpoint> {
+    fn unpark(&self, worker: usize, peer: IpAddr) -> Option<SideSockets> {
         let address = self.pool.lock().best_address(&self.interfaces, peer)?;
         self.shards[worker].parked.lock().take(|endpoint| endpoint.pair.address == address)
     }

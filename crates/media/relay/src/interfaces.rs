@@ -8,7 +8,7 @@
 //! may route by source address.
 
 use crate::Options;
-use primitives::ip::{AddressScope, Network, Routes, common_bits};
+use primitives::ip::{AddressScope, IpNetwork, IpRoutingTable, common_bits};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// One local media address.
 #[derive(Clone, Debug)]
-struct Interface {
+struct MediaInterface {
     bound: IpAddr,
     /// The address advertised outside the local networks.
     shown: IpAddr,
@@ -27,14 +27,14 @@ struct Interface {
 
 /// All local media addresses, in the order of [`Options::addresses`].
 #[derive(Clone, Debug)]
-pub(crate) struct Interfaces {
-    interfaces: SmallVec<[Interface; 2]>,
-    local: Vec<Network>,
-    routes: Option<Arc<dyn Routes>>,
+pub(crate) struct MediaInterfaces {
+    interfaces: SmallVec<[MediaInterface; 2]>,
+    local: Vec<IpNetwork>,
+    routes: Option<Arc<dyn IpRoutingTable>>,
     ports: RangeInclusive<u16>,
 }
 
-impl Interfaces {
+impl MediaInterfaces {
     pub(crate) fn new(options: &Options) -> Self {
         let local = options.local.clone();
         let is_local = |address: IpAddr| local.iter().any(|network| network.holds(address));
@@ -52,7 +52,7 @@ impl Interfaces {
             });
             let first =
                 rivals.clone().find(|other| options.addresses[*other] == shown[*other]).or(rivals.clone().next());
-            Interface { bound: *bound, shown: shown[index], serves: [inside, outside && first == Some(index)] }
+            MediaInterface { bound: *bound, shown: shown[index], serves: [inside, outside && first == Some(index)] }
         });
         Self { interfaces: interfaces.collect(), local, routes: options.routes.clone(), ports: options.ports.clone() }
     }
@@ -124,11 +124,11 @@ impl Interfaces {
         if self.is_local(peer) && !interface.bound.is_unspecified() { interface.bound } else { interface.shown }
     }
 
-    /// If `advertised` is one of this relay's own advertised media addresses, returns the bound address behind it; otherwise
-    /// returns it unchanged. Media between two calls on this node then stays on the node, which matters because some
-    /// NATs do not loop it back.
+    /// If `advertised` is one of this relay's own advertised media addresses, returns the bound address behind it;
+    /// otherwise returns it unchanged. Media between two calls on this node then stays on the node, which matters
+    /// because some NATs do not loop it back.
     pub(crate) fn own(&self, advertised: SocketAddr) -> SocketAddr {
-        let is_it = |interface: &&Interface| {
+        let is_it = |interface: &&MediaInterface| {
             interface.serves[1] && interface.shown == advertised.ip() && !interface.bound.is_unspecified()
         };
         let interface = self.interfaces.iter().find(is_it).filter(|_| self.ports.contains(&advertised.port()));
@@ -153,25 +153,25 @@ mod tests {
     }
 
     /// Builds interfaces from bound addresses, advertised addresses and local /8 networks.
-    fn interfaces(addresses: &str, advertise: &str, local: &str) -> Interfaces {
+    fn interfaces(addresses: &str, advertise: &str, local: &str) -> MediaInterfaces {
         let mut options = Options::new(ips(addresses), 20000..=20007);
         options.advertise = ips(advertise);
-        options.local = ips(local).into_iter().map(|address| Network { address, bits: 8 }).collect();
+        options.local = ips(local).into_iter().map(|address| IpNetwork { address, bits: 8 }).collect();
         options.check().expect("good options");
-        Interfaces::new(&options)
+        MediaInterfaces::new(&options)
     }
 
     /// The addresses that may be advertised to a party, nearest first.
-    fn advertised(interfaces: &Interfaces, peer: &str) -> Vec<IpAddr> {
+    fn advertised(interfaces: &MediaInterfaces, peer: &str) -> Vec<IpAddr> {
         interfaces.suiting(ip(peer)).into_iter().map(|index| interfaces.advertised(index, ip(peer))).collect()
     }
 
     #[test]
     fn network_contains_the_addresses_with_its_prefix() {
-        let network = Network { address: ip("10.1.0.0"), bits: 15 };
+        let network = IpNetwork { address: ip("10.1.0.0"), bits: 15 };
         assert!(network.holds(ip("10.0.255.1")) && !network.holds(ip("10.2.0.1")) && !network.holds(ip("::1")));
-        assert!(Network { address: ip("fd00::"), bits: 8 }.holds(ip("fd12::1")));
-        assert!(Network { address: ip("0.0.0.0"), bits: 0 }.holds(ip("203.0.113.1")));
+        assert!(IpNetwork { address: ip("fd00::"), bits: 8 }.holds(ip("fd12::1")));
+        assert!(IpNetwork { address: ip("0.0.0.0"), bits: 0 }.holds(ip("203.0.113.1")));
     }
 
     #[test]

@@ -5,25 +5,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// How long the kernel forwards for a standalone node that has stalled.
-const STANDALONE_LEASE: Duration = Duration::from_secs(1);
+const STANDALONE_FAST_PATH_LEASE: Duration = Duration::from_secs(1);
 /// The smallest extension of the deadline that is worth a system call.
 const MIN_LEASE_EXTENSION: Duration = Duration::from_millis(50);
 
 /// The end of the node's lease, in microseconds of [`fastpath::now`].
-pub(crate) struct Lease {
+pub(crate) struct NodeLeaseDeadline {
     /// `u64::MAX` on a standalone node.
     end: AtomicU64,
     /// The deadline that the kernel has.
     published: AtomicU64,
 }
 
-impl Default for Lease {
+impl Default for NodeLeaseDeadline {
     fn default() -> Self {
         Self { end: AtomicU64::new(u64::MAX), published: AtomicU64::new(0) }
     }
 }
 
-impl Lease {
+impl NodeLeaseDeadline {
     pub(crate) fn has_ended(&self) -> bool {
         micros(fastpath::now()) >= self.end.load(Ordering::Relaxed)
     }
@@ -35,7 +35,7 @@ impl Lease {
         let Self { end, published } = self;
         let deadline = match remaining {
             Some(Duration::ZERO) => Duration::ZERO,
-            remaining => now + remaining.unwrap_or(STANDALONE_LEASE),
+            remaining => now + remaining.unwrap_or(STANDALONE_FAST_PATH_LEASE),
         };
         end.store(remaining.map_or(u64::MAX, |_| micros(deadline)), Ordering::Relaxed);
         let Some(kernel) = kernel else { return };

@@ -38,21 +38,21 @@ mod stray_media;
 mod sys;
 mod worker;
 
-pub use counters::Gauges;
+pub use counters::MetricsSnapshot;
 pub use drop_reason::{DropCounts, DropReason};
 pub use error::Error;
-pub use event::{AudioGaps, Event, EventSink, RtcpPacket, RtcpTap, SideStats, Stats};
+pub use event::{AudioGaps, EventSink, FinalSessionStats, RtcpPacket, RtcpTap, SessionEvent, SideStats};
 pub use fastpath::CRASH_FORWARDING_PERIOD;
-pub use handle::{Allocation, Handle, Ports};
-pub use listeners::{LinkSender, Listener, ListenerPurpose};
+pub use handle::{AllocatedSession, Handle, StreamRtpAddresses};
+pub use listeners::{AudioTapListener, AudioTapPurpose, BridgeAudioSender};
 pub use media::{
-    Component, EngineCommand, ForkTarget, NegotiationStage, Payload, PayloadKind, PortRequest, Protection, Protocol,
-    RemoteAddress, SessionId, Side, Update,
+    Component, MediaEngineCommand, NegotiatedPayloadType, NegotiationStage, PayloadKind, PortRequest,
+    RecorderForkTarget, RemoteAddress, SessionId, Side, SrtpProtection, StreamProtocol, StreamSdpUpdate,
 };
 pub use null_relay::NullSession;
 pub use options::{AUDIO_DSCP, Options, VIDEO_DSCP, monotonic};
-pub use primitives::ip::Network;
-pub use probe::ProbePort;
+pub use primitives::ip::IpNetwork;
+pub use probe::HealthProbePort;
 pub use shard::{ShardMessage, spawn_shard};
 pub use shared_sockets::SharedSockets;
-pub use start::Relay;
+pub use start::StandaloneRelay;

@@ -56,11 +56,11 @@ pub struct PortRequest {
 
 /// The packet format of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Protocol {
+pub enum StreamProtocol {
     /// RTP and RTCP (RFC 3550).
     #[default]
     Rtp,
-    /// SRTP and SRTCP (RFC 3711). Without [`Protection::Keys`] only headers can be read, and none may be changed.
+    /// SRTP and SRTCP (RFC 3711). Without [`SrtpProtection::Keys`] only headers can be read, and none may be changed.
     Srtp,
     /// Datagrams of any other kind, such as UDPTL (ITU-T T.38), on the even port alone.
     Datagrams,
@@ -68,7 +68,7 @@ pub enum Protocol {
 
 /// How one side's packets are encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Protection {
+pub enum SrtpProtection {
     /// Unencrypted.
     #[default]
     Clear,
@@ -99,7 +99,7 @@ pub enum PayloadKind {
 
 /// One payload type that SDP negotiated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Payload {
+pub struct NegotiatedPayloadType {
     /// The RTP payload type number with which the packets arrive, 0–127.
     pub number: u8,
     /// The payload type number that the other side expects. It equals `number` unless the sender uses its own
@@ -171,7 +171,7 @@ pub enum NegotiationStage {
 
 /// The parameters from one side's latest SDP for one stream. They replace the previous ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Update {
+pub struct StreamSdpUpdate {
     /// The index of the `m=` line among those allocated, from 0.
     pub stream: u8,
     /// The side whose SDP this is.
@@ -192,13 +192,13 @@ pub struct Update {
     /// Whether the side sends media: false for `recvonly` or `inactive`.
     pub sends: bool,
     /// The packet format.
-    pub protocol: Protocol,
+    pub protocol: StreamProtocol,
     /// How the side's packets are encrypted.
-    pub protection: Protection,
+    pub protection: SrtpProtection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<SdpParameters>>,
     /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843). `protection` should be
-    /// [`Protection::Awaited`], which closes this stream's own port.
+    /// [`SrtpProtection::Awaited`], which closes this stream's own port.
     pub bundle: Option<u8>,
     /// The call was answered on another node and this node has taken it over. The party already has our SDP, so the
     /// timeout for its DTLS handshake starts at once. From then on, all SRTP of the session is sent under new SSRCs.
@@ -207,10 +207,10 @@ pub struct Update {
     /// for received packets.
     pub progress: Option<Arc<[IndexSnapshot; 2]>>,
     /// The negotiated payload types and their kinds. Other types are forwarded too.
-    pub payloads: SmallVec<[Payload; 8]>,
+    pub payloads: SmallVec<[NegotiatedPayloadType; 8]>,
 }
 
-impl Update {
+impl StreamSdpUpdate {
     /// Creates the parameters of a side that sends and receives any payload, at `remote` if its address is known.
     #[must_use]
     pub fn new(stream: u8, side: Side, remote: Option<SocketAddr>) -> Self {
@@ -224,8 +224,8 @@ impl Update {
             rtcp_mux: false,
             receives: true,
             sends: true,
-            protocol: Protocol::Rtp,
-            protection: Protection::Clear,
+            protocol: StreamProtocol::Rtp,
+            protection: SrtpProtection::Clear,
             handshake: None,
             bundle: None,
             resumes: false,
@@ -237,7 +237,7 @@ impl Update {
 
 /// The destination and format of one forked stream.
 #[derive(Clone, Copy, Debug)]
-pub struct ForkTarget {
+pub struct RecorderForkTarget {
     /// The RTP destination and the RTCP destination.
     pub addresses: [SocketAddr; 2],
     /// The codec and its payload type.
@@ -248,7 +248,7 @@ pub struct ForkTarget {
 
 /// A request to a session's media engine.
 #[derive(Clone, Debug)]
-pub enum EngineCommand {
+pub enum MediaEngineCommand {
     /// Starts or reconfigures the engine. With `None` it stops, and packets are relayed unchanged again.
     Configure(Option<transcoder::EnginePlan>),
     /// Passes on a digit that a side sent in SIP INFO.
@@ -263,15 +263,15 @@ pub enum EngineCommand {
         /// The side that hears the clip.
         to: Side,
         /// What to play; `None` stops the playback.
-        playback: Option<transcoder::Playback>,
+        playback: Option<transcoder::PlaybackRequest>,
     },
     /// Passes on audio from another call of the bridge.
-    Link(transcoder::LinkFrame),
+    Link(transcoder::BridgeAudioFrame),
     /// Plays live audio to a side instead of the other side's audio.
     PlayLive {
         /// The side that hears it.
         to: Side,
         /// Where the audio arrives; `None` stops the playback.
-        playout: Option<std::sync::Arc<transcoder::Playout>>,
+        playout: Option<std::sync::Arc<transcoder::SharedPlayoutBuffer>>,
     },
 }

@@ -3,7 +3,7 @@
 
 use crate::event::EventSink;
 use crate::port_pool::PortPair;
-use crate::{Event, RemoteAddress, SessionId, Stats, Update};
+use crate::{FinalSessionStats, RemoteAddress, SessionEvent, SessionId, StreamSdpUpdate};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct NullSession {
     pub local: [SocketAddr; 2],
     /// The RTP ports in the SDP of sides A and B, once known.
     pub remote_ports: [Option<u16>; 2],
-    /// [`Event::Quiet`] has been requested, and not emitted yet.
+    /// [`SessionEvent::Quiet`] has been requested, and not emitted yet.
     pub awaits_quiet: bool,
 }
 
@@ -45,7 +45,7 @@ impl NullRelay {
         }
     }
 
-    pub(crate) fn update(&self, id: SessionId, update: &Update) {
+    pub(crate) fn update(&self, id: SessionId, update: &StreamSdpUpdate) {
         if let Some((_, _, session)) = self.0.lock().get_mut(&id).filter(|_| update.stream == 0) {
             session.remote_ports[update.side.index()] = match update.remote {
                 RemoteAddress::At(address) => Some(address.port()),
@@ -65,9 +65,9 @@ impl NullRelay {
         }
     }
 
-    pub(crate) fn emit(&self, id: SessionId, event: Event) {
+    pub(crate) fn emit(&self, id: SessionId, event: SessionEvent) {
         if let Some((_, events, session)) = self.0.lock().get_mut(&id) {
-            session.awaits_quiet &= !matches!(event, Event::Quiet(_));
+            session.awaits_quiet &= !matches!(event, SessionEvent::Quiet(_));
             events(event);
         }
     }
@@ -76,7 +76,7 @@ impl NullRelay {
     pub(crate) fn release(&self, id: SessionId, give_back: impl FnOnce(PortPairs)) {
         let Some((pairs, events, _)) = self.0.lock().remove(&id) else { return };
         give_back(pairs);
-        events(Event::Released(Box::<Stats>::default()));
+        events(SessionEvent::Released(Box::<FinalSessionStats>::default()));
     }
 
     pub(crate) fn sessions(&self) -> u64 {
@@ -86,7 +86,7 @@ impl NullRelay {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Event, Handle, Options};
+    use crate::{Handle, Options, SessionEvent};
     use std::net::Ipv4Addr;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU32, Ordering};
@@ -98,8 +98,8 @@ mod tests {
         assert_eq!(relay.shards(), 0, "nothing to start");
         let released = Arc::new(AtomicU32::new(0));
         let notify = Arc::clone(&released);
-        let count = move |event: Event| {
-            notify.fetch_add(u32::from(matches!(event, Event::Released(_))), Ordering::Relaxed);
+        let count = move |event: SessionEvent| {
+            notify.fetch_add(u32::from(matches!(event, SessionEvent::Released(_))), Ordering::Relaxed);
         };
         let (one, other) = (relay.allocate(1, Box::new(count)).expect("ports"), relay.allocate(1, Box::new(|_| {})));
         let other = other.expect("ports");

@@ -1,11 +1,11 @@
 //! Relay settings, set by the operator or at node assembly.
 
-use crate::interfaces::Interfaces;
-use crate::{Error, Network, SharedSockets};
+use crate::interfaces::MediaInterfaces;
+use crate::{Error, IpNetwork, SharedSockets};
 use dtls::Identity;
 use fastpath::FastPath;
 use primitives::clock::Instant;
-use primitives::ip::Routes;
+use primitives::ip::IpRoutingTable;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -17,7 +17,7 @@ pub const AUDIO_DSCP: u8 = 46;
 /// The default DSCP of video: AF41 (RFC 4594 §4.3).
 pub const VIDEO_DSCP: u8 = 34;
 /// With shared sockets, the streams for which descriptors are planned: those of video and of calls being set up.
-const UNSHARED_STREAMS: u64 = 2_500;
+const DEDICATED_SOCKET_STREAM_BUDGET: u64 = 2_500;
 
 /// The relay's configuration.
 #[derive(Clone, Debug)]
@@ -30,12 +30,12 @@ pub struct Options {
     pub advertise: Vec<IpAddr>,
     /// Networks on this node's side of a NAT, or on the inner side of a dual-homed node. Parties there get a bound
     /// address from these networks, if there is one, advertised as is.
-    pub local: Vec<Network>,
+    pub local: Vec<IpNetwork>,
     /// The routing table. With it, a party gets an address in the network through which it is reached.
-    pub routes: Option<Arc<dyn Routes>>,
+    pub routes: Option<Arc<dyn IpRoutingTable>>,
     /// Networks from which a party's media is accepted even if the source host is neither in its SDP nor the source of
     /// its SIP messages.
-    pub latch_from: Arc<[Network]>,
+    pub latch_from: Arc<[IpNetwork]>,
     /// The range of UDP media ports. RTP uses the even ports, and RTCP the odd port after each (RFC 3550 §11).
     pub ports: RangeInclusive<u16>,
     /// The index of the first port pair to allocate, wrapping around at the end of the range. It should differ between
@@ -47,7 +47,8 @@ pub struct Options {
     pub listens: Duration,
     /// The number of packet forwarding threads: at least one, and ideally one per core.
     pub workers: usize,
-    /// The kernel fast path from [`Self::load_fast_path`], if it is used. It also needs [`crate::Handle::follow_lease`].
+    /// The kernel fast path from [`Self::load_fast_path`], if it is used. It also needs
+    /// [`crate::Handle::follow_lease`].
     pub kernel: Option<Arc<FastPath>>,
     /// The sockets that replace those of each call, if they are used.
     pub shared_sockets: Option<Arc<SharedSockets>>,
@@ -55,9 +56,9 @@ pub struct Options {
     pub engine_workers: usize,
     /// The CPU budget of the engine workers, which they keep up to date.
     pub budget: Arc<CpuBudget>,
-    /// The media timeout, after which [`crate::Event::Silence`] is emitted.
+    /// The media timeout, after which [`crate::SessionEvent::Silence`] is emitted.
     pub silence: Duration,
-    /// How long a gap in the audio lasts before it is reported with [`crate::Event::Gaps`].
+    /// How long a gap in the audio lasts before it is reported with [`crate::SessionEvent::Gaps`].
     pub unheard: Duration,
     /// How long a busy worker sleeps between iterations. This batches packets and halves the cost per packet. Zero
     /// disables it.
@@ -151,15 +152,15 @@ impl Options {
     /// Addresses that are unused because peers could not distinguish them from another: see [`Options::advertise`].
     #[must_use]
     pub fn unused(&self) -> Vec<IpAddr> {
-        Interfaces::new(self).unused()
+        MediaInterfaces::new(self).unused()
     }
 
     /// File descriptors that the relay needs with every port in use. Compare it with `RLIMIT_NOFILE` at start.
     #[must_use]
     pub fn descriptors(&self) -> u64 {
         let pairs = u64::try_from(self.pairs().count()).unwrap_or(u64::MAX);
-        let all = pairs * 2 * Interfaces::new(self).used().count() as u64 + self.descriptors_for(0);
-        if self.shared_sockets.is_some() { all.min(self.descriptors_for(UNSHARED_STREAMS)) } else { all }
+        let all = pairs * 2 * MediaInterfaces::new(self).used().count() as u64 + self.descriptors_for(0);
+        if self.shared_sockets.is_some() { all.min(self.descriptors_for(DEDICATED_SOCKET_STREAM_BUDGET)) } else { all }
     }
 
     /// File descriptors needed for `sessions` single-stream sessions: at most four per session, two per worker.

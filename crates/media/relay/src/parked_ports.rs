@@ -5,23 +5,23 @@
 //! a quarantine, and closes it if that party goes on sending.
 
 use crate::port_pool::PortPair;
-use crate::slots::Endpoint;
+use crate::slots::SideSockets;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How long packets may still arrive after a call has ended.
-const LATE_PACKET_PERIOD: Duration = Duration::from_secs(1);
+const POST_CALL_PACKET_PERIOD: Duration = Duration::from_secs(1);
 /// How long a port is parked before its reuse. It includes an RTCP interval (RFC 3550 §6.2) after the late packets.
-const QUARANTINE_PERIOD: Duration = Duration::from_secs(6);
+const PORT_QUARANTINE_PERIOD: Duration = Duration::from_secs(6);
 /// How long an unused port stays open.
-const PARKING_TIMEOUT: Duration = Duration::from_secs(15);
+const PARKED_PORT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// One worker's parked ports.
 #[derive(Default)]
 pub(crate) struct ParkedPorts {
     /// With the time at which each was parked, oldest first.
-    endpoints: VecDeque<(Instant, Endpoint)>,
+    endpoints: VecDeque<(Instant, SideSockets)>,
     /// The time up to which the worker has read their packets.
     checked: Instant,
 }
@@ -31,22 +31,23 @@ impl ParkedPorts {
         self.endpoints.len()
     }
 
-    pub(crate) fn push(&mut self, now: Instant, endpoint: Endpoint) {
+    pub(crate) fn push(&mut self, now: Instant, endpoint: SideSockets) {
         self.endpoints.push_back((now, endpoint));
     }
 
     /// Takes the oldest endpoint that has passed its quarantine and `fits`.
-    pub(crate) fn take(&mut self, fits: impl Fn(&Endpoint) -> bool) -> Option<Endpoint> {
-        let mut ready = self.endpoints.iter().take_while(|(since, _)| self.checked.since(*since) >= QUARANTINE_PERIOD);
+    pub(crate) fn take(&mut self, fits: impl Fn(&SideSockets) -> bool) -> Option<SideSockets> {
+        let mut ready =
+            self.endpoints.iter().take_while(|(since, _)| self.checked.since(*since) >= PORT_QUARANTINE_PERIOD);
         let at = ready.position(|(_, endpoint)| fits(endpoint))?;
         self.endpoints.remove(at).map(|(_, endpoint)| endpoint)
     }
 
     /// Discards a packet that has arrived at `pair`. Returns its endpoint if that must be closed.
-    pub(crate) fn handle_packet(&mut self, now: Instant, pair: PortPair) -> Option<Endpoint> {
+    pub(crate) fn handle_packet(&mut self, now: Instant, pair: PortPair) -> Option<SideSockets> {
         let at = self.endpoints.iter().rposition(|(_, endpoint)| endpoint.pair == pair)?;
         let (since, endpoint) = &self.endpoints[at];
-        if now.since(*since) > LATE_PACKET_PERIOD {
+        if now.since(*since) > POST_CALL_PACKET_PERIOD {
             return self.endpoints.remove(at).map(|(_, endpoint)| endpoint);
         }
         endpoint.sockets().for_each(|(_, socket)| _ = socket.recv_from(&mut [0]));
@@ -54,13 +55,13 @@ impl ParkedPorts {
     }
 
     /// Notes that all packets until `now` were handled, and returns the endpoints that have been unused for too long.
-    pub(crate) fn sweep(&mut self, now: Instant) -> Vec<Endpoint> {
+    pub(crate) fn sweep(&mut self, now: Instant) -> Vec<SideSockets> {
         self.checked = now;
-        let expired = self.endpoints.partition_point(|(since, _)| now.since(*since) >= PARKING_TIMEOUT);
+        let expired = self.endpoints.partition_point(|(since, _)| now.since(*since) >= PARKED_PORT_TIMEOUT);
         self.endpoints.drain(..expired).map(|(_, endpoint)| endpoint).collect()
     }
 
-    pub(crate) fn clear(&mut self) -> Vec<Endpoint> {
+    pub(crate) fn clear(&mut self) -> Vec<SideSockets> {
         self.endpoints.drain(..).map(|(_, endpoint)| endpoint).collect()
     }
 }

@@ -3,17 +3,17 @@
 //! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
 //! a new one. Only [parked](crate::parked_ports) pairs, which are watched for such packets, are reused sooner.
 
-use crate::ended_streams::EndedStreams;
-use crate::interfaces::Interfaces;
+use crate::ended_streams::PreviousCallStreams;
+use crate::interfaces::MediaInterfaces;
 use crate::{Options, PortRequest};
 use rustc_hash::FxHashMap;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
 /// The most pairs per address that are reserved for emergency calls. A small range reserves 1% of its pairs.
-const MAX_EMERGENCY_PAIRS: usize = 20;
+const MAX_EMERGENCY_CALL_PORT_PAIRS: usize = 20;
 /// With fewer free pairs at an address, none is kept [parked](crate::parked_ports).
-const PARKING_MIN_FREE_PAIRS: usize = 256;
+const PORT_PARKING_MIN_FREE_PAIRS: usize = 256;
 
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -29,12 +29,12 @@ pub(crate) struct PortPool {
     free: Vec<VecDeque<PortPair>>,
     /// The number of pairs per address that are reserved for emergency calls.
     reserved: usize,
-    pub(crate) ended_streams: FxHashMap<PortPair, EndedStreams>,
+    pub(crate) ended_streams: FxHashMap<PortPair, PreviousCallStreams>,
 }
 
 impl PortPool {
     /// Creates a pool in which all RTP/RTCP port pairs of all usable media addresses are free.
-    pub(crate) fn new(options: &Options, interfaces: &Interfaces) -> Self {
+    pub(crate) fn new(options: &Options, interfaces: &MediaInterfaces) -> Self {
         let mut free = vec![VecDeque::new(); options.addresses.len()];
         for address in interfaces.used() {
             let row = &mut free[usize::from(address)];
@@ -44,13 +44,13 @@ impl PortPool {
         }
         Self {
             free,
-            reserved: (options.pairs().count() / 100).min(MAX_EMERGENCY_PAIRS),
+            reserved: (options.pairs().count() / 100).min(MAX_EMERGENCY_CALL_PORT_PAIRS),
             ended_streams: FxHashMap::default(),
         }
     }
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
-    pub(crate) fn has_spare(&self, interfaces: &Interfaces, peer: IpAddr) -> bool {
+    pub(crate) fn has_spare(&self, interfaces: &MediaInterfaces, peer: IpAddr) -> bool {
         interfaces.routed(peer).iter().any(|addresses| self.has_spare_at(addresses))
     }
 
@@ -65,12 +65,12 @@ impl PortPool {
 
     /// Whether an address has so many free pairs that no call will miss the parked ones.
     pub(crate) fn has_plenty(&self, address: u8) -> bool {
-        self.free[usize::from(address)].len() >= PARKING_MIN_FREE_PAIRS
+        self.free[usize::from(address)].len() >= PORT_PARKING_MIN_FREE_PAIRS
     }
 
     /// Whether a side can keep the port that it already has, because that port's address is one that the party would
     /// still be given. A port that is requested for its own address is always kept.
-    pub(crate) fn keeps(&self, interfaces: &Interfaces, port: &PortRequest) -> bool {
+    pub(crate) fn keeps(&self, interfaces: &MediaInterfaces, port: &PortRequest) -> bool {
         let Some(held) = port.held else { return false };
         let [routed, spare] = interfaces.routed(port.peer);
         let is_held = |index: &u8| interfaces.advertised(*index, port.peer) == held.ip();
@@ -81,13 +81,13 @@ impl PortPool {
 
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
     /// free pairs, to spread the load.
-    pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<PortPair> {
+    pub(crate) fn take(&mut self, interfaces: &MediaInterfaces, peer: IpAddr) -> Option<PortPair> {
         let best = self.best_address(interfaces, peer)?;
         self.free[usize::from(best)].pop_front()
     }
 
     /// The address from which [`Self::take`] would take.
-    pub(crate) fn best_address(&self, interfaces: &Interfaces, peer: IpAddr) -> Option<u8> {
+    pub(crate) fn best_address(&self, interfaces: &MediaInterfaces, peer: IpAddr) -> Option<u8> {
         let free = |address: u8| self.free[usize::from(address)].len();
         interfaces.routed(peer).iter().find_map(|addresses| {
             let has_some = addresses.iter().copied().filter(|address| free(*address) > 0);
@@ -129,17 +129,17 @@ mod tests {
     const V4: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
     const V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
 
-    fn pool(options: &Options) -> (PortPool, Interfaces) {
-        let interfaces = Interfaces::new(options);
+    fn pool(options: &Options) -> (PortPool, MediaInterfaces) {
+        let interfaces = MediaInterfaces::new(options);
         (PortPool::new(options, &interfaces), interfaces)
     }
 
-    fn with(addresses: u8) -> (PortPool, Interfaces) {
+    fn with(addresses: u8) -> (PortPool, MediaInterfaces) {
         let addresses = (1..=addresses).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect();
         pool(&Options::new(addresses, 20000..=20007))
     }
 
-    fn drained((pool, interfaces): &mut (PortPool, Interfaces), peer: IpAddr) -> Vec<PortPair> {
+    fn drained((pool, interfaces): &mut (PortPool, MediaInterfaces), peer: IpAddr) -> Vec<PortPair> {
         std::iter::from_fn(|| pool.take(interfaces, peer)).collect()
     }
 
@@ -180,11 +180,11 @@ mod tests {
 
     #[test]
     fn ports_are_on_the_route_to_the_peer_and_only_public_addresses_take_the_overflow() {
-        use primitives::ip::{Network, Route};
+        use primitives::ip::{IpNetwork, IpRoute};
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let addresses = ["10.1.0.5", "10.1.0.6", "10.2.0.5", "203.0.113.5", "192.0.2.5"].map(ip);
         let route = |(block, bits, index): (&str, u8, usize)| {
-            (Network { address: ip(block), bits }, Route { network: addresses[index], is_default: bits == 0 })
+            (IpNetwork { address: ip(block), bits }, IpRoute { network: addresses[index], is_default: bits == 0 })
         };
         let routes = [
             ("10.1.0.0", 16, 0),
@@ -194,7 +194,7 @@ mod tests {
             ("0.0.0.0", 0, 4),
         ];
         let mut options = Options::new(addresses.to_vec(), 20000..=20003);
-        options.local = vec![Network { address: ip("10.0.0.0"), bits: 8 }];
+        options.local = vec![IpNetwork { address: ip("10.0.0.0"), bits: 8 }];
         options.routes = Some(std::sync::Arc::new(routes.map(route).to_vec()));
         let given = |peer: &str| drained(&mut pool(&options), ip(peer)).iter().map(|it| it.address).collect::<Vec<_>>();
         assert_eq!(given("10.1.9.9"), [0, 1, 0, 1]);

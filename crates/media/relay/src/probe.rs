@@ -1,17 +1,17 @@
 //! What the node's health checks need of the relay: its spare ports, and a port from which to test the media path.
 
-use crate::slots::Endpoint;
+use crate::slots::SideSockets;
 use crate::{Error, Handle};
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsFd;
 
 /// Keeps a port out of the pool until it is dropped.
-pub struct ProbePort {
+pub struct HealthProbePort {
     relay: Handle,
-    endpoint: Option<Endpoint>,
+    endpoint: Option<SideSockets>,
 }
 
-impl Drop for ProbePort {
+impl Drop for HealthProbePort {
     fn drop(&mut self) {
         self.relay.shared.give_back(self.endpoint.take());
     }
@@ -29,10 +29,10 @@ impl Handle {
     /// # Errors
     ///
     /// As [`Self::allocate_for`].
-    pub fn probe_port(&self, peer: IpAddr) -> Result<(ProbePort, UdpSocket), Error> {
+    pub fn probe_port(&self, peer: IpAddr) -> Result<(HealthProbePort, UdpSocket), Error> {
         let endpoint = self.bind_endpoint(peer)?;
         let socket = endpoint.rtp.as_ref().expect("a new endpoint has its sockets").as_fd().try_clone_to_owned();
-        let port = ProbePort { relay: self.clone(), endpoint: Some(endpoint) };
+        let port = HealthProbePort { relay: self.clone(), endpoint: Some(endpoint) };
         Ok((port, socket.map_err(Error::Io)?.into()))
     }
 }

@@ -17,9 +17,9 @@ mod rtp;
 mod srtp_guard;
 mod stream;
 
-use crate::ended_streams::EndedStreams;
-use crate::{Component, DropReason, Event, Side, Update};
-use arrival::ArrivalCheck;
+use crate::ended_streams::PreviousCallStreams;
+use crate::{Component, DropReason, SessionEvent, Side, StreamSdpUpdate};
+use arrival::TakeoverMediaCheck;
 use dtls::Identity;
 use handshake::HandshakeOutcome;
 use monitor::AudioMonitor;
@@ -31,11 +31,11 @@ use std::time::Duration;
 use stream::Stream;
 
 /// The most streams (`m=` lines) of one session.
-pub const MAX_STREAMS: usize = 8;
+pub const MAX_STREAMS_PER_SESSION: usize = 8;
 
 /// What to do with a received packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PacketVerdict {
     /// Forward the packet to the other side.
     Forward {
         /// The socket of the opposite side to send from.
@@ -55,17 +55,17 @@ pub enum Verdict {
 
 /// Where to send a packet that the relay has produced itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Route {
+pub(crate) struct GeneratedPacketRoute {
     /// The socket to send from.
     pub(crate) component: Component,
     pub(crate) to: SocketAddr,
-    /// A second destination, as in [`Verdict::Forward`].
+    /// A second destination, as in [`PacketVerdict::Forward`].
     pub(crate) also: Option<SocketAddr>,
 }
 
 /// RTP that is forwarded unchanged from one address to another, until the session's state changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DirectFlow {
+pub(crate) struct PassthroughRtpFlow {
     pub(crate) source: SocketAddr,
     pub(crate) to: SocketAddr,
     /// The payload types that this applies to, one bit each.
@@ -74,7 +74,7 @@ pub(crate) struct DirectFlow {
 
 /// An outgoing ICE or DTLS datagram for one side.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transmit {
+pub struct OutgoingHandshakeDatagram {
     /// The destination side.
     pub side: Side,
     /// The index of the stream's `m=` line.
@@ -95,7 +95,7 @@ struct SessionContext {
     origin: Wall,
     identity: Option<Arc<Identity>>,
     /// The networks from which media is accepted from unknown hosts; see [`crate::Options::latch_from`].
-    latch_from: Arc<[crate::Network]>,
+    latch_from: Arc<[crate::IpNetwork]>,
     /// The call was answered, on this or another node, so both parties have our SDP and act on it.
     is_answered: bool,
     /// The call was taken over: any of its keys may have been used on another node.
@@ -108,17 +108,17 @@ impl SessionContext {
     }
 }
 
-/// The media session of one call: two sides, connected by between one and [`MAX_STREAMS`] streams.
+/// The media session of one call: two sides, connected by between one and [`MAX_STREAMS_PER_SESSION`] streams.
 pub struct Session {
     streams: SmallVec<[Stream; 1]>,
     silence: Duration,
     /// The start of the current silence. Updated only by the timeout check, to keep it off the packet path.
     quiet_since: Instant,
-    /// When [`Event::Silence`] was last reported.
+    /// When [`SessionEvent::Silence`] was last reported.
     silence_reported: Instant,
     lost_reported: u64,
     monitor: AudioMonitor,
-    arrival: Option<Box<ArrivalCheck>>,
+    arrival: Option<Box<TakeoverMediaCheck>>,
     /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
@@ -127,10 +127,10 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates a session with unconfigured sides, and between one and [`MAX_STREAMS`] streams.
+    /// Creates a session with unconfigured sides, and between one and [`MAX_STREAMS_PER_SESSION`] streams.
     #[must_use]
     pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
-        let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
+        let streams = (0..streams.clamp(1, MAX_STREAMS_PER_SESSION)).map(|_| Stream::default()).collect();
         let (monitor, hosts, own) = (AudioMonitor::default(), None, SessionContext::default());
         Self {
             streams,
@@ -155,23 +155,23 @@ impl Session {
 
     /// Sets the networks from which media is accepted even if the source host is not known to be a party's. Takes
     /// effect with the next SDP update.
-    pub fn latch_from(&mut self, networks: Arc<[crate::Network]>) {
+    pub fn latch_from(&mut self, networks: Arc<[crate::IpNetwork]>) {
         self.own.latch_from = networks;
     }
 
     /// Ignores the streams of earlier calls, given for side A and side B of each stream.
-    pub(crate) fn ignore_streams(&mut self, ended: impl Iterator<Item = EndedStreams>) {
+    pub(crate) fn ignore_streams(&mut self, ended: impl Iterator<Item = PreviousCallStreams>) {
         self.streams.iter_mut().flat_map(Stream::latches).zip(ended).for_each(|(latch, ended)| latch.ended = ended);
     }
 
     /// The streams that the next calls on these ports must ignore, in the same order.
-    pub(crate) fn streams_after_release(&mut self) -> impl Iterator<Item = EndedStreams> {
+    pub(crate) fn streams_after_release(&mut self) -> impl Iterator<Item = PreviousCallStreams> {
         self.streams.iter_mut().flat_map(Stream::latches).map(|latch| latch.streams_after_release())
     }
 
-    /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS`].
+    /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS_PER_SESSION`].
     pub fn add_stream(&mut self) {
-        if self.streams.len() < MAX_STREAMS {
+        if self.streams.len() < MAX_STREAMS_PER_SESSION {
             let mut stream = Stream::default();
             self.hosts.into_iter().for_each(|hosts| stream.expect(hosts));
             self.streams.push(stream);
@@ -185,8 +185,8 @@ impl Session {
         self.streams.iter_mut().for_each(|stream| stream.expect(hosts));
     }
 
-    /// Supplies the resolved address of a host named in [`crate::RemoteAddress::Unknown`]. Ignored if the side has since named
-    /// another host.
+    /// Supplies the resolved address of a host named in [`crate::RemoteAddress::Unknown`]. Ignored if the side has
+    /// since named another host.
     ///
     /// Call [`Self::poll_transmit`] afterwards.
     pub fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
@@ -194,7 +194,7 @@ impl Session {
     }
 
     /// Applies SDP parameters. An unknown stream is ignored.
-    pub fn handle_update(&mut self, now: Instant, update: Update) {
+    pub fn handle_update(&mut self, now: Instant, update: StreamSdpUpdate) {
         let expected = self.is_expecting();
         let (both, audio) = (self.expects_both(), self.audio());
         if update.resumes && !self.own.is_answered {
@@ -242,11 +242,17 @@ impl Session {
     }
 
     /// The next handshake datagram to send.
-    pub fn poll_transmit(&mut self, now: Instant) -> Option<Transmit> {
+    pub fn poll_transmit(&mut self, now: Instant) -> Option<OutgoingHandshakeDatagram> {
         let own = &self.own;
         let take = |(index, stream): (usize, &mut Stream)| {
             let (side, component, to, bytes) = stream.poll_transmit(now, own)?;
-            Some(Transmit { side, stream: u8::try_from(index).unwrap_or(u8::MAX), component, to, bytes })
+            Some(OutgoingHandshakeDatagram {
+                side,
+                stream: u8::try_from(index).unwrap_or(u8::MAX),
+                component,
+                to,
+                bytes,
+            })
         };
         let transmit = self.streams.iter_mut().enumerate().find_map(take);
         self.follow_transports();
@@ -303,10 +309,10 @@ impl Session {
         component: Component,
         source: SocketAddr,
         packet: &[u8],
-    ) -> Verdict {
+    ) -> PacketVerdict {
         match self.streams.get_mut(usize::from(stream)) {
             Some(stream) => stream.handle_packet(now, side, component, source, packet),
-            None => Verdict::Drop(DropReason::Early),
+            None => PacketVerdict::Drop(DropReason::Early),
         }
     }
 
@@ -316,20 +322,20 @@ impl Session {
     }
 
     /// Parses an RTP packet for the media engine.
-    pub(crate) fn parse(packet: &[u8]) -> Option<transcoder::Packet<'_>> {
-        let header = rtp::Header::parse(packet)?;
-        let rtp::Header { payload_type, sequence, timestamp, ssrc, .. } = header;
+    pub(crate) fn parse(packet: &[u8]) -> Option<transcoder::ReceivedRtpPacket<'_>> {
+        let header = rtp::RtpHeader::parse(packet)?;
+        let rtp::RtpHeader { payload_type, sequence, timestamp, ssrc, .. } = header;
         let (marker, payload) = (packet[1] & 0x80 != 0, header.payload_of(packet));
-        Some(transcoder::Packet { payload_type, marker, sequence, timestamp, ssrc, payload })
+        Some(transcoder::ReceivedRtpPacket { payload_type, marker, sequence, timestamp, ssrc, payload })
     }
 
     /// Where to send a packet of the media engine; `None` if the side does not receive it at present.
-    pub(crate) fn route(&self, side: Side, stream: u8, is_rtcp: bool) -> Option<Route> {
+    pub(crate) fn route(&self, side: Side, stream: u8, is_rtcp: bool) -> Option<GeneratedPacketRoute> {
         self.streams.get(usize::from(stream))?.route(side, is_rtcp)
     }
 
     /// The side's RTP that [`Self::handle_packet`] would forward unchanged to a single address.
-    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<DirectFlow> {
+    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<PassthroughRtpFlow> {
         self.streams.get(usize::from(stream)).filter(|_| !self.is_guarded)?.direct(side)
     }
 
@@ -399,39 +405,39 @@ impl Session {
     }
 
     /// The next pending event, if any.
-    pub fn poll_event(&mut self) -> Option<Event> {
+    pub fn poll_event(&mut self) -> Option<SessionEvent> {
         let take = |(index, stream): (usize, &mut Stream)| {
             let number = u8::try_from(index).unwrap_or(u8::MAX);
             if let Some(side) = stream.take_first() {
-                return Some(Event::FirstPacket { side, stream: number });
+                return Some(SessionEvent::FirstPacket { side, stream: number });
             }
             Some(match stream.take_outcome()? {
                 (side, HandshakeOutcome::Secured([ours, theirs])) => {
-                    Event::Secured { side, stream: number, ours, theirs }
+                    SessionEvent::Secured { side, stream: number, ours, theirs }
                 }
-                (side, HandshakeOutcome::Renews) => Event::Renews { side, stream: number },
-                (side, HandshakeOutcome::Failed(reason)) => Event::Insecure { side, stream: number, reason },
+                (side, HandshakeOutcome::Renews) => SessionEvent::Renews { side, stream: number },
+                (side, HandshakeOutcome::Failed(reason)) => SessionEvent::Insecure { side, stream: number, reason },
             })
         };
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// The next `Event::Progress` that is due, which reports a side's SRTP packet indices. Call this until it returns
-    /// `None`.
-    pub fn poll_progress(&mut self, now: Instant) -> Option<Event> {
+    /// The next `SessionEvent::Progress` that is due, which reports a side's SRTP packet indices. Call this until it
+    /// returns `None`.
+    pub fn poll_progress(&mut self, now: Instant) -> Option<SessionEvent> {
         if !self.is_guarded {
             return None;
         }
         let wall = self.own.wall(now);
         let take = |(index, stream): (usize, &mut Stream)| {
             let (side, progress) = stream.poll_progress(now, wall)?;
-            Some(Event::Progress { side, stream: u8::try_from(index).unwrap_or(u8::MAX), progress })
+            Some(SessionEvent::Progress { side, stream: u8::try_from(index).unwrap_or(u8::MAX), progress })
         };
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// Checks the media timeout, and returns [`Event::Silence`] if no expected sender has sent within it.
-    pub fn handle_timeout(&mut self, now: Instant) -> Option<Event> {
+    /// Checks the media timeout, and returns [`SessionEvent::Silence`] if no expected sender has sent within it.
+    pub fn handle_timeout(&mut self, now: Instant) -> Option<SessionEvent> {
         if !self.is_expecting() {
             self.quiet_since = now;
             return None;
@@ -443,10 +449,10 @@ impl Session {
             return None;
         }
         self.silence_reported = now;
-        Some(Event::Silence { quiet: now.since(self.quiet_since) })
+        Some(SessionEvent::Silence { quiet: now.since(self.quiet_since) })
     }
 
-    /// See [`Event::Quiet`].
+    /// See [`SessionEvent::Quiet`].
     pub(crate) fn quiet(&self, now: Instant) -> [Option<Duration>; 2] {
         self.streams.get(self.audio()).map(|stream| stream.quiet(now)).unwrap_or_default()
     }

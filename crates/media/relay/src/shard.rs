@@ -2,10 +2,10 @@
 //!
 //! There is one actor per shard rather than per session: the worker already provides all session behaviour, an actor
 //! costs 5 KB against a session's 1.5 KB, and every update would need two hops. A session belongs to its call's actor,
-//! which gets [`crate::Event::Released`] if the worker loses the session.
+//! which gets [`crate::SessionEvent::Released`] if the worker loses the session.
 
 use crate::DropReason;
-use crate::counters::Gauges;
+use crate::counters::MetricsSnapshot;
 use crate::handle::Handle;
 use crate::start::{WorkerExit, start_worker};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
@@ -14,11 +14,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The interval for publishing metrics.
-const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
-/// The most restarts of a worker thread within [`RESTART_WINDOW`]. If it dies more often, its supervising actor fails
-/// too.
-const MAX_RESTARTS: usize = 3;
-const RESTART_WINDOW: Duration = Duration::from_secs(60);
+const METRICS_PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+/// The most restarts of a worker thread within [`WORKER_RESTART_WINDOW`]. If it dies more often, its supervising actor
+/// fails too.
+const MAX_WORKER_RESTARTS: usize = 3;
+const WORKER_RESTART_WINDOW: Duration = Duration::from_secs(60);
 
 /// A shard actor's internal messages.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub enum ShardMessage {
     WorkerDied,
 }
 
-struct Shard;
+struct ShardActor;
 
 /// A shard actor's start arguments.
 struct ShardArguments {
@@ -57,11 +57,11 @@ pub async fn spawn_shard(
 ) -> Result<ActorRef<ShardMessage>, SpawnErr> {
     let arguments = ShardArguments { handle: handle.clone(), index };
     // No name: ractor's registry is global to the process, and two nodes may share one.
-    let (actor, _) = Shard::spawn_linked(None, Shard, arguments, supervisor).await?;
+    let (actor, _) = ShardActor::spawn_linked(None, ShardActor, arguments, supervisor).await?;
     Ok(actor)
 }
 
-impl Actor for Shard {
+impl Actor for ShardActor {
     type Msg = ShardMessage;
     type State = ShardActorState;
     type Arguments = ShardArguments;
@@ -74,7 +74,7 @@ impl Actor for Shard {
         let mut state =
             ShardActorState { handle: start.handle, index: start.index, thread: None, deaths: VecDeque::new() };
         state.start(&myself)?;
-        myself.send_interval(PUBLISH_INTERVAL, || ShardMessage::Publish);
+        myself.send_interval(METRICS_PUBLISH_INTERVAL, || ShardMessage::Publish);
         Ok(state)
     }
 
@@ -122,9 +122,9 @@ impl ShardActorState {
     fn restart(&mut self, myself: &ActorRef<ShardMessage>) -> Result<(), ActorProcessingErr> {
         let now = Instant::now();
         self.deaths.push_back(now);
-        self.deaths.retain(|died| now.duration_since(*died) < RESTART_WINDOW);
+        self.deaths.retain(|died| now.duration_since(*died) < WORKER_RESTART_WINDOW);
         supervise::worker_failed("relay_worker");
-        if self.deaths.len() > MAX_RESTARTS {
+        if self.deaths.len() > MAX_WORKER_RESTARTS {
             return Err("the relay worker keeps failing".into());
         }
         tracing::error!(shard = self.index, "relay: a worker died and is being restarted; its media sessions are lost");
@@ -136,7 +136,7 @@ impl ShardActorState {
 /// Reports to the metrics recorder what worker `index` has counted since this function last ran.
 fn publish(handle: &Handle, index: usize) {
     let shard = &handle.shared.shards[index];
-    let mut now = Gauges { refused: shard.queue.refused(), ..Gauges::default() };
+    let mut now = MetricsSnapshot { refused: shard.queue.refused(), ..MetricsSnapshot::default() };
     shard.counters.add_to(&mut now);
     let mut before = shard.published.lock();
     metrics::counter!("tandem_rtp_packets_total").increment(now.packets - before.packets);
@@ -162,7 +162,7 @@ fn publish(handle: &Handle, index: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Event, Options, Side, Update};
+    use crate::{Options, SessionEvent, Side, StreamSdpUpdate};
     use std::net::{Ipv4Addr, UdpSocket};
     use std::sync::mpsc::channel;
 
@@ -195,11 +195,11 @@ mod tests {
     }
 
     /// Sends one packet into a new session whose sink is `sink`.
-    fn call(handle: &Handle, party: &UdpSocket, sink: impl Fn(Event) + Send + Sync + 'static) {
+    fn call(handle: &Handle, party: &UdpSocket, sink: impl Fn(SessionEvent) + Send + Sync + 'static) {
         let allocation = handle.allocate(1, Box::new(sink)).expect("ports");
         for side in Side::BOTH {
             let remote = party.local_addr().expect("bound");
-            handle.update(allocation.id, Update::new(0, side, Some(remote))).expect("queued");
+            handle.update(allocation.id, StreamSdpUpdate::new(0, side, Some(remote))).expect("queued");
         }
         party.send_to(&rtp(), allocation.local[0][0]).expect("sent");
     }
@@ -213,15 +213,17 @@ mod tests {
         let (sender, events) = channel();
         let bystander = sender.clone();
         handle.allocate(1, Box::new(move |event| bystander.send(event).expect("heard"))).expect("ports");
-        call(&handle, &party, |event| assert!(matches!(event, Event::Released(_)), "this sink breaks its worker"));
+        call(&handle, &party, |event| {
+            assert!(matches!(event, SessionEvent::Released(_)), "this sink breaks its worker")
+        });
         let lost = events.recv_timeout(Duration::from_secs(10)).expect("told");
-        assert!(matches!(lost, Event::Released(stats) if stats.failed));
+        assert!(matches!(lost, SessionEvent::Released(stats) if stats.failed));
         party.recv(&mut [0; 100]).expect("relayed before the sink broke");
 
         call(&handle, &party, move |event| sender.send(event).expect("heard"));
         party.recv(&mut [0; 100]).expect("relayed by the new worker");
         let first = events.recv_timeout(Duration::from_secs(10)).expect("told");
-        assert_eq!(first, Event::FirstPacket { side: Side::A, stream: 0 });
+        assert_eq!(first, SessionEvent::FirstPacket { side: Side::A, stream: 0 });
         assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (1, 48));
     }
 
@@ -234,7 +236,7 @@ mod tests {
         handle.allocate(1, Box::new(move |event| sender.send(event).expect("heard"))).expect("ports");
         let (_shard, _top) = start(&handle).await;
         let lost = events.recv_timeout(Duration::from_secs(10)).expect("told");
-        assert!(matches!(lost, Event::Released(stats) if stats.failed));
+        assert!(matches!(lost, SessionEvent::Released(stats) if stats.failed));
         assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
     }
 
@@ -245,7 +247,7 @@ mod tests {
         let (sender, events) = channel();
         handle.allocate(1, Box::new(move |event| sender.send(event).expect("heard"))).expect("ports");
         shard.stop_and_wait(None, None).await.expect("stopped");
-        assert!(matches!(events.try_recv(), Ok(Event::Released(stats)) if !stats.failed));
+        assert!(matches!(events.try_recv(), Ok(SessionEvent::Released(stats)) if !stats.failed));
         assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
     }
 }

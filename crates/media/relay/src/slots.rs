@@ -1,11 +1,11 @@
 //! One worker's sessions, indexed by their sockets' tokens.
 
-use crate::ended_streams::EndedStreams;
+use crate::ended_streams::PreviousCallStreams;
 use crate::event::{EventSink, RtcpTap};
-use crate::listeners::Listeners;
+use crate::listeners::AudioTapListeners;
 use crate::port_pool::{PortPair, PortPool};
 use crate::session::Session;
-use crate::shared_sockets::SharedPort;
+use crate::shared_sockets::SharedSocketPortPair;
 use crate::socket::MediaSocket;
 use crate::{Component, SessionId, Side};
 use primitives::clock::Instant;
@@ -16,11 +16,11 @@ use std::net::SocketAddr;
 use transcoder::Engine;
 
 /// The sockets of one side of one stream.
-pub(crate) struct Endpoint {
+pub(crate) struct SideSockets {
     /// The kernel's rule for the RTP that arrives here.
     pub(crate) offloaded: Option<Box<OffloadedRule>>,
     /// Replaces both sockets.
-    pub(crate) shared: Option<Box<SharedPort>>,
+    pub(crate) shared: Option<Box<SharedSocketPortPair>>,
     pub(crate) rtp: Option<MediaSocket>,
     /// Closed while the party multiplexes RTCP with RTP (RFC 5761).
     pub(crate) rtcp: Option<MediaSocket>,
@@ -28,7 +28,7 @@ pub(crate) struct Endpoint {
     pub(crate) pair: PortPair,
 }
 
-impl Endpoint {
+impl SideSockets {
     pub(crate) const fn socket(&self, component: Component) -> Option<&MediaSocket> {
         match component {
             Component::Rtp => self.rtp.as_ref(),
@@ -72,18 +72,18 @@ impl Endpoint {
 
 /// A rule that was handed to the kernel. Dropping it removes the rule.
 pub(crate) struct OffloadedRule {
-    pub(crate) rule: fastpath::Rule,
+    pub(crate) rule: fastpath::ForwardingRule,
     /// `None` if the kernel had no room. The rule is then not tried again for every packet.
-    pub(crate) _flow: Option<fastpath::Flow>,
+    pub(crate) _flow: Option<fastpath::InstalledFlow>,
     /// Whether the kernel has forwarded a packet by this rule.
     pub(crate) is_used: bool,
 }
 
 /// The endpoints of every stream, side A then side B.
-pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
+pub(crate) type SessionSockets = SmallVec<[[SideSockets; 2]; 1]>;
 
 /// A session's engine.
-pub(crate) struct SessionEngine {
+pub(crate) struct SessionMediaEngine {
     pub(crate) engine: Engine,
     /// The deadline under which the session is in its worker's timers.
     pub(crate) armed: Option<Instant>,
@@ -95,7 +95,7 @@ pub(crate) struct SessionEngine {
 pub(crate) struct SessionSlot {
     pub(crate) id: SessionId,
     pub(crate) session: Session,
-    pub(crate) endpoints: Endpoints,
+    pub(crate) endpoints: SessionSockets,
     pub(crate) events: EventSink,
     /// The receiver of RTCP copies, if any.
     pub(crate) tap: Option<RtcpTap>,
@@ -105,22 +105,22 @@ pub(crate) struct SessionSlot {
     /// The next handshake deadline, as of the last handshake step.
     pub(crate) due: Option<Instant>,
     /// The media engine, if the call uses a media service.
-    pub(crate) service: Option<Box<SessionEngine>>,
+    pub(crate) service: Option<Box<SessionMediaEngine>>,
     /// The receivers of the engine's tap. They outlive an engine that is stopped, as during a fax.
-    pub(crate) listeners: Option<Box<Listeners>>,
-    /// The last [`crate::Event::SurvivesCrash`].
+    pub(crate) listeners: Option<Box<AudioTapListeners>>,
+    /// The last [`crate::SessionEvent::SurvivesCrash`].
     pub(crate) survives_crash: bool,
 }
 
 impl SessionSlot {
     /// Ignores the streams of earlier calls on the session's ports.
     pub(crate) fn ignore_ended_streams(&mut self, pool: &PortPool) {
-        let ended = |endpoint: &Endpoint| pool.ended_streams.get(&endpoint.pair).copied().unwrap_or_default();
+        let ended = |endpoint: &SideSockets| pool.ended_streams.get(&endpoint.pair).copied().unwrap_or_default();
         self.session.ignore_streams(self.endpoints.iter().flatten().map(ended));
     }
 
     /// The streams that the next call on each of the session's ports must ignore.
-    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(PortPair, EndedStreams); 2]> {
+    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(PortPair, PreviousCallStreams); 2]> {
         let pairs = self.endpoints.iter().flatten().map(|endpoint| endpoint.pair);
         pairs.zip(self.session.streams_after_release()).collect()
     }

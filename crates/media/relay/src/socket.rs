@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 /// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
 /// truncated and is dropped.
-pub(crate) const PACKET_BYTES: usize = 2048;
+pub(crate) const PACKET_BUFFER_BYTES: usize = 2048;
 
 /// A socket for RTP or RTCP.
 pub(crate) struct MediaSocket {
@@ -20,13 +20,13 @@ pub(crate) struct MediaSocket {
     /// The epoll set that has the socket, or 0.
     pub(crate) poller_id: Cell<u32>,
     /// Tracks the local address that the party sends to. Present only if the socket is bound to the wildcard address.
-    asked: Option<Box<ReplySource>>,
+    asked: Option<Box<ReplySourceAddress>>,
 }
 
 /// The local address to which a party sends its media, for use as the source of our packets to it. The kernel would
 /// pick the source address by route, but the party's firewall or NAT only accepts replies from this one.
 #[derive(Default)]
-struct ReplySource {
+struct ReplySourceAddress {
     /// The local address to which the last packet was sent, whatever its source.
     last: Cell<Option<IpAddr>>,
     party: Cell<Option<IpAddr>>,

@@ -18,12 +18,12 @@ pub(crate) enum WorkerExit {
 
 /// A relay with its own unsupervised worker threads, for tests, benchmarks and small tools. The switch uses
 /// [`Handle::prepare`] and [`crate::spawn_shard`].
-pub struct Relay {
+pub struct StandaloneRelay {
     handle: Handle,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Relay {
+impl StandaloneRelay {
     /// Starts the workers.
     ///
     /// # Errors
@@ -57,7 +57,7 @@ impl Relay {
     }
 }
 
-impl Drop for Relay {
+impl Drop for StandaloneRelay {
     fn drop(&mut self) {
         self.join();
     }

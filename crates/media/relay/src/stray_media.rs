@@ -10,27 +10,28 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 
 /// The number of media ports that are checked for stray packets at once. Each needs a file descriptor.
-const SCAN_BATCH_PORTS: usize = 2_048;
+const STRAY_SCAN_BATCH_PORTS: usize = 2_048;
 /// How often they are read meanwhile. A port is closed at its first packet, because the kernel forwards the calls of a
 /// crashed process only on ports without a socket.
-const READS_PER_BATCH: u32 = 6;
+const STRAY_SCAN_READS_PER_BATCH: u32 = 6;
 /// Opening them all takes several packet intervals, so they are also read in between.
-const OPENED_PER_READ: usize = 256;
+const STRAY_SCAN_OPENS_PER_READ: usize = 256;
 
 /// The port pairs whose RTP port receives a packet within [`Options::listens`].
 pub(crate) fn find(options: &Options, pairs: &[PortPair]) -> HashSet<PortPair> {
     let mut found = HashSet::new();
-    for some in pairs.chunks(SCAN_BATCH_PORTS) {
+    for some in pairs.chunks(STRAY_SCAN_BATCH_PORTS) {
         // Skip ports that cannot be bound; allocation detects them later.
         let opened = |pair: &PortPair| {
             let address = options.addresses[usize::from(pair.address)];
             Some((*pair, open(SocketAddr::new(address, pair.port), options.dscp).ok()?))
         };
-        let (mut sockets, mut unopened) = (Vec::<(PortPair, MediaSocket)>::new(), some.chunks(OPENED_PER_READ));
-        for _ in 0..unopened.len() + READS_PER_BATCH as usize {
+        let (mut sockets, mut unopened) =
+            (Vec::<(PortPair, MediaSocket)>::new(), some.chunks(STRAY_SCAN_OPENS_PER_READ));
+        for _ in 0..unopened.len() + STRAY_SCAN_READS_PER_BATCH as usize {
             match unopened.next() {
                 Some(pairs) => sockets.extend(pairs.iter().filter_map(opened)),
-                None => std::thread::sleep(options.listens / READS_PER_BATCH),
+                None => std::thread::sleep(options.listens / STRAY_SCAN_READS_PER_BATCH),
             }
             let heard = sockets.extract_if(.., |(_, socket)| socket.recv_from(&mut [0; 16]).is_ok());
             found.extend(heard.map(|(pair, _)| pair));

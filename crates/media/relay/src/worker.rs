@@ -14,17 +14,17 @@ mod offload;
 mod packets;
 mod sharing;
 
-use crate::command::{Command, OpenRequest, ResolvedHost, SessionChange};
-use crate::counters::LocalCounters;
+use crate::command::{OpenSessionRequest, ResolvedHost, SessionSocketChange, WorkerCommand};
+use crate::counters::UnpublishedWorkerCounters;
 use crate::dtls_timers::HandshakeTimers;
-use crate::handle::{Handle, ShardState};
+use crate::handle::{Handle, WorkerSharedState};
 use crate::session::Session;
-use crate::slots::{Endpoint, Endpoints, SessionSlot, SessionSlots, SocketToken};
-use crate::socket::PACKET_BYTES;
-use crate::socket_poller::{SocketPoller, SocketUser};
+use crate::slots::{SessionSlot, SessionSlots, SessionSockets, SideSockets, SocketToken};
+use crate::socket::PACKET_BUFFER_BYTES;
+use crate::socket_poller::{SocketPoller, SocketUsage};
 use crate::sys::{ReadyEvents, thread_cpu, yield_to_other_threads};
-use crate::{Component, Event, EventSink, SessionId, Side, Stats, Update, socket};
-use engines::EngineTimers;
+use crate::{Component, EventSink, FinalSessionStats, SessionEvent, SessionId, Side, StreamSdpUpdate, socket};
+use engines::MediaEngineTimers;
 use primitives::clock::{Instant, Wall};
 use sharing::SharedSocketState;
 use smallvec::{SmallVec, smallvec};
@@ -36,16 +36,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 /// A worker that is this far behind has held up audio for longer than jitter buffers allow.
-const LAG_THRESHOLD: Duration = Duration::from_millis(200);
+const WORKER_LAG_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// A gap between two rounds that exceeds the longest tick. The process was then paused, for as long as other nodes wait
 /// before they take over its calls.
-const STALL_THRESHOLD: Duration = Duration::from_millis(1100);
+const PROCESS_STALL_THRESHOLD: Duration = Duration::from_millis(1100);
 
 /// The most sockets reported per epoll wait.
 const MAX_EPOLL_EVENTS: usize = 512;
-/// The most port pairs that all workers park, which serves about 300 CPS. They take at most a quarter of the open files.
-const MAX_PARKED_PAIRS: u64 = 4096;
+/// The most port pairs that all workers park, which serves about 300 CPS. They take at most a quarter of the open
+/// files.
+const MAX_PARKED_PORT_PAIRS: u64 = 4096;
 
 pub(crate) struct Worker {
     handle: Handle,
@@ -55,15 +56,15 @@ pub(crate) struct Worker {
     parking_limit: usize,
     sharing: Option<SharedSocketState>,
     slots: SessionSlots,
-    commands: VecDeque<Command>,
+    commands: VecDeque<WorkerCommand>,
     /// When the next batch of commands must be taken.
     next_batch: Option<Instant>,
-    tally: LocalCounters,
+    tally: UnpublishedWorkerCounters,
     cpu: Duration,
     next_tick: Instant,
     /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
     deadlines: HandshakeTimers,
-    timers: EngineTimers,
+    timers: MediaEngineTimers,
     /// This worker's part of the engine's CPU budget, in microseconds per second, and when it was last measured.
     load: u32,
     measured: Instant,
@@ -72,12 +73,12 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) fn new(handle: Handle, index: usize) -> io::Result<Self> {
         let parking_limit =
-            MAX_PARKED_PAIRS.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
+            MAX_PARKED_PORT_PAIRS.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
         let poller = SocketPoller::new()?;
         poller.epoll.add_wakeup(&handle.shared.shards[index].queue.wakeup, SocketToken::WAKEUP)?;
-        let (slots, commands, tally) = (SessionSlots::default(), VecDeque::new(), LocalCounters::default());
+        let (slots, commands, tally) = (SessionSlots::default(), VecDeque::new(), UnpublishedWorkerCounters::default());
         let (next_tick, deadlines) = (Instant::ORIGIN, HandshakeTimers::default());
-        let (cpu, timers, measured) = (Duration::ZERO, EngineTimers::default(), Instant::ORIGIN);
+        let (cpu, timers, measured) = (Duration::ZERO, MediaEngineTimers::default(), Instant::ORIGIN);
         let sockets = handle.shared.options.shared_sockets.clone();
         let sharing = sockets.map(|sockets| SharedSocketState::new(sockets, index, &poller.epoll)).transpose()?;
         Ok(Self {
@@ -103,7 +104,7 @@ impl Worker {
     pub(crate) fn run(&mut self) -> io::Result<()> {
         let (clock, nap) = (self.handle.shared.options.clock, self.handle.shared.options.nap);
         let mut ready = ReadyEvents::with_capacity(MAX_EPOLL_EVENTS);
-        let mut buffer = [0; PACKET_BYTES + srtp::MAX_TRAILER_BYTES];
+        let mut buffer = [0; PACKET_BUFFER_BYTES + srtp::MAX_TRAILER_BYTES];
         let (mut round, mut last_round) = (0_u16, clock());
         if self.is_engine_worker() {
             yield_to_other_threads();
@@ -116,10 +117,10 @@ impl Worker {
             let now = clock();
             round = round.wrapping_add(1);
             self.drain_kernel();
-            if now.since(self.next_tick) > LAG_THRESHOLD || before.since(last_round) > LAG_THRESHOLD {
+            if now.since(self.next_tick) > WORKER_LAG_THRESHOLD || before.since(last_round) > WORKER_LAG_THRESHOLD {
                 self.slots.iter_mut().for_each(|slot| slot.session.handle_stall(now, last_round));
             }
-            if now.since(std::mem::replace(&mut last_round, now)) > STALL_THRESHOLD
+            if now.since(std::mem::replace(&mut last_round, now)) > PROCESS_STALL_THRESHOLD
                 && self.handle.shared.lease.has_ended()
             {
                 self.skip_backlog(now, &mut buffer);
@@ -159,22 +160,29 @@ impl Worker {
             let _ = catch_unwind(AssertUnwindSafe(|| release(&self.handle, self.index, endpoints, &events, stats)));
         };
         for slot in self.slots.drain() {
-            let stats = Stats { failed, ..slot.session.stats(now) };
+            let stats = FinalSessionStats { failed, ..slot.session.stats(now) };
             end(slot.endpoints, slot.events, stats);
         }
         for command in self.commands.drain(..) {
             match command {
-                Command::Open(opening) => end(opening.endpoints, opening.events, Stats { failed, ..Stats::default() }),
-                Command::Change(_, change) => {
+                WorkerCommand::Open(opening) => {
+                    end(opening.endpoints, opening.events, FinalSessionStats { failed, ..FinalSessionStats::default() })
+                }
+                WorkerCommand::Change(_, change) => {
                     self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 }
-                Command::Adopt(slot) => end(slot.endpoints, slot.events, Stats { failed, ..slot.session.stats(now) }),
-                Command::Update(..) | Command::Locate(..) | Command::Engine(..) | Command::Listen(..) => {}
-                Command::Watch(_)
-                | Command::Measure(_)
-                | Command::ReportQuiet(_)
-                | Command::Transfer(..)
-                | Command::Release(_) => {}
+                WorkerCommand::Adopt(slot) => {
+                    end(slot.endpoints, slot.events, FinalSessionStats { failed, ..slot.session.stats(now) })
+                }
+                WorkerCommand::Update(..)
+                | WorkerCommand::Locate(..)
+                | WorkerCommand::Engine(..)
+                | WorkerCommand::Listen(..) => {}
+                WorkerCommand::Watch(_)
+                | WorkerCommand::Measure(_)
+                | WorkerCommand::ReportQuiet(_)
+                | WorkerCommand::Transfer(..)
+                | WorkerCommand::Release(_) => {}
             }
         }
         self.handle.shared.close_parked();
@@ -182,7 +190,7 @@ impl Worker {
         self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
     }
 
-    fn shard(&self) -> &ShardState {
+    fn shard(&self) -> &WorkerSharedState {
         &self.handle.shared.shards[self.index]
     }
 
@@ -204,8 +212,8 @@ impl Worker {
     fn handle_ready(&mut self, now: Instant, round: u16, ready: &ReadyEvents, buffer: &mut [u8]) {
         for user in ready.tokens().filter_map(|token| self.poller.user(token)) {
             let token = match user {
-                SocketUser::Session(token) => token,
-                SocketUser::Parked(pair) => {
+                SocketUsage::Session(token) => token,
+                SocketUsage::Parked(pair) => {
                     self.handle.shared.handle_stray(now, self.index, pair);
                     continue;
                 }
@@ -234,27 +242,27 @@ impl Worker {
             command.session().into_iter().for_each(|id| self.withdraw(id));
             let Some(command) = self.redirect(command) else { continue };
             match command {
-                Command::Open(opening) => self.open(now, *opening),
-                Command::Change(id, change) => self.change(id, *change),
-                Command::Update(id, update) => self.update(now, id, *update),
-                Command::Locate(id, found) => self.locate(now, id, &found),
-                Command::Watch(id) => self.listen(now, id),
-                Command::Measure(id) => self.report_stats(now, id),
-                Command::ReportQuiet(id) => self.report_quiet(now, id),
-                Command::Transfer(id, side) => self.transfer(now, id, side),
-                Command::Engine(id, command) => self.command_engine(now, id, *command),
-                Command::Listen(id, listener) => self.set_listener(now, id, *listener),
-                Command::Adopt(slot) => self.adopt(now, slot),
-                Command::Release(id) => self.close(now, id),
+                WorkerCommand::Open(opening) => self.open(now, *opening),
+                WorkerCommand::Change(id, change) => self.change(id, *change),
+                WorkerCommand::Update(id, update) => self.update(now, id, *update),
+                WorkerCommand::Locate(id, found) => self.locate(now, id, &found),
+                WorkerCommand::Watch(id) => self.listen(now, id),
+                WorkerCommand::Measure(id) => self.report_stats(now, id),
+                WorkerCommand::ReportQuiet(id) => self.report_quiet(now, id),
+                WorkerCommand::Transfer(id, side) => self.transfer(now, id, side),
+                WorkerCommand::Engine(id, command) => self.command_engine(now, id, *command),
+                WorkerCommand::Listen(id, listener) => self.set_listener(now, id, *listener),
+                WorkerCommand::Adopt(slot) => self.adopt(now, slot),
+                WorkerCommand::Release(id) => self.close(now, id),
             }
         }
     }
 
-    fn open(&mut self, now: Instant, opening: OpenRequest) {
+    fn open(&mut self, now: Instant, opening: OpenSessionRequest) {
         if self.is_idle() {
             self.next_tick = now + self.tick();
         }
-        let OpenRequest { id, endpoints, hosts, events, tap } = opening;
+        let OpenSessionRequest { id, endpoints, hosts, events, tap } = opening;
         let mut session = Session::new(now, endpoints.len(), self.handle.shared.options.silence);
         session.introduce(now, calendar(), self.handle.shared.options.identity.clone());
         session.latch_from(self.handle.shared.options.latch_from.clone());
@@ -291,15 +299,15 @@ impl Worker {
 
     /// Replaces a session's sockets, or adds those of new streams. If the session no longer exists, the new sockets are
     /// closed and their ports freed.
-    fn change(&mut self, id: SessionId, change: SessionChange) {
-        let SessionChange { endpoints: changes, hosts } = change;
+    fn change(&mut self, id: SessionId, change: SessionSocketChange) {
+        let SessionSocketChange { endpoints: changes, hosts } = change;
         self.note_change(id);
         let mut streams = SmallVec::new();
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.expect(hosts);
             streams = slot.streams_after_release();
         }
-        let mut old: SmallVec<[Endpoint; 2]> = SmallVec::new();
+        let mut old: SmallVec<[SideSockets; 2]> = SmallVec::new();
         match self.slots.index_of(id) {
             Some(index) => {
                 for (stream, sides) in (0_u8..).zip(changes) {
@@ -321,8 +329,8 @@ impl Worker {
         &mut self,
         index: u32,
         stream: u8,
-        sides: [Option<Endpoint>; 2],
-        old: &mut SmallVec<[Endpoint; 2]>,
+        sides: [Option<SideSockets>; 2],
+        old: &mut SmallVec<[SideSockets; 2]>,
     ) {
         let Some(slot) = self.slots.at(index) else { return };
         // The previous stream failed to register with epoll, so this one's tokens would have the wrong index.
@@ -350,7 +358,7 @@ impl Worker {
         }
     }
 
-    fn update(&mut self, now: Instant, id: SessionId, update: Update) {
+    fn update(&mut self, now: Instant, id: SessionId, update: StreamSdpUpdate) {
         let stream = update.stream;
         self.note_change(id);
         if let Some(slot) = self.slots.by_id(id) {
@@ -372,14 +380,14 @@ impl Worker {
         let Some(index) = self.slots.index_of(id) else { return };
         let Some(slot) = self.slots.at(index) else { return };
         let Some(sides) = slot.endpoints.get_mut(usize::from(stream)) else { return };
-        let (Endpoint { rtcp, pair, shared, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
+        let (SideSockets { rtcp, pair, shared, .. }, options) = (&mut sides[side.index()], &self.handle.shared.options);
         if slot.session.is_muxed(side, stream) {
             *rtcp = None;
         } else if rtcp.is_none() && shared.is_none() {
             let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
             let token = SocketToken { slot: index, stream, side, component: Component::Rtcp };
             let opened = socket::open(local, options.dscp).and_then(|socket| {
-                self.poller.assign(&socket, SocketUser::Session(token))?;
+                self.poller.assign(&socket, SocketUsage::Session(token))?;
                 Ok(socket)
             });
             *rtcp = opened.inspect_err(|error| tracing::warn!(%error, "relay: failed to reopen an RTCP port")).ok();
@@ -409,13 +417,13 @@ impl Worker {
 
     fn report_quiet(&mut self, now: Instant, id: SessionId) {
         if let Some(slot) = self.slots.by_id(id) {
-            (slot.events)(Event::Quiet(slot.session.quiet(now)));
+            (slot.events)(SessionEvent::Quiet(slot.session.quiet(now)));
         }
     }
 
     fn report_stats(&mut self, now: Instant, id: SessionId) {
         if let Some(slot) = self.slots.by_id(id) {
-            (slot.events)(Event::Measured(Box::new(slot.session.stats(now))));
+            (slot.events)(SessionEvent::Measured(Box::new(slot.session.stats(now))));
         }
     }
 
@@ -445,7 +453,7 @@ impl Worker {
     }
 
     /// Keeps an ended session's port open for another, or else closes it.
-    fn park(&mut self, now: Instant, mut endpoint: Endpoint) {
+    fn park(&mut self, now: Instant, mut endpoint: SideSockets) {
         endpoint.offloaded = None;
         let (shared, pair) = (&self.handle.shared, endpoint.pair);
         let has_room = !self.is_engine_worker() && self.shard().parked.lock().count() < self.parking_limit;
@@ -453,7 +461,7 @@ impl Worker {
             && (endpoint.shared.is_some() || endpoint.rtcp.is_some())
             && shared.pool.lock().has_plenty(pair.address);
         if is_wanted
-            && endpoint.sockets().all(|(_, socket)| self.poller.assign(socket, SocketUser::Parked(pair)).is_ok())
+            && endpoint.sockets().all(|(_, socket)| self.poller.assign(socket, SocketUsage::Parked(pair)).is_ok())
         {
             endpoint.sockets().for_each(|(_, socket)| socket.forget_party());
             self.shard().parked.lock().push(now, endpoint);
@@ -513,14 +521,14 @@ fn calendar() -> Wall {
 }
 
 /// Registers an endpoint's sockets with epoll. Closing them deregisters them.
-fn hear(poller: &mut SocketPoller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
-    let token = |component| SocketUser::Session(SocketToken { slot, stream, side, component });
+fn hear(poller: &mut SocketPoller, slot: u32, stream: u8, side: Side, endpoint: &SideSockets) -> io::Result<()> {
+    let token = |component| SocketUsage::Session(SocketToken { slot, stream, side, component });
     endpoint.sockets().try_for_each(|(component, socket)| poller.assign(socket, token(component)))
 }
 
 /// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.
-fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &EventSink, stats: Stats) {
+fn release(handle: &Handle, index: usize, endpoints: SessionSockets, events: &EventSink, stats: FinalSessionStats) {
     handle.shared.give_back(endpoints.into_iter().flatten());
     handle.shared.shards[index].counters.sessions.fetch_sub(1, Ordering::Relaxed);
-    events(Event::Released(Box::new(stats)));
+    events(SessionEvent::Released(Box::new(stats)));
 }

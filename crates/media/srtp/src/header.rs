@@ -5,14 +5,14 @@ pub(crate) const RTCP_HEADER_BYTES: usize = 8;
 
 /// The relevant fields of an RTP header (RFC 3550 §5.1).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Header {
+pub(crate) struct RtpHeader {
     pub(crate) ssrc: u32,
     pub(crate) sequence: u16,
     /// The payload offset, after the CSRCs and extension.
     pub(crate) length: usize,
 }
 
-impl Header {
+impl RtpHeader {
     /// Returns `None` unless the packet is RTP version 2 and as long as its first byte declares.
     pub(crate) fn parse(packet: &[u8]) -> Option<Self> {
         let first = *packet.first()?;

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 /// The minimum interval for measuring a packet rate.
-const MIN_RATE_INTERVAL_MS: u64 = 5_000;
+const MIN_PACKET_RATE_WINDOW_MS: u64 = 5_000;
 /// Maximum streams reported; a call normally uses one.
-const MAX_REPORTED_STREAMS: usize = 4;
+const MAX_INDEX_SNAPSHOT_STREAMS: usize = 4;
 
 /// The packet indices of a [`crate::Protector`] or an [`crate::Unprotector`], compact enough for a call's checkpoint.
 ///
@@ -22,11 +22,11 @@ pub struct IndexSnapshot {
     at: Wall,
     /// SRTCP packets so far.
     reports: u32,
-    streams: SmallVec<[StreamIndex; 1]>,
+    streams: SmallVec<[StreamIndexSnapshot; 1]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct StreamIndex {
+struct StreamIndexSnapshot {
     ssrc: u32,
     /// The roll-over counter and sequence number of the stream's latest packet.
     index: u64,
@@ -38,11 +38,11 @@ struct StreamIndex {
 impl IndexSnapshot {
     pub(crate) fn of(now: Wall, reports: u32, streams: &mut Streams) -> Self {
         let reached =
-            streams.iter_mut().filter(|stream| stream.is_resumable()).take(MAX_REPORTED_STREAMS).map(|stream| {
+            streams.iter_mut().filter(|stream| stream.is_resumable()).take(MAX_INDEX_SNAPSHOT_STREAMS).map(|stream| {
                 let index = stream.rtp.highest();
                 stream.look(now);
                 stream.is_reported = true;
-                StreamIndex { ssrc: stream.ssrc, index, shift: stream.shift, rate: stream.rate }
+                StreamIndexSnapshot { ssrc: stream.ssrc, index, shift: stream.shift, rate: stream.rate }
             });
         Self { at: now, reports, streams: reached.collect() }
     }
@@ -58,7 +58,7 @@ impl IndexSnapshot {
         streams
             .iter()
             .filter(|stream| stream.is_resumable())
-            .take(MAX_REPORTED_STREAMS)
+            .take(MAX_INDEX_SNAPSHOT_STREAMS)
             .any(|stream| !stream.is_reported)
     }
 
@@ -67,13 +67,13 @@ impl IndexSnapshot {
     pub(crate) fn is_outrun(streams: &Streams) -> bool {
         let is_ahead =
             |stream: &Stream| stream.looked.is_some_and(|(_, at)| stream.rtp.highest() >= at + ROLLOVER_PACKETS / 2);
-        streams.iter().filter(|stream| stream.is_resumable()).take(MAX_REPORTED_STREAMS).any(is_ahead)
+        streams.iter().filter(|stream| stream.is_resumable()).take(MAX_INDEX_SNAPSHOT_STREAMS).any(is_ahead)
     }
 
     /// The streams, extrapolated to `now`.
     pub(crate) fn streams(&self, now: Wall) -> Streams {
         let passed_ms = now.0.saturating_sub(self.at.0);
-        let stream = |reached: &StreamIndex| {
+        let stream = |reached: &StreamIndexSnapshot| {
             let ahead = passed_ms.saturating_mul(reached.rate.into()) / 1000;
             Stream {
                 rtp: ReplayWindow::after(reached.index),
@@ -98,7 +98,7 @@ impl Stream {
         let index = self.rtp.highest();
         if let Some((ms, before)) = self.looked {
             let passed_ms = now.0.saturating_sub(ms);
-            if passed_ms < MIN_RATE_INTERVAL_MS {
+            if passed_ms < MIN_PACKET_RATE_WINDOW_MS {
                 return;
             }
             let rate = index.saturating_sub(before).saturating_mul(1000) / passed_ms;

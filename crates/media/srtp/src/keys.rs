@@ -17,7 +17,7 @@ pub(crate) const MAX_MKI_BYTES: usize = 8;
 
 /// The SRTP keys for one direction.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "StoredKeys")]
+#[serde(try_from = "UnvalidatedKeys")]
 pub struct Keys {
     suite: Suite,
     /// The master key, then the master salt.
@@ -36,17 +36,17 @@ struct Mki {
 
 /// Deserialised [`Keys`] before validation.
 #[derive(Deserialize)]
-struct StoredKeys {
+struct UnvalidatedKeys {
     suite: Suite,
     #[serde(with = "serde_bytes")]
     material: Vec<u8>,
     identifier: Option<Mki>,
 }
 
-impl TryFrom<StoredKeys> for Keys {
+impl TryFrom<UnvalidatedKeys> for Keys {
     type Error = Error;
 
-    fn try_from(stored: StoredKeys) -> Result<Self, Error> {
+    fn try_from(stored: UnvalidatedKeys) -> Result<Self, Error> {
         let keys = Self::from_bytes(stored.suite, &stored.material)?;
         let identifier = stored.identifier.map(|id| Mki::new(id.value, usize::from(id.length))).transpose()?;
         Ok(Self { identifier, ..keys })

@@ -1,6 +1,6 @@
 //! Protects outgoing packets.
 
-use crate::header::{Header, RTCP_HEADER_BYTES, sender};
+use crate::header::{RTCP_HEADER_BYTES, RtpHeader, sender};
 use crate::streams::{Stream, Streams};
 use crate::transform::{MAX_SRTCP_INDEX, Transform};
 use crate::window::{ROLLOVER_PACKETS, low, nearest};
@@ -52,10 +52,10 @@ impl Protector {
     ///
     /// [`PacketError`]; the buffer must then not be sent.
     pub fn seal_rtp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, PacketError> {
-        let header = buffer.get(..length).and_then(Header::parse).ok_or(PacketError::Malformed)?;
+        let header = buffer.get(..length).and_then(RtpHeader::parse).ok_or(PacketError::Malformed)?;
         let stream = self.stream(header.ssrc);
         let index = stream.number(header.sequence)?;
-        let header = Header { ssrc: stream.sent_as, sequence: low(index), ..header };
+        let header = RtpHeader { ssrc: stream.sent_as, sequence: low(index), ..header };
         buffer[2..4].copy_from_slice(&header.sequence.to_be_bytes());
         buffer[8..12].copy_from_slice(&header.ssrc.to_be_bytes());
         self.transform.seal_rtp(buffer, length, header, index)

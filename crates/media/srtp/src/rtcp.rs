@@ -5,7 +5,7 @@ use crate::header::four;
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 /// Transport-layer and payload-specific feedback (RFC 4585 §6.1).
-const FEEDBACK_TYPES: [u8; 2] = [205, 206];
+const RTCP_FEEDBACK_TYPES: [u8; 2] = [205, 206];
 /// The packet type and format of a Full Intra Request, whose entries name their streams (RFC 5104 §4.3.1.1).
 const FULL_INTRA_REQUEST: (u8, usize) = (206, 4);
 /// Length of a report block, in bytes.
@@ -28,7 +28,7 @@ pub(crate) fn replace_sources(compound: &mut [u8], map: impl Fn(u32) -> Option<u
             SENDER_REPORT => (28, blocks, REPORT_BLOCK_BYTES),
             RECEIVER_REPORT => (8, blocks, REPORT_BLOCK_BYTES),
             kind if (kind, blocks) == FULL_INTRA_REQUEST => (12, packet.len().saturating_sub(12) / 8, 8),
-            kind if FEEDBACK_TYPES.contains(&kind) => (8, 1, 0),
+            kind if RTCP_FEEDBACK_TYPES.contains(&kind) => (8, 1, 0),
             _ => continue,
         };
         (0..count).for_each(|block| replace(packet, first + block * size, &map));

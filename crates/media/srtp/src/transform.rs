@@ -1,7 +1,7 @@
 //! The layout of a protected packet: tag, index and MKI (RFC 3711 §3.1 and §3.4, RFC 7714 §8 and §9).
 
 use crate::cipher::{Cipher, GCM_TAG_BYTES, PacketId};
-use crate::header::{Header, RTCP_HEADER_BYTES, four};
+use crate::header::{RTCP_HEADER_BYTES, RtpHeader, four};
 use crate::keys::MAX_MKI_BYTES;
 use crate::window::rollover;
 use crate::{Keys, PacketError};
@@ -41,7 +41,7 @@ impl Transform {
         &self,
         buffer: &mut [u8],
         length: usize,
-        header: Header,
+        header: RtpHeader,
         index: u64,
     ) -> Result<usize, PacketError> {
         let end = length + self.rtp.tag() + self.identifier_len;
@@ -65,7 +65,7 @@ impl Transform {
     }
 
     /// Unprotects an RTP packet and returns its new length. With GCM, a rejected packet is destroyed.
-    pub(crate) fn open_rtp(&self, packet: &mut [u8], header: Header, index: u64) -> Result<usize, PacketError> {
+    pub(crate) fn open_rtp(&self, packet: &mut [u8], header: RtpHeader, index: u64) -> Result<usize, PacketError> {
         let sealed = packet.len().checked_sub(self.rtp.tag() + self.identifier_len);
         let length = sealed.filter(|length| *length >= header.length).ok_or(PacketError::Malformed)?;
         let place = PacketId { ssrc: header.ssrc, index };

@@ -1,6 +1,6 @@
 //! Unprotects incoming packets.
 
-use crate::header::{Header, RTCP_HEADER_BYTES, sender};
+use crate::header::{RTCP_HEADER_BYTES, RtpHeader, sender};
 use crate::streams::{Stream, Streams};
 use crate::transform::Transform;
 use crate::window::{ROLLOVER_PACKETS, ReplayWindow, nearest};
@@ -57,7 +57,7 @@ impl Unprotector {
     ///
     /// [`PacketError`]; the packet's content is then unusable.
     pub fn open_rtp(&mut self, packet: &mut [u8]) -> Result<usize, PacketError> {
-        let header = Header::parse(packet).ok_or(PacketError::Malformed)?;
+        let header = RtpHeader::parse(packet).ok_or(PacketError::Malformed)?;
         let Some(stream) = self.streams.get(header.ssrc) else {
             let mut stream = Stream::new(header.ssrc);
             let length = begin(&self.transform, &mut self.search, &mut stream, packet, header)?;
@@ -133,7 +133,7 @@ fn begin(
     search: &mut Option<u8>,
     stream: &mut Stream,
     packet: &mut [u8],
-    header: Header,
+    header: RtpHeader,
 ) -> Result<usize, PacketError> {
     stream.expected = search.map(|round| u64::from(round) * ROLLOVER_PACKETS + u64::from(header.sequence));
     let opened = settle(transform, stream, packet, header);
@@ -145,7 +145,12 @@ fn begin(
 
 /// Unprotects a packet whose rollover counter is uncertain, by trying candidates until one authenticates. A stream's
 /// first packets may be lost just before its sequence number wraps.
-fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, PacketError> {
+fn settle(
+    transform: &Transform,
+    stream: &mut Stream,
+    packet: &mut [u8],
+    header: RtpHeader,
+) -> Result<usize, PacketError> {
     let begin = u64::from(header.sequence);
     let has_come = stream.rtp.highest() > 0;
     let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });

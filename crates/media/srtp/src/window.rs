@@ -1,7 +1,7 @@
 //! The replay window (RFC 3711 §3.3.2), and estimation of a packet's index from its sequence number (§3.3.1).
 
 /// The window size in packets. RFC 3711 requires at least 64.
-const WINDOW_PACKETS: u64 = 128;
+const REPLAY_WINDOW_PACKETS: u64 = 128;
 /// The highest index: 32 bits of the roll-over counter, 16 of the sequence number.
 const MAX_INDEX: u64 = (1 << 48) - 1;
 /// The number of packets between two sequence number roll-overs.
@@ -34,7 +34,7 @@ impl ReplayWindow {
     pub(crate) const fn is_new(&self, index: u64) -> bool {
         match self.highest.checked_sub(index) {
             None => index <= MAX_INDEX,
-            Some(behind) => behind < WINDOW_PACKETS && self.seen >> behind & 1 == 0,
+            Some(behind) => behind < REPLAY_WINDOW_PACKETS && self.seen >> behind & 1 == 0,
         }
     }
 
@@ -45,7 +45,7 @@ impl ReplayWindow {
             return;
         }
         let ahead = index - self.highest;
-        self.seen = if ahead < WINDOW_PACKETS { self.seen << ahead | 1 } else { 1 };
+        self.seen = if ahead < REPLAY_WINDOW_PACKETS { self.seen << ahead | 1 } else { 1 };
         self.highest = index;
     }
 }
@@ -88,7 +88,7 @@ mod tests {
             for step in steps {
                 index = index.saturating_add_signed(step);
                 let highest = taken.last().copied().unwrap_or(0);
-                let is_new = !taken.contains(&index) && index + WINDOW_PACKETS > highest;
+                let is_new = !taken.contains(&index) && index + REPLAY_WINDOW_PACKETS > highest;
                 prop_assert_eq!(window.is_new(index), is_new);
                 if is_new {
                     window.take(index);

@@ -1,4 +1,5 @@
-//! Whole packets as another implementation seals them, and streams over loss, disorder, replay and the end of their numbers.
+//! Whole packets as another implementation seals them, and streams over loss, disorder, replay and the end of their
+//! numbers.
 
 use primitives::clock::Wall;
 use proptest::prelude::*;

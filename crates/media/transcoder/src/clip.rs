@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most encodings of one clip that are kept. Calls with yet another codec or packet time encode it themselves.
-const MAX_ENCODINGS: usize = 8;
+const MAX_CACHED_CLIP_ENCODINGS: usize = 8;
 /// A player that is further behind than this skips ahead instead of sending a burst.
-pub(crate) const MAX_LAG: Duration = Duration::from_millis(200);
+pub(crate) const MAX_PLAYBACK_LAG: Duration = Duration::from_millis(200);
 
 /// Mono audio that can be played to a party.
 pub struct Clip {
@@ -45,7 +45,7 @@ impl Clip {
         let key = Encoding { number: 0, ptime_ms: encoding.frame_ms() as u16, ..*encoding };
         let mut encodings = self.encodings.lock();
         let known = encodings.iter().position(|encoded| encoded.encoder.encoding == key);
-        if known.is_none() && index == 0 && encodings.len() < MAX_ENCODINGS {
+        if known.is_none() && index == 0 && encodings.len() < MAX_CACHED_CLIP_ENCODINGS {
             encodings.extend(ClipEncoder::new(self, key).map(|encoder| EncodedClip { encoder, frames: Vec::new() }));
         }
         let Some(encoded) = encodings.iter_mut().find(|encoded| encoded.encoder.encoding == key) else { return false };
@@ -94,7 +94,7 @@ impl ClipEncoder {
 
 /// A request to play a clip.
 #[derive(Clone, Debug)]
-pub struct Playback {
+pub struct PlaybackRequest {
     /// The audio.
     pub clip: Arc<Clip>,
     /// The time already played, for example by the call's previous node.
@@ -104,8 +104,8 @@ pub struct Playback {
 }
 
 /// A playback in progress. Its position follows the clock, so it continues correctly if the codec changes.
-pub(crate) struct Player {
-    playback: Playback,
+pub(crate) struct ClipPlayer {
+    playback: PlaybackRequest,
     started: Instant,
     /// When the next frame is due.
     pub(crate) due: Instant,
@@ -114,8 +114,8 @@ pub(crate) struct Player {
     payload: Vec<u8>,
 }
 
-impl Player {
-    pub(crate) const fn new(now: Instant, playback: Playback) -> Self {
+impl ClipPlayer {
+    pub(crate) const fn new(now: Instant, playback: PlaybackRequest) -> Self {
         Self { playback, started: now, due: now, own: None, payload: Vec::new() }
     }
 
@@ -125,10 +125,10 @@ impl Player {
 
     /// Returns the frame that is due and moves on to the next; `None` at the end of the clip.
     pub(crate) fn next_frame(&mut self, now: Instant, encoding: &Encoding) -> Option<&[u8]> {
-        if now.since(self.due) > MAX_LAG {
+        if now.since(self.due) > MAX_PLAYBACK_LAG {
             self.due = now;
         }
-        let Playback { clip, offset, repeats } = &self.playback;
+        let PlaybackRequest { clip, offset, repeats } = &self.playback;
         let frames = clip.ulaw.len().div_ceil(clip.frame(encoding));
         let index = ((*offset + self.due.since(self.started)).as_millis() / u128::from(encoding.frame_ms())) as usize;
         let index = if *repeats { index.checked_rem(frames)? } else { (index < frames).then_some(index)? };

@@ -1,6 +1,6 @@
 //! The codecs that the engine can decode and encode.
 
-use crate::amr::{self, AmrFormat, Band};
+use crate::amr::{self, AmrBand, AmrFormat};
 use crate::{g729, opus};
 use audio_codec::g722::{G722Decoder, G722Encoder};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
@@ -13,7 +13,7 @@ pub(crate) const WIDEBAND_HZ: u32 = 16_000;
 /// The longest audio in one received packet, in milliseconds (RFC 3551 §4.2).
 const MAX_PACKET_MS: usize = 200;
 /// The most samples that one packet decodes to.
-pub(crate) const MAX_SAMPLES: usize = MAX_PACKET_MS * WIDEBAND_HZ as usize / 1000;
+pub(crate) const MAX_PACKET_SAMPLES: usize = MAX_PACKET_MS * WIDEBAND_HZ as usize / 1000;
 /// The largest payload that the engine encodes, in bytes.
 pub(crate) const MAX_ENCODED_BYTES: usize = 1200;
 
@@ -45,10 +45,10 @@ impl Codec {
     pub const STANDARD: [Self; 4] = [Self::Pcma, Self::Pcmu, Self::G722, Self::Opus];
     /// The codecs that a trunk has to enable, because their use may need a licence.
     pub const LICENSED: [Self; 5] = [
-        Self::Amr(AmrFormat { band: Band::Wide, is_octet_aligned: false }),
-        Self::Amr(AmrFormat { band: Band::Wide, is_octet_aligned: true }),
-        Self::Amr(AmrFormat { band: Band::Narrow, is_octet_aligned: false }),
-        Self::Amr(AmrFormat { band: Band::Narrow, is_octet_aligned: true }),
+        Self::Amr(AmrFormat { band: AmrBand::Wide, is_octet_aligned: false }),
+        Self::Amr(AmrFormat { band: AmrBand::Wide, is_octet_aligned: true }),
+        Self::Amr(AmrFormat { band: AmrBand::Narrow, is_octet_aligned: false }),
+        Self::Amr(AmrFormat { band: AmrBand::Narrow, is_octet_aligned: true }),
         Self::G729,
     ];
 
@@ -92,8 +92,8 @@ impl Codec {
             Self::G722 => "G722",
             Self::Opus => "opus",
             Self::G729 => "G729",
-            Self::Amr(AmrFormat { band: Band::Narrow, .. }) => "AMR",
-            Self::Amr(AmrFormat { band: Band::Wide, .. }) => "AMR-WB",
+            Self::Amr(AmrFormat { band: AmrBand::Narrow, .. }) => "AMR",
+            Self::Amr(AmrFormat { band: AmrBand::Wide, .. }) => "AMR-WB",
         }
     }
 
@@ -133,8 +133,8 @@ impl Codec {
     /// The sample rate in hertz. Opus works at any rate, so it uses `preferred`, which saves resampling.
     pub(crate) const fn sample_rate(self, preferred: u32) -> u32 {
         match self {
-            Self::Pcma | Self::Pcmu | Self::G729 | Self::Amr(AmrFormat { band: Band::Narrow, .. }) => NARROWBAND_HZ,
-            Self::G722 | Self::Amr(AmrFormat { band: Band::Wide, .. }) => WIDEBAND_HZ,
+            Self::Pcma | Self::Pcmu | Self::G729 | Self::Amr(AmrFormat { band: AmrBand::Narrow, .. }) => NARROWBAND_HZ,
+            Self::G722 | Self::Amr(AmrFormat { band: AmrBand::Wide, .. }) => WIDEBAND_HZ,
             Self::Opus => preferred,
         }
     }
@@ -170,9 +170,9 @@ impl Encoding {
 /// The decoder of one stream.
 pub(crate) enum Decoder {
     Waveform(Box<dyn audio_codec::Decoder>),
-    Opus(opus::Decoder),
-    G729(g729::Decoder),
-    Amr(amr::Decoder),
+    Opus(opus::OpusDecoder),
+    G729(g729::G729Decoder),
+    Amr(amr::AmrDecoder),
 }
 
 impl Decoder {
@@ -182,9 +182,9 @@ impl Decoder {
             Codec::Pcma => Self::Waveform(Box::new(PcmaDecoder::new())),
             Codec::Pcmu => Self::Waveform(Box::new(PcmuDecoder::new())),
             Codec::G722 => Self::Waveform(Box::new(G722Decoder::new())),
-            Codec::G729 => Self::G729(g729::Decoder::new()?),
-            Codec::Amr(format) => Self::Amr(amr::Decoder::new(format)?),
-            Codec::Opus => Self::Opus(opus::Decoder::new(rate)?),
+            Codec::G729 => Self::G729(g729::G729Decoder::new()?),
+            Codec::Amr(format) => Self::Amr(amr::AmrDecoder::new(format)?),
+            Codec::Opus => Self::Opus(opus::OpusDecoder::new(rate)?),
         })
     }
 
@@ -202,9 +202,9 @@ impl Decoder {
 /// The encoder of one stream.
 pub(crate) enum Encoder {
     Waveform(Box<dyn audio_codec::Encoder>),
-    Opus(opus::Encoder),
-    G729(g729::Encoder),
-    Amr(amr::Encoder),
+    Opus(opus::OpusEncoder),
+    G729(g729::G729Encoder),
+    Amr(amr::AmrEncoder),
 }
 
 impl Encoder {
@@ -214,9 +214,9 @@ impl Encoder {
             Codec::Pcma => Self::Waveform(Box::new(PcmaEncoder::new())),
             Codec::Pcmu => Self::Waveform(Box::new(PcmuEncoder::new())),
             Codec::G722 => Self::Waveform(Box::new(G722Encoder::new())),
-            Codec::G729 => Self::G729(g729::Encoder::new()?),
-            Codec::Amr(format) => Self::Amr(amr::Encoder::new(format, encoding.max_bitrate)?),
-            Codec::Opus => Self::Opus(opus::Encoder::new(rate, encoding.max_bitrate)?),
+            Codec::G729 => Self::G729(g729::G729Encoder::new()?),
+            Codec::Amr(format) => Self::Amr(amr::AmrEncoder::new(format, encoding.max_bitrate)?),
+            Codec::Opus => Self::Opus(opus::OpusEncoder::new(rate, encoding.max_bitrate)?),
         })
     }
 

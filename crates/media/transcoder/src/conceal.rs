@@ -6,11 +6,11 @@
 use crate::resample::dot;
 
 /// The audio kept for the pitch search, in milliseconds: the longest period and the window that is compared.
-const HISTORY_MS: usize = 35;
-const WINDOW_MS: usize = 20;
-/// The repeated audio keeps its level this long, and then fades to silence at `FADE_END_MS`.
-const FADE_START_MS: usize = 10;
-const FADE_END_MS: usize = 60;
+const CONCEALMENT_HISTORY_MS: usize = 35;
+const PITCH_SEARCH_WINDOW_MS: usize = 20;
+/// The repeated audio keeps its level this long, and then fades to silence at `CONCEALMENT_FADE_END_MS`.
+const CONCEALMENT_FADE_START_MS: usize = 10;
+const CONCEALMENT_FADE_END_MS: usize = 60;
 
 /// The concealment state of one stream.
 pub(crate) struct Concealer {
@@ -27,7 +27,7 @@ impl Concealer {
     /// Creates the state for audio at `rate` hertz. The audio after a gap fades in over `fade_ms`.
     pub(crate) fn new(rate: u32, fade_ms: usize) -> Self {
         let per_ms = rate as usize / 1000;
-        Self { per_ms, history: vec![0; HISTORY_MS * per_ms], tail: Vec::new(), fade: fade_ms * per_ms }
+        Self { per_ms, history: vec![0; CONCEALMENT_HISTORY_MS * per_ms], tail: Vec::new(), fade: fade_ms * per_ms }
     }
 
     /// Records received audio, after blending its start with a concealed gap before it.
@@ -49,8 +49,8 @@ impl Concealer {
         let sample = |index: usize| {
             let phase = index % period;
             let correction = step * ramp.saturating_sub(phase + 1) as f32 / ramp as f32;
-            let left = (FADE_END_MS * self.per_ms).saturating_sub(index) as f32;
-            let gain = (left / ((FADE_END_MS - FADE_START_MS) * self.per_ms) as f32).min(1.0);
+            let left = (CONCEALMENT_FADE_END_MS * self.per_ms).saturating_sub(index) as f32;
+            let gain = (left / ((CONCEALMENT_FADE_END_MS - CONCEALMENT_FADE_START_MS) * self.per_ms) as f32).min(1.0);
             ((history[end - period + phase] + correction) * gain) as i16
         };
         gap.iter_mut().enumerate().for_each(|(index, slot)| *slot = sample(index));
@@ -67,7 +67,7 @@ impl Concealer {
 
     /// The lag, from 5 to 15 ms, at which the audio is most similar to its last 20 ms.
     fn pitch_period(&self, history: &[f32]) -> usize {
-        let window = WINDOW_MS * self.per_ms;
+        let window = PITCH_SEARCH_WINDOW_MS * self.per_ms;
         let start = history.len() - window;
         let similarity = |lag: usize| {
             let earlier = &history[start - lag..][..window];

@@ -1,6 +1,6 @@
 //! DTMF digits: collects them from all methods, each once, and paces them for the receiving party.
 
-use crate::Packet;
+use crate::ReceivedRtpPacket;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use std::time::Duration;
 /// The keys in the order of their RFC 4733 event codes.
 const DTMF_KEYS: &[u8; 16] = b"0123456789*#ABCD";
 /// A digit ends after this time without a packet, in case its end was lost.
-const END_TIMEOUT: Duration = Duration::from_millis(300);
+const DTMF_END_TIMEOUT: Duration = Duration::from_millis(300);
 /// The same digit by another method within this time is a copy. Some phones send both INFO and RFC 4733.
-const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
+const DTMF_DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 /// The most digits that wait to be sent to a party. Further ones are dropped.
 const MAX_QUEUED_DIGITS: usize = 64;
 /// How many RFC 4733 events are remembered, to recognise their late packets.
-const MAX_RECENT_EVENTS: usize = 8;
+const MAX_RECENT_DTMF_EVENTS: usize = 8;
 /// The limits of a sent digit's duration, and the pause after it, in milliseconds. Q.24 requires at least 40.
 const MIN_DIGIT_MS: u32 = 60;
 const MAX_DIGIT_MS: u32 = 10_000;
@@ -61,7 +61,7 @@ struct KeyPress {
 
 /// A received RFC 4733 event, as of its last packet.
 #[derive(Clone, Copy)]
-struct ReceivedEvent {
+struct ReceivedDtmfEvent {
     /// `None` for an event that was relayed, which matches any source.
     ssrc: Option<u32>,
     timestamp: u32,
@@ -72,14 +72,14 @@ struct ReceivedEvent {
 
 /// The next thing to send for the first waiting digit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DigitAction {
+pub(crate) struct DigitSendStep {
     pub(crate) code: u8,
     /// The part of the digit that was sent before, in milliseconds.
     pub(crate) offset_ms: u32,
     pub(crate) phase: DigitPhase,
 }
 
-/// The part of a digit that a [`DigitAction`] belongs to.
+/// The part of a digit that a [`DigitSendStep`] belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DigitPhase {
     Pressed,
@@ -96,7 +96,7 @@ pub(crate) struct DigitQueue {
     /// Recent digits whose copy by another method may still arrive.
     recent: VecDeque<(u8, DigitSource, Instant)>,
     /// The last RFC 4733 events, the latest first.
-    events: VecDeque<ReceivedEvent>,
+    events: VecDeque<ReceivedDtmfEvent>,
     /// The progress of the first press: when its next step is due, the milliseconds sent, and where its pause began.
     sending: Option<(Instant, u32, Option<u32>)>,
 }
@@ -105,7 +105,7 @@ impl DigitQueue {
     /// Records the start of a digit, unless it is a copy of one that arrived by another method.
     pub(crate) fn start(&mut self, now: Instant, source: DigitSource, code: u8) {
         self.end(source);
-        self.recent.retain(|(_, _, at)| now.since(*at) < DUPLICATE_WINDOW);
+        self.recent.retain(|(_, _, at)| now.since(*at) < DTMF_DUPLICATE_WINDOW);
         if let Some(at) = self.recent.iter().position(|(known, by, _)| *known == code && *by != source) {
             self.recent.remove(at);
         } else if self.presses.len() < MAX_QUEUED_DIGITS && self.recent.len() < MAX_QUEUED_DIGITS {
@@ -132,10 +132,11 @@ impl DigitQueue {
 
     /// Processes an RFC 4733 packet. All packets of an event have the same SSRC and timestamp (§2.5.1).
     /// Timestamps need not increase between events: some senders replay captured packets.
-    pub(crate) fn handle_event(&mut self, now: Instant, packet: &Packet<'_>, clock_hz: u32) {
+    pub(crate) fn handle_event(&mut self, now: Instant, packet: &ReceivedRtpPacket<'_>, clock_hz: u32) {
         let Some(&[code, flags, high, low]) = packet.payload.first_chunk() else { return };
         let (duration, is_end) = (u16::from_be_bytes([high, low]), flags & 0x80 != 0);
-        let is_same_key = |event: &ReceivedEvent| event.code == code && event.ssrc.is_none_or(|it| it == packet.ssrc);
+        let is_same_key =
+            |event: &ReceivedDtmfEvent| event.code == code && event.ssrc.is_none_or(|it| it == packet.ssrc);
         let known = self.events.iter().position(|event| is_same_key(event) && event.timestamp == packet.timestamp);
         let was_open = self.events.front().is_some_and(|last| last.is_open);
         let is_new = match (known, self.events.front().copied().filter(is_same_key)) {
@@ -156,8 +157,8 @@ impl DigitQueue {
             self.events.pop_front();
         }
         let (ssrc, timestamp, is_open) = (Some(packet.ssrc), packet.timestamp, !is_end && (is_new || was_open));
-        self.events.truncate(MAX_RECENT_EVENTS - 1);
-        self.events.push_front(ReceivedEvent { ssrc, timestamp, code, duration, is_open });
+        self.events.truncate(MAX_RECENT_DTMF_EVENTS - 1);
+        self.events.push_front(ReceivedDtmfEvent { ssrc, timestamp, code, duration, is_open });
         if is_new {
             self.start(now, DigitSource::Events, code);
         }
@@ -169,14 +170,14 @@ impl DigitQueue {
 
     /// Records an event that has reached the receiver by other means.
     pub(crate) fn note_relayed_event(&mut self, at: Instant, code: u8, timestamp: u32) {
-        self.events = [ReceivedEvent { ssrc: None, timestamp, code, duration: 0, is_open: false }].into();
+        self.events = [ReceivedDtmfEvent { ssrc: None, timestamp, code, duration: 0, is_open: false }].into();
         self.recent = [(code, DigitSource::Events, at)].into();
     }
 
     /// Ends the digits whose sender has gone silent.
     pub(crate) fn expire(&mut self, now: Instant) {
         for press in &mut self.presses {
-            press.heard.take_if(|heard| now.since(*heard) >= END_TIMEOUT);
+            press.heard.take_if(|heard| now.since(*heard) >= DTMF_END_TIMEOUT);
         }
     }
 
@@ -189,7 +190,7 @@ impl DigitQueue {
 
     /// The next step of `step_ms` milliseconds that is due, for a receiver of events or tones. A digit is sent while
     /// its key is still pressed.
-    pub(crate) fn poll_step(&mut self, now: Instant, step_ms: u32) -> Option<DigitAction> {
+    pub(crate) fn poll_step(&mut self, now: Instant, step_ms: u32) -> Option<DigitSendStep> {
         let press = self.presses.front()?;
         let (due, offset_ms, mut paused) = *self.sending.get_or_insert((now, 0, None));
         if now < due {
@@ -211,7 +212,7 @@ impl DigitQueue {
             None => DigitPhase::Pressed,
         };
         self.sending = Some((due + Duration::from_millis(step_ms.into()), sent_ms, paused));
-        Some(DigitAction { code: press.digit.code, offset_ms, phase })
+        Some(DigitSendStep { code: press.digit.code, offset_ms, phase })
     }
 
     /// Whether a digit is being sent as events or tones, which replace the audio.
@@ -225,7 +226,7 @@ impl DigitQueue {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let expiry = || self.presses.front()?.heard.map(|heard| heard + END_TIMEOUT);
+        let expiry = || self.presses.front()?.heard.map(|heard| heard + DTMF_END_TIMEOUT);
         self.sending.map(|(due, ..)| due).or_else(expiry)
     }
 }

@@ -2,17 +2,17 @@
 
 use crate::codec::NARROWBAND_HZ;
 use crate::packetizer::Packetizer;
-use crate::reception::Reception;
+use crate::reception::RtpReceiveState;
 use crate::sender::RtpSender;
-use crate::{Encoding, Frame, Output};
+use crate::{Encoding, EngineOutput, TapFrame};
 use primitives::clock::{Instant, Wall};
 
-/// The length of a [`Frame`] in milliseconds.
+/// The length of a [`TapFrame`] in milliseconds.
 const FRAME_MS: u64 = 20;
 
 /// Encodes one leg's audio and numbers its packets. The stream keeps its SSRC for its whole life, and its timestamps
 /// follow the clock across pauses.
-pub struct Fork {
+pub struct RecorderForkStream {
     leg: usize,
     seed: u64,
     /// Created with the first frame, whose time it needs.
@@ -22,7 +22,7 @@ pub struct Fork {
     last: Wall,
 }
 
-impl Fork {
+impl RecorderForkStream {
     /// Creates the stream of a leg, 0 or 1. `seed` determines its SSRC and initial numbers.
     #[must_use]
     pub const fn new(leg: usize, seed: u64) -> Self {
@@ -30,7 +30,7 @@ impl Fork {
     }
 
     /// Passes the RTP for a frame, and any RTCP that is due, to `out`. Nothing is sent for a paused frame.
-    pub fn send(&mut self, frame: &Frame, encoding: Encoding, mut out: impl FnMut(Output<'_>)) {
+    pub fn send(&mut self, frame: &TapFrame, encoding: Encoding, mut out: impl FnMut(EngineOutput<'_>)) {
         if frame.is_paused {
             return;
         }
@@ -42,6 +42,6 @@ impl Fork {
             packetizer.restart(sender.resume_at(now));
         }
         packetizer.push(now, NARROWBAND_HZ, &frame.samples[self.leg], sender, &mut out);
-        sender.report_if_due(now, frame.at, &mut Reception::default(), &mut out);
+        sender.report_if_due(now, frame.at, &mut RtpReceiveState::default(), &mut out);
     }
 }

@@ -9,13 +9,13 @@ use libloading::Library;
 use std::sync::LazyLock;
 
 /// The samples and bytes of a frame of 10 ms.
-const SAMPLES_PER_FRAME: usize = 80;
-const BYTES_PER_FRAME: usize = 10;
+const G729_FRAME_SAMPLES: usize = 80;
+const G729_FRAME_BYTES: usize = 10;
 /// The bytes of an Annex B comfort noise frame, which may end a payload (RFC 3551 §4.5.6).
-const NOISE_BYTES: usize = 2;
+const G729_COMFORT_NOISE_BYTES: usize = 2;
 
 /// The functions of bcg729's encoder.h and decoder.h.
-struct Api {
+struct G729LibraryApi {
     encoder_create: unsafe extern "C" fn(u8) -> CodecPtr,
     encode: unsafe extern "C" fn(CodecPtr, *const i16, *mut u8, *mut u8),
     encoder_destroy: DestroyFn,
@@ -26,15 +26,15 @@ struct Api {
     _library: Library,
 }
 
-static API: LazyLock<Option<Api>> = LazyLock::new(|| load().ok());
+static G729_LIBRARY: LazyLock<Option<G729LibraryApi>> = LazyLock::new(|| load().ok());
 
-fn load() -> Result<Api, libloading::Error> {
+fn load() -> Result<G729LibraryApi, libloading::Error> {
     // SAFETY: bcg729 runs no code when it is loaded, and these are its signatures since it supports Annex B.
     unsafe {
         let library = Library::new("libbcg729.so.0")?;
         // Earlier releases have the same soname and fewer arguments, and lack this function.
         library.get::<CodecPtr>(b"bcg729GetRFC3389Payload\0")?;
-        Ok(Api {
+        Ok(G729LibraryApi {
             encoder_create: *library.get(b"initBcg729EncoderChannel\0")?,
             encode: *library.get(b"bcg729Encoder\0")?,
             encoder_destroy: *library.get(b"closeBcg729EncoderChannel\0")?,
@@ -47,68 +47,69 @@ fn load() -> Result<Api, libloading::Error> {
 }
 
 pub(crate) fn is_available() -> bool {
-    API.is_some()
+    G729_LIBRARY.is_some()
 }
 
 /// An encoder without voice activity detection.
-pub(crate) struct Encoder {
-    api: &'static Api,
+pub(crate) struct G729Encoder {
+    api: &'static G729LibraryApi,
     state: NativeCodec,
 }
 
-impl Encoder {
+impl G729Encoder {
     pub(crate) fn new() -> Option<Self> {
-        let api = API.as_ref()?;
+        let api = G729_LIBRARY.as_ref()?;
         // SAFETY: the two functions are a pair.
         Some(Self { api, state: unsafe { NativeCodec::new((api.encoder_create)(0), api.encoder_destroy) }? })
     }
 
     pub(crate) fn encode(&mut self, samples: &[i16], payload: &mut [u8]) -> Option<usize> {
-        let frames = samples.as_chunks::<SAMPLES_PER_FRAME>().0;
-        for (frame, bytes) in frames.iter().zip(payload.as_chunks_mut::<BYTES_PER_FRAME>().0.get_mut(..frames.len())?) {
+        let frames = samples.as_chunks::<G729_FRAME_SAMPLES>().0;
+        for (frame, bytes) in frames.iter().zip(payload.as_chunks_mut::<G729_FRAME_BYTES>().0.get_mut(..frames.len())?)
+        {
             // SAFETY: both buffers hold one frame.
             unsafe { (self.api.encode)(self.state.raw(), frame.as_ptr(), bytes.as_mut_ptr(), &mut 0) };
         }
-        Some(frames.len() * BYTES_PER_FRAME)
+        Some(frames.len() * G729_FRAME_BYTES)
     }
 }
 
 /// A decoder that skips comfort noise.
-pub(crate) struct Decoder {
-    api: &'static Api,
+pub(crate) struct G729Decoder {
+    api: &'static G729LibraryApi,
     state: NativeCodec,
 }
 
-impl Decoder {
+impl G729Decoder {
     pub(crate) fn new() -> Option<Self> {
-        let api = API.as_ref()?;
+        let api = G729_LIBRARY.as_ref()?;
         // SAFETY: the two functions are a pair.
         Some(Self { api, state: unsafe { NativeCodec::new((api.decoder_create)(), api.decoder_destroy) }? })
     }
 
     pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
-        let (frames, rest) = payload.as_chunks::<BYTES_PER_FRAME>();
+        let (frames, rest) = payload.as_chunks::<G729_FRAME_BYTES>();
         let audio = samples.as_chunks_mut().0.get_mut(..frames.len())?;
-        matches!(rest.len(), 0 | NOISE_BYTES).then(|| {
+        matches!(rest.len(), 0 | G729_COMFORT_NOISE_BYTES).then(|| {
             frames.iter().zip(audio).for_each(|(frame, audio)| self.run(Some(frame), audio));
-            frames.len() * SAMPLES_PER_FRAME
+            frames.len() * G729_FRAME_SAMPLES
         })
     }
 
     /// Fills as many whole frames of `gap` as fit with the codec's own concealment, and returns their samples.
     pub(crate) fn conceal(&mut self, gap: &mut [i16]) -> usize {
         gap.as_chunks_mut().0.iter_mut().for_each(|audio| self.run(None, audio));
-        gap.len() / SAMPLES_PER_FRAME * SAMPLES_PER_FRAME
+        gap.len() / G729_FRAME_SAMPLES * G729_FRAME_SAMPLES
     }
 
-    fn run(&mut self, frame: Option<&[u8; BYTES_PER_FRAME]>, audio: &mut [i16; SAMPLES_PER_FRAME]) {
-        let (bytes, is_lost) = (frame.unwrap_or(&[0; BYTES_PER_FRAME]), u8::from(frame.is_none()));
+    fn run(&mut self, frame: Option<&[u8; G729_FRAME_BYTES]>, audio: &mut [i16; G729_FRAME_SAMPLES]) {
+        let (bytes, is_lost) = (frame.unwrap_or(&[0; G729_FRAME_BYTES]), u8::from(frame.is_none()));
         // SAFETY: both buffers hold one frame.
         unsafe {
             (self.api.decode)(
                 self.state.raw(),
                 bytes.as_ptr(),
-                BYTES_PER_FRAME as u8,
+                G729_FRAME_BYTES as u8,
                 is_lost,
                 0,
                 0,

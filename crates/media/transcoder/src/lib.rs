@@ -29,31 +29,32 @@ mod tap;
 mod tones;
 mod transcoder;
 
-pub use amr::{AmrFormat, Band};
+pub use amr::{AmrBand, AmrFormat};
 pub use budget::CpuBudget;
-pub use clip::{Clip, Playback};
+pub use clip::{Clip, PlaybackRequest};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
-pub use fork::Fork;
-pub use mixer::LinkFrame;
+pub use fork::RecorderForkStream;
+pub use mixer::BridgeAudioFrame;
 pub use plan::{
-    BridgeLink, DigitMethod, EnginePlan, EventFormat, Format, Leg, PayloadContent, RoomLeg, UnpausedRecordings,
+    BridgeLink, DigitMethod, EnginePlan, NegotiatedLeg, PayloadContent, PayloadFormat, RoomLeg, TelephoneEventFormat,
+    UnpausedRecordings,
 };
-pub use playout::Playout;
-pub use room::{RoomFrame, Rooms};
-pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
+pub use playout::SharedPlayoutBuffer;
+pub use room::{InterNodeRoomFrame, Rooms};
+pub use tap::{FRAME_SAMPLES, TapFrame, from_ulaw, to_ulaw};
 
 use mixer::Mixer;
 use path::SendPath;
 use primitives::clock::{Instant, Now};
-use reception::{PacketOrder, Reception, is_event};
-use room::Seat;
+use reception::{PacketOrder, RtpReceiveState, is_event};
+use room::RoomSeat;
 use std::sync::Arc;
-use tap::Tap;
+use tap::AudioTap;
 
 /// An RTP packet received from a party.
 #[derive(Clone, Copy, Debug)]
-pub struct Packet<'a> {
+pub struct ReceivedRtpPacket<'a> {
     /// The payload type, 0–127.
     pub payload_type: u8,
     /// The marker bit.
@@ -70,7 +71,7 @@ pub struct Packet<'a> {
 
 /// Something for one party.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Output<'a> {
+pub enum EngineOutput<'a> {
     /// An unencrypted RTP packet.
     Rtp(&'a [u8]),
     /// An unencrypted compound RTCP packet.
@@ -82,21 +83,21 @@ pub enum Output<'a> {
 }
 
 /// The receiver of one party's output.
-type OutputSink<'s> = dyn FnMut(Output<'_>) + 's;
+type OutputSink<'s> = dyn FnMut(EngineOutput<'_>) + 's;
 
 /// The engine of one call. Parties are identified by their index in [`EnginePlan::legs`], 0 or 1. Each method that takes
 /// `out` calls it with the index of the receiving party and its output.
 pub struct Engine {
     plan: EnginePlan,
     /// The statistics of the stream received from each party.
-    receptions: [Reception; 2],
+    receptions: [RtpReceiveState; 2],
     /// The processing towards each party.
     paths: [SendPath; 2],
     /// A moment on both clocks, from which the wall time in RTCP is derived.
     origin: Now,
-    tap: Option<Box<Tap>>,
+    tap: Option<Box<AudioTap>>,
     mixer: Option<Box<Mixer>>,
-    seat: Option<Seat>,
+    seat: Option<RoomSeat>,
     seed: u64,
     /// A clip was played under a passive plan. The engine's streams then continue, because their sequence numbers may
     /// have overtaken the parties' own.
@@ -152,7 +153,7 @@ impl Engine {
     /// Enters the plan's room, if it has one. Call it after each new plan.
     pub fn enter_room(&mut self, rooms: &Arc<Rooms>) {
         if let Some(room) = &self.plan.room {
-            self.seat.get_or_insert_with(|| Seat::new(rooms, &room.name));
+            self.seat.get_or_insert_with(|| RoomSeat::new(rooms, &room.name));
         }
     }
 
@@ -162,12 +163,12 @@ impl Engine {
     }
 
     /// Processes audio from a linked call. A frame of any other call, or of the wrong length, is dropped.
-    pub fn handle_link_frame(&mut self, frame: &LinkFrame) {
+    pub fn handle_link_frame(&mut self, frame: &BridgeAudioFrame) {
         self.mixer.iter_mut().for_each(|mixer| mixer.handle_frame(frame));
     }
 
     /// The next frame for a linked call. Call it after each [`Self::handle_timeout`] until it returns `None`.
-    pub fn poll_link_frame(&mut self) -> Option<LinkFrame> {
+    pub fn poll_link_frame(&mut self) -> Option<BridgeAudioFrame> {
         self.mixer.as_mut()?.outgoing.pop_front()
     }
 
@@ -176,8 +177,8 @@ impl Engine {
         &mut self,
         now: Instant,
         from: usize,
-        packet: &Packet<'_>,
-        mut out: impl FnMut(usize, Output<'_>),
+        packet: &ReceivedRtpPacket<'_>,
+        mut out: impl FnMut(usize, EngineOutput<'_>),
     ) {
         let format = self.plan.legs[from].format(packet.payload_type);
         let order = self.receptions[from].record(now, packet, format);
@@ -190,7 +191,7 @@ impl Engine {
         if self.is_passive() {
             return self.note_relayed(now, from, packet, format, order);
         }
-        if let Some(Format { content: PayloadContent::Audio(Codec::Amr(_)), .. }) = format {
+        if let Some(PayloadFormat { content: PayloadContent::Audio(Codec::Amr(_)), .. }) = format {
             self.paths[from].follow_mode_request(packet.payload);
         }
         self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
@@ -201,8 +202,8 @@ impl Engine {
         &mut self,
         now: Instant,
         from: usize,
-        packet: &Packet<'_>,
-        format: Option<Format>,
+        packet: &ReceivedRtpPacket<'_>,
+        format: Option<PayloadFormat>,
         order: PacketOrder,
     ) {
         if self.paths[1 - from].sender.is_used() {
@@ -223,7 +224,13 @@ impl Engine {
     }
 
     /// Processes a digit that party `from` sent in a SIP INFO request.
-    pub fn handle_info(&mut self, now: Instant, from: usize, digit: Digit, mut out: impl FnMut(usize, Output<'_>)) {
+    pub fn handle_info(
+        &mut self,
+        now: Instant,
+        from: usize,
+        digit: Digit,
+        mut out: impl FnMut(usize, EngineOutput<'_>),
+    ) {
         self.paths[1 - from].handle_info(now, digit, &mut |output| out(1 - from, output));
     }
 
@@ -241,19 +248,19 @@ impl Engine {
 
     /// Plays a clip to party `to` instead of the other party's audio, or stops playing. Call [`Self::handle_timeout`]
     /// when it is due.
-    pub fn play(&mut self, now: Instant, to: usize, playback: Option<Playback>) {
+    pub fn play(&mut self, now: Instant, to: usize, playback: Option<PlaybackRequest>) {
         self.keeps_streams |= self.plan.is_passive && playback.is_some();
         self.paths[to].play(now, playback);
     }
 
     /// Like [`Self::play`], for live audio. The party gets a frame every 20 ms, which is silent if `playout` is empty.
     /// A clip interrupts it.
-    pub fn play_live(&mut self, now: Instant, to: usize, playout: Option<Arc<Playout>>) {
+    pub fn play_live(&mut self, now: Instant, to: usize, playout: Option<Arc<SharedPlayoutBuffer>>) {
         self.paths[to].play_live(now, playout);
     }
 
     /// Sends the packets that are due.
-    pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, Output<'_>)) {
+    pub fn handle_timeout(&mut self, now: Instant, mut out: impl FnMut(usize, EngineOutput<'_>)) {
         let wall = self.origin.after(now.since(self.origin.mono)).wall;
         let is_passive = self.is_passive();
         if self.lacks_mixer() {
@@ -272,7 +279,7 @@ impl Engine {
         }
         for (to, (path, reception)) in self.paths.iter_mut().zip(&mut self.receptions).enumerate() {
             let mut tap = self.tap.as_mut().filter(|_| path.is_playing() && !path.is_mixed);
-            let sink = &mut |output: Output<'_>| {
+            let sink = &mut |output: EngineOutput<'_>| {
                 tap.iter_mut().for_each(|tap| tap.hear_played(now, to, output, &self.plan.legs[to]));
                 if !is_passive {
                     out(to, output);
@@ -286,17 +293,17 @@ impl Engine {
     /// Starts or stops decoding both legs for [`Self::poll_frame`].
     pub fn set_tapped(&mut self, now: Instant, is_tapped: bool) {
         let origin = self.origin.after(now.since(self.origin.mono));
-        self.tap = is_tapped.then(|| self.tap.take().unwrap_or_else(|| Box::new(Tap::new(origin))));
+        self.tap = is_tapped.then(|| self.tap.take().unwrap_or_else(|| Box::new(AudioTap::new(origin))));
     }
 
     /// The tap's next frame, if it is due.
-    pub fn poll_frame(&mut self, now: Instant) -> Option<Frame> {
+    pub fn poll_frame(&mut self, now: Instant) -> Option<TapFrame> {
         self.tap.as_mut()?.poll_frame(now, &self.plan)
     }
 
     /// The tap's next buffered frame, even if it is not due. Call it until it returns `None` before the tap stops, which
     /// would discard up to a second of audio.
-    pub fn flush_frame(&mut self) -> Option<Frame> {
+    pub fn flush_frame(&mut self) -> Option<TapFrame> {
         self.tap.as_mut()?.flush_frame(&self.plan)
     }
 

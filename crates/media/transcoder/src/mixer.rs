@@ -3,18 +3,18 @@
 //! Each call decodes and encodes for its own parties, and exchanges one frame every 20 ms with each linked call. Every
 //! party and every link receives the sum of all others. The links form a tree, so no audio returns to its source.
 
-use crate::clip::MAX_LAG;
+use crate::clip::MAX_PLAYBACK_LAG;
 use crate::frames::{FrameSum, JitterBuffer, SILENT_FRAME};
 use crate::path::SendPath;
-use crate::room::Seat;
-use crate::tap::Tap;
-use crate::{EnginePlan, Output, from_ulaw, to_ulaw};
+use crate::room::RoomSeat;
+use crate::tap::AudioTap;
+use crate::{EngineOutput, EnginePlan, from_ulaw, to_ulaw};
 use primitives::clock::{Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 
 /// 20 ms of audio from one call of a bridge to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LinkFrame {
+pub struct BridgeAudioFrame {
     /// The IDs of the sending and the receiving call.
     pub calls: [u128; 2],
     /// G.711 µ-law at 8 kHz.
@@ -24,15 +24,15 @@ pub struct LinkFrame {
 /// The mixer of one call.
 pub(crate) struct Mixer {
     /// Decodes the call's own parties. It is not the listeners' tap, which must have no effect on the parties.
-    pub(crate) parties: Tap,
+    pub(crate) parties: AudioTap,
     buffers: BTreeMap<u128, JitterBuffer>,
     /// The frames of the latest [`Self::handle_timeout`].
-    pub(crate) outgoing: VecDeque<LinkFrame>,
+    pub(crate) outgoing: VecDeque<BridgeAudioFrame>,
 }
 
 impl Mixer {
     pub(crate) fn new(origin: Now) -> Self {
-        Self { parties: Tap::new(origin), buffers: BTreeMap::new(), outgoing: VecDeque::new() }
+        Self { parties: AudioTap::new(origin), buffers: BTreeMap::new(), outgoing: VecDeque::new() }
     }
 
     pub(crate) fn set_plan(&mut self, plan: &EnginePlan) {
@@ -41,7 +41,7 @@ impl Mixer {
         self.buffers.extend(heard.map(|link| (link.call, former.remove(&link.call).unwrap_or_default())));
     }
 
-    pub(crate) fn handle_frame(&mut self, frame: &LinkFrame) {
+    pub(crate) fn handle_frame(&mut self, frame: &BridgeAudioFrame) {
         if let (Some(buffer), Ok(samples)) = (self.buffers.get_mut(&frame.calls[0]), from_ulaw(&frame.ulaw).try_into())
         {
             buffer.push(samples);
@@ -54,13 +54,13 @@ impl Mixer {
         now: Instant,
         plan: &EnginePlan,
         paths: &mut [SendPath; 2],
-        seat: Option<&Seat>,
-        mut tap: Option<&mut Tap>,
-        out: &mut dyn FnMut(usize, Output<'_>),
+        seat: Option<&RoomSeat>,
+        mut tap: Option<&mut AudioTap>,
+        out: &mut dyn FnMut(usize, EngineOutput<'_>),
     ) {
         self.outgoing.clear();
         while let Some(mut frame) = self.parties.poll_frame(now, plan) {
-            if now.since(self.parties.poll_timeout()) > MAX_LAG {
+            if now.since(self.parties.poll_timeout()) > MAX_PLAYBACK_LAG {
                 paths.iter_mut().for_each(SendPath::skip_live);
                 continue;
             }
@@ -99,7 +99,7 @@ impl Mixer {
             }
             for (link, own) in &linked {
                 let ulaw = to_ulaw(&all.minus(own).clipped());
-                self.outgoing.push_back(LinkFrame { calls: [link.own_call, link.call], ulaw });
+                self.outgoing.push_back(BridgeAudioFrame { calls: [link.own_call, link.call], ulaw });
             }
             // After a delay, the engines of a room must catch up in step, or the first would find the others silent.
             if room.is_some() {

@@ -11,21 +11,21 @@ use std::ptr;
 use std::sync::LazyLock;
 
 // From opus_defines.h.
-const APPLICATION_VOIP: c_int = 2048;
-const SET_BITRATE: c_int = 4002;
-const SET_COMPLEXITY: c_int = 4010;
-const SET_INBAND_FEC: c_int = 4012;
-const SET_PACKET_LOSS_PERC: c_int = 4014;
+const OPUS_APPLICATION_VOIP: c_int = 2048;
+const OPUS_SET_BITRATE: c_int = 4002;
+const OPUS_SET_COMPLEXITY: c_int = 4010;
+const OPUS_SET_INBAND_FEC: c_int = 4012;
+const OPUS_SET_PACKET_LOSS_PERC: c_int = 4014;
 
 /// The encoder's effort, 0–10. Higher values double the CPU time for no audible gain on telephone speech.
-const ENCODER_COMPLEXITY: c_int = 4;
+const OPUS_ENCODER_COMPLEXITY: c_int = 4;
 /// The bit rate, unless the receiver asks for less.
-const DEFAULT_BITRATE: u32 = 32_000;
+const OPUS_DEFAULT_BITRATE: u32 = 32_000;
 /// The packet loss for which the encoder adds forward error correction.
-const EXPECTED_LOSS_PERCENT: c_int = 5;
+const OPUS_EXPECTED_LOSS_PERCENT: c_int = 5;
 
 /// The functions of opus.h that the engine uses.
-struct Api {
+struct OpusLibraryApi {
     encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> CodecPtr,
     encoder_ctl: unsafe extern "C" fn(CodecPtr, c_int, ...) -> c_int,
     encode: unsafe extern "C" fn(CodecPtr, *const i16, c_int, *mut u8, i32) -> i32,
@@ -37,13 +37,13 @@ struct Api {
     _library: Library,
 }
 
-static API: LazyLock<Option<Api>> = LazyLock::new(|| load().ok());
+static OPUS_LIBRARY: LazyLock<Option<OpusLibraryApi>> = LazyLock::new(|| load().ok());
 
-fn load() -> Result<Api, libloading::Error> {
+fn load() -> Result<OpusLibraryApi, libloading::Error> {
     // SAFETY: libopus runs no code when it is loaded, and these are the signatures of its ABI version 0.
     unsafe {
         let library = Library::new("libopus.so.0")?;
-        Ok(Api {
+        Ok(OpusLibraryApi {
             encoder_create: *library.get(b"opus_encoder_create\0")?,
             encoder_ctl: *library.get(b"opus_encoder_ctl\0")?,
             encode: *library.get(b"opus_encode\0")?,
@@ -57,31 +57,31 @@ fn load() -> Result<Api, libloading::Error> {
 }
 
 pub(crate) fn is_available() -> bool {
-    API.is_some()
+    OPUS_LIBRARY.is_some()
 }
 
 /// A mono encoder.
-pub(crate) struct Encoder {
-    api: &'static Api,
+pub(crate) struct OpusEncoder {
+    api: &'static OpusLibraryApi,
     state: NativeCodec,
 }
 
-impl Encoder {
+impl OpusEncoder {
     pub(crate) fn new(rate: u32, max_bitrate: Option<u32>) -> Option<Self> {
-        let api = API.as_ref()?;
+        let api = OPUS_LIBRARY.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
         let mut state = unsafe {
             NativeCodec::new(
-                (api.encoder_create)(rate.cast_signed(), 1, APPLICATION_VOIP, ptr::null_mut()),
+                (api.encoder_create)(rate.cast_signed(), 1, OPUS_APPLICATION_VOIP, ptr::null_mut()),
                 api.encoder_destroy,
             )
         }?;
-        let bitrate = max_bitrate.unwrap_or(DEFAULT_BITRATE).clamp(6_000, DEFAULT_BITRATE).cast_signed();
+        let bitrate = max_bitrate.unwrap_or(OPUS_DEFAULT_BITRATE).clamp(6_000, OPUS_DEFAULT_BITRATE).cast_signed();
         for (request, value) in [
-            (SET_BITRATE, bitrate),
-            (SET_COMPLEXITY, ENCODER_COMPLEXITY),
-            (SET_INBAND_FEC, 1),
-            (SET_PACKET_LOSS_PERC, EXPECTED_LOSS_PERCENT),
+            (OPUS_SET_BITRATE, bitrate),
+            (OPUS_SET_COMPLEXITY, OPUS_ENCODER_COMPLEXITY),
+            (OPUS_SET_INBAND_FEC, 1),
+            (OPUS_SET_PACKET_LOSS_PERC, OPUS_EXPECTED_LOSS_PERCENT),
         ] {
             // SAFETY: each of these requests takes one integer.
             unsafe { (api.encoder_ctl)(state.raw(), request, value) };
@@ -99,14 +99,14 @@ impl Encoder {
 }
 
 /// A decoder that mixes stereo down to mono.
-pub(crate) struct Decoder {
-    api: &'static Api,
+pub(crate) struct OpusDecoder {
+    api: &'static OpusLibraryApi,
     state: NativeCodec,
 }
 
-impl Decoder {
+impl OpusDecoder {
     pub(crate) fn new(rate: u32) -> Option<Self> {
-        let api = API.as_ref()?;
+        let api = OPUS_LIBRARY.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
         let state = unsafe {
             NativeCodec::new((api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()), api.decoder_destroy)

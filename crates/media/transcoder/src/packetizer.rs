@@ -2,7 +2,7 @@
 
 use crate::codec::{Encoder, MAX_ENCODED_BYTES};
 use crate::resample::Resampler;
-use crate::sender::{ClockAnchor, Header, RtpSender};
+use crate::sender::{OutgoingRtpHeader, RtpSender, RtpTimestampAnchor};
 use crate::{Encoding, OutputSink};
 use primitives::clock::Instant;
 
@@ -72,8 +72,8 @@ impl Packetizer {
     pub(crate) fn send(&mut self, now: Instant, payload: &[u8], sender: &mut RtpSender, out: &mut OutputSink<'_>) {
         let (timestamp, marker) = (self.timestamp, std::mem::take(&mut self.marker));
         let (length_ms, clock_hz) = (self.encoding.frame_ms(), self.encoding.codec.clock_hz());
-        sender.position = ClockAnchor { at: now, timestamp, length_ms, clock_hz };
-        sender.send(Header { payload_type: self.encoding.number, marker, timestamp }, payload, out);
+        sender.position = RtpTimestampAnchor { at: now, timestamp, length_ms, clock_hz };
+        sender.send(OutgoingRtpHeader { payload_type: self.encoding.number, marker, timestamp }, payload, out);
         self.timestamp = timestamp.wrapping_add(self.ticks(self.frame()));
     }
 

@@ -3,18 +3,18 @@
 //! One source feeds the stream at a time. In order of precedence they are digits, a clip, live audio and the other
 //! party's audio. In a bridge, the mixer reads the last three and sends their mix with the other calls.
 
-use crate::clip::{MAX_LAG, Playback, Player};
+use crate::clip::{ClipPlayer, MAX_PLAYBACK_LAG, PlaybackRequest};
 use crate::codec::{Encoder, NARROWBAND_HZ, WIDEBAND_HZ};
-use crate::digits::{DigitAction, DigitPhase, DigitQueue, DigitSource};
+use crate::digits::{DigitPhase, DigitQueue, DigitSendStep, DigitSource};
 use crate::packetizer::Packetizer;
 use crate::reception::PacketOrder;
-use crate::sender::{ClockAnchor, Header, RtpSender};
-use crate::tap::Samples;
-use crate::tones::{self, ToneEvent};
-use crate::transcoder::{Gap, Transcoder};
+use crate::sender::{OutgoingRtpHeader, RtpSender, RtpTimestampAnchor};
+use crate::tap::FrameSamples;
+use crate::tones::{self, DtmfDetectorEvent};
+use crate::transcoder::{IncomingStreamDecoder, PrecedingAudioGap};
 use crate::{
-    Codec, Digit, DigitMethod, Encoding, EnginePlan, EventFormat, Format, Output, OutputSink, Packet, PayloadContent,
-    Playout,
+    Codec, Digit, DigitMethod, Encoding, EngineOutput, EnginePlan, OutputSink, PayloadContent, PayloadFormat,
+    ReceivedRtpPacket, SharedPlayoutBuffer, TelephoneEventFormat,
 };
 use primitives::clock::Instant;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use std::time::Duration;
 /// The interval between the packets of an RFC 4733 event, and the assumed length of a forwarded packet.
 const DEFAULT_PTIME_MS: u32 = 20;
 /// The level of sent events, in -dBm0.
-const EVENT_VOLUME: u8 = 10;
+const DTMF_EVENT_VOLUME: u8 = 10;
 
 /// The source of the last packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PacketSource {
+enum LastSentPacketSource {
     Idle,
     /// The other party's packets, whose timestamps and sequence numbers are shifted by these offsets. The latter is
     /// unknown after a packet that was not forwarded.
@@ -46,18 +46,18 @@ enum PacketSource {
 /// The processing towards one party.
 pub(crate) struct SendPath {
     pub(crate) sender: RtpSender,
-    feed: PacketSource,
+    feed: LastSentPacketSource,
     method: DigitMethod,
     /// The RTP clock rate of the receiver's audio.
     clock_hz: u32,
     detects_tones: bool,
     /// `None` if audio cannot be encoded for the receiver.
     packetizer: Option<Packetizer>,
-    transcoder: Option<Transcoder>,
+    transcoder: Option<IncomingStreamDecoder>,
     digits: DigitQueue,
-    player: Option<Player>,
+    player: Option<ClipPlayer>,
     /// Live audio, and when its next frame is due.
-    live: Option<(Arc<Playout>, Instant)>,
+    live: Option<(Arc<SharedPlayoutBuffer>, Instant)>,
     /// The mixer supplies the audio.
     pub(crate) is_mixed: bool,
 }
@@ -66,7 +66,7 @@ impl SendPath {
     pub(crate) fn new(now: Instant, seed: u64, plan: &EnginePlan, to: usize) -> Self {
         let mut path = Self {
             sender: RtpSender::new(now, seed),
-            feed: PacketSource::Idle,
+            feed: LastSentPacketSource::Idle,
             method: DigitMethod::default(),
             clock_hz: 0,
             detects_tones: false,
@@ -90,32 +90,32 @@ impl SendPath {
         self.transcoder = None;
         self.feed = match self.feed {
             // An event keeps its timestamp, or the receiver would count it twice.
-            PacketSource::Event(_) => self.feed,
+            LastSentPacketSource::Event(_) => self.feed,
             // A new offset would turn the jitter of the next packet into a hole in the audio.
-            PacketSource::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
-                PacketSource::Forwarded { timestamp, sequence: None }
+            LastSentPacketSource::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
+                LastSentPacketSource::Forwarded { timestamp, sequence: None }
             }
-            PacketSource::Idle
-            | PacketSource::Forwarded { .. }
-            | PacketSource::Transcoded
-            | PacketSource::Tones
-            | PacketSource::Clip
-            | PacketSource::Live => PacketSource::Idle,
+            LastSentPacketSource::Idle
+            | LastSentPacketSource::Forwarded { .. }
+            | LastSentPacketSource::Transcoded
+            | LastSentPacketSource::Tones
+            | LastSentPacketSource::Clip
+            | LastSentPacketSource::Live => LastSentPacketSource::Idle,
         };
     }
 
     pub(crate) fn handle_packet(
         &mut self,
         now: Instant,
-        packet: &Packet<'_>,
-        format: Option<Format>,
+        packet: &ReceivedRtpPacket<'_>,
+        format: Option<PayloadFormat>,
         order: PacketOrder,
         out: &mut OutputSink<'_>,
     ) {
         if order == PacketOrder::First {
             self.sender.start_at(packet.sequence);
-            if let PacketSource::Forwarded { .. } = self.feed {
-                self.feed = PacketSource::Idle;
+            if let LastSentPacketSource::Forwarded { .. } = self.feed {
+                self.feed = LastSentPacketSource::Idle;
             }
         }
         self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
@@ -135,10 +135,10 @@ impl SendPath {
                     self.transcode(now, packet, codec, out);
                 }
             }
-            (PayloadContent::Auxiliary, _) if self.feed == PacketSource::Transcoded => {}
+            (PayloadContent::Auxiliary, _) if self.feed == LastSentPacketSource::Transcoded => {}
             (_, Some(number)) => self.forward(now, packet, (number, format.clock_hz), order, out),
             (PayloadContent::Auxiliary, None) => self.skip_sequence(order),
-            (PayloadContent::Audio(_) | PayloadContent::Opaque, None) => out(Output::Undecodable),
+            (PayloadContent::Audio(_) | PayloadContent::Opaque, None) => out(EngineOutput::Undecodable),
         }
     }
 
@@ -160,13 +160,13 @@ impl SendPath {
         self.digits.note_relayed_event(at, code, timestamp);
     }
 
-    pub(crate) fn play(&mut self, now: Instant, playback: Option<Playback>) {
+    pub(crate) fn play(&mut self, now: Instant, playback: Option<PlaybackRequest>) {
         if let Some((playback, packetizer)) = playback.as_ref().zip(self.packetizer.as_ref()) {
             self.sender.start_at((playback.offset.as_millis() / u128::from(packetizer.encoding.frame_ms())) as u16);
         }
-        self.player = playback.map(|playback| Player::new(now, playback));
-        if self.feed == PacketSource::Clip {
-            self.feed = PacketSource::Idle;
+        self.player = playback.map(|playback| ClipPlayer::new(now, playback));
+        if self.feed == LastSentPacketSource::Clip {
+            self.feed = LastSentPacketSource::Idle;
         }
     }
 
@@ -190,15 +190,15 @@ impl SendPath {
         frames.chain([self.digits.poll_timeout()]).flatten().fold(self.sender.report_due, Instant::min)
     }
 
-    pub(crate) fn play_live(&mut self, now: Instant, playout: Option<Arc<Playout>>) {
+    pub(crate) fn play_live(&mut self, now: Instant, playout: Option<Arc<SharedPlayoutBuffer>>) {
         self.live = playout.map(|playout| (playout, now));
         self.skip_live();
     }
 
     /// Notes a gap in the live or mixed audio.
     pub(crate) fn skip_live(&mut self) {
-        if self.feed == PacketSource::Live {
-            self.feed = PacketSource::Idle;
+        if self.feed == LastSentPacketSource::Live {
+            self.feed = LastSentPacketSource::Idle;
         }
     }
 
@@ -209,7 +209,7 @@ impl SendPath {
 
     /// Whether music or ringback is playing, so that the other party does not expect to be heard.
     pub(crate) fn is_repeating(&self) -> bool {
-        self.player.as_ref().is_some_and(Player::repeats)
+        self.player.as_ref().is_some_and(ClipPlayer::repeats)
     }
 
     /// Whether a digit replaces the audio. The pause after a tone must be silent, but not that after an event.
@@ -219,7 +219,8 @@ impl SendPath {
 
     /// Closes the gap that a packet leaves in the sequence numbers if it is not forwarded.
     fn skip_sequence(&mut self, order: PacketOrder) {
-        if let (PacketSource::Forwarded { sequence, .. }, false) = (&mut self.feed, order == PacketOrder::Late) {
+        if let (LastSentPacketSource::Forwarded { sequence, .. }, false) = (&mut self.feed, order == PacketOrder::Late)
+        {
             *sequence = None;
         }
     }
@@ -227,7 +228,7 @@ impl SendPath {
     fn forward(
         &mut self,
         now: Instant,
-        packet: &Packet<'_>,
+        packet: &ReceivedRtpPacket<'_>,
         format: (u8, u32),
         order: PacketOrder,
         out: &mut OutputSink<'_>,
@@ -237,13 +238,13 @@ impl SendPath {
             return self.skip_sequence(order);
         }
         let (timestamp, sequence, is_new) = match self.feed {
-            PacketSource::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
-            PacketSource::Idle
-            | PacketSource::Transcoded
-            | PacketSource::Event(_)
-            | PacketSource::Tones
-            | PacketSource::Clip
-            | PacketSource::Live => (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true),
+            LastSentPacketSource::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
+            LastSentPacketSource::Idle
+            | LastSentPacketSource::Transcoded
+            | LastSentPacketSource::Event(_)
+            | LastSentPacketSource::Tones
+            | LastSentPacketSource::Clip
+            | LastSentPacketSource::Live => (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true),
         };
         let offset = sequence.unwrap_or_else(|| self.sender.sequence.wrapping_sub(packet.sequence));
         let number = packet.sequence.wrapping_add(offset);
@@ -253,42 +254,44 @@ impl SendPath {
         if sequence.is_none() {
             self.sender.close_gaps();
         }
-        self.feed = PacketSource::Forwarded { timestamp, sequence: Some(offset) };
+        self.feed = LastSentPacketSource::Forwarded { timestamp, sequence: Some(offset) };
         let timestamp = packet.timestamp.wrapping_add(timestamp);
         if order != PacketOrder::Late {
-            self.sender.position = ClockAnchor { at: now, timestamp, length_ms: DEFAULT_PTIME_MS, clock_hz };
+            self.sender.position = RtpTimestampAnchor { at: now, timestamp, length_ms: DEFAULT_PTIME_MS, clock_hz };
         }
         self.sender.send_as(
             number,
-            Header { payload_type, marker: packet.marker || is_new, timestamp },
+            OutgoingRtpHeader { payload_type, marker: packet.marker || is_new, timestamp },
             packet.payload,
             out,
         );
     }
 
-    fn transcode(&mut self, now: Instant, packet: &Packet<'_>, codec: Codec, out: &mut OutputSink<'_>) {
+    fn transcode(&mut self, now: Instant, packet: &ReceivedRtpPacket<'_>, codec: Codec, out: &mut OutputSink<'_>) {
         let is_replaced = self.is_dialling() || self.is_playing();
         let Some(packetizer) = &mut self.packetizer else { return };
         if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
-            self.transcoder = Transcoder::new(codec, packetizer.rate, self.detects_tones);
+            self.transcoder = IncomingStreamDecoder::new(codec, packetizer.rate, self.detects_tones);
         }
-        let Some(transcoder) = &mut self.transcoder else { return out(Output::Undecodable) };
+        let Some(transcoder) = &mut self.transcoder else { return out(EngineOutput::Undecodable) };
         let (rate, digits) = (transcoder.rate, &mut self.digits);
         let found = &mut |detected| match detected {
-            ToneEvent::Start(code) => digits.start(now, DigitSource::Tones, code),
-            ToneEvent::Continues(duration_ms) => digits.extend(now, DigitSource::Tones, duration_ms),
-            ToneEvent::End => digits.end(DigitSource::Tones),
+            DtmfDetectorEvent::Start(code) => digits.start(now, DigitSource::Tones, code),
+            DtmfDetectorEvent::Continues(duration_ms) => digits.extend(now, DigitSource::Tones, duration_ms),
+            DtmfDetectorEvent::End => digits.end(DigitSource::Tones),
         };
-        let Some((gap, samples)) = transcoder.decode(packet, found) else { return out(Output::Undecodable) };
+        let Some((gap, samples)) = transcoder.decode(packet, found) else { return out(EngineOutput::Undecodable) };
         if !is_replaced {
             match gap {
-                Gap::Pause(0) if self.feed == PacketSource::Transcoded => {}
-                Gap::Pause(pause) if self.feed == PacketSource::Transcoded => {
+                PrecedingAudioGap::Pause(0) if self.feed == LastSentPacketSource::Transcoded => {}
+                PrecedingAudioGap::Pause(pause) if self.feed == LastSentPacketSource::Transcoded => {
                     packetizer.skip(now, rate, pause, &mut self.sender, out);
                 }
-                Gap::Pause(_) | Gap::Restart => packetizer.restart(self.sender.resume_at(now)),
+                PrecedingAudioGap::Pause(_) | PrecedingAudioGap::Restart => {
+                    packetizer.restart(self.sender.resume_at(now))
+                }
             }
-            self.feed = PacketSource::Transcoded;
+            self.feed = LastSentPacketSource::Transcoded;
             packetizer.push(now, rate, samples, &mut self.sender, out);
         }
         if self.detects_tones {
@@ -312,13 +315,19 @@ impl SendPath {
             // Tones cannot be generated in this party's codec, which leaves INFO.
             (DigitMethod::Info, _) | (DigitMethod::Tones, None) => {
                 while let Some(digit) = self.digits.take_complete() {
-                    digit.key().into_iter().for_each(|_| out(Output::Digit(digit)));
+                    digit.key().into_iter().for_each(|_| out(EngineOutput::Digit(digit)));
                 }
             }
         }
     }
 
-    fn send_event(&mut self, now: Instant, step: DigitAction, format: EventFormat, out: &mut OutputSink<'_>) {
+    fn send_event(
+        &mut self,
+        now: Instant,
+        step: DigitSendStep,
+        format: TelephoneEventFormat,
+        out: &mut OutputSink<'_>,
+    ) {
         // The final packet is sent three times (RFC 4733 §2.5.1.4).
         let (end, copies) = match step.phase {
             DigitPhase::Pressed => (0, 1),
@@ -326,31 +335,33 @@ impl SendPath {
             DigitPhase::Pause => return,
         };
         let timestamp = match self.feed {
-            PacketSource::Event(timestamp) if step.offset_ms > 0 => timestamp,
-            PacketSource::Event(_)
-            | PacketSource::Idle
-            | PacketSource::Forwarded { .. }
-            | PacketSource::Transcoded
-            | PacketSource::Tones
-            | PacketSource::Clip
-            | PacketSource::Live => self.sender.resume_at(now),
+            LastSentPacketSource::Event(timestamp) if step.offset_ms > 0 => timestamp,
+            LastSentPacketSource::Event(_)
+            | LastSentPacketSource::Idle
+            | LastSentPacketSource::Forwarded { .. }
+            | LastSentPacketSource::Transcoded
+            | LastSentPacketSource::Tones
+            | LastSentPacketSource::Clip
+            | LastSentPacketSource::Live => self.sender.resume_at(now),
         };
-        self.feed = PacketSource::Event(timestamp);
+        self.feed = LastSentPacketSource::Event(timestamp);
         let ticks = |ms: u32, clock_hz: u32| u64::from(ms) * u64::from(clock_hz) / 1000;
         let duration = u16::try_from(ticks(step.offset_ms + DEFAULT_PTIME_MS, format.clock_hz)).unwrap_or(u16::MAX);
         let [high, low] = duration.to_be_bytes();
         let reached = timestamp.wrapping_add(ticks(step.offset_ms, self.clock_hz) as u32);
         self.sender.position =
-            ClockAnchor { at: now, timestamp: reached, length_ms: DEFAULT_PTIME_MS, clock_hz: self.clock_hz };
-        let header = Header { payload_type: format.number, marker: step.offset_ms == 0, timestamp };
+            RtpTimestampAnchor { at: now, timestamp: reached, length_ms: DEFAULT_PTIME_MS, clock_hz: self.clock_hz };
+        let header = OutgoingRtpHeader { payload_type: format.number, marker: step.offset_ms == 0, timestamp };
         for _ in 0..copies {
-            self.sender.send(header, &[step.code, end | EVENT_VOLUME, high, low], out);
+            self.sender.send(header, &[step.code, end | DTMF_EVENT_VOLUME, high, low], out);
         }
     }
 
-    fn send_tone(&mut self, now: Instant, step: DigitAction, out: &mut OutputSink<'_>) {
+    fn send_tone(&mut self, now: Instant, step: DigitSendStep, out: &mut OutputSink<'_>) {
         let Some(packetizer) = &mut self.packetizer else { return };
-        if std::mem::replace(&mut self.feed, PacketSource::Tones) != PacketSource::Tones || step.offset_ms == 0 {
+        if std::mem::replace(&mut self.feed, LastSentPacketSource::Tones) != LastSentPacketSource::Tones
+            || step.offset_ms == 0
+        {
             packetizer.restart(self.sender.resume_at(now));
         }
         let (rate, mut samples) = (packetizer.rate, vec![0; packetizer.frame()]);
@@ -363,8 +374,8 @@ impl SendPath {
     fn send_live_frames(&mut self, now: Instant, out: &mut OutputSink<'_>) {
         let is_interrupted = self.is_dialling() || self.player.is_some() || self.packetizer.is_none();
         while let Some((playout, due)) = self.live.as_mut().filter(|(_, due)| *due <= now) {
-            if now.since(*due) > MAX_LAG {
-                (*due, self.feed) = (now, PacketSource::Idle);
+            if now.since(*due) > MAX_PLAYBACK_LAG {
+                (*due, self.feed) = (now, LastSentPacketSource::Idle);
             }
             *due = *due + Duration::from_millis(DEFAULT_PTIME_MS.into());
             if !is_interrupted {
@@ -378,21 +389,21 @@ impl SendPath {
     pub(crate) fn send_live(&mut self, now: Instant, samples: &[i16], out: &mut OutputSink<'_>) {
         let is_dialling = self.is_dialling();
         let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_dialling) else { return };
-        if std::mem::replace(&mut self.feed, PacketSource::Live) != PacketSource::Live {
+        if std::mem::replace(&mut self.feed, LastSentPacketSource::Live) != LastSentPacketSource::Live {
             packetizer.restart(self.sender.resume_at(now));
         }
         packetizer.push(now, NARROWBAND_HZ, samples, &mut self.sender, out);
     }
 
     /// The next frame of the live audio, for the mixer.
-    pub(crate) fn take_live_frame(&mut self, now: Instant) -> Option<Samples> {
+    pub(crate) fn take_live_frame(&mut self, now: Instant) -> Option<FrameSamples> {
         let (playout, due) = self.live.as_mut()?;
         *due = now;
         crate::from_ulaw(&playout.next_frame()).try_into().ok()
     }
 
     /// The next frame of the clip, for the mixer.
-    pub(crate) fn take_clip_frame(&mut self, now: Instant) -> Option<Samples> {
+    pub(crate) fn take_clip_frame(&mut self, now: Instant) -> Option<FrameSamples> {
         let codec = Codec::Pcmu;
         let ulaw =
             Encoding { codec, number: 0, ptime_ms: DEFAULT_PTIME_MS as u16, max_bitrate: codec.max_bitrate(None) };
@@ -407,7 +418,7 @@ impl SendPath {
         let (player, packetizer) = (self.player.as_mut()?, self.packetizer.as_mut()?);
         let payload = player.next_frame(now, &packetizer.encoding)?;
         if !is_dialling {
-            if std::mem::replace(&mut self.feed, PacketSource::Clip) != PacketSource::Clip {
+            if std::mem::replace(&mut self.feed, LastSentPacketSource::Clip) != LastSentPacketSource::Clip {
                 packetizer.restart(self.sender.resume_at(now));
             }
             packetizer.send(now, payload, &mut self.sender, out);

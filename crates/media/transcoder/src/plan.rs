@@ -8,10 +8,10 @@ pub struct EnginePlan {
     /// The index of the audio stream's `m=` line.
     pub stream: u8,
     /// The caller's leg and the callee's.
-    pub legs: [Leg; 2],
+    pub legs: [NegotiatedLeg; 2],
     /// Nothing has to be converted, so the engine only feeds the tap: see [`crate::Engine::is_passive`].
     pub is_passive: bool,
-    /// Whether recording is paused: see [`crate::Frame::is_paused`].
+    /// Whether recording is paused: see [`crate::TapFrame::is_paused`].
     pub is_paused: bool,
     /// The recordings that the pause does not apply to.
     pub unpaused: UnpausedRecordings,
@@ -70,9 +70,9 @@ impl UnpausedRecordings {
 
 /// What was negotiated with one party.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Leg {
+pub struct NegotiatedLeg {
     /// The formats that the party may send, its preferred one first.
-    pub formats: Vec<Format>,
+    pub formats: Vec<PayloadFormat>,
     /// How audio is encoded for the party; `None` if the engine supports none of its codecs.
     pub encoding: Option<Encoding>,
     /// How digits are sent to the party.
@@ -83,7 +83,7 @@ pub struct Leg {
 
 /// A payload type that a party may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Format {
+pub struct PayloadFormat {
     /// The payload type.
     pub number: u8,
     /// The RTP clock rate in hertz.
@@ -111,7 +111,7 @@ pub enum PayloadContent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DigitMethod {
     /// As RFC 4733 events.
-    Events(EventFormat),
+    Events(TelephoneEventFormat),
     /// In SIP INFO requests.
     Info,
     /// As tones in the audio.
@@ -121,20 +121,25 @@ pub enum DigitMethod {
 
 /// The `telephone-event` format that a party receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EventFormat {
+pub struct TelephoneEventFormat {
     /// The payload type.
     pub number: u8,
     /// The clock rate of event durations, in hertz.
     pub clock_hz: u32,
 }
 
-impl Leg {
+impl NegotiatedLeg {
     /// Looks up a payload type. Static types are decoded even if they were not negotiated: a transfer target sends its
     /// early media before its answer is applied.
-    pub(crate) fn format(&self, number: u8) -> Option<Format> {
+    pub(crate) fn format(&self, number: u8) -> Option<PayloadFormat> {
         self.formats.iter().find(|format| format.number == number).copied().or_else(|| {
             let codec = Codec::STANDARD.into_iter().find(|codec| codec.static_number() == Some(number))?;
-            Some(Format { number, clock_hz: codec.clock_hz(), content: PayloadContent::Audio(codec), forward_as: None })
+            Some(PayloadFormat {
+                number,
+                clock_hz: codec.clock_hz(),
+                content: PayloadContent::Audio(codec),
+                forward_as: None,
+            })
         })
     }
 
@@ -154,14 +159,14 @@ impl EnginePlan {
     /// [`crate::CpuBudget`] until the real use has been measured.
     #[must_use]
     pub fn estimated_load(&self) -> u32 {
-        const FORWARDING_LOAD: u32 = 1_000;
-        let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
-            (Some(Format { forward_as: Some(_), .. }), _) if !self.mixes() => 0,
+        const FORWARDING_CPU_LOAD: u32 = 1_000;
+        let coding = |leg: &NegotiatedLeg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
+            (Some(PayloadFormat { forward_as: Some(_), .. }), _) if !self.mixes() => 0,
             (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
             (_, Some(Codec::G722)) => 2_000,
             (_, Some(Codec::G729)) => 5_000,
             (_, Some(Codec::Opus | Codec::Amr(_))) => 10_000,
         };
-        FORWARDING_LOAD * (1 + self.links.len() as u32) + self.legs.iter().map(coding).sum::<u32>()
+        FORWARDING_CPU_LOAD * (1 + self.links.len() as u32) + self.legs.iter().map(coding).sum::<u32>()
     }
 }

@@ -8,16 +8,16 @@ use std::fmt;
 use std::time::Duration;
 
 /// The most audio that waits to be played. Speech synthesis sends a whole answer at once.
-const MAX_BUFFERED: Duration = Duration::from_secs(120);
-const MAX_SAMPLES: usize = MAX_BUFFERED.as_secs() as usize * NARROWBAND_HZ as usize;
+const MAX_PLAYOUT_BUFFER_DURATION: Duration = Duration::from_secs(120);
+const MAX_PLAYOUT_BUFFER_SAMPLES: usize = MAX_PLAYOUT_BUFFER_DURATION.as_secs() as usize * NARROWBAND_HZ as usize;
 /// The most marks that wait: one per frame of a full buffer.
-const MAX_MARKS: usize = MAX_SAMPLES / FRAME_SAMPLES;
+const MAX_PLAYOUT_MARKS: usize = MAX_PLAYOUT_BUFFER_SAMPLES / FRAME_SAMPLES;
 /// Silence in µ-law.
 const ULAW_SILENCE: u8 = 0xff;
 
 /// A bounded buffer of µ-law audio at 8 kHz, with named marks in it. Its producer and an engine share it.
 #[derive(Default)]
-pub struct Playout(Mutex<PlayoutBuffer>);
+pub struct SharedPlayoutBuffer(Mutex<PlayoutBuffer>);
 
 #[derive(Default)]
 struct PlayoutBuffer {
@@ -30,12 +30,12 @@ struct PlayoutBuffer {
     has_waited: bool,
 }
 
-impl Playout {
+impl SharedPlayoutBuffer {
     /// Appends audio. Returns `false`, and drops it, if it does not fit.
     #[must_use]
     pub fn push(&self, ulaw: &[u8]) -> bool {
         let mut buffer = self.0.lock();
-        let fits = buffer.ulaw.len() + ulaw.len() <= MAX_SAMPLES;
+        let fits = buffer.ulaw.len() + ulaw.len() <= MAX_PLAYOUT_BUFFER_SAMPLES;
         if fits {
             buffer.ulaw.extend(ulaw);
         }
@@ -46,7 +46,7 @@ impl Playout {
     #[must_use]
     pub fn mark(&self, name: String) -> bool {
         let mut buffer = self.0.lock();
-        let (end, fits) = (buffer.position + buffer.ulaw.len() as u64, buffer.marks.len() < MAX_MARKS);
+        let (end, fits) = (buffer.position + buffer.ulaw.len() as u64, buffer.marks.len() < MAX_PLAYOUT_MARKS);
         if fits {
             buffer.marks.push_back((end, name));
         }
@@ -85,7 +85,7 @@ impl Playout {
     }
 }
 
-impl fmt::Debug for Playout {
+impl fmt::Debug for SharedPlayoutBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Playout({:?})", self.buffered())
     }
@@ -95,13 +95,13 @@ impl fmt::Debug for Playout {
 mod tests {
     use super::*;
 
-    fn marks(playout: &Playout) -> Vec<String> {
+    fn marks(playout: &SharedPlayoutBuffer) -> Vec<String> {
         std::iter::from_fn(|| playout.poll_mark()).collect()
     }
 
     #[test]
     fn mark_is_due_when_its_last_sample_has_been_played() {
-        let playout = Playout::default();
+        let playout = SharedPlayoutBuffer::default();
         assert!(playout.mark("idle".into()) && playout.push(&[1; 100]) && playout.push(&[2; 70]));
         assert!(playout.mark("end".into()));
         assert_eq!(marks(&playout), ["idle"]);
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn clear_discards_the_audio_and_returns_the_marks_in_order() {
-        let playout = Playout::default();
+        let playout = SharedPlayoutBuffer::default();
         assert!(["a", "b"].iter().all(|name| playout.push(&[1; 800]) && playout.mark((*name).into())));
         playout.clear();
         assert!(playout.push(&[2; FRAME_SAMPLES]) && playout.mark("c".into()));
@@ -125,9 +125,9 @@ mod tests {
 
     #[test]
     fn audio_and_marks_are_bounded() {
-        let playout = Playout::default();
-        assert!(playout.push(&vec![1; MAX_SAMPLES]) && !playout.push(&[1]));
+        let playout = SharedPlayoutBuffer::default();
+        assert!(playout.push(&vec![1; MAX_PLAYOUT_BUFFER_SAMPLES]) && !playout.push(&[1]));
         assert_eq!(playout.buffered(), Duration::from_secs(120));
-        assert_eq!((0..=MAX_MARKS).filter(|_| playout.mark(String::new())).count(), MAX_MARKS);
+        assert_eq!((0..=MAX_PLAYOUT_MARKS).filter(|_| playout.mark(String::new())).count(), MAX_PLAYOUT_MARKS);
     }
 }

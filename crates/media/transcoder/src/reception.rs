@@ -1,13 +1,13 @@
 //! Sequence numbers and statistics of the stream received from a party (RFC 3550 A.1, A.3, A.8).
 
-use crate::{Format, Packet, PayloadContent};
+use crate::{PayloadContent, PayloadFormat, ReceivedRtpPacket};
 use primitives::clock::Instant;
 
 /// A sequence number further ahead than this, or further behind than `MAX_MISORDER`, starts a new stream.
 const MAX_DROPOUT: u16 = 3000;
 const MAX_MISORDER: u16 = 100;
 /// Two consecutive packets that are further behind than this are a restart, and not reordering.
-const RESTART_MISORDER: u16 = 10;
+const SEQUENCE_RESTART_MISORDER: u16 = 10;
 
 /// Where a packet falls in its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum PacketOrder {
 
 /// The state of the stream from one party.
 #[derive(Default)]
-pub(crate) struct Reception {
+pub(crate) struct RtpReceiveState {
     ssrc: Option<u32>,
     /// The first and the highest sequence number, extended by their wraps.
     first: u32,
@@ -43,17 +43,18 @@ pub(crate) struct Reception {
     sender_report: Option<(u32, Instant)>,
 }
 
-pub(crate) fn is_event(format: Option<Format>) -> bool {
+pub(crate) fn is_event(format: Option<PayloadFormat>) -> bool {
     format.is_some_and(|format| format.content == PayloadContent::Events)
 }
 
-impl Reception {
+impl RtpReceiveState {
     /// Where a packet's numbers place it, without recording it.
-    pub(crate) fn order(&self, packet: &Packet<'_>, format: Option<Format>) -> PacketOrder {
+    pub(crate) fn order(&self, packet: &ReceivedRtpPacket<'_>, format: Option<PayloadFormat>) -> PacketOrder {
         let ahead = packet.sequence.wrapping_sub(self.highest as u16);
         let (behind, is_same_source) = (ahead.wrapping_neg(), self.ssrc == Some(packet.ssrc));
         let is_newer = self.timestamp.is_some_and(|latest| packet.timestamp.wrapping_sub(latest).cast_signed() > 0);
-        let has_restarted = is_newer || (behind > RESTART_MISORDER && self.after_late == Some(packet.sequence));
+        let has_restarted =
+            is_newer || (behind > SEQUENCE_RESTART_MISORDER && self.after_late == Some(packet.sequence));
         match ahead {
             1 if is_same_source => PacketOrder::Next,
             2..MAX_DROPOUT if is_same_source => PacketOrder::AfterLoss,
@@ -63,7 +64,12 @@ impl Reception {
         }
     }
 
-    pub(crate) fn record(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> PacketOrder {
+    pub(crate) fn record(
+        &mut self,
+        now: Instant,
+        packet: &ReceivedRtpPacket<'_>,
+        format: Option<PayloadFormat>,
+    ) -> PacketOrder {
         let (order, ahead) = (self.order(packet, format), packet.sequence.wrapping_sub(self.highest as u16));
         match order {
             PacketOrder::First => {

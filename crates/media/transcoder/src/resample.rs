@@ -5,20 +5,21 @@ use std::f32::consts::PI;
 use std::sync::LazyLock;
 
 /// The length of the low-pass filter at 16 kHz. It delays the audio by 2 ms.
-const FILTER_TAPS: usize = 64;
+const RESAMPLER_FILTER_TAPS: usize = 64;
 /// The filter passes 3.4 kHz, and attenuates by more than 70 dB whatever would alias below that.
-const CUTOFF_HZ: f32 = 3900.0;
+const RESAMPLER_CUTOFF_HZ: f32 = 3900.0;
 
 /// The filter, and its two phases for upsampling.
-static LOW_PASS_FILTER: LazyLock<([f32; FILTER_TAPS], [[f32; FILTER_TAPS / 2]; 2])> = LazyLock::new(|| {
-    let tap = |index: usize| {
-        let x = index as f32 - (FILTER_TAPS - 1) as f32 / 2.0;
-        let turn = 2.0 * PI * x / FILTER_TAPS as f32;
-        let blackman = 0.42 + 0.5 * turn.cos() + 0.08 * (2.0 * turn).cos();
-        (2.0 * PI * CUTOFF_HZ / WIDEBAND_HZ as f32 * x).sin() / (PI * x) * blackman
-    };
-    (std::array::from_fn(tap), [1, 0].map(|phase| std::array::from_fn(|index| 2.0 * tap(2 * index + phase))))
-});
+static LOW_PASS_FILTER: LazyLock<([f32; RESAMPLER_FILTER_TAPS], [[f32; RESAMPLER_FILTER_TAPS / 2]; 2])> =
+    LazyLock::new(|| {
+        let tap = |index: usize| {
+            let x = index as f32 - (RESAMPLER_FILTER_TAPS - 1) as f32 / 2.0;
+            let turn = 2.0 * PI * x / RESAMPLER_FILTER_TAPS as f32;
+            let blackman = 0.42 + 0.5 * turn.cos() + 0.08 * (2.0 * turn).cos();
+            (2.0 * PI * RESAMPLER_CUTOFF_HZ / WIDEBAND_HZ as f32 * x).sin() / (PI * x) * blackman
+        };
+        (std::array::from_fn(tap), [1, 0].map(|phase| std::array::from_fn(|index| 2.0 * tap(2 * index + phase))))
+    });
 
 /// The filter state of one stream.
 #[derive(Default)]
@@ -34,7 +35,8 @@ impl Resampler {
             return output.extend_from_slice(samples);
         }
         let (filter, phases) = &*LOW_PASS_FILTER;
-        let (window, step) = if from == NARROWBAND_HZ { (FILTER_TAPS / 2, 1) } else { (FILTER_TAPS, 2) };
+        let (window, step) =
+            if from == NARROWBAND_HZ { (RESAMPLER_FILTER_TAPS / 2, 1) } else { (RESAMPLER_FILTER_TAPS, 2) };
         if self.input.is_empty() {
             self.input.resize(window - step, 0.0);
         }
@@ -42,11 +44,13 @@ impl Resampler {
         let (start, steps) = (output.len(), (self.input.len() + step - window) / step);
         if step == 1 {
             output.resize(start + 2 * steps, 0);
-            for (pair, input) in output[start..].chunks_exact_mut(2).zip(self.input.windows(FILTER_TAPS / 2)) {
+            for (pair, input) in output[start..].chunks_exact_mut(2).zip(self.input.windows(RESAMPLER_FILTER_TAPS / 2))
+            {
                 pair.copy_from_slice(&[dot(&phases[0], input) as i16, dot(&phases[1], input) as i16]);
             }
         } else {
-            output.extend((0..steps).map(|index| dot(filter, &self.input[2 * index..][..FILTER_TAPS]) as i16));
+            output
+                .extend((0..steps).map(|index| dot(filter, &self.input[2 * index..][..RESAMPLER_FILTER_TAPS]) as i16));
         }
         self.input.drain(..steps * step);
     }

@@ -5,7 +5,7 @@
 //! engine that needs a frame mixes it for all.
 
 use crate::frames::{FrameSum, JitterBuffer, SILENT_FRAME};
-use crate::tap::Samples;
+use crate::tap::FrameSamples;
 use crate::{FRAME_SAMPLES, from_ulaw, to_ulaw};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -15,17 +15,17 @@ use std::sync::{Arc, OnceLock};
 
 const FRAME_MICROS: u64 = 20_000;
 /// The most participants of a node that are heard at once. The noise of hundreds of lines would drown the speech.
-const MAX_SPEAKERS: usize = 6;
+const MAX_MIXED_ROOM_SPEAKERS: usize = 6;
 /// The mixes that are kept for engines on a thread that is behind.
-const MIX_HISTORY_FRAMES: u64 = 10;
+const ROOM_MIX_HISTORY_FRAMES: u64 = 10;
 /// One frame in this many goes to all nodes, which is how the nodes of a room find each other.
-const BEACON_FRAMES: u64 = 25;
+const ROOM_DISCOVERY_INTERVAL_FRAMES: u64 = 25;
 /// A node that has sent nothing for this many frames has no participants left.
-const SILENT_NODE_FRAMES: u64 = 100;
+const ROOM_NODE_TIMEOUT_FRAMES: u64 = 100;
 
 /// 20 ms of a room's participants on this node, for other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RoomFrame {
+pub struct InterNodeRoomFrame {
     /// The room's name.
     pub room: String,
     /// The receiving nodes; `None` for all.
@@ -34,18 +34,18 @@ pub struct RoomFrame {
     pub ulaw: Vec<u8>,
 }
 
-type FrameSender = Box<dyn Fn(RoomFrame) + Send + Sync>;
+type RoomFrameSender = Box<dyn Fn(InterNodeRoomFrame) + Send + Sync>;
 
 /// The rooms that have participants on this node.
 #[derive(Default)]
 pub struct Rooms {
     open: Mutex<BTreeMap<String, Arc<Mutex<Room>>>>,
-    sender: OnceLock<FrameSender>,
+    sender: OnceLock<RoomFrameSender>,
 }
 
 impl Rooms {
     /// Sets the function that delivers frames, unless there is one. It runs within an engine, and must not block.
-    pub fn send_with(&self, sender: impl Fn(RoomFrame) + Send + Sync + 'static) {
+    pub fn send_with(&self, sender: impl Fn(InterNodeRoomFrame) + Send + Sync + 'static) {
         self.sender.get_or_init(|| Box::new(sender));
     }
 
@@ -61,14 +61,14 @@ impl Rooms {
 }
 
 #[derive(Default)]
-struct Speaker {
+struct RoomSpeaker {
     buffer: JitterBuffer,
     /// The recent peak of the mean amplitude. It decays slowly, so that a pause between words costs no syllable.
     level: u32,
 }
 
 #[derive(Default)]
-struct RemoteNode {
+struct RemoteRoomNode {
     buffer: JitterBuffer,
     silent_frames: u64,
 }
@@ -77,25 +77,25 @@ struct RemoteNode {
 struct MixedFrame {
     number: u64,
     sum: FrameSum,
-    voices: Vec<(u64, Samples)>,
+    voices: Vec<(u64, FrameSamples)>,
 }
 
 #[derive(Default)]
 struct Room {
-    speakers: BTreeMap<u64, Speaker>,
+    speakers: BTreeMap<u64, RoomSpeaker>,
     last_seat: u64,
-    nodes: BTreeMap<u64, RemoteNode>,
+    nodes: BTreeMap<u64, RemoteRoomNode>,
     mixes: VecDeque<MixedFrame>,
     next_beacon: u64,
 }
 
 impl Room {
     /// Mixes the frame with this number, and returns the part of this node's participants.
-    fn mix(&mut self, number: u64) -> Samples {
+    fn mix(&mut self, number: u64) -> FrameSamples {
         let mut loudest: Vec<_> = self.speakers.iter().map(|(seat, speaker)| (Reverse(speaker.level), *seat)).collect();
-        if loudest.len() > MAX_SPEAKERS {
-            loudest.select_nth_unstable(MAX_SPEAKERS);
-            loudest.truncate(MAX_SPEAKERS);
+        if loudest.len() > MAX_MIXED_ROOM_SPEAKERS {
+            loudest.select_nth_unstable(MAX_MIXED_ROOM_SPEAKERS);
+            loudest.truncate(MAX_MIXED_ROOM_SPEAKERS);
         }
         let frames = self.speakers.iter_mut().map(|(seat, speaker)| (*seat, speaker.buffer.take()));
         let voices: Vec<_> = frames.filter(|(seat, _)| loudest.iter().any(|(_, loud)| loud == seat)).collect();
@@ -103,51 +103,51 @@ impl Room {
         let sum = self.nodes.values_mut().fold(local, |sum, node| sum.plus(&node.buffer.take()));
         self.nodes.retain(|_, node| {
             node.silent_frames += 1;
-            node.silent_frames < SILENT_NODE_FRAMES
+            node.silent_frames < ROOM_NODE_TIMEOUT_FRAMES
         });
-        self.mixes.retain(|mix| mix.number + MIX_HISTORY_FRAMES > number);
+        self.mixes.retain(|mix| mix.number + ROOM_MIX_HISTORY_FRAMES > number);
         self.mixes.push_back(MixedFrame { number, sum, voices });
         local.clipped()
     }
 
-    /// [`RoomFrame::to`] of the frame with this number.
+    /// [`InterNodeRoomFrame::to`] of the frame with this number.
     fn receivers(&mut self, number: u64) -> Option<Vec<u64>> {
         if number < self.next_beacon {
             return Some(self.nodes.keys().copied().collect());
         }
-        self.next_beacon = number + BEACON_FRAMES;
+        self.next_beacon = number + ROOM_DISCOVERY_INTERVAL_FRAMES;
         None
     }
 }
 
 /// An engine's place in a room, which it leaves when this is dropped.
-pub(crate) struct Seat {
+pub(crate) struct RoomSeat {
     pub(crate) name: String,
     rooms: Arc<Rooms>,
     room: Arc<Mutex<Room>>,
     id: u64,
 }
 
-impl Seat {
+impl RoomSeat {
     pub(crate) fn new(rooms: &Arc<Rooms>, name: &str) -> Self {
         let mut open = rooms.open.lock();
         let shared = open.entry(name.to_owned()).or_default();
         let mut room = shared.lock();
         room.last_seat += 1;
         let id = room.last_seat;
-        room.speakers.insert(id, Speaker::default());
+        room.speakers.insert(id, RoomSpeaker::default());
         Self { name: name.to_owned(), rooms: Arc::clone(rooms), room: Arc::clone(shared), id }
     }
 
     /// The audio of all others in the frame that is `due` then.
-    pub(crate) fn hear(&self, due: Instant) -> Samples {
+    pub(crate) fn hear(&self, due: Instant) -> FrameSamples {
         let (mut room, number) = (self.room.lock(), due.as_micros() / FRAME_MICROS);
         if room.mixes.back().is_none_or(|last| last.number < number) {
             let local = room.mix(number);
             // Under the lock, so that the frames leave in order.
             if let Some(send) = self.rooms.sender.get() {
                 let ulaw = if local == SILENT_FRAME { Vec::new() } else { to_ulaw(&local) };
-                send(RoomFrame { room: self.name.clone(), to: room.receivers(number), ulaw });
+                send(InterNodeRoomFrame { room: self.name.clone(), to: room.receivers(number), ulaw });
             }
         }
         let Some(mix) = room.mixes.iter().rfind(|mix| mix.number == number) else { return SILENT_FRAME };
@@ -156,7 +156,7 @@ impl Seat {
     }
 
     /// Adds the participant's next frame.
-    pub(crate) fn speak(&self, voice: Samples) {
+    pub(crate) fn speak(&self, voice: FrameSamples) {
         let level = voice.iter().map(|sample| u32::from(sample.unsigned_abs())).sum::<u32>() / FRAME_SAMPLES as u32;
         if let Some(speaker) = self.room.lock().speakers.get_mut(&self.id) {
             speaker.level = level.max(speaker.level * 15 / 16);
@@ -165,7 +165,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for RoomSeat {
     fn drop(&mut self) {
         let (mut open, mut room) = (self.rooms.open.lock(), self.room.lock());
         room.speakers.remove(&self.id);

@@ -1,13 +1,13 @@
 //! The engine's RTP stream to one party, and its RTCP (RFC 3550).
 
-use crate::reception::Reception;
-use crate::{Output, OutputSink};
+use crate::reception::RtpReceiveState;
+use crate::{EngineOutput, OutputSink};
 use primitives::clock::{Instant, Wall};
 use std::time::Duration;
 
 /// The time until the first RTCP report, and between later ones (RFC 3550 §6.2).
-const FIRST_REPORT_DELAY: Duration = Duration::from_millis(2500);
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+const FIRST_RTCP_REPORT_DELAY: Duration = Duration::from_millis(2500);
+const RTCP_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// An SRTP receiver that misses the first packets must not miss a roll-over (RFC 4568 §6.4), so no stream starts later.
 const MAX_INITIAL_SEQUENCE: u16 = u16::MAX - 500;
 /// The seconds from 1900, where NTP time begins, to 1970.
@@ -15,7 +15,7 @@ const NTP_TO_UNIX_SECONDS: u64 = 2_208_988_800;
 
 /// The header fields of an outgoing packet that depend on its source.
 #[derive(Clone, Copy)]
-pub(crate) struct Header {
+pub(crate) struct OutgoingRtpHeader {
     pub(crate) payload_type: u8,
     pub(crate) marker: bool,
     pub(crate) timestamp: u32,
@@ -23,7 +23,7 @@ pub(crate) struct Header {
 
 /// The latest audio that was sent, which ties the stream's timestamps to the clock.
 #[derive(Clone, Copy)]
-pub(crate) struct ClockAnchor {
+pub(crate) struct RtpTimestampAnchor {
     pub(crate) at: Instant,
     pub(crate) timestamp: u32,
     pub(crate) length_ms: u32,
@@ -39,7 +39,7 @@ pub(crate) struct RtpSender {
     has_start: bool,
     /// The last 64 sequence numbers that were skipped and may still be used, as bits; the lowest is the latest number.
     gaps: u64,
-    pub(crate) position: ClockAnchor,
+    pub(crate) position: RtpTimestampAnchor,
     packets: u32,
     octets: u32,
     has_sent_since_report: bool,
@@ -55,11 +55,11 @@ impl RtpSender {
             sequence: random() as u16 >> 1,
             has_start: false,
             gaps: 0,
-            position: ClockAnchor { at: now, timestamp: random() >> 1, length_ms: 0, clock_hz: 8000 },
+            position: RtpTimestampAnchor { at: now, timestamp: random() >> 1, length_ms: 0, clock_hz: 8000 },
             packets: 0,
             octets: 0,
             has_sent_since_report: false,
-            report_due: now + FIRST_REPORT_DELAY,
+            report_due: now + FIRST_RTCP_REPORT_DELAY,
             packet: Vec::new(),
         }
     }
@@ -95,12 +95,18 @@ impl RtpSender {
     }
 
     /// Sends the stream's next packet.
-    pub(crate) fn send(&mut self, header: Header, payload: &[u8], out: &mut OutputSink<'_>) {
+    pub(crate) fn send(&mut self, header: OutgoingRtpHeader, payload: &[u8], out: &mut OutputSink<'_>) {
         self.send_as(self.sequence, header, payload, out);
     }
 
     /// Sends a packet with this sequence number, which preserves a forwarded stream's loss and reordering.
-    pub(crate) fn send_as(&mut self, sequence: u16, header: Header, payload: &[u8], out: &mut OutputSink<'_>) {
+    pub(crate) fn send_as(
+        &mut self,
+        sequence: u16,
+        header: OutgoingRtpHeader,
+        payload: &[u8],
+        out: &mut OutputSink<'_>,
+    ) {
         if let Ok(skipped) = u32::try_from(sequence.wrapping_sub(self.sequence).cast_signed()) {
             self.gaps = (self.gaps.unbounded_shl(skipped) | !u64::MAX.unbounded_shl(skipped)) << 1;
             self.sequence = sequence.wrapping_add(1);
@@ -114,7 +120,7 @@ impl RtpSender {
         self.packet.extend(sequence.to_be_bytes());
         self.extend([header.timestamp, self.ssrc]);
         self.packet.extend_from_slice(payload);
-        out(Output::Rtp(&self.packet));
+        out(EngineOutput::Rtp(&self.packet));
     }
 
     /// Whether a late packet may be sent with this sequence number, because the number was skipped.
@@ -136,13 +142,13 @@ impl RtpSender {
         &mut self,
         now: Instant,
         wall: Wall,
-        reception: &mut Reception,
+        reception: &mut RtpReceiveState,
         out: &mut OutputSink<'_>,
     ) {
         if now < self.report_due {
             return;
         }
-        self.report_due = now + REPORT_INTERVAL;
+        self.report_due = now + RTCP_REPORT_INTERVAL;
         let (block, is_sender) = (reception.report_block(now), std::mem::take(&mut self.has_sent_since_report));
         let blocks = u8::from(block.is_some());
         self.packet.clear();
@@ -158,7 +164,7 @@ impl RtpSender {
         self.extend([self.ssrc]);
         self.packet.extend([1, 8]);
         self.packet.extend(format!("{:08x}\0\0", self.ssrc).bytes());
-        out(Output::Rtcp(&self.packet));
+        out(EngineOutput::Rtcp(&self.packet));
     }
 
     fn extend(&mut self, words: impl IntoIterator<Item = u32>) {

@@ -3,22 +3,22 @@
 //! There is no jitter buffer. Each packet is processed when it arrives, and the receiving party's buffer absorbs the
 //! jitter of both legs, as it does in a relayed call.
 
-use crate::codec::{Decoder, MAX_SAMPLES};
+use crate::codec::{Decoder, MAX_PACKET_SAMPLES};
 use crate::conceal::Concealer;
 use crate::reception::PacketOrder;
-use crate::tones::{DtmfDetector, ToneEvent};
-use crate::{Codec, Packet};
+use crate::tones::{DtmfDetector, DtmfDetectorEvent};
+use crate::{Codec, ReceivedRtpPacket};
 
 /// The longest loss that is concealed, in milliseconds. A longer one is passed on as a pause.
 const MAX_CONCEALED_MS: usize = 120;
 /// The longest pause that is taken from the sender's timestamps. After a longer one the stream starts again.
-const MAX_PAUSE_MS: usize = 60_000;
+const MAX_RTP_TIMESTAMP_PAUSE_MS: usize = 60_000;
 /// The shortest pause that ends an in-band digit.
-const DIGIT_PAUSE_MS: usize = 30;
+const INBAND_DIGIT_END_PAUSE_MS: usize = 30;
 
 /// What precedes a packet's audio.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Gap {
+pub(crate) enum PrecedingAudioGap {
     /// The audio follows the previous packet's, after a pause of this many samples.
     Pause(usize),
     /// The audio has no known relation to the previous packet's.
@@ -26,7 +26,7 @@ pub(crate) enum Gap {
 }
 
 /// The decoder and the timeline of one incoming stream.
-pub(crate) struct Transcoder {
+pub(crate) struct IncomingStreamDecoder {
     pub(crate) codec: Codec,
     /// The sample rate of the decoded audio, in hertz.
     pub(crate) rate: u32,
@@ -42,7 +42,7 @@ pub(crate) struct Transcoder {
     samples: Vec<i16>,
 }
 
-impl Transcoder {
+impl IncomingStreamDecoder {
     /// Creates a transcoder for a receiver at `preferred_rate`; `None` if the codec is unavailable.
     pub(crate) fn new(codec: Codec, preferred_rate: u32, detects_tones: bool) -> Option<Self> {
         let rate = codec.sample_rate(preferred_rate);
@@ -57,7 +57,7 @@ impl Transcoder {
             expected: None,
             has_loss: false,
             concealed: 0,
-            samples: vec![0; MAX_SAMPLES + MAX_CONCEALED_MS * rate as usize / 1000],
+            samples: vec![0; MAX_PACKET_SAMPLES + MAX_CONCEALED_MS * rate as usize / 1000],
         })
     }
 
@@ -69,7 +69,11 @@ impl Transcoder {
 
     /// Decodes a packet. Returns what precedes its audio, and the audio including any concealed loss; `None` if the
     /// payload is corrupt.
-    pub(crate) fn decode(&mut self, packet: &Packet<'_>, found: &mut impl FnMut(ToneEvent)) -> Option<(Gap, &[i16])> {
+    pub(crate) fn decode(
+        &mut self,
+        packet: &ReceivedRtpPacket<'_>,
+        found: &mut impl FnMut(DtmfDetectorEvent),
+    ) -> Option<(PrecedingAudioGap, &[i16])> {
         let (rate, clock_hz) = (u64::from(self.rate), u64::from(self.codec.clock_hz()));
         let per_ms = self.rate as usize / 1000;
         let ticks = self.expected.map(|expected| packet.timestamp.wrapping_sub(expected));
@@ -77,21 +81,21 @@ impl Transcoder {
         let (gap, concealed) = match missing {
             Some(missing @ 1..) if self.has_loss && missing <= MAX_CONCEALED_MS * per_ms => {
                 self.conceal(packet.payload, missing);
-                (Gap::Pause(0), missing)
+                (PrecedingAudioGap::Pause(0), missing)
             }
-            Some(missing) if missing <= MAX_PAUSE_MS * per_ms => (Gap::Pause(missing), 0),
-            Some(_) | None => (Gap::Restart, 0),
+            Some(missing) if missing <= MAX_RTP_TIMESTAMP_PAUSE_MS * per_ms => (PrecedingAudioGap::Pause(missing), 0),
+            Some(_) | None => (PrecedingAudioGap::Restart, 0),
         };
         let (lost, rest) = self.samples.split_at_mut(concealed);
         // A corrupt packet is concealed like a lost one.
         self.has_loss = true;
-        let count = self.decoder.decode(packet.payload, &mut rest[..MAX_SAMPLES])?;
+        let count = self.decoder.decode(packet.payload, &mut rest[..MAX_PACKET_SAMPLES])?;
         let audio = &mut rest[..count];
         (self.has_loss, self.concealed) = (false, concealed);
         self.expected = Some(packet.timestamp.wrapping_add((count as u64 * clock_hz / rate) as u32));
         // The detector sees only received audio, so that a loss does not split a digit in two.
         let has_tone = self.detector.as_mut().is_some_and(|detector| {
-            if !matches!(gap, Gap::Pause(samples) if samples < DIGIT_PAUSE_MS * per_ms) {
+            if !matches!(gap, PrecedingAudioGap::Pause(samples) if samples < INBAND_DIGIT_END_PAUSE_MS * per_ms) {
                 detector.pause(found);
             }
             detector.analyse(audio, found)

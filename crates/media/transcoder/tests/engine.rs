@@ -7,21 +7,22 @@ use std::f32::consts::TAU;
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{
-    Clip, Codec, Digit, DigitMethod, Encoding, Engine, EnginePlan, EventFormat, Format, Leg, Output, Packet,
-    PayloadContent, Playback,
+    Clip, Codec, Digit, DigitMethod, Encoding, Engine, EngineOutput, EnginePlan, NegotiatedLeg, PayloadContent,
+    PayloadFormat, PlaybackRequest, ReceivedRtpPacket, TelephoneEventFormat,
 };
 
-const RFC4733_METHOD: DigitMethod = DigitMethod::Events(EventFormat { number: 101, clock_hz: 8000 });
+const RFC4733_METHOD: DigitMethod = DigitMethod::Events(TelephoneEventFormat { number: 101, clock_hz: 8000 });
 
-fn leg(codec: Codec, ptime_ms: u16, digits: DigitMethod) -> Leg {
+fn leg(codec: Codec, ptime_ms: u16, digits: DigitMethod) -> NegotiatedLeg {
     let number = codec.static_number().unwrap_or(111);
-    let audio = Format { number, clock_hz: codec.clock_hz(), content: PayloadContent::Audio(codec), forward_as: None };
-    let events = Format { number: 101, clock_hz: 8000, content: PayloadContent::Events, forward_as: None };
+    let audio =
+        PayloadFormat { number, clock_hz: codec.clock_hz(), content: PayloadContent::Audio(codec), forward_as: None };
+    let events = PayloadFormat { number: 101, clock_hz: 8000, content: PayloadContent::Events, forward_as: None };
     let encoding = Some(Encoding { codec, number, ptime_ms, max_bitrate: None });
-    Leg { formats: vec![audio, events], encoding, digits, detects_tones: false }
+    NegotiatedLeg { formats: vec![audio, events], encoding, digits, detects_tones: false }
 }
 
-fn forwarding(digits: DigitMethod) -> Leg {
+fn forwarding(digits: DigitMethod) -> NegotiatedLeg {
     let mut leg = leg(Codec::Pcmu, 20, digits);
     leg.formats[0].forward_as = Some(0);
     leg
@@ -54,7 +55,7 @@ struct Call {
 }
 
 impl Call {
-    fn new(from: Leg, to: Leg) -> Self {
+    fn new(from: NegotiatedLeg, to: NegotiatedLeg) -> Self {
         let engine = Engine::new(
             Now { mono: at(0), wall: Wall(0) },
             7,
@@ -63,11 +64,11 @@ impl Call {
         Self { engine, ms: 0, rtp: Vec::new(), rtcp: Vec::new(), infos: String::new(), undecodable: 0 }
     }
 
-    fn with(&mut self, act: impl FnOnce(&mut Engine, Instant, &mut dyn FnMut(usize, Output<'_>))) {
+    fn with(&mut self, act: impl FnOnce(&mut Engine, Instant, &mut dyn FnMut(usize, EngineOutput<'_>))) {
         let word = |bytes: &[u8], at: usize| u32::from_be_bytes(*bytes[at..].first_chunk().expect("a header"));
         act(&mut self.engine, at(self.ms), &mut |to, output| match output {
             _ if to == 0 => {}
-            Output::Rtp(bytes) => self.rtp.push(Sent {
+            EngineOutput::Rtp(bytes) => self.rtp.push(Sent {
                 ms: self.ms,
                 payload_type: bytes[1] & 0x7f,
                 marker: bytes[1] >= 0x80,
@@ -76,9 +77,9 @@ impl Call {
                 ssrc: word(bytes, 8),
                 payload: bytes[12..].to_vec(),
             }),
-            Output::Rtcp(bytes) => self.rtcp.push(bytes.to_vec()),
-            Output::Digit(digit) => self.infos.extend(digit.key()),
-            Output::Undecodable => self.undecodable += 1,
+            EngineOutput::Rtcp(bytes) => self.rtcp.push(bytes.to_vec()),
+            EngineOutput::Digit(digit) => self.infos.extend(digit.key()),
+            EngineOutput::Undecodable => self.undecodable += 1,
         });
     }
 
@@ -93,7 +94,7 @@ impl Call {
     fn receive(&mut self, packets: &[Sent]) {
         for Sent { ms, payload_type, marker, sequence, timestamp, ssrc, payload } in packets.iter().cloned() {
             self.wait_until(ms);
-            let packet = Packet { payload_type, marker, sequence, timestamp, ssrc, payload: &payload };
+            let packet = ReceivedRtpPacket { payload_type, marker, sequence, timestamp, ssrc, payload: &payload };
             self.with(|engine, now, out| engine.handle_packet(now, 0, &packet, out));
         }
     }
@@ -116,7 +117,7 @@ impl Call {
     }
 }
 
-fn convert(from: Leg, to: Leg, packets: &[Sent]) -> Call {
+fn convert(from: NegotiatedLeg, to: NegotiatedLeg, packets: &[Sent]) -> Call {
     let mut call = Call::new(from, to);
     call.receive(packets);
     call.finish()
@@ -173,7 +174,7 @@ fn events(packets: &[Sent]) -> String {
 }
 
 fn detected(packets: &[Sent]) -> Call {
-    let from = Leg { detects_tones: true, ..forwarding(DigitMethod::Tones) };
+    let from = NegotiatedLeg { detects_tones: true, ..forwarding(DigitMethod::Tones) };
     convert(from, forwarding(DigitMethod::Info), packets)
 }
 
@@ -282,7 +283,7 @@ fn arbitrary_packets_never_panic() {
     let mut seed = 1;
     let mut random = move || primitives::splitmix::next(&mut seed);
     for (from, to) in [(Codec::Opus, Codec::G722), (Codec::G722, Codec::Opus), (Codec::Pcma, Codec::G722)] {
-        let from = Leg { detects_tones: true, ..leg(from, 20, RFC4733_METHOD) };
+        let from = NegotiatedLeg { detects_tones: true, ..leg(from, 20, RFC4733_METHOD) };
         let packet = |index: u64| Sent {
             ms: index * 20,
             payload_type: [from.formats[0].number, from.formats[0].number, 101, 9, 77][random() as usize % 5],
@@ -309,13 +310,13 @@ fn digits_arrive_once_by_every_pair_of_methods() {
         events(&convert(forwarding(RFC4733_METHOD), leg(Codec::Opus, 20, RFC4733_METHOD), &as_events).rtp),
         KEYS
     );
-    let from_tones = || Leg { detects_tones: true, ..forwarding(DigitMethod::Tones) };
+    let from_tones = || NegotiatedLeg { detects_tones: true, ..forwarding(DigitMethod::Tones) };
     let call = convert(from_tones(), forwarding(RFC4733_METHOD), &as_tones);
     call.assert_one_stream();
     assert_eq!(events(&call.rtp), KEYS);
     for codec in Codec::STANDARD {
         let coded = convert(forwarding(RFC4733_METHOD), leg(codec, 20, DigitMethod::Tones), &as_events).rtp;
-        let from = Leg { detects_tones: true, ..leg(codec, 20, DigitMethod::Tones) };
+        let from = NegotiatedLeg { detects_tones: true, ..leg(codec, 20, DigitMethod::Tones) };
         assert_eq!(convert(from, leg(Codec::Pcmu, 20, DigitMethod::Info), &coded).infos, KEYS, "{codec:?}");
     }
 }
@@ -416,7 +417,7 @@ fn clip_replaces_the_audio_until_it_ends() {
     let input = packets(&waves(&[400.0], 8000.0, 600));
     call.receive(&input[..10]);
     call.wait_until(200);
-    call.engine.play(at(200), 1, Some(Playback { clip, offset: Duration::ZERO, repeats: false }));
+    call.engine.play(at(200), 1, Some(PlaybackRequest { clip, offset: Duration::ZERO, repeats: false }));
     call.receive(&input[10..]);
     call.assert_one_stream();
     let levels = [(0, 400.0), (10, 1000.0), (20, 400.0)].map(|(at, hz)| level(&audio(&call.rtp[at..at + 10]), hz));
@@ -443,8 +444,8 @@ fn clip_resumes_at_its_offset_and_repeats() {
     let samples = [waves(&[500.0], 8000.0, 400), waves(&[1000.0], 8000.0, 400)].concat();
     for codec in Codec::STANDARD {
         let clip = Arc::new(Clip::new(ulaw(&samples).into(), false));
-        let mut call = Call::new(Leg::default(), leg(codec, 20, RFC4733_METHOD));
-        call.engine.play(at(0), 1, Some(Playback { clip, offset: Duration::from_millis(400), repeats: true }));
+        let mut call = Call::new(NegotiatedLeg::default(), leg(codec, 20, RFC4733_METHOD));
+        call.engine.play(at(0), 1, Some(PlaybackRequest { clip, offset: Duration::from_millis(400), repeats: true }));
         call.wait_until(1190);
         let heard =
             audio(&convert(leg(codec, 20, RFC4733_METHOD), leg(Codec::Pcmu, 20, RFC4733_METHOD), &call.rtp).rtp);
@@ -504,7 +505,7 @@ fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
         let (sequence, timestamp) = (packet.sequence, packet.timestamp);
         call.receive(&[packet]);
         let payload = &[request << 4, 0x7c];
-        let packet = Packet { payload_type: 111, marker: false, sequence, timestamp, ssrc: 2, payload };
+        let packet = ReceivedRtpPacket { payload_type: 111, marker: false, sequence, timestamp, ssrc: 2, payload };
         call.with(|engine, now, out| engine.handle_packet(now, 1, &packet, out));
     }
     assert_eq!(call.rtp.iter().map(|packet| packet.payload[1] >> 3).collect::<Vec<_>>(), [4, 2, 4, 4]);
@@ -512,7 +513,7 @@ fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
 }
 
 /// The frames of the tap while party 0 sends `packets`. `act` runs before each millisecond.
-fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)) -> Vec<transcoder::Frame> {
+fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)) -> Vec<transcoder::TapFrame> {
     let (mut call, mut frames) = (Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD)), Vec::new());
     call.engine.set_tapped(at(0), true);
     for ms in 0..until_ms {
@@ -520,7 +521,7 @@ fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)
         for Sent { payload_type, marker, sequence, timestamp, ssrc, payload, .. } in
             packets.iter().filter(|sent| sent.ms == ms).cloned()
         {
-            let packet = Packet { payload_type, marker, sequence, timestamp, ssrc, payload: &payload };
+            let packet = ReceivedRtpPacket { payload_type, marker, sequence, timestamp, ssrc, payload: &payload };
             call.engine.handle_packet(at(ms), 0, &packet, |_, _| {});
         }
         call.engine.handle_timeout(at(ms), |_, _| {});
@@ -529,7 +530,7 @@ fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)
     frames
 }
 
-fn channel(frames: &[transcoder::Frame], leg: usize) -> Vec<i16> {
+fn channel(frames: &[transcoder::TapFrame], leg: usize) -> Vec<i16> {
     frames.iter().flat_map(|frame| frame.samples[leg]).collect()
 }
 
@@ -600,7 +601,11 @@ fn tap_keeps_a_party_apart_from_a_notice_and_omits_it_during_music() {
     for repeats in [false, true] {
         let frames = tapped(&packets(&waves(&[440.0], 8000.0, 900)), 900, |engine, ms| {
             if ms == 400 {
-                engine.play(at(ms), 1, Some(Playback { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats }));
+                engine.play(
+                    at(ms),
+                    1,
+                    Some(PlaybackRequest { clip: Arc::clone(&clip), offset: Duration::ZERO, repeats }),
+                );
             }
         });
         let tones = |samples: &[i16]| [440.0, 1000.0].map(|hz| level(samples, hz) > 6000.0);

@@ -4,8 +4,8 @@ use primitives::clock::{Instant, Now, Wall};
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{
-    BridgeLink, Clip, Codec, Encoding, Engine, EnginePlan, Frame, Leg, LinkFrame, Output, Packet, Playback, RoomLeg,
-    Rooms, from_ulaw, to_ulaw,
+    BridgeAudioFrame, BridgeLink, Clip, Codec, Encoding, Engine, EngineOutput, EnginePlan, NegotiatedLeg,
+    PlaybackRequest, ReceivedRtpPacket, RoomLeg, Rooms, TapFrame, from_ulaw, to_ulaw,
 };
 
 /// The call and the leg of each party. Calls 1 and 2 have joined call 0.
@@ -17,20 +17,25 @@ fn engines() -> [Engine; 3] {
     [(0, &[1, 2][..]), (1, &[0]), (2, &[0])].map(|(own_call, others)| {
         let links =
             others.iter().map(|call| BridgeLink { own_call, call: *call, leg: 1, is_listener: false }).collect();
-        let plan =
-            EnginePlan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), links, ..EnginePlan::default() };
+        let plan = EnginePlan {
+            legs: [(); 2].map(|()| NegotiatedLeg { encoding, ..NegotiatedLeg::default() }),
+            links,
+            ..EnginePlan::default()
+        };
         Engine::new(Now { mono: Instant::ORIGIN, wall: Wall(0) }, 7, plan)
     })
 }
 
 /// Lets all parties talk for a second. Returns the packets for each, and the last frame of the first call's tap.
-fn talk(mut engines: [Engine; 3], levels: [i16; 4]) -> ([Vec<Vec<u8>>; 4], Option<Frame>) {
+fn talk(mut engines: [Engine; 3], levels: [i16; 4]) -> ([Vec<Vec<u8>>; 4], Option<TapFrame>) {
     let (mut received, mut tapped) = (<[Vec<Vec<u8>>; 4]>::default(), None);
     for sequence in 0..50_u16 {
         let (now, timestamp) = (Instant::from_micros(u64::from(sequence) * 20_000), u32::from(sequence) * 160);
         for call in 0..engines.len() {
             engines[call].handle_timeout(now, |leg, output| {
-                if let (Output::Rtp(bytes), Some(party)) = (output, PARTIES.iter().position(|it| *it == (call, leg))) {
+                if let (EngineOutput::Rtp(bytes), Some(party)) =
+                    (output, PARTIES.iter().position(|it| *it == (call, leg)))
+                {
                     received[party].push(bytes.to_vec());
                 }
             });
@@ -40,12 +45,12 @@ fn talk(mut engines: [Engine; 3], levels: [i16; 4]) -> ([Vec<Vec<u8>>; 4], Optio
         }
         for ((call, leg), level) in PARTIES.into_iter().zip(levels) {
             let payload = &to_ulaw(&[level; 160]);
-            let packet = Packet { payload_type: 0, marker: false, sequence, timestamp, ssrc: 1, payload };
+            let packet = ReceivedRtpPacket { payload_type: 0, marker: false, sequence, timestamp, ssrc: 1, payload };
             engines[call].handle_packet(now, leg, &packet, |_, _| panic!("audio is sent only by the mixer"));
         }
         // Neither audio of a call that is no member nor a short frame is mixed.
         for (from, length) in [(9, 160), (1, 80)] {
-            engines[0].handle_link_frame(&LinkFrame { calls: [from, 0], ulaw: vec![0x80; length] });
+            engines[0].handle_link_frame(&BridgeAudioFrame { calls: [from, 0], ulaw: vec![0x80; length] });
         }
         tapped = engines[0].poll_frame(now).or(tapped);
     }
@@ -102,7 +107,7 @@ fn other_calls_hear_a_clip_only_if_it_is_shared() {
     for (is_shared, expected) in [(false, [9, 13, 11, 7]), (true, [9, 13, 8, 4])] {
         let (mut engines, clip) = (engines(), Arc::new(Clip::new(to_ulaw(&[-3000; 160]).into(), false)));
         engines[0].set_plan(EnginePlan { shares_clips: [is_shared, false], ..engines[0].plan().clone() });
-        engines[0].play(Instant::ORIGIN, 0, Some(Playback { clip, offset: Duration::ZERO, repeats: true }));
+        engines[0].play(Instant::ORIGIN, 0, Some(PlaybackRequest { clip, offset: Duration::ZERO, repeats: true }));
         assert_eq!(heard(&talk(engines, LEVELS).0), expected);
     }
 }
@@ -135,14 +140,14 @@ fn conference(levels: &[i16], step: u16) -> Vec<i32> {
             && engines[next].poll_timeout() <= now
         {
             engines[next].handle_timeout(now, |_, output| {
-                if let Output::Rtp(bytes) = output {
+                if let EngineOutput::Rtp(bytes) = output {
                     heard[next].push(thousands(from_ulaw(&bytes[12..])[0]));
                 }
             });
         }
         for (engine, level) in engines.iter_mut().zip(levels) {
             let payload = &to_ulaw(&[*level; 160]);
-            let packet = Packet { payload_type: 0, marker: false, sequence, timestamp, ssrc: 1, payload };
+            let packet = ReceivedRtpPacket { payload_type: 0, marker: false, sequence, timestamp, ssrc: 1, payload };
             engine.handle_packet(now, 0, &packet, |_, _| panic!("audio is sent only by the mixer"));
         }
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The most origins (per-node event logs) in a cursor that a client sends.
-const MAX_ORIGINS: usize = 1024;
+const MAX_NODE_LOGS_PER_CURSOR: usize = 1024;
 /// The text form of an empty cursor, which has no position in any node's event log.
 const EMPTY_CURSOR: &str = "0";
 
@@ -56,7 +56,7 @@ impl FromStr for Cursor {
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut parts = text.split('.');
-        if parts.next() != Some(EMPTY_CURSOR) || parts.clone().count() > MAX_ORIGINS {
+        if parts.next() != Some(EMPTY_CURSOR) || parts.clone().count() > MAX_NODE_LOGS_PER_CURSOR {
             return Err(());
         }
         let position = |part: &str| {

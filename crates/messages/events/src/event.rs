@@ -44,9 +44,13 @@ impl Event {
     }
 
     /// The message with the data that a subscriber is [`shown`](Filter::shown), less the numbers erased by now.
-    pub(crate) fn message(&self, shown: &str, redact: impl Fn(&str, &str, &str) -> Option<String>) -> Message {
+    pub(crate) fn message(
+        &self,
+        shown: &str,
+        redact: impl Fn(&str, &str, &str) -> Option<String>,
+    ) -> SubscriberMessage {
         let redacted = redact(&self.data, shown, &self.timestamp);
-        Message::new(self.id.clone(), &self.kind, &self.timestamp, redacted.as_deref().unwrap_or(shown))
+        SubscriberMessage::new(self.id.clone(), &self.kind, &self.timestamp, redacted.as_deref().unwrap_or(shown))
     }
 
     /// The ID that [`Event::new`] gives an event.
@@ -78,12 +82,12 @@ pub struct Filter {
 
 impl Filter {
     /// The event as this subscriber receives it; `None` if the filter excludes it. `redact` is
-    /// [`Cluster::redacted`](crate::Cluster::redacted).
+    /// [`Cluster::redacted`](crate::ClusterAccess::redacted).
     pub(crate) fn message(
         &self,
         event: &Event,
         redact: impl Fn(&str, &str, &str) -> Option<String>,
-    ) -> Option<Message> {
+    ) -> Option<SubscriberMessage> {
         Some(event.message(self.shown(event)?, redact))
     }
 
@@ -102,7 +106,7 @@ impl Filter {
 
 /// An event as a subscriber gets it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Message {
+pub struct SubscriberMessage {
     /// The event's ID, which is the same in every delivery of the event.
     pub id: String,
     /// The event type, or `gap`.
@@ -111,7 +115,7 @@ pub struct Message {
     pub body: String,
 }
 
-impl Message {
+impl SubscriberMessage {
     pub(crate) fn new(id: String, kind: &str, timestamp: &str, data: &str) -> Self {
         let (quoted, timestamp) = (json!(kind), json!(timestamp));
         let body = format!(r#"{{"id":"{id}","type":{quoted},"timestamp":{timestamp},"data":{data}}}"#);

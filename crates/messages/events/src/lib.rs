@@ -1,9 +1,9 @@
 //! The cluster's events, for streams and webhooks. This crate stores, replicates and delivers them; it does not know
 //! what they mean.
 //!
-//! A node appends its events to its own [log], and every other node [copies](replication) them. A [`Subscription`] or
-//! [webhook] therefore reads all events from the local disk, and its [`Cursor`] is valid on any node. Nothing is
-//! recorded while there is no subscriber.
+//! A node appends its events to its own [log], and every other node [copies](replication) them. A
+//! [`StreamSubscription`] or [webhook] therefore reads all events from the local disk, and its [`Cursor`] is valid on
+//! any node. Nothing is recorded while there is no subscriber.
 
 mod cursor;
 mod demand;
@@ -19,14 +19,14 @@ mod webhook;
 
 pub use cursor::Cursor;
 pub use demand::SubscribedTypes;
-pub use event::{Event, Filter, Message};
+pub use event::{Event, Filter, SubscriberMessage};
 pub use kv_store::MemoryStore;
 pub use push::PushGateways;
-pub use replication::{Reply, Request};
+pub use replication::{ReplicationReply, Request};
 pub use storage::Storage;
-pub use stream::Subscription;
-pub use webhook::attempts::Attempt;
-pub use webhook::post::{Client, signed_headers};
+pub use stream::StreamSubscription;
+pub use webhook::attempts::WebhookAttempt;
+pub use webhook::post::{JsonPostClient, signed_headers};
 
 use futures_util::future::BoxFuture;
 use log::Log;
@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -47,14 +47,14 @@ pub const EVENT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 const MAX_LOG_BYTES: u64 = 2 << 30;
 /// How long events are still recorded after the last event stream has closed, so that its client can resume without a
 /// gap.
-const RESUME_WINDOW: Duration = Duration::from_secs(3600);
+const STREAM_RESUME_WINDOW: Duration = Duration::from_secs(3600);
 /// How long a restarted node records events unconditionally, because it does not yet know whether other nodes have open
 /// event streams.
-const STARTUP_GRACE: Duration = Duration::from_secs(10);
+const STARTUP_RECORDING_PERIOD: Duration = Duration::from_secs(10);
 /// The interval for deleting old events and storing the webhooks' positions.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for another to copy its last events.
-const FINAL_COPY_TIMEOUT: Duration = Duration::from_secs(1);
+const SHUTDOWN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The name of the service in the supervision tree.
 const SERVICE_NAME: &str = "events";
 
@@ -76,12 +76,12 @@ pub enum Error {
 }
 
 /// What the event log needs from the cluster.
-pub trait Cluster: Send + Sync + 'static {
+pub trait ClusterAccess: Send + Sync + 'static {
     /// The IDs of the other cluster members that have an event log.
     fn peers(&self) -> Vec<u64>;
 
     /// Has another node run [`Events::answer`]; `None` if it does not respond within about a second.
-    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>>;
+    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<ReplicationReply>>;
 
     /// Whether this node delivers the named webhook. It should be true on one node at a time.
     fn delivers(&self, webhook: &str) -> bool;
@@ -110,13 +110,13 @@ pub struct Events {
     needs_reports: Arc<AtomicBool>,
     /// Notified when recording starts.
     started: Notify,
-    cluster: Box<dyn Cluster>,
+    cluster: Box<dyn ClusterAccess>,
     /// For each node that answered the last poll, the name of its own event log (its origin).
     reachable: Mutex<BTreeMap<u64, String>>,
     /// The highest sequence number of this node's events that another node has copied.
     copied: AtomicU64,
     webhooks: Mutex<Vec<Arc<Webhook>>>,
-    attempts: webhook::attempts::Attempts,
+    attempts: webhook::attempts::WebhookAttemptLog,
     /// Per webhook that this node delivers, the age of its oldest undelivered event.
     lags: Mutex<BTreeMap<String, Duration>>,
     streams: AtomicUsize,
@@ -133,7 +133,7 @@ impl Events {
     pub fn open(
         storage: Storage,
         needs_reports: Arc<AtomicBool>,
-        cluster: Box<dyn Cluster>,
+        cluster: Box<dyn ClusterAccess>,
     ) -> Result<Arc<Self>, Error> {
         let log = Log::open(storage)?;
         let was_recording = log.subscriptions().is_recording;
@@ -147,7 +147,7 @@ impl Events {
             reachable: Mutex::default(),
             copied: AtomicU64::new(0),
             webhooks: Mutex::default(),
-            attempts: webhook::attempts::Attempts::default(),
+            attempts: webhook::attempts::WebhookAttemptLog::default(),
             lags: Mutex::default(),
             streams: AtomicUsize::new(0),
             stopping: watch::Sender::new(false),
@@ -156,8 +156,8 @@ impl Events {
     }
 
     /// The service that replicates and delivers events until [`Events::stop`].
-    pub fn service(self: &Arc<Self>) -> Service {
-        Service::new(SERVICE_NAME, Arc::clone(self), |events| Arc::clone(&events).run())
+    pub fn service(self: &Arc<Self>) -> ServiceSpec {
+        ServiceSpec::new(SERVICE_NAME, Arc::clone(self), |events| Arc::clone(&events).run())
     }
 
     async fn run(self: Arc<Self>) {
@@ -171,10 +171,10 @@ impl Events {
 
     /// Waits briefly until another node has this node's events, then ends all streams and deliveries.
     pub async fn stop(self: &Arc<Self>) {
-        let (head, until) = (self.log.own_head(), Instant::now() + FINAL_COPY_TIMEOUT);
+        let (head, until) = (self.log.own_head(), Instant::now() + SHUTDOWN_REPLICATION_TIMEOUT);
         let lacks_copy = || self.copied.load(Ordering::Relaxed) < head && !self.reachable.lock().is_empty();
         while self.is_recording() && lacks_copy() && Instant::now() < until {
-            tokio::time::sleep(replication::ACTIVE_POLL_INTERVAL / 4).await;
+            tokio::time::sleep(replication::ACTIVE_PEER_POLL_INTERVAL / 4).await;
         }
         self.stopping.send_replace(true);
         if let Err(error) = self.blocking(|events| events.log.save()).await {
@@ -228,8 +228,8 @@ impl Events {
             }
         }
         let was_recording = subscriptions.is_recording;
-        let may_have_stream =
-            now.0 < subscriptions.wanted_until || self.resumed.is_some_and(|at| at.elapsed() < STARTUP_GRACE);
+        let may_have_stream = now.0 < subscriptions.wanted_until
+            || self.resumed.is_some_and(|at| at.elapsed() < STARTUP_RECORDING_PERIOD);
         let demand =
             if may_have_stream { SubscribedTypes::ALL } else { SubscribedTypes::of(webhooks.iter().map(|it| &**it)) };
         self.set_demand(&mut subscriptions, demand);
@@ -296,7 +296,7 @@ impl Events {
 
     /// This node's recent delivery attempts, oldest first per webhook and outcome.
     #[must_use]
-    pub fn attempts(&self, wanted: impl Fn(&Attempt) -> bool) -> Vec<Attempt> {
+    pub fn attempts(&self, wanted: impl Fn(&WebhookAttempt) -> bool) -> Vec<WebhookAttempt> {
         self.attempts.list(wanted)
     }
 
@@ -318,11 +318,12 @@ impl Events {
         supervise::catch_panic(SERVICE_NAME, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
     }
 
-    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`RESUME_WINDOW`] from now.
+    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`STREAM_RESUME_WINDOW`]
+    /// from now.
     fn want(&self, until: u64) {
         let now = supervise::now().wall.0;
         // Whole minutes, so that an open stream does not cause a disk write every second.
-        let until = until.min((now + RESUME_WINDOW.as_secs() * 1000).next_multiple_of(60_000));
+        let until = until.min((now + STREAM_RESUME_WINDOW.as_secs() * 1000).next_multiple_of(60_000));
         let mut subscriptions = self.log.subscriptions();
         if until > now.max(subscriptions.wanted_until) {
             subscriptions.wanted_until = until;

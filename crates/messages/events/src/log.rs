@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `e` + origin + sequence number | An [`Event`], as JSON |
 //! | `i` + event ID | Nothing; it marks the event as known |
-//! | `m` | [`Meta`], as JSON |
+//! | `m` | [`LogMetadata`], as JSON |
 
 use crate::cursor::Cursor;
 use crate::event::Event;
@@ -31,7 +31,7 @@ const MAX_SWEEP_EVENTS: usize = 20_000;
 
 /// The range of one node's event log (origin) that this node has stored.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-struct StoredRange {
+struct StoredSequenceRange {
     /// The sequence number of the last stored event.
     head: u64,
     /// Events up to this sequence number are no longer available. A reader at an earlier position has missed events.
@@ -42,8 +42,8 @@ struct StoredRange {
 
 /// The state derived from the stored events. It is only written together with them.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-struct Index {
-    origins: BTreeMap<String, StoredRange>,
+struct DerivedLogState {
+    origins: BTreeMap<String, StoredSequenceRange>,
     bytes: u64,
     /// Per trunk, the sequence number of its latest event and whether that is `trunk.down`.
     trunks: BTreeMap<String, (u64, bool)>,
@@ -65,10 +65,10 @@ pub(crate) struct Subscriptions {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-struct Meta {
+struct LogMetadata {
     format: u32,
     origin: String,
-    index: Index,
+    index: DerivedLogState,
     subscriptions: Subscriptions,
 }
 
@@ -91,13 +91,13 @@ pub(crate) enum ReadResult {
 
 /// Consecutive events from one node's event log (origin), to be sent to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct EventBatch {
+pub(crate) struct ReplicationBatch {
     origin: String,
     trimmed: u64,
     events: Vec<(u64, Event)>,
 }
 
-proto::convert!(EventBatch, EventRun);
+proto::convert!(ReplicationBatch, EventRun);
 
 /// The event log of a node.
 pub(crate) struct Log {
@@ -108,8 +108,8 @@ pub(crate) struct Log {
     db: Mutex<Option<Arc<Database>>>,
     /// The log's metadata as it is on disk. Its lock serialises writes, and is the only one held while waiting for the
     /// disk.
-    written: Mutex<Meta>,
-    index: Mutex<Index>,
+    written: Mutex<LogMetadata>,
+    index: Mutex<DerivedLogState>,
     subscriptions: Mutex<Subscriptions>,
     /// Notifies readers after every write to the log.
     pub(crate) changed: watch::Sender<()>,
@@ -123,7 +123,7 @@ impl Log {
             let stored = storage.open().and_then(|db| Ok((db.get(DEFAULT_FAMILY, b"m", &uncached())?, db)));
             found = match stored {
                 Ok((meta, db)) => meta
-                    .and_then(|meta| serde_json::from_slice::<Meta>(&meta).ok())
+                    .and_then(|meta| serde_json::from_slice::<LogMetadata>(&meta).ok())
                     .filter(|meta| meta.format == FORMAT_VERSION)
                     .map(|meta| (meta, Some(Arc::new(db)))),
                 Err(error) if error.is_corruption() => None,
@@ -139,10 +139,10 @@ impl Log {
         let (meta, db) = found.unwrap_or_else(|| {
             let origin = format!("{:08x}", rand::rngs::StdRng::from_os_rng().random::<u32>());
             (
-                Meta {
+                LogMetadata {
                     format: FORMAT_VERSION,
                     origin,
-                    index: Index::default(),
+                    index: DerivedLogState::default(),
                     subscriptions: Subscriptions::default(),
                 },
                 None,
@@ -205,9 +205,9 @@ impl Log {
     }
 
     /// Stores events copied from another node. They must start at or before this node's position in each log.
-    pub(crate) fn copy(&self, runs: &[EventBatch]) -> Result<(), Error> {
+    pub(crate) fn copy(&self, runs: &[ReplicationBatch]) -> Result<(), Error> {
         self.write(|index, batch| {
-            for EventBatch { origin, trimmed, events } in runs {
+            for ReplicationBatch { origin, trimmed, events } in runs {
                 let span = index.origins.entry(origin.clone()).or_default();
                 if *trimmed > span.head {
                     (span.head, span.trimmed) = (*trimmed, *trimmed);
@@ -310,7 +310,7 @@ impl Log {
         heads: &Cursor,
         skip: &[String],
         mut bytes: usize,
-    ) -> Result<(Vec<EventBatch>, bool), Error> {
+    ) -> Result<(Vec<ReplicationBatch>, bool), Error> {
         let mut runs = Vec::new();
         for (origin, head) in self.heads().0 {
             let after = heads.of(&origin).unwrap_or(0);
@@ -327,7 +327,7 @@ impl Log {
                     break;
                 }
             }
-            runs.push(EventBatch { trimmed: trimmed(), origin: origin.clone(), events });
+            runs.push(ReplicationBatch { trimmed: trimmed(), origin: origin.clone(), events });
         }
         Ok((runs, bytes == 0))
     }
@@ -340,13 +340,16 @@ impl Log {
         let opened = Arc::new(self.storage.open()?);
         // A write that was reported as failed may have reached the disk, and its events are then visible already.
         if let Some(meta) = opened.get(DEFAULT_FAMILY, b"m", &uncached())? {
-            *self.index.lock() = serde_json::from_slice::<Meta>(&meta)?.index;
+            *self.index.lock() = serde_json::from_slice::<LogMetadata>(&meta)?.index;
         }
         Ok(Arc::clone(db.insert(opened)))
     }
 
     /// Applies a change atomically. It is synced before anybody can read it, so a crash never takes an event back.
-    fn write(&self, change: impl FnOnce(&mut Index, &mut Vec<Change>) -> Result<(), Error>) -> Result<(), Error> {
+    fn write(
+        &self,
+        change: impl FnOnce(&mut DerivedLogState, &mut Vec<Change>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let mut written = self.written.lock();
         if self.db.lock().is_none() && self.storage.exists() {
             self.db()?;
@@ -357,7 +360,7 @@ impl Log {
         if index == written.index && subscriptions == written.subscriptions {
             return Ok(());
         }
-        let meta = Meta { format: FORMAT_VERSION, origin: self.origin.clone(), index, subscriptions };
+        let meta = LogMetadata { format: FORMAT_VERSION, origin: self.origin.clone(), index, subscriptions };
         batch.push(Change::Put(b"m".into(), serde_json::to_vec(&meta)?));
         self.db()?.write(DEFAULT_FAMILY, batch, true).inspect_err(|_| *self.db.lock() = None)?;
         self.index.lock().clone_from(&meta.index);
@@ -367,7 +370,7 @@ impl Log {
     }
 }
 
-impl Index {
+impl DerivedLogState {
     fn next(&self, origin: &str, now: Wall) -> u64 {
         (self.origins.get(origin).map_or(0, |span| span.head) + 1).max(now.0 * 1000)
     }

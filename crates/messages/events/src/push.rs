@@ -2,8 +2,8 @@
 //!
 //! They are signed like events, but bypass the log: a late one is useless, and its token is a secret.
 
-use crate::event::{self, Message};
-use crate::webhook::post::{Client, accepted, signed_headers};
+use crate::event::{self, SubscriberMessage};
+use crate::webhook::post::{JsonPostClient, accepted, signed_headers};
 use parking_lot::Mutex;
 use schema::{Name, Webhook};
 use serde_json::Value;
@@ -12,17 +12,17 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// The most requests in progress per gateway, and to all gateways. Each occupies a thread.
-const CONCURRENCY_LIMITS: [usize; 2] = [32, 128];
+const PUSH_GATEWAY_CONCURRENCY_LIMITS: [usize; 2] = [32, 128];
 
 /// This node's connections to push gateways.
 pub struct PushGateways {
-    by_url: Mutex<BTreeMap<Name, (Client, Arc<Semaphore>)>>,
+    by_url: Mutex<BTreeMap<Name, (JsonPostClient, Arc<Semaphore>)>>,
     slots: Arc<Semaphore>,
 }
 
 impl Default for PushGateways {
     fn default() -> Self {
-        Self { by_url: Mutex::default(), slots: Arc::new(Semaphore::new(CONCURRENCY_LIMITS[1])) }
+        Self { by_url: Mutex::default(), slots: Arc::new(Semaphore::new(PUSH_GATEWAY_CONCURRENCY_LIMITS[1])) }
     }
 }
 
@@ -36,13 +36,13 @@ impl PushGateways {
         let (client, own) = self.client(&gateway.url);
         let slots = (own.acquire_owned().await, Arc::clone(&self.slots).acquire_owned().await);
         let (now, id) = (supervise::now().wall, event::id(&format!("{nonce} {data}")));
-        let message = Message::new(id, kind, &event::timestamp(now), &data.to_string());
+        let message = SubscriberMessage::new(id, kind, &event::timestamp(now), &data.to_string());
         let secret = gateway.secret.as_ref().ok_or("it has no secret")?;
         let headers = signed_headers(secret.key(), &message, now.0 / 1000);
         accepted(client.post_holding(slots, headers, message.body).await)
     }
 
-    fn client(&self, url: &Name) -> (Client, Arc<Semaphore>) {
+    fn client(&self, url: &Name) -> (JsonPostClient, Arc<Semaphore>) {
         let mut by_url = self.by_url.lock();
         // Some of them are no longer in the tables.
         if by_url.len() > Webhook::MAX_ROWS {
@@ -50,7 +50,7 @@ impl PushGateways {
         }
         by_url
             .entry(url.clone())
-            .or_insert_with(|| (Client::new(url), Arc::new(Semaphore::new(CONCURRENCY_LIMITS[0]))))
+            .or_insert_with(|| (JsonPostClient::new(url), Arc::new(Semaphore::new(PUSH_GATEWAY_CONCURRENCY_LIMITS[0]))))
             .clone()
     }
 }

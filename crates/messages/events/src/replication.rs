@@ -2,7 +2,7 @@
 //! subscriptions. All of that only moves forward, so lost, repeated and concurrent exchanges do no harm.
 
 use crate::cursor::Cursor;
-use crate::log::EventBatch;
+use crate::log::ReplicationBatch;
 use crate::{Error, Events};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 
 /// The interval for polling other nodes for events while events are recorded.
-pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The most nodes polled per [`ACTIVE_POLL_INTERVAL`], on average. A larger cluster polls each node less often.
-const NODES_PER_ROUND: usize = 6;
+pub(crate) const ACTIVE_PEER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The most nodes polled per [`ACTIVE_PEER_POLL_INTERVAL`], on average. A larger cluster polls each node less often.
+const NODES_POLLED_PER_ROUND: usize = 6;
 /// The interval for polling other nodes while no events are recorded.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_PEER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The bytes of events per reply, which must stay well below the mesh's message limit.
-const REPLY_BYTES: usize = 256 << 10;
+const MAX_REPLICATION_REPLY_BYTES: usize = 256 << 10;
 
 /// A request for another node's events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -35,10 +35,10 @@ pub struct Request {
 
 /// The reply to a [`Request`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Reply {
+pub struct ReplicationReply {
     /// The name of the replying node's own event log (its origin).
     origin: String,
-    runs: Vec<EventBatch>,
+    runs: Vec<ReplicationBatch>,
     more: bool,
     wanted_until: u64,
     /// Per webhook, the position up to which all events are delivered.
@@ -46,21 +46,22 @@ pub struct Reply {
 }
 
 proto::convert!(Request, PollEventsRequest);
-proto::convert!(Reply, PollEventsReply);
+proto::convert!(ReplicationReply, PollEventsReply);
 
 impl Events {
     /// Answers another node's request for events.
     ///
     /// # Errors
     /// The log cannot be read.
-    pub async fn answer(self: &Arc<Self>, request: Request) -> Result<Reply, Error> {
+    pub async fn answer(self: &Arc<Self>, request: Request) -> Result<ReplicationReply, Error> {
         self.want(request.wanted_until);
         self.copied.fetch_max(request.heads.of(&self.log.origin).unwrap_or(0), Ordering::Relaxed);
-        let (runs, more) =
-            self.blocking(move |events| events.log.runs(&request.heads, &request.skip, REPLY_BYTES)).await?;
+        let (runs, more) = self
+            .blocking(move |events| events.log.runs(&request.heads, &request.skip, MAX_REPLICATION_REPLY_BYTES))
+            .await?;
         let subscriptions = self.log.subscriptions();
         let (wanted_until, delivered) = (subscriptions.wanted_until, subscriptions.delivered.clone());
-        Ok(Reply { origin: self.log.origin.clone(), runs, more, wanted_until, delivered })
+        Ok(ReplicationReply { origin: self.log.origin.clone(), runs, more, wanted_until, delivered })
     }
 
     /// Polls every other node once. Returns whether this node now has all their events.
@@ -119,11 +120,11 @@ async fn follow_one(events: Arc<Events>, node: u64) {
         if events.poll(node).await {
             continue;
         }
-        let rounds = events.reachable.lock().len().div_ceil(NODES_PER_ROUND).max(1);
-        tokio::time::sleep(ACTIVE_POLL_INTERVAL * u32::try_from(rounds).unwrap_or(1)).await;
+        let rounds = events.reachable.lock().len().div_ceil(NODES_POLLED_PER_ROUND).max(1);
+        tokio::time::sleep(ACTIVE_PEER_POLL_INTERVAL * u32::try_from(rounds).unwrap_or(1)).await;
         let started = events.started.notified();
         if !events.is_recording() {
-            let _ = tokio::time::timeout(supervise::until_tick(IDLE_POLL_INTERVAL), started).await;
+            let _ = tokio::time::timeout(supervise::until_tick(IDLE_PEER_POLL_INTERVAL), started).await;
         }
     }
 }

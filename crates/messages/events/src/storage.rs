@@ -29,7 +29,8 @@ impl Storage {
 }
 
 fn options() -> rocksdb::Options {
-    let (mut options, mut table) = (kv_store::budget::Store::Events.options(), kv_store::budget::table_options());
+    let (mut options, mut table) =
+        (kv_store::budget::RocksDbStoreKind::Events.options(), kv_store::budget::table_options());
     // Nearly every ID that is looked up is new.
     table.set_bloom_filter(10.0, false);
     // Events are read in order, and larger blocks keep the index of each open file small.

@@ -1,7 +1,7 @@
 //! A reader that keeps its own cursor, for Server-Sent Events.
 
 use crate::cursor::Cursor;
-use crate::event::{Filter, Message};
+use crate::event::{Filter, SubscriberMessage};
 use crate::log::ReadResult;
 use crate::{Error, Events};
 use primitives::clock::Wall;
@@ -10,15 +10,15 @@ use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
 /// The most events read at a time.
-const PAGE_EVENTS: usize = 256;
+const STREAM_PAGE_EVENTS: usize = 256;
 
 /// An open stream. Events are recorded while one exists, and for an hour afterwards.
-pub struct Subscription {
+pub struct StreamSubscription {
     events: Arc<Events>,
     filter: Filter,
     cursor: Cursor,
-    /// The subscriber has yet to learn that it missed events: its cursor names an origin that no node has any more, or is
-    /// from a time when not all types were recorded.
+    /// The subscriber has yet to learn that it missed events: its cursor names an origin that no node has any more, or
+    /// is from a time when not all types were recorded.
     has_gap: bool,
     changed: watch::Receiver<()>,
 }
@@ -29,7 +29,11 @@ impl Events {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub async fn subscribe(self: &Arc<Self>, filter: Filter, cursor: Option<Cursor>) -> Result<Subscription, Error> {
+    pub async fn subscribe(
+        self: &Arc<Self>,
+        filter: Filter,
+        cursor: Option<Cursor>,
+    ) -> Result<StreamSubscription, Error> {
         self.want(u64::MAX);
         let has_all = self.poll_all().await;
         self.blocking(|events| events.log.save()).await?;
@@ -41,11 +45,17 @@ impl Events {
         let origins = cursor.0.len();
         cursor.0.retain(|origin, _| !has_all || heads.of(origin).is_some());
         let has_gap = lacks_types || cursor.0.len() < origins;
-        Ok(Subscription { events: Arc::clone(self), filter, cursor, has_gap, changed: self.log.changed.subscribe() })
+        Ok(StreamSubscription {
+            events: Arc::clone(self),
+            filter,
+            cursor,
+            has_gap,
+            changed: self.log.changed.subscribe(),
+        })
     }
 }
 
-impl Subscription {
+impl StreamSubscription {
     /// The position after everything read so far, including events that the filter dropped.
     #[must_use]
     pub const fn cursor(&self) -> &Cursor {
@@ -54,9 +64,9 @@ impl Subscription {
 
     /// Waits for the next messages, each with the position after it. `None` once the node stops or its log fails; the
     /// subscriber should then resume on another node. Cancel-safe.
-    pub async fn next(&mut self) -> Option<Vec<(Cursor, Message)>> {
+    pub async fn next(&mut self) -> Option<Vec<(Cursor, SubscriberMessage)>> {
         if std::mem::take(&mut self.has_gap) {
-            return Some(vec![(self.cursor.clone(), Message::gap(supervise::now().wall))]);
+            return Some(vec![(self.cursor.clone(), SubscriberMessage::gap(supervise::now().wall))]);
         }
         let mut stopping = self.events.stopping.subscribe();
         while !*stopping.borrow_and_update() {
@@ -64,7 +74,7 @@ impl Subscription {
             // An origin that is new to the subscriber is read from its start.
             self.events.log.heads().0.keys().for_each(|origin| self.cursor.advance(origin, 0));
             let cursor = self.cursor.clone();
-            let entries = match self.events.blocking(move |events| events.log.read(&cursor, PAGE_EVENTS)).await {
+            let entries = match self.events.blocking(move |events| events.log.read(&cursor, STREAM_PAGE_EVENTS)).await {
                 Ok(ReadResult::Entries(entries)) => entries,
                 Ok(ReadResult::Gap(until)) => {
                     self.cursor.merge(&until);
@@ -96,15 +106,15 @@ impl Subscription {
     }
 }
 
-impl Drop for Subscription {
+impl Drop for StreamSubscription {
     fn drop(&mut self) {
         self.events.streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// The message for a gap that ends at this position.
-pub(crate) fn gap(until: &Cursor) -> Message {
-    Message::gap(time_of(until))
+pub(crate) fn gap(until: &Cursor) -> SubscriberMessage {
+    SubscriberMessage::gap(time_of(until))
 }
 
 fn time_of(cursor: &Cursor) -> Wall {

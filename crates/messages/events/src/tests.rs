@@ -1,7 +1,9 @@
 //! Event logs on real disks, connected by function calls.
 
 use crate::log::ReadResult;
-use crate::{Cluster, Cursor, EVENT_RETENTION, Event, Events, Filter, Reply, Request, Subscription};
+use crate::{
+    ClusterAccess, Cursor, EVENT_RETENTION, Event, Events, Filter, ReplicationReply, Request, StreamSubscription,
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -17,12 +19,12 @@ type Network = Arc<Mutex<BTreeMap<u64, Arc<Events>>>>;
 
 struct Member(u64, Network);
 
-impl Cluster for Member {
+impl ClusterAccess for Member {
     fn peers(&self) -> Vec<u64> {
         (0..3).filter(|node| *node != self.0).collect()
     }
 
-    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>> {
+    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<ReplicationReply>> {
         let peer = self.1.lock().get(&node).cloned();
         Box::pin(async move { peer?.answer(request).await.ok() })
     }
@@ -45,7 +47,7 @@ fn event(subject: &str) -> Event {
 }
 
 /// The `data` of the next messages, or `gap`.
-async fn next(stream: &mut Subscription) -> Vec<String> {
+async fn next(stream: &mut StreamSubscription) -> Vec<String> {
     let messages = tokio::time::timeout(Duration::from_secs(10), stream.next()).await.expect("in time");
     let data = |body: &str| serde_json::from_str::<Value>(body).expect("JSON")["data"].as_str().map(str::to_owned);
     messages.expect("open").into_iter().map(|(_, message)| data(&message.body).unwrap_or(message.kind)).collect()

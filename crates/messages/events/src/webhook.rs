@@ -14,34 +14,40 @@ use crate::cursor::Cursor;
 use crate::event::Filter;
 use crate::log::ReadResult;
 use crate::{EVENT_RETENTION, Error, Events, stream};
-use attempts::Attempt;
-use post::Client;
+use attempts::WebhookAttempt;
+use post::JsonPostClient;
 use schema::Webhook;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Slot, Slots};
+use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
-use window::{DeliveryWindow, Payload, PendingEvent};
+use window::{PendingEvent, WebhookDeliveryWindow, WebhookPayload};
 
-/// The most requests in progress on a node for webhooks without an account, beyond the one that every webhook can always
-/// send. Each request occupies a blocking thread.
-const MAX_PROVIDER_REQUESTS: usize = 128;
+/// The most requests in progress on a node for webhooks without an account, beyond the one that every webhook can
+/// always send. Each request occupies a blocking thread.
+const PROVIDER_WEBHOOK_CONCURRENCY: usize = 128;
 /// The same for the webhooks of all accounts.
-const MAX_CUSTOMER_REQUESTS: usize = 64;
-/// The part of [`MAX_CUSTOMER_REQUESTS`] that the webhooks of one account may use.
-const MAX_REQUESTS_PER_ACCOUNT: usize = 16;
+const TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY: usize = 64;
+/// The part of [`TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY`] that the webhooks of one account may use.
+const WEBHOOK_CONCURRENCY_PER_ACCOUNT: usize = 16;
 /// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const WEBHOOK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The most events read at a time.
-const PAGE_EVENTS: usize = 250;
+const WEBHOOK_PAGE_EVENTS: usize = 250;
 
 /// Starts and stops the delivery tasks, one per webhook. A changed webhook gets a new task, which retries at once with
 /// the new settings.
 pub(crate) async fn supervise(events: &Arc<Events>) {
-    let (mut tasks, slots) =
-        (JoinSet::new(), Arc::new(Slots::new(MAX_PROVIDER_REQUESTS, MAX_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT)));
+    let (mut tasks, slots) = (
+        JoinSet::new(),
+        Arc::new(AccountConcurrencyLimiter::new(
+            PROVIDER_WEBHOOK_CONCURRENCY,
+            TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY,
+            WEBHOOK_CONCURRENCY_PER_ACCOUNT,
+        )),
+    );
     let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
     loop {
         let all = events.webhooks.lock().clone();
@@ -58,23 +64,23 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
         }
         events.lags.lock().retain(|name, _| running.contains_key(name));
         events.attempts.retain(|name| all.iter().any(|webhook| *webhook.name == *name));
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep(WEBHOOK_CHECK_INTERVAL).await;
     }
 }
 
 /// The slots for one webhook's requests.
-struct RequestSlots {
+struct WebhookRequestSlots {
     /// One slot that slow receivers of other webhooks cannot take.
-    reserved: Slots,
-    shared: Arc<Slots>,
+    reserved: AccountConcurrencyLimiter,
+    shared: Arc<AccountConcurrencyLimiter>,
 }
 
-impl RequestSlots {
-    fn new(shared: Arc<Slots>) -> Self {
-        Self { reserved: Slots::new(1, 0, 0), shared }
+impl WebhookRequestSlots {
+    fn new(shared: Arc<AccountConcurrencyLimiter>) -> Self {
+        Self { reserved: AccountConcurrencyLimiter::new(1, 0, 0), shared }
     }
 
-    async fn acquire(&self, account: Option<&str>) -> Slot {
+    async fn acquire(&self, account: Option<&str>) -> ConcurrencyPermit {
         tokio::select! {
             biased;
             slot = self.reserved.acquire(None) => slot,
@@ -88,23 +94,23 @@ struct WebhookSender {
     events: Arc<Events>,
     webhook: Arc<Webhook>,
     filter: Filter,
-    slots: Arc<RequestSlots>,
+    slots: Arc<WebhookRequestSlots>,
     /// The event log position after the events that are delivered or are in memory awaiting delivery.
     read: Cursor,
-    window: DeliveryWindow,
-    requests: JoinSet<(u64, (Attempt, Option<Duration>))>,
+    window: WebhookDeliveryWindow,
+    requests: JoinSet<(u64, (WebhookAttempt, Option<Duration>))>,
 }
 
 impl WebhookSender {
-    fn new(events: Arc<Events>, webhook: Arc<Webhook>, shared: Arc<Slots>) -> Self {
+    fn new(events: Arc<Events>, webhook: Arc<Webhook>, shared: Arc<AccountConcurrencyLimiter>) -> Self {
         let account = webhook.account.as_deref().map(str::to_owned);
         let filter = Filter { types: webhook.events.clone(), account, is_operator: false };
-        let (read, window, requests) = (Cursor::default(), DeliveryWindow::default(), JoinSet::new());
-        Self { events, webhook, filter, slots: Arc::new(RequestSlots::new(shared)), read, window, requests }
+        let (read, window, requests) = (Cursor::default(), WebhookDeliveryWindow::default(), JoinSet::new());
+        Self { events, webhook, filter, slots: Arc::new(WebhookRequestSlots::new(shared)), read, window, requests }
     }
 
     async fn run(mut self) {
-        let (client, mut changed) = (Client::new(&self.webhook.url), self.events.log.changed.subscribe());
+        let (client, mut changed) = (JsonPostClient::new(&self.webhook.url), self.events.log.changed.subscribe());
         loop {
             changed.mark_unchanged();
             let has_more = self.fill().await.unwrap_or_else(|error| {
@@ -122,7 +128,7 @@ impl WebhookSender {
                 Some(finished) = self.requests.join_next() => Some(finished),
                 _ = changed.changed() => None,
                 () = std::future::ready(()), if has_more => None,
-                () = tokio::time::sleep(CHECK_INTERVAL) => None,
+                () = tokio::time::sleep(WEBHOOK_CHECK_INTERVAL) => None,
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
@@ -148,10 +154,10 @@ impl WebhookSender {
             cursor.0.retain(|origin, _| !reachable.values().any(|theirs| theirs == origin));
         }
         let is_behind = |(origin, head): (&String, &u64)| cursor.of(origin).is_some_and(|read| read < *head);
-        if self.window.room() < PAGE_EVENTS || !self.events.log.heads().0.iter().any(is_behind) {
+        if self.window.room() < WEBHOOK_PAGE_EVENTS || !self.events.log.heads().0.iter().any(is_behind) {
             return Ok(false);
         }
-        match self.events.blocking(move |events| events.log.read(&cursor, PAGE_EVENTS)).await? {
+        match self.events.blocking(move |events| events.log.read(&cursor, WEBHOOK_PAGE_EVENTS)).await? {
             ReadResult::Gap(until) => {
                 tracing::error!(
                     webhook = &*self.webhook.name,
@@ -160,13 +166,13 @@ impl WebhookSender {
                 metrics::counter!("tandem_events_lost_total").increment(1);
                 let positions = until.0.keys().map(|origin| (origin.clone(), self.read.of(origin).unwrap_or(0)));
                 let before = Cursor(positions.collect());
-                let gap = Payload::Gap(stream::gap(&until));
+                let gap = WebhookPayload::Gap(stream::gap(&until));
                 self.window.push(PendingEvent::new(before, String::new(), supervise::now().wall, gap));
                 self.read.merge(&until);
                 Ok(true)
             }
             ReadResult::Entries(entries) => {
-                let has_more = entries.len() == PAGE_EVENTS;
+                let has_more = entries.len() == WEBHOOK_PAGE_EVENTS;
                 for entry in entries {
                     self.read.advance(&entry.origin, entry.sequence);
                     let Some(shown) = self.filter.shown(&entry.event).map(str::to_owned) else { continue };
@@ -177,7 +183,7 @@ impl WebhookSender {
                         before,
                         subject,
                         stored,
-                        Payload::Event { event: entry.event, shown },
+                        WebhookPayload::Event { event: entry.event, shown },
                     ));
                 }
                 Ok(has_more)
@@ -185,7 +191,7 @@ impl WebhookSender {
         }
     }
 
-    fn finish(&mut self, number: u64, attempt: Attempt) {
+    fn finish(&mut self, number: u64, attempt: WebhookAttempt) {
         // Giving an event up advances the position on all nodes, so one wrong clock must not cause it.
         let now = primitives::clock::Now { wall: self.events.cluster.confirmed_time(), ..supervise::now() };
         let (name, was_failing) = (&*self.webhook.name, self.window.is_failing());
@@ -223,16 +229,16 @@ impl WebhookSender {
 /// Makes one request. Also returns how long the receiver asks to be left alone.
 async fn send(
     events: &Events,
-    client: &Client,
+    client: &JsonPostClient,
     webhook: &Webhook,
-    slots: &RequestSlots,
-    payload: &Payload,
+    slots: &WebhookRequestSlots,
+    payload: &WebhookPayload,
     attempt: u32,
-) -> (Attempt, Option<Duration>) {
+) -> (WebhookAttempt, Option<Duration>) {
     let slot = slots.acquire(webhook.account.as_deref()).await;
     let message = match payload {
-        Payload::Gap(message) => message.clone(),
-        Payload::Event { event, shown } => {
+        WebhookPayload::Gap(message) => message.clone(),
+        WebhookPayload::Event { event, shown } => {
             event.message(shown, |all, shown, at| events.cluster.redacted(all, shown, at))
         }
     };
@@ -241,7 +247,7 @@ async fn send(
     let headers = post::signed_headers(key, &message, at.0 / 1000);
     let response = client.post_holding(slot, headers, message.body).await;
     let retry_after = response.as_ref().ok().and_then(|response| response.retry_after);
-    let attempt = Attempt {
+    let attempt = WebhookAttempt {
         webhook: webhook.name.to_string(),
         event: message.id,
         kind: message.kind,
@@ -261,15 +267,21 @@ mod tests {
 
     #[test]
     fn slow_receivers_leave_slots_for_every_other_webhook() {
-        let (shared, mut held) =
-            (Arc::new(Slots::new(MAX_PROVIDER_REQUESTS, MAX_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT)), Vec::new());
+        let (shared, mut held) = (
+            Arc::new(AccountConcurrencyLimiter::new(
+                PROVIDER_WEBHOOK_CONCURRENCY,
+                TOTAL_CUSTOMER_WEBHOOK_CONCURRENCY,
+                WEBHOOK_CONCURRENCY_PER_ACCOUNT,
+            )),
+            Vec::new(),
+        );
         let mut saturate = |account: Option<&str>| {
-            let (capacity, before) = (RequestSlots::new(Arc::clone(&shared)), held.len());
-            held.extend((0..window::MAX_CONCURRENT_REQUESTS).filter_map(|_| capacity.acquire(account).now_or_never()));
+            let (capacity, before) = (WebhookRequestSlots::new(Arc::clone(&shared)), held.len());
+            held.extend((0..window::CONCURRENCY_PER_WEBHOOK).filter_map(|_| capacity.acquire(account).now_or_never()));
             held.len() - before
         };
-        assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + MAX_REQUESTS_PER_ACCOUNT);
+        assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + WEBHOOK_CONCURRENCY_PER_ACCOUNT);
         assert_eq!(["a", "b", "c", "d", "e"].map(|account| saturate(Some(account))), [16, 16, 16, 4, 1]);
-        assert_eq!(saturate(None), window::MAX_CONCURRENT_REQUESTS);
+        assert_eq!(saturate(None), window::CONCURRENCY_PER_WEBHOOK);
     }
 }

@@ -14,7 +14,7 @@ pub const MAX_ATTEMPTS: u32 = 130;
 /// The most queued and failed mails that [`Change::Enqueue`] accepts.
 pub const MAX_UNSENT: usize = 50_000;
 /// How many sent and cancelled mails are kept.
-const MAX_CLOSED_MAILS: usize = 10_000;
+const MAX_RETAINED_FINISHED_MAILS: usize = 10_000;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
 
 /// What a mail contains.
@@ -166,7 +166,7 @@ pub enum Change {
 
 /// The outcome of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ChangeOutcome {
     /// The IDs of the mails to which it applied; for [`Change::Enqueue`], including those that already existed.
     Done(Vec<u64>),
     /// There would be more than [`MAX_UNSENT`] open mails. Nothing has changed.
@@ -199,12 +199,12 @@ impl Queue {
     }
 
     /// Applies a change. Also returns the IDs of the mails to store or delete.
-    pub fn apply(&mut self, change: &Change) -> (Outcome, Vec<u64>) {
+    pub fn apply(&mut self, change: &Change) -> (ChangeOutcome, Vec<u64>) {
         let is_queued = |mail: &Mail, id: &u64| mail.id == *id && mail.status == Status::Queued;
         let ids = match change {
             Change::Enqueue(messages) => match self.enqueue(messages) {
                 Some(ids) => ids,
-                None => return (Outcome::Full, Vec::new()),
+                None => return (ChangeOutcome::Full, Vec::new()),
             },
             Change::Begin { id, now_ms } => {
                 self.update(|mail| mail.id == *id && mail.is_due(*now_ms), |mail| mail.begin(*now_ms))
@@ -230,7 +230,7 @@ impl Queue {
         };
         let mut changed = self.expire();
         changed.extend(&ids);
-        (Outcome::Done(ids), changed)
+        (ChangeOutcome::Done(ids), changed)
     }
 
     fn enqueue(&mut self, messages: &[Message]) -> Option<Vec<u64>> {
@@ -266,7 +266,7 @@ impl Queue {
     /// Removes the oldest closed mails. The newest mail always stays, so no ID is used twice.
     fn expire(&mut self) -> Vec<u64> {
         let closed = self.mails.values().rev().filter(|mail| !mail.status.is_open());
-        let expired: Vec<u64> = closed.skip(MAX_CLOSED_MAILS).map(|mail| mail.id).collect();
+        let expired: Vec<u64> = closed.skip(MAX_RETAINED_FINISHED_MAILS).map(|mail| mail.id).collect();
         for id in &expired {
             self.mails.remove(id);
         }

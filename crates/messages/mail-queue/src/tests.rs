@@ -18,7 +18,7 @@ fn with_invoices(count: usize) -> Queue {
 /// Attempts the next due mail, and returns its ID.
 fn attempt(queue: &mut Queue, now_ms: u64, kind: Option<FailureKind>) -> Option<u64> {
     let id = queue.next_due(now_ms)?.id;
-    assert_eq!(queue.apply(&Change::Begin { id, now_ms }).0, Outcome::Done(vec![id]));
+    assert_eq!(queue.apply(&Change::Begin { id, now_ms }).0, ChangeOutcome::Done(vec![id]));
     queue.apply(&Change::Finish { id, now_ms, failure: kind.map(|kind| Failure { kind, error: "no".to_owned() }) });
     Some(id)
 }
@@ -26,7 +26,7 @@ fn attempt(queue: &mut Queue, now_ms: u64, kind: Option<FailureKind>) -> Option<
 #[test]
 fn repeated_request_queues_one_mail() {
     let mut queue = with_invoices(1);
-    assert_eq!(queue.apply(&Change::Enqueue([1, 2, 2].map(invoice).into())).0, Outcome::Done(vec![1, 2, 2]));
+    assert_eq!(queue.apply(&Change::Enqueue([1, 2, 2].map(invoice).into())).0, ChangeOutcome::Done(vec![1, 2, 2]));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn deferred_and_rejected_mails_delay_no_other() {
 fn unfinished_attempt_is_repeated_even_if_its_clock_was_ahead() {
     let (mut queue, begin) = (with_invoices(1), Change::Begin { id: 1, now_ms: 1_000_000 });
     queue.apply(&begin);
-    assert_eq!(queue.apply(&begin).0, Outcome::Done(Vec::new()), "a second sender must wait");
+    assert_eq!(queue.apply(&begin).0, ChangeOutcome::Done(Vec::new()), "a second sender must wait");
     assert!(queue.next_due(1_005_000).is_some() && queue.next_due(0).is_some());
 }
 
@@ -71,8 +71,8 @@ fn text_goes_first_and_is_erased_once_sent() {
 #[test]
 fn only_closed_mails_expire() {
     let mut queue = with_invoices(MAX_UNSENT);
-    assert_eq!(queue.apply(&Change::Enqueue(vec![invoice(0)])), (Outcome::Full, Vec::new()));
-    queue.mails.values_mut().skip(1).take(MAX_CLOSED_MAILS).for_each(|mail| mail.status = Status::Sent);
+    assert_eq!(queue.apply(&Change::Enqueue(vec![invoice(0)])), (ChangeOutcome::Full, Vec::new()));
+    queue.mails.values_mut().skip(1).take(MAX_RETAINED_FINISHED_MAILS).for_each(|mail| mail.status = Status::Sent);
     assert_eq!(queue.apply(&Change::Cancel(20_000)).1, [2, 20_000]);
     assert!(queue.mails.contains_key(&1) && !queue.mails.contains_key(&2));
 }

@@ -1,8 +1,8 @@
 //! The index of voicemail, as a state machine that Raft replicates.
 //!
-//! Audio is stored first, outside Raft and with an [`Envelope`]. From that alone, any node can tell whether a recording
-//! has yet to be delivered or may be deleted, so neither depends on the call, its node or a clock. Every [`Change`] can
-//! be repeated.
+//! Audio is stored first, outside Raft and with an [`RecordingDestination`]. From that alone, any node can tell whether
+//! a recording has yet to be delivered or may be deleted, so neither depends on the call, its node or a clock. Every
+//! [`Change`] can be repeated.
 
 use primitives::clock::{DAY_MS, Wall};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub fn call_of(id: &str) -> Option<&str> {
 
 /// Where a recording belongs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Envelope {
+pub struct RecordingDestination {
     /// The ID of the cluster to which `since` and `deletions` refer.
     pub cluster: String,
     /// The mailbox's user.
@@ -91,7 +91,7 @@ pub struct Change {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Operation {
     /// Adds a recording unless it was deleted, or lengthens it. The quota is checked before the caller speaks.
-    Deliver(Envelope, Message),
+    Deliver(RecordingDestination, Message),
     /// Sets [`Message::is_heard`] of the message with this ID.
     Mark(String, bool),
     /// Deletes the messages or the greeting with these IDs.
@@ -123,8 +123,8 @@ impl Mailbox {
 
     /// Addresses an envelope to this mailbox in `cluster`.
     #[must_use]
-    pub fn address(&self, cluster: &str, envelope: Envelope) -> Envelope {
-        Envelope {
+    pub fn address(&self, cluster: &str, envelope: RecordingDestination) -> RecordingDestination {
+        RecordingDestination {
             cluster: cluster.to_owned(),
             since: self.since,
             created: self.created,
@@ -185,7 +185,7 @@ impl Mailbox {
         }
     }
 
-    fn fate(&self, id: &str, envelope: &Envelope) -> AudioDisposition {
+    fn fate(&self, id: &str, envelope: &RecordingDestination) -> AudioDisposition {
         let is_forgotten = self.deletions.saturating_sub(envelope.deletions) > MAX_TOMBSTONES as u64;
         match self.find(id) {
             Some(_) => AudioDisposition::Delivered,
@@ -196,7 +196,7 @@ impl Mailbox {
         }
     }
 
-    fn deliver(&mut self, envelope: &Envelope, new: &Message) {
+    fn deliver(&mut self, envelope: &RecordingDestination, new: &Message) {
         match self.fate(&new.id, envelope) {
             AudioDisposition::Deleted => {}
             AudioDisposition::Delivered => {
@@ -243,17 +243,17 @@ fn hash(id: &str) -> u64 {
 
 /// All mailboxes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Index {
+pub struct VoicemailIndex {
     /// The revision of the tables whose users have these mailboxes.
     pub revision: u64,
     /// The mailboxes by user.
     pub mailboxes: BTreeMap<String, Mailbox>,
 }
 
-impl Index {
+impl VoicemailIndex {
     /// What is to become of the recording `id` of this cluster. An index that lags behind deletes nothing too early.
     #[must_use]
-    pub fn fate(&self, id: &str, envelope: &Envelope) -> AudioDisposition {
+    pub fn fate(&self, id: &str, envelope: &RecordingDestination) -> AudioDisposition {
         if self.revision < envelope.since {
             return AudioDisposition::Pending;
         }

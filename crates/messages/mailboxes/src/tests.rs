@@ -1,7 +1,12 @@
 use super::*;
 
-fn envelope(mailbox: &Mailbox) -> Envelope {
-    Envelope { user: "alice".into(), since: mailbox.since, deletions: mailbox.deletions, ..Envelope::default() }
+fn envelope(mailbox: &Mailbox) -> RecordingDestination {
+    RecordingDestination {
+        user: "alice".into(),
+        since: mailbox.since,
+        deletions: mailbox.deletions,
+        ..RecordingDestination::default()
+    }
 }
 
 fn delivery(mailbox: &Mailbox, id: &str, duration_ms: u32) -> Operation {
@@ -36,7 +41,7 @@ fn only_further_audio_makes_a_message_new_again() {
 fn reused_name_inherits_nothing_and_a_lagging_index_deletes_nothing() {
     let fate = |revision, since: Option<u64>| {
         let mailboxes = since.map(|since| ("alice".to_owned(), Mailbox::new(since, Wall(0)))).into_iter().collect();
-        Index { revision, mailboxes }.fate("a", &envelope(&Mailbox::new(3, Wall(0))))
+        VoicemailIndex { revision, mailboxes }.fate("a", &envelope(&Mailbox::new(3, Wall(0))))
     };
     assert_eq!([fate(0, None), fate(1, Some(1)), fate(3, Some(3))], [AudioDisposition::Pending; 3]);
     assert_eq!([fate(4, None), fate(5, Some(5))], [AudioDisposition::Deleted; 2]);
@@ -46,7 +51,7 @@ fn reused_name_inherits_nothing_and_a_lagging_index_deletes_nothing() {
 fn latest_greeting_wins_in_any_order() {
     for order in [[1, 2], [2, 1]] {
         let mut mailbox = Mailbox::new(3, Wall(0));
-        let envelope = Envelope { is_greeting: true, ..envelope(&mailbox) };
+        let envelope = RecordingDestination { is_greeting: true, ..envelope(&mailbox) };
         for at in order {
             mailbox.deliver(&envelope, &Message { id: at.to_string(), received: Wall(at), ..Message::default() });
         }

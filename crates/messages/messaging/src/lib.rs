@@ -10,10 +10,10 @@ mod store;
 mod summary;
 mod text;
 
-pub use charges::Usage;
-pub use outcome::Outcome;
-pub use presence::{Presence, Status};
-pub use store::{Change, ChangeEffects, Notice, Record, RecordKey, Store};
+pub use charges::AccountTextUsage;
+pub use outcome::ChangeOutcome;
+pub use presence::{Presence, PresenceStatus};
+pub use store::{Change, ChangeEffects, PhoneUpdateNotice, Store, StoreRecord, StoreRecordKey};
 pub use summary::MwiSummary;
 pub use text::{MAX_TEXT_BYTES, Text, is_typing_indication, sms_segments};
 

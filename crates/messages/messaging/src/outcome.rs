@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The outcome of a change. Unless it is `Done`, nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ChangeOutcome {
     /// The change is applied.
     #[default]
     Done,

@@ -7,11 +7,11 @@ use quick_xml::escape::{escape, unescape};
 use quick_xml::events::Event;
 
 /// The most characters of a note that are kept.
-const MAX_NOTE_CHARS: usize = 100;
+const MAX_PRESENCE_NOTE_CHARS: usize = 100;
 
 /// Whether a user can be reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Status {
+pub enum PresenceStatus {
     /// No phone is registered, or the user has chosen to appear so.
     Offline,
     /// Registered and idle.
@@ -25,7 +25,7 @@ pub enum Status {
     OnThePhone,
 }
 
-impl Status {
+impl PresenceStatus {
     /// The name in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -53,7 +53,7 @@ impl Status {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Presence {
     /// The status.
-    pub status: Status,
+    pub status: PresenceStatus,
     /// The user's own words; may be empty.
     pub note: String,
 }
@@ -67,10 +67,10 @@ impl Presence {
     #[must_use]
     pub fn compose(published: Option<&Self>, is_registered: bool, is_in_call: bool) -> Self {
         let status = match published {
-            Some(own) if own.status != Status::Available || !is_in_call => return own.clone(),
-            _ if is_in_call => Status::OnThePhone,
-            _ if is_registered => Status::Available,
-            _ => Status::Offline,
+            Some(own) if own.status != PresenceStatus::Available || !is_in_call => return own.clone(),
+            _ if is_in_call => PresenceStatus::OnThePhone,
+            _ if is_registered => PresenceStatus::Available,
+            _ => PresenceStatus::Offline,
         };
         Self { status, note: String::new() }
     }
@@ -88,7 +88,7 @@ impl Presence {
                     let local = tag.local_name();
                     let name: &str = local.as_ref();
                     if path.last().is_some_and(|parent| parent == "activities") {
-                        activity = activity.or(Status::of_activity(name));
+                        activity = activity.or(PresenceStatus::of_activity(name));
                     }
                     path.push(name.to_owned());
                     text.clear();
@@ -99,7 +99,7 @@ impl Presence {
                     "note" if note.is_empty() => {
                         let is_legal =
                             |letter: &char| !letter.is_control() && !matches!(letter, '\u{fffe}' | '\u{ffff}');
-                        note = text.trim().chars().filter(is_legal).take(MAX_NOTE_CHARS).collect();
+                        note = text.trim().chars().filter(is_legal).take(MAX_PRESENCE_NOTE_CHARS).collect();
                     }
                     _ => {}
                 },
@@ -111,7 +111,7 @@ impl Presence {
             }
         }
         Some(Self {
-            status: if is_closed == Some(true) { Status::Offline } else { activity.unwrap_or_default() },
+            status: if is_closed == Some(true) { PresenceStatus::Offline } else { activity.unwrap_or_default() },
             note,
         })
     }
@@ -120,12 +120,12 @@ impl Presence {
     #[must_use]
     pub fn document(&self, entity: &str) -> String {
         let (basic, activities) = match self.status {
-            Status::Offline => ("closed", ""),
-            Status::Available => ("open", ""),
-            Status::Away => ("open", "<rpid:away/>"),
-            Status::Busy => ("open", "<rpid:busy/>"),
+            PresenceStatus::Offline => ("closed", ""),
+            PresenceStatus::Available => ("open", ""),
+            PresenceStatus::Away => ("open", "<rpid:away/>"),
+            PresenceStatus::Busy => ("open", "<rpid:busy/>"),
             // PJSIP knows only `away` and `busy`.
-            Status::OnThePhone => ("open", "<rpid:on-the-phone/><rpid:busy/>"),
+            PresenceStatus::OnThePhone => ("open", "<rpid:on-the-phone/><rpid:busy/>"),
         };
         let element = |name: &str, content: &str| match content {
             "" => String::new(),

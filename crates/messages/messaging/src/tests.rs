@@ -1,7 +1,7 @@
 //! The store with its ledger and its disk, and the documents.
 
 use super::*;
-use ledger::credit::{BalanceOperation, CreditRequest, Day, Funds, Money, NodeRun};
+use ledger::credit::{BalanceAndDailyAmounts, BalanceOperation, CreditRequest, Day, Money, NodeRun};
 use ledger::{ApplyContext, Ledger};
 use primitives::clock::Wall;
 use schema::Tables;
@@ -37,7 +37,7 @@ impl World {
     }
 
     /// Applies a change twice, as after a change of the leader.
-    fn apply(&mut self, change: &Change) -> Result<(), Outcome> {
+    fn apply(&mut self, change: &Change) -> Result<(), ChangeOutcome> {
         for _ in 0..2 {
             let applied = self.store.apply(change, &self.tables, self.ledger.books())?;
             if let Some(key) = applied.key {
@@ -53,20 +53,20 @@ impl World {
         Ok(())
     }
 
-    fn store(&mut self, user: &str, id: u64, bytes: usize) -> Result<(), Outcome> {
+    fn store(&mut self, user: &str, id: u64, bytes: usize) -> Result<(), ChangeOutcome> {
         let [display, from, to, content_type] = [""; 4].map(String::from);
         let (user, account, body) = (user.into(), Some("acme".into()), vec![0xff; bytes]);
         let text = Text { id, user, account, display, from, to, at: Wall(1), content_type, encoding: None, body };
         self.apply(&Change::Store(text.into()))
     }
 
-    fn charge(&mut self, id: u64, day: i32, segments: u32) -> Result<(), Outcome> {
+    fn charge(&mut self, id: u64, day: i32, segments: u32) -> Result<(), ChangeOutcome> {
         self.apply(&Change::Charge { account: "acme".into(), id, day: Day(day), segments })
     }
 
     /// Asks for a euro for a day's calls, and returns the cents that the daily limit allows.
     fn allocate(&mut self, sequence: u64, day: i32) -> i64 {
-        let (run, lacks) = (NodeRun { node: 1, number: 1 }, Funds::both(Money(1_000_000)));
+        let (run, lacks) = (NodeRun { node: 1, number: 1 }, BalanceAndDailyAmounts::both(Money(1_000_000)));
         let request = CreditRequest { run, sequence, day: Day(day), lacks, ..CreditRequest::default() };
         let lend = ledger::Change::Enter(vec![BalanceOperation::Lend { account: "acme".into(), request }]);
         self.ledger.apply(&lend, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
@@ -91,11 +91,11 @@ impl World {
 #[test]
 fn full_store_rejects_new_texts_and_keeps_the_old_in_order() {
     let mut world = World::new("");
-    assert_eq!(world.store("alice", 0, MAX_TEXT_BYTES + 1), Err(Outcome::TooLarge));
-    assert_eq!(world.store("carol", 0, 1), Err(Outcome::NotFound));
-    let ids = (1..=store::MAX_PER_USER as u64).rev();
+    assert_eq!(world.store("alice", 0, MAX_TEXT_BYTES + 1), Err(ChangeOutcome::TooLarge));
+    assert_eq!(world.store("carol", 0, 1), Err(ChangeOutcome::NotFound));
+    let ids = (1..=store::MAX_STORED_TEXTS_PER_USER as u64).rev();
     ids.clone().for_each(|id| world.store("alice", id, MAX_TEXT_BYTES).unwrap());
-    assert_eq!(world.store("alice", 0, 1), Err(Outcome::Full));
+    assert_eq!(world.store("alice", 0, 1), Err(ChangeOutcome::Full));
     assert!(world.store.texts("alice").map(|text| text.id).eq(ids));
     assert_eq!((0..100).take_while(|id| world.store("bob", *id, MAX_TEXT_BYTES).is_ok()).count(), 24);
     world.apply(&Change::Delete { user: "alice".into(), id: 7 }).unwrap();
@@ -108,12 +108,12 @@ fn full_store_rejects_new_texts_and_keeps_the_old_in_order() {
 
 #[test]
 fn texts_to_carriers_need_a_price_and_stay_within_every_limit() {
-    assert_eq!(World::new("").charge(1, 9, 1), Err(Outcome::Unpriced));
+    assert_eq!(World::new("").charge(1, 9, 1), Err(ChangeOutcome::Unpriced));
     for (limit, refusal) in [
-        ("daily_messages = 3", Outcome::OverLimit),
-        ("billing = 'prepaid'\nbalance = '0.35'", Outcome::NoCredit),
-        ("credit_limit = '0.30'", Outcome::NoCredit),
-        ("daily_spend_limit = '0.39'", Outcome::NoCredit),
+        ("daily_messages = 3", ChangeOutcome::OverLimit),
+        ("billing = 'prepaid'\nbalance = '0.35'", ChangeOutcome::NoCredit),
+        ("credit_limit = '0.30'", ChangeOutcome::NoCredit),
+        ("daily_spend_limit = '0.39'", ChangeOutcome::NoCredit),
     ] {
         let mut world = World::new(&format!("message_price = '0.10'\n{limit}"));
         let outcomes =
@@ -141,7 +141,7 @@ fn texts_and_calls_share_the_daily_spend_limit() {
     world.charge(1, 9, 2).unwrap();
     world.charge(2, 9, 1).unwrap();
     assert_eq!(world.allocate(1, 9), 20);
-    assert_eq!(world.charge(3, 9, 1), Err(Outcome::NoCredit), "active calls may spend the rest");
+    assert_eq!(world.charge(3, 9, 1), Err(ChangeOutcome::NoCredit), "active calls may spend the rest");
     world.settle(2, false);
     assert_eq!(world.allocate(2, 9), 30);
     world.charge(4, 10, 1).unwrap();
@@ -165,9 +165,10 @@ fn unsettled_text_is_refunded_unless_its_node_later_reports_it_as_sent() {
 
 #[test]
 fn burst_of_texts_displaces_no_refund() {
-    let (mut world, most) = (World::new("message_price = '0.10'\ndaily_messages = 999"), charges::MAX_PENDING as u64);
+    let (mut world, most) =
+        (World::new("message_price = '0.10'\ndaily_messages = 999"), charges::MAX_PENDING_TEXTS_PER_ACCOUNT as u64);
     (0..most).for_each(|id| world.charge(id, 9, 1).unwrap());
-    assert_eq!(world.charge(most, 9, 1), Err(Outcome::Full));
+    assert_eq!(world.charge(most, 9, 1), Err(ChangeOutcome::Full));
     world.apply(&Change::Expire { account: "acme".into(), id: 7 }).unwrap();
     world.charge(most, 9, 1).unwrap();
     (0..=most).for_each(|id| world.settle(id, false));
@@ -200,11 +201,17 @@ fn status_line_decides_whether_messages_wait() {
 
 #[test]
 fn presence_reads_back_and_a_note_stays_text() {
-    for status in [Status::Offline, Status::Available, Status::Away, Status::Busy, Status::OnThePhone] {
+    for status in [
+        PresenceStatus::Offline,
+        PresenceStatus::Available,
+        PresenceStatus::Away,
+        PresenceStatus::Busy,
+        PresenceStatus::OnThePhone,
+    ] {
         let presence = Presence { status, note: "R&D </note> \"é\"".into() };
         assert_eq!(Presence::parse(&presence.document("sip:a&b@h")).as_ref(), Some(&presence));
         let in_call = Presence::compose(Some(&presence), true, true).status;
-        assert_eq!(in_call, if status == Status::Available { Status::OnThePhone } else { status });
+        assert_eq!(in_call, if status == PresenceStatus::Available { PresenceStatus::OnThePhone } else { status });
     }
     for broken in ["", "<presence>", "<other/>", "<presence><a></b></presence>", "<presence>&x;</presence>"] {
         assert_eq!(Presence::parse(broken), None, "{broken}");

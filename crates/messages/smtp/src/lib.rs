@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// The time for connecting, TLS, authentication and MAIL FROM.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const SESSION_SETUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a message. Giving up earlier causes duplicates (RFC 5321 §4.5.3.2.6).
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -103,7 +103,7 @@ pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[
         let error = format!("{}: {error}", mailer.server).replace(char::is_control, " ");
         Failure { kind, error: error.chars().take(MAX_ERROR_CHARS).collect() }
     };
-    let opened = timeout(OPEN_TIMEOUT, open(mailer, tls)).await.unwrap_or(Err(Error::Timeout));
+    let opened = timeout(SESSION_SETUP_TIMEOUT, open(mailer, tls)).await.unwrap_or(Err(Error::Timeout));
     let mut session = opened.map_err(|error| failure(FailureKind::Unavailable, &error))?;
     let result = timeout(MESSAGE_TIMEOUT, deliver(&mut session, to, message)).await.unwrap_or(Err(Error::Timeout));
     // The result is settled, whatever the server does now.

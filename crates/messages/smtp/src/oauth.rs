@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const OAUTH_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Providers throttle token requests, so a batch of invoices shares one. A revoked token delays mail this long.
-const MAX_TOKEN_REUSE: Duration = Duration::from_secs(300);
+const OAUTH_TOKEN_CACHE_TTL: Duration = Duration::from_secs(300);
 
 /// A cluster has one mailer.
-static LAST_TOKEN: Mutex<Option<CachedToken>> = Mutex::const_new(None);
+static CACHED_OAUTH_TOKEN: Mutex<Option<CachedToken>> = Mutex::const_new(None);
 
 struct CachedToken {
     mailer: Mailer,
@@ -31,13 +31,13 @@ struct TokenResponse {
 
 /// A valid token from the endpoint `url`. An error has the provider's reason, and no secret.
 pub(crate) async fn access_token(mailer: &Mailer, url: &str) -> Result<String, String> {
-    let mut last = LAST_TOKEN.lock().await;
+    let mut last = CACHED_OAUTH_TOKEN.lock().await;
     if let Some(cached) = last.as_ref().filter(|cached| cached.mailer == *mailer && Instant::now() < cached.until) {
         return Ok(cached.token.clone());
     }
     let (settings, url) = (mailer.clone(), url.to_owned());
     let (token, lifetime) = supervise::blocking(move || request_token(&settings, &url)).await?;
-    let until = Instant::now() + MAX_TOKEN_REUSE.min(lifetime / 2);
+    let until = Instant::now() + OAUTH_TOKEN_CACHE_TTL.min(lifetime / 2);
     *last = Some(CachedToken { mailer: mailer.clone(), token: token.clone(), until });
     Ok(token)
 }
@@ -52,11 +52,11 @@ fn request_token(mailer: &Mailer, url: &str) -> Result<(String, Duration), Strin
         ("refresh_token", mailer.oauth_refresh_token.as_deref()),
     ];
     let form = form.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let client = net::http::client(net::http::config(REQUEST_TIMEOUT), None);
+    let client = net::http::client(net::http::config(OAUTH_REQUEST_TIMEOUT), None);
     let mut response = client.post(url).send_form(form).map_err(|error| error.to_string())?;
     let body: TokenResponse = response.body_mut().read_json().unwrap_or_default();
     match body.access_token {
-        Some(token) => Ok((token, body.expires_in.map_or(MAX_TOKEN_REUSE, Duration::from_secs))),
+        Some(token) => Ok((token, body.expires_in.map_or(OAUTH_TOKEN_CACHE_TTL, Duration::from_secs))),
         None => Err(format!("{} {} {}", response.status(), body.error, body.error_description)),
     }
 }

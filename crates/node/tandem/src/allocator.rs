@@ -12,9 +12,9 @@
 //! them split, each call takes 2 to 3 % more CPU, so only whole huge pages are returned ([`configure`]).
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
-//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there is
-//! traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So do
-//! the threads of background services ([`configure`]), which work in bursts.
+//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there
+//! is traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So
+//! do the threads of background services ([`configure`]), which work in bursts.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -30,16 +30,16 @@ use tokio::runtime::Builder;
 const MIN_ALIGN_BYTES: usize = 16;
 
 /// Blocks of at least this size use the system allocator.
-const LARGE_BLOCK_BYTES: usize = 32 << 10;
+const LARGE_ALLOCATION_BYTES: usize = 32 << 10;
 
 /// glibc maps blocks of at least this size separately, and unmaps them when they are freed. This is its initial value.
 #[cfg(target_env = "gnu")]
 const MMAP_THRESHOLD_BYTES: c_int = 128 << 10;
 
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
-const HUGE_PAGES_OPTION: c_int = 43;
+const MIMALLOC_HUGE_PAGES_OPTION: c_int = 43;
 /// The value of mimalloc's huge page option that enables huge pages and returns memory only in whole huge pages.
-const WHOLE_HUGE_PAGES: c_long = 2;
+const MIMALLOC_WHOLE_HUGE_PAGES: c_long = 2;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
@@ -56,7 +56,7 @@ unsafe extern "C" {
 pub(crate) fn configure() {
     supervise::on_thread_start(|| bulk::set(true));
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
-    unsafe { mi_option_set_default(HUGE_PAGES_OPTION, WHOLE_HUGE_PAGES) }
+    unsafe { mi_option_set_default(MIMALLOC_HUGE_PAGES_OPTION, MIMALLOC_WHOLE_HUGE_PAGES) }
     // SAFETY: `mallopt` only stores the number.
     #[cfg(target_env = "gnu")]
     unsafe {
@@ -87,7 +87,7 @@ const fn is_plain(layout: Layout) -> bool {
 
 #[inline]
 fn uses_system(size: usize) -> bool {
-    size >= LARGE_BLOCK_BYTES || bulk::is_active()
+    size >= LARGE_ALLOCATION_BYTES || bulk::is_active()
 }
 
 #[inline]

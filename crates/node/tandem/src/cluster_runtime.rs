@@ -1,5 +1,5 @@
-//! The runtime for heartbeats, leases and Raft. It has its own threads, so that a backlog of calls cannot delay them and
-//! get an overloaded node fenced.
+//! The runtime for heartbeats, leases and Raft. It has its own threads, so that a backlog of calls cannot delay them
+//! and get an overloaded node fenced.
 //!
 //! A node whose calls make no progress at all must still be fenced, so these threads stop while the main runtime hangs.
 
@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, Runtime};
 
 /// How long the main runtime may run no task before the node stops sending heartbeats.
-pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often the main runtime shows that it runs, within [`HANG_TIMEOUT`].
-const BEATS_PER_TIMEOUT: u32 = 30;
+pub(crate) const MAIN_RUNTIME_HANG_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often the main runtime shows that it runs, within [`MAIN_RUNTIME_HANG_TIMEOUT`].
+const RUNTIME_BEATS_PER_HANG_TIMEOUT: u32 = 30;
 
 /// The running threads. Dropping this stops them without waiting.
 pub(crate) struct ClusterRuntime {
@@ -29,7 +29,7 @@ impl ClusterRuntime {
         let beating = Arc::downgrade(&beat);
         supervise::spawn(async move {
             while beating.upgrade().map(|beat| beat.store(now_ms(), Ordering::Relaxed)).is_some() {
-                tokio::time::sleep(supervise::until_tick(hung / BEATS_PER_TIMEOUT)).await;
+                tokio::time::sleep(supervise::until_tick(hung / RUNTIME_BEATS_PER_HANG_TIMEOUT)).await;
             }
         });
         let wait_while_hung = move || {

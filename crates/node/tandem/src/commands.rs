@@ -30,17 +30,17 @@ enum Command {
     /// Set up this host as a further node of a cluster.
     Join(install::JoinArguments),
     /// Check the nodes and their hosts, and say how to fix each finding.
-    Doctor(doctor_command::Arguments),
+    Doctor(doctor_command::DoctorArguments),
     /// Run one node.
-    Node(node_command::Arguments),
+    Node(node_command::NodeArguments),
     /// Run a three-site demo cluster with simulated carriers and real audio.
-    Demo(demo::Arguments),
+    Demo(demo::DemoArguments),
     #[command(flatten)]
     Client(Box<cli::Command>),
     /// Test a customer's network from its site: channels, audio, NAT timeout and SIP ALG.
-    Readiness(readiness_command::Arguments),
+    Readiness(readiness_command::ReadinessArguments),
     /// Generate SIP calls and RTP for load tests.
-    Load(Box<load_command::Arguments>),
+    Load(Box<load_command::LoadTestArguments>),
     /// Print a completion script for a shell.
     Completions {
         /// bash, elvish, fish, powershell or zsh.

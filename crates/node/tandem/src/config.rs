@@ -24,19 +24,19 @@ mod stir;
 mod tests;
 mod warnings;
 
-pub(crate) use cluster::{Cluster, Endpoint, Tls as ClusterTls};
-pub(crate) use hep::Hep;
-pub(crate) use http::{Http, Token};
-pub(crate) use ladder::Ladder;
-pub(crate) use media::{KernelMode, Media};
-pub(crate) use node::Node;
-pub(crate) use otlp::Otlp;
-pub(crate) use records::Records;
-pub(crate) use sip_section::{Sip, Tls as SipTls};
-pub(crate) use stir::{Stir, StirFiles};
+pub(crate) use cluster::{ClusterConfig, ClusterTlsConfig as ClusterTls, MeshEndpoint};
+pub(crate) use hep::HepConfig;
+pub(crate) use http::{ApiTokenConfig, HttpConfig};
+pub(crate) use ladder::SipTraceConfig;
+pub(crate) use media::{KernelFeatureMode, MediaConfig};
+pub(crate) use node::NodeIdentityConfig;
+pub(crate) use otlp::OtlpConfig;
+pub(crate) use records::CdrConfig;
+pub(crate) use sip_section::{SipConfig, SipTlsConfig as SipTls};
+pub(crate) use stir::{StirConfig, StirFiles};
 
 use cli::toml_input;
-use reader::SectionReader;
+use reader::ConfigSectionReader;
 use schema::document::slips;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -45,35 +45,35 @@ use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
 /// Maximum size of node.toml. A larger file was given by mistake.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 
 /// The contents of node.toml.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// `[node]`
-    pub node: Node,
+    pub node: NodeIdentityConfig,
     /// `[sip]`
-    pub sip: Sip,
+    pub sip: SipConfig,
     /// `[media]`
-    pub media: Media,
+    pub media: MediaConfig,
     /// `[cluster]`
-    pub cluster: Cluster,
+    pub cluster: ClusterConfig,
     /// `[http]`
-    pub http: Http,
+    pub http: HttpConfig,
     /// `[ladder]`
-    pub ladder: Ladder,
+    pub ladder: SipTraceConfig,
     /// `[records]`
-    pub records: Records,
+    pub records: CdrConfig,
     /// `[recording]`
     pub recording: recordings::Config,
     /// `[backup]`
     pub backup: Option<backups::Config>,
     /// `[hep]`
-    pub hep: Option<Hep>,
+    pub hep: Option<HepConfig>,
     /// `[otlp]`
-    pub otlp: Option<Otlp>,
+    pub otlp: Option<OtlpConfig>,
     /// `[stir]`
-    pub stir: Stir,
+    pub stir: StirConfig,
 }
 
 /// A configuration error with its location and a hint.
@@ -150,31 +150,31 @@ impl Config {
         if let Some(slip) = slips(text, &errors).into_iter().next() {
             return Err(describe((slip.at, format!("{}; {}", slip.what, slip.hint))));
         }
-        let mut reader = SectionReader::new(tables.get_ref());
-        let node = reader.need::<Node>("node", "`name`, `site` and `data_dir`");
+        let mut reader = ConfigSectionReader::new(tables.get_ref());
+        let node = reader.need::<NodeIdentityConfig>("node", "`name`, `site` and `data_dir`");
         let is_witness = node.as_ref().is_some_and(|node| node.witness);
         let (sip, media) = if is_witness {
-            (reader.get::<Sip>("sip"), reader.get::<Media>("media"))
+            (reader.get::<SipConfig>("sip"), reader.get::<MediaConfig>("media"))
         } else {
-            let sip = reader.need::<Sip>("sip", "`udp = [\"192.0.2.11:5060\"]`");
-            (sip, reader.need::<Media>("media", "`address = \"192.0.2.11\"`"))
+            let sip = reader.need::<SipConfig>("sip", "`udp = [\"192.0.2.11:5060\"]`");
+            (sip, reader.need::<MediaConfig>("media", "`address = \"192.0.2.11\"`"))
         };
-        let (cluster, http) = (reader.get::<Cluster>("cluster"), reader.get::<Http>("http"));
-        let (ladder, records) = (reader.get::<Ladder>("ladder"), reader.get::<Records>("records"));
-        let (hep, otlp) = (reader.get::<Hep>("hep"), reader.get::<Otlp>("otlp"));
-        let stir = reader.get::<Stir>("stir").unwrap_or_default();
+        let (cluster, http) = (reader.get::<ClusterConfig>("cluster"), reader.get::<HttpConfig>("http"));
+        let (ladder, records) = (reader.get::<SipTraceConfig>("ladder"), reader.get::<CdrConfig>("records"));
+        let (hep, otlp) = (reader.get::<HepConfig>("hep"), reader.get::<OtlpConfig>("otlp"));
+        let stir = reader.get::<StirConfig>("stir").unwrap_or_default();
         let recording = reader.get::<recordings::Config>("recording").unwrap_or_default();
         let backup = reader.get::<backups::Config>("backup");
         let checks = [
-            node.as_ref().map_or(Ok(()), Node::check),
-            sip.as_ref().map_or(Ok(()), Sip::check),
-            media.as_ref().map_or(Ok(()), Media::check),
-            cluster.as_ref().map_or(Ok(()), Cluster::check),
-            http.as_ref().map_or(Ok(()), Http::check),
-            ladder.as_ref().map_or(Ok(()), Ladder::check),
-            records.as_ref().map_or(Ok(()), Records::check),
-            hep.as_ref().map_or(Ok(()), Hep::check),
-            otlp.as_ref().map_or(Ok(()), Otlp::check),
+            node.as_ref().map_or(Ok(()), NodeIdentityConfig::check),
+            sip.as_ref().map_or(Ok(()), SipConfig::check),
+            media.as_ref().map_or(Ok(()), MediaConfig::check),
+            cluster.as_ref().map_or(Ok(()), ClusterConfig::check),
+            http.as_ref().map_or(Ok(()), HttpConfig::check),
+            ladder.as_ref().map_or(Ok(()), SipTraceConfig::check),
+            records.as_ref().map_or(Ok(()), CdrConfig::check),
+            hep.as_ref().map_or(Ok(()), HepConfig::check),
+            otlp.as_ref().map_or(Ok(()), OtlpConfig::check),
             stir.check(),
             recording.check(),
             backup.as_ref().map_or(Ok(()), |backup| backup.destination().map(drop)),
@@ -183,7 +183,7 @@ impl Config {
         let mut problems: Vec<ConfigFileError> = reader.finish().into_iter().map(describe).collect();
         problems.extend(checks.into_iter().filter_map(Result::err).map(of_key));
         if let Some(node) = node.filter(|_| problems.is_empty()) {
-            let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
+            let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(MediaConfig::none));
             let (cluster, http) = (cluster.unwrap_or_default(), http.unwrap_or_default());
             let (ladder, records) = (ladder.unwrap_or_default(), records.unwrap_or_default());
             let config = Self { node, sip, media, cluster, http, ladder, records, recording, backup, hep, otlp, stir };
@@ -241,7 +241,7 @@ impl Config {
 /// # Errors
 /// Fails if the file cannot be read.
 pub(crate) fn read(path: &Path) -> Result<String, ConfigFileError> {
-    toml_input::text(path, MAX_FILE_BYTES).map_err(|what| ConfigFileError {
+    toml_input::text(path, MAX_CONFIG_FILE_BYTES).map_err(|what| ConfigFileError {
         path: path.to_owned(),
         line: None,
         what,

@@ -12,19 +12,19 @@ mod signals;
 mod vendors;
 mod view;
 
-use checks::{DemoCheck, Measurements};
+use checks::{DemoCheck, DemoMeasurements};
 use clap::Args;
 use cli::output::print_line;
-use network::Network;
+use network::DemoLoopbackNetwork;
 use nodes::DemoCluster;
-use partners::Partners;
-use scene::{Scene, SiteFailure};
+use partners::DemoLoadRun;
+use scene::{DemoSiteFailure, DemoViewFrame};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// `tandem demo`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct DemoArguments {
     /// Number of calls that the simulated carriers place.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=5_000), value_name = "N")]
     calls: u64,
@@ -35,22 +35,22 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with_all = ["exit", "calls"])]
     console: bool,
     /// Use only addresses of this loopback /24, such as 127.0.50.0, to run next to other nodes.
-    #[arg(long, value_parser = Network::parse, value_name = "ADDRESS")]
-    network: Option<Network>,
+    #[arg(long, value_parser = DemoLoopbackNetwork::parse, value_name = "ADDRESS")]
+    network: Option<DemoLoopbackNetwork>,
 }
 
 /// The index of the site whose node the demo kills.
-const KILLED_SITE: usize = 1;
+const DEMO_KILLED_SITE_INDEX: usize = 1;
 
 /// The redraw interval.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
+const DEMO_REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the demo. Exits with 0 only if the sites formed one cluster and every call had its expected outcome, clean
 /// audio and a CDR. Timings are only reported, because they depend on the load of the machine.
 ///
 /// # Errors
 /// Fails if a node fails to start, for example because a port is in use.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &DemoArguments) -> anyhow::Result<ExitCode> {
     signals::listen()?;
     match show(arguments) {
         Err(_) if signals::to_end() => {
@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     }
 }
 
-fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+fn show(arguments: &DemoArguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let network = arguments.network.unwrap_or_default();
     let mut stage = DemoCluster::start(network, !arguments.exit)?;
@@ -102,7 +102,7 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints the results, and returns whether all checks have passed.
-fn report(facts: &Measurements, routing: DemoCheck) -> bool {
+fn report(facts: &DemoMeasurements, routing: DemoCheck) -> bool {
     print_line(&format!(
         "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
@@ -157,42 +157,54 @@ fn shown(promise: &DemoCheck) -> String {
 }
 
 /// Places the regular calls and a burst that exceeds the small carrier's channels, then kills a site.
-fn perform(stage: &mut DemoCluster, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Measurements> {
+fn perform(
+    stage: &mut DemoCluster,
+    network: DemoLoopbackNetwork,
+    calls: u64,
+    visible: Duration,
+) -> anyhow::Result<DemoMeasurements> {
     let began = Instant::now();
     let ingresses = stage.ingresses();
-    let mut usual = Partners::usual(calls, network, &ingresses)?;
-    let mut burst: Option<Partners> = None;
-    let mut death: Option<SiteFailure> = None;
-    let mut view = view::View::open();
-    while death.is_none() || !usual.finished() || !burst.as_ref().is_some_and(Partners::finished) {
-        std::thread::sleep(REDRAW_INTERVAL);
+    let mut usual = DemoLoadRun::usual(calls, network, &ingresses)?;
+    let mut burst: Option<DemoLoadRun> = None;
+    let mut death: Option<DemoSiteFailure> = None;
+    let mut view = view::DemoView::open();
+    while death.is_none() || !usual.finished() || !burst.as_ref().is_some_and(DemoLoadRun::finished) {
+        std::thread::sleep(DEMO_REDRAW_INTERVAL);
         stage.check_alive()?;
         // A call is lost if its node dies between the 100 Trying and the first checkpoint. A busy machine stretches
         // that interval, so the node is killed only once no call is being set up.
-        let is_burst_set_up = burst.as_ref().is_some_and(|burst| burst.has_set_up(partners::BURST_CALLS));
+        let is_burst_set_up = burst.as_ref().is_some_and(|burst| burst.has_set_up(partners::DEMO_BURST_CALLS));
         if death.is_none() && is_burst_set_up && usual.has_set_up(calls) {
-            let node = stage.names()[KILLED_SITE].1.clone();
-            let carried = stage.kill(KILLED_SITE)?;
-            death = Some(SiteFailure { node, calls: carried, at: began.elapsed() });
+            let node = stage.names()[DEMO_KILLED_SITE_INDEX].1.clone();
+            let carried = stage.kill(DEMO_KILLED_SITE_INDEX)?;
+            death = Some(DemoSiteFailure { node, calls: carried, at: began.elapsed() });
         }
         if burst.is_none() && (usual.snapshot().offered >= calls * 2 / 3 || usual.finished()) {
-            burst = Some(Partners::burst(network, &ingresses)?);
+            burst = Some(DemoLoadRun::burst(network, &ingresses)?);
         }
         let answers = stage.ask();
-        let burst = burst.as_ref().map(Partners::snapshot);
-        view.draw(&Scene::of(&stage.names(), &answers, began.elapsed(), usual.snapshot(), burst, death.clone()));
+        let burst = burst.as_ref().map(DemoLoadRun::snapshot);
+        view.draw(&DemoViewFrame::of(
+            &stage.names(),
+            &answers,
+            began.elapsed(),
+            usual.snapshot(),
+            burst,
+            death.clone(),
+        ));
     }
     view.close();
     // Restart the killed node, since the CDRs of calls that ended there are still on its disk.
-    let back = match stage.restart(KILLED_SITE)? {
+    let back = match stage.restart(DEMO_KILLED_SITE_INDEX)? {
         Ok(back) => back,
         Err(missing) => anyhow::bail!("the site that was killed did not come back: {missing}"),
     };
-    let burst = burst.as_mut().map(Partners::report).transpose()?.unwrap_or_default();
+    let burst = burst.as_mut().map(DemoLoadRun::report).transpose()?.unwrap_or_default();
     let usual = usual.report()?;
     let offered = usual.offered + burst.offered;
     let finals = records::finals(&stage.records(), offered);
-    let limit = stage.limit_of(partners::SMALL_TRUNK);
+    let limit = stage.limit_of(partners::DEMO_SMALL_TRUNK_NAME);
     let death = death.unwrap_or_default();
-    Ok(Measurements { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle()? })
+    Ok(DemoMeasurements { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle()? })
 }

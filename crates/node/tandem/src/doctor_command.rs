@@ -13,16 +13,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-const DEFAULT_CONFIG: &str = "/etc/tandem/node.toml";
+const DEFAULT_CONFIG_PATH: &str = "/etc/tandem/node.toml";
 /// A node that is waiting for its cluster holds requests indefinitely.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const DOCTOR_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const DOCTOR_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `tandem doctor`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct DoctorArguments {
     /// The file to check against this host if the node does not answer.
-    #[arg(short, long, default_value = DEFAULT_CONFIG, value_name = "FILE")]
+    #[arg(short, long, default_value = DEFAULT_CONFIG_PATH, value_name = "FILE")]
     config: PathBuf,
     #[command(flatten)]
     reach: cli::ClientArgs,
@@ -32,9 +32,9 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// The node rejects the request.
-pub(crate) fn run(Arguments { config, reach }: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(DoctorArguments { config, reach }: &DoctorArguments) -> anyhow::Result<ExitCode> {
     let client = reach.client()?;
-    let found = match client.get_within("doctor", Some(REQUEST_TIMEOUT)) {
+    let found = match client.get_within("doctor", Some(DOCTOR_REQUEST_TIMEOUT)) {
         Ok(answer) => serde_json::from_value(answer)?,
         Err(error) if cli::is_unreachable(&error) => {
             let mut findings = vec![Critical.finding(
@@ -42,7 +42,7 @@ pub(crate) fn run(Arguments { config, reach }: &Arguments) -> anyhow::Result<Exi
                 error.to_string(),
                 "see `journalctl -u tandem`; on a new host, run `tandem init` or `tandem join`",
             )];
-            if config.exists() || config != Path::new(DEFAULT_CONFIG) {
+            if config.exists() || config != Path::new(DEFAULT_CONFIG_PATH) {
                 let invalid =
                     |error| Critical.finding("config", format!("{error:#}"), "correct it, and start the node");
                 findings.extend(of_this_host(config).unwrap_or_else(|error| vec![invalid(error)]));
@@ -76,7 +76,7 @@ fn of_this_host(path: &Path) -> anyhow::Result<Vec<Finding>> {
     node_command::check_options(path, &config)?;
     let key = config.node.keys().map_err(anyhow::Error::msg)?.fingerprint();
     let mut findings = host_checks::run(path, &config, key.as_deref()).findings;
-    findings.extend(control::Machine::new(&config.node.data_dir).diagnose(api::now()).findings);
+    findings.extend(control::HostMonitor::new(&config.node.data_dir).diagnose(api::now()).findings);
     let is_running = File::open(config.node.data_dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err());
     if is_running {
         findings.extend(unreachable_members(&config));
@@ -100,7 +100,8 @@ fn taken_ports(config: &Config) -> Vec<Finding> {
 fn unreachable_members(config: &Config) -> Option<Finding> {
     let seeds = config.cluster.seeds();
     let mut addresses = seeds.iter().flat_map(|seed| seed.to_socket_addrs()).flatten();
-    if seeds.is_empty() || addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()) {
+    if seeds.is_empty() || addresses.any(|address| TcpStream::connect_timeout(&address, DOCTOR_CONNECT_TIMEOUT).is_ok())
+    {
         return None;
     }
     let what = format!("no node of `join` accepts a connection: {}", seeds.join(", "));

@@ -1,14 +1,14 @@
 //! Loads the kernel fast path for RTP as `[media] kernel` asks, and keeps it attached.
 
-use crate::config::KernelMode;
+use crate::config::KernelFeatureMode;
 use fastpath::FastPath;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 
 /// How often the node looks for interfaces that were created again.
-const REATTACH_INTERVAL: Duration = Duration::from_secs(2);
+const FAST_PATH_REATTACH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The loaded fast path, or why there is none; `None` if it was not tried.
 pub(crate) struct FastPathStatus(Option<Result<Arc<FastPath>, fastpath::Error>>);
@@ -19,11 +19,11 @@ impl FastPathStatus {
     ///
     /// # Errors
     /// Fails if the fast path is required but unavailable.
-    pub(crate) fn load(wanted: KernelMode, media: &relay::Options) -> Result<Self, fastpath::Error> {
+    pub(crate) fn load(wanted: KernelFeatureMode, media: &relay::Options) -> Result<Self, fastpath::Error> {
         let loaded = is_tried(wanted, media).then(|| media.load_fast_path());
         fastpath::drop_capabilities();
         match loaded {
-            Some(Err(error)) if wanted == KernelMode::Required => Err(error),
+            Some(Err(error)) if wanted == KernelFeatureMode::Required => Err(error),
             loaded => Ok(Self(loaded)),
         }
     }
@@ -55,9 +55,10 @@ impl FastPathStatus {
     }
 }
 
-fn is_tried(wanted: KernelMode, media: &relay::Options) -> bool {
+fn is_tried(wanted: KernelFeatureMode, media: &relay::Options) -> bool {
     // Calls on loopback are demos and tests, which should leave the machine's interfaces alone.
-    wanted == KernelMode::Required || (wanted == KernelMode::Auto && !media.addresses.iter().all(IpAddr::is_loopback))
+    wanted == KernelFeatureMode::Required
+        || (wanted == KernelFeatureMode::Auto && !media.addresses.iter().all(IpAddr::is_loopback))
 }
 
 /// Gives `media` shared sockets if they are `wanted`, or returns the finding that says why it has none. This must run
@@ -66,7 +67,7 @@ fn is_tried(wanted: KernelMode, media: &relay::Options) -> bool {
 /// # Errors
 /// Fails if they are required but unavailable.
 pub(crate) fn share_sockets(
-    wanted: KernelMode,
+    wanted: KernelFeatureMode,
     media: &mut relay::Options,
 ) -> Result<Option<api::Finding>, fastpath::Error> {
     match is_tried(wanted, media).then(|| media.open_shared_sockets()).transpose() {
@@ -74,7 +75,7 @@ pub(crate) fn share_sockets(
             media.shared_sockets = sockets;
             Ok(None)
         }
-        Err(error) if wanted == KernelMode::Required => Err(error),
+        Err(error) if wanted == KernelFeatureMode::Required => Err(error),
         Err(error) => {
             let fix = "see docs/operate/kernel-forwarding.md, or set `shared_sockets = false` in [media]";
             let text = format!("shared sockets are unavailable, so SRTP takes more CPU: {error}");
@@ -85,8 +86,8 @@ pub(crate) fn share_sockets(
 
 /// The service that restores forwarding after a bridge, bond or VLAN was deleted and created again, and restarts the
 /// process that continues it after a crash.
-pub(crate) fn service(path: Arc<FastPath>) -> Service {
-    Service::new("kernel_forwarding", path, |path| async move {
+pub(crate) fn service(path: Arc<FastPath>) -> ServiceSpec {
+    ServiceSpec::new("kernel_forwarding", path, |path| async move {
         let (mut was_attached, mut was_kept) = (true, true);
         loop {
             let path = Arc::clone(&*path);
@@ -101,7 +102,7 @@ pub(crate) fn service(path: Arc<FastPath>) -> Service {
                 tracing::error!(%error, "media: failed to start rtp-keeper; a crash would interrupt the calls' audio");
             }
             (was_attached, was_kept) = (attached.is_ok(), kept.is_ok());
-            tokio::time::sleep(supervise::until_tick(REATTACH_INTERVAL)).await;
+            tokio::time::sleep(supervise::until_tick(FAST_PATH_REATTACH_INTERVAL)).await;
         }
     })
 }

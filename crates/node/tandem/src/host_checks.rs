@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// The receive buffer that SIP sockets ask for, in bytes.
-const SIP_BUFFER_BYTES: u64 = 4 << 20;
+const SIP_RECEIVE_BUFFER_BYTES: u64 = 4 << 20;
 
 /// Checks the host for a node with `config`. `key` identifies the key of its secrets.
 pub(crate) fn run(path: &Path, config: &Config, key: Option<&str>) -> Diagnosis {
@@ -100,12 +100,12 @@ fn kernel_settings([first, last]: [u16; 2], sysctl: impl Fn(&str) -> Option<Stri
     let ranges = |name: &str| Vec::from_iter(sysctl(name).unwrap_or_default().split(',').filter_map(port_range));
     let set = |line: String| format!("set `{line}` in /etc/sysctl.d, and run `sysctl --system`");
     let mut all = Vec::new();
-    if let Some(bytes) = number("core/rmem_max").filter(|bytes| *bytes < SIP_BUFFER_BYTES) {
+    if let Some(bytes) = number("core/rmem_max").filter(|bytes| *bytes < SIP_RECEIVE_BUFFER_BYTES) {
         let what = format!("socket buffers are limited to {bytes} bytes, so bursts of SIP are dropped");
         all.push(Warning.finding(
             "limits",
             what,
-            set(format!("net.core.rmem_max = {SIP_BUFFER_BYTES}")) + " before a restart",
+            set(format!("net.core.rmem_max = {SIP_RECEIVE_BUFFER_BYTES}")) + " before a restart",
         ));
     }
     if let Some((used, limit)) = number("netfilter/nf_conntrack_count").zip(number("netfilter/nf_conntrack_max"))

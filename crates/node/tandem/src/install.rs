@@ -5,7 +5,7 @@ mod files;
 mod host;
 mod launch;
 
-pub(crate) use launch::NotStartedError;
+pub(crate) use launch::NodeNotStartedError;
 
 use anyhow::{Context as _, anyhow, ensure};
 use api::{CreatedJoinToken, Enrolment, EnrolmentRequest, Invitation};
@@ -13,7 +13,7 @@ use clap::Args;
 use cli::Client;
 use cli::output::print_line;
 use enrolment::JoinToken;
-use host::{Host, HostArguments, MESH_PORT};
+use host::{InstallHost, InstallHostArguments, MESH_PORT};
 use net::certificates::trust::CaCertificates;
 use serde::Serialize;
 use serde_json::json;
@@ -28,7 +28,7 @@ pub(crate) struct InitArguments {
     #[arg(long, default_value = "admin", value_name = "NAME")]
     login: String,
     #[command(flatten)]
-    host: HostArguments,
+    host: InstallHostArguments,
 }
 
 /// `tandem join`
@@ -41,7 +41,7 @@ pub(crate) struct JoinArguments {
     #[arg(long)]
     witness: bool,
     #[command(flatten)]
-    host: HostArguments,
+    host: InstallHostArguments,
 }
 
 /// The output of both commands.
@@ -64,7 +64,7 @@ struct InstallSummary {
 pub(crate) fn init(InitArguments { login, host }: InitArguments) -> anyhow::Result<ExitCode> {
     let login = login.to_ascii_lowercase();
     ensure!(access::tokens::is_valid_name(&login), "--login: use up to 64 letters, digits and `-_.@`");
-    let host = Host::examine(host, false)?;
+    let host = InstallHost::examine(host, false)?;
     let (mut installed, client) = install(&host, &files::founding_keys(&host)?)?;
     if let Some(client) = client {
         let later = "the node runs; finish with `tandem logins create` and `tandem cluster token`";
@@ -82,12 +82,12 @@ pub(crate) fn init(InitArguments { login, host }: InitArguments) -> anyhow::Resu
 /// As [`init`], or the cluster refuses the token.
 pub(crate) fn join(JoinArguments { token, witness, host }: JoinArguments) -> anyhow::Result<ExitCode> {
     let token = JoinToken::decode(&token)?;
-    let host = Host::examine(host, witness)?;
+    let host = InstallHost::examine(host, witness)?;
     let (installed, _) = install(&host, &enrol(&host, &token)?)?;
     report(&host, &installed, false)
 }
 
-fn enrol(host: &Host, token: &JoinToken) -> anyhow::Result<Enrolment> {
+fn enrol(host: &InstallHost, token: &JoinToken) -> anyhow::Result<Enrolment> {
     let (agent, base) = token.client()?;
     // A host that is only being prepared may not have its DNS record or firewall rules yet.
     let listener = (!host.options.no_start).then(|| TcpListener::bind((host.address, MESH_PORT))).transpose()?;
@@ -112,7 +112,7 @@ fn enrol(host: &Host, token: &JoinToken) -> anyhow::Result<Enrolment> {
 }
 
 /// Returns a client if the node was started.
-fn install(host: &Host, keys: &Enrolment) -> anyhow::Result<(InstallSummary, Option<Client>)> {
+fn install(host: &InstallHost, keys: &Enrolment) -> anyhow::Result<(InstallSummary, Option<Client>)> {
     let token = control::logins::random_secret();
     files::write(host, keys, &token)?;
     let (node, site, config) = (host.name.clone(), host.site.clone(), host.options.config.clone());
@@ -125,7 +125,7 @@ fn install(host: &Host, keys: &Enrolment) -> anyhow::Result<(InstallSummary, Opt
     Ok((InstallSummary { pid: launch::start(host, &client)?, ..installed }, Some(client)))
 }
 
-fn report(host: &Host, installed: &InstallSummary, is_first: bool) -> anyhow::Result<ExitCode> {
+fn report(host: &InstallHost, installed: &InstallSummary, is_first: bool) -> anyhow::Result<ExitCode> {
     if host.options.json {
         print_line(&serde_json::to_string(installed)?);
         return Ok(ExitCode::SUCCESS);
@@ -143,7 +143,7 @@ fn report(host: &Host, installed: &InstallSummary, is_first: bool) -> anyhow::Re
     if !host.has_default_config() {
         print_line(&format!(
             "For other commands, set TANDEM_CLIENT_CONFIG={}",
-            host.path(files::CLIENT_FILE).display()
+            host.path(files::CLIENT_CONFIG_FILE).display()
         ));
     }
     if is_first {

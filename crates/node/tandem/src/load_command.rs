@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// `tandem load`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct LoadTestArguments {
     /// SIP address of the switch under test. Repeat it to spread calls over several.
     #[arg(long, required = true, value_name = "IP:PORT")]
     target: Vec<SocketAddr>,
@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     audio: bool,
     /// Audio codec.
     #[arg(long, value_enum, default_value = "pcma")]
-    codec: CodecName,
+    codec: LoadTestCodec,
     /// Caller ID of the first call.
     #[arg(long, default_value = "+442071000000", value_name = "NUMBER")]
     from: String,
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
     mix: String,
     /// The party that sends BYE.
     #[arg(long, value_enum, default_value = "caller", value_name = "PARTY")]
-    hangup: Side,
+    hangup: LoadTestHangupSide,
     /// Only answer calls; place none.
     #[arg(long, requires = "callee")]
     serve: bool,
@@ -70,13 +70,13 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-enum CodecName {
+enum LoadTestCodec {
     Pcma,
     Pcmu,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-enum Side {
+enum LoadTestHangupSide {
     Caller,
     Callee,
 }
@@ -85,7 +85,7 @@ enum Side {
 ///
 /// # Errors
 /// Fails if the arguments conflict, or an address cannot be bound.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &LoadTestArguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let options = options(arguments)?;
     let progress = Arc::new(Progress::default());
@@ -94,7 +94,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn options(arguments: &Arguments) -> anyhow::Result<Options> {
+fn options(arguments: &LoadTestArguments) -> anyhow::Result<Options> {
     for (name, seconds) in [("seconds", arguments.seconds), ("hold", arguments.hold), ("ring", arguments.ring)] {
         if !(0.0..=86_400.0).contains(&seconds) {
             bail!("--{name} {seconds}: give seconds between 0 and 86400");
@@ -110,15 +110,15 @@ fn options(arguments: &Arguments) -> anyhow::Result<Options> {
     options.ring = Duration::from_secs_f64(arguments.ring);
     options.audio = arguments.audio;
     options.codec = match arguments.codec {
-        CodecName::Pcma => Codec::Pcma,
-        CodecName::Pcmu => Codec::Pcmu,
+        LoadTestCodec::Pcma => Codec::Pcma,
+        LoadTestCodec::Pcmu => Codec::Pcmu,
     };
     options.caller_numbers = NumberRange { first: arguments.from.clone(), ..options.caller_numbers };
     options.called_numbers = NumberRange { first: arguments.to.clone(), ..options.called_numbers };
     options.mix = mix(&arguments.mix)?;
     options.hangup = match arguments.hangup {
-        Side::Caller => HangupSide::Caller,
-        Side::Callee => HangupSide::Callee,
+        LoadTestHangupSide::Caller => HangupSide::Caller,
+        LoadTestHangupSide::Callee => HangupSide::Callee,
     };
     if let (Some(username), Some(password)) = (&arguments.username, &arguments.password) {
         options.credentials = Some(Credentials { username: username.clone(), password: password.clone() });

@@ -11,7 +11,7 @@ use tracing_subscriber::filter::{EnvFilter, LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer, Registry, fmt};
-pub(crate) use writer::{FlushGuard, flush, watch};
+pub(crate) use writer::{LogFlushGuard, flush, watch};
 
 /// Log format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -23,13 +23,13 @@ pub(crate) enum LogFormat {
 }
 
 /// The default for `TANDEM_LOG`.
-const DEFAULT_FILTER: &str = "info";
+const DEFAULT_LOG_FILTER: &str = "info";
 
 /// Maximum log levels of libraries, unless they are named explicitly. ractor opens an unused span around every actor
 /// poll. openraft reports an unreachable peer several times per second, which the mesh logs once. stun_types and
 /// rtc_dtls warn about any packet from unknown senders. rskafka logs every connection attempt, and the sink reports
 /// the failure itself. The gRPC stack logs every frame at DEBUG. ureq logs URLs and bytes with credentials at TRACE.
-const LIBRARY_LEVELS: [(&str, LevelFilter); 11] = [
+const LIBRARY_LOG_LEVELS: [(&str, LevelFilter); 11] = [
     ("h2", LevelFilter::WARN),
     ("hyper", LevelFilter::WARN),
     ("tonic", LevelFilter::WARN),
@@ -45,11 +45,11 @@ const LIBRARY_LEVELS: [(&str, LevelFilter); 11] = [
 
 /// Starts logging at `TANDEM_LOG`, or INFO, until the returned guard is dropped. Phone numbers and addresses of calls
 /// appear only at DEBUG.
-pub(crate) fn start(format: LogFormat) -> FlushGuard {
+pub(crate) fn start(format: LogFormat) -> LogFlushGuard {
     let (writer, log) = writer::start();
     let wanted = std::env::var("TANDEM_LOG").ok().filter(|wanted| !wanted.trim().is_empty());
     let lines = fmt::layer().with_writer(writer).with_target(false);
-    let (filter, by_line) = filter(wanted.as_deref().unwrap_or(DEFAULT_FILTER));
+    let (filter, by_line) = filter(wanted.as_deref().unwrap_or(DEFAULT_LOG_FILTER));
     let logs = tracing_subscriber::registry().with(filter);
     match format {
         LogFormat::Text => {
@@ -92,7 +92,7 @@ fn filter(wanted: &str) -> (Box<dyn Layer<Registry> + Send + Sync>, bool) {
     match (directives.parse::<Targets>(), EnvFilter::try_new(&directives)) {
         (Ok(targets), _) => (Box::new(targets), true),
         (Err(_), Ok(filter)) => (Box::new(filter), false),
-        (Err(_), Err(_)) => filter(DEFAULT_FILTER),
+        (Err(_), Err(_)) => filter(DEFAULT_LOG_FILTER),
     }
 }
 
@@ -100,7 +100,7 @@ fn filter(wanted: &str) -> (Box<dyn Layer<Registry> + Send + Sync>, bool) {
 /// wins.
 fn directives(wanted: &str) -> String {
     let general = wanted.split(',').filter_map(|part| part.trim().parse::<LevelFilter>().ok()).next_back();
-    let quieter = LIBRARY_LEVELS.iter().filter(|(_, level)| general.is_some_and(|general| *level < general));
+    let quieter = LIBRARY_LOG_LEVELS.iter().filter(|(_, level)| general.is_some_and(|general| *level < general));
     quieter.map(|(library, level)| format!("{library}={level},")).collect::<String>() + &aliases::resolve(wanted)
 }
 
@@ -128,15 +128,19 @@ mod tests {
     #[test]
     fn filter_uses_only_target_and_level_unless_spans_are_named() {
         let widest = |wanted: &str| filter(wanted).0.max_level_hint();
-        for usual in [DEFAULT_FILTER, "debug", "warn,switch=trace"] {
+        for usual in [DEFAULT_LOG_FILTER, "debug", "warn,switch=trace"] {
             assert!(usual.parse::<Targets>().is_ok(), "{usual}");
         }
         assert_eq!((widest("warn"), widest("warn,switch=trace")), (Some(LevelFilter::WARN), Some(LevelFilter::TRACE)));
         let of_one_call = "warn,[call{call=3ff.1.2a}]=debug";
         assert!(of_one_call.parse::<Targets>().is_err() && EnvFilter::try_new(of_one_call).is_ok());
-        assert_eq!(widest("switch=loud,["), widest(DEFAULT_FILTER), "what cannot be read is as if it were not there");
         assert_eq!(
-            [DEFAULT_FILTER, "off", of_one_call, "switch=loud,["].map(|wanted| filter(wanted).1),
+            widest("switch=loud,["),
+            widest(DEFAULT_LOG_FILTER),
+            "what cannot be read is as if it were not there"
+        );
+        assert_eq!(
+            [DEFAULT_LOG_FILTER, "off", of_one_call, "switch=loud,["].map(|wanted| filter(wanted).1),
             [true, true, false, true]
         );
     }

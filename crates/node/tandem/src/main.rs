@@ -50,6 +50,6 @@ fn failed(error: &anyhow::Error) -> u8 {
         cli::output::complain(error);
     }
     let passes =
-        cli::is_fault_of_node(error) || node_command::may_pass(error) || error.is::<install::NotStartedError>();
+        cli::is_fault_of_node(error) || node_command::may_pass(error) || error.is::<install::NodeNotStartedError>();
     if passes { 1 } else { 2 }
 }

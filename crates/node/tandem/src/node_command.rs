@@ -12,8 +12,8 @@ use crate::watchdog;
 use anyhow::Context as _;
 use clap::Args;
 use cli::output::print_line;
-use control::{Control, Machine, ServiceOptions, Services};
-use http_server::{Listener, PendingServer, Recorder};
+use control::{Control, HostMonitor, ServiceOptions, Services};
+use http_server::{Listener, MetricsRecorder, PendingServer};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -21,13 +21,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use supervise::{Service, Tree};
+use supervise::{ServiceSpec, Tree};
 use switch::{Node, transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// `tandem node`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct NodeArguments {
     /// The node's configuration file.
     #[arg(short, long, default_value = "/etc/tandem/node.toml", value_name = "FILE")]
     config: PathBuf,
@@ -51,7 +51,7 @@ const STRAY_RTP_WINDOW: Duration = Duration::from_millis(60);
 ///
 /// # Errors
 /// Fails if the file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
-pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: NodeArguments) -> anyhow::Result<ExitCode> {
     let mut config = Config::load(&arguments.config)?;
     let _trial = if arguments.check { config.with_trial_certificate()? } else { None };
     // A full disk must not keep a node with a valid certificate from starting; the reload service reports the error.
@@ -138,11 +138,11 @@ fn http_options(config: &Config) -> http_server::Options {
         cert: own.files.cert,
         key: own.files.key,
     });
-    let tls = config.http.tls.clone().map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster });
+    let tls = config.http.tls.clone().map(|tls| http_server::TlsOptions { cert: tls.cert, key: tls.key, cluster });
     let portal = config.http.portal.clone().map(|portal| http_server::PortalOptions {
         listen: portal.listen,
         url: portal.url,
-        tls: portal.tls.map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster: None }),
+        tls: portal.tls.map(|tls| http_server::TlsOptions { cert: tls.cert, key: tls.key, cluster: None }),
     });
     http_server::Options {
         listen: config.http.listen,
@@ -155,7 +155,7 @@ fn http_options(config: &Config) -> http_server::Options {
 
 /// The API tokens configured in `[http] tokens`.
 pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
-    let token = |token: &crate::config::Token| http_server::Token {
+    let token = |token: &crate::config::ApiTokenConfig| http_server::Token {
         name: token.name.clone(),
         token: token.token.clone(),
         scopes: token.scopes.clone(),
@@ -205,9 +205,9 @@ fn media(config: &Config) -> relay::Options {
     options
 }
 
-fn options(config: &Config) -> anyhow::Result<switch::Options> {
+fn options(config: &Config) -> anyhow::Result<switch::NodeOptions> {
     let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    Ok(switch::Options {
+    Ok(switch::NodeOptions {
         name: config.node.name.clone(),
         site: config.node.site.clone(),
         data_dir: config.node.data_dir.clone(),
@@ -220,15 +220,15 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         mesh: config.cluster.listen.map(|listen| mesh_options(config, listen)).transpose()?,
         ladder: config.ladder.options(),
         file_every: config.records.file_every(),
-        hep: config.hep.as_ref().map(crate::config::Hep::options),
-        otlp: config.otlp.as_ref().map(crate::config::Otlp::options),
+        hep: config.hep.as_ref().map(crate::config::HepConfig::options),
+        otlp: config.otlp.as_ref().map(crate::config::OtlpConfig::options),
         stir: config.stir.options(),
         environment: switch::Environment::default(),
     })
 }
 
 /// Builds the SIP transport options, loading the certificates.
-fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, transport::Error> {
+fn sip_options(config: &Config, workers: usize) -> Result<transport::ListenerOptions, transport::Error> {
     let (sip, tls) = (&config.sip, config.sip.tls.table());
     let files = |tls: &crate::config::SipTls| transport::tls::TlsFiles {
         cert: tls.cert.clone(),
@@ -239,7 +239,7 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
         request_certificate: tls.request_certificate.clone(),
         name: tls.name.clone(),
     };
-    Ok(transport::Options {
+    Ok(transport::ListenerOptions {
         udp: sip.udp.clone(),
         tcp: sip.tcp.clone(),
         tls: tls.map(|tls| tls.listen.clone()).unwrap_or_default(),
@@ -270,12 +270,12 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
 }
 
 /// The metrics recorder; a no-op one if `TANDEM_METRICS` is `off`, as in the benchmark.
-fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
+fn recorder(node: &str, site: &str) -> anyhow::Result<MetricsRecorder> {
     if std::env::var("TANDEM_METRICS").is_ok_and(|wanted| wanted == "off") {
         tracing::warn!("TANDEM_METRICS=off: this node records no metrics, so its alerts do not work");
-        return Ok(Recorder::aside(node, site)?);
+        return Ok(MetricsRecorder::aside(node, site)?);
     }
-    Ok(Recorder::install(node, site)?)
+    Ok(MetricsRecorder::install(node, site)?)
 }
 
 async fn serve(
@@ -288,26 +288,27 @@ async fn serve(
 ) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
-    let (mut signals, hangup) = (Signals::new()?, ReloadSignal::new()?);
+    let (mut signals, hangup) = (ShutdownSignals::new()?, ReloadSignal::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
     let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
     (options.media.kernel, options.media.shared_sockets) = (fast_path.report(), shared_sockets);
-    let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HANG_TIMEOUT)).transpose()?;
+    let cluster =
+        options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::MAIN_RUNTIME_HANG_TIMEOUT)).transpose()?;
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
     let machine = Arc::new(machine(file, config, &options, fast_path, unshared));
-    let lists = crate::stir_lists::StirLists::open(config, Arc::clone(&options.stir.service))?;
+    let lists = crate::stir_lists::StirTrustLists::open(config, Arc::clone(&options.stir.service))?;
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Reloader::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
     let (server, opening) = listener.early(recorder);
     let address = server.address();
-    let http = Service::graceful("http", SHUTDOWN_TIMEOUT, server, |mut server, shutdown| async move {
+    let http = ServiceSpec::graceful("http", SHUTDOWN_TIMEOUT, server, |mut server, shutdown| async move {
         server.serve(shutdown.requested()).await;
     });
     let tree = Tree::default();
-    let mut process = vec![http, renewal.service(hangup), Service::new("log", (), |_| logging::watch())];
+    let mut process = vec![http, renewal.service(hangup), ServiceSpec::new("log", (), |_| logging::watch())];
     process.extend(options.media.kernel.clone().map(fast_path::service));
     process.extend(lists.service());
     let process = tree.start(process).await;
@@ -334,13 +335,13 @@ async fn serve(
 fn machine(
     file: &Path,
     config: &Config,
-    options: &switch::Options,
+    options: &switch::NodeOptions,
     fast_path: fast_path::FastPathStatus,
     unshared: Option<api::Finding>,
-) -> Machine {
+) -> HostMonitor {
     let (file, config) = (file.to_owned(), config.clone());
     let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + NON_MEDIA_DESCRIPTORS);
-    Machine::new(&config.node.data_dir).with_checks(move || {
+    HostMonitor::new(&config.node.data_dir).with_checks(move || {
         let mut diagnosis = host_checks::run(&file, &config, key.as_deref());
         diagnosis
             .findings
@@ -349,8 +350,8 @@ fn machine(
     })
 }
 
-fn node_settings(config: &Config) -> control::NodeSettings {
-    control::NodeSettings {
+fn node_settings(config: &Config) -> control::NodeStorageSettings {
+    control::NodeStorageSettings {
         cdr_keep_days: config.records.keep_days,
         cdr_mask_days: config.records.mask_days,
         recording_keep_days: config.recording.keep_days,
@@ -359,7 +360,7 @@ fn node_settings(config: &Config) -> control::NodeSettings {
     }
 }
 
-fn service_options(config: &Config, machine: Arc<Machine>) -> ServiceOptions<'_> {
+fn service_options(config: &Config, machine: Arc<HostMonitor>) -> ServiceOptions<'_> {
     ServiceOptions {
         machine,
         history: config.records.history_options(&config.node.data_dir),
@@ -376,9 +377,9 @@ fn service_options(config: &Config, machine: Arc<Machine>) -> ServiceOptions<'_>
 
 /// Makes every service panic on SIGUSR1, for tests. Release builds do not have it.
 #[cfg(debug_assertions)]
-fn panic_injection(tree: &Tree) -> std::io::Result<Service> {
+fn panic_injection(tree: &Tree) -> std::io::Result<ServiceSpec> {
     let state = (tree.clone(), signal(SignalKind::user_defined1())?);
-    Ok(Service::new("panic_injection", state, |mut state| async move {
+    Ok(ServiceSpec::new("panic_injection", state, |mut state| async move {
         let (tree, signal) = &mut *state;
         while signal.recv().await.is_some() {
             tree.inject_panics();
@@ -389,7 +390,7 @@ fn panic_injection(tree: &Tree) -> std::io::Result<Service> {
 /// Starts serving the API and the console.
 fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, tables: &raft_store::Handle) {
     let imports = control::Imports::default();
-    let pages = console::router(console::Options {
+    let pages = console::router(console::NodeDependencies {
         node: config.node.name.clone(),
         site: config.node.site.clone(),
         control: Arc::clone(control) as _,
@@ -406,7 +407,7 @@ fn open_http(opening: PendingServer, config: &Config, control: &Arc<Control>, ta
 /// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.
 async fn until_signalled(
     node: &mut Node,
-    signals: &mut Signals,
+    signals: &mut ShutdownSignals,
     drain_seconds: &AtomicU32,
 ) -> Option<anyhow::Result<u8>> {
     tokio::select! {
@@ -443,9 +444,9 @@ pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
                 || matches!(cause.downcast_ref(), Some(switch::Error::DataDirTaken { .. } | switch::Error::Records(_)))
                 || matches!(
                     cause.downcast_ref(),
-                    Some(raft_store::Error::Locked { .. } | raft_store::Error::Database { .. })
+                    Some(raft_store::TableStoreError::Locked { .. } | raft_store::TableStoreError::Database { .. })
                 )
-                || matches!(cause.downcast_ref(), Some(raft_store::Error::Write(_)))
+                || matches!(cause.downcast_ref(), Some(raft_store::TableStoreError::Write(_)))
                 || matches!(cause.downcast_ref(), Some(mesh::Error::Listen { taken: true, .. }))
                 || matches!(cause.downcast_ref(), Some(mesh::Error::NotInDate(_)))
         })
@@ -470,12 +471,12 @@ fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
 }
 
 /// The shutdown signals: SIGTERM and Ctrl-C.
-struct Signals {
+struct ShutdownSignals {
     terminate: Signal,
     interrupt: Signal,
 }
 
-impl Signals {
+impl ShutdownSignals {
     fn new() -> std::io::Result<Self> {
         Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }

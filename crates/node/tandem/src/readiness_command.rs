@@ -9,16 +9,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSo
 use std::process::ExitCode;
 use std::time::Duration;
 use test_call::readiness::{self, ReadinessOptions};
-use test_call::{Login, Script};
+use test_call::{DigestCredentials, Script};
 
 const SIP_PORT: u16 = 5060;
 /// How long to wait for an answer. It is less than `--seconds`, so that all answered calls overlap.
-const RING_TIMEOUT: Duration = Duration::from_secs(5);
+const ECHO_TEST_RING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a call needs for DTMF and for hanging up.
-const MARGIN_SECONDS: u32 = 10;
+const ECHO_CALL_MARGIN_SECONDS: u32 = 10;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct ReadinessArguments {
     /// The provider's SIP server for UDP, as HOST or HOST:PORT.
     #[arg(value_name = "SERVER")]
     server: String,
@@ -60,7 +60,7 @@ fn uri_part(text: &str) -> Result<String, &'static str> {
 ///
 /// # Errors
 /// An argument is invalid, or a socket cannot be opened.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &ReadinessArguments) -> anyhow::Result<ExitCode> {
     let options = options(arguments)?;
     if !arguments.json {
         let seconds = (arguments.seconds + arguments.channels / arguments.cps).max(arguments.nat_seconds);
@@ -78,9 +78,9 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if verdict == TestVerdict::Passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn options(arguments: &Arguments) -> anyhow::Result<ReadinessOptions> {
-    let Arguments { server, channels, seconds, cps, bind, .. } = arguments;
-    if seconds + channels / cps + MARGIN_SECONDS > Trunk::MAX_ECHO_SECONDS {
+fn options(arguments: &ReadinessArguments) -> anyhow::Result<ReadinessOptions> {
+    let ReadinessArguments { server, channels, seconds, cps, bind, .. } = arguments;
+    if seconds + channels / cps + ECHO_CALL_MARGIN_SECONDS > Trunk::MAX_ECHO_SECONDS {
         bail!(
             "the first call would exceed the echo test's {} s; raise --cps or lower --seconds",
             Trunk::MAX_ECHO_SECONDS
@@ -103,8 +103,8 @@ fn options(arguments: &Arguments) -> anyhow::Result<ReadinessOptions> {
     let script = Script {
         called: format!("sip:{}@{domain}", arguments.number.replace('#', "%23")),
         caller: Some(format!("sip:{user}@{domain}")),
-        login: password.map(|password| Login { username: user.to_owned(), password }),
-        ring: RING_TIMEOUT,
+        login: password.map(|password| DigestCredentials { username: user.to_owned(), password }),
+        ring: ECHO_TEST_RING_TIMEOUT,
         talk: Duration::from_secs((*seconds).into()),
         trusts_rtcp: true,
     };

@@ -5,25 +5,25 @@
 use crate::config::{self, Config, ConfigFileError};
 use crate::limits;
 use crate::node_command::tokens;
-use crate::stir_lists::StirLists;
-use control::Machine;
+use crate::stir_lists::StirTrustLists;
+use control::HostMonitor;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use supervise::{Service, StateGuard};
+use supervise::{ServiceSpec, ServiceStateGuard};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use toml::{Table, Value};
 
 /// Certificate polling interval. New files are loaded once unchanged for two polls, because a key is written after its
 /// certificate.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay after SIGHUP until a closed terminal can be detected.
 const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(200);
 /// Keys of node.toml that can be reloaded.
-const RELOADABLE_KEYS: [&str; 2] = ["http.tokens", "node.drain_seconds"];
+const RELOADABLE_CONFIG_KEYS: [&str; 2] = ["http.tokens", "node.drain_seconds"];
 
 /// Reloads certificates and node.toml.
 pub(crate) struct Reloader {
@@ -31,15 +31,15 @@ pub(crate) struct Reloader {
     /// The node.toml values in effect.
     table: Table,
     access: http_server::ReloadHandle,
-    certificates: Vec<Certificates>,
+    certificates: Vec<WatchedCertificates>,
     /// The certificate that the node issues itself, and whether that failed the last time.
     issued: Option<(enrolment::NodeCertificate, bool)>,
-    machine: Arc<Machine>,
+    machine: Arc<HostMonitor>,
     drain_seconds: Arc<AtomicU32>,
 }
 
 /// A set of related certificate files, and the function that reloads them.
-struct Certificates {
+struct WatchedCertificates {
     /// Certificate files first, the key file last.
     files: Vec<PathBuf>,
     /// The files with peers' CAs, which are reloaded together with the certificates. Their expiry is not reported:
@@ -56,7 +56,7 @@ struct Certificates {
 /// Per-file stamps for change detection: modification time, size and inode.
 type FileStamps = Vec<Option<(i64, i64, u64, u64)>>;
 
-impl Certificates {
+impl WatchedCertificates {
     /// Tracks files that the node has just loaded.
     fn new(
         files: Vec<PathBuf>,
@@ -68,7 +68,7 @@ impl Certificates {
     }
 
     /// Updates the metrics for the certificates' expiry times.
-    fn update_metrics(&self, machine: &Machine) {
+    fn update_metrics(&self, machine: &HostMonitor) {
         machine.has_read(&self.files);
     }
 
@@ -108,39 +108,43 @@ impl Reloader {
         path: &Path,
         config: &Config,
         access: http_server::ReloadHandle,
-        options: &switch::Options,
-        lists: Arc<StirLists>,
-        machine: Arc<Machine>,
+        options: &switch::NodeOptions,
+        lists: Arc<StirTrustLists>,
+        machine: Arc<HostMonitor>,
     ) -> Result<Self, ConfigFileError> {
         let mut certificates = Vec::new();
         let cluster = options.mesh.as_ref().and_then(|mesh| mesh.tls.clone());
         if let (Some(files), Some(cluster)) = (&config.cluster.tls, cluster) {
             let renew = move || Ok(cluster.renew()?);
             let files = vec![files.ca.clone(), files.cert.clone(), files.key.clone()];
-            certificates.push(Certificates::new(files, Vec::new(), renew));
+            certificates.push(WatchedCertificates::new(files, Vec::new(), renew));
         }
         if let Some(files) = &config.http.tls {
             let access = access.clone();
             let renew = move || Ok(access.renew_certificate()?);
             let for_joining = config.own_certificate().map(|own| own.files.cert).into_iter().collect();
-            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], for_joining, renew));
+            certificates.push(WatchedCertificates::new(
+                vec![files.cert.clone(), files.key.clone()],
+                for_joining,
+                renew,
+            ));
         }
         if let Some(files) = config.http.portal_tls() {
             let access = access.clone();
             let renew = move || Ok(access.renew_portal_certificate()?);
-            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], Vec::new(), renew));
+            certificates.push(WatchedCertificates::new(vec![files.cert.clone(), files.key.clone()], Vec::new(), renew));
         }
         if let (Some(files), Some(sip)) = (config.sip.tls.table(), options.sip.certificates.clone()) {
             let renew = move || Ok(sip.renew()?);
             let own = vec![files.cert.clone(), files.key.clone()];
-            certificates.push(Certificates::new(
+            certificates.push(WatchedCertificates::new(
                 own,
                 files.trusted_files().map(|(_, path)| path.clone()).collect(),
                 renew,
             ));
         }
         let own = config.stir.keys.iter().flat_map(|key| [key.cert.clone(), key.key.clone()]).collect();
-        certificates.push(Certificates::new(own, config.stir.list_files(), move || Ok(lists.reload()?)));
+        certificates.push(WatchedCertificates::new(own, config.stir.list_files(), move || Ok(lists.reload()?)));
         certificates.iter().for_each(|one| one.update_metrics(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
         let drain_seconds = Arc::new(AtomicU32::new(config.node.drain_seconds));
@@ -154,12 +158,12 @@ impl Reloader {
     }
 
     /// The service that reloads for the lifetime of the node.
-    pub(crate) fn service(self, hangup: ReloadSignal) -> Service {
-        Service::new("reload", (self, hangup), Self::run)
+    pub(crate) fn service(self, hangup: ReloadSignal) -> ServiceSpec {
+        ServiceSpec::new("reload", (self, hangup), Self::run)
     }
 
-    async fn run(mut state: StateGuard<(Self, ReloadSignal)>) {
-        let mut looks = tokio::time::interval(POLL_INTERVAL);
+    async fn run(mut state: ServiceStateGuard<(Self, ReloadSignal)>) {
+        let mut looks = tokio::time::interval(CERTIFICATE_POLL_INTERVAL);
         loop {
             let (_, ReloadSignal { signal, had_terminal }) = &mut *state;
             let is_signalled = tokio::select! {
@@ -234,7 +238,7 @@ fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
         let all = before.keys().chain(after.keys().filter(|key| !before.contains_key(*key)));
         for key in all.filter(|key| before.get(*key) != after.get(*key)) {
             let name = format!("{section}.{key}");
-            if !RELOADABLE_KEYS.contains(&name.as_str()) {
+            if !RELOADABLE_CONFIG_KEYS.contains(&name.as_str()) {
                 left.push(name);
                 continue;
             }
@@ -317,7 +321,7 @@ mod tests {
         write("one");
         let (times, is_good) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(true)));
         let (counted, good) = (Arc::clone(&times), Arc::clone(&is_good));
-        let mut certificates = Certificates::new(files.clone(), Vec::new(), move || {
+        let mut certificates = WatchedCertificates::new(files.clone(), Vec::new(), move || {
             counted.fetch_add(1, Ordering::Relaxed);
             if good.load(Ordering::Relaxed) { Ok(()) } else { Err(anyhow!("a.pem: is for another node")) }
         });
@@ -350,11 +354,11 @@ mod tests {
             path
         };
         let (own, partners) = (write("sip.pem"), write("partners.pem"));
-        let mut certificates = Certificates::new(vec![own], vec![partners.clone()], || Ok(()));
+        let mut certificates = WatchedCertificates::new(vec![own], vec![partners.clone()], || Ok(()));
         let bundle = fs::read_to_string(&partners).expect("written");
         fs::write(&partners, bundle.repeat(2)).expect("written");
         assert!(certificates.look(true), "one more is there");
-        let machine = Machine::new(folder.path());
+        let machine = HostMonitor::new(folder.path());
         certificates.update_metrics(&machine);
         let logged = format!("{:?}", machine.samples());
         assert!(logged.contains("sip.pem") && !logged.contains("partners.pem"), "{logged}");

@@ -2,45 +2,45 @@
 
 mod download;
 
-use crate::config::{Config, Stir, StirFiles};
-use download::{Download, ListSource};
+use crate::config::{Config, StirConfig, StirFiles};
+use download::{DownloadedStirList, StirListSource};
 use net::certificates::PemFileError;
 use parking_lot::Mutex;
 use primitives::backoff::Backoff;
 use primitives::clock::Wall;
 use std::sync::Arc;
 use std::time::Duration;
-use stir::{ListKind, TrustList, TrustStore};
-use supervise::Service;
+use stir::{TrustList, TrustListKind, TrustStore};
+use supervise::ServiceSpec;
 
 /// The delays while a download fails or a list is overdue.
-const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
+const STIR_LIST_RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
 
 /// The lists of a node.
-pub(crate) struct StirLists {
-    settings: Stir,
-    verifier: Arc<stir::Service>,
+pub(crate) struct StirTrustLists {
+    settings: StirConfig,
+    verifier: Arc<stir::SignerVerifier>,
     /// The list of CAs comes first, because they may sign the others.
-    sources: Vec<ListSource>,
-    loaded: Mutex<LoadedLists>,
+    sources: Vec<StirListSource>,
+    loaded: Mutex<LoadedStirLists>,
 }
 
 #[derive(Clone)]
-struct LoadedLists {
+struct LoadedStirLists {
     files: Arc<StirFiles>,
     /// The last accepted download of each source.
-    downloads: Vec<Option<Arc<Download>>>,
+    downloads: Vec<Option<Arc<DownloadedStirList>>>,
 }
 
-impl StirLists {
+impl StirTrustLists {
     /// Configures `verifier` with the files, and with the downloads that were saved before the node stopped.
     ///
     /// # Errors
     /// Fails if a file is unusable.
-    pub(crate) fn open(config: &Config, verifier: Arc<stir::Service>) -> Result<Arc<Self>, PemFileError> {
+    pub(crate) fn open(config: &Config, verifier: Arc<stir::SignerVerifier>) -> Result<Arc<Self>, PemFileError> {
         let settings = config.stir.clone();
-        let sources: Vec<_> = settings.urls().map(|(kind, url)| ListSource::new(config, kind, url)).collect();
-        let loaded = LoadedLists { files: Arc::new(settings.read()?), downloads: vec![None; sources.len()] };
+        let sources: Vec<_> = settings.urls().map(|(kind, url)| StirListSource::new(config, kind, url)).collect();
+        let loaded = LoadedStirLists { files: Arc::new(settings.read()?), downloads: vec![None; sources.len()] };
         let lists = Arc::new(Self { settings, verifier, sources, loaded: Mutex::new(loaded) });
         lists.update(|loaded| {
             for (index, source) in lists.sources.iter().enumerate() {
@@ -67,13 +67,13 @@ impl StirLists {
     }
 
     /// The service that downloads the lists; `None` if all are files.
-    pub(crate) fn service(self: Arc<Self>) -> Option<Service> {
+    pub(crate) fn service(self: Arc<Self>) -> Option<ServiceSpec> {
         if self.sources.is_empty() {
             return None;
         }
         let interval = Duration::from_secs(self.settings.refresh_seconds.into());
-        let mut retry = RETRY_BACKOFF.with_jitter(supervise::now().wall.0);
-        Some(Service::repeating("stir_lists", move || {
+        let mut retry = STIR_LIST_RETRY_BACKOFF.with_jitter(supervise::now().wall.0);
+        Some(ServiceSpec::repeating("stir_lists", move || {
             let delay = match self.refresh().0.checked_sub(supervise::now().wall.0) {
                 Some(left_ms) => {
                     retry.reset();
@@ -118,15 +118,15 @@ impl StirLists {
         due
     }
 
-    fn authorities<'a>(&self, loaded: &'a LoadedLists) -> Option<&'a TrustList> {
+    fn authorities<'a>(&self, loaded: &'a LoadedStirLists) -> Option<&'a TrustList> {
         match self.sources.first().zip(loaded.downloads.first()) {
-            Some((source, download)) if source.kind == ListKind::Authorities => Some(&download.as_ref()?.list),
+            Some((source, download)) if source.kind == TrustListKind::Authorities => Some(&download.as_ref()?.list),
             Some(_) | None => loaded.files.authorities(),
         }
     }
 
     /// Makes a change, and passes the result to the verifier.
-    fn update(&self, change: impl FnOnce(&mut LoadedLists)) {
+    fn update(&self, change: impl FnOnce(&mut LoadedStirLists)) {
         let mut loaded = self.loaded.lock();
         change(&mut loaded);
         let files = loaded.files.lists.iter().map(|(kind, name, list)| (*kind, name, Some(list), list.next_update()));
@@ -142,7 +142,7 @@ impl StirLists {
             let Some(due) = due else { continue };
             metrics::gauge!("tandem_stir_list_due_timestamp_seconds", "list" => name.clone())
                 .set((due.0 / 1000) as f64);
-            if let (ListKind::Revocations, Some(grace)) = (kind, self.settings.crl_grace_seconds) {
+            if let (TrustListKind::Revocations, Some(grace)) = (kind, self.settings.crl_grace_seconds) {
                 let deadline = Wall(due.0.saturating_add(u64::from(grace) * 1000));
                 trust.deadline = Some(trust.deadline.map_or(deadline, |other| other.min(deadline)));
             }

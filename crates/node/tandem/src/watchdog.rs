@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 
 /// The longest stall of the async runtime before the watchdog aborts the process. The other nodes have long given up on
 /// this one by then, and no load causes such a delay.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// Number of checks within [`STALL_TIMEOUT`].
-const CHECKS_PER_TIMEOUT: u32 = 40;
+pub(crate) const WATCHDOG_STALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of checks within [`WATCHDOG_STALL_TIMEOUT`].
+const WATCHDOG_CHECKS_PER_TIMEOUT: u32 = 40;
 /// Timeout for the final log message.
-const FINAL_LOG_TIMEOUT: Duration = Duration::from_secs(2);
+const WATCHDOG_FINAL_LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A heartbeat counter that a runtime task increments several times per check.
 #[derive(Clone, Default)]
-struct Heartbeat(Arc<AtomicU64>);
+struct WatchdogHeartbeat(Arc<AtomicU64>);
 
 /// The watchdog's state between checks.
 struct WatchdogState {
@@ -36,7 +36,7 @@ impl WatchdogState {
     }
 
     fn pause(&self) -> Duration {
-        self.limit / CHECKS_PER_TIMEOUT
+        self.limit / WATCHDOG_CHECKS_PER_TIMEOUT
     }
 
     /// Whether the heartbeat has stalled for too long. A late check adds only a limited amount to the stall, since the
@@ -55,26 +55,26 @@ impl WatchdogState {
 /// # Errors
 /// Fails if the thread cannot be started.
 pub(crate) fn start() -> std::io::Result<()> {
-    watch(STALL_TIMEOUT, || {
+    watch(WATCHDOG_STALL_TIMEOUT, || {
         let message = std::thread::spawn(|| {
             tracing::error!(
-                limit_s = STALL_TIMEOUT.as_secs(),
+                limit_s = WATCHDOG_STALL_TIMEOUT.as_secs(),
                 threads = %threads(Path::new("/proc/self/task")),
                 "watchdog: the process has stalled; exiting so that it is restarted"
             );
             crate::logging::flush();
         });
         // The cause of the stall may block the log too.
-        let deadline = Instant::now() + FINAL_LOG_TIMEOUT;
+        let deadline = Instant::now() + WATCHDOG_FINAL_LOG_TIMEOUT;
         while !message.is_finished() && Instant::now() < deadline {
-            std::thread::sleep(FINAL_LOG_TIMEOUT / 100);
+            std::thread::sleep(WATCHDOG_FINAL_LOG_TIMEOUT / 100);
         }
         std::process::abort();
     })
 }
 
 fn watch(limit: Duration, end: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    let beat = Heartbeat::default();
+    let beat = WatchdogHeartbeat::default();
     let mut watch = WatchdogState::new(limit, Instant::now());
     let (beating, pause) = (beat.clone(), watch.pause());
     supervise::spawn(async move {

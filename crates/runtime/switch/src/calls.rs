@@ -26,24 +26,24 @@ pub(crate) mod visits;
 pub mod voicemail;
 
 use crate::cluster::Cluster;
-use crate::contexts::ContextFactory;
-use crate::effects::CallEffects;
+use crate::contexts::CallContextFactory;
+use crate::effects::CallEffectExecutor;
 use crate::error::Error;
 use crate::forward_invite::InviteForwarder;
 use crate::overload::Overload;
 use crate::random;
-use crate::replication::Replication;
+use crate::replication::CallReplication;
 use crate::replication::store::ReplicaStore;
-use crate::supervise::{Child, Strategy, SupervisorSpec};
+use crate::supervise::{ChildSpec, RestartStrategy, SupervisorSpec};
 use crate::takeover::Takeover;
 use crate::timers::TimerWheels;
 use crate::transport::DispatchMode;
-use crate::transport::stall::StallDetector;
+use crate::transport::stall::ProcessStallDetector;
 use ::call::{BlfUser, CallId};
 use actor::{CallActor, CallContext, CallStart};
 use bytes::Bytes;
-use call_ref::{CallRef, DirectoryEntry};
-use directory::{Directory, DirectoryKeys, InviteKey, VacantInvite};
+use call_ref::{CallDirectoryEntry, CallRef};
+use directory::{CallDirectory, InviteKey, InviteLookupKeys, VacantInviteEntry};
 use message::CallMessage;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -59,27 +59,27 @@ use tokio::task::coop::unconstrained;
 use trace::{CallTrace, DecodedTrace, LiveCalls};
 
 /// The number of call supervisors per node.
-const SUPERVISOR_COUNT: usize = 16;
+const CALL_SUPERVISOR_COUNT: usize = 16;
 
 /// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
 pub struct Calls {
     /// The thread that runs [`Self::lines`], which any call may block.
     pub(crate) scanning: crate::subscriptions::SerialExecutor,
     /// Maps messages to calls.
-    pub directory: Directory,
+    pub directory: CallDirectory,
     /// The timers of all calls on this node.
     pub(crate) timers: TimerWheels<CallId>,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) contexts: Arc<ContextFactory>,
-    pub(crate) effects: Arc<CallEffects>,
+    pub(crate) contexts: Arc<CallContextFactory>,
+    pub(crate) effects: Arc<CallEffectExecutor>,
     /// Checkpoints sent to standby nodes, and those held for other nodes.
-    pub(crate) replication: Replication,
+    pub(crate) replication: CallReplication,
     pub(crate) takeover: Takeover,
-    visits: visits::Visits,
+    visits: visits::QueuesAndRooms,
     /// New calls that were passed to other nodes.
     pub(crate) elsewhere: Arc<InviteForwarder>,
     /// Detects whether the process has just stalled.
-    pub(crate) stall: Arc<StallDetector>,
+    pub(crate) stall: Arc<ProcessStallDetector>,
     /// Decides which new requests to reject while the node is overloaded.
     pub(crate) overload: Overload,
     /// The node is shutting down and accepts no new calls.
@@ -113,26 +113,26 @@ impl Calls {
     /// nodes.
     pub(crate) fn new(
         limit: usize,
-        contexts: Arc<ContextFactory>,
-        effects: Arc<CallEffects>,
-        (kept, stall): (Arc<ReplicaStore>, Arc<StallDetector>),
+        contexts: Arc<CallContextFactory>,
+        effects: Arc<CallEffectExecutor>,
+        (kept, stall): (Arc<ReplicaStore>, Arc<ProcessStallDetector>),
     ) -> Self {
         Self {
             scanning: Default::default(),
-            directory: Directory::default(),
+            directory: CallDirectory::default(),
             timers: TimerWheels::new(supervise::now().mono),
             cluster: Arc::clone(&effects.outlet.cluster),
             contexts,
             effects,
-            replication: Replication::new(kept),
+            replication: CallReplication::new(kept),
             takeover: Takeover::default(),
-            visits: visits::Visits::default(),
+            visits: visits::QueuesAndRooms::default(),
             elsewhere: Arc::default(),
             stall,
             overload: Overload::default(),
             stopping: AtomicBool::new(false),
             closing: AtomicBool::new(false),
-            shards: (0..SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
+            shards: (0..CALL_SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
             limit,
         }
     }
@@ -239,7 +239,7 @@ impl Calls {
     /// [`NewCallError`].
     pub(crate) fn invite(
         self: &Arc<Self>,
-        (place, request): (VacantInvite<'_>, InviteKey),
+        (place, request): (VacantInviteEntry<'_>, InviteKey),
         (bytes, flow): (Bytes, Flow),
         handling: DispatchMode,
     ) -> Result<(), NewCallError> {
@@ -255,7 +255,7 @@ impl Calls {
         Ok(())
     }
 
-    fn spawn(self: &Arc<Self>, id: CallId, keys: Option<DirectoryKeys>) -> Result<CallRef, NewCallError> {
+    fn spawn(self: &Arc<Self>, id: CallId, keys: Option<InviteLookupKeys>) -> Result<CallRef, NewCallError> {
         let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NewCallError::NoSupervisor)?;
         let call = ::call::Call::new(id, random::seed(), supervise::now());
         let slot = Arc::new(CallSlot::beginning(keys, call));
@@ -319,7 +319,7 @@ impl Calls {
     }
 
     /// Summaries of up to `limit` calls. A call that does not respond in time is omitted.
-    pub async fn show(&self, limit: usize) -> Vec<::call::Summary> {
+    pub async fn show(&self, limit: usize) -> Vec<::call::LiveCallSummary> {
         let mut out = Vec::new();
         for (_, call) in self.directory.some(limit) {
             if let Some(summary) = ask(&call).await {
@@ -330,7 +330,7 @@ impl Calls {
     }
 
     /// The current summary of one call.
-    pub async fn show_one(&self, id: CallId) -> Option<::call::Summary> {
+    pub async fn show_one(&self, id: CallId) -> Option<::call::LiveCallSummary> {
         match self.directory.find(id) {
             Some(call) => ask(call.actor()?).await,
             None => self.takeover.postponed_summary(self, id),
@@ -367,7 +367,7 @@ impl Calls {
 
     fn deliver(&self, id: CallId, input: ::call::Input) -> bool {
         let place = self.directory.find(id);
-        let call = place.as_ref().and_then(DirectoryEntry::actor);
+        let call = place.as_ref().and_then(CallDirectoryEntry::actor);
         call.is_some_and(|call| call.cast(CallMessage::Input(Box::new(input))))
     }
 }
@@ -387,9 +387,9 @@ impl LiveCalls for Calls {
     }
 }
 
-async fn ask(call: &CallRef) -> Option<::call::Summary> {
+async fn ask(call: &CallRef) -> Option<::call::LiveCallSummary> {
     let (reply, answer) = tokio::sync::oneshot::channel();
-    let port: RpcReplyPort<::call::Summary> = reply.into();
+    let port: RpcReplyPort<::call::LiveCallSummary> = reply.into();
     if !call.cast(CallMessage::Show(port)) {
         return None;
     }
@@ -397,27 +397,27 @@ async fn ask(call: &CallRef) -> Option<::call::Summary> {
 }
 
 fn shard_of(id: CallId) -> usize {
-    usize::try_from(id.call >> 32).unwrap_or(0) % SUPERVISOR_COUNT
+    usize::try_from(id.call >> 32).unwrap_or(0) % CALL_SUPERVISOR_COUNT
 }
 
 /// The supervision plan: the timer task and the call supervisors.
 pub(crate) fn plan(here: &Arc<Calls>) -> SupervisorSpec {
     let mut children = Vec::new();
     let shared = Arc::clone(here);
-    children.push(Child::new("alarms", move |supervisor| supervisor::spawn_clock(Arc::clone(&shared), supervisor)));
+    children.push(ChildSpec::new("alarms", move |supervisor| supervisor::spawn_clock(Arc::clone(&shared), supervisor)));
     let shared = Arc::clone(here);
-    children.push(Child::new("ladders", move |supervisor| {
+    children.push(ChildSpec::new("ladders", move |supervisor| {
         let calls: Arc<dyn LiveCalls> = Arc::clone(&shared) as _;
         trace::sweep(Arc::clone(&shared.effects.traces), calls, supervisor)
     }));
-    for index in 0..SUPERVISOR_COUNT {
+    for index in 0..CALL_SUPERVISOR_COUNT {
         let here = Arc::clone(here);
-        children.push(Child::new("calls", move |supervisor| {
+        children.push(ChildSpec::new("calls", move |supervisor| {
             let here = Arc::clone(&here);
             async move { supervisor::spawn(here, index, supervisor).await }
         }));
     }
-    SupervisorSpec { name: "calls", strategy: Strategy::OneForOne, children }
+    SupervisorSpec { name: "calls", strategy: RestartStrategy::OneForOne, children }
 }
 
 /// Registers one of the call supervisors, so that new calls can be started under it.
@@ -433,4 +433,4 @@ pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
 }
 
 /// The result of starting a call supervisor.
-type SpawnResult = Result<ActorCell, Error>;
+type CallSupervisorSpawnResult = Result<ActorCell, Error>;

@@ -1,16 +1,16 @@
 //! Requests that we originate outside any call: OPTIONS to gateways, REGISTER to carriers, INVITE to lookup servers,
 //! and NOTIFY and MESSAGE to phones.
 
-use crate::contexts::ContextFactory;
+use crate::contexts::CallContextFactory;
 use crate::sip_sender::SipSender;
 use crate::transport::SendOutcome;
-use ::call::input::Hop;
+use ::call::input::NextHop;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::NodeId;
 use rustc_hash::FxHashMap;
-use sip::transaction::{Action, ClientNonInvite};
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::transaction::{ClientNonInvite, TransactionAction};
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 /// The Via branch prefix of the requests that we send outside calls. No call's branch has it.
-const BRANCH_PREFIX: &str = "z9hG4bKc-";
+const NON_CALL_BRANCH_PREFIX: &str = "z9hG4bKc-";
 /// Maximum queued responses per request, for provisionals and retransmissions.
-const MAX_QUEUED_RESPONSES: usize = 8;
+const MAX_QUEUED_RESPONSES_PER_REQUEST: usize = 8;
 
 /// The client transactions for requests outside calls.
 pub(crate) struct ClientTransactions {
@@ -28,7 +28,7 @@ pub(crate) struct ClientTransactions {
     waiting: Mutex<FxHashMap<Box<str>, mpsc::Sender<Message>>>,
     last: AtomicU64,
     pub(crate) outlet: Arc<SipSender>,
-    contexts: Arc<ContextFactory>,
+    contexts: Arc<CallContextFactory>,
 }
 
 /// The error for a request outside a call that got no final response or could not be sent.
@@ -37,13 +37,13 @@ pub(crate) struct NoResponseError;
 
 impl ClientTransactions {
     /// Creates an instance with no pending requests.
-    pub(crate) fn new(outlet: Arc<SipSender>, contexts: Arc<ContextFactory>) -> Self {
+    pub(crate) fn new(outlet: Arc<SipSender>, contexts: Arc<CallContextFactory>) -> Self {
         Self { waiting: Mutex::default(), last: AtomicU64::new(0), outlet, contexts }
     }
 
     /// A branch that is unique within this process. `seed` makes it unguessable.
     pub(crate) fn branch(&self, seed: u64) -> String {
-        format!("{BRANCH_PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
+        format!("{NON_CALL_BRANCH_PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Like [`Self::branch`], for a request that may leave through another node, which then forwards the response.
@@ -53,7 +53,11 @@ impl ClientTransactions {
 
     /// The node in a [`Self::routed_branch`].
     pub(crate) fn sender(branch: &[u8]) -> Option<NodeId> {
-        NodeId::from_str_radix(str::from_utf8(branch).ok()?.strip_prefix(BRANCH_PREFIX)?.split_once('.')?.1, 16).ok()
+        NodeId::from_str_radix(
+            str::from_utf8(branch).ok()?.strip_prefix(NON_CALL_BRANCH_PREFIX)?.split_once('.')?.1,
+            16,
+        )
+        .ok()
     }
 
     /// This node's `host:port` for the peer of a flow, which may use another node's socket.
@@ -68,8 +72,8 @@ impl ClientTransactions {
     pub(crate) fn fork(
         self: &Arc<Self>,
         method: Method,
-        hops: &[Hop],
-        finish: impl Fn(Builder, &Flow, &str) -> Bytes,
+        hops: &[NextHop],
+        finish: impl Fn(MessageBuilder, &Flow, &str) -> Bytes,
     ) -> JoinSet<Option<u16>> {
         let mut forks = JoinSet::new();
         for hop in hops {
@@ -78,7 +82,7 @@ impl ClientTransactions {
             let Some((flow, uri)) = flow.zip(hop.uri.as_deref()) else { continue };
             let (clients, host, branch) = (Arc::clone(self), self.host(&flow), self.routed_branch());
             let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
-            let mut request = Builder::request(method, uri).header(Name::Via, via).header(Name::MaxForwards, 70);
+            let mut request = MessageBuilder::request(method, uri).header(Name::Via, via).header(Name::MaxForwards, 70);
             hop.route.iter().for_each(|route| request.add(Name::Route, route));
             request.add_cseq(1, method.token());
             let (bytes, timeout) = (finish(request, &flow, &host), self.contexts.settings().max_wait);
@@ -91,7 +95,7 @@ impl ClientTransactions {
 
     /// Whether a response with this Via branch answers a request that we sent outside a call.
     pub(crate) fn is_ours(branch: &[u8]) -> bool {
-        branch.starts_with(BRANCH_PREFIX.as_bytes())
+        branch.starts_with(NON_CALL_BRANCH_PREFIX.as_bytes())
     }
 
     /// Passes a response to its pending request; returns `false` if there is none.
@@ -103,7 +107,7 @@ impl ClientTransactions {
 
     /// Receives the responses with this branch, until the returned guard is dropped.
     pub(crate) fn listen<'a>(&'a self, branch: &'a str) -> (mpsc::Receiver<Message>, PendingRequestGuard<'a>) {
-        let (sender, responses) = mpsc::channel(MAX_QUEUED_RESPONSES);
+        let (sender, responses) = mpsc::channel(MAX_QUEUED_RESPONSES_PER_REQUEST);
         self.waiting.lock().insert(branch.into(), sender);
         (responses, PendingRequestGuard { clients: self, branch })
     }
@@ -136,11 +140,11 @@ impl ClientTransactions {
                     }
                 }
                 () = tokio::time::sleep(pause) => match transaction.handle_timeout(supervise::now().mono) {
-                    Action::Send(again) => {
+                    TransactionAction::Send(again) => {
                         self.outlet.send(again, &to);
                     }
-                    Action::Timeout | Action::Over => return Err(NoResponseError),
-                    Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) => {}
+                    TransactionAction::Timeout | TransactionAction::Over => return Err(NoResponseError),
+                    TransactionAction::Nothing | TransactionAction::Deliver | TransactionAction::SendAndDeliver(_) => {}
                 },
             }
         }

@@ -16,8 +16,8 @@ pub(crate) mod sip_probe;
 mod time;
 
 pub(crate) use body::WireFormat;
-pub(crate) use forwarded_sip::ForwardedMessage;
-pub(crate) use sip_probe::OptionsProbe as SipProbe;
+pub(crate) use forwarded_sip::ForwardedSipMessage;
+pub(crate) use sip_probe::NodeSipProbe as SipProbe;
 pub use time::majority_time;
 
 use arc_swap::ArcSwap;
@@ -29,7 +29,7 @@ use mesh::{MessageKind, NodeMessage};
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARD_COUNT};
 use primitives::clock::Instant;
-use proto::Encoding;
+use proto::BodyEncoding;
 use rand::Rng;
 use rustc_hash::FxHasher;
 use shard_picker::ShardPicker;
@@ -75,7 +75,7 @@ pub(crate) enum LeaseState {
 
 /// How long this node treats its lease (its permission to serve shards) as invalid after the machine may have been
 /// paused. No lease lasts longer than this.
-const LEASE_DISTRUST_PERIOD: Duration = Duration::from_secs(1);
+const LEASE_DISTRUST_AFTER_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a starting node waits for its lease (its permission to serve shards). After that it finishes starting
 /// anyway, and continues with its last configuration tables.
@@ -224,8 +224,9 @@ impl Cluster {
         let other = |node: &NodeId| *node != me && self.is_up(*node);
         let is_untried = |node: &NodeId| other(node) && !tried.contains(node);
         // The last hop is kept for the owner.
-        let host =
-            || self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < ForwardedMessage::MAX_HOPS);
+        let host = || {
+            self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < ForwardedSipMessage::MAX_HOPS)
+        };
         shard.owners_since(id.epoch).find(is_untried).or_else(host).or_else(|| shard.owner.filter(other))
     }
 
@@ -366,8 +367,12 @@ impl Cluster {
     }
 
     /// The newest encoding of message bodies that a node is known to read.
-    pub(crate) fn encoding(&self, to: NodeId) -> Encoding {
-        if self.mesh.as_ref().is_some_and(|mesh| mesh.has_rpcs(to)) { Encoding::Protobuf } else { Encoding::Legacy }
+    pub(crate) fn encoding(&self, to: NodeId) -> BodyEncoding {
+        if self.mesh.as_ref().is_some_and(|mesh| mesh.has_rpcs(to)) {
+            BodyEncoding::Protobuf
+        } else {
+            BodyEncoding::Legacy
+        }
     }
 
     /// Sends a query to another node and waits for the response.
@@ -397,8 +402,8 @@ impl Cluster {
     pub(crate) fn carry(&self, to: NodeId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let edge = if flow.edge == 0 { self.me() } else { flow.edge };
         let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
-        let again = tried.len() <= ForwardedMessage::MAX_HOPS;
-        let carried = ForwardedMessage { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
+        let again = tried.len() <= ForwardedSipMessage::MAX_HOPS;
+        let carried = ForwardedSipMessage { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
         again && self.cast(to, MessageKind::Sip, carried)
     }
 
@@ -423,7 +428,7 @@ impl Cluster {
     /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
         !self.reach.is_unreachable(flow.edge)
-            && self.cast(flow.edge, MessageKind::SipReply, ForwardedMessage { bytes, flow, tried: Vec::new() })
+            && self.cast(flow.edge, MessageKind::SipReply, ForwardedSipMessage { bytes, flow, tried: Vec::new() })
     }
 
     /// The remaining lease time; `None` for a standalone node, which needs no lease.
@@ -446,7 +451,7 @@ impl Cluster {
     /// Treats this node's lease as invalid for a while. The machine and its clock may have been paused, so the other
     /// nodes may already consider the lease expired.
     pub(crate) fn doubt_lease(&self, now: Instant) {
-        self.doubtful_until.store((now + LEASE_DISTRUST_PERIOD).as_micros(), Ordering::Release);
+        self.doubtful_until.store((now + LEASE_DISTRUST_AFTER_PAUSE).as_micros(), Ordering::Release);
     }
 
     fn is_doubtful(&self, now: Instant) -> bool {

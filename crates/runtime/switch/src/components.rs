@@ -2,18 +2,18 @@
 
 use crate::calls::Calls;
 use crate::cluster::Cluster;
-use crate::counters::MessageCounters;
-use crate::credit::Credit;
+use crate::counters::SipMessageCounters;
+use crate::credit::CreditAllocations;
 use crate::feed::EventFeed;
 use crate::fraud_feed::FraudFeed;
-use crate::registrations::{Contacts, Registrations};
+use crate::registrations::{RegisteredContacts, Registrations};
 use crate::subscriptions::Subscriptions;
 use crate::transport::Transports;
-use crate::transport::stall::StallDetector;
+use crate::transport::stall::ProcessStallDetector;
 use crate::trunks::Trunks;
 use schema::User;
 use std::sync::Arc;
-use trace::Traces;
+use trace::NodeTracer;
 
 /// Handles to all of a node's components.
 #[derive(Clone)]
@@ -21,13 +21,13 @@ pub struct Components {
     /// The calls.
     pub calls: Arc<Calls>,
     /// The authentication monitor, which tracks banned sources and the digest responses already used.
-    pub auth: Arc<protection::auth::Monitor>,
+    pub auth: Arc<protection::auth::AuthMonitor>,
     /// Capacity and gateways of trunks.
     pub trunks: Arc<Trunks>,
     /// Account credit.
-    pub credit: Arc<Credit>,
+    pub credit: Arc<CreditAllocations>,
     /// The registered contacts.
-    pub contacts: Contacts,
+    pub contacts: RegisteredContacts,
     /// The registrar, which updates the registered contacts.
     pub registrations: Registrations,
     /// BLF, MWI and presence.
@@ -43,7 +43,7 @@ pub struct Components {
     /// The SIP listeners.
     pub locals: Arc<::call::LocalListeners>,
     /// SIP traces.
-    pub traces: Arc<Traces>,
+    pub traces: Arc<NodeTracer>,
     /// The media relay.
     pub relay: relay::Handle,
     /// The tables.
@@ -53,9 +53,9 @@ pub struct Components {
     /// Sockets and connections.
     pub transports: Arc<Transports>,
     /// Counters of SIP messages, by method and status code.
-    pub messages: Arc<MessageCounters>,
+    pub messages: Arc<SipMessageCounters>,
     /// Detects whether the process has just stalled.
-    pub stall: Arc<StallDetector>,
+    pub stall: Arc<ProcessStallDetector>,
 }
 
 impl Components {

@@ -1,28 +1,28 @@
 //! The inputs for call decisions: the tables, the cluster-wide settings and our addresses.
 
-use ::call::{Call, Context, Error, LocalListeners, Settings, TestCalls};
+use ::call::{Call, Error, LocalListeners, NodeContext, Settings, TestCalls};
 use primitives::clock::Now;
-use protection::auth::Monitor;
+use protection::auth::AuthMonitor;
 use routing::View;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-/// Builds the `Context` in which calls run.
-pub(crate) struct ContextFactory {
+/// Builds the `NodeContext` in which calls run.
+pub(crate) struct CallContextFactory {
     pub(crate) tables: raft_store::Handle,
     /// The authentication monitor, which tracks banned sources and the digest responses already used.
-    pub(crate) auth: Arc<Monitor>,
+    pub(crate) auth: Arc<AuthMonitor>,
     pub(crate) test_calls: Arc<TestCalls>,
     pub(crate) settings: OnceLock<Settings>,
     pub(crate) locals: Arc<LocalListeners>,
 }
 
-impl ContextFactory {
+impl CallContextFactory {
     /// Creates the context builder. This happens before the node joins its cluster, so the settings are set later.
     pub(crate) fn new(tables: raft_store::Handle, locals: Arc<LocalListeners>) -> Self {
         Self {
             tables,
-            auth: Arc::new(Monitor::new(supervise::now())),
+            auth: Arc::new(AuthMonitor::new(supervise::now())),
             test_calls: Arc::default(),
             settings: OnceLock::new(),
             locals,
@@ -43,12 +43,12 @@ impl ContextFactory {
         self.settings.get().expect("set before anything that reads it is started")
     }
 
-    fn of<'v>(&'v self, view: &'v View) -> Context<'v> {
-        Context { view, settings: self.settings(), locals: &self.locals }
+    fn of<'v>(&'v self, view: &'v View) -> NodeContext<'v> {
+        NodeContext { view, settings: self.settings(), locals: &self.locals }
     }
 
     /// Runs `with` on a call context that has the current configuration tables.
-    pub(crate) fn with<R>(&self, with: impl FnOnce(&Context<'_>) -> R) -> R {
+    pub(crate) fn with<R>(&self, with: impl FnOnce(&NodeContext<'_>) -> R) -> R {
         with(&self.of(&self.tables.load()))
     }
 
@@ -58,7 +58,7 @@ impl ContextFactory {
         &self,
         pinned: &mut Option<Weak<View>>,
         is_set_up: bool,
-        with: impl FnOnce(&Context<'_>) -> R,
+        with: impl FnOnce(&NodeContext<'_>) -> R,
     ) -> R {
         if is_set_up {
             *pinned = None;

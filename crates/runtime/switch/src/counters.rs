@@ -16,7 +16,7 @@ pub enum TrafficDirection {
     Out,
 }
 
-const METHODS: [Method; 15] = [
+const COUNTED_SIP_METHODS: [Method; 15] = [
     Method::Invite,
     Method::Ack,
     Method::Bye,
@@ -34,26 +34,30 @@ const METHODS: [Method; 15] = [
     Method::Other,
 ];
 /// The number of counter slots per method. Code 0 denotes a request; responses are 100–699.
-const CODE_SLOTS: usize = 700;
+const STATUS_CODE_COUNTER_SLOTS: usize = 700;
 const DIRECTION_COUNT: usize = 2;
 
 /// The counters behind the metric `sip_messages_total{method,code,way}`.
-pub struct MessageCounters {
+pub struct SipMessageCounters {
     counts: Vec<AtomicU64>,
 }
 
-impl Default for MessageCounters {
+impl Default for SipMessageCounters {
     fn default() -> Self {
-        Self { counts: (0..DIRECTION_COUNT * METHODS.len() * CODE_SLOTS).map(|_| AtomicU64::new(0)).collect() }
+        Self {
+            counts: (0..DIRECTION_COUNT * COUNTED_SIP_METHODS.len() * STATUS_CODE_COUNTER_SLOTS)
+                .map(|_| AtomicU64::new(0))
+                .collect(),
+        }
     }
 }
 
-impl MessageCounters {
+impl SipMessageCounters {
     /// Counts a message. `code` is `None` for a request.
     pub fn count(&self, way: TrafficDirection, method: Method, code: Option<u16>) {
-        let row = METHODS.iter().position(|m| *m == method).unwrap_or(METHODS.len() - 1);
-        let index =
-            ((way as usize) * METHODS.len() + row) * CODE_SLOTS + usize::from(code.unwrap_or(0)).min(CODE_SLOTS - 1);
+        let row = COUNTED_SIP_METHODS.iter().position(|m| *m == method).unwrap_or(COUNTED_SIP_METHODS.len() - 1);
+        let index = ((way as usize) * COUNTED_SIP_METHODS.len() + row) * STATUS_CODE_COUNTER_SLOTS
+            + usize::from(code.unwrap_or(0)).min(STATUS_CODE_COUNTER_SLOTS - 1);
         self.counts[index].fetch_add(1, Ordering::Relaxed);
     }
 
@@ -68,8 +72,9 @@ impl MessageCounters {
         for (index, count) in self.counts.iter().enumerate() {
             let count = count.load(Ordering::Relaxed);
             if count > 0 {
-                let (rest, code) = (index / CODE_SLOTS, index % CODE_SLOTS);
-                let (way, method) = (rest / METHODS.len(), METHODS[rest % METHODS.len()]);
+                let (rest, code) = (index / STATUS_CODE_COUNTER_SLOTS, index % STATUS_CODE_COUNTER_SLOTS);
+                let (way, method) =
+                    (rest / COUNTED_SIP_METHODS.len(), COUNTED_SIP_METHODS[rest % COUNTED_SIP_METHODS.len()]);
                 let way = if way == 0 { "in" } else { "out" };
                 let method = if method == Method::Other { "other" } else { method.token() };
                 let code = if code == 0 { String::new() } else { code.to_string() };

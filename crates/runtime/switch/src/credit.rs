@@ -1,7 +1,8 @@
 //! Account credit on this node: reservations by calls, and requests for more from the ledger.
 //!
-//! A call reserves from the node's allocation ([`ledger::credit::NodeCredit`]) and waits only if that is too small. One task
-//! ([`desk`]) submits the requests of all accounts together, so only one proposal is in flight however many calls wait.
+//! A call reserves from the node's allocation ([`ledger::credit::NodeCredit`]) and waits only if that is too small. One
+//! task ([`desk`]) submits the requests of all accounts together, so only one proposal is in flight however many calls
+//! wait.
 //!
 //! While any cluster member runs a release without a ledger, no credit limits are enforced.
 
@@ -12,17 +13,17 @@ pub(crate) mod settlement;
 mod unbilled;
 
 use crate::cluster::Cluster;
-use ledger::bundle_book::BundleBook;
+use ledger::bundle_book::BundleBookName;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Calendar, CreditRefusal, CreditRequest, CreditTerms, Day, Funds, Money, NodeCredit, NodeRun, Reservation,
-    ReservationRequest, ReservationResult, WaitTicket, book_of,
+    BalanceAndDailyAmounts, Calendar, CreditRefusal, CreditRequest, CreditTerms, CreditWaitTicket, Day, Money,
+    NodeCredit, NodeRun, Reservation, ReservationRequest, ReservationResult, book_of,
 };
 use metrics::{Counter, counter};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::Now;
 pub(crate) use requests::spawn;
-pub(crate) use reservations::Reservations;
+pub(crate) use reservations::CallCreditReservations;
 use rustc_hash::FxHashMap;
 use schema::{Account, Name, WithoutLedger};
 use std::sync::{Arc, OnceLock};
@@ -43,7 +44,7 @@ pub(crate) trait CreditWaiter: Send {
 }
 
 /// The result of a credit request.
-pub(crate) enum ReserveOutcome {
+pub(crate) enum CreditReserveOutcome {
     /// The credit is reserved.
     Now(Reservation),
     /// This account has no credit control, so its calls proceed.
@@ -55,7 +56,7 @@ pub(crate) enum ReserveOutcome {
 }
 
 /// This node's credit allocations for all accounts.
-pub struct Credit {
+pub struct CreditAllocations {
     tables: raft_store::Handle,
     cluster: Arc<Cluster>,
     run: OnceLock<NodeRun>,
@@ -66,11 +67,11 @@ pub struct Credit {
     /// The credit requests waiting to be submitted to the ledger.
     requests: Mutex<Vec<(Arc<Wallet>, CreditRequest)>>,
     wake: Notify,
-    begun: AttemptCounters,
+    begun: CreditAttemptCounters,
 }
 
 /// Counts chargeable attempts by whether credit was available locally or had to be requested.
-struct AttemptCounters {
+struct CreditAttemptCounters {
     kept: Counter,
     asked: Counter,
 }
@@ -85,10 +86,10 @@ struct WalletState {
     member: NodeCredit,
     row: Arc<Account>,
     calendar: Calendar,
-    /// The last result of [`Credit::today`].
+    /// The last result of [`CreditAllocations::today`].
     today: Day,
-    waiting: FxHashMap<WaitTicket, Box<dyn CreditWaiter>>,
-    /// Whether the account is listed in [`Credit::busy`] as having a timer pending.
+    waiting: FxHashMap<CreditWaitTicket, Box<dyn CreditWaiter>>,
+    /// Whether the account is listed in [`CreditAllocations::busy`] as having a timer pending.
     is_busy: bool,
 }
 
@@ -103,7 +104,7 @@ struct CreditActions {
     is_busy: Option<bool>,
 }
 
-impl Credit {
+impl CreditAllocations {
     /// Creates a node's credit state, with no reservations.
     pub(crate) fn new(tables: raft_store::Handle, cluster: Arc<Cluster>) -> Self {
         Self {
@@ -114,7 +115,7 @@ impl Credit {
             busy: Mutex::default(),
             requests: Mutex::default(),
             wake: Notify::new(),
-            begun: AttemptCounters {
+            begun: CreditAttemptCounters {
                 kept: counter!("tandem_credit_attempts_total", "money" => "kept"),
                 asked: counter!("tandem_credit_attempts_total", "money" => "asked"),
             },
@@ -131,7 +132,7 @@ impl Credit {
 
     /// The row of a book's account, if the account is subject to credit control.
     fn held(&self, book: &str) -> Option<Arc<Account>> {
-        let account = BundleBook::named(book).map_or(book, |bundle| bundle.account);
+        let account = BundleBookName::named(book).map_or(book, |bundle| bundle.account);
         self.tables.load().account(account).filter(|row| CreditTerms::may_hold(row)).map(Arc::clone)
     }
 
@@ -148,7 +149,7 @@ impl Credit {
     }
 
     /// Whether a bundle is worth asking for `seconds`. Without this, each call on a spent bundle would wait for Raft.
-    fn may_cover(&self, row: &Account, bundle: BundleBook<'_>, seconds: Money) -> bool {
+    fn may_cover(&self, row: &Account, bundle: BundleBookName<'_>, seconds: Money) -> bool {
         let today = Calendar::of(row.timezone.as_deref()).day(supervise::now().wall);
         let ledger = self.tables.ledger();
         ledger.bundle_left(row, bundle) >= seconds && ledger.may_use_bundles(row, today)
@@ -156,7 +157,7 @@ impl Credit {
 
     /// This node's credit state for an account or one of its bundles; `None` if there is no ledger to track it.
     fn wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
-        let bundle = BundleBook::named(book);
+        let bundle = BundleBookName::named(book);
         // This also covers a member that has since been downgraded.
         if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_support(BUNDLE_LEDGER_PROTOCOL) {
             return None;
@@ -191,16 +192,16 @@ impl Credit {
         account: &str,
         want: ReservationRequest,
         wait: impl FnOnce() -> Box<dyn CreditWaiter>,
-    ) -> ReserveOutcome {
+    ) -> CreditReserveOutcome {
         let account = book_of(account);
-        let Some(row) = self.held(account) else { return ReserveOutcome::Uncounted };
+        let Some(row) = self.held(account) else { return CreditReserveOutcome::Uncounted };
         let wallet = self.wallet(account, &row);
-        if BundleBook::named(account)
+        if BundleBookName::named(account)
             .is_some_and(|bundle| wallet.is_none() || !self.may_cover(&row, bundle, want.least))
         {
-            return ReserveOutcome::Refused(CreditRefusal::Empty);
+            return CreditReserveOutcome::Refused(CreditRefusal::Empty);
         }
-        let Some(wallet) = wallet else { return ReserveOutcome::Uncounted };
+        let Some(wallet) = wallet else { return CreditReserveOutcome::Uncounted };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             self.follow(account, state, &row, now);
@@ -210,11 +211,11 @@ impl Credit {
             }
             let day = self.today(state, now);
             match state.member.reserve(now.mono, day, want) {
-                ReservationResult::Taken(reservation) => ReserveOutcome::Now(reservation),
-                ReservationResult::Refused(why) => ReserveOutcome::Refused(why),
+                ReservationResult::Taken(reservation) => CreditReserveOutcome::Now(reservation),
+                ReservationResult::Refused(why) => CreditReserveOutcome::Refused(why),
                 ReservationResult::Ask(ticket) => {
                     state.waiting.insert(ticket, wait());
-                    ReserveOutcome::Later
+                    CreditReserveOutcome::Later
                 }
             }
         })
@@ -222,13 +223,19 @@ impl Credit {
 
     /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
     /// reservation. `inherited` is the node, if it has failed, and what the call had spent there.
-    pub(crate) fn adopt(&self, account: &str, amount: Funds, inherited: Option<(u64, Funds)>) -> Reservation {
+    pub(crate) fn adopt(
+        &self,
+        account: &str,
+        amount: BalanceAndDailyAmounts,
+        inherited: Option<(u64, BalanceAndDailyAmounts)>,
+    ) -> Reservation {
         let account = book_of(account);
         let Some(wallet) = self.held(account).and_then(|row| self.wallet(account, &row)) else {
             return Reservation::default();
         };
-        let inherited =
-            inherited.filter(|(_, spent)| *spent != Funds::default() && self.all_support(BUNDLE_LEDGER_PROTOCOL));
+        let inherited = inherited.filter(|(_, spent)| {
+            *spent != BalanceAndDailyAmounts::default() && self.all_support(BUNDLE_LEDGER_PROTOCOL)
+        });
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             let day = self.today(state, now);

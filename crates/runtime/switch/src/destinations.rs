@@ -1,7 +1,7 @@
 //! Applies the node's destination rules to outgoing SIP messages and to the media addresses in SDP.
 
-use protection::destinations::DestinationPolicy;
-use relay::{RemoteAddress, Update};
+use protection::destinations::OutboundAddressPolicy;
+use relay::{RemoteAddress, StreamSdpUpdate};
 use routing::View;
 use schema::Trunk;
 use sip::Flow;
@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 /// The rules that decide to which addresses this node may send SIP and media.
 #[derive(Debug)]
-pub(crate) struct DestinationGuard {
-    sip: DestinationPolicy,
-    media: DestinationPolicy,
+pub(crate) struct DestinationAddressGuard {
+    sip: OutboundAddressPolicy,
+    media: OutboundAddressPolicy,
 }
 
-impl DestinationGuard {
+impl DestinationAddressGuard {
     /// Creates the destination rules from the configured `rules`, adding the node's own SIP listeners (bound and
     /// advertised) and media addresses.
-    pub(crate) fn new(mut rules: DestinationPolicy, listeners: &[SocketAddr], media: &relay::Options) -> Self {
+    pub(crate) fn new(mut rules: OutboundAddressPolicy, listeners: &[SocketAddr], media: &relay::Options) -> Self {
         let addresses = media.addresses.iter().chain(&media.advertise).copied();
         rules.own.extend(listeners.iter().map(SocketAddr::ip).chain(addresses));
         // Such a node can only serve peers on its own machine.
@@ -30,7 +30,7 @@ impl DestinationGuard {
         }
         // Relayed datagrams would reach a SIP listener from the node's own address, which a trunk may trust.
         let closed = [&rules.closed, listeners].concat();
-        Self { media: DestinationPolicy { closed, ..rules.clone() }, sip: rules }
+        Self { media: OutboundAddressPolicy { closed, ..rules.clone() }, sip: rules }
     }
 
     /// Whether a SIP message may be sent on `flow`. A refusal is counted.
@@ -58,7 +58,7 @@ impl DestinationGuard {
 
     /// Removes forbidden addresses from a party's SDP parameters. Its media then goes to the source address of its SIP,
     /// as for a party behind NAT.
-    pub(crate) fn restrict(&self, update: &mut Update) {
+    pub(crate) fn restrict(&self, update: &mut StreamSdpUpdate) {
         let host = update.host;
         update.rtcp = update.rtcp.filter(|rtcp| counted(self.media.permits(*rtcp, host), "media"));
         let (named, port) = match update.remote {
@@ -109,13 +109,14 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn guard(own: &str) -> DestinationGuard {
-        let rules = DestinationPolicy { closed: vec![at("127.0.0.1:8060")], ..DestinationPolicy::default() };
-        DestinationGuard::new(rules, &[at(own)], &relay::Options::new(vec![at(own).ip()], 20_000..=20_099))
+    fn guard(own: &str) -> DestinationAddressGuard {
+        let rules = OutboundAddressPolicy { closed: vec![at("127.0.0.1:8060")], ..OutboundAddressPolicy::default() };
+        DestinationAddressGuard::new(rules, &[at(own)], &relay::Options::new(vec![at(own).ip()], 20_000..=20_099))
     }
 
-    fn restricted(guard: &DestinationGuard, named: &str, host: &str) -> RemoteAddress {
-        let mut update = Update { host: host.parse().ok(), ..Update::new(0, Side::A, Some(at(named))) };
+    fn restricted(guard: &DestinationAddressGuard, named: &str, host: &str) -> RemoteAddress {
+        let mut update =
+            StreamSdpUpdate { host: host.parse().ok(), ..StreamSdpUpdate::new(0, Side::A, Some(at(named))) };
         update.rtcp = Some(at("169.254.7.7:80"));
         guard.restrict(&mut update);
         assert_eq!(update.rtcp, None);

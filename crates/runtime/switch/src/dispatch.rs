@@ -6,12 +6,12 @@
 mod nat_probes;
 mod shedding;
 
-use crate::calls::call_ref::DirectoryEntry;
-use crate::calls::directory::{InviteEntry, InviteKey};
+use crate::calls::call_ref::CallDirectoryEntry;
+use crate::calls::directory::{InviteKey, InviteLookupResult};
 use crate::calls::message::CallMessage;
 use crate::calls::{Calls, NewCallError, inter_call};
 use crate::clients::ClientTransactions;
-use crate::cluster::{ForwardedMessage, reachability};
+use crate::cluster::{ForwardedSipMessage, reachability};
 use crate::counters::{self, TrafficDirection};
 use crate::forward_invite::InviteForwarder;
 use crate::hops;
@@ -19,12 +19,12 @@ use crate::random;
 use crate::registrations::{self, Registrations};
 use crate::subscriptions::Subscriptions;
 use crate::transport::rate_limiter::RateLimiter;
-use crate::transport::{DispatchMode, Inbox, SenderToken};
+use crate::transport::{DeliveryFailureToken, DispatchMode, IncomingMessageHandler};
 use ::call::{CallId, Input};
 use bytes::Bytes;
 use placement::NodeId;
-use sip::peek::Peek;
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::peek::UnparsedMessagePeek;
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -33,10 +33,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The supported methods, for the response to OPTIONS.
-const ALLOW: &str =
+const ALLOWED_METHODS: &str =
     "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE, PUBLISH";
 /// The methods supported outside a dialog, for the Allow header of a 405 or 501 response.
-const ALLOW_OUT_OF_DIALOG: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE, PUBLISH";
+const ALLOWED_OUT_OF_DIALOG_METHODS: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE, PUBLISH";
 
 /// The extensions that a REGISTER may require: Path (RFC 3327), outbound (RFC 5626) and bulk PBX registration (RFC
 /// 6140).
@@ -44,7 +44,7 @@ const REGISTER_EXTENSIONS: [&str; 3] = ["path", "outbound", "gin"];
 
 /// How a SIP message arrived: its flow, and whether it may be handled on the receiving thread.
 #[derive(Clone, Copy)]
-struct Arrival {
+struct SipArrival {
     flow: Flow,
     handling: DispatchMode,
     /// How long the message waited in the socket's receive queue.
@@ -52,7 +52,7 @@ struct Arrival {
 }
 
 /// Routes each incoming SIP message to its call, registration or subscription.
-pub(crate) struct Dispatcher {
+pub(crate) struct SipDispatcher {
     calls: Arc<Calls>,
     registrations: Registrations,
     clients: Arc<ClientTransactions>,
@@ -62,7 +62,7 @@ pub(crate) struct Dispatcher {
     elsewhere: Arc<InviteForwarder>,
 }
 
-impl Dispatcher {
+impl SipDispatcher {
     /// Creates a dispatcher for these components.
     pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<ClientTransactions>) -> Self {
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&calls), Arc::clone(&clients)));
@@ -71,13 +71,13 @@ impl Dispatcher {
     }
 
     /// Handles a message forwarded by another node, for a call that is expected here or should be created here.
-    pub(crate) fn carried(&self, carried: ForwardedMessage) {
-        let ForwardedMessage { bytes, flow, tried } = carried;
+    pub(crate) fn carried(&self, carried: ForwardedSipMessage) {
+        let ForwardedSipMessage { bytes, flow, tried } = carried;
         if flow.is_between_calls() {
             return inter_call::deliver(&self.calls, bytes, &tried);
         }
-        let Some(peek) = Peek::of(&bytes) else { return counters::reject("not_sip") };
-        let arrival = Arrival { flow, handling: DispatchMode::Inline, waited: Duration::ZERO };
+        let Some(peek) = UnparsedMessagePeek::of(&bytes) else { return counters::reject("not_sip") };
+        let arrival = SipArrival { flow, handling: DispatchMode::Inline, waited: Duration::ZERO };
         match peek.method {
             Some(method @ (Method::Invite | Method::Message | Method::Cancel))
                 if peek.to_tag().is_empty() && peek.replaced_tag().is_empty() =>
@@ -92,7 +92,7 @@ impl Dispatcher {
         }
     }
 
-    fn response(&self, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
+    fn response(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], arrival: SipArrival, tried: &[NodeId]) {
         let branch = peek.branch();
         let id = CallId::in_branch(branch);
         if let Some(id) = id
@@ -118,17 +118,24 @@ impl Dispatcher {
 
     /// Finds a call that this node controls. A call that has moved to another node is not returned, even if this node
     /// still relays its media.
-    fn here(&self, id: CallId) -> Option<DirectoryEntry> {
+    fn here(&self, id: CallId) -> Option<CallDirectoryEntry> {
         self.calls.directory.find(id).filter(|call| !call.slot().has_left())
     }
 
-    fn hand(&self, id: CallId, call: &DirectoryEntry, bytes: &[u8], Arrival { flow, handling, .. }: Arrival) {
+    fn hand(&self, id: CallId, call: &CallDirectoryEntry, bytes: &[u8], SipArrival { flow, handling, .. }: SipArrival) {
         let message = CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // A dropped message is retransmitted.
         call.hand(&self.calls, id, message, handling);
     }
 
-    fn request(&self, method: Method, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
+    fn request(
+        &self,
+        method: Method,
+        peek: &UnparsedMessagePeek<'_>,
+        bytes: &[u8],
+        arrival: SipArrival,
+        tried: &[NodeId],
+    ) {
         let (directory, flow) = (&self.calls.directory, arrival.flow);
         // A new call needs all of the values, so they are found in one pass.
         let peek = &if matches!(method, Method::Invite | Method::Message) { peek.whole() } else { *peek };
@@ -136,7 +143,7 @@ impl Dispatcher {
         if method == Method::Subscribe && Subscriptions::is_ours(tag) {
             return self.alone(method, bytes, flow);
         }
-        if method == Method::Ack && tag.starts_with(shedding::TO_TAG_PREFIX.as_bytes()) {
+        if method == Method::Ack && tag.starts_with(shedding::OVERLOAD_TO_TAG_PREFIX.as_bytes()) {
             return;
         }
         if !tag.is_empty() {
@@ -171,7 +178,7 @@ impl Dispatcher {
     }
 
     /// Delivers an in-dialog request to its call, on this node or another.
-    fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
+    fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: SipArrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
         let takes_over = |id| self.calls.takeover.on_postponed_request(&self.calls, id, bytes, flow);
@@ -206,12 +213,12 @@ impl Dispatcher {
         false
     }
 
-    fn invite(&self, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
+    fn invite(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], arrival: SipArrival, tried: &[NodeId]) {
         let (calls, flow) = (&self.calls, arrival.flow);
         let key = calls.directory.key(peek);
         let place = match calls.directory.entry(key) {
-            InviteEntry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
-            InviteEntry::Vacant(place) => place,
+            InviteLookupResult::Call(id, call) => return self.hand(id, &call, bytes, arrival),
+            InviteLookupResult::Vacant(place) => place,
         };
         if self.elsewhere.follow_invite(calls, key, peek, bytes, flow)
             || calls.takeover.absorbs_invite(peek, bytes, flow)
@@ -267,7 +274,7 @@ impl Dispatcher {
     /// Responds 503 with Retry-After, so that peers fail over to their next address (RFC 3261 §21.5.4).
     fn busy(&self, bytes: &[u8], flow: Flow) {
         self.answer(bytes, flow, |request| {
-            Builder::response(request, 503, None, &self.tag()).header(Name::RetryAfter, 5).finish()
+            MessageBuilder::response(request, 503, None, &self.tag()).header(Name::RetryAfter, 5).finish()
         });
     }
 
@@ -285,7 +292,7 @@ impl Dispatcher {
     fn stray(&self, method: Method, bytes: &[u8], flow: Flow) {
         counters::reject("no_dialog");
         if method != Method::Ack && self.admit(flow) {
-            self.answer(bytes, flow, |request| Builder::response(request, 481, None, &self.tag()).finish());
+            self.answer(bytes, flow, |request| MessageBuilder::response(request, 481, None, &self.tag()).finish());
         }
     }
 
@@ -305,14 +312,14 @@ impl Dispatcher {
                 None => self.registrations.register(request, flow),
             }),
             Method::Options => self.answer(bytes, flow, |request| {
-                Builder::response(request, 200, None, &self.tag())
-                    .header(Name::Allow, ALLOW)
+                MessageBuilder::response(request, 200, None, &self.tag())
+                    .header(Name::Allow, ALLOWED_METHODS)
                     .header(Name::Accept, "application/sdp")
                     .header(Name::Supported, "100rel, timer, replaces, join")
                     .finish()
             }),
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Refer => {
-                self.answer(bytes, flow, |request| Builder::response(request, 481, None, &self.tag()).finish());
+                self.answer(bytes, flow, |request| MessageBuilder::response(request, 481, None, &self.tag()).finish());
             }
             Method::Subscribe | Method::Publish => {
                 self.parsed(bytes, flow, |request| match unsupported(&request, &[]) {
@@ -324,13 +331,15 @@ impl Dispatcher {
                 if Subscriptions::is_mwi(&request) {
                     return self.subscriptions.serve(&request, flow);
                 }
-                let refusal =
-                    Builder::response(&request, 405, None, &self.tag()).header(Name::Allow, ALLOW_OUT_OF_DIALOG);
+                let refusal = MessageBuilder::response(&request, 405, None, &self.tag())
+                    .header(Name::Allow, ALLOWED_OUT_OF_DIALOG_METHODS);
                 self.calls.effects.outlet.send_back(refusal.finish(), &request, &flow);
             }),
             Method::Other | Method::Invite | Method::Message | Method::Ack | Method::Cancel => {
                 self.answer(bytes, flow, |request| {
-                    Builder::response(request, 501, None, &self.tag()).header(Name::Allow, ALLOW_OUT_OF_DIALOG).finish()
+                    MessageBuilder::response(request, 501, None, &self.tag())
+                        .header(Name::Allow, ALLOWED_OUT_OF_DIALOG_METHODS)
+                        .finish()
                 })
             }
         }
@@ -342,7 +351,7 @@ impl Dispatcher {
     }
 
     /// Like [`Self::admit`], with overload control, for a request that starts new work.
-    fn admit_new(&self, key: InviteKey, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) -> bool {
+    fn admit_new(&self, key: InviteKey, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], arrival: SipArrival) -> bool {
         let source = arrival.flow.remote.ip();
         // A trunk's rejected requests do not count towards its rate limit. That limit drops without a response, so
         // retransmissions would multiply the flood, and it would also drop the trunk's emergency calls.
@@ -400,7 +409,8 @@ impl Dispatcher {
             Ok(()) => then(request),
             Err(refusal) => {
                 counters::reject("malformed");
-                let response = Builder::response(&request, refusal.code, Some(refusal.reason), &self.tag()).finish();
+                let response =
+                    MessageBuilder::response(&request, refusal.code, Some(refusal.reason), &self.tag()).finish();
                 self.calls.effects.outlet.send_back(response, &request, &flow);
             }
         }
@@ -415,19 +425,19 @@ impl Dispatcher {
     }
 
     fn refuse_extensions(&self, request: &Message, flow: Flow, extensions: String) {
-        let response = Builder::response(request, 420, None, &self.tag()).header(Name::Unsupported, extensions);
+        let response = MessageBuilder::response(request, 420, None, &self.tag()).header(Name::Unsupported, extensions);
         self.calls.effects.outlet.send_back(response.finish(), request, &flow);
     }
 
     /// Determines what an incoming message proves about this node's connectivity to its SIP peers.
-    fn sender(&self, bytes: &[u8], flow: Flow) -> reachability::SenderKind {
+    fn sender(&self, bytes: &[u8], flow: Flow) -> reachability::UplinkEvidence {
         if bytes.starts_with(b"SIP/2.0 ") || !self.calls.contexts.tables.load().trunks_from(flow.remote.ip()).is_empty()
         {
-            reachability::SenderKind::Partner(flow)
+            reachability::UplinkEvidence::Partner(flow)
         } else if bytes.starts_with(b"OPTIONS ") {
-            reachability::SenderKind::Irrelevant
+            reachability::UplinkEvidence::Irrelevant
         } else {
-            reachability::SenderKind::Unknown
+            reachability::UplinkEvidence::Unknown
         }
     }
 
@@ -450,7 +460,7 @@ fn unsupported(request: &Message, known: &[&str]) -> Option<String> {
     (!foreign.is_empty()).then(|| foreign.join(", "))
 }
 
-impl Inbox for Dispatcher {
+impl IncomingMessageHandler for SipDispatcher {
     fn receive(&self, bytes: &[u8], flow: Flow, handling: DispatchMode, waited: Duration) {
         if flow.is_between_calls() {
             // Messages from the network must not use the internal call-to-call flow.
@@ -463,7 +473,7 @@ impl Inbox for Dispatcher {
         if self.answer_stun(bytes, flow) {
             return;
         }
-        let Some(peek) = Peek::of(bytes) else {
+        let Some(peek) = UnparsedMessagePeek::of(bytes) else {
             // Keepalives are line breaks or a few zero bytes (RFC 5626 §3.5.1), not errors.
             let keep_alive = bytes.len() <= 8 && bytes.iter().all(|b| matches!(b, b'\r' | b'\n' | 0 | b' '));
             if !keep_alive {
@@ -471,7 +481,7 @@ impl Inbox for Dispatcher {
             }
             return;
         };
-        let arrival = Arrival { flow, handling, waited };
+        let arrival = SipArrival { flow, handling, waited };
         match (peek.method, peek.code) {
             (Some(method), _) => {
                 self.calls.effects.outlet.messages.count(TrafficDirection::In, method, None);
@@ -497,7 +507,7 @@ impl Inbox for Dispatcher {
         self.registrations.closed(flow);
     }
 
-    fn unreachable(&self, SenderToken { who, mark }: SenderToken, tls: Option<sip::TlsFault>) {
+    fn unreachable(&self, DeliveryFailureToken { who, mark }: DeliveryFailureToken, tls: Option<sip::TlsFault>) {
         let id = CallId::of_bits(who);
         if let Some(call) = self.calls.directory.find(id) {
             let message = CallMessage::Input(Box::new(Input::Unreachable { mark, tls }));

@@ -6,54 +6,54 @@
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::{CallActorMessage, CallMessage};
 use crate::calls::slot::CallSlot;
-use crate::cluster::deliveries::{self, Deliveries};
+use crate::cluster::deliveries::{self, DeliveredCallerIds};
 use crate::counters::check_stored;
-use crate::credit::Credit;
+use crate::credit::CreditAllocations;
 use crate::feed::{EventFeed, EventReport};
 use crate::fraud_feed::FraudFeed;
-use crate::hops::{self, Hops};
-use crate::media::Media;
+use crate::hops::{self, NextHops};
+use crate::media::MediaRelayControl;
 use crate::pools::ChannelDirection;
 use crate::registrations::{self, Registrar, trunk_aor, user_aor};
 use crate::sip_sender::SipSender;
-use crate::transport::{SendOutcome, SenderToken};
+use crate::transport::{DeliveryFailureToken, SendOutcome};
 use crate::trunks::{self, ChannelAcquisition, ChannelWaiter, Trunks};
-use ::call::effect::CallDelivery;
-use ::call::effect::{AbsentParty, AttemptFlags, Direction, MetricEvent, Reservations};
-use ::call::input::{ChannelRefusal, Hop};
-use ::call::inquiry::{Inquiry, InquiryReply};
+use ::call::effect::DeliveredCallerId;
+use ::call::effect::{AttemptFlags, CreditReservations, MetricEvent, TrunkDirection, UnresponsiveRegisteredParty};
+use ::call::input::{ChannelRefusal, NextHop};
+use ::call::inquiry::{ExternalQuery, ExternalQueryReply};
 use ::call::record::CdrOperation;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
 use memchr::memmem;
 use primitives::clock::Now;
 use ractor::ActorRef;
-use routing::Target;
+use routing::AttemptTarget;
 use routing::view::pool_of;
 use schema::Trunk;
-use sip::{Flow, Outline};
+use sip::{Flow, OutgoingMessageSummary};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use trace::{CallTrace, Traces};
+use trace::{CallTrace, NodeTracer};
 
 /// The executor of call effects, with the components it needs.
-pub(crate) struct CallEffects {
+pub(crate) struct CallEffectExecutor {
     pub(crate) outlet: Arc<SipSender>,
     pub(crate) trunks: Arc<Trunks>,
     pub(crate) registrar: Arc<Registrar>,
-    pub(crate) media: Media,
-    pub(crate) credit: Arc<Credit>,
+    pub(crate) media: MediaRelayControl,
+    pub(crate) credit: Arc<CreditAllocations>,
     pub(crate) records: cdr_log::Handle,
     pub(crate) feed: Arc<EventFeed>,
     pub(crate) fraud: Arc<FraudFeed>,
-    pub(crate) deliveries: Deliveries,
-    pub(crate) probes: crate::takeover::Probes,
-    pub(crate) lookups: crate::lookups::Lookups,
-    pub(crate) streams: Arc<crate::streams::Streams>,
-    pub(crate) repositories: Arc<crate::repositories::Repositories>,
-    pub(crate) callbacks: crate::cluster::callbacks::SharedCallbacks,
+    pub(crate) deliveries: DeliveredCallerIds,
+    pub(crate) probes: crate::takeover::TakeoverProber,
+    pub(crate) lookups: crate::lookups::LookupClients,
+    pub(crate) streams: Arc<crate::streams::WebSocketAudioStreams>,
+    pub(crate) repositories: Arc<crate::repositories::StirRepositoryClient>,
+    pub(crate) callbacks: crate::cluster::callbacks::SharedEmergencyCallbacks,
     /// The SIP traces.
-    pub(crate) traces: Arc<Traces>,
+    pub(crate) traces: Arc<NodeTracer>,
 }
 
 /// The channel request of a call: which leg it is for, and what is needed to continue once it is granted.
@@ -62,14 +62,14 @@ pub(crate) enum ChannelPurpose {
     /// The channel is for the ingress leg.
     Admit {
         /// The ingress trunk or SIP user.
-        from: Target,
+        from: AttemptTarget,
     },
     /// The channel is for an egress attempt.
     Egress {
         /// The attempt number.
         attempt: u32,
         /// The destination.
-        target: Target,
+        target: AttemptTarget,
         /// The seed for shuffling gateways.
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
@@ -77,7 +77,7 @@ pub(crate) enum ChannelPurpose {
         /// The accounts that need a channel, besides that of `target`.
         payers: Box<[schema::Name]>,
         /// The credit that is still to be reserved from the payers.
-        wants: Reservations,
+        wants: CreditReservations,
     },
 }
 
@@ -113,12 +113,12 @@ pub(crate) enum EffectOutcome {
 }
 
 /// A call that waits for a channel.
-struct WaitingCall {
+struct CallAwaitingChannel {
     call: CallRef,
     purpose: ChannelPurpose,
 }
 
-impl WaitingCall {
+impl CallAwaitingChannel {
     fn notify(call: &CallRef, purpose: ChannelPurpose, trunk: &str, result: Result<(), ChannelRefusal>) -> bool {
         let step = if pool_of(trunk).is_some() { AdmissionStage::Pool } else { AdmissionStage::Channel };
         let waited = AdmissionResult { purpose, step, result };
@@ -126,7 +126,7 @@ impl WaitingCall {
     }
 }
 
-impl ChannelWaiter for WaitingCall {
+impl ChannelWaiter for CallAwaitingChannel {
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
         let Self { call, purpose } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
@@ -138,7 +138,7 @@ impl ChannelWaiter for WaitingCall {
     }
 }
 
-impl CallEffects {
+impl CallEffectExecutor {
     /// Executes one effect of a call.
     ///
     /// A call without an actor has ended and holds nothing; any resource it still requests is refused.
@@ -225,7 +225,7 @@ impl CallEffects {
 
     /// Counts an event, and tells the relay of those that change how it judges the audio.
     fn on_call_event(&self, slot: &CallSlot, event: &MetricEvent) {
-        if matches!(event, MetricEvent::Answered { direction: Direction::Ingress, .. }) {
+        if matches!(event, MetricEvent::Answered { direction: TrunkDirection::Ingress, .. }) {
             self.media.watch(slot);
         } else if matches!(event, MetricEvent::Transferring) {
             self.media.measure(slot);
@@ -262,7 +262,7 @@ impl CallEffects {
         id: CallId,
         trace: &mut CallTrace,
         now: Now,
-        (bytes, outline): (Bytes, Outline),
+        (bytes, outline): (Bytes, OutgoingMessageSummary),
         to: &Flow,
         mark: u32,
     ) -> EffectOutcome {
@@ -272,7 +272,7 @@ impl CallEffects {
             self.outlet.transports.warn_of_keys(to);
         }
         let copy = self.traces.listens().then(|| bytes.clone());
-        let sent = self.outlet.send_for(SenderToken { who: id.to_bits(), mark }, bytes, outline, to);
+        let sent = self.outlet.send_for(DeliveryFailureToken { who: id.to_bits(), mark }, bytes, outline, to);
         if let Some(bytes) = copy {
             self.traces.sent(
                 id,
@@ -287,7 +287,7 @@ impl CallEffects {
         }
     }
 
-    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: CallDelivery) -> EffectOutcome {
+    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: DeliveredCallerId) -> EffectOutcome {
         if self.deliveries.contains(now.mono, &delivery) {
             return EffectOutcome::Answer(Input::DeliveryChecked(Some(delivery.caller)));
         }
@@ -301,44 +301,44 @@ impl CallEffects {
     }
 
     /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
-    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> EffectOutcome {
+    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: ExternalQuery) -> EffectOutcome {
         let Some(me) = me else { return EffectOutcome::Done };
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
         let later = move |reply| _ = me.cast(CallMessage::Input(Box::new(input(reply))));
         let known = match inquiry {
-            Inquiry::Certificates(urls) => {
-                self.repositories.fetch(urls, move || later(InquiryReply::Certificates));
+            ExternalQuery::Certificates(urls) => {
+                self.repositories.fetch(urls, move || later(ExternalQueryReply::Certificates));
                 None
             }
-            Inquiry::Messaging(change) => {
+            ExternalQuery::Messaging(change) => {
                 let tables = self.outlet.tables.clone();
-                supervise::spawn(
-                    async move { later(InquiryReply::Messaging(crate::texts::commit(&tables, change).await)) },
-                );
+                supervise::spawn(async move {
+                    later(ExternalQueryReply::Messaging(crate::texts::commit(&tables, change).await))
+                });
                 None
             }
-            Inquiry::Push(push) => {
+            ExternalQuery::Push(push) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     if let Some(hop) = registrations::wake(&registrar, &push).await {
-                        later(InquiryReply::Woken(hop.into()));
+                        later(ExternalQueryReply::Woken(hop.into()));
                     }
                 });
                 None
             }
-            Inquiry::Lookup(request) => self
+            ExternalQuery::Lookup(request) => self
                 .lookups
-                .start(request, move |outcome| later(InquiryReply::Lookup(outcome)))
-                .map(InquiryReply::Lookup),
+                .start(request, move |outcome| later(ExternalQueryReply::Lookup(outcome)))
+                .map(ExternalQueryReply::Lookup),
         };
         known.map_or(EffectOutcome::Done, |reply| EffectOutcome::Answer(input(reply)))
     }
 
-    fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> EffectOutcome {
+    fn admit(self: &Arc<Self>, me: &CallRef, from: &AttemptTarget, now: Now) -> EffectOutcome {
         let purpose = ChannelPurpose::Admit { from: from.clone() };
         let trunk = match from {
-            Target::Trunk(trunk) | Target::Registered(trunk) => trunk,
-            Target::User(user) => {
+            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => trunk,
+            AttemptTarget::User(user) => {
                 if !self.trunks.acquire_line(user) {
                     return EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Channels)));
                 }
@@ -362,8 +362,9 @@ impl CallEffects {
         now: Now,
         purpose: &ChannelPurpose,
     ) -> ChannelAcquisition {
-        let wait =
-            || -> Box<dyn ChannelWaiter> { Box::new(WaitingCall { call: me.clone(), purpose: purpose.clone() }) };
+        let wait = || -> Box<dyn ChannelWaiter> {
+            Box::new(CallAwaitingChannel { call: me.clone(), purpose: purpose.clone() })
+        };
         let acquired = self.trunks.acquire(trunk, now.mono, wait);
         if let ChannelAcquisition::Now = acquired {
             me.slot.took(&trunk.name);
@@ -389,13 +390,13 @@ impl CallEffects {
     /// it is known locally, and otherwise sent to the call later.
     fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         let trunk = match purpose.leg() {
-            Target::User(_) => return self.on_acquired(me, now, purpose),
+            AttemptTarget::User(_) => return self.on_acquired(me, now, purpose),
             // A local party has no trunk channel.
-            Target::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
-            Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
+            AttemptTarget::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
+            AttemptTarget::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
                 return EffectOutcome::Answer(purpose.refusal().input(ChannelRefusal::Down));
             }
-            Target::Trunk(trunk) | Target::Registered(trunk) => Arc::clone(trunk),
+            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => Arc::clone(trunk),
         };
         if purpose.is_emergency() {
             // An emergency call is counted, but never waits for quota.
@@ -458,16 +459,18 @@ impl CallEffects {
             return EffectOutcome::Answer(Input::Admitted(Ok(())));
         };
         let trunk = match &target {
-            Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
-            Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
-            Target::Trunk(trunk) if let Some(name) = trunk.stream() => return self.at_stream(me, attempt, name.into()),
-            Target::Trunk(trunk) if trunk.is_local_party() => {
+            AttemptTarget::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
+            AttemptTarget::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
+            AttemptTarget::Trunk(trunk) if let Some(name) = trunk.stream() => {
+                return self.at_stream(me, attempt, name.into());
+            }
+            AttemptTarget::Trunk(trunk) if trunk.is_local_party() => {
                 return EffectOutcome::Answer(Input::EgressAcquired {
                     attempt,
-                    result: Ok([Hop::to_announcement()].into()),
+                    result: Ok([NextHop::to_announcement()].into()),
                 });
             }
-            Target::Trunk(trunk) => Arc::clone(trunk),
+            AttemptTarget::Trunk(trunk) => Arc::clone(trunk),
         };
         let gateways = self.trunks.candidates(&trunk, now.mono, seed, flags.is_emergency);
         if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
@@ -479,7 +482,7 @@ impl CallEffects {
         supervise::spawn(async move {
             let (hops, why) = match effects.trunks.locate(&trunk, &gateways, seed).await {
                 Ok(hops) => (hops, ChannelRefusal::Unresolvable),
-                Err(why) => (Hops::new(), why),
+                Err(why) => (NextHops::new(), why),
             };
             effects.answer(&me, attempt, &target, hops, why);
         });
@@ -488,7 +491,7 @@ impl CallEffects {
 
     /// Resolves an attempt's next hops to the contacts registered for `aor`. If there are none, the attempt is refused
     /// and its channel is released.
-    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> EffectOutcome {
+    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: AttemptTarget, aor: String) -> EffectOutcome {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
             let result = self.or_release(&me.slot, &target, hops, ChannelRefusal::NotRegistered);
             return EffectOutcome::Answer(Input::EgressAcquired { attempt, result });
@@ -506,7 +509,7 @@ impl CallEffects {
         let (streams, me) = (Arc::clone(&self.streams), me.clone());
         supervise::spawn(async move {
             let is_connected = streams.connect(&me, attempt, &name).await;
-            let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(ChannelRefusal::NoService);
+            let result = is_connected.then(|| [NextHop::to_announcement()].into()).ok_or(ChannelRefusal::NoService);
             me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
         });
         EffectOutcome::Done
@@ -514,7 +517,7 @@ impl CallEffects {
 
     /// Starts a task that waits for an unreachable party to register again, and then reports the party's new flow to
     /// its call.
-    fn seek(&self, me: CallRef, absent: AbsentParty) {
+    fn seek(&self, me: CallRef, absent: UnresponsiveRegisteredParty) {
         let registrar = Arc::clone(&self.registrar);
         supervise::spawn(async move {
             if let Some(flow) = registrations::returned(&registrar, &absent).await {
@@ -525,7 +528,7 @@ impl CallEffects {
 
     /// Sends a call the next hops resolved for its attempt. If there are none, releases the attempt's channel and sends
     /// the refusal `why` instead.
-    fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: ChannelRefusal) {
+    fn answer(&self, me: &CallRef, attempt: u32, target: &AttemptTarget, hops: NextHops, why: ChannelRefusal) {
         let result = self.or_release(&me.slot, target, hops, why);
         me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
     }
@@ -535,10 +538,10 @@ impl CallEffects {
     fn or_release(
         &self,
         slot: &CallSlot,
-        target: &Target,
-        hops: Hops,
+        target: &AttemptTarget,
+        hops: NextHops,
         why: ChannelRefusal,
-    ) -> Result<Hops, ChannelRefusal> {
+    ) -> Result<NextHops, ChannelRefusal> {
         if hops.is_empty() {
             self.leave(slot, target, false);
             return Err(why);
@@ -554,7 +557,7 @@ fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<CallActorMessage>>) -> Optio
 
 impl ChannelPurpose {
     /// The trunk or SIP user whose channel is needed.
-    pub(crate) const fn leg(&self) -> &Target {
+    pub(crate) const fn leg(&self) -> &AttemptTarget {
         match self {
             Self::Admit { from } => from,
             Self::Egress { target, .. } => target,

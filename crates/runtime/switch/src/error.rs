@@ -30,10 +30,10 @@ pub enum Error {
     Relay(#[from] relay::Error),
     /// The DTLS certificate could not be generated.
     #[error(transparent)]
-    Identity(#[from] dtls::Error),
+    Identity(#[from] dtls::IdentityError),
     /// The tables cannot be opened.
     #[error("tables: {0}")]
-    Tables(#[from] raft_store::Error),
+    Tables(#[from] raft_store::TableStoreError),
     /// The cluster cannot be joined.
     #[error("cluster: {0}")]
     Mesh(#[from] mesh::Error),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The most reports that may wait for the event log. Further ones are dropped and counted.
-const MAX_QUEUED_REPORTS: usize = 50_000;
+const MAX_QUEUED_EVENT_REPORTS: usize = 50_000;
 
 /// A call or registration event on this node, queued for the event log.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl EventFeed {
         }
         for report in reports() {
             let mut waiting = self.waiting.lock();
-            if waiting.len() < MAX_QUEUED_REPORTS {
+            if waiting.len() < MAX_QUEUED_EVENT_REPORTS {
                 waiting.push(report);
             } else {
                 metrics::counter!("tandem_queue_full_total", "queue" => "events").increment(1);

@@ -16,26 +16,26 @@ use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
-use sip::peek::Peek;
-use sip::{Builder, Flow, Message, Name};
+use sip::peek::UnparsedMessagePeek;
+use sip::{Flow, Message, MessageBuilder, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The first inter-node protocol version that accepts forwarded new calls. Nodes with earlier versions respond 481.
-const FORWARDING_PROTOCOL: u32 = 4;
+const INVITE_FORWARDING_PROTOCOL: u32 = 4;
 /// Maximum forwarded calls remembered: a few minutes' worth on a busy node.
 const MAX_FORWARDED_CALLS: usize = 200_000;
 /// How long a forwarded call is remembered; no call rings longer.
 const FORWARDED_CALL_TTL: Duration = Duration::from_secs(300);
 /// The most INVITEs from connections that wait for their first response.
-const MAX_UNANSWERED_INVITES: usize = 4_096;
+const MAX_UNANSWERED_FORWARDED_INVITES: usize = 4_096;
 /// How long a caller waits for that response: timer B (RFC 3261 §17.1.1.2).
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(32);
+const FORWARDED_INVITE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(32);
 /// The interval for removing expired entries from the table of forwarded calls.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+const FORWARDED_INVITE_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for the takeover of a failed node's calls. Callers retransmit for 32 s (RFC 3261 §17.1.1.2).
-const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const FORWARDED_INVITE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
 /// follow it.
@@ -68,7 +68,7 @@ struct ForwardedInvite {
 
 impl ForwardedInvites {
     fn sweep(&mut self, now: Instant) {
-        if self.swept.is_none_or(|swept| now.since(swept) >= SWEEP_INTERVAL) {
+        if self.swept.is_none_or(|swept| now.since(swept) >= FORWARDED_INVITE_SWEEP_INTERVAL) {
             self.of.retain(|_, way| now.since(way.since) < FORWARDED_CALL_TTL);
             self.swept = Some(now);
         }
@@ -101,7 +101,9 @@ impl InviteForwarder {
             let mut ways = self.ways.lock();
             ways.sweep(now);
             let is_kept = flow.edge == 0 && flow.transport.is_reliable();
-            if ways.of.len() >= MAX_FORWARDED_CALLS || is_kept && ways.unanswered.len() >= MAX_UNANSWERED_INVITES {
+            if ways.of.len() >= MAX_FORWARDED_CALLS
+                || is_kept && ways.unanswered.len() >= MAX_UNANSWERED_FORWARDED_INVITES
+            {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
@@ -126,7 +128,7 @@ impl InviteForwarder {
     pub(crate) fn note_sent(&self, here: &Calls, bytes: &[u8], flow: Flow) {
         if flow.transport.is_reliable()
             && self.len.load(Ordering::Relaxed) > 0
-            && let Some(response) = Peek::of(bytes).filter(|peek| peek.code.is_some())
+            && let Some(response) = UnparsedMessagePeek::of(bytes).filter(|peek| peek.code.is_some())
         {
             self.ways.lock().unanswered.remove(&here.directory.key(&response));
         }
@@ -139,7 +141,10 @@ impl InviteForwarder {
         {
             let ForwardedInvites { of, unanswered, recalling, .. } = &mut *self.ways.lock();
             unanswered.retain(|key, invite| {
-                let Some(way) = of.get(key).filter(|way| now.since(way.since) < RESPONSE_TIMEOUT) else { return false };
+                let Some(way) = of.get(key).filter(|way| now.since(way.since) < FORWARDED_INVITE_RESPONSE_TIMEOUT)
+                else {
+                    return false;
+                };
                 if way.is_recalled {
                     lost.push((*key, invite.clone()));
                 } else if way.taker.is_over(&replicated) && recalling.insert(way.taker) {
@@ -149,7 +154,7 @@ impl InviteForwarder {
             });
         }
         for (key, (bytes, flow)) in lost {
-            let is_taken = Peek::of(&bytes).is_some_and(|peek| here.takeover.is_invite_taken(&peek));
+            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| here.takeover.is_invite_taken(&peek));
             if !is_taken && !self.pass(&here.cluster, key, &bytes, flow, &[]) {
                 reject(here, bytes, flow);
             }
@@ -168,7 +173,7 @@ impl InviteForwarder {
         &self,
         here: &Arc<Calls>,
         key: InviteKey,
-        peek: &Peek<'_>,
+        peek: &UnparsedMessagePeek<'_>,
         bytes: &[u8],
         flow: Flow,
     ) -> bool {
@@ -200,7 +205,7 @@ impl InviteForwarder {
 fn reject(here: &Calls, invite: Bytes, flow: Flow) {
     if let Ok(request) = Message::parse(invite) {
         let (request, tag) = (request.from_source(flow.remote), format!("s{:x}", crate::random::seed()));
-        let response = Builder::response(&request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
+        let response = MessageBuilder::response(&request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
         here.effects.outlet.send_back(response, &request, &flow);
     }
 }
@@ -208,7 +213,7 @@ fn reject(here: &Calls, invite: Bytes, flow: Flow) {
 /// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
 async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     let began = supervise::now().mono;
-    let ask = tokio::time::timeout(TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(&here, failed));
+    let ask = tokio::time::timeout(FORWARDED_INVITE_TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(&here, failed));
     supervise::catch_panic("takeover", ask).await;
     let mut ways = here.elsewhere.ways.lock();
     ways.recalling.remove(&failed);
@@ -224,7 +229,7 @@ fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let carries = |node: NodeId| replicated.member(node).is_some_and(placement::Member::carries);
     let mut takers: Vec<_> = peers
         .iter()
-        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= FORWARDING_PROTOCOL && carries(peer.id))
+        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= INVITE_FORWARDING_PROTOCOL && carries(peer.id))
         .filter(|peer| !tried.contains(&peer.id))
         .collect();
     let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());

@@ -2,7 +2,7 @@
 
 use ::call::CallId;
 use ::call::record::{CdrOperation, CdrRow};
-use fraud::{Leg, Observation};
+use fraud::{LegEvent, MonitoredLeg};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use rating::{Charge, LegRating};
@@ -11,15 +11,15 @@ use schema::Prefix;
 use std::time::Duration;
 
 /// The most events that may wait for fraud control. Further ones are dropped and counted.
-const MAX_QUEUED_EVENTS: usize = 100_000;
+const MAX_QUEUED_FRAUD_EVENTS: usize = 100_000;
 
 /// An event of a leg, with its time, call and attempt number.
-pub type LegObservation = (Instant, (CallId, u32), Observation);
+pub type FraudLegEvent = (Instant, (CallId, u32), LegEvent);
 
 /// The queue between call processing and fraud control.
 pub struct FraudFeed {
     tables: raft_store::Handle,
-    waiting: Mutex<Vec<LegObservation>>,
+    waiting: Mutex<Vec<FraudLegEvent>>,
 }
 
 impl FraudFeed {
@@ -29,7 +29,7 @@ impl FraudFeed {
 
     /// Removes and returns the waiting events, oldest first.
     #[must_use]
-    pub fn take(&self) -> Vec<LegObservation> {
+    pub fn take(&self) -> Vec<FraudLegEvent> {
         std::mem::take(&mut self.waiting.lock())
     }
 
@@ -39,9 +39,9 @@ impl FraudFeed {
         self.waiting.lock().len()
     }
 
-    fn push(&self, observed: LegObservation) {
+    fn push(&self, observed: FraudLegEvent) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() < MAX_QUEUED_EVENTS {
+        if waiting.len() < MAX_QUEUED_FRAUD_EVENTS {
             waiting.push(observed);
         } else {
             metrics::counter!("tandem_queue_full_total", "queue" => "fraud").increment(1);
@@ -49,8 +49,8 @@ impl FraudFeed {
     }
 
     /// Reports that a counted leg is being set up.
-    pub(crate) fn attempted(&self, now: Instant, key: (CallId, u32), leg: Box<Leg>) {
-        self.push((now, key, Observation::Attempted(leg)));
+    pub(crate) fn attempted(&self, now: Instant, key: (CallId, u32), leg: Box<MonitoredLeg>) {
+        self.push((now, key, LegEvent::Attempted(leg)));
     }
 
     /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
@@ -62,35 +62,35 @@ impl FraudFeed {
         let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
         let is_open = matches!(record, CdrOperation::Open(_));
         if is_watched {
-            self.push((now, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
+            self.push((now, key, if is_open { LegEvent::Answered } else { LegEvent::Ended(talked) }));
         }
         let has_others = is_open && row.deal.as_ref().is_some_and(|deal| !deal.other_charges.is_empty());
         let others = if has_others { continued(&self.tables.load(), row) } else { Vec::new() };
         let continues = !others.is_empty();
         if continues {
-            self.push((now, key, Observation::Continued(others, talked)));
+            self.push((now, key, LegEvent::Continued(others, talked)));
         }
         let has_moved = is_open && (row.takeovers > 0 || !talked.is_zero());
         let Some(leg) = has_moved.then(|| resumed(&self.tables.load(), row)).flatten() else { return continues };
-        self.push((now, key, Observation::Resumed(Box::new(leg), talked)));
+        self.push((now, key, LegEvent::Resumed(Box::new(leg), talked)));
         true
     }
 }
 
 /// Classifies the calls that accounts placed before a leg was transferred or forwarded, and for which they still pay.
-fn continued(view: &View, row: &CdrRow) -> Vec<Leg> {
+fn continued(view: &View, row: &CdrRow) -> Vec<MonitoredLeg> {
     let classify = |charge: &Charge| {
         let number = Prefix::leading(charge.number.strip_prefix('+')?);
         let account = view.account(&charge.account).filter(|_| charge.role.pays_outbound() && number.len() >= 7)?;
         let deal = LegRating { sold: Some(charge.tariff), ..LegRating::default() };
-        Leg::classify(view.tables(), account, number, Some(&deal), row.started)
+        MonitoredLeg::classify(view.tables(), account, number, Some(&deal), row.started)
     };
     row.deal.iter().flat_map(|deal| &deal.other_charges).filter_map(classify).collect()
 }
 
 /// Classifies a leg that was set up on another node or in another call, from its CDR. If the row has no E.164 number,
 /// as from an older release, a number in a carrier's own format is known only as far as the prefix of its rate.
-fn resumed(view: &View, row: &CdrRow) -> Option<Leg> {
+fn resumed(view: &View, row: &CdrRow) -> Option<MonitoredLeg> {
     let deal = row.deal.as_deref()?;
     let rated = deal.sold.iter().chain(&deal.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
     let (number, length) = match row.extension.destination.and_then(|destination| destination.number()) {
@@ -98,13 +98,13 @@ fn resumed(view: &View, row: &CdrRow) -> Option<Leg> {
         None => (row.called_out.strip_prefix('+').map_or(rated, Prefix::leading), row.called_out.len()),
     };
     let account = view.account(&deal.payer).filter(|_| length >= 7)?;
-    Leg::classify(view.tables(), account, number, Some(deal), row.started)
+    MonitoredLeg::classify(view.tables(), account, number, Some(deal), row.started)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use testkit::{Faults, Script, World};
+    use testkit::{AgentScript, NetworkFaults, World};
 
     const TABLES: &str = r#"
 account = [{ name = "acme", currency = "EUR", sell_deck = "sell" }]
@@ -118,7 +118,8 @@ trunk = [
 
     #[test]
     fn premium_call_is_still_counted_after_its_callee_has_transferred_it() {
-        let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default(); 2]);
+        let mut world =
+            World::new(1, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 2]);
         let trunks = "{ name = 'next', egress.gateways = ['192.0.2.3:5060'] },\n\
                       { name = 'out', refer = 'follow', ingress = { from = ['192.0.2.2'], plan = 'all' },";
         let tables = TABLES.replace("{ name = \"out\",", trunks);
@@ -135,7 +136,7 @@ trunk = [
 
     #[test]
     fn premium_leg_in_a_carriers_number_format_is_still_counted_after_a_takeover() {
-        let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(1, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = testkit::tables::view(TABLES);
         world.call("+449098790001");
         world.run_for(Duration::from_secs(2));

@@ -1,9 +1,9 @@
 //! Resolves configured gateways to next hops, and finds the names by which a peer is known. Only host names need DNS.
 
-use ::call::input::Hop;
+use ::call::input::NextHop;
 use schema::{Gateway, Name, Trunk};
 use sip::Transport;
-use sip::locate::Target;
+use sip::locate::ResolvedTarget;
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use transport::resolver::{ResolveError, Resolver};
 
 /// After one configured host name is found to resolve to a peer's address, how long to wait for the lookups of other
 /// names. Other carriers' DNS zones may not respond.
-const OTHER_NAMES_TIMEOUT: Duration = Duration::from_millis(100);
+const PEER_ALIAS_DNS_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The next hops to which an attempt's INVITE can be sent, best first.
-pub(crate) type Hops = SmallVec<[Hop; 1]>;
+pub(crate) type NextHops = SmallVec<[NextHop; 1]>;
 
 /// The lookup of one gateway's next hops.
 enum HopLookup {
-    Known(Hop),
-    Asked(JoinHandle<Result<Vec<Hop>, ResolveError>>),
+    Known(NextHop),
+    Asked(JoinHandle<Result<Vec<NextHop>, ResolveError>>),
 }
 
 /// Resolves all gateways, in order. The transport is configured, so NAPTR is not queried (RFC 3263 §4.1); `seed`
@@ -35,7 +35,7 @@ pub(crate) async fn find(
     gateways: &[Gateway],
     proxy: Option<&Name>,
     seed: u64,
-) -> Result<Hops, ResolveError> {
+) -> Result<NextHops, ResolveError> {
     let search = |gateway: &Gateway| match literal_hop(gateway, proxy) {
         Some(hop) => HopLookup::Known(hop),
         None => {
@@ -45,7 +45,7 @@ pub(crate) async fn find(
         }
     };
     let searches: Vec<HopLookup> = gateways.iter().map(search).collect();
-    let (mut hops, mut first) = (Hops::new(), None);
+    let (mut hops, mut first) = (NextHops::new(), None);
     for search in searches {
         match search {
             HopLookup::Known(hop) => hops.push(hop),
@@ -63,7 +63,7 @@ async fn look_up(
     gateway: &Gateway,
     proxy: Option<&Name>,
     seed: u64,
-) -> Result<Vec<Hop>, ResolveError> {
+) -> Result<Vec<NextHop>, ResolveError> {
     let first = first_hop(gateway, proxy);
     let (host, port) = first.host_port();
     let targets = resolver.targets(host, port, Some(transport_of(gateway)), seed).await?;
@@ -72,16 +72,16 @@ async fn look_up(
 
 /// The next hops for these gateways, if none of them needs a DNS lookup.
 #[must_use]
-pub(crate) fn literal(gateways: &[Gateway], proxy: Option<&Name>) -> Option<Hops> {
+pub(crate) fn literal(gateways: &[Gateway], proxy: Option<&Name>) -> Option<NextHops> {
     gateways.iter().map(|gateway| literal_hop(gateway, proxy)).collect()
 }
 
-fn literal_hop(gateway: &Gateway, proxy: Option<&Name>) -> Option<Hop> {
+fn literal_hop(gateway: &Gateway, proxy: Option<&Name>) -> Option<NextHop> {
     let first = first_hop(gateway, proxy);
     let (host, port) = first.host_port();
     let (ip, transport) = (host.parse().ok()?, transport_of(gateway));
     let address = SocketAddr::new(ip, port.unwrap_or(transport.default_port()));
-    Some(hop(gateway, proxy, Target { transport, address }))
+    Some(hop(gateway, proxy, ResolvedTarget { transport, address }))
 }
 
 /// The outbound proxy of a trunk.
@@ -99,12 +99,12 @@ pub(crate) fn first_hops(trunk: &Trunk) -> impl Iterator<Item = Gateway> {
     trunk.egress.iter().flat_map(|egress| &egress.gateways).map(|gateway| first_hop(gateway, proxy_of(trunk)))
 }
 
-fn hop(gateway: &Gateway, proxy: Option<&Name>, target: Target) -> Hop {
-    Hop {
+fn hop(gateway: &Gateway, proxy: Option<&Name>, target: ResolvedTarget) -> NextHop {
+    NextHop {
         gateway: Some(Arc::clone(&gateway.address)),
         host: Arc::clone(&gateway.address),
         uri: None,
-        route: proxy.map(|proxy| Hop::route_through(proxy, target.transport)),
+        route: proxy.map(|proxy| NextHop::route_through(proxy, target.transport)),
         transport: target.transport,
         remote: target.address,
         flow: None,
@@ -179,7 +179,7 @@ async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: Soc
     loop {
         let next = searches.join_next();
         let found =
-            if names.is_empty() { next.await } else { timeout(OTHER_NAMES_TIMEOUT, next).await.unwrap_or_default() };
+            if names.is_empty() { next.await } else { timeout(PEER_ALIAS_DNS_TIMEOUT, next).await.unwrap_or_default() };
         match found {
             Some(Ok(Some(name))) if !names.contains(&name) => names.push(name),
             Some(_) => {}
@@ -213,7 +213,7 @@ mod tests {
         }
     }
 
-    fn remotes(hops: &Hops) -> Vec<String> {
+    fn remotes(hops: &NextHops) -> Vec<String> {
         hops.iter().map(|hop| hop.remote.to_string()).collect()
     }
 

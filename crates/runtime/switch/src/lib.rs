@@ -41,12 +41,12 @@ pub mod timers;
 pub mod trunks;
 mod uplink;
 
-pub use calls::recording::PauseOutcome;
+pub use calls::recording::RecordingPauseOutcome;
 pub use components::Components;
 pub use error::Error;
-pub use node::message_receiver::QueryHandler;
-pub use node::{Environment, MemoryStorage, Node, Options};
-pub use protection::destinations::DestinationPolicy;
+pub use node::message_receiver::NodeQueryHandler;
+pub use node::{Environment, MemoryStorage, Node, NodeOptions};
+pub use protection::destinations::OutboundAddressPolicy;
 pub use repositories::StirOptions;
 pub use supervise;
 pub use trace;

@@ -4,7 +4,7 @@ mod http;
 mod invite;
 
 use crate::clients::ClientTransactions;
-use ::lookup::{Answer, Client, Decision, Failure, Outcome, Request, Transition, naptr};
+use ::lookup::{Answer, BreakerTransition, CacheAndBreaker, CacheOrQueryDecision, Failure, Outcome, Request, naptr};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use schema::{Gateway, Lookup, LookupServer, Name};
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use transport::resolver::Resolver;
 
 /// This node's clients of the lookup servers.
-pub(crate) struct Lookups {
+pub(crate) struct LookupClients {
     tables: raft_store::Handle,
     clients: Arc<ClientTransactions>,
     resolver: Resolver,
@@ -23,18 +23,18 @@ pub(crate) struct Lookups {
 /// The state for one version of a lookup's row. Changing the row empties its cache and closes its circuit breaker.
 struct LookupServerState {
     row: Arc<Lookup>,
-    client: Mutex<Client>,
+    client: Mutex<CacheAndBreaker>,
     /// `None` for a URL that this release cannot read.
-    protocol: Option<Protocol>,
+    protocol: Option<LookupProtocol>,
 }
 
-enum Protocol {
+enum LookupProtocol {
     Sip { gateway: Gateway, clients: Arc<ClientTransactions>, resolver: Resolver },
-    Http(http::Pool),
+    Http(http::HttpLookupPool),
     Enum { resolver: Resolver, zone: Name },
 }
 
-impl Lookups {
+impl LookupClients {
     pub(crate) fn new(tables: raft_store::Handle, clients: Arc<ClientTransactions>, resolver: Resolver) -> Self {
         Self { tables, clients, resolver, servers: Mutex::default() }
     }
@@ -44,20 +44,20 @@ impl Lookups {
         let server = self.server(&request.lookup);
         let decision = server.client.lock().decide(supervise::now().mono, &request);
         let outcome = match decision {
-            Decision::Query => {
+            CacheOrQueryDecision::Query => {
                 supervise::spawn(async move {
                     let outcome = server.query(&request).await.map_or_else(Outcome::Failed, Outcome::Answered);
                     reply(server.counted(outcome));
                 });
                 return None;
             }
-            Decision::Probe => {
+            CacheOrQueryDecision::Probe => {
                 let server = Arc::clone(&server);
                 supervise::spawn(async move { server.query(&request).await });
                 Outcome::Failed(Failure::BreakerOpen)
             }
-            Decision::Skip => Outcome::Failed(Failure::BreakerOpen),
-            Decision::Cached(answer) => Outcome::Cached(answer),
+            CacheOrQueryDecision::Skip => Outcome::Failed(Failure::BreakerOpen),
+            CacheOrQueryDecision::Cached(answer) => Outcome::Cached(answer),
         };
         Some(server.counted(outcome))
     }
@@ -69,12 +69,12 @@ impl Lookups {
         }
         let protocol = LookupServer::of_url(&row.url).map(|server| match server {
             LookupServer::Sip(gateway) => {
-                Protocol::Sip { gateway, clients: Arc::clone(&self.clients), resolver: self.resolver.clone() }
+                LookupProtocol::Sip { gateway, clients: Arc::clone(&self.clients), resolver: self.resolver.clone() }
             }
-            LookupServer::Http => Protocol::Http(http::Pool::new(row)),
-            LookupServer::Enum { server: None, zone } => Protocol::Enum { resolver: self.resolver.clone(), zone },
+            LookupServer::Http => LookupProtocol::Http(http::HttpLookupPool::new(row)),
+            LookupServer::Enum { server: None, zone } => LookupProtocol::Enum { resolver: self.resolver.clone(), zone },
             LookupServer::Enum { server: Some(at), zone } => {
-                Protocol::Enum { resolver: Resolver::new(&[at], []), zone }
+                LookupProtocol::Enum { resolver: Resolver::new(&[at], []), zone }
             }
         });
         let server = Arc::new(LookupServerState { row: Arc::clone(row), client: Mutex::default(), protocol });
@@ -99,23 +99,23 @@ impl LookupServerState {
         metrics::histogram!("tandem_lookup_seconds", "lookup" => lookup.to_owned()).record(started.elapsed());
         let transition = self.client.lock().record(supervise::now().mono, request, &result);
         match (transition, &result) {
-            (Some(Transition::Opened), Err(error)) => {
+            (Some(BreakerTransition::Opened), Err(error)) => {
                 let fallback = self.row.on_failure;
                 tracing::warn!(lookup, %error, %fallback, "lookup: the server is failing; calls no longer wait for it");
             }
-            (Some(Transition::Closed), _) => tracing::info!(lookup, "lookup: the server responds again"),
-            (Some(Transition::Opened) | None, _) => {}
+            (Some(BreakerTransition::Closed), _) => tracing::info!(lookup, "lookup: the server responds again"),
+            (Some(BreakerTransition::Opened) | None, _) => {}
         }
         result
     }
 
     async fn exchange(&self, request: &Request, until: Instant) -> Result<Answer, Failure> {
         match self.protocol.as_ref().ok_or(Failure::Unreachable)? {
-            Protocol::Sip { gateway, clients, resolver } => {
+            LookupProtocol::Sip { gateway, clients, resolver } => {
                 invite::query(clients, resolver, gateway, request, until).await
             }
-            Protocol::Http(pool) => pool.query(request).await,
-            Protocol::Enum { resolver, zone } => {
+            LookupProtocol::Http(pool) => pool.query(request).await,
+            LookupProtocol::Enum { resolver, zone } => {
                 let records = resolver.enum_records(&naptr::domain(request.called, zone)).await;
                 naptr::answer(request, &records.ok_or(Failure::Unreachable)?)
             }

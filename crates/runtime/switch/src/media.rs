@@ -5,39 +5,39 @@ mod reservations;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::destinations::DestinationGuard;
+use crate::destinations::DestinationAddressGuard;
 use crate::random;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
-use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, PortRequests};
-use ::call::input::{AudioGaps, MediaStats, SideStats};
+use ::call::effect::{self, MediaEngineRequest, MediaSide, RelayPortRequests, RelayStreamUpdate};
+use ::call::input::{AudioGaps, MediaSideStats, MediaStats};
 use dtls::KeyExchangeError;
 use parking_lot::Mutex;
 use prompts::Sound;
 use relay::{
-    EngineCommand, Event, EventSink, NegotiationStage, Payload, PayloadKind, PortRequest, Protection, Protocol,
-    RemoteAddress, Side, Stats, Update,
+    EventSink, FinalSessionStats, MediaEngineCommand, NegotiatedPayloadType, NegotiationStage, PayloadKind,
+    PortRequest, RemoteAddress, SessionEvent, Side, SrtpProtection, StreamProtocol, StreamSdpUpdate,
 };
 use sip::{Transport, sdp};
 use smallvec::SmallVec;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use transcoder::{Clip, Playback};
+use transcoder::{Clip, PlaybackRequest};
 
 /// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
-/// [`Media::locate`].
-const PLACEHOLDER_PORT: u16 = 9;
+/// [`MediaRelayControl::locate`].
+const DNS_PLACEHOLDER_PORT: u16 = 9;
 
 /// The interface through which calls use the media relay.
 #[derive(Clone)]
-pub(crate) struct Media {
+pub(crate) struct MediaRelayControl {
     pub(crate) relay: relay::Handle,
     pub(crate) resolver: Resolver,
-    pub(crate) guard: Arc<DestinationGuard>,
+    pub(crate) guard: Arc<DestinationAddressGuard>,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
-    pub(crate) clips: Arc<Clips>,
+    pub(crate) clips: Arc<AudioClipCache>,
     pub(crate) recordings: Arc<tokio::sync::SetOnce<Arc<recordings::Store>>>,
     pub(crate) voicemail: Arc<crate::calls::voicemail::Voicemail>,
     /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
@@ -47,9 +47,9 @@ pub(crate) struct Media {
 
 /// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
 #[derive(Default)]
-pub(crate) struct Clips(Mutex<Vec<(Sound, Arc<Clip>)>>);
+pub(crate) struct AudioClipCache(Mutex<Vec<(Sound, Arc<Clip>)>>);
 
-impl Clips {
+impl AudioClipCache {
     fn of(&self, sound: Sound) -> Arc<Clip> {
         let mut clips = self.0.lock();
         if let Some((_, clip)) = clips.iter().find(|(known, _)| Arc::ptr_eq(known.ulaw(), sound.ulaw())) {
@@ -63,12 +63,12 @@ impl Clips {
     }
 }
 
-impl Media {
+impl MediaRelayControl {
     /// Creates the interface. The store for recordings is set later, once it is open.
     pub(crate) fn new(
         relay: relay::Handle,
         resolver: Resolver,
-        guard: Arc<DestinationGuard>,
+        guard: Arc<DestinationAddressGuard>,
         clear_keys: bool,
     ) -> Self {
         let (clips, recordings, voicemail, refusal_logged) = Default::default();
@@ -92,10 +92,10 @@ impl Media {
         &self,
         id: ::call::CallId,
         me: &CallRef,
-        wanted: &PortRequests,
+        wanted: &RelayPortRequests,
         is_emergency: bool,
         tap: impl FnOnce() -> Option<relay::RtcpTap>,
-    ) -> Option<relay::Ports> {
+    ) -> Option<relay::StreamRtpAddresses> {
         let ports = ports(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
         let given = match me.slot.media().filter(|_| holds_some) {
@@ -126,32 +126,32 @@ impl Media {
     }
 
     /// Passes a call's negotiated or offered SDP parameters to the relay.
-    pub(crate) fn update_media(&self, slot: &CallSlot, media_update: &MediaUpdate) {
+    pub(crate) fn update_media(&self, slot: &CallSlot, media_update: &RelayStreamUpdate) {
         let Some(session) = slot.media() else { return };
         let mut update = update(media_update);
         self.guard.restrict(&mut update);
         if self.relay.update(session, update).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
         }
-        if let Some(effect::UnresolvedAddress { host: Some(host), port }) = media_update.unknown.clone() {
+        if let Some(effect::UnresolvedMediaAddress { host: Some(host), port }) = media_update.unknown.clone() {
             let (media, side, source) = (self.clone(), side(media_update.side), media_update.host);
             supervise::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
     }
 
     /// Passes a call's request to its media engine.
-    pub(crate) fn command_engine(&self, slot: &CallSlot, request: EngineRequest) {
+    pub(crate) fn command_engine(&self, slot: &CallSlot, request: MediaEngineRequest) {
         let Some(session) = slot.media() else { return };
         let command = match request {
-            EngineRequest::Configure(plan) => EngineCommand::Configure(plan),
-            EngineRequest::Info { from, digit } => EngineCommand::Info { from: side(from), digit },
-            EngineRequest::Play { to, playback } => {
-                let with_clip = |effect::Playback { sound, offset, repeats }| Playback {
+            MediaEngineRequest::Configure(plan) => MediaEngineCommand::Configure(plan),
+            MediaEngineRequest::Info { from, digit } => MediaEngineCommand::Info { from: side(from), digit },
+            MediaEngineRequest::Play { to, playback } => {
+                let with_clip = |effect::Playback { sound, offset, repeats }| PlaybackRequest {
                     clip: self.clips.of(sound),
                     offset,
                     repeats,
                 };
-                EngineCommand::Play { to: side(to), playback: playback.map(with_clip) }
+                MediaEngineCommand::Play { to: side(to), playback: playback.map(with_clip) }
             }
         };
         self.relay.command_engine(session, command);
@@ -166,7 +166,8 @@ impl Media {
         source: Option<IpAddr>,
     ) {
         // With a port, only address records are queried.
-        let targets = self.resolver.targets(&host, Some(PLACEHOLDER_PORT), Some(Transport::Udp), random::seed()).await;
+        let targets =
+            self.resolver.targets(&host, Some(DNS_PLACEHOLDER_PORT), Some(Transport::Udp), random::seed()).await;
         match targets {
             Ok(targets) => {
                 let addresses = targets.iter().map(|target| target.address.ip());
@@ -211,33 +212,35 @@ fn events(call: CallRef) -> EventSink {
     Box::new(move |event| {
         let input = match event {
             // The first stream is the audio; the call ignores the others.
-            Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
-            Event::FirstPacket { .. } => return,
-            Event::Silence { quiet } => Input::MediaSilent { quiet },
-            Event::Gaps(gaps) => {
+            SessionEvent::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
+            SessionEvent::FirstPacket { .. } => return,
+            SessionEvent::Silence { quiet } => Input::MediaSilent { quiet },
+            SessionEvent::Gaps(gaps) => {
                 Input::MediaGaps(gaps.map(|it| AudioGaps { ended_ms: it.ended_ms, open_ms: it.open_ms }))
             }
-            Event::SurvivesCrash(survives) => Input::MediaSurvivesCrash(survives),
-            Event::Missing => Input::MediaMissing,
-            Event::Quiet(quiet) => {
+            SessionEvent::SurvivesCrash(survives) => Input::MediaSurvivesCrash(survives),
+            SessionEvent::Missing => Input::MediaMissing,
+            SessionEvent::Quiet(quiet) => {
                 call.cast(CallMessage::Quiet(quiet));
                 return;
             }
-            Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
-            Event::Progress { side, stream, progress } => {
+            SessionEvent::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
+            SessionEvent::Progress { side, stream, progress } => {
                 Input::MediaProgress { side: media_side(side), stream: stream.into(), progress }
             }
-            Event::Secured { side, stream, ours, theirs } => {
+            SessionEvent::Secured { side, stream, ours, theirs } => {
                 Input::MediaSecured { side: media_side(side), stream: stream.into(), ours, theirs }
             }
-            Event::Renews { side, stream } => Input::MediaRenews { side: media_side(side), stream: stream.into() },
-            Event::Insecure { side, reason, .. } => {
+            SessionEvent::Renews { side, stream } => {
+                Input::MediaRenews { side: media_side(side), stream: stream.into() }
+            }
+            SessionEvent::Insecure { side, reason, .. } => {
                 tracing::info!(%reason, "media: ICE or DTLS failed");
                 Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
             }
-            Event::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
-            Event::Measured(stats) => Input::MediaMeasured(Box::new(figures(&stats))),
-            Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
+            SessionEvent::Digit { to, digit } => Input::MediaDigit { to: media_side(to), digit },
+            SessionEvent::Measured(stats) => Input::MediaMeasured(Box::new(figures(&stats))),
+            SessionEvent::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),
         };
         call.cast(CallMessage::Input(Box::new(input)));
     })
@@ -272,19 +275,19 @@ pub(crate) const fn side(side: MediaSide) -> Side {
 }
 
 /// Converts a call's port requests to the relay's type.
-fn ports(wanted: &PortRequests) -> SmallVec<[[PortRequest; 2]; 1]> {
+fn ports(wanted: &RelayPortRequests) -> SmallVec<[[PortRequest; 2]; 1]> {
     wanted.iter().map(|sides| sides.map(|port| PortRequest { peer: port.peer, held: port.held })).collect()
 }
 
 /// Converts one side of one stream to a relay update.
-fn update(update: &MediaUpdate) -> Update {
-    let payload = |p: &::call::effect::Payload| Payload {
+fn update(update: &RelayStreamUpdate) -> StreamSdpUpdate {
+    let payload = |p: &::call::effect::NegotiatedPayloadType| NegotiatedPayloadType {
         number: p.number,
         forward_as: p.forward_as,
         kind: if p.is_event { PayloadKind::TelephoneEvent } else { PayloadKind::Audio },
         clock_hz: p.clock_rate,
     };
-    Update {
+    StreamSdpUpdate {
         stream: u8::try_from(update.stream).unwrap_or(u8::MAX),
         side: side(update.side),
         stage: match update.stage {
@@ -302,17 +305,19 @@ fn update(update: &MediaUpdate) -> Update {
         receives: update.receives,
         sends: update.sends,
         protocol: match update.protocol {
-            sdp::Protocol::Rtp => Protocol::Rtp,
-            sdp::Protocol::Srtp => Protocol::Srtp,
+            sdp::MediaProtocol::Rtp => StreamProtocol::Rtp,
+            sdp::MediaProtocol::Srtp => StreamProtocol::Srtp,
             // The relay forwards all other protocols, including those with a handshake, as opaque datagrams.
-            sdp::Protocol::Datagrams | sdp::Protocol::DtlsSrtp | sdp::Protocol::Connection => Protocol::Datagrams,
+            sdp::MediaProtocol::Datagrams | sdp::MediaProtocol::DtlsSrtp | sdp::MediaProtocol::Connection => {
+                StreamProtocol::Datagrams
+            }
         },
         protection: match &update.protection {
-            effect::Protection::Clear => Protection::Clear,
-            effect::Protection::Passed => Protection::Passed,
-            effect::Protection::Awaited => Protection::Awaited,
-            effect::Protection::Keys { ours, theirs } => {
-                Protection::Keys { ours: ours.clone(), theirs: theirs.clone() }
+            effect::MediaEncryption::Clear => SrtpProtection::Clear,
+            effect::MediaEncryption::Passed => SrtpProtection::Passed,
+            effect::MediaEncryption::Awaited => SrtpProtection::Awaited,
+            effect::MediaEncryption::Keys { ours, theirs } => {
+                SrtpProtection::Keys { ours: ours.clone(), theirs: theirs.clone() }
             }
         },
         handshake: update.handshake.clone(),
@@ -323,7 +328,7 @@ fn update(update: &MediaUpdate) -> Update {
     }
 }
 
-fn figures(stats: &Stats) -> MediaStats {
+fn figures(stats: &FinalSessionStats) -> MediaStats {
     let side = |side: Side| {
         stats
             .side(side)
@@ -333,8 +338,8 @@ fn figures(stats: &Stats) -> MediaStats {
     MediaStats { a: side(Side::A), b: side(Side::B), monitored_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms }
 }
 
-fn side_figures(side: &relay::SideStats, gaps: relay::AudioGaps, muted_ms: u32) -> SideStats {
-    SideStats {
+fn side_figures(side: &relay::SideStats, gaps: relay::AudioGaps, muted_ms: u32) -> MediaSideStats {
+    MediaSideStats {
         packets: side.packets,
         bytes: side.bytes,
         lost: side.lost,

@@ -8,29 +8,29 @@ use crate::calls::{self, Calls};
 use crate::clients::ClientTransactions;
 use crate::cluster::{Cluster, SipProbe};
 use crate::components::Components;
-use crate::contexts::ContextFactory;
-use crate::credit::Credit;
+use crate::contexts::CallContextFactory;
+use crate::credit::CreditAllocations;
 use crate::data_dir::DataDirLock;
-use crate::destinations::DestinationGuard;
-use crate::dispatch::Dispatcher;
-use crate::effects::CallEffects;
+use crate::destinations::DestinationAddressGuard;
+use crate::dispatch::SipDispatcher;
+use crate::effects::CallEffectExecutor;
 use crate::error::Error;
-use crate::media::Media;
+use crate::media::MediaRelayControl;
 use crate::random;
-use crate::registrations::{Contacts, Registrar, Registrations};
+use crate::registrations::{RegisteredContacts, Registrar, Registrations};
 use crate::replication::store::ReplicaStore;
 use crate::shutdown;
 use crate::sip_sender::SipSender;
 use crate::supervise::{ServiceGroup, StatusRequest, Supervisor, Tree};
 use crate::transport::resolver::Resolver;
-use crate::transport::stall::StallDetector;
+use crate::transport::stall::ProcessStallDetector;
 use crate::transport::{self, Transports};
 use crate::trunks::Trunks;
 use crate::uplink;
-use ::call::{KeySecret, LocalListener, LocalListeners, Settings};
+use ::call::{LocalListener, LocalListeners, Settings, SrtpDerivationSecret};
 use mesh::Mesh;
-use message_receiver::{MessageReceiver, QueryHandler};
-use protection::destinations::DestinationPolicy;
+use message_receiver::{MeshMessageReceiver, NodeQueryHandler};
+use protection::destinations::OutboundAddressPolicy;
 use ractor::{Actor, ActorRef};
 use rand::Rng;
 use schema::Cidr;
@@ -41,17 +41,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinHandle;
-use trace::{Traces, hep, otlp};
+use trace::{NodeTracer, hep, otlp};
 
 /// Maximum live calls per node; beyond it, INVITEs get 503.
-const MAX_CALLS: usize = 200_000;
+const MAX_LIVE_CALLS: usize = 200_000;
 
 /// The lifetime of a digest nonce. Phones reuse it from one REGISTER to the next.
 const NONCE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// A node's configuration.
 #[derive(Clone)]
-pub struct Options {
+pub struct NodeOptions {
     /// The node name, unique in the cluster.
     pub name: String,
     /// The failure domain.
@@ -61,18 +61,18 @@ pub struct Options {
     /// The keys for the secrets in the tables on disk and in backups.
     pub keys: raft_store::Keyring,
     /// SIP listeners.
-    pub sip: transport::Options,
+    pub sip: transport::ListenerOptions,
     /// The media relay.
     pub media: relay::Options,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub clear_keys: bool,
     /// The rules for where SIP and media may be sent: the management listeners to exclude, and the allowed networks.
     /// The node adds its own SIP and media addresses.
-    pub destinations: DestinationPolicy,
+    pub destinations: OutboundAddressPolicy,
     /// Name servers; empty for those of the system.
     pub name_servers: Vec<SocketAddr>,
     /// SIP trace settings.
-    pub ladder: trace::Options,
+    pub ladder: trace::RetentionOptions,
     /// The CDR export interval.
     pub file_every: Duration,
     /// The HEP collector for captured messages, if any.
@@ -92,7 +92,7 @@ pub struct Options {
 #[derive(Clone)]
 pub struct Environment {
     /// The network for SIP datagrams.
-    pub net: Arc<dyn transport::net::Net>,
+    pub net: Arc<dyn transport::net::UdpSocketFactory>,
     /// In-memory storage for the tables and outbox, instead of `data_dir`.
     pub storage: Option<MemoryStorage>,
     /// The random seed for the tables.
@@ -110,7 +110,7 @@ pub struct MemoryStorage {
 
 impl Default for Environment {
     fn default() -> Self {
-        Self { net: Arc::new(transport::SystemNet), storage: None, seed: None }
+        Self { net: Arc::new(transport::OsUdpSocketFactory), storage: None, seed: None }
     }
 }
 
@@ -122,9 +122,9 @@ pub struct Node {
     tree: Tree,
     /// The services that drain the node and return it to service.
     drains: ServiceGroup,
-    options: Options,
+    options: NodeOptions,
     registrations: Registrations,
-    receiver: Arc<MessageReceiver>,
+    receiver: Arc<MeshMessageReceiver>,
     #[allow(dead_code, reason = "held as long as the node runs")]
     claim: DataDirLock,
 }
@@ -135,7 +135,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error`] names the component and the cause.
-    pub async fn start(options: Options) -> Result<Self, Error> {
+    pub async fn start(options: NodeOptions) -> Result<Self, Error> {
         Self::start_in(Tree::default(), options).await
     }
 
@@ -143,7 +143,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::start`].
-    pub async fn start_in(tree: Tree, options: Options) -> Result<Self, Error> {
+    pub async fn start_in(tree: Tree, options: NodeOptions) -> Result<Self, Error> {
         let claim = DataDirLock::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
         let locals = locals(&transports, &options.media);
@@ -153,7 +153,7 @@ impl Node {
             media.identity = Some(Arc::new(dtls::Identity::generate(std::time::Instant::now())?));
         }
         let relay = relay::Handle::prepare(media)?;
-        let receiver = Arc::new(MessageReceiver::default());
+        let receiver = Arc::new(MeshMessageReceiver::default());
         let others = ClusterServices::open(&options, &locals, &receiver).await?;
         let cdr = cdr_log::Handle::open(cdr_log::Options {
             data_dir: options.data_dir.clone(),
@@ -190,7 +190,7 @@ impl Node {
     }
 
     /// Sets the handler for other nodes' queries about this node's live state.
-    pub fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
+    pub fn answer_with(&self, handler: Arc<dyn NodeQueryHandler>) {
         self.receiver.answer_with(handler);
     }
 
@@ -214,7 +214,7 @@ impl Node {
 
     /// The options that the node was started with.
     #[must_use]
-    pub fn options(&self) -> &Options {
+    pub fn options(&self) -> &NodeOptions {
         &self.options
     }
 
@@ -269,25 +269,29 @@ impl Node {
 
 /// Loads the registrations that the node stored before its restart. It reads all of them from disk, so it uses a
 /// blocking thread.
-async fn contacts(options: &Options) -> Result<Contacts, Error> {
+async fn contacts(options: &NodeOptions) -> Result<RegisteredContacts, Error> {
     if options.environment.storage.is_some() {
-        return Ok(Contacts::default());
+        return Ok(RegisteredContacts::default());
     }
     let folder = options.data_dir.join("registrations");
-    supervise::blocking(move || Contacts::open(&folder)).await
+    supervise::blocking(move || RegisteredContacts::open(&folder)).await
 }
 
 /// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
 struct ClusterServices {
     keeper: raft_store::Tables,
     tables: raft_store::Handle,
-    mesh: Option<mesh::Service>,
+    mesh: Option<mesh::SpawnableService>,
 }
 
 impl ClusterServices {
     /// Opens the tables and the mesh. This reads every row of the tables, which may take seconds, so it uses a blocking
     /// thread.
-    async fn open(options: &Options, locals: &LocalListeners, receiver: &Arc<MessageReceiver>) -> Result<Self, Error> {
+    async fn open(
+        options: &NodeOptions,
+        locals: &LocalListeners,
+        receiver: &Arc<MeshMessageReceiver>,
+    ) -> Result<Self, Error> {
         let Environment { net, storage: memory, seed } = &options.environment;
         let storage = match memory {
             Some(memory) => raft_store::Storage::MemoryStore(memory.tables.clone()),
@@ -308,7 +312,8 @@ impl ClusterServices {
             ..raft_store::Options::meshed(storage)
         };
         let (keeper, tables) = raft_store::Tables::open_apart(stored, transport).await?;
-        let mesh = mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::Receiver>));
+        let mesh =
+            mesh.map(|mesh| mesh.service(tables.clone(), Arc::clone(receiver) as Arc<dyn mesh::NodeMessageHandler>));
         Ok(Self { keeper, tables, mesh })
     }
 }
@@ -318,7 +323,7 @@ impl ClusterServices {
 fn surrounded(
     mut options: mesh::Options,
     locals: &LocalListeners,
-    net: &Arc<dyn transport::net::Net>,
+    net: &Arc<dyn transport::net::UdpSocketFactory>,
 ) -> mesh::Options {
     let udp = locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
     options.sip = udp.map(|local| local.advertised.to_string()).collect();
@@ -333,7 +338,7 @@ fn locals(transports: &Transports, media: &relay::Options) -> LocalListeners {
         bound,
         advertised: transports.host(transport, advertised).into(),
     };
-    let network = |network: &primitives::ip::Network| Cidr::holding(network.address, network.bits);
+    let network = |network: &primitives::ip::IpNetwork| Cidr::holding(network.address, network.bits);
     let bound: Vec<_> = transports.locals().iter().map(|(_, bound, _)| bound.ip()).collect();
     LocalListeners {
         sip: transports.locals().into_iter().map(local).collect(),
@@ -356,7 +361,7 @@ fn settle(calls: &Calls) {
         stir: Arc::clone(&calls.effects.repositories.service),
         quality: Arc::clone(&calls.effects.trunks.quality),
         loops: Arc::clone(&calls.effects.trunks.loops),
-        key_secret: Some(KeySecret::new(random::with(|random| random.random()))),
+        key_secret: Some(SrtpDerivationSecret::new(random::with(|random| random.random()))),
         clear_keys: media.clear_keys,
         engine_budget: Arc::clone(media.relay.budget()),
         fingerprint: media.relay.identity().map(|identity| identity.fingerprint().to_string().into()),
@@ -370,7 +375,8 @@ fn settle(calls: &Calls) {
 async fn enter(calls: &Calls) -> Result<(), Error> {
     let mut changes = calls.contexts.tables.cluster_watch();
     while calls.cluster.replicated().id.is_empty() {
-        let changed = async { changes.changed().await.map_err(|_| Error::Tables(raft_store::Error::Stopped)) };
+        let changed =
+            async { changes.changed().await.map_err(|_| Error::Tables(raft_store::TableStoreError::Stopped)) };
         match calls.cluster.mesh() {
             Some(mesh) => tokio::select! {
                 error = mesh.expelled() => return Err(error.into()),
@@ -385,20 +391,20 @@ async fn enter(calls: &Calls) -> Result<(), Error> {
 
 /// Constructs the node's components and connects them to each other, without starting any.
 fn assemble(
-    options: &Options,
+    options: &NodeOptions,
     others: &ClusterServices,
     transports: Arc<Transports>,
     locals: LocalListeners,
-    (relay, contacts, cdr): (relay::Handle, Contacts, cdr_log::Handle),
-) -> (Arc<Components>, Registrations, Arc<Dispatcher>) {
+    (relay, contacts, cdr): (relay::Handle, RegisteredContacts, cdr_log::Handle),
+) -> (Arc<Components>, Registrations, Arc<SipDispatcher>) {
     let (tables, locals) = (others.tables.clone(), Arc::new(locals));
-    let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::Service::handle)));
+    let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::SpawnableService::handle)));
     let resolver = Resolver::new(&options.name_servers, locals.sip.iter().map(|local| (local.transport, local.bound)));
-    let contexts = Arc::new(ContextFactory::new(tables.clone(), Arc::clone(&locals)));
+    let contexts = Arc::new(CallContextFactory::new(tables.clone(), Arc::clone(&locals)));
     let listeners: Vec<_> =
         transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
     tables.set_listeners(listeners.iter().map(std::net::SocketAddr::ip).collect());
-    let guard = Arc::new(DestinationGuard::new(options.destinations.clone(), &listeners, &options.media));
+    let guard = Arc::new(DestinationAddressGuard::new(options.destinations.clone(), &listeners, &options.media));
     let outlet = Arc::new(SipSender {
         guard: Arc::clone(&guard),
         tables: tables.clone(),
@@ -408,34 +414,35 @@ fn assemble(
         messages: Arc::default(),
     });
     let clients = Arc::new(ClientTransactions::new(Arc::clone(&outlet), Arc::clone(&contexts)));
-    let (kept, stall) = (Arc::new(ReplicaStore::default()), Arc::new(StallDetector::default()));
+    let (kept, stall) = (Arc::new(ReplicaStore::default()), Arc::new(ProcessStallDetector::default()));
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
     let registrar = Arc::new(Registrar::new(contacts.clone(), Arc::clone(&contexts), Arc::clone(&outlet)));
-    let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
-    let collectors = (options.hep.clone().map(hep::CaptureQueue::new), options.otlp.clone().map(otlp::SpanQueue::new));
-    let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
-    let media = Media::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
-    let effects = CallEffects {
-        lookups: crate::lookups::Lookups::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
-        callbacks: crate::cluster::callbacks::SharedCallbacks::default(),
+    let credit = Arc::new(CreditAllocations::new(tables.clone(), Arc::clone(&cluster)));
+    let collectors =
+        (options.hep.clone().map(hep::HepCaptureQueue::new), options.otlp.clone().map(otlp::SpanQueue::new));
+    let traces = Arc::new(NodeTracer::new(options.ladder, collectors.0, collectors.1));
+    let media = MediaRelayControl::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
+    let effects = CallEffectExecutor {
+        lookups: crate::lookups::LookupClients::new(tables.clone(), Arc::clone(&clients), resolver.clone()),
+        callbacks: crate::cluster::callbacks::SharedEmergencyCallbacks::default(),
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),
-        streams: crate::streams::Streams::new(tables.clone(), &media),
+        streams: crate::streams::WebSocketAudioStreams::new(tables.clone(), &media),
         media,
         credit: Arc::clone(&credit),
         records: cdr.clone(),
         feed: Arc::clone(&contacts.feed),
         fraud: Arc::new(crate::fraud_feed::FraudFeed::new(tables.clone())),
-        probes: crate::takeover::Probes::new(&clients, &options.environment.net),
-        deliveries: crate::cluster::deliveries::Deliveries::default(),
-        repositories: crate::repositories::Repositories::new(options.stir.clone()),
+        probes: crate::takeover::TakeoverProber::new(&clients, &options.environment.net),
+        deliveries: crate::cluster::deliveries::DeliveredCallerIds::default(),
+        repositories: crate::repositories::StirRepositoryClient::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
-    let calls = Arc::new(Calls::new(MAX_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
+    let calls = Arc::new(Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
     let registrations = Registrations::new(registrar);
-    let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
+    let dispatcher = Arc::new(SipDispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
     let parts = Components {
         subscriptions: Arc::clone(&dispatcher.subscriptions),
         fraud: Arc::clone(&calls.effects.fraud),

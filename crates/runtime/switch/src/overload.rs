@@ -4,22 +4,24 @@
 use availability::Subject;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
-use protection::overload::{Controller, Decision, Request, Source, TARGET_DELAY};
+use protection::overload::{
+    AdmissionDecision, AdmissionRequest, FairShareGroup, OverloadController, TARGET_QUEUE_DELAY,
+};
 use routing::View;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The size of the hash table that remembers requests rejected for overload. A new entry replaces the one in its slot.
-const REJECTED_TABLE_SLOTS: usize = 262_144;
+const OVERLOAD_REJECTION_TABLE_SLOTS: usize = 262_144;
 /// The interval for publishing metrics.
-const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
+const OVERLOAD_METRICS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's overload state.
 #[derive(Default)]
 pub(crate) struct Overload {
-    controller: Mutex<Controller>,
-    /// Mirrors [`Controller::is_engaged`], so that requests normally take no lock.
+    controller: Mutex<OverloadController>,
+    /// Mirrors [`OverloadController::is_engaged`], so that requests normally take no lock.
     is_engaged: AtomicBool,
     /// Whether a new request has arrived since the last measurement.
     has_requests: AtomicBool,
@@ -31,11 +33,11 @@ pub(crate) struct Overload {
     longest: AtomicU64,
     /// Hashes of rejected requests; allocated at the first rejection.
     rejected: OnceLock<Box<[AtomicU64]>>,
-    published: Mutex<PublishedState>,
+    published: Mutex<PublishedOverloadState>,
 }
 
 #[derive(Default)]
-struct PublishedState {
+struct PublishedOverloadState {
     at: Instant,
     is_overloaded: bool,
 }
@@ -48,27 +50,28 @@ impl Overload {
         &self,
         key: u64,
         waited: Duration,
-        classify: impl FnOnce(Duration) -> Option<Request>,
-    ) -> Decision {
+        classify: impl FnOnce(Duration) -> Option<AdmissionRequest>,
+    ) -> AdmissionDecision {
         let now = supervise::now().mono;
         self.has_requests.store(true, Relaxed);
         let delay = waited.max(self.overdue(now)).max(Duration::from_micros(self.lag.load(Relaxed)));
-        let slot = (key % REJECTED_TABLE_SLOTS as u64) as usize;
+        let slot = (key % OVERLOAD_REJECTION_TABLE_SLOTS as u64) as usize;
         // A retransmission that has crossed its 503 must not start a call that the caller has given up.
         if self.rejected.get().is_some_and(|rejected| rejected[slot].load(Relaxed) == key) {
-            return Decision::Reject { loss_percent: (self.controller.lock().level() * 100.0) as u8 };
+            return AdmissionDecision::Reject { loss_percent: (self.controller.lock().level() * 100.0) as u8 };
         }
-        if delay < TARGET_DELAY && !self.is_engaged.load(Relaxed) {
-            return Decision::Admit;
+        if delay < TARGET_QUEUE_DELAY && !self.is_engaged.load(Relaxed) {
+            return AdmissionDecision::Admit;
         }
         self.longest.fetch_max(micros(delay), Relaxed);
-        let Some(request) = classify(delay) else { return Decision::Admit };
+        let Some(request) = classify(delay) else { return AdmissionDecision::Admit };
         let mut controller = self.controller.lock();
         let decision = controller.decide(now, request);
         self.is_engaged.store(controller.is_engaged(), Relaxed);
         drop(controller);
-        if matches!(decision, Decision::Reject { .. }) {
-            let rejected = self.rejected.get_or_init(|| (0..REJECTED_TABLE_SLOTS).map(|_| AtomicU64::new(0)).collect());
+        if matches!(decision, AdmissionDecision::Reject { .. }) {
+            let rejected =
+                self.rejected.get_or_init(|| (0..OVERLOAD_REJECTION_TABLE_SLOTS).map(|_| AtomicU64::new(0)).collect());
             rejected[slot].store(key, Relaxed);
         }
         decision
@@ -76,13 +79,13 @@ impl Overload {
 
     /// The trunks, their accounts and the SIP users that are losing calls.
     pub(crate) fn affected(&self, view: &View) -> Vec<Subject> {
-        let subjects = |source: &Source| match source {
-            Source::Trunk(name) => {
+        let subjects = |source: &FairShareGroup| match source {
+            FairShareGroup::Trunk(name) => {
                 let account = view.trunk(name).and_then(|trunk| trunk.account.clone());
                 [Some(Subject::Trunk(name.clone())), account.map(Subject::Account)]
             }
-            Source::Unidentified => [Some(Subject::Users), None],
-            Source::Registrations => [None, None],
+            FairShareGroup::Unidentified => [Some(Subject::Users), None],
+            FairShareGroup::Registrations => [None, None],
         };
         self.controller.lock().losing().flat_map(subjects).flatten().collect()
     }
@@ -93,14 +96,15 @@ impl Overload {
     }
 
     /// Measures how long work waits for a thread. A task that is scheduled like any other must run this when it is due;
-    /// how late it runs is the measurement. Returns whether new requests are arriving, which need frequent measurements.
+    /// how late it runs is the measurement. Returns whether new requests are arriving, which need frequent
+    /// measurements.
     pub(crate) fn tick(&self, now: Instant) -> bool {
         let lag = micros(self.overdue(now));
         self.lag.store(lag, Relaxed);
         self.longest.fetch_max(lag, Relaxed);
         let mut published = self.published.lock();
-        if now.since(published.at) >= PUBLISH_INTERVAL {
-            *published = PublishedState { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
+        if now.since(published.at) >= OVERLOAD_METRICS_INTERVAL {
+            *published = PublishedOverloadState { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
         }
         self.has_requests.swap(false, Relaxed)
     }
@@ -125,9 +129,9 @@ impl Overload {
         metrics::gauge!("tandem_queue_delay_seconds").set(delay);
         if is_overloaded && !was_overloaded {
             let heaviest = match &heaviest {
-                Some(Source::Trunk(name)) => format!("trunk {name}"),
-                Some(Source::Registrations) => "registrations".to_owned(),
-                Some(Source::Unidentified) | None => "calls from addresses without a trunk".to_owned(),
+                Some(FairShareGroup::Trunk(name)) => format!("trunk {name}"),
+                Some(FairShareGroup::Registrations) => "registrations".to_owned(),
+                Some(FairShareGroup::Unidentified) | None => "calls from addresses without a trunk".to_owned(),
             };
             tracing::warn!(?delay, heaviest, "overload: requests wait too long; rejecting new ones with 503");
         } else if was_overloaded && !is_overloaded {
@@ -149,25 +153,35 @@ mod tests {
     async fn a_rejected_request_stays_rejected_and_an_exempt_one_never_is() {
         let (overload, late) = (Overload::default(), Duration::from_millis(300));
         let call = |delay| {
-            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: false })
+            Some(AdmissionRequest {
+                source: FairShareGroup::Unidentified,
+                delay,
+                needs_challenge: false,
+                is_retransmitted: false,
+            })
         };
         for key in 1..=200 {
             tokio::time::advance(Duration::from_millis(10)).await;
             overload.decide(key, late, call);
         }
-        assert_ne!(overload.decide(201, late, call), Decision::Admit);
-        assert_eq!(overload.decide(202, late, |_| None), Decision::Admit);
-        assert_eq!(overload.decide(203, Duration::ZERO, call), Decision::Admit);
-        assert_ne!(overload.decide(201, Duration::ZERO, call), Decision::Admit);
+        assert_ne!(overload.decide(201, late, call), AdmissionDecision::Admit);
+        assert_eq!(overload.decide(202, late, |_| None), AdmissionDecision::Admit);
+        assert_eq!(overload.decide(203, Duration::ZERO, call), AdmissionDecision::Admit);
+        assert_ne!(overload.decide(201, Duration::ZERO, call), AdmissionDecision::Admit);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_deferred_request_is_admitted_when_it_is_retransmitted() {
         let (overload, late) = (Overload::default(), Duration::from_millis(400));
         let call = |delay| {
-            Some(Request { source: Source::Unidentified, delay, needs_challenge: false, is_retransmitted: true })
+            Some(AdmissionRequest {
+                source: FairShareGroup::Unidentified,
+                delay,
+                needs_challenge: false,
+                is_retransmitted: true,
+            })
         };
-        let deferred = (1..100).find(|key| overload.decide(*key, late, call) == Decision::Defer).unwrap();
-        assert_eq!(overload.decide(deferred, Duration::ZERO, call), Decision::Admit);
+        let deferred = (1..100).find(|key| overload.decide(*key, late, call) == AdmissionDecision::Defer).unwrap();
+        assert_eq!(overload.decide(deferred, Duration::ZERO, call), AdmissionDecision::Admit);
     }
 }

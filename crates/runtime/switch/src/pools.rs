@@ -7,20 +7,20 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
-use crate::effects::{CallEffects, ChannelPurpose, EffectOutcome};
+use crate::effects::{CallEffectExecutor, ChannelPurpose, EffectOutcome};
 use crate::trunks::{ChannelAcquisition, noted};
 use ::call::input::ChannelRefusal;
 use ::call::{Call, Input};
 use primitives::clock::Now;
-use routing::Target;
+use routing::AttemptTarget;
 use routing::view::pool_of;
 use schema::{Name, Trunk};
 use std::ops::ControlFlow;
 
-impl CallEffects {
-    /// Acquires a channel of each of a leg's accounts that has a limit, once the leg has the channel of its trunk or SIP
-    /// user. Returns `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or with
-    /// `Done` if the call must wait.
+impl CallEffectExecutor {
+    /// Acquires a channel of each of a leg's accounts that has a limit, once the leg has the channel of its trunk or
+    /// SIP user. Returns `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or
+    /// with `Done` if the call must wait.
     pub(crate) fn enter_pools(
         &self,
         me: &CallRef,
@@ -52,11 +52,11 @@ impl CallEffects {
     }
 
     /// Releases the channel of a leg's trunk or SIP user.
-    pub(crate) fn leave(&self, slot: &CallSlot, leg: &Target, is_caller: bool) {
+    pub(crate) fn leave(&self, slot: &CallSlot, leg: &AttemptTarget, is_caller: bool) {
         match leg {
-            Target::Trunk(trunk) | Target::Registered(trunk) => self.release(slot, &trunk.name),
-            Target::User(user) if is_caller => self.release(slot, &noted(user)),
-            Target::User(_) => {}
+            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => self.release(slot, &trunk.name),
+            AttemptTarget::User(user) if is_caller => self.release(slot, &noted(user)),
+            AttemptTarget::User(_) => {}
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::calls::Calls;
 use crate::credit::settlement;
-use cdr_log::{ChargeFn, CreditReportFuture, Ledger, PostingFuture, RestoredUntil};
+use cdr_log::{ChargeFn, CreditReportFuture, Ledger, PostingFuture, RestoreChargedUntilByNode};
 use ledger::credit::NodeRun;
 use ledger::{CdrPosting, Change};
 use placement::NodeId;
@@ -24,7 +24,7 @@ impl Ledger for Calls {
         self.contexts.tables.ledger().logs()
     }
 
-    fn restored_until(&self) -> RestoredUntil {
+    fn restored_until(&self) -> RestoreChargedUntilByNode {
         self.contexts.tables.ledger().restored_until()
     }
 

@@ -23,31 +23,31 @@ mod tests;
 mod updates;
 mod wire;
 
-use crate::cluster::{Cluster, ForwardedMessage, ShardOwner, WireFormat as _};
-use crate::contexts::ContextFactory;
+use crate::cluster::{Cluster, ForwardedSipMessage, ShardOwner, WireFormat as _};
+use crate::contexts::CallContextFactory;
 use crate::error::Error;
 use crate::sip_sender::SipSender;
-use crate::supervise::{ActorHandle, Child, Strategy, SupervisorSpec};
+use crate::supervise::{ActorHandle, ChildSpec, RestartStrategy, SupervisorSpec};
 use crate::{counters, random};
 use bytes::Bytes;
-pub use contacts::{Contacts, ListedAor, ListedBinding};
+pub use contacts::{ListedAor, ListedBinding, RegisteredContacts};
 pub(crate) use distributed::{find, known};
 pub(crate) use keepalive::is_answer;
-use mesh::{MessageKind, Reply};
+use mesh::{MessageKind, ReplySender};
 use pending::{HeldRegister, HeldRegisters};
 use placement::{NodeId, shard_of};
 pub(crate) use push::wake;
 pub(crate) use reconnect::returned;
 use schema::{Trunk, User};
-use shard_sync::ShardSync;
-use sip::{Builder, Flow, Message, Name};
+use shard_sync::RegistrationShardSync;
+use sip::{Flow, Message, MessageBuilder, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use supervisor::AorSupervisorMessage;
-pub(crate) use updates::Mwi;
+pub(crate) use updates::MwiRecipients;
 
 /// The number of registration supervisors per node.
-const SUPERVISOR_COUNT: usize = 16;
+const AOR_SUPERVISOR_COUNT: usize = 16;
 /// Maximum queued REGISTERs per registration supervisor.
 const MAX_QUEUED_REGISTERS: usize = 2_000;
 
@@ -65,16 +65,16 @@ pub fn trunk_aor(trunk: &Trunk) -> String {
 
 /// This node's registrar (RFC 3261 §10.3): the bindings and the components needed to process REGISTERs.
 pub(crate) struct Registrar {
-    pub(crate) contacts: Contacts,
-    pub(crate) updates: updates::Updates,
+    pub(crate) contacts: RegisteredContacts,
+    pub(crate) updates: updates::PendingTextsAndMwi,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) contexts: Arc<ContextFactory>,
+    pub(crate) contexts: Arc<CallContextFactory>,
     pub(crate) outlet: Arc<SipSender>,
     pub(crate) push: events::PushGateways,
 }
 
 impl Registrar {
-    pub(crate) fn new(contacts: Contacts, contexts: Arc<ContextFactory>, outlet: Arc<SipSender>) -> Self {
+    pub(crate) fn new(contacts: RegisteredContacts, contexts: Arc<CallContextFactory>, outlet: Arc<SipSender>) -> Self {
         let (updates, push) = Default::default();
         Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push }
     }
@@ -85,15 +85,15 @@ impl Registrar {
 pub struct Registrations {
     registrar: Arc<Registrar>,
     mailboxes: Arc<Vec<(ActorHandle<AorSupervisorMessage>, Arc<AtomicUsize>)>>,
-    keeper: Arc<ShardSync>,
+    keeper: Arc<RegistrationShardSync>,
     waiting: Arc<HeldRegisters>,
-    connections: Arc<connections::Connections>,
+    connections: Arc<connections::AorsByConnection>,
 }
 
 impl Registrations {
     /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
-        let mailboxes = Arc::new((0..SUPERVISOR_COUNT).map(|_| Default::default()).collect());
+        let mailboxes = Arc::new((0..AOR_SUPERVISOR_COUNT).map(|_| Default::default()).collect());
         Self { registrar, mailboxes, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
@@ -119,7 +119,7 @@ impl Registrations {
     pub(crate) fn register(&self, request: Message, flow: Flow) {
         let Some(aor) = reader::aor(&self.registrar, &request) else {
             counters::reject("register_without_user");
-            let response = Builder::response(&request, 400, Some("To names no user"), "").finish();
+            let response = MessageBuilder::response(&request, 400, Some("To names no user"), "").finish();
             return self.registrar.outlet.send_back(response, &request, &flow);
         };
         if flow.connection != 0 && flow.edge == 0 {
@@ -141,7 +141,7 @@ impl Registrations {
                     cluster.cast(
                         owner,
                         MessageKind::Registration,
-                        wire::Message::Closed((&*aor).into(), flow.connection),
+                        wire::RegistrationMeshMessage::Closed((&*aor).into(), flow.connection),
                     );
                 }
                 ShardOwner::Of(_) | ShardOwner::Unavailable => {}
@@ -157,7 +157,7 @@ impl Registrations {
             return None;
         }
         let (reply, had_bindings) = tokio::sync::oneshot::channel();
-        self.mailboxes[usize::from(shard) % SUPERVISOR_COUNT]
+        self.mailboxes[usize::from(shard) % AOR_SUPERVISOR_COUNT]
             .0
             .cast(AorSupervisorMessage::Unregister(aor.into(), reply));
         had_bindings.await.ok()
@@ -165,7 +165,7 @@ impl Registrations {
 
     fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
         if self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) == ShardOwner::Ours {
-            self.mailboxes[usize::from(shard_of(&aor)) % SUPERVISOR_COUNT]
+            self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT]
                 .0
                 .cast(AorSupervisorMessage::Closed(aor, edge, connection));
         }
@@ -179,8 +179,9 @@ impl Registrations {
             ShardOwner::Of(owner) => {
                 let flow = distributed::absolute(cluster, pending.flow);
                 let carried =
-                    ForwardedMessage { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_sent = cluster.cast(owner, MessageKind::Registration, wire::Message::Register(carried));
+                    ForwardedSipMessage { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
+                let is_sent =
+                    cluster.cast(owner, MessageKind::Registration, wire::RegistrationMeshMessage::Register(carried));
                 self.keep(HeldRegister { with: is_sent.then_some(owner), flow, ..pending });
             }
             ShardOwner::Unavailable => self.keep(HeldRegister { with: None, ..pending }),
@@ -202,13 +203,13 @@ impl Registrations {
     /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
     /// and counted, and the phone retransmits.
     fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
-        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % SUPERVISOR_COUNT];
+        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % AOR_SUPERVISOR_COUNT];
         if waiting.fetch_add(1, Ordering::Relaxed) >= MAX_QUEUED_REGISTERS {
             waiting.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
             return;
         }
-        let permit = supervisor::QueuePermit(Arc::clone(waiting));
+        let permit = supervisor::RegisterQueuePermit(Arc::clone(waiting));
         mailbox.cast(AorSupervisorMessage::Register(Box::new(supervisor::QueuedRegister {
             aor,
             request,
@@ -225,43 +226,45 @@ impl Registrations {
             return;
         }
         let tag = format!("s{:x}", random::seed());
-        let response = Builder::response(request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
+        let response = MessageBuilder::response(request, 503, None, &tag).header(Name::RetryAfter, 5).finish();
         self.registrar.outlet.send_back(response, request, flow);
     }
 
     /// Handles a registration message from another node; returns `false` if it cannot be decoded.
-    pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        let Some(message) = wire::Message::decode(body) else { return false };
+    pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
+        let Some(message) = wire::RegistrationMeshMessage::decode(body) else { return false };
         let (contacts, now) = (&self.registrar.contacts, supervise::now());
-        let encoding = proto::Encoding::of(body);
+        let encoding = proto::BodyEncoding::of(body);
         match (message, reply) {
-            (wire::Message::Register(carried), _) => return self.carried(carried),
-            (wire::Message::Closed(aor, connection), _) => self.take_closed(aor.into(), from, connection),
-            (wire::Message::Copy(copies), Some(reply)) => {
+            (wire::RegistrationMeshMessage::Register(carried), _) => return self.carried(carried),
+            (wire::RegistrationMeshMessage::Closed(aor, connection), _) => {
+                self.take_closed(aor.into(), from, connection)
+            }
+            (wire::RegistrationMeshMessage::Copy(copies), Some(reply)) => {
                 self.keeper.expect(&copies, self.registrar.cluster.me());
                 if let Ok(news) = contacts.adopt(&copies, now) {
                     distributed::pass_on(&self.registrar, &copies, &news);
                     reply.send(Bytes::new());
                 }
             }
-            (wire::Message::Fetch { shards, after }, Some(reply)) => {
+            (wire::RegistrationMeshMessage::Fetch { shards, after }, Some(reply)) => {
                 reply.send(contacts.page(&shards, after.as_deref(), now).encode(encoding));
             }
-            (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
+            (wire::RegistrationMeshMessage::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     distributed::gather(&registrar, &aor).await;
                     reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode(encoding));
                 });
             }
-            (wire::Message::Lookup(aor) | wire::Message::Held(aor), Some(reply)) => {
+            (wire::RegistrationMeshMessage::Lookup(aor) | wire::RegistrationMeshMessage::Held(aor), Some(reply)) => {
                 reply.send(contacts.copies([&*aor], now).encode(encoding))
             }
             (
-                wire::Message::Copy(_)
-                | wire::Message::Fetch { .. }
-                | wire::Message::Lookup(_)
-                | wire::Message::Held(_),
+                wire::RegistrationMeshMessage::Copy(_)
+                | wire::RegistrationMeshMessage::Fetch { .. }
+                | wire::RegistrationMeshMessage::Lookup(_)
+                | wire::RegistrationMeshMessage::Held(_),
                 None,
             ) => return false,
         }
@@ -276,7 +279,7 @@ impl Registrations {
 
     /// Handles a REGISTER forwarded by another node. It is not forwarded again, because shard moves settle within a
     /// second.
-    fn carried(&self, carried: ForwardedMessage) -> bool {
+    fn carried(&self, carried: ForwardedSipMessage) -> bool {
         let Ok(request) = Message::parse(carried.bytes) else { return false };
         let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
         match self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
@@ -301,9 +304,9 @@ impl Registrations {
 
 /// The supervision plan: the registration supervisors and the disk writer.
 pub(crate) fn plan(registrations: &Registrations) -> SupervisorSpec {
-    let shards = (0..SUPERVISOR_COUNT).map(|index| {
+    let shards = (0..AOR_SUPERVISOR_COUNT).map(|index| {
         let (shared, waiting) = (registrations.clone(), Arc::clone(&registrations.mailboxes[index].1));
-        Child::new("registrations", move |up| {
+        ChildSpec::new("registrations", move |up| {
             let shared = shared.clone();
             async move { supervisor::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
         })
@@ -311,11 +314,15 @@ pub(crate) fn plan(registrations: &Registrations) -> SupervisorSpec {
     });
     let registrar = Arc::clone(&registrations.registrar);
     let disk = registrar.contacts.disk().cloned().map(|disk| {
-        Child::new("registrations_disk", move |up| {
+        ChildSpec::new("registrations_disk", move |up| {
             let (disk, registrar) = (Arc::clone(&disk), Arc::clone(&registrar));
             let work = async move { disk.keep(registrar.contacts.clone(), || registrar.cluster.me()).await };
             async move { Ok::<_, Error>(supervise::tasked(Box::pin(work), up).await?) }
         })
     });
-    SupervisorSpec { name: "registrations", strategy: Strategy::OneForOne, children: shards.chain(disk).collect() }
+    SupervisorSpec {
+        name: "registrations",
+        strategy: RestartStrategy::OneForOne,
+        children: shards.chain(disk).collect(),
+    }
 }

@@ -19,33 +19,34 @@ use host::{ReplicatedCall, ReplicationHost, SharedCall};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::{Instant, Now};
-use releases::Releases;
-pub(crate) use replica::Replica;
-use replica::{PendingSync, WrittenCheckpoint, is_awaited};
+use releases::PendingReplicaDeletions;
+pub(crate) use replica::CallReplicaTracker;
+use replica::{PendingStandbySync, WrittenCheckpoint, is_awaited};
 use standbys::{StandbyNodes, StandbysByShard, backups};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use store::{ReplicaEntry, ReplicaStore};
-use stream::{CheckpointStream, QueuedUpdate, StandbyUpdate, Urgency};
+use stream::{CheckpointStream, QueuedStandbyUpdate, StandbyUpdate, StandbyUpdateUrgency};
 use tokio::task::AbortHandle;
 
 /// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a
 /// keepalive.
-const SCAN_PASSES: usize = 10;
-/// The longest interval between two keepalives of a call: [`SCAN_PASSES`] passes of 200 ms, and one for jitter.
-const MAX_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(2_200);
+const REPLICATION_SCAN_PASSES: usize = 10;
+/// The longest interval between two keepalives of a call: [`REPLICATION_SCAN_PASSES`] passes of 200 ms, and one for
+/// jitter.
+const MAX_REPLICA_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(2_200);
 
 /// The checkpoint streams to the standby nodes, each with the task that drains it.
 type CheckpointStreams = BTreeMap<NodeId, (Arc<CheckpointStream>, AbortHandle)>;
 
 /// This node's call replication state.
-pub(crate) struct Replication {
+pub(crate) struct CallReplication {
     /// The checkpoints held for other nodes' calls.
     pub(crate) kept: Arc<ReplicaStore>,
     /// The checkpoints of this node's calls that other nodes have yet to delete.
-    pub(crate) releases: Releases,
+    pub(crate) releases: PendingReplicaDeletions,
     /// The checkpoint stream to each standby node. It is read without a lock, because each call looks up a stream
     /// several times.
     streams: ArcSwap<CheckpointStreams>,
@@ -63,12 +64,12 @@ pub(crate) struct Replication {
 /// A checkpoint to send: its sequence number, its time, and its bytes if already serialised.
 type OutgoingCheckpoint = (u32, Instant, Option<Bytes>);
 
-impl Replication {
+impl CallReplication {
     /// Creates the state for a node without calls. `kept` stores other nodes' checkpoints.
     pub(crate) fn new(kept: Arc<ReplicaStore>) -> Self {
         Self {
             kept,
-            releases: Releases::default(),
+            releases: PendingReplicaDeletions::default(),
             streams: ArcSwap::default(),
             beginning: Mutex::default(),
             backups: ArcSwap::default(),
@@ -115,15 +116,20 @@ impl Replication {
             let Some(backup) = backup else { return };
             let is_known = point == CheckpointKind::Acknowledged && backup.acknowledges && is_known;
             let what = StandbyUpdate::at(point, is_known, (number, now.mono, bytes));
-            let urgency = if is_awaited(point) { Urgency::Awaited } else { Urgency::Gathered };
-            self.put(host, backup.node, id, QueuedUpdate { waiter, what, since: now.mono, urgency });
+            let urgency =
+                if is_awaited(point) { StandbyUpdateUrgency::Awaited } else { StandbyUpdateUrgency::Gathered };
+            self.put(host, backup.node, id, QueuedStandbyUpdate { waiter, what, since: now.mono, urgency });
             self.forget_at(host, id, former.filter(|former| Some(*former) != backup.second));
         };
         let number = slot.replica(|replica| replica.write(to, point, until, put));
         if let Some(backup) = backup {
             // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
             // now.
-            let urgency = if point == CheckpointKind::Answered { Urgency::Awaited } else { Urgency::Gathered };
+            let urgency = if point == CheckpointKind::Answered {
+                StandbyUpdateUrgency::Awaited
+            } else {
+                StandbyUpdateUrgency::Gathered
+            };
             self.write_second(host, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
         }
     }
@@ -136,14 +142,14 @@ impl Replication {
         (slot, waiter): (&dyn ReplicatedCall, Option<&SharedCall>),
         backup: StandbyNodes,
         (number, written, bytes): OutgoingCheckpoint,
-        urgency: Urgency,
+        urgency: StandbyUpdateUrgency,
     ) {
         let put = |former| {
             self.forget_at(host, id, former);
             if let Some(second) = backup.second {
                 let what = StandbyUpdate::Second { first: backup.node, number, written, bytes };
                 let (waiter, since) = (waiter.cloned(), supervise::now().mono);
-                self.put(host, second, id, QueuedUpdate { waiter, what, since, urgency });
+                self.put(host, second, id, QueuedStandbyUpdate { waiter, what, since, urgency });
             }
         };
         slot.replica(|replica| replica.send_second(backup.second, number, put));
@@ -154,8 +160,12 @@ impl Replication {
         let Some(node) = node else { return };
         let since = supervise::now().mono;
         let ticket = self.releases.expect(host, id, node, since);
-        let item =
-            QueuedUpdate { waiter: None, what: StandbyUpdate::Forget(ticket), since, urgency: Urgency::Gathered };
+        let item = QueuedStandbyUpdate {
+            waiter: None,
+            what: StandbyUpdate::Forget(ticket),
+            since,
+            urgency: StandbyUpdateUrgency::Gathered,
+        };
         self.put(host, node, id, item);
     }
 
@@ -198,7 +208,12 @@ impl Replication {
             self.forget_at(host, id, former);
             if let Some(StandbyNodes { node, .. }) = backup {
                 let what = StandbyUpdate::State { number, written: entry.written, bytes: Some(bytes) };
-                self.put(host, node, id, QueuedUpdate { waiter: None, what, since: now, urgency: Urgency::Awaited });
+                self.put(
+                    host,
+                    node,
+                    id,
+                    QueuedStandbyUpdate { waiter: None, what, since: now, urgency: StandbyUpdateUrgency::Awaited },
+                );
             }
         };
         slot.replica(|replica| replica.write(to, CheckpointKind::SessionChanged, now, put));
@@ -236,7 +251,7 @@ impl Replication {
     /// state.
     fn scan(&self, host: &impl ReplicationHost, now: Instant, at_all: bool) {
         let parts = host.partitions();
-        let count = if at_all { parts } else { parts.div_ceil(SCAN_PASSES) };
+        let count = if at_all { parts } else { parts.div_ceil(REPLICATION_SCAN_PASSES) };
         let first = self.next.fetch_add(count, Ordering::Relaxed);
         for part in (first..first + count).map(|part| part % parts) {
             let calls = host.partition(part);
@@ -257,24 +272,34 @@ impl Replication {
         }
         // Any previous standby is gone too, or carries no calls.
         let Some(backup) = self.backup(id) else {
-            return slot.replica(|replica| replica.newest()) == PendingSync::Nothing;
+            return slot.replica(|replica| replica.newest()) == PendingStandbySync::Nothing;
         };
         self.sync_second_standby(host, now, id, call, backup);
         let node = backup.node;
         let (wants, urgency) = slot.replica(|replica| (replica.wants(node), replica.urgency()));
         match wants {
-            PendingSync::Nothing => true,
-            PendingSync::Alive => {
+            PendingStandbySync::Nothing => true,
+            PendingStandbySync::Alive => {
                 slot.drop_cached_checkpoint(now);
                 let waiter = Some(call.clone());
-                self.put(host, node, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
+                self.put(
+                    host,
+                    node,
+                    id,
+                    QueuedStandbyUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency },
+                );
                 true
             }
-            PendingSync::State(number) => {
+            PendingStandbySync::State(number) => {
                 let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
                 let put = |former: Option<NodeId>| {
                     let what = StandbyUpdate::State { number, written, bytes: Some(bytes) };
-                    self.put(host, node, id, QueuedUpdate { waiter: Some(call.clone()), what, since: now, urgency });
+                    self.put(
+                        host,
+                        node,
+                        id,
+                        QueuedStandbyUpdate { waiter: Some(call.clone()), what, since: now, urgency },
+                    );
                     self.forget_at(host, id, former.filter(|former| Some(*former) != backup.second));
                 };
                 slot.replica(|replica| replica.send(node, host.cluster().incarnation(), number, put));
@@ -293,27 +318,32 @@ impl Replication {
         backup: StandbyNodes,
     ) {
         let slot = &**call;
-        let PendingSync::State(number) = slot.replica(|replica| replica.newest()) else { return };
+        let PendingStandbySync::State(number) = slot.replica(|replica| replica.newest()) else { return };
         match backup.second {
             None => {
                 let put = |former| self.forget_at(host, id, former);
                 slot.replica(|replica| replica.send_second(None, number, put));
             }
             Some(second) if slot.replica(|replica| replica.has_second(second)) => {
-                let (waiter, urgency) = (Some(call.clone()), Urgency::Gathered);
-                self.put(host, second, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
+                let (waiter, urgency) = (Some(call.clone()), StandbyUpdateUrgency::Gathered);
+                self.put(
+                    host,
+                    second,
+                    id,
+                    QueuedStandbyUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency },
+                );
             }
             Some(_) => {
                 if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {
                     let state = (number, written, Some(bytes));
-                    self.write_second(host, id, (slot, Some(call)), backup, state, Urgency::Gathered);
+                    self.write_second(host, id, (slot, Some(call)), backup, state, StandbyUpdateUrgency::Gathered);
                 }
             }
         }
     }
 
     /// Queues an update for a call on the checkpoint stream to a standby.
-    fn put(&self, host: &impl ReplicationHost, node: NodeId, id: CallId, item: QueuedUpdate) {
+    fn put(&self, host: &impl ReplicationHost, node: NodeId, id: CallId, item: QueuedStandbyUpdate) {
         if let Some((stream, _)) = self.streams.load().get(&node) {
             stream.put(id, item);
         } else {

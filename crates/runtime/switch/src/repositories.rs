@@ -16,26 +16,26 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::NextTimeout;
 
 /// The time limit of a download. It is longer than a call waits, so that a slow repository serves the next call.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+const STIR_CERT_DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest certificate chain, in bytes.
-const MAX_BYTES: u64 = 32_768;
+const MAX_STIR_CERT_CHAIN_BYTES: u64 = 32_768;
 /// The most concurrent downloads.
-const MAX_DOWNLOADS: usize = 32;
+const MAX_CONCURRENT_STIR_DOWNLOADS: usize = 32;
 /// The ports of public repositories.
-const PUBLIC_PORTS: [u16; 2] = [443, 8443];
+const PUBLIC_STIR_REPOSITORY_PORTS: [u16; 2] = [443, 8443];
 
 /// The STIR/SHAKEN settings of a node.
 #[derive(Clone, Debug, Default)]
 pub struct StirOptions {
     /// The keys, CAs and cached certificates.
-    pub service: Arc<stir::Service>,
+    pub service: Arc<stir::SignerVerifier>,
     /// Networks from which certificates are fetched on any port, and also by plain HTTP.
     pub private_networks: Vec<Cidr>,
 }
 
 /// The node's client for certificate repositories.
-pub(crate) struct Repositories {
-    pub(crate) service: Arc<stir::Service>,
+pub(crate) struct StirRepositoryClient {
+    pub(crate) service: Arc<stir::SignerVerifier>,
     private_networks: Arc<[Cidr]>,
     /// Built on first use, because it reads the system's CAs.
     agent: OnceLock<ureq::Agent>,
@@ -43,7 +43,7 @@ pub(crate) struct Repositories {
     downloads: Mutex<HashMap<Arc<str>, watch::Receiver<()>>>,
 }
 
-impl Repositories {
+impl StirRepositoryClient {
     pub(crate) fn new(StirOptions { service, private_networks }: StirOptions) -> Arc<Self> {
         let (agent, downloads) = Default::default();
         Arc::new(Self { service, private_networks: private_networks.into(), agent, downloads })
@@ -67,7 +67,7 @@ impl Repositories {
         if let Some(download) = downloads.get(&url) {
             return Some(download.clone());
         }
-        if downloads.len() >= MAX_DOWNLOADS {
+        if downloads.len() >= MAX_CONCURRENT_STIR_DOWNLOADS {
             count("too_many");
             return None;
         }
@@ -102,7 +102,7 @@ impl Repositories {
         if !response.status().is_success() {
             return Err(ureq::Error::StatusCode(response.status().as_u16()));
         }
-        response.body_mut().with_config().limit(MAX_BYTES).read_to_vec()
+        response.body_mut().with_config().limit(MAX_STIR_CERT_CHAIN_BYTES).read_to_vec()
     }
 }
 
@@ -112,7 +112,7 @@ fn count(result: &'static str) {
 
 /// A client that follows no redirect and uses no proxy, because either would bypass the check of the address.
 fn agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
-    let config = net::http::config(DOWNLOAD_TIMEOUT).max_idle_connections(0);
+    let config = net::http::config(STIR_CERT_DOWNLOAD_TIMEOUT).max_idle_connections(0);
     net::http::client_with_resolver(config, None, FilteringResolver { private_networks })
 }
 
@@ -127,7 +127,7 @@ impl FilteringResolver {
     fn permits(&self, address: SocketAddr, is_https: bool) -> bool {
         let ip = address.ip().to_canonical();
         self.private_networks.iter().any(|network| network.holds(ip))
-            || is_https && PUBLIC_PORTS.contains(&address.port()) && is_public(ip)
+            || is_https && PUBLIC_STIR_REPOSITORY_PORTS.contains(&address.port()) && is_public(ip)
     }
 }
 

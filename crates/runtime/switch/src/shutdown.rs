@@ -5,30 +5,30 @@
 //! in `data_dir` records the difference. A node that cannot store CDRs also drains until it can.
 
 use crate::calls::{Calls, dependents};
-use placement::{ClusterChange, Liveness, Outcome, RejectReason};
+use placement::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, Liveness};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
-const MARKER_FILE: &str = "drains-to-end";
+const SHUTDOWN_DRAIN_MARKER_FILE: &str = "drains-to-end";
 /// How long a drain waits for that file. A stalled disk may be the reason for the drain.
-const MARKER_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
+const DRAIN_MARKER_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a stopping node checks whether any calls remain.
-const CALLS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SHUTDOWN_CALLS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
-const DEPENDENTS_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const DEPENDENT_CALLS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After this many consecutive queries without a response, a node is assumed not to need this node's sockets.
-const MAX_UNANSWERED: u32 = 3;
+const MAX_UNANSWERED_DEPENDENTS_QUERIES: u32 = 3;
 /// The retry interval for undraining the node.
 const UNDRAIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How many seconds CDR storage must be failing, or working again, before the node drains or undrains. Most disk
 /// problems are brief.
-const STORAGE_DEBOUNCE_SECONDS: u32 = 10;
+const CDR_STORAGE_DRAIN_DEBOUNCE_SECONDS: u32 = 10;
 
 /// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
 /// are moving or being set up through its sockets. Only an emergency call extends the wait. Returns the number of
@@ -44,17 +44,17 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
     while Instant::now() < deadline {
         let (dependents, is_complete) = dependents::ask(&here).await;
         unanswered = if is_complete { 0 } else { unanswered + 1 };
-        if dependents.in_progress == 0 && (is_complete || unanswered >= MAX_UNANSWERED) {
+        if dependents.in_progress == 0 && (is_complete || unanswered >= MAX_UNANSWERED_DEPENDENTS_QUERIES) {
             break;
         }
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
         here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
-        sleep(DEPENDENTS_POLL_INTERVAL).await;
+        sleep(DEPENDENT_CALLS_POLL_INTERVAL).await;
     }
     if here.has_emergency_call() {
         tracing::warn!("shutdown: waiting for an emergency call to end; a second signal hangs it up");
         while here.has_emergency_call() {
-            sleep(DEPENDENTS_POLL_INTERVAL).await;
+            sleep(DEPENDENT_CALLS_POLL_INTERVAL).await;
         }
     }
     here.carried()
@@ -72,7 +72,7 @@ async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
         if here.carried() == 0 && !(hands_on && here.cluster.owns_any(here.cluster.me())) {
             break;
         }
-        sleep(CALLS_POLL_INTERVAL).await;
+        sleep(SHUTDOWN_CALLS_POLL_INTERVAL).await;
     }
 }
 
@@ -86,10 +86,10 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
         return false;
     }
     let me = here.cluster.me();
-    write_mark(data_dir.join(MARKER_FILE)).await;
+    write_mark(data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
     match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
-        Ok(Outcome::Done { .. }) => true,
-        Ok(Outcome::Stale(stale)) => {
+        Ok(ClusterChangeOutcome::Done { .. }) => true,
+        Ok(ClusterChangeOutcome::Stale(stale)) => {
             tracing::warn!(%stale, "drain: failed to start draining this node; calls stay on this node until they end");
             false
         }
@@ -103,22 +103,23 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
 async fn write_mark(mark: PathBuf) {
     let written = supervise::blocking(move || {
         if let Err(error) = state_file::replace(&mark, "") {
-            tracing::warn!(%error, "drain: failed to write {MARKER_FILE} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
+            tracing::warn!(%error, "drain: failed to write {SHUTDOWN_DRAIN_MARKER_FILE} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
         }
     });
-    let _ = tokio::time::timeout(MARKER_WRITE_TIMEOUT, written).await;
+    let _ = tokio::time::timeout(DRAIN_MARKER_WRITE_TIMEOUT, written).await;
 }
 
 /// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
-pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<Service> {
-    let undrain = Service::new("undrain", (Arc::clone(here), data_dir.to_owned()), |state| async move {
+pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<ServiceSpec> {
+    let undrain = ServiceSpec::new("undrain", (Arc::clone(here), data_dir.to_owned()), |state| async move {
         let (here, data_dir) = &*state;
         take_part(here, data_dir).await;
     });
-    let storage = Service::new("cdr_storage", (Arc::clone(here), data_dir.to_owned(), false), |mut state| async move {
-        let (here, data_dir, has_yielded) = &mut *state;
-        yield_unrecorded(here, data_dir, has_yielded).await;
-    });
+    let storage =
+        ServiceSpec::new("cdr_storage", (Arc::clone(here), data_dir.to_owned(), false), |mut state| async move {
+            let (here, data_dir, has_yielded) = &mut *state;
+            yield_unrecorded(here, data_dir, has_yielded).await;
+        });
     vec![undrain, storage]
 }
 
@@ -130,12 +131,12 @@ async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool)
         sleep(UNDRAIN_RETRY_INTERVAL).await;
         let is_due = here.effects.records.stores() == *has_yielded;
         seconds = if is_due { seconds + 1 } else { 0 };
-        if seconds < STORAGE_DEBOUNCE_SECONDS || here.stopping.load(Ordering::Relaxed) {
+        if seconds < CDR_STORAGE_DRAIN_DEBOUNCE_SECONDS || here.stopping.load(Ordering::Relaxed) {
             continue;
         }
         seconds = 0;
         if *has_yielded {
-            undrain(here, &data_dir.join(MARKER_FILE)).await;
+            undrain(here, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
             *has_yielded = false;
         } else if !is_draining(here) && begin(here, data_dir).await {
             tracing::error!(
@@ -153,7 +154,7 @@ pub(crate) fn is_draining(here: &Calls) -> bool {
 
 /// Undrains the node at startup if it was drained for shutdown.
 async fn take_part(here: &Calls, data_dir: &Path) {
-    let mark = data_dir.join(MARKER_FILE);
+    let mark = data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE);
     if mark.exists() {
         undrain(here, &mark).await;
     }
@@ -161,13 +162,13 @@ async fn take_part(here: &Calls, data_dir: &Path) {
 
 /// Ends a drain that the node started itself with [`begin`].
 pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
-    undrain(here, &data_dir.join(MARKER_FILE)).await;
+    undrain(here, &data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)).await;
 }
 
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
 pub(crate) fn keep_drained(data_dir: &Path) {
-    if let Err(error) = fs::remove_file(data_dir.join(MARKER_FILE)) {
-        tracing::warn!(%error, "drain: failed to remove {MARKER_FILE} from data_dir; the node will not stay drained after a restart");
+    if let Err(error) = fs::remove_file(data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)) {
+        tracing::warn!(%error, "drain: failed to remove {SHUTDOWN_DRAIN_MARKER_FILE} from data_dir; the node will not stay drained after a restart");
     }
 }
 
@@ -181,8 +182,8 @@ async fn undrain(here: &Calls, mark: &Path) {
         let change = ClusterChange::Drain { node: here.cluster.me(), draining: false };
         match here.contexts.tables.change_cluster(change).await {
             // A node that was fenced meanwhile becomes active when it rejoins.
-            Ok(Outcome::Done { .. } | Outcome::Stale(RejectReason::Fenced(_))) => break,
-            Ok(Outcome::Stale(stale)) => {
+            Ok(ClusterChangeOutcome::Done { .. } | ClusterChangeOutcome::Stale(ChangeRejectReason::Fenced(_))) => break,
+            Ok(ClusterChangeOutcome::Stale(stale)) => {
                 tracing::warn!(%stale, "drain: failed to return this node to service; retrying")
             }
             Err(error) => tracing::warn!(%error, "drain: failed to return this node to service; retrying"),
@@ -194,7 +195,7 @@ async fn undrain(here: &Calls, mark: &Path) {
         Ok(()) if ends() => write_mark(mark.to_owned()).await,
         Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {
-            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {MARKER_FILE} from data_dir; if an operator drains this node, it will not stay drained after a restart")
+            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {SHUTDOWN_DRAIN_MARKER_FILE} from data_dir; if an operator drains this node, it will not stay drained after a restart")
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Sends SIP messages through the socket named by their flow, on this node or another.
 
 use crate::cluster::Cluster;
-use crate::counters::{MessageCounters, TrafficDirection, status};
-use crate::destinations::DestinationGuard;
-use crate::transport::{SendOutcome, SenderToken, Transports};
+use crate::counters::{SipMessageCounters, TrafficDirection, status};
+use crate::destinations::DestinationAddressGuard;
+use crate::transport::{DeliveryFailureToken, SendOutcome, Transports};
 use ::call::LocalListeners;
 use bytes::Bytes;
-use sip::{Flow, Message, Method, Outline};
+use sip::{Flow, Message, Method, OutgoingMessageSummary};
 use std::sync::Arc;
 
 /// The sender for all outgoing SIP messages.
@@ -15,8 +15,8 @@ pub(crate) struct SipSender {
     pub(crate) cluster: Arc<Cluster>,
     /// This node's SIP listeners.
     pub(crate) locals: Arc<LocalListeners>,
-    pub(crate) messages: Arc<MessageCounters>,
-    pub(crate) guard: Arc<DestinationGuard>,
+    pub(crate) messages: Arc<SipMessageCounters>,
+    pub(crate) guard: Arc<DestinationAddressGuard>,
     /// The configuration tables. Addresses configured on their trunks are exempt from the destination rules.
     pub(crate) tables: raft_store::Handle,
 }
@@ -28,7 +28,13 @@ impl SipSender {
     }
 
     /// Sends a message whose summary (`outline`) is already known, and notifies `sender` if it cannot be delivered.
-    pub(crate) fn send_for(&self, sender: SenderToken, bytes: Bytes, outline: Outline, to: &Flow) -> SendOutcome {
+    pub(crate) fn send_for(
+        &self,
+        sender: DeliveryFailureToken,
+        bytes: Bytes,
+        outline: OutgoingMessageSummary,
+        to: &Flow,
+    ) -> SendOutcome {
         self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
     }
 
@@ -36,7 +42,7 @@ impl SipSender {
     /// metrics. `what` is its method and, for a response, its status, if known.
     fn hand(
         &self,
-        sender: Option<SenderToken>,
+        sender: Option<DeliveryFailureToken>,
         bytes: Bytes,
         what: Option<(Method, Option<u16>)>,
         to: &Flow,
@@ -63,7 +69,7 @@ impl SipSender {
 
     /// Sends a SIP message through a socket of this node, unless the destination rules forbid it. The message is not
     /// counted in the metrics.
-    pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
+    pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<DeliveryFailureToken>) -> SendOutcome {
         if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
             return SendOutcome::Unreachable;
         }

@@ -2,18 +2,18 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::effects::{CallEffects, EffectOutcome};
+use crate::effects::{CallEffectExecutor, EffectOutcome};
 use crate::hops;
 use ::call::Input;
-use ::call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecTarget};
+use ::call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecStreamTarget};
 use ::call::input::SiprecReply as Reply;
 use primitives::clock::Now;
-use relay::ForkTarget;
+use relay::RecorderForkTarget;
 use schema::{Name, Trunk};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-impl CallEffects {
+impl CallEffectExecutor {
     /// Executes one request. A call without an actor has ended, and its ports are already released.
     pub(crate) fn siprec(
         self: &Arc<Self>,
@@ -69,14 +69,16 @@ impl CallEffects {
     }
 
     /// Whether the destination rules allow a stream to a recorder whose SIP address is `host`.
-    fn permits(&self, target: &SiprecTarget, host: IpAddr) -> bool {
+    fn permits(&self, target: &SiprecStreamTarget, host: IpAddr) -> bool {
         let permits = |to: SocketAddr| self.media.guard.permits_media((to.ip(), to.port()), Some(host));
         permits(target.rtp) && permits(target.rtcp)
     }
 }
 
-const fn fork_target(SiprecTarget { rtp, rtcp, encoding, is_encrypted }: SiprecTarget) -> ForkTarget {
-    ForkTarget { addresses: [rtp, rtcp], encoding, is_encrypted }
+const fn fork_target(
+    SiprecStreamTarget { rtp, rtcp, encoding, is_encrypted }: SiprecStreamTarget,
+) -> RecorderForkTarget {
+    RecorderForkTarget { addresses: [rtp, rtcp], encoding, is_encrypted }
 }
 
 fn report(recorder: &str, failure: Option<SiprecFailure>) {

@@ -5,45 +5,45 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::media::{Media, side};
+use crate::media::{MediaRelayControl, side};
 use crate::random;
-use ::call::effect::{MediaSide, StreamRequest, StreamStart};
-use ::call::input::StreamEnd;
+use ::call::effect::{AudioStreamRequest, AudioStreamStart, MediaSide};
+use ::call::input::AudioStreamEndReason;
 use ::call::{CallId, Input};
 use audio_stream::{Client, Connection, Session, SessionInputs, SessionOutcome, StreamIdentity};
 use parking_lot::Mutex;
 use ractor::ActorId;
-use relay::{EngineCommand, ListenerPurpose, SessionId};
+use relay::{AudioTapPurpose, MediaEngineCommand, SessionId};
 use schema::Stream;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use transcoder::Playout;
+use transcoder::SharedPlayoutBuffer;
 
 /// How long a connection waits for its call's answer to be acknowledged. A later start connects again.
-const UNUSED_TIMEOUT: Duration = Duration::from_secs(5);
+const UNUSED_AUDIO_STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The streams of this node's calls.
-pub(crate) struct Streams {
+pub(crate) struct WebSocketAudioStreams {
     tables: raft_store::Handle,
     relay: relay::Handle,
     client: Arc<Client>,
     /// The connections of attempts that are not answered yet, by the call's actor and the attempt.
     unused: Mutex<HashMap<(ActorId, u32), Connection>>,
-    running: Mutex<HashMap<CallId, StreamHandle>>,
+    running: Mutex<HashMap<CallId, AudioStreamHandle>>,
 }
 
 /// A call's handle to its task. Dropping it closes the connection without ending the stream.
-struct StreamHandle {
+struct AudioStreamHandle {
     media: SessionId,
     party: MediaSide,
     inputs: SessionInputs,
     stop: oneshot::Sender<()>,
 }
 
-impl Streams {
-    pub(crate) fn new(tables: raft_store::Handle, media: &Media) -> Arc<Self> {
+impl WebSocketAudioStreams {
+    pub(crate) fn new(tables: raft_store::Handle, media: &MediaRelayControl) -> Arc<Self> {
         let guard = Arc::clone(&media.guard);
         let client = Client::new(media.resolver.clone(), move |to, is_named| guard.permits_service(to, is_named));
         let (unused, running) = Default::default();
@@ -63,7 +63,7 @@ impl Streams {
         let (this, actor, key) = (Arc::clone(self), me.actor.clone(), (me.actor.get_id(), attempt));
         self.unused.lock().insert(key, connection);
         supervise::spawn(async move {
-            let _timed_out = actor.wait(Some(UNUSED_TIMEOUT)).await;
+            let _timed_out = actor.wait(Some(UNUSED_AUDIO_STREAM_TIMEOUT)).await;
             let unused = this.unused.lock().remove(&key);
             if let Some(connection) = unused {
                 connection.close(true).await;
@@ -73,44 +73,48 @@ impl Streams {
     }
 
     /// Executes a call's request.
-    pub(crate) fn perform(self: &Arc<Self>, id: CallId, me: Option<CallRef>, request: StreamRequest) {
+    pub(crate) fn perform(self: &Arc<Self>, id: CallId, me: Option<CallRef>, request: AudioStreamRequest) {
         match request {
-            StreamRequest::Start(start) => me.into_iter().for_each(|me| self.start(id, me, &start)),
-            StreamRequest::Digit(key) => self.running.lock().get(&id).iter().for_each(|it| it.inputs.send_digit(key)),
-            StreamRequest::Stop => {
-                let Some(StreamHandle { media, party, stop, .. }) = self.running.lock().remove(&id) else { return };
-                self.relay.listen(media, ListenerPurpose::Stream, None);
-                self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: None });
+            AudioStreamRequest::Start(start) => me.into_iter().for_each(|me| self.start(id, me, &start)),
+            AudioStreamRequest::Digit(key) => {
+                self.running.lock().get(&id).iter().for_each(|it| it.inputs.send_digit(key))
+            }
+            AudioStreamRequest::Stop => {
+                let Some(AudioStreamHandle { media, party, stop, .. }) = self.running.lock().remove(&id) else {
+                    return;
+                };
+                self.relay.listen(media, AudioTapPurpose::Stream, None);
+                self.relay.command_engine(media, MediaEngineCommand::PlayLive { to: side(party), playout: None });
                 // The task may have finished.
                 let _ = stop.send(());
             }
         }
     }
 
-    fn start(self: &Arc<Self>, id: CallId, me: CallRef, start: &StreamStart) {
-        let &StreamStart { attempt, party, .. } = start;
+    fn start(self: &Arc<Self>, id: CallId, me: CallRef, start: &AudioStreamStart) {
+        let &AudioStreamStart { attempt, party, .. } = start;
         let (Some(stream), Some(media)) = (self.row(&start.name), me.slot.media()) else {
-            return report(&me, attempt, StreamEnd::Deleted);
+            return report(&me, attempt, AudioStreamEndReason::Deleted);
         };
         let connection = self.unused.lock().remove(&(me.actor.get_id(), attempt));
-        let (identity, playout) = (identity(id, &stream, start), Arc::new(Playout::default()));
+        let (identity, playout) = (identity(id, &stream, start), Arc::new(SharedPlayoutBuffer::default()));
         let (mut session, inputs) =
             Session::new(Arc::clone(&self.client), stream, identity, connection, Arc::clone(&playout));
         let (mut tap, (stop, mut stopped)) = (inputs.clone(), oneshot::channel());
-        let listener = move |frame: &transcoder::Frame| tap.send_audio(&frame.voices[party.index()]);
-        self.relay.listen(media, ListenerPurpose::Stream, Some(Box::new(listener)));
-        self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: Some(playout) });
-        self.running.lock().insert(id, StreamHandle { media, party, inputs, stop });
+        let listener = move |frame: &transcoder::TapFrame| tap.send_audio(&frame.voices[party.index()]);
+        self.relay.listen(media, AudioTapPurpose::Stream, Some(Box::new(listener)));
+        self.relay.command_engine(media, MediaEngineCommand::PlayLive { to: side(party), playout: Some(playout) });
+        self.running.lock().insert(id, AudioStreamHandle { media, party, inputs, stop });
         let this = Arc::clone(self);
         supervise::spawn(async move {
             let run = async {
                 let end = match supervise::catch_panic("stream", session.run()).await {
-                    Some(SessionOutcome::Finished) => StreamEnd::Finished,
-                    Some(SessionOutcome::Transfer(to)) => StreamEnd::Transfer(to),
+                    Some(SessionOutcome::Finished) => AudioStreamEndReason::Finished,
+                    Some(SessionOutcome::Transfer(to)) => AudioStreamEndReason::Transfer(to),
                     Some(SessionOutcome::Unreachable(fallback)) => {
-                        fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable)
+                        fallback.map_or(AudioStreamEndReason::Lost, AudioStreamEndReason::Unreachable)
                     }
-                    None => StreamEnd::Lost,
+                    None => AudioStreamEndReason::Lost,
                 };
                 report(&me, attempt, end);
                 std::future::pending().await
@@ -137,11 +141,11 @@ impl Streams {
     }
 }
 
-fn report(me: &CallRef, attempt: u32, end: StreamEnd) {
+fn report(me: &CallRef, attempt: u32, end: AudioStreamEndReason) {
     me.cast(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
 }
 
-fn identity(id: CallId, stream: &Stream, start: &StreamStart) -> StreamIdentity {
+fn identity(id: CallId, stream: &Stream, start: &AudioStreamStart) -> StreamIdentity {
     let (call_id, [caller, called, call]) = (id.to_string(), Stream::PLACEHOLDERS);
     let fill =
         |value: &str| value.replace(call, &call_id).replace(called, &start.called).replace(caller, &start.caller);

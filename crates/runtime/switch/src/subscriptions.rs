@@ -15,7 +15,7 @@ use crate::calls::Calls;
 use crate::clients::ClientTransactions;
 use crate::registrations;
 pub(crate) use activity::busy_users;
-use activity::{Activity, ActivityReports, WatchList};
+use activity::{UserActivityReports, UserWatchList, WatchedUserActivity};
 use messaging::{MwiSummary, Presence};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
@@ -25,21 +25,21 @@ pub(crate) use serial_executor::SerialExecutor;
 use sip::Flow;
 use std::sync::Arc;
 use std::time::Duration;
-use subscription::{EventPackage, Notification, NotifyState};
+use subscription::{EventPackage, NotifyState, PreparedNotify};
 use table::SubscriptionTable;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
 /// The prefix of our subscription tags; no call's tag has it.
-const TAG_PREFIX: &str = "lamp-";
+const SUBSCRIPTION_TAG_PREFIX: &str = "lamp-";
 /// The time between rounds, while any subscription exists.
-const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+const NOTIFY_ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// The least time between rounds, however many phones subscribe.
-const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(50);
+const MIN_NOTIFY_ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a node that has taken a subscription over waits for the phone, before it looks for a newer registration.
-const ADOPTED_NOTIFY_TIMEOUT: Duration = Duration::from_secs(4);
+const NOTIFY_AFTER_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The most NOTIFYs of voicemail servers that wait to be committed.
-const MAX_RELAYED: usize = 1_024;
+const MAX_PENDING_RELAYED_MWI: usize = 1_024;
 
 /// The cluster's subscriptions and published presence, as this node knows them.
 pub(crate) struct Subscriptions {
@@ -55,13 +55,13 @@ pub(crate) struct Subscriptions {
 impl Subscriptions {
     /// Creates an instance with no subscriptions.
     pub(crate) fn new(calls: Arc<Calls>, clients: Arc<ClientTransactions>) -> Self {
-        let (relay, relayed) = mpsc::channel(MAX_RELAYED);
+        let (relay, relayed) = mpsc::channel(MAX_PENDING_RELAYED_MWI);
         Self { calls, clients, table: Mutex::default(), woken: Notify::new(), relay, relayed: relayed.into() }
     }
 
     /// Whether a request is for a subscription, by the tag in its To.
     pub(crate) fn is_ours(tag: &[u8]) -> bool {
-        tag.starts_with(TAG_PREFIX.as_bytes())
+        tag.starts_with(SUBSCRIPTION_TAG_PREFIX.as_bytes())
     }
 
     /// Keeps phones up to date for as long as this future runs. Returns why it has failed.
@@ -76,7 +76,7 @@ impl Subscriptions {
 
     async fn notify_subscribers(self: &Arc<Self>) -> String {
         let (mut heard, mut copies, mut sending) =
-            (ActivityReports::default(), replicator::RecordReplicator::default(), JoinSet::new());
+            (UserActivityReports::default(), replicator::SubscriptionReplicator::default(), JoinSet::new());
         let cluster = &self.calls.cluster;
         // After a restart of this actor, the results of its earlier NOTIFYs never arrive.
         self.table.lock().release();
@@ -89,8 +89,9 @@ impl Subscriptions {
             for (id, notification) in self.due(&watched, &activity) {
                 sending.spawn(Arc::clone(self).notify(id, notification));
             }
-            tokio::time::sleep(MIN_ROUND_INTERVAL).await;
-            let _ = tokio::time::timeout(ROUND_INTERVAL - MIN_ROUND_INTERVAL, self.woken.notified()).await;
+            tokio::time::sleep(MIN_NOTIFY_ROUND_INTERVAL).await;
+            let _ =
+                tokio::time::timeout(NOTIFY_ROUND_INTERVAL - MIN_NOTIFY_ROUND_INTERVAL, self.woken.notified()).await;
             if let Some(error) = std::iter::from_fn(|| sending.try_join_next()).find_map(Result::err) {
                 return error.to_string();
             }
@@ -99,12 +100,12 @@ impl Subscriptions {
 
     /// Takes over the subscriptions of failed nodes, if it serves their subscribers' shards, and its own from before a
     /// restart. Returns the users that this node's subscriptions watch.
-    fn take_over(&self) -> WatchList {
+    fn take_over(&self) -> UserWatchList {
         let (cluster, now) = (&self.calls.cluster, supervise::now().mono);
         let (me, replicated) = (cluster.me(), cluster.replicated());
         let is_serving = |node: &NodeId| cluster.is_up(*node) && !cluster.reach.is_unreachable(*node);
         let serving: Vec<NodeId> = replicated.members().values().map(|member| member.id).filter(is_serving).collect();
-        let (mut table, mut watched) = (self.table.lock(), WatchList::default());
+        let (mut table, mut watched) = (self.table.lock(), UserWatchList::default());
         table.sweep((me, now), |record| {
             record.holder == me || (!serving.contains(&record.holder) && cluster.acts_for(shard_of(&record.owner), now))
         });
@@ -115,7 +116,7 @@ impl Subscriptions {
     }
 
     /// Begins the NOTIFYs that are due.
-    fn due(&self, watched: &WatchList, activity: &Activity) -> Vec<(u64, Notification)> {
+    fn due(&self, watched: &UserWatchList, activity: &WatchedUserActivity) -> Vec<(u64, PreparedNotify)> {
         let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
         let (view, mut table, mut due) = (tables.view(), self.table.lock(), Vec::new());
         // A node that is fetching its tables again knows no users.
@@ -138,7 +139,7 @@ impl Subscriptions {
         due.into_iter().filter_map(|(id, state)| Some((id, table.begin_notify(id, state, now)?))).collect()
     }
 
-    async fn notify(self: Arc<Self>, id: u64, notification: Notification) {
+    async fn notify(self: Arc<Self>, id: u64, notification: PreparedNotify) {
         let (clients, is_adopted) = (&self.clients, notification.is_adopted);
         let flow = if is_adopted { self.find_phone(&notification).await } else { Some(notification.flow) };
         let exchange = async {
@@ -147,7 +148,7 @@ impl Subscriptions {
             clients.request(&branch, notification.write(&flow, &clients.host(&flow), &branch), flow).await.ok()?.code()
         };
         let code = if is_adopted {
-            tokio::time::timeout(ADOPTED_NOTIFY_TIMEOUT, exchange).await.ok().flatten()
+            tokio::time::timeout(NOTIFY_AFTER_TAKEOVER_TIMEOUT, exchange).await.ok().flatten()
         } else {
             exchange.await
         };
@@ -155,7 +156,7 @@ impl Subscriptions {
     }
 
     /// The flow to a phone whose node has failed. Behind NAT or on a connection, only its next REGISTER opens one.
-    async fn find_phone(&self, notification: &Notification) -> Option<Flow> {
+    async fn find_phone(&self, notification: &PreparedNotify) -> Option<Flow> {
         let (former, cluster) = (notification.flow, &self.calls.cluster);
         let aor = registrations::user_aor(self.calls.contexts.tables.view().user(&notification.subscriber)?);
         let hops = registrations::find(&self.calls.effects.registrar, &aor).await;
@@ -186,12 +187,12 @@ impl Subscriptions {
     }
 
     /// Answers another node's query for users' activity; returns `false` if it cannot be decoded.
-    pub(crate) fn answer(&self, question: &[u8], reply: Option<mesh::Reply>) -> bool {
+    pub(crate) fn answer(&self, question: &[u8], reply: Option<mesh::ReplySender>) -> bool {
         activity::answer(&self.calls, question, reply).is_some()
     }
 
     /// Stores another node's records; returns `false` if they cannot be decoded.
-    pub(crate) fn receive(&self, body: &[u8], reply: Option<mesh::Reply>) -> bool {
+    pub(crate) fn receive(&self, body: &[u8], reply: Option<mesh::ReplySender>) -> bool {
         let Some((records, reply)) = replicator::decode(body, supervise::now().mono).zip(reply) else { return false };
         let mut table = self.table.lock();
         if table.is_empty() {
@@ -208,9 +209,9 @@ impl Subscriptions {
 
     /// What a subscriber would be notified of for each of these users.
     pub(crate) async fn presence(&self, users: &[Arc<User>]) -> Vec<(Presence, MwiSummary)> {
-        let mut watched = WatchList::default();
+        let mut watched = UserWatchList::default();
         users.iter().for_each(|user| watched.add(&user.name, true));
-        let activity = ActivityReports::default().poll(&self.calls, &watched).await;
+        let activity = UserActivityReports::default().poll(&self.calls, &watched).await;
         let (table, now) = (self.table.lock(), supervise::now().mono);
         let of = |user: &str| {
             let messages = mailbox(&self.calls.contexts.tables, user).unwrap_or_default();

@@ -22,26 +22,27 @@ mod secondary_replicas;
 mod successors;
 
 use crate::calls::Calls;
-use crate::calls::call_ref::DirectoryEntry;
+use crate::calls::call_ref::CallDirectoryEntry;
 use crate::calls::slot::CallSlot;
 use crate::cluster::WireFormat as _;
 use crate::credit::settlement;
 use crate::replication::store::ReplicaEntry;
 use crate::replication::wire::{
-    ClaimsAnswer, KeepAnswer, LocateAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, before, millis,
+    LocateCallsReply, NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicationMessage, TakeoverClaimsReply,
+    TimedReplicationMessage, before, millis,
 };
 use ::call::CallId;
-use ::call::effect::TakeoverResponse;
-use claim::Claims;
-use drain::Drain;
-use mesh::{MessageKind, Reply};
+use ::call::effect::TakeoverReinviteResponse;
+use claim::TakeoversInProgress;
+use drain::DrainPassLock;
+use mesh::{MessageKind, ReplySender};
 
 use parking_lot::Mutex;
 use placement::NodeId;
 use postponed::PostponedTakeovers;
 use primitives::clock::Instant;
-pub(crate) use probes::Probes;
-use reclaim::Reclaimer;
+pub(crate) use probes::TakeoverProber;
+use reclaim::FencedCallReclaimer;
 pub(crate) use reclaim::StoredTeardown;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,23 +51,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a takeover request or query to another node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const TAKEOVER_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most attempts to notify the other nodes that a party has hung up a call on this node.
 const HANGUP_NOTICE_ATTEMPTS: usize = 15;
 /// How old the mesh's report on its peers may be.
-const MAX_REPORT_AGE: Duration = Duration::from_millis(100);
+const MAX_MESH_PEER_REPORT_AGE: Duration = Duration::from_millis(100);
 
 /// This node's takeover and drain state.
 #[derive(Default)]
 pub(crate) struct Takeover {
-    claims: Claims,
+    claims: TakeoversInProgress,
     audio: audio_watch::AudioWatch,
-    health: probes::NodeHealth,
+    health: probes::SilentNodeProbeResults,
     postponed: PostponedTakeovers,
-    invites: invites::InviteFilter,
+    invites: invites::DuplicateInviteFilter,
 
-    drain: Drain,
-    reclaim: Reclaimer,
+    drain: DrainPassLock,
+    reclaim: FencedCallReclaimer,
     /// When the last heartbeat of each peer arrived.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -79,7 +80,7 @@ impl Takeover {
     pub(crate) fn announce_hangup(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let message = Message::Over { calls: vec![id] };
+            let message = ReplicationMessage::Over { calls: vec![id] };
             let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
             for _ in 0..HANGUP_NOTICE_ATTEMPTS {
                 let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
@@ -88,9 +89,11 @@ impl Takeover {
                 let (mut all, others) = (not.is_empty(), others.map(|member| member.id).collect::<Vec<_>>());
                 for node in others {
                     if !reported.contains(&node) {
-                        let answer =
-                            here.cluster.ask(node, MessageKind::Checkpoint, message.clone(), REQUEST_TIMEOUT).await;
-                        let kept = answer.as_deref().and_then(KeepAnswer::decode);
+                        let answer = here
+                            .cluster
+                            .ask(node, MessageKind::Checkpoint, message.clone(), TAKEOVER_REQUEST_TIMEOUT)
+                            .await;
+                        let kept = answer.as_deref().and_then(RefusedCheckpointsReply::decode);
                         if kept.is_some_and(|kept| kept.not.is_empty()) {
                             reported.insert(node);
                         } else {
@@ -101,7 +104,7 @@ impl Takeover {
                 if all {
                     return;
                 }
-                tokio::time::sleep(REQUEST_TIMEOUT).await;
+                tokio::time::sleep(TAKEOVER_REQUEST_TIMEOUT).await;
             }
         });
     }
@@ -126,61 +129,67 @@ impl Takeover {
         slot: &CallSlot,
         now: Instant,
         remote: SocketAddr,
-        outcome: TakeoverResponse,
+        outcome: TakeoverReinviteResponse,
     ) {
         self.claims.on_response(now, id, remote, outcome);
         match outcome {
-            TakeoverResponse::Answered => {
+            TakeoverReinviteResponse::Answered => {
                 if let Some(took) = slot.replica(|replica| replica.moved(now)) {
                     metrics::counter!("tandem_takeover_calls_total", "result" => "kept").increment(1);
                     metrics::histogram!("tandem_takeover_seconds").record(took.as_secs_f64());
                 }
             }
-            TakeoverResponse::Gone | TakeoverResponse::Silent => {
+            TakeoverReinviteResponse::Gone | TakeoverReinviteResponse::Silent => {
                 if slot.replica(|replica| replica.gone()) {
-                    let result = if outcome == TakeoverResponse::Gone { "ended" } else { "silent" };
+                    let result = if outcome == TakeoverReinviteResponse::Gone { "ended" } else { "silent" };
                     metrics::counter!("tandem_takeover_calls_total", "result" => result).increment(1);
                 }
             }
-            TakeoverResponse::Busy => {}
+            TakeoverReinviteResponse::Busy => {}
         }
     }
 
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
-    pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        let Some(timed) = TimedMessage::decode(body) else { return false };
+    pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> bool {
+        let Some(timed) = TimedReplicationMessage::decode(body) else { return false };
         let sent = timed.sent(&here.cluster, from);
         let watermark = timed.watermark(sent);
-        let encoding = proto::Encoding::of(body);
+        let encoding = proto::BodyEncoding::of(body);
         let is_over = |incarnation: NodeIncarnation| incarnation.is_over(&here.cluster.replicated());
         let answer = match timed.message {
-            Message::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
+            ReplicationMessage::Keep { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
                 let not = here.replication.kept.take(sent, incarnation, pieces);
                 if let Some(watermark) = watermark {
                     here.replication.kept.set_watermark(incarnation, watermark);
                 }
-                KeepAnswer { not }.encode(encoding)
+                RefusedCheckpointsReply { not }.encode(encoding)
             }
-            Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
+            ReplicationMessage::Inherit { incarnation, pieces } if is_over(incarnation) => {
                 self.inherit(here, incarnation, sent, pieces, false).encode(encoding)
             }
-            Message::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
+            ReplicationMessage::Hand { incarnation, pieces } if incarnation.node == from && !is_over(incarnation) => {
                 self.inherit(here, incarnation, sent, pieces, false).encode(encoding)
             }
-            Message::Substitute { incarnation, pieces } if (incarnation.node == from) != is_over(incarnation) => {
+            ReplicationMessage::Substitute { incarnation, pieces }
+                if (incarnation.node == from) != is_over(incarnation) =>
+            {
                 self.inherit(here, incarnation, sent, pieces, true).encode(encoding)
             }
-            Message::Keep { pieces, .. }
-            | Message::Inherit { pieces, .. }
-            | Message::Hand { pieces, .. }
-            | Message::Substitute { pieces, .. } => {
-                KeepAnswer { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
+            ReplicationMessage::Keep { pieces, .. }
+            | ReplicationMessage::Inherit { pieces, .. }
+            | ReplicationMessage::Hand { pieces, .. }
+            | ReplicationMessage::Substitute { pieces, .. } => {
+                RefusedCheckpointsReply { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
             }
-            Message::FindInvites { incarnation } => self.invites.reply(here, incarnation).encode(encoding),
-            Message::Over { calls } => KeepAnswer { not: self.claims.end(here, &calls) }.encode(encoding),
-            Message::Ask { incarnation, calls } => self.reply_to_ask(here, incarnation, &calls).encode(encoding),
-            Message::Locate { incarnation, calls } => {
-                LocateAnswer(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
+            ReplicationMessage::FindInvites { incarnation } => self.invites.reply(here, incarnation).encode(encoding),
+            ReplicationMessage::Over { calls } => {
+                RefusedCheckpointsReply { not: self.claims.end(here, &calls) }.encode(encoding)
+            }
+            ReplicationMessage::Ask { incarnation, calls } => {
+                self.reply_to_ask(here, incarnation, &calls).encode(encoding)
+            }
+            ReplicationMessage::Locate { incarnation, calls } => {
+                LocateCallsReply(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
                     .encode(encoding)
             }
         };
@@ -190,12 +199,12 @@ impl Takeover {
         true
     }
 
-    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> ClaimsAnswer {
+    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> TakeoverClaimsReply {
         if calls.is_empty() {
-            return ClaimsAnswer {
+            return TakeoverClaimsReply {
                 owes: settlement::owes(here),
                 censuses: self.postponed.censuses(),
-                ..ClaimsAnswer::default()
+                ..TakeoverClaimsReply::default()
             };
         }
         let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
@@ -215,9 +224,9 @@ impl Takeover {
         sent: Instant,
         pieces: Vec<ReplicaUpdate>,
         is_substitute: bool,
-    ) -> KeepAnswer {
+    ) -> RefusedCheckpointsReply {
         let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, ReplicaEntry::read(piece.what, sent)?)));
-        KeepAnswer { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
+        RefusedCheckpointsReply { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
     }
 
     /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
@@ -226,8 +235,8 @@ impl Takeover {
         self.postponed.has(call) || self.claims.has(call) || here.replication.kept.has(call)
     }
 
-    fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> ClaimsAnswer {
-        let mut known = ClaimsAnswer::default();
+    fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> TakeoverClaimsReply {
+        let mut known = TakeoverClaimsReply::default();
         let records = &here.effects.records;
         // An ended call lingers here for a while, even if its CDRs were left to another node.
         let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
@@ -283,7 +292,7 @@ impl Takeover {
             if of.is_over(replicated) {
                 continue;
             }
-            let at = before(now, millis(peer.silent + MAX_REPORT_AGE));
+            let at = before(now, millis(peer.silent + MAX_MESH_PEER_REPORT_AGE));
             let last = heard.entry(peer.id).or_insert(at);
             *last = at.max(*last);
         }
@@ -297,7 +306,7 @@ impl Takeover {
 
 /// Finds a call that this node carries and has not handed over. Calls from before this node was fenced (excluded from
 /// the cluster) are not returned, because their owner is still undecided ([`reclaim`]).
-fn carried(here: &Calls, call: CallId) -> Option<DirectoryEntry> {
+fn carried(here: &Calls, call: CallId) -> Option<CallDirectoryEntry> {
     let is_of_now = |slot: &CallSlot| !slot.is_of_former_incarnation(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))
 }

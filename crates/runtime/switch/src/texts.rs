@@ -6,33 +6,36 @@
 use crate::clients::ClientTransactions;
 use crate::random;
 use crate::registrations::user_aor;
-use ::call::input::Hop;
+use ::call::input::NextHop;
 use bytes::Bytes;
-use messaging::{Change, Outcome, Text};
+use messaging::{Change, ChangeOutcome, Text};
 use placement::shard_of;
 use schema::User;
-use sip::{Builder, Method, Name};
+use sip::{MessageBuilder, Method, Name};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a change that concludes a text is tried, which takes about an hour without quorum.
-const MAX_COMMIT_ATTEMPTS: u32 = 600;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_TEXT_MESSAGE_COMMIT_ATTEMPTS: u32 = 600;
+const TEXT_MESSAGE_COMMIT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Commits a change; `None` if that has failed, although it may still be applied.
-pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Option<Outcome> {
+pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Option<ChangeOutcome> {
     // A sender waits for the other changes, and gets an error response if one fails.
-    let attempts =
-        if matches!(change, Change::Settle { .. } | Change::Delete { .. }) { MAX_COMMIT_ATTEMPTS } else { 1 };
+    let attempts = if matches!(change, Change::Settle { .. } | Change::Delete { .. }) {
+        MAX_TEXT_MESSAGE_COMMIT_ATTEMPTS
+    } else {
+        1
+    };
     for left in (0..attempts).rev() {
         match tables.submit(change.clone()).await {
             Ok(outcome) => {
-                if outcome == Outcome::Full && matches!(change, Change::Store(_)) {
+                if outcome == ChangeOutcome::Full && matches!(change, Change::Store(_)) {
                     metrics::counter!("tandem_texts_refused_total").increment(1);
                 }
                 return Some(outcome);
             }
-            Err(_) if left > 0 => tokio::time::sleep(RETRY_DELAY).await,
+            Err(_) if left > 0 => tokio::time::sleep(TEXT_MESSAGE_COMMIT_RETRY_DELAY).await,
             Err(error) if attempts > 1 => tracing::warn!(%error, ?change, "texts: failed to record a text's result"),
             Err(error) => tracing::debug!(%error, "texts: failed to store or charge a text; it is rejected"),
         }
@@ -40,9 +43,9 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
     None
 }
 
-/// Sends a user's stored texts to its phones, oldest first. Returns `false` if that should be repeated soon. A text that
-/// the phones reject stays for the next registration, and does not hold up the others.
-pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops: &[Hop]) -> bool {
+/// Sends a user's stored texts to its phones, oldest first. Returns `false` if that should be repeated soon. A text
+/// that the phones reject stays for the next registration, and does not hold up the others.
+pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops: &[NextHop]) -> bool {
     let (tables, shard) = (&clients.outlet.tables, shard_of(&user_aor(user)));
     if hops.is_empty() {
         return true;
@@ -71,7 +74,7 @@ pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops
     true
 }
 
-fn write(request: Builder, text: &Text, host: &str) -> Bytes {
+fn write(request: MessageBuilder, text: &Text, host: &str) -> Bytes {
     let from = match &*text.from {
         "" => "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(),
         user => format!("{}<sip:{user}@{host}>", text.display),

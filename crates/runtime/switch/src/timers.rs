@@ -1,7 +1,7 @@
 //! Timers for calls: a timing wheel with one timer per actor, instead of a task or runtime timer for each.
 //!
-//! Timers fire at most one [`TICK_INTERVAL`] late and never early. A call only arms a deadline earlier than its current one, and
-//! re-arms if nothing is due when that fires. Postponing a deadline therefore costs nothing here.
+//! Timers fire at most one [`TIMER_WHEEL_TICK`] late and never early. A call only arms a deadline earlier than its
+//! current one, and re-arms if nothing is due when that fires. Postponing a deadline therefore costs nothing here.
 
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -10,23 +10,23 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The timer resolution.
-pub const TICK_INTERVAL: Duration = Duration::from_millis(10);
+pub const TIMER_WHEEL_TICK: Duration = Duration::from_millis(10);
 /// The longest sleep between two turns of the wheels while no timer is due. The relay's copy of the lease is renewed
 /// at each turn, which limits it.
-pub const IDLE_TICK: Duration = Duration::from_millis(50);
+pub const TIMER_WHEEL_IDLE_TICK: Duration = Duration::from_millis(50);
 /// The number of slots in a timing wheel. One rotation covers 40.96 s; a later deadline goes round again.
-const WHEEL_SLOTS: usize = 4096;
-/// The most emptied timer lists that a timing wheel keeps for reuse. `MAX_SPARE_CAPACITY` is the largest capacity of a list that is
-/// kept.
-const MAX_SPARE_LISTS: usize = 64;
-const MAX_SPARE_CAPACITY: usize = 64;
+const TIMER_WHEEL_SLOTS: usize = 4096;
+/// The most emptied timer lists that a timing wheel keeps for reuse. `MAX_SPARE_TIMER_LIST_CAPACITY` is the largest
+/// capacity of a list that is kept.
+const MAX_SPARE_TIMER_LISTS: usize = 64;
+const MAX_SPARE_TIMER_LIST_CAPACITY: usize = 64;
 
 struct TimerEntry<T> {
     deadline: Instant,
     who: T,
 }
 
-struct Wheel<T> {
+struct TimerWheel<T> {
     slots: Vec<Vec<TimerEntry<T>>>,
     /// The first tick that has not fired yet.
     next: u64,
@@ -36,11 +36,11 @@ struct Wheel<T> {
 }
 
 /// The number of timing wheels. Timers are spread over several to reduce lock contention.
-const WHEEL_COUNT: usize = 4;
+const TIMER_WHEEL_COUNT: usize = 4;
 
 /// The timer wheels, shared by the actors that arm timers and the task that advances them.
 pub struct TimerWheels<T> {
-    wheels: [Mutex<Wheel<T>>; WHEEL_COUNT],
+    wheels: [Mutex<TimerWheel<T>>; TIMER_WHEEL_COUNT],
     /// The end of the current [`Self::sleep`] in microseconds, if it skips ticks.
     sleeps_until: AtomicU64,
     /// Ends that sleep for an earlier timer.
@@ -51,14 +51,14 @@ impl<T> TimerWheels<T> {
     /// Creates empty wheels starting at `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        let wheels = [0; WHEEL_COUNT].map(|_| Mutex::new(Wheel::new(now)));
+        let wheels = [0; TIMER_WHEEL_COUNT].map(|_| Mutex::new(TimerWheel::new(now)));
         Self { wheels, sleeps_until: AtomicU64::new(0), earlier: Notify::new() }
     }
 
     /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
     pub fn arm(&self, deadline: Instant, who: T) {
         // The low digits of a deadline are random enough.
-        let wheel = usize::try_from(deadline.as_micros() % WHEEL_COUNT as u64).unwrap_or(0);
+        let wheel = usize::try_from(deadline.as_micros() % TIMER_WHEEL_COUNT as u64).unwrap_or(0);
         self.wheels[wheel].lock().arm(deadline, who);
         if deadline.as_micros() < self.sleeps_until.load(SeqCst) {
             self.earlier.notify_one();
@@ -95,9 +95,14 @@ impl<T> TimerWheels<T> {
     }
 }
 
-impl<T> Wheel<T> {
+impl<T> TimerWheel<T> {
     fn new(now: Instant) -> Self {
-        Self { slots: (0..WHEEL_SLOTS).map(|_| Vec::new()).collect(), next: tick(now), armed: 0, spare: Vec::new() }
+        Self {
+            slots: (0..TIMER_WHEEL_SLOTS).map(|_| Vec::new()).collect(),
+            next: tick(now),
+            armed: 0,
+            spare: Vec::new(),
+        }
     }
 
     fn arm(&mut self, deadline: Instant, who: T) {
@@ -107,7 +112,7 @@ impl<T> Wheel<T> {
 
     fn put(&mut self, entry: TimerEntry<T>) {
         // Round up, so that no timer fires early.
-        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + WHEEL_SLOTS as u64 - 1);
+        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + TIMER_WHEEL_SLOTS as u64 - 1);
         let list = &mut self.slots[slot(at)];
         if list.capacity() == 0
             && let Some(spare) = self.spare.pop()
@@ -139,7 +144,9 @@ impl<T> Wheel<T> {
                     self.put(entry);
                 }
             }
-            if (1..=MAX_SPARE_CAPACITY).contains(&rung.capacity()) && self.spare.len() < MAX_SPARE_LISTS {
+            if (1..=MAX_SPARE_TIMER_LIST_CAPACITY).contains(&rung.capacity())
+                && self.spare.len() < MAX_SPARE_TIMER_LISTS
+            {
                 self.spare.push(rung);
             }
         }
@@ -147,11 +154,11 @@ impl<T> Wheel<T> {
 }
 
 fn tick(at: Instant) -> u64 {
-    at.as_micros() / u64::try_from(TICK_INTERVAL.as_micros()).unwrap_or(1)
+    at.as_micros() / u64::try_from(TIMER_WHEEL_TICK.as_micros()).unwrap_or(1)
 }
 
 fn slot(tick: u64) -> usize {
-    usize::try_from(tick % WHEEL_SLOTS as u64).unwrap_or(0)
+    usize::try_from(tick % TIMER_WHEEL_SLOTS as u64).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -24,8 +24,8 @@ mod wire;
 
 use crate::clients::ClientTransactions;
 use crate::cluster::Cluster;
-use crate::emergency_calls::EmergencyCalls;
-use crate::hops::{self, Hops};
+use crate::emergency_calls::EmergencyCallResults;
+use crate::hops::{self, NextHops};
 use crate::replication::store::ReplicaStore;
 use crate::supervise::ActorHandle;
 use crate::transport::resolver::{ResolveError, Resolver};
@@ -34,16 +34,16 @@ use ::call::input::ChannelRefusal;
 use ::trunk::gateway::{self, GatewaySet};
 use ::trunk::quota::Limits;
 use arc_swap::ArcSwap;
-pub use customers::{CustomerCalls, Customers};
+pub use customers::{CallCountsByCustomer, CustomerCallCounts};
 pub use faults::TrunkFault;
 use faults::TrunkFaults;
 use fencings::FencingTracker;
-pub use outages::Outages;
+pub use outages::TrunkOutageTracker;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
-use probe::Prober;
+use probe::TrunkRequestSender;
 use quota_coordinator::QuotaCoordinator;
-use routing::{Quality, View};
+use routing::{CarrierRuntimeState, View};
 use rustc_hash::FxHashMap;
 use schema::{Trunk, User};
 pub(crate) use share::{ChannelAcquisition, ChannelWaiter};
@@ -55,12 +55,12 @@ pub(crate) use supervisor::spawn;
 use tokio::task::JoinSet;
 use trunk_actor::TrunkActorMessage;
 use trunk_metrics::TrunkMetrics;
-pub use trunk_metrics::{Histogram, Traffic};
+pub use trunk_metrics::{Histogram, TrunkTrafficCounters};
 use user_channels::UserChannels;
 pub(crate) use user_channels::noted;
 
 /// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+const TRUNK_ACTOR_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The runtime state of one trunk, shared with calls: its channel quota, gateway health, registration and metrics.
 pub(crate) struct TrunkRuntime {
@@ -73,21 +73,21 @@ pub(crate) struct TrunkRuntime {
     pub(crate) mailbox: ActorHandle<TrunkActorMessage>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
-    binding: Mutex<service_route::Binding>,
+    binding: Mutex<service_route::CarrierRegistrationRoute>,
     /// How many of this node's attempts to register have gone unanswered.
     unanswered: AtomicU32,
-    followed: AppliedConfig,
+    followed: AppliedTrunkConfig,
 }
 
 /// The configuration revision from which the trunk's runtime state was last updated.
-struct AppliedConfig {
+struct AppliedTrunkConfig {
     revision: AtomicU64,
     /// The trunk has been removed from the tables.
     is_gone: AtomicBool,
     row: Mutex<Option<Arc<Trunk>>>,
 }
 
-impl Default for AppliedConfig {
+impl Default for AppliedTrunkConfig {
     /// A value that matches no configuration revision, so that the first check updates the trunk's state.
     fn default() -> Self {
         Self { revision: AtomicU64::new(u64::MAX), is_gone: AtomicBool::new(false), row: Mutex::default() }
@@ -105,20 +105,20 @@ pub struct Trunks {
     /// The checkpoints held for other nodes' calls. A failed node's calls must be counted before its channels are
     /// reallocated.
     kept: Arc<ReplicaStore>,
-    prober: Prober,
+    prober: TrunkRequestSender,
     /// Trunk quality statistics, aggregated over all nodes.
-    pub quality: Arc<Quality>,
+    pub quality: Arc<CarrierRuntimeState>,
     pub(crate) loops: Arc<::call::LoopDetector>,
-    unsent_observations: parking_lot::Mutex<Vec<routing::health::Observation>>,
-    last_report: quality_reports::LastReport,
+    unsent_observations: parking_lot::Mutex<Vec<routing::health::AttemptObservation>>,
+    last_report: quality_reports::LastQualityReportTime,
     /// Keeps the supervisor reporting to the other nodes.
     pub(crate) has_calls: tokio::sync::Notify,
     /// How the calls of each customer have ended their setup.
-    pub customers: Customers,
+    pub customers: CallCountsByCustomer,
     /// The outages that this node has observed.
-    pub outages: Outages,
+    pub outages: TrunkOutageTracker,
     /// The results of its emergency calls.
-    pub emergency_calls: EmergencyCalls,
+    pub emergency_calls: EmergencyCallResults,
 }
 
 /// The status of a trunk, for listings.
@@ -153,7 +153,7 @@ pub struct TrunkStatus {
     /// Why registration with the carrier fails, if it does.
     pub unregistered: Option<TrunkFault>,
     /// Ingress and egress traffic on this node.
-    pub traffic: [Traffic; 2],
+    pub traffic: [TrunkTrafficCounters; 2],
 }
 
 impl Trunks {
@@ -172,15 +172,15 @@ impl Trunks {
             tables,
             cluster,
             kept,
-            prober: Prober { clients, resolver },
+            prober: TrunkRequestSender { clients, resolver },
             quality: Arc::default(),
             loops: Arc::default(),
             unsent_observations: Default::default(),
-            last_report: quality_reports::LastReport::default(),
+            last_report: quality_reports::LastQualityReportTime::default(),
             has_calls: Default::default(),
-            customers: Customers::default(),
-            outages: Outages::default(),
-            emergency_calls: EmergencyCalls::default(),
+            customers: CallCountsByCustomer::default(),
+            outages: TrunkOutageTracker::default(),
+            emergency_calls: EmergencyCallResults::default(),
         }
     }
 
@@ -209,7 +209,7 @@ impl Trunks {
             registered: Mutex::new(None),
             binding: Mutex::default(),
             unanswered: AtomicU32::new(0),
-            followed: AppliedConfig::default(),
+            followed: AppliedTrunkConfig::default(),
         });
         configure(&gate, trunk);
         let mut gates = FxHashMap::clone(&self.gates.load());
@@ -282,12 +282,12 @@ impl Trunks {
     pub fn outcome(&self, trunk: &str, gateway: &str, outcome: GatewayOutcome, now: Instant) {
         let Some(gate) = self.known(trunk) else { return };
         let learnt = match outcome {
-            GatewayOutcome::Alive => gateway::RequestOutcome::Response,
-            GatewayOutcome::Unavailable(seconds) => {
-                gateway::RequestOutcome::Unavailable { retry_after: seconds.map(|s| Duration::from_secs(s.into())) }
-            }
+            GatewayOutcome::Alive => gateway::GatewayRequestOutcome::Response,
+            GatewayOutcome::Unavailable(seconds) => gateway::GatewayRequestOutcome::Unavailable {
+                retry_after: seconds.map(|s| Duration::from_secs(s.into())),
+            },
             GatewayOutcome::Timeout | GatewayOutcome::Unreachable | GatewayOutcome::Tls(_) => {
-                gateway::RequestOutcome::Silence
+                gateway::GatewayRequestOutcome::Silence
             }
         };
         let mut gateways = gate.gateways.lock();
@@ -312,7 +312,7 @@ impl Trunks {
         trunk: &Trunk,
         gateways: &[schema::Gateway],
         seed: u64,
-    ) -> Result<Hops, ChannelRefusal> {
+    ) -> Result<NextHops, ChannelRefusal> {
         match hops::find(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
             Ok(hops) => Ok(self.guide(trunk, hops)),
             Err(why) => {
@@ -340,7 +340,9 @@ impl Trunks {
     pub(crate) async fn leave(&self) {
         let mut leaving = JoinSet::new();
         for actor in self.gates.load().values().filter_map(|gate| gate.mailbox.actor()) {
-            leaving.spawn(async move { actor.stop_and_wait(Some("shutdown".to_owned()), Some(STOP_TIMEOUT)).await });
+            leaving.spawn(async move {
+                actor.stop_and_wait(Some("shutdown".to_owned()), Some(TRUNK_ACTOR_STOP_TIMEOUT)).await
+            });
         }
         leaving.join_all().await;
     }
@@ -358,10 +360,10 @@ impl Trunks {
             MetricEvent::AudioFault { fault } => {
                 return metrics::counter!("tandem_audio_faults_total", "fault" => *fault).increment(1);
             }
-            MetricEvent::Stir { direction: call::effect::Direction::Ingress, result } => {
+            MetricEvent::Stir { direction: call::effect::TrunkDirection::Ingress, result } => {
                 return metrics::counter!("tandem_stir_verifications_total", "result" => *result).increment(1);
             }
-            MetricEvent::Stir { direction: call::effect::Direction::Egress, result } => {
+            MetricEvent::Stir { direction: call::effect::TrunkDirection::Egress, result } => {
                 return metrics::counter!("tandem_stir_signatures_total", "result" => *result).increment(1);
             }
             MetricEvent::SetupEnded { customer, result, rejected } => {
@@ -411,10 +413,10 @@ impl Trunks {
     /// The ingress and egress traffic of each trunk. Phones are listed under an empty name. A removed trunk is listed
     /// while it has calls.
     #[must_use]
-    pub fn traffic(&self, view: &View) -> Vec<(Arc<str>, [Traffic; 2])> {
+    pub fn traffic(&self, view: &View) -> Vec<(Arc<str>, [TrunkTrafficCounters; 2])> {
         let gates = self.gates.load();
         let named = gates.values().map(|gate| (Arc::clone(&gate.name), gate.figures.traffic()));
-        let has_calls = |traffic: &[Traffic; 2]| traffic.iter().any(|way| way.active != 0);
+        let has_calls = |traffic: &[TrunkTrafficCounters; 2]| traffic.iter().any(|way| way.active != 0);
         let mut all: Vec<_> =
             named.filter(|(name, traffic)| view.trunk(name).is_some() || has_calls(traffic)).collect();
         all.push((Arc::from(""), TrunkMetrics::of_phones().traffic()));

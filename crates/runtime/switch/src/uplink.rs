@@ -1,17 +1,17 @@
-//! Monitors whether this node can serve its peers, reports that to the other nodes, and drains the node while its SIP or
-//! media does not pass or it is starved of CPU time.
+//! Monitors whether this node can serve its peers, reports that to the other nodes, and drains the node while its SIP
+//! or media does not pass or it is starved of CPU time.
 //!
-//! The decisions are made by [`::trunk::uplink`] and [`::trunk::starvation`]. This module supplies their inputs and acts
-//! on the results.
+//! The decisions are made by [`::trunk::uplink`] and [`::trunk::starvation`]. This module supplies their inputs and
+//! acts on the results.
 
 mod checks;
 
 use crate::calls::Calls;
 use crate::shutdown;
-use crate::trunks::reachability::{HEALTH_PROTOCOL, Plane, ProbeTarget};
-use ::trunk::reachability::Report;
-use ::trunk::starvation::StarvationDetector;
-use ::trunk::uplink::{QUIET_PERIOD, Uplink};
+use crate::trunks::reachability::{NODE_HEALTH_REPORT_PROTOCOL, ProbeSourcePorts, UplinkProbeTarget};
+use ::trunk::reachability::NodeReachabilityReport;
+use ::trunk::starvation::CpuStarvationDetector;
+use ::trunk::uplink::{SILENCE_BEFORE_UPLINK_CHECK, Uplink};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -21,21 +21,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// How often the monitor checks for received traffic.
-const TICK_INTERVAL: Duration = Duration::from_millis(250);
+const UPLINK_MONITOR_TICK: Duration = Duration::from_millis(250);
 /// How often the reachability report is sent if nothing is urgent.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const REACHABILITY_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// In a large cluster, the interval for repeating a report that has not changed and names no problem. It stays below
 /// the time for which a report is valid.
-const UNCHANGED_REPORT_INTERVAL: Duration = Duration::from_secs(4);
+const REACHABILITY_REPEAT_INTERVAL: Duration = Duration::from_secs(4);
 /// How many recent SIP source addresses are kept as targets for probing this node's connectivity.
-const MAX_RECENT_SOURCES: usize = 8;
+const MAX_RECENT_SIP_SOURCES: usize = 8;
 /// The interval between a starved node's attempts to give up Raft leadership.
-const RESIGN_INTERVAL: Duration = Duration::from_secs(3);
+const STARVED_LEADER_RESIGN_INTERVAL: Duration = Duration::from_secs(3);
 /// The time allowed for the cluster to commit the end of a drain after the uplink is restored.
 const UNDRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,7 +43,7 @@ const UNDRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 struct UplinkObservations {
     sip: Uplink,
     media: Uplink,
-    starvation: StarvationDetector,
+    starvation: CpuStarvationDetector,
     /// When any SIP or media last arrived.
     traffic_at: Instant,
     /// Until when a drain counts as caused by lost SIP.
@@ -53,13 +53,13 @@ struct UplinkObservations {
     has_sessions: bool,
     /// While the node has calls, the gateways that answered pings when SIP last worked. With these, only responses show
     /// that it works. Without them, peers may just ignore OPTIONS, so any traffic does.
-    pinged: Vec<ProbeTarget>,
+    pinged: Vec<UplinkProbeTarget>,
     /// Recent UDP source addresses, latest first. They cover phones, and trunks without gateways.
     recent: VecDeque<SocketAddr>,
     health: UplinkHealth,
 }
 
-/// The conclusions that other nodes need at once; see the fields of [`Report`].
+/// The conclusions that other nodes need at once; see the fields of [`NodeReachabilityReport`].
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 struct UplinkHealth {
     is_lost: bool,
@@ -72,7 +72,7 @@ impl UplinkObservations {
         Self {
             sip: Uplink::new(now),
             media: Uplink::new(now),
-            starvation: StarvationDetector::default(),
+            starvation: CpuStarvationDetector::default(),
             traffic_at: now,
             sip_drain_until: Instant::ORIGIN,
             packets: 0,
@@ -83,10 +83,10 @@ impl UplinkObservations {
         }
     }
 
-    const fn uplink(&mut self, plane: Plane) -> &mut Uplink {
+    const fn uplink(&mut self, plane: ProbeSourcePorts) -> &mut Uplink {
         match plane {
-            Plane::Sip => &mut self.sip,
-            Plane::Media => &mut self.media,
+            ProbeSourcePorts::Sip => &mut self.sip,
+            ProbeSourcePorts::Media => &mut self.media,
         }
     }
 
@@ -94,7 +94,7 @@ impl UplinkObservations {
     fn conclude(&mut self, now: Instant) -> bool {
         let health = UplinkHealth {
             is_lost: self.sip.is_lost() || self.media.is_lost(),
-            is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= QUIET_PERIOD,
+            is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= SILENCE_BEFORE_UPLINK_CHECK,
             is_starved: self.starvation.is_starved(now),
         };
         let before = std::mem::replace(&mut self.health, health);
@@ -125,12 +125,12 @@ impl UplinkHealth {
 }
 
 /// Monitors this node until it stops. A standalone node and a witness have no calls to hand over.
-pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> Service {
+pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> ServiceSpec {
     UplinkHealth::default().publish();
     let observed = Mutex::new(UplinkObservations::new(supervise::now().mono));
     // The observations and `is_own_drain` survive a panic, because the node would otherwise stay drained.
     let monitor = UplinkMonitor { here: Arc::clone(here), observed, reported: Notify::new() };
-    Service::new("uplink", (monitor, data_dir.to_owned(), is_witness, false), |mut state| async move {
+    ServiceSpec::new("uplink", (monitor, data_dir.to_owned(), is_witness, false), |mut state| async move {
         let (monitor, data_dir, is_witness, is_own_drain) = &mut *state;
         let monitor = &*monitor;
         if monitor.here.cluster.mesh().is_some() && !*is_witness {
@@ -152,13 +152,13 @@ impl UplinkMonitor {
     async fn observe(&self) {
         let mut resign_at = Instant::ORIGIN;
         loop {
-            let (began, pause) = (supervise::now().mono, supervise::until_tick(TICK_INTERVAL));
+            let (began, pause) = (supervise::now().mono, supervise::until_tick(UPLINK_MONITOR_TICK));
             sleep(pause).await;
             self.update(|it, now| it.starvation.handle_timer(now, pause, now.since(began)));
             self.sample();
             let is_starved = self.observed.lock().health.is_starved;
             if let Some(mesh) = self.here.cluster.mesh().filter(|_| is_starved && began >= resign_at) {
-                resign_at = began + RESIGN_INTERVAL;
+                resign_at = began + STARVED_LEADER_RESIGN_INTERVAL;
                 mesh.resign(self.relief(false));
             }
         }
@@ -182,7 +182,7 @@ impl UplinkMonitor {
             for flow in senders.into_iter().filter(|flow| !flow.transport.is_reliable()) {
                 it.recent.retain(|address| *address != flow.remote);
                 it.recent.push_front(flow.remote);
-                it.recent.truncate(MAX_RECENT_SOURCES);
+                it.recent.truncate(MAX_RECENT_SIP_SOURCES);
             }
             it.has_sessions = gauges.sessions > 0;
             let has_media = std::mem::replace(&mut it.packets, gauges.packets) != gauges.packets;
@@ -212,22 +212,26 @@ impl UplinkMonitor {
     /// Those of [`Self::others`] that can probe from a media port.
     fn upgraded_others(&self) -> Vec<NodeId> {
         let (mut nodes, replicated) = (self.others(), self.here.cluster.replicated());
-        nodes.retain(|node| replicated.member(*node).is_some_and(|member| member.protocol >= HEALTH_PROTOCOL));
+        nodes.retain(|node| {
+            replicated.member(*node).is_some_and(|member| member.protocol >= NODE_HEALTH_REPORT_PROTOCOL)
+        });
         nodes
     }
 
     /// The nodes that can relieve this one if it is starved. A drain starts only towards a node without any recent
     /// stall, because nodes that share a machine starve at slightly different times.
     fn relief(&self, has_started: bool) -> Vec<NodeId> {
-        let is_fit = |report: &Report| !report.is_lost && !report.is_starved && (has_started || !report.is_slow);
+        let is_fit =
+            |report: &NodeReachabilityReport| !report.is_lost && !report.is_starved && (has_started || !report.is_slow);
         let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
         // A starved node's own view of its links is unreliable, so a recent report has to do.
-        let members = replicated.members().values().filter(|it| it.carries() && it.protocol >= HEALTH_PROTOCOL);
+        let members =
+            replicated.members().values().filter(|it| it.carries() && it.protocol >= NODE_HEALTH_REPORT_PROTOCOL);
         let others = members.map(|member| member.id).filter(|node| *node != cluster.me());
         others.filter(|node| cluster.reach.report_matches(*node, is_fit)).collect()
     }
 
-    fn describe(&self, now: Instant) -> Report {
+    fn describe(&self, now: Instant) -> NodeReachabilityReport {
         let here = &*self.here;
         let (trunks, has_calls) = (&here.effects.trunks, here.directory.some(1).len() == 1);
         let (view, mut observed) = (trunks.view(), self.observed.lock());
@@ -240,12 +244,13 @@ impl UplinkMonitor {
         if observed.sip.is_lost() {
             observed.sip_drain_until = now + UNDRAIN_TIMEOUT;
         }
-        let has_only_media =
-            now < observed.sip_drain_until && !is_unreachable && observed.media.quiet(now) < QUIET_PERIOD;
+        let has_only_media = now < observed.sip_drain_until
+            && !is_unreachable
+            && observed.media.quiet(now) < SILENCE_BEFORE_UPLINK_CHECK;
         here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
         let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
         let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
-        Report {
+        NodeReachabilityReport {
             is_lost,
             is_unreachable,
             quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
@@ -262,13 +267,14 @@ impl UplinkMonitor {
 
     async fn report(&self) {
         let (cluster, trunks) = (&self.here.cluster, &self.here.effects.trunks);
-        let mut sent: Option<(Instant, Report)> = None;
+        let mut sent: Option<(Instant, NodeReachabilityReport)> = None;
         loop {
             let now = supervise::now().mono;
             let report = self.describe(now);
             let is_large = cluster.replicated().members().len() > mesh::timing::LARGE_CLUSTER_THRESHOLD;
             let is_known = sent.as_ref().is_some_and(|(at, last)| {
-                now.since(*at) + REPORT_INTERVAL / 2 < UNCHANGED_REPORT_INTERVAL && report.is_routine_after(last)
+                now.since(*at) + REACHABILITY_REPORT_INTERVAL / 2 < REACHABILITY_REPEAT_INTERVAL
+                    && report.is_routine_after(last)
             });
             if !is_large || !is_known {
                 trunks.send_report(&report);
@@ -276,7 +282,8 @@ impl UplinkMonitor {
             }
             trunks.store_report(cluster.me(), report);
             self.reported.notify_one();
-            let _ = timeout(supervise::until_tick(REPORT_INTERVAL), cluster.reach.changed.notified()).await;
+            let _ =
+                timeout(supervise::until_tick(REACHABILITY_REPORT_INTERVAL), cluster.reach.changed.notified()).await;
         }
     }
 
@@ -285,7 +292,7 @@ impl UplinkMonitor {
     async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
         let (here, cluster) = (&*self.here, &self.here.cluster);
         loop {
-            let _ = timeout(supervise::until_tick(TICK_INTERVAL), self.reported.notified()).await;
+            let _ = timeout(supervise::until_tick(UPLINK_MONITOR_TICK), self.reported.notified()).await;
             if here.stopping.load(Ordering::Relaxed) {
                 return;
             }

@@ -24,7 +24,7 @@ use transport::resolver::Resolver;
 /// The time limit for DNS, TCP, TLS and the WebSocket handshake together. A caller waits this long for its fallback.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The part of it that an address gets for TCP if the host has further ones.
-const ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
+const PER_ADDRESS_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for sending a message, and for the closing handshake.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest message, in bytes. It holds a full playout buffer in Base64.
@@ -104,7 +104,7 @@ impl Client {
 async fn first_reachable(addresses: &[SocketAddr]) -> Result<TcpStream, Error> {
     let (last, others) = addresses.split_last().ok_or(Error::Forbidden)?;
     for address in others {
-        if let Ok(Ok(tcp)) = timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
+        if let Ok(Ok(tcp)) = timeout(PER_ADDRESS_CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             return Ok(tcp);
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// The first message on a connection.
 pub(crate) const CONNECTED_MESSAGE: &str = r#"{"event":"connected","protocol":"Call","version":"1.0.0"}"#;
 /// The longest name of a mark, in bytes.
-const MAX_MARK_BYTES: usize = 256;
+const MAX_MARK_NAME_BYTES: usize = 256;
 
 /// What a service learns about a stream. It is the same on every connection of the stream, from any node.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ impl MessageWriter {
 }
 
 /// A message from the service.
-pub(crate) enum Request {
+pub(crate) enum ServiceCommand {
     /// µ-law audio to play.
     Media(Vec<u8>),
     Mark(String),
@@ -92,32 +92,32 @@ pub(crate) enum Request {
     Transfer(schema::Destination),
 }
 
-impl Request {
+impl ServiceCommand {
     /// Parses a message; `None` if it is malformed or unknown. `streamSid` is ignored: a connection has one stream.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         #[derive(Deserialize)]
-        struct Message {
+        struct IncomingJsonMessage {
             event: String,
-            media: Option<Media>,
-            mark: Option<Mark>,
-            transfer: Option<Transfer>,
+            media: Option<IncomingMedia>,
+            mark: Option<IncomingMark>,
+            transfer: Option<IncomingTransfer>,
         }
         #[derive(Deserialize)]
-        struct Media {
+        struct IncomingMedia {
             payload: String,
         }
         #[derive(Deserialize)]
-        struct Mark {
+        struct IncomingMark {
             name: String,
         }
         #[derive(Deserialize)]
-        struct Transfer {
+        struct IncomingTransfer {
             to: String,
         }
-        let Message { event, media, mark, transfer } = serde_json::from_str(text).ok()?;
+        let IncomingJsonMessage { event, media, mark, transfer } = serde_json::from_str(text).ok()?;
         match event.as_str() {
             "media" => BASE64_STANDARD.decode(media?.payload).ok().map(Self::Media),
-            "mark" => mark.filter(|mark| mark.name.len() <= MAX_MARK_BYTES).map(|mark| Self::Mark(mark.name)),
+            "mark" => mark.filter(|mark| mark.name.len() <= MAX_MARK_NAME_BYTES).map(|mark| Self::Mark(mark.name)),
             "clear" => Some(Self::Clear),
             "transfer" => transfer?.to.parse().ok().map(Self::Transfer),
             _ => None,

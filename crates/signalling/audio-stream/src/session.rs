@@ -1,6 +1,6 @@
 //! One call's stream: exchanges audio with the service, and reconnects when the connection fails.
 
-use crate::messages::{CONNECTED_MESSAGE, MessageWriter, Request};
+use crate::messages::{CONNECTED_MESSAGE, MessageWriter, ServiceCommand};
 use crate::{Client, Connection, Error, StreamIdentity, count_connection, count_dropped};
 use schema::{Destination, Stream};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout_at};
 use tokio_tungstenite::tungstenite::Message;
-use transcoder::{FRAME_SAMPLES, Playout};
+use transcoder::{FRAME_SAMPLES, SharedPlayoutBuffer};
 
 /// The most frames of 20 ms, and the most digits, that wait to be sent.
 const SEND_QUEUE_CAPACITY: usize = 64;
@@ -20,7 +20,7 @@ const MAX_UNANSWERED_PINGS: u32 = 3;
 /// It is longer than a hung service takes to miss its pings.
 const STABLE_CONNECTION_AGE: Duration = Duration::from_secs(12);
 /// The most connections that are lost in one outage. A service may greet the caller again on each.
-const MAX_DISCONNECTS: u32 = 3;
+const MAX_DISCONNECTS_PER_OUTAGE: u32 = 3;
 /// The pause before the second attempt to connect, and the longest pause. It doubles in between.
 const INITIAL_RECONNECT_DELAY: Duration = Duration::from_millis(250);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ pub struct Session {
     client: Arc<Client>,
     stream: Arc<Stream>,
     identity: StreamIdentity,
-    playout: Arc<Playout>,
+    playout: Arc<SharedPlayoutBuffer>,
     audio: mpsc::Receiver<(u32, [i16; FRAME_SAMPLES])>,
     digits: mpsc::Receiver<char>,
     /// A connection that was opened before the call was answered.
@@ -102,7 +102,7 @@ impl Session {
         stream: Arc<Stream>,
         identity: StreamIdentity,
         connection: Option<Connection>,
-        playout: Arc<Playout>,
+        playout: Arc<SharedPlayoutBuffer>,
     ) -> (Self, SessionInputs) {
         let (audio, digits) = (mpsc::channel(SEND_QUEUE_CAPACITY), mpsc::channel(SEND_QUEUE_CAPACITY));
         let inputs = SessionInputs { stream: Arc::clone(&stream), audio: audio.0, frames: 0, digits: digits.0 };
@@ -126,7 +126,7 @@ impl Session {
                 (self.outage, losses) = (None, 0);
             }
             losses += 1;
-            if losses >= MAX_DISCONNECTS || error.is_rejection() {
+            if losses >= MAX_DISCONNECTS_PER_OUTAGE || error.is_rejection() {
                 tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; giving up");
                 break unreachable;
             }
@@ -227,7 +227,7 @@ async fn closure_or(
     error: Error,
     connection: &mut Connection,
     stream: &Stream,
-    playout: &Playout,
+    playout: &SharedPlayoutBuffer,
 ) -> Result<SessionOutcome, Error> {
     let deadline = Instant::now() + FRAME_DURATION;
     while let Ok(message @ (Ok(_) | Err(Error::Closed(_)))) = timeout_at(deadline, connection.receive()).await {
@@ -241,18 +241,24 @@ async fn closure_or(
 }
 
 /// Applies a message from the service, which may end the session. The error is the reason why it was dropped.
-fn apply(message: &Message, stream: &Stream, playout: &Playout) -> Result<Option<SessionOutcome>, &'static str> {
+fn apply(
+    message: &Message,
+    stream: &Stream,
+    playout: &SharedPlayoutBuffer,
+) -> Result<Option<SessionOutcome>, &'static str> {
     let request = match message {
-        Message::Text(text) => Request::parse(text),
+        Message::Text(text) => ServiceCommand::parse(text),
         Message::Binary(_) => None,
         Message::Ping(_) | Message::Pong(_) | Message::Close(_) | Message::Frame(_) => return Ok(None),
     };
     let fits = match request.ok_or("invalid")? {
-        Request::Media(ulaw) => playout.push(&ulaw),
-        Request::Mark(name) => playout.mark(name),
-        Request::Transfer(to) if stream.transfer_to.contains(&to) => return Ok(Some(SessionOutcome::Transfer(to))),
-        Request::Transfer(_) => return Err("transfer"),
-        Request::Clear => {
+        ServiceCommand::Media(ulaw) => playout.push(&ulaw),
+        ServiceCommand::Mark(name) => playout.mark(name),
+        ServiceCommand::Transfer(to) if stream.transfer_to.contains(&to) => {
+            return Ok(Some(SessionOutcome::Transfer(to)));
+        }
+        ServiceCommand::Transfer(_) => return Err("transfer"),
+        ServiceCommand::Clear => {
             playout.clear();
             true
         }

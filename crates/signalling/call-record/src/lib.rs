@@ -19,32 +19,32 @@ pub use id::CallId;
 pub use stored_charge::{DealTerms, StoredCharge};
 
 use primitives::clock::Wall;
-use rating::{Bill, LegRating};
+use rating::{CdrPrices, LegRating};
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
 /// The CDR reason for a call that was rejected or ended because credit ran out.
-pub const NO_CREDIT: &str = "no credit left";
+pub const CDR_REASON_NO_CREDIT: &str = "no credit left";
 /// The reason of a queue's row if an agent has taken the caller.
-pub const AGENT_ANSWERED: &str = "answered by agent";
+pub const CDR_REASON_AGENT_ANSWERED: &str = "answered by agent";
 /// The reason if a full queue has no `on_overflow`.
-pub const QUEUE_FULL: &str = "queue full";
+pub const CDR_REASON_QUEUE_FULL: &str = "queue full";
 /// The same after the maximum wait.
-pub const QUEUE_TIMEOUT: &str = "queue timeout";
+pub const CDR_REASON_QUEUE_TIMEOUT: &str = "queue timeout";
 
 /// The CDR reason for a call that a party has ended on another node.
-pub const ENDED_ELSEWHERE: &str = "ended elsewhere";
+pub const CDR_REASON_ENDED_ELSEWHERE: &str = "ended elsewhere";
 /// The CDR reason for a call that ended while its node was down.
-pub const ENDED_WHILE_DOWN: &str = "ended_while_down";
+pub const CDR_REASON_ENDED_WHILE_DOWN: &str = "ended_while_down";
 /// The reason in the extra row of a carrier's answer that was released at once.
-pub const ANSWER_NOT_USED: &str = "answer not used";
+pub const CDR_REASON_ANSWER_NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
-pub const ENDED_BY_FRAUD_CONTROL: &str = "ended by fraud control";
+pub const CDR_REASON_FRAUD_CONTROL: &str = "ended by fraud control";
 
 /// The CDR reason for a call that ended because none of a party's media could be decrypted.
-pub const UNDECRYPTABLE_MEDIA: &str = "media cannot be decrypted";
+pub const CDR_REASON_UNDECRYPTABLE_MEDIA: &str = "media cannot be decrypted";
 
 /// An operation on a call's CDRs.
 #[derive(Clone, PartialEq, Debug)]
@@ -162,8 +162,8 @@ pub struct CdrRow {
 impl CdrRow {
     /// The values of the CDR's amount columns, and the billed seconds.
     #[must_use]
-    pub fn bill(&self) -> Bill {
-        Bill::of(self.deal.as_deref(), self.duration_ms)
+    pub fn bill(&self) -> CdrPrices {
+        CdrPrices::of(self.deal.as_deref(), self.duration_ms)
     }
 }
 

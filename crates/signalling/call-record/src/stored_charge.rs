@@ -5,7 +5,7 @@ pub use crate::stored::{DealTerms, StoredCharge};
 use crate::stored::{StoredBasis, Terms};
 use primitives::clock::Wall;
 use rating::{Charge, ChargeRole, LegRating, RatingBasis, Tariff};
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::{Jurisdiction, Prefix, Round, Rounding, ShortCalls};
 
 impl StoredCharge {
@@ -73,7 +73,7 @@ impl Terms {
             fee: self.short_call_fee.as_deref().unwrap_or("0").parse().ok()?,
         };
         let first_rate = self.first_rate.as_deref().map(str::parse).transpose().ok()?;
-        let origin_class = self.origin_class.as_deref().map(Label::of);
+        let origin_class = self.origin_class.as_deref().map(ZoneOrBandName::of);
         Some(Tariff { first_rate, rounding, origin_class, earlier_ms: self.earlier_ms, short_calls, ..tariff })
     }
 }
@@ -100,13 +100,13 @@ impl StoredBasis {
 
     fn read(&self) -> Option<RatingBasis> {
         Some(RatingBasis {
-            deck: Label::of(&self.deck),
+            deck: ZoneOrBandName::of(&self.deck),
             digits: Prefix::of_word(self.packed_digits)?,
             is_short_code: self.is_short_code,
             caller: Prefix::of_word(self.packed_caller)?,
             at: Wall(self.at),
             jurisdiction: Jurisdiction::of_word(&self.jurisdiction),
-            bundle: (!self.bundle.is_empty()).then(|| (Label::of(&self.bundle), self.bundle_minutes)),
+            bundle: (!self.bundle.is_empty()).then(|| (ZoneOrBandName::of(&self.bundle), self.bundle_minutes)),
             conversion: match self.currency.as_str() {
                 "" => None,
                 currency => Some((currency.parse().ok()?, self.exchange_rate.parse().ok()?)),
@@ -117,9 +117,10 @@ impl StoredBasis {
 
 /// Adds to a decoded tariff what its fixed-order encoding leaves out.
 fn complete(tariff: Tariff, terms: Option<&Terms>, basis: Option<&StoredBasis>) -> postcard::Result<Tariff> {
-    const CORRUPT_ERROR: postcard::Error = postcard::Error::DeserializeBadEncoding;
-    let tariff = Tariff { basis: basis.map(|basis| basis.read().ok_or(CORRUPT_ERROR)).transpose()?, ..tariff };
-    terms.map_or(Ok(tariff), |terms| terms.add_to(tariff).ok_or(CORRUPT_ERROR))
+    const CORRUPT_STORED_CHARGE_ERROR: postcard::Error = postcard::Error::DeserializeBadEncoding;
+    let tariff =
+        Tariff { basis: basis.map(|basis| basis.read().ok_or(CORRUPT_STORED_CHARGE_ERROR)).transpose()?, ..tariff };
+    terms.map_or(Ok(tariff), |terms| terms.add_to(tariff).ok_or(CORRUPT_STORED_CHARGE_ERROR))
 }
 
 impl DealTerms {

@@ -10,9 +10,9 @@ use prost::Message;
 use serde::{Deserialize, Serialize, Serializer};
 
 /// Reads the fields of a tail in order.
-pub struct Tail<'a>(&'a [u8]);
+pub struct AppendedFieldsReader<'a>(&'a [u8]);
 
-impl<'a> Tail<'a> {
+impl<'a> AppendedFieldsReader<'a> {
     /// Decodes the fixed part of `bytes` and returns it with its tail.
     ///
     /// # Errors
@@ -45,15 +45,15 @@ impl<'a> Tail<'a> {
 }
 
 /// Serializes a protobuf message as the length-prefixed extension block at the end of a checkpoint or stored CDR.
-pub struct ExtensionBlock<'a, M>(pub &'a M);
+pub struct ProtobufExtensionBlock<'a, M>(pub &'a M);
 
-impl<M: Message> Serialize for ExtensionBlock<'_, M> {
+impl<M: Message> Serialize for ProtobufExtensionBlock<'_, M> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         write_block(self.0, to)
     }
 }
 
-/// Serializes a protobuf message as a [`ExtensionBlock`], for use with `#[serde(serialize_with)]`.
+/// Serializes a protobuf message as a [`ProtobufExtensionBlock`], for use with `#[serde(serialize_with)]`.
 pub fn write_block<S: Serializer>(message: &impl Message, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(&message.encode_to_vec())
 }
@@ -77,12 +77,12 @@ mod tests {
     }
 
     fn read<M: Message + Default>(bytes: &[u8]) -> Result<(Option<String>, M), Error> {
-        let (_, mut tail) = Tail::after::<u8>(bytes)?;
+        let (_, mut tail) = AppendedFieldsReader::after::<u8>(bytes)?;
         Ok((tail.field()?, tail.block()?))
     }
 
     fn written() -> Vec<u8> {
-        postcard::to_stdvec(&(7_u8, "abc", ExtensionBlock(&NewFormat { name: "n".into(), count: 300 })))
+        postcard::to_stdvec(&(7_u8, "abc", ProtobufExtensionBlock(&NewFormat { name: "n".into(), count: 300 })))
             .expect("encodes")
     }
 

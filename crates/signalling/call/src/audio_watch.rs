@@ -1,30 +1,30 @@
 //! Follows a call's audio while its node may miss the call's end: without a lease the parties may move to another node,
 //! and in a partition their BYE is lost. The billed time then stops with the audio.
 //!
-//! A party that only listens may send nothing, so a silent one is asked in its dialog. A 500 shows that another node has
-//! used a higher CSeq (RFC 3261 §12.2.2), and so has taken the party over.
+//! A party that only listens may send nothing, so a silent one is asked in its dialog. A 500 shows that another node
+//! has used a higher CSeq (RFC 3261 §12.2.2), and so has taken the party over.
 
 use crate::call::Call;
-use crate::context::{Context, Env};
-use crate::core::Core;
+use crate::context::{NodeContext, NodeContextWithTime};
+use crate::core::CommonState;
 use crate::core::transactions::RequestPurpose;
 use crate::effect::{CheckpointKind, Effect, SIDES};
-use crate::record::{CdrOperation, ENDED_ELSEWHERE, ENDED_WHILE_DOWN};
+use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation};
 use crate::records::answered::ConnectedCall;
-use crate::records::audio_presence::PROBE_INTERVAL;
+use crate::records::audio_presence::SILENT_PARTY_PROBE_INTERVAL;
 use crate::setup::caller_probe;
 use crate::takeover::ago;
 use primitives::clock::{Instant, Now};
 use std::time::Duration;
 
 /// The time without a packet after which a party's audio counts as interrupted.
-const INTERRUPTION_THRESHOLD: Duration = Duration::from_secs(1);
+const AUDIO_INTERRUPTION_THRESHOLD: Duration = Duration::from_secs(1);
 /// A party's packet must be this recent to prove audio. After a stall, the relay reads old ones from its sockets.
-const MAX_PACKET_AGE: Duration = Duration::from_millis(400);
+const MAX_LIVE_AUDIO_PACKET_AGE: Duration = Duration::from_millis(400);
 
 /// What a call's node knows about its network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Connectivity {
+pub enum NodeConnectivity {
     /// It lacks its lease or its uplink.
     CutOff,
     /// It has lost another site, and may have lost a party with it.
@@ -35,17 +35,23 @@ pub enum Connectivity {
 
 impl ConnectedCall {
     /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
-    fn stop_rows(&self, core: &mut Core, env: &Env<'_>) {
+    fn stop_rows(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let (now, is_proved) = self.audio_watch().map_or((env.now, false), |watch| (watch.last, watch.is_proved));
-        let reason = if is_proved { ENDED_WHILE_DOWN } else { ENDED_ELSEWHERE };
-        self.write_rows(core, &Env { now, ..*env }, reason, CdrOperation::Revise);
+        let reason = if is_proved { CDR_REASON_ENDED_WHILE_DOWN } else { CDR_REASON_ENDED_ELSEWHERE };
+        self.write_rows(core, &NodeContextWithTime { now, ..*env }, reason, CdrOperation::Revise);
     }
 }
 
 impl Call {
     /// Handles the relay's report of how long each side has been `quiet`.
-    pub fn watch_audio(&mut self, cx: &Context<'_>, now: Now, quiet: [Option<Duration>; 2], node: Connectivity) {
-        let (core, env) = (&mut self.core, &Env::new(cx, now));
+    pub fn watch_audio(
+        &mut self,
+        cx: &NodeContext<'_>,
+        now: Now,
+        quiet: [Option<Duration>; 2],
+        node: NodeConnectivity,
+    ) {
+        let (core, env) = (&mut self.core, &NodeContextWithTime::new(cx, now));
         let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.end.has_run_dry) else {
             return;
         };
@@ -69,21 +75,24 @@ impl Call {
         });
         let longest = absent.into_iter().flatten().max();
         let was_interrupted = watch.is_interrupted;
-        watch.is_interrupted = longest >= Some(if was_interrupted { MAX_PACKET_AGE } else { INTERRUPTION_THRESHOLD });
+        watch.is_interrupted =
+            longest >= Some(if was_interrupted { MAX_LIVE_AUDIO_PACKET_AGE } else { AUDIO_INTERRUPTION_THRESHOLD });
         if !(was_interrupted && watch.is_interrupted) {
             watch.last = ago(now, longest.unwrap_or_default());
         }
-        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || has_both && longest < MAX_PACKET_AGE);
+        watch.is_proved =
+            longest.is_some_and(|longest| watch.is_proved || has_both && longest < MAX_LIVE_AUDIO_PACKET_AGE);
         // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
-        let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION_THRESHOLD)) && core.media.services.is_none();
+        let is_idle =
+            quiet.iter().all(|quiet| *quiet >= Some(AUDIO_INTERRUPTION_THRESHOLD)) && core.media.services.is_none();
         let is_probing = core.tx.clients.iter().any(|it| it.purpose == RequestPurpose::StillWaits && it.is_needed());
         if watch.is_interrupted
-            && (node != Connectivity::CutOff || !is_idle)
+            && (node != NodeConnectivity::CutOff || !is_idle)
             && !is_probing
             && now.mono >= watch.next_probe
         {
-            watch.next_probe = now.mono + PROBE_INTERVAL;
-            for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(MAX_PACKET_AGE)) {
+            watch.next_probe = now.mono + SILENT_PARTY_PROBE_INTERVAL;
+            for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(MAX_LIVE_AUDIO_PACKET_AGE)) {
                 watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
             }
         }
@@ -96,7 +105,7 @@ impl Call {
         // A node that takes the call over must stop at the same time.
         core.out
             .extend((was_interrupted != is_interrupted).then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
-        if node == Connectivity::Whole && !is_interrupted {
+        if node == NodeConnectivity::Whole && !is_interrupted {
             call.early_end.iter_mut().for_each(|end| end.audio = None);
         }
     }
@@ -128,9 +137,9 @@ impl Call {
     }
 
     /// Ends the open rows of a call that this node is about to give up at its last audio.
-    pub fn stop_billing(&mut self, cx: &Context<'_>, now: Now) {
+    pub fn stop_billing(&mut self, cx: &NodeContext<'_>, now: Now) {
         if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.end.has_run_dry) {
-            call.stop_rows(&mut self.core, &Env::new(cx, now));
+            call.stop_rows(&mut self.core, &NodeContextWithTime::new(cx, now));
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::call::Call;
 use crate::core::attempt::CallAttempt;
 use crate::effect::SIDES;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A SIP user's state in a call. With several calls, the greatest value takes precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum EngagementState {
+pub enum BlfUserState {
     /// Calling, and not yet answered.
     Calls,
     /// Ringing.
@@ -26,7 +26,7 @@ pub struct BlfUser {
     /// The user's name.
     pub user: Arc<str>,
     /// Its state.
-    pub engaged: EngagementState,
+    pub engaged: BlfUserState,
     /// While it rings: the Call-ID and our tag, with which an INVITE with Replaces picks the call up.
     pub pickup: Option<[Arc<str>; 2]>,
 }
@@ -38,17 +38,17 @@ impl Call {
     /// The SIP users in this call. Trunks are not included.
     #[must_use]
     pub fn lines(&self) -> BlfUsers {
-        let of = |party: &Source, engaged| Some(BlfUser { user: party.user_name()?, engaged, pickup: None });
+        let of = |party: &TrunkOrUser, engaged| Some(BlfUser { user: party.user_name()?, engaged, pickup: None });
         let rings = |attempt: &CallAttempt| {
-            let line = of(&attempt.callee(), EngagementState::Rings).filter(|_| attempt.ringing.is_some())?;
+            let line = of(&attempt.callee(), BlfUserState::Rings).filter(|_| attempt.ringing.is_some())?;
             Some(BlfUser { pickup: Some([attempt.call_id.clone(), attempt.tag.clone()]), ..line })
         };
         // The phone of a placed call's user is not involved.
         let caller = self.core.caller.iter().filter(|_| !self.core.is_placed());
-        let calls = caller.filter_map(|caller| of(&caller.source, EngagementState::Calls));
+        let calls = caller.filter_map(|caller| of(&caller.source, BlfUserState::Calls));
         let present =
             SIDES.into_iter().filter(|side| self.core.leg(*side).is_some_and(|leg| !leg.gone && !leg.is_local()));
-        let talk = present.filter_map(|side| of(&self.core.party(side)?, EngagementState::Talks));
+        let talk = present.filter_map(|side| of(&self.core.party(side)?, BlfUserState::Talks));
         match &self.state {
             State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => BlfUsers::new(),
             State::Admitting(_) | State::Announcing(_) => calls.collect(),

@@ -1,19 +1,22 @@
 //! The public sans-I/O interface of a call: inputs and time go in, effects come out.
 
 use crate::Error;
-use crate::context::{Context, Env};
-use crate::core::Core;
-use crate::core::event::Event;
+use crate::context::{NodeContext, NodeContextWithTime};
+use crate::core::CommonState;
+use crate::core::event::StateMachineEvent;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{digits, linked_pause};
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::input::{AudioGaps, Input};
-use crate::media::NOT_RECORDED;
-use crate::record::{CdrOperation, ENDED_BY_FRAUD_CONTROL, ENDED_ELSEWHERE, EndedBy, NO_CREDIT, UNDECRYPTABLE_MEDIA};
+use crate::media::CDR_REASON_RECORDING_FAILED;
+use crate::record::{
+    CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_FRAUD_CONTROL, CDR_REASON_NO_CREDIT, CDR_REASON_UNDECRYPTABLE_MEDIA,
+    CdrOperation, EndedBy,
+};
 use crate::records::answered::ConnectedCall;
-use crate::records::audio::AudioParties;
+use crate::records::audio::AudioReportParties;
 use crate::records::charging::EndCause;
 use crate::records::linked_calls;
 use crate::state::{ClearingState, State, TransferringState, placing};
@@ -33,7 +36,7 @@ use std::time::Duration;
 /// The state machine of one call.
 #[derive(Clone, Debug)]
 pub struct Call {
-    pub(crate) core: Core,
+    pub(crate) core: CommonState,
     pub(crate) state: State,
     /// Progress of the re-INVITEs that move both legs to this node after a takeover. Only set in [`State::Connected`].
     pub(crate) moving: Option<Box<TakeoverProgress>>,
@@ -46,7 +49,7 @@ impl Call {
     /// Creates a call in its initial state. `seed` determines all its random values.
     #[must_use]
     pub fn new(id: CallId, seed: u64, _now: Now) -> Self {
-        Self { core: Core::new(id, seed), state: State::Arriving, moving: None, undone: None }
+        Self { core: CommonState::new(id, seed), state: State::Arriving, moving: None, undone: None }
     }
 
     /// Restores a call from the output of [`Self::checkpoint`]. Transactions are not restored: the side waiting for a
@@ -57,8 +60,8 @@ impl Call {
     ///
     /// # Errors
     /// Fails if the bytes are not a checkpoint, or are one of another version.
-    pub fn restore(bytes: &[u8], age: Duration, cx: &Context<'_>, now: Now) -> Result<Self, Error> {
-        let (core, state, undone) = restore(Snapshot::read(bytes)?, age, &Env::new(cx, now));
+    pub fn restore(bytes: &[u8], age: Duration, cx: &NodeContext<'_>, now: Now) -> Result<Self, Error> {
+        let (core, state, undone) = restore(Snapshot::read(bytes)?, age, &NodeContextWithTime::new(cx, now));
         Ok(Self { core, state, moving: None, undone })
     }
 
@@ -69,8 +72,8 @@ impl Call {
     }
 
     /// Processes one input.
-    pub fn handle_input(&mut self, cx: &Context<'_>, now: Now, input: Input) {
-        let env = Env::new(cx, now);
+    pub fn handle_input(&mut self, cx: &NodeContext<'_>, now: Now, input: Input) {
+        let env = NodeContextWithTime::new(cx, now);
         self.core.take_room();
         self.take_back(&env);
         let core = &mut self.core;
@@ -81,13 +84,13 @@ impl Call {
             }
             Input::Admitted(result) => {
                 core.resources.admitted(result.is_ok());
-                event = Some(Event::Admitted(result));
+                event = Some(StateMachineEvent::Admitted(result));
             }
-            Input::DeliveryChecked(original) => event = Some(Event::DeliveryChecked(original)),
-            Input::Replied { id, reply } => event = Some(Event::Replied(id, reply)),
+            Input::DeliveryChecked(original) => event = Some(StateMachineEvent::DeliveryChecked(original)),
+            Input::Replied { id, reply } => event = Some(StateMachineEvent::Replied(id, reply)),
             Input::EgressAcquired { attempt, result } => {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
-                event = result.map(|result| Event::EgressAcquired { attempt, result });
+                event = result.map(|result| StateMachineEvent::EgressAcquired { attempt, result });
             }
             Input::Reserved { attempt, account, total } => self.on_reserved(&env, attempt, &account, total),
             Input::Anchored(ports) => {
@@ -101,17 +104,17 @@ impl Call {
             }
             Input::MediaMissing => event = self.restart_media(&env, None),
             Input::MediaUnreadable(_) => event = self.on_undecryptable(),
-            Input::MediaSilent { quiet } => event = Some(Event::MediaSilent { since: ago(env.now, quiet) }),
+            Input::MediaSilent { quiet } => event = Some(StateMachineEvent::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
                 core.resources.freed();
-                event = Some(Event::MediaFreed(stats));
+                event = Some(StateMachineEvent::MediaFreed(stats));
             }
             Input::MediaSecured { side, stream, ours, theirs } => {
                 let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
                 core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
             Input::MediaRenews { side, .. } => event = self.renew_keys(side, now),
-            Input::MediaInsecure { reason, .. } => event = Some(Event::Hangup { reason }),
+            Input::MediaInsecure { reason, .. } => event = Some(StateMachineEvent::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
                 let has_changed = core.media.note_progress(side, stream, *progress);
                 core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
@@ -126,20 +129,22 @@ impl Call {
                 event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
             }
             Input::Visit(verdict) => steps::visit::on_verdict(core, &env, *verdict),
-            Input::FraudBlock => event = self.enforce(ENDED_BY_FRAUD_CONTROL),
-            Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
+            Input::FraudBlock => event = self.enforce(CDR_REASON_FRAUD_CONTROL),
+            Input::RecordingLost if core.media.is_recording_required() => {
+                event = self.enforce(CDR_REASON_RECORDING_FAILED)
+            }
             Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
             Input::Voicemail(it) => steps::voicemail::on_reply(core, &env, *it),
             Input::Siprec(reply) => siprec::on_reply(core, &env, *reply),
             Input::Stream { attempt, end } => steps::on_stream_end(core, &env, attempt, end),
             Input::Unreachable { mark, tls } => receive::unreachable(core, &env, mark, tls),
             Input::Returned { mark, flow } => core.on_return(mark, flow),
-            Input::Hangup { reason } => event = Some(Event::Hangup { reason }),
+            Input::Hangup { reason } => event = Some(StateMachineEvent::Hangup { reason }),
         }
         self.run(&env, event);
     }
 
-    fn on_reserved(&mut self, env: &Env<'_>, attempt: u32, account: &str, total: Money) {
+    fn on_reserved(&mut self, env: &NodeContextWithTime<'_>, attempt: u32, account: &str, total: Money) {
         let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
         let is_running_dry =
             core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
@@ -168,36 +173,44 @@ impl Call {
     }
 
     /// Ends the call for a rule that it breaks, unless it has since been transferred to an emergency number.
-    fn enforce(&self, reason: &'static str) -> Option<Event> {
-        (!self.core.has_emergency_service()).then_some(Event::Hangup { reason })
+    fn enforce(&self, reason: &'static str) -> Option<StateMachineEvent> {
+        (!self.core.has_emergency_service()).then_some(StateMachineEvent::Hangup { reason })
     }
 
     /// A busy call does nothing, because the relay repeats its report.
-    fn restart_media(&mut self, env: &Env<'_>, requester: Option<MediaSide>) -> Option<Event> {
+    fn restart_media(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        requester: Option<MediaSide>,
+    ) -> Option<StateMachineEvent> {
         (self.is_quiet() && self.is_ready()).then(|| {
             self.moving = Some(TakeoverProgress::restart(&mut self.core, env, requester));
-            Event::Timer
+            StateMachineEvent::Timer
         })
     }
 
-    fn on_undecryptable(&self) -> Option<Event> {
+    fn on_undecryptable(&self) -> Option<StateMachineEvent> {
         // For an emergency call one-way audio is better than none.
-        (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNDECRYPTABLE_MEDIA })
+        (!self.core.is_emergency()).then_some(StateMachineEvent::Hangup { reason: CDR_REASON_UNDECRYPTABLE_MEDIA })
     }
 
     /// Processes expired timers. Does nothing if none is due.
-    pub fn handle_timeout(&mut self, cx: &Context<'_>, now: Now) {
-        let env = Env::new(cx, now);
+    pub fn handle_timeout(&mut self, cx: &NodeContext<'_>, now: Now) {
+        let env = NodeContextWithTime::new(cx, now);
         self.core.take_room();
         self.take_back(&env);
         receive::tick(&mut self.core, &env);
-        let event = if self.pay(&env) { Event::Hangup { reason: NO_CREDIT } } else { Event::Timer };
+        let event = if self.pay(&env) {
+            StateMachineEvent::Hangup { reason: CDR_REASON_NO_CREDIT }
+        } else {
+            StateMachineEvent::Timer
+        };
         self.run(&env, Some(event));
     }
 
     /// Reserves more credit when due, and returns whether credit is exhausted. In that case media is stopped and the
     /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
-    fn pay(&mut self, env: &Env<'_>) -> bool {
+    fn pay(&mut self, env: &NodeContextWithTime<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.end.has_run_dry) else { return false };
         if core.has_emergency_service() {
@@ -205,7 +218,7 @@ impl Call {
         }
         core.end.has_run_dry = call.pay(core, env);
         if core.end.has_run_dry {
-            let ending = EndCause::new(200, 16, EndedBy::Switch, NO_CREDIT);
+            let ending = EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_NO_CREDIT);
             ClearingState::note_end(core, env, call, None, &ending);
             core.resources.free_media(&mut core.out);
             SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, env, side));
@@ -223,8 +236,8 @@ impl Call {
         self.undone.get_or_insert_default().postponed = Some(since);
     }
 
-    /// Whether `message` is a 487 to an INVITE of this unanswered call that it has not cancelled. Another node does that
-    /// when it takes the call over.
+    /// Whether `message` is a 487 to an INVITE of this unanswered call that it has not cancelled. Another node does
+    /// that when it takes the call over.
     #[must_use]
     pub fn is_cancelled_elsewhere(&self, message: &sip::Message) -> bool {
         let is_its =
@@ -260,8 +273,8 @@ impl Call {
     /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
     /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
     /// known to relay the call's media.
-    pub fn take_over(&mut self, cx: &Context<'_>, now: Now, silent_for: Duration) {
-        let env = Env::new(cx, now);
+    pub fn take_over(&mut self, cx: &NodeContext<'_>, now: Now, silent_for: Duration) {
+        let env = NodeContextWithTime::new(cx, now);
         self.core.takeover.count += 1;
         self.core.diverge(&env);
         siprec::take_over(&mut self.core, &env);
@@ -293,29 +306,29 @@ impl Call {
 
     /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that
     /// end both legs are among the next effects.
-    pub fn give_up(&mut self, cx: &Context<'_>, now: Now) {
+    pub fn give_up(&mut self, cx: &NodeContext<'_>, now: Now) {
         self.core.tx.answers.clear();
         // The other node continues or ends the recording session.
         self.core.siprec = None;
-        self.handle_input(cx, now, Input::Hangup { reason: ENDED_ELSEWHERE });
+        self.handle_input(cx, now, Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE });
     }
 
     /// Schedules a re-INVITE with this node's certificate fingerprint to the party on `side`, which wants to replace
     /// the DTLS keys that it negotiated with another node. Returns the event that triggers the re-INVITE, if one was
     /// scheduled.
-    fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
+    fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<StateMachineEvent> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
         let is_free = core.change.reinvite.is_none() && self.moving.is_none();
         let is_reoffered = is_free && core.media.forget_keys(side);
         core.change.reinvite =
             core.change.reinvite.or_else(|| is_reoffered.then(|| TransferReinvite::news(side, now.mono)));
-        is_reoffered.then_some(Event::Timer)
+        is_reoffered.then_some(StateMachineEvent::Timer)
     }
 
-    fn on_gaps(&mut self, env: &Env<'_>, gaps: [AudioGaps; 2]) {
+    fn on_gaps(&mut self, env: &NodeContextWithTime<'_>, gaps: [AudioGaps; 2]) {
         if let Some(call) = self.state.answered() {
-            AudioParties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
+            AudioReportParties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
         } else if let State::Clearing(clearing) = &self.state
             && let Some(parties) = clearing.parties()
         {
@@ -352,28 +365,28 @@ impl Call {
     }
 
     /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.
-    fn take_back(&mut self, env: &Env<'_>) {
+    fn take_back(&mut self, env: &NodeContextWithTime<'_>) {
         if let Some(undone) = self.undone.take() {
             undone.take_back(&mut self.core, env, RestoreLocation::Here);
         }
     }
 
     /// Feeds the queued events to the call's current state, then `last`, then any events that they produce.
-    fn run(&mut self, env: &Env<'_>, last: Option<Event>) {
+    fn run(&mut self, env: &NodeContextWithTime<'_>, last: Option<StateMachineEvent>) {
         // Fast path: usually `last` is the only event and needs no queue.
         let mut next = last;
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
         }
         while let Some(event) = next.take().or_else(|| self.next_event(env)) {
-            if let Event::Request(request) = &event
+            if let StateMachineEvent::Request(request) = &event
                 && TakeoverProgress::is_restart_request(&self.core, request)
             {
                 self.core.refuse(env, request.server, 200);
                 next = self.restart_media(env, Some(request.side));
                 continue;
             }
-            if let (Event::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
+            if let (StateMachineEvent::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
                 linked_silence::on_request(&mut self.core, env, call, request);
             }
             let state = std::mem::replace(&mut self.state, State::Over);
@@ -394,12 +407,12 @@ impl Call {
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
             let state = std::mem::replace(&mut self.state, State::Over);
-            self.state = state.on_event(&mut self.core, env, Event::Timer);
+            self.state = state.on_event(&mut self.core, env, StateMachineEvent::Timer);
         }
     }
 
     /// The next event that the call has raised itself.
-    fn next_event(&mut self, env: &Env<'_>) -> Option<Event> {
+    fn next_event(&mut self, env: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
         let (is_ready, core) = (self.is_ready(), &mut self.core);
         if let Some(call) = self.state.answered()
             && linked_calls::update(core)
@@ -429,7 +442,7 @@ impl Call {
             core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if event.is_none() && matches!(self.state, State::Transferring(_)) && steps::action::overrides_dialling(core) {
-            return Some(Event::Timer);
+            return Some(StateMachineEvent::Timer);
         }
         if event.is_some()
             || !is_ready
@@ -441,7 +454,7 @@ impl Call {
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
             self.state = TransferringState::begin(call, core, env);
         }
-        Some(Event::Timer)
+        Some(StateMachineEvent::Timer)
     }
 
     /// Whether the next step of a menu or a transfer could be taken now.

@@ -8,7 +8,7 @@ use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 /// The most parties that one callback rings in turn.
-const MAX_CALLERS: usize = 4;
+const MAX_EMERGENCY_CALLBACK_TARGETS: usize = 4;
 
 /// The origin of an emergency call.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
@@ -65,7 +65,7 @@ impl EmergencyCallbacks {
     pub(crate) fn callers(&self, now: Instant, number: E164) -> Vec<Destination> {
         let mut callers = Vec::new();
         for party in self.parties(now, number).iter().filter_map(|caller| caller.party.parse().ok()) {
-            if callers.len() < MAX_CALLERS && !callers.contains(&party) {
+            if callers.len() < MAX_EMERGENCY_CALLBACK_TARGETS && !callers.contains(&party) {
                 callers.push(party);
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::settings::Settings;
 use primitives::clock::{Instant, Now};
-use primitives::ip::{AddressScope, Routes};
+use primitives::ip::{AddressScope, IpRoutingTable};
 use schema::{Cidr, Trunk};
 use sip::{Flow, Transport};
 use std::borrow::Cow;
@@ -37,7 +37,7 @@ pub struct LocalListeners {
     /// addresses directly.
     pub networks: Vec<Cidr>,
     /// The routing table, if the node has several addresses to choose from.
-    pub routes: Option<Arc<dyn Routes>>,
+    pub routes: Option<Arc<dyn IpRoutingTable>>,
 }
 
 impl LocalListeners {
@@ -133,7 +133,7 @@ impl LocalListeners {
 
 /// The configuration and listeners of the node, which are passed to a call with every input.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
+pub struct NodeContext<'a> {
     /// The configuration tables.
     pub view: &'a routing::View,
     /// The settings of this node.
@@ -142,17 +142,17 @@ pub struct Context<'a> {
     pub locals: &'a LocalListeners,
 }
 
-/// The node's `Context` together with the current time, as seen while a call processes one input.
+/// The node's `NodeContext` together with the current time, as seen while a call processes one input.
 #[derive(Clone, Copy)]
-pub(crate) struct Env<'a> {
+pub(crate) struct NodeContextWithTime<'a> {
     pub(crate) view: &'a routing::View,
     pub(crate) settings: &'a Settings,
     pub(crate) locals: &'a LocalListeners,
     pub(crate) now: Now,
 }
 
-impl<'a> Env<'a> {
-    pub(crate) const fn new(cx: &Context<'a>, now: Now) -> Self {
+impl<'a> NodeContextWithTime<'a> {
+    pub(crate) const fn new(cx: &NodeContext<'a>, now: Now) -> Self {
         Self { view: cx.view, settings: cx.settings, locals: cx.locals, now }
     }
 }
@@ -203,10 +203,10 @@ mod tests {
 
     #[test]
     fn specific_route_outranks_local_networks_which_outrank_the_default_route() {
-        use primitives::ip::{Network, Route};
+        use primitives::ip::{IpNetwork, IpRoute};
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
         let route = |(block, bits, network)| {
-            (Network { address: ip(block), bits }, Route { network: ip(network), is_default: bits == 0 })
+            (IpNetwork { address: ip(block), bits }, IpRoute { network: ip(network), is_default: bits == 0 })
         };
         let routes = [
             ("10.1.0.0", 16, "10.1.0.5"),

@@ -31,28 +31,28 @@ pub(crate) mod trunk_rules;
 pub(crate) mod visit;
 mod wholesale;
 
-pub(crate) use request::Request;
+pub(crate) use request::OutgoingDialogRequest;
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::caller::Caller;
-use crate::core::event::Event;
+use crate::core::event::StateMachineEvent;
 use crate::core::leg::{Leg, LegPair};
-use crate::core::program::Program;
-use crate::core::resources::Resources;
+use crate::core::program::MenuOrStreamProgram;
+use crate::core::resources::HeldResources;
 use crate::core::rng::CallRng;
 use crate::core::transactions::{ClientTransaction, ServerTransaction, Transactions};
 use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::media::Media;
-use crate::note::Note;
+use crate::note::TraceNote;
 use bytes::Bytes;
 use schema::Trunk;
 use sip::addr::NameAddr;
-use sip::sdp::Session;
-use sip::transaction::Action;
+use sip::sdp::SessionDescription;
+use sip::transaction::TransactionAction;
 use sip::via::MAGIC_COOKIE;
-use sip::{Builder, Flow, Message, Name, Outline};
+use sip::{Flow, Message, MessageBuilder, Name, OutgoingMessageSummary};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -62,10 +62,10 @@ use std::time::Duration;
 /// The upper limit on how many CSeq numbers and SDP versions a node skips when it takes a call over. It skips more the
 /// older the checkpoint is, to avoid numbers that another node may have used since. The limit keeps CSeq numbers below
 /// 2^31 (RFC 3261 §8.1.1.5).
-const MAX_TAKEOVER_SKIP: u32 = 1_000_000;
+const MAX_TAKEOVER_SEQUENCE_SKIP: u32 = 1_000_000;
 
 /// How many branch and transaction numbers a takeover skips, because the previous owner may have used them.
-const NUMBER_GAP: u32 = 1_000;
+const TAKEOVER_TRANSACTION_NUMBER_GAP: u32 = 1_000;
 
 /// The largest capacity, in effects, at which the thread's effect buffer is kept for the next input. A larger buffer is
 /// freed.
@@ -79,18 +79,18 @@ thread_local! {
 
 /// The data that a call keeps in every state: its ID, transactions, legs, media and queued effects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Core {
+pub(crate) struct CommonState {
     pub(crate) id: CallId,
     /// The ID as text, cached because every message that we send contains it.
     name: Box<str>,
     pub(crate) rng: CallRng,
     pub(crate) out: VecDeque<Effect>,
     /// Events raised while processing the current input that are still to be handled.
-    pub(crate) events: VecDeque<Event>,
+    pub(crate) events: VecDeque<StateMachineEvent>,
     /// The last number used for a branch or transaction.
     pub(crate) last_number: u32,
     pub(crate) tx: Transactions,
-    pub(crate) resources: Resources,
+    pub(crate) resources: HeldResources,
     pub(crate) caller: Option<Box<Caller>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
@@ -104,18 +104,18 @@ pub(crate) struct Core {
     pub(crate) takeover: field_groups::TakeoverHistory,
     pub(crate) end: field_groups::EndState,
     /// The state of trunk rules.
-    pub(crate) rules: Option<Box<trunk_rules::RuleState>>,
+    pub(crate) rules: Option<Box<trunk_rules::TrunkRuleState>>,
     pub(crate) isup: sip_i::IsupState,
     /// The programs of the menus and streams on sides A and B.
-    pub(crate) programs: Option<Box<[Option<Program>; 2]>>,
+    pub(crate) programs: Option<Box<[Option<MenuOrStreamProgram>; 2]>>,
     /// What the API has requested. A placed call always has it.
-    pub(crate) actions: Option<Box<actions::ActionQueue>>,
+    pub(crate) actions: Option<Box<actions::ApiActionQueue>>,
     /// The session with an external recorder.
     pub(crate) siprec: siprec::SiprecSessions,
-    pub(crate) audio: Option<Box<audio_log::AudioLog>>,
+    pub(crate) audio: Option<Box<audio_log::AudioGapLog>>,
 }
 
-impl Core {
+impl CommonState {
     pub(crate) fn new(id: CallId, seed: u64) -> Self {
         let mut rng = CallRng::new(seed);
         let media = Media::new([rng.next(), rng.next()]);
@@ -130,8 +130,9 @@ impl Core {
 
     /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
     /// checkpoint.
-    pub(crate) fn diverge(&mut self, env: &Env<'_>) {
-        self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.takeover.staleness);
+    pub(crate) fn diverge(&mut self, env: &NodeContextWithTime<'_>) {
+        self.last_number =
+            self.last_number.saturating_add(TAKEOVER_TRANSACTION_NUMBER_GAP).saturating_add(self.takeover.staleness);
         self.rng.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
         if self.media.is_secured()
             && let Some(maker) = self.key_maker(env)
@@ -142,7 +143,8 @@ impl Core {
 
     /// Records the age of the checkpoint that the call was restored from.
     pub(crate) fn note_age(&mut self, age: Duration) {
-        self.takeover.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MAX_TAKEOVER_SKIP);
+        self.takeover.staleness =
+            u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MAX_TAKEOVER_SEQUENCE_SKIP);
     }
 
     /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
@@ -155,7 +157,7 @@ impl Core {
     /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::spare`] summed over all
     /// takeovers, because each node that took the call over skipped ahead of its predecessor.
     pub(crate) const fn spare_of_all(&self) -> u32 {
-        self.last_number.saturating_sub(NUMBER_GAP)
+        self.last_number.saturating_sub(TAKEOVER_TRANSACTION_NUMBER_GAP)
     }
 
     /// Generates a local tag for a leg.
@@ -164,12 +166,12 @@ impl Core {
         tag.push_str(&self.name);
         tag.push_str(["-a", "-b"][side.index()]);
         push_hex(&mut tag, self.rng.next());
-        tag.extend((side == MediaSide::A && self.calls_emergency_service()).then_some(emergency::TAG_SUFFIX));
+        tag.extend((side == MediaSide::A && self.calls_emergency_service()).then_some(emergency::EMERGENCY_TAG_SUFFIX));
         tag.into()
     }
 
     /// Builds our Via header value, with a branch that ends in `number`.
-    pub(crate) fn via(&self, env: &Env<'_>, flow: &Flow, number: u32) -> String {
+    pub(crate) fn via(&self, env: &NodeContextWithTime<'_>, flow: &Flow, number: u32) -> String {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
         let here = env.locals.advertised(flow);
@@ -185,7 +187,7 @@ impl Core {
 
     /// Our Contact on one side's leg. A dialog set up with `sips:`, in either direction, needs a `sips:` Contact (RFC
     /// 3261 §8.1.1.8, §12.1.1).
-    pub(crate) fn contact(&self, env: &Env<'_>, flow: &Flow, side: MediaSide) -> String {
+    pub(crate) fn contact(&self, env: &NodeContextWithTime<'_>, flow: &Flow, side: MediaSide) -> String {
         let is_sips = match (self.paths.first(), &self.setup.invite) {
             (Some(path), _) => path.leg(side).dialog.is_secure(),
             (None, Some(invite)) if side == MediaSide::A => is_sips(invite.uri()),
@@ -201,14 +203,20 @@ impl Core {
                 .filter(|user| is_shown && user.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-_.".contains(&it)));
             let at = contact.find(';').unwrap_or(contact.len() - 1);
             contact.insert_str(at, &format!(";party={}", user.as_deref().unwrap_or("anonymous")));
-            contact.insert_str(at, &party::Party::on(self, env, side.other()).link_parameters());
+            contact.insert_str(at, &party::PartyIdentity::on(self, env, side.other()).link_parameters());
         }
         contact
     }
 
     /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
     /// the transport is secure.
-    pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool, trunk: Option<&Trunk>) -> String {
+    pub(crate) fn contact_as(
+        &self,
+        env: &NodeContextWithTime<'_>,
+        flow: &Flow,
+        is_sips: bool,
+        trunk: Option<&Trunk>,
+    ) -> String {
         let here = env.locals.advertised_to(flow, trunk);
         let is_sips = is_sips && flow.transport.is_secure();
         let mut contact = String::with_capacity(32 + here.len() + self.name.len());
@@ -221,7 +229,7 @@ impl Core {
             contact.push_str(flow.transport.param());
         }
         if flow.is_between_calls() && self.calls_emergency_service() {
-            contact.push_str(emergency::LINK_PARAMETER);
+            contact.push_str(emergency::EMERGENCY_CONTACT_PARAMETER);
         }
         contact.push('>');
         contact
@@ -231,11 +239,11 @@ impl Core {
     ///
     /// # Errors
     /// Fails if the SDP cannot be parsed.
-    pub(crate) fn callers_offer(&mut self) -> Result<Option<Arc<Session>>, sip::sdp::Error> {
+    pub(crate) fn callers_offer(&mut self) -> Result<Option<Arc<SessionDescription>>, sip::sdp::SdpError> {
         if self.setup.offer.is_none()
             && let Some(body) = self.setup.invite.as_ref().and_then(|invite| invite.sdp())
         {
-            self.setup.offer = Some(Arc::new(Session::from_bytes(body)?));
+            self.setup.offer = Some(Arc::new(SessionDescription::from_bytes(body)?));
         }
         Ok(self.setup.offer.clone())
     }
@@ -297,11 +305,11 @@ impl Core {
     }
 
     /// Records a decision for the SIP trace.
-    pub(crate) fn note(&mut self, note: Note) {
+    pub(crate) fn note(&mut self, note: TraceNote) {
         self.out.push_back(Effect::Note(note));
     }
 
-    pub(crate) fn send(&mut self, outline: Outline, bytes: Bytes, to: Flow, mark: u32) {
+    pub(crate) fn send(&mut self, outline: OutgoingMessageSummary, bytes: Bytes, to: Flow, mark: u32) {
         self.out.push_back(Effect::Send { bytes, to, mark, outline });
     }
 
@@ -312,15 +320,26 @@ impl Core {
     }
 
     /// Sends the message that a transaction's action contains, if any.
-    pub(crate) fn perform(&mut self, action: Action, outline: Outline, to: Flow) {
+    pub(crate) fn perform(&mut self, action: TransactionAction, outline: OutgoingMessageSummary, to: Flow) {
         match action {
-            Action::Send(bytes) | Action::SendAndDeliver(bytes) => self.send(outline, bytes, to, 0),
-            Action::Nothing | Action::Deliver | Action::Timeout | Action::Over => {}
+            TransactionAction::Send(bytes) | TransactionAction::SendAndDeliver(bytes) => {
+                self.send(outline, bytes, to, 0)
+            }
+            TransactionAction::Nothing
+            | TransactionAction::Deliver
+            | TransactionAction::Timeout
+            | TransactionAction::Over => {}
         }
     }
 
     /// Creates the server transaction for a new request and returns its number.
-    pub(crate) fn serve(&mut self, env: &Env<'_>, side: MediaSide, flow: &Flow, request: &Arc<Message>) -> u32 {
+    pub(crate) fn serve(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        side: MediaSide,
+        flow: &Flow,
+        request: &Arc<Message>,
+    ) -> u32 {
         let id = self.number();
         let to = response_flow(flow, request);
         self.tx.servers.push(Box::new(ServerTransaction::new(id, side, to, request.clone(), &env.settings.timers)));
@@ -329,30 +348,31 @@ impl Core {
 
     /// Starts building a response to the request of transaction `server`; `None` once the final response has been sent.
     /// An empty reason `phrase` selects the default.
-    pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
+    pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<MessageBuilder> {
         let request = self.tx.server(server)?.request.as_ref()?;
         // A peer's phrase may name it. That of a blocked call is prescribed (ATIS-1000099).
         let is_shown = |phrase: &&str| {
-            !self.media.hides_peers || phrase.as_bytes().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED)
+            !self.media.hides_peers
+                || phrase.as_bytes().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED_PHRASE)
         };
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty()).filter(is_shown);
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
             // The tag routes the ACK back to this call.
             let caller = self.caller.as_ref().filter(|caller| caller.server == server);
             let tag = caller.map_or_else(|| format!("{}-r", self.name).into(), |caller| caller.tag.clone());
-            return Some(Builder::response(request, code, phrase, &tag));
+            return Some(MessageBuilder::response(request, code, phrase, &tag));
         }
-        Some(Builder::response(request, code, phrase, tag))
+        Some(MessageBuilder::response(request, code, phrase, tag))
     }
 
     /// Starts building a response to the caller's INVITE that creates a dialog with our `tag`. Also returns its
     /// transaction.
     pub(crate) fn reply_to_caller(
         &mut self,
-        env: &Env<'_>,
+        env: &NodeContextWithTime<'_>,
         (code, phrase): (u16, &[u8]),
         tag: &str,
-    ) -> Option<(u32, Builder)> {
+    ) -> Option<(u32, MessageBuilder)> {
         let (server, flow) = self.caller.as_ref().map(|caller| (caller.server, caller.flow))?;
         let mut reply = self.reply_as(server, code, phrase, tag)?;
         reply.copy_ref(self.setup.invite.as_ref()?, &[Name::RecordRoute]);
@@ -363,14 +383,14 @@ impl Core {
     }
 
     /// Sends a serialised response, after applying the rules of its recipient's trunk.
-    pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+    pub(crate) fn respond(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16, bytes: Bytes) {
         let (code, bytes) = trunk_rules::sent_response(self, server, code, bytes);
         let bytes = sip_i::sent_response(self, server, code, bytes);
         self.respond_as_is(env, server, code, bytes);
     }
 
     /// Sends a response to which the rules have been applied, because it is kept for retransmission.
-    pub(crate) fn respond_as_is(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
+    pub(crate) fn respond_as_is(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16, bytes: Bytes) {
         if let Some(caller) = self.caller.as_mut().filter(|it| it.server == server && (101..200).contains(&code))
             && !std::mem::replace(&mut caller.has_dialog, true)
             && !matches!(self.out.back(), Some(Effect::Checkpoint(_)))
@@ -385,19 +405,29 @@ impl Core {
 
     /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
     /// name, `code` may be a 2xx.
-    pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
+    pub(crate) fn refuse(&mut self, env: &NodeContextWithTime<'_>, server: u32, code: u16) {
         self.refuse_with(env, server, code, |_| {});
     }
 
     /// Like [`Self::refuse`], with the headers that `fill` adds.
-    pub(crate) fn refuse_with(&mut self, env: &Env<'_>, server: u32, code: u16, fill: impl FnOnce(&mut Builder)) {
+    pub(crate) fn refuse_with(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        server: u32,
+        code: u16,
+        fill: impl FnOnce(&mut MessageBuilder),
+    ) {
         let Some(mut reply) = self.reply_as(server, code, b"", "") else { return };
         fill(&mut reply);
         self.respond(env, server, code, reply.finish());
     }
 
     /// Rejects each pending request for which `status` returns a code.
-    pub(crate) fn refuse_each(&mut self, env: &Env<'_>, status: impl Fn(&Self, &ServerTransaction) -> Option<u16>) {
+    pub(crate) fn refuse_each(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        status: impl Fn(&Self, &ServerTransaction) -> Option<u16>,
+    ) {
         let open = self.tx.servers.iter().filter(|server| server.is_open());
         let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
         open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
@@ -414,16 +444,16 @@ impl Core {
     }
 
     /// The party on one side of an answered call.
-    pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
+    pub(crate) fn party(&self, side: MediaSide) -> Option<TrunkOrUser> {
         self.source_of(self.leg(side)?)
     }
 
-    fn source_of(&self, leg: &Leg) -> Option<Source> {
-        self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(Source::at))
+    fn source_of(&self, leg: &Leg) -> Option<TrunkOrUser> {
+        self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(TrunkOrUser::at))
     }
 
     /// Adds the `User-Agent` or `ServerTransaction` header.
-    pub(crate) fn sign(env: &Env<'_>, builder: &mut Builder, name: Name) {
+    pub(crate) fn sign(env: &NodeContextWithTime<'_>, builder: &mut MessageBuilder, name: Name) {
         if !env.settings.user_agent.is_empty() {
             builder.add(name, &env.settings.user_agent);
         }

@@ -10,20 +10,20 @@ use crate::core::leg::Leg;
 use crate::core::trunk_rules;
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::state::State;
 use crate::takeover::restore::restore_leg;
 use bytes::Bytes;
 use primitives::clock::Instant;
-use routing::Target;
+use routing::AttemptTarget;
 use schema::Trunk;
 use sip::dialog::Dialog;
-use sip::{Builder, Flow, Message, Method, Transport};
+use sip::{Flow, Message, MessageBuilder, Method, Transport};
 use std::time::Duration;
 
 /// How a call depends on the sockets of another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum EdgeDependence {
+pub enum EdgeNodeDependence {
     /// In-dialog requests go through the other node's socket. The call survives a restart of that node.
     Established,
     /// The call is moving between nodes, or is being set up over a connection of the other node. Stopping that node now
@@ -33,7 +33,7 @@ pub enum EdgeDependence {
 
 /// A party that a node must reach in order to take its call over.
 #[derive(Clone, Debug)]
-pub struct RemoteParty {
+pub struct PartyToReachOnTakeover {
     /// It is behind NAT or accepts no connections, so only the node of its flow may reach it.
     pub is_tied: bool,
     /// Its dialog, which an unanswered call may not have established yet.
@@ -45,14 +45,14 @@ pub struct RemoteParty {
     /// Its Contact in the call.
     pub contact: Box<str>,
     /// Its SIP user or trunk, if it registers.
-    pub registrant: Option<Target>,
+    pub registrant: Option<AttemptTarget>,
 }
 
 /// A tag that no dialog has.
-const UNKNOWN_TAG: &str = "unknown";
+const NONEXISTENT_DIALOG_TAG: &str = "unknown";
 
-impl RemoteParty {
-    fn of_leg(leg: &Leg, locals: &LocalListeners, registrant: Option<Source>, is_certified: bool) -> Self {
+impl PartyToReachOnTakeover {
+    fn of_leg(leg: &Leg, locals: &LocalListeners, registrant: Option<TrunkOrUser>, is_certified: bool) -> Self {
         let is_tied = leg.pinned || registrant.is_some() || !leg.accepts_connections(is_certified);
         let mut moved = Leg { flow: Flow { edge: 0, ..leg.flow }, ..leg.clone() };
         moved.take_over(locals, 0, false);
@@ -63,8 +63,8 @@ impl RemoteParty {
             direct: if is_tied { leg.direct_flow(locals, is_certified) } else { Some(moved.flow) },
             contact: leg.dialog.remote_target().into(),
             registrant: registrant.map(|party| match party {
-                Source::User(user) => Target::User(user),
-                Source::Trunk(trunk) => Target::Registered(trunk),
+                TrunkOrUser::User(user) => AttemptTarget::User(user),
+                TrunkOrUser::Trunk(trunk) => AttemptTarget::Registered(trunk),
             }),
         }
     }
@@ -93,14 +93,15 @@ impl Call {
         self.core.leg(side).filter(|leg| !leg.gone && !leg.flow.is_between_calls())
     }
 
-    /// A party that registers may hide its NAT: PJSIP, and any phone with STUN, puts its public address in Via and Contact.
+    /// A party that registers may hide its NAT: PJSIP, and any phone with STUN, puts its public address in Via and
+    /// Contact.
     fn may_be_behind_nat(&self, side: MediaSide) -> bool {
         self.core.leg(side).is_some_and(|leg| leg.pinned) || self.core.registrant(0, side).is_some()
     }
 
     /// The parties that this node should reach before it takes over a restored call.
     #[must_use]
-    pub fn remote_parties(&self, locals: &LocalListeners) -> Vec<RemoteParty> {
+    pub fn remote_parties(&self, locals: &LocalListeners) -> Vec<PartyToReachOnTakeover> {
         let core = &self.core;
         if !self.is_answered() {
             return self.parties_in_setup(locals).unwrap_or_default();
@@ -108,16 +109,16 @@ impl Call {
         let party = |side| {
             let (leg, is_certified) = (self.remote_leg(side).filter(|leg| !leg.is_local())?, core.is_certified(side));
             let locals = locals.for_trunk(core.trunk_at(side).map(|trunk| &**trunk));
-            let party = RemoteParty::of_leg(leg, &locals, core.registrant(0, side), is_certified);
+            let party = PartyToReachOnTakeover::of_leg(leg, &locals, core.registrant(0, side), is_certified);
             // Behind NAT, the connection may be another device's, whose response says nothing about the party.
             let inbound = core.inbound_flow(side, &locals).filter(|_| !leg.pinned);
-            Some(RemoteParty { direct: party.direct.or(inbound), ..party })
+            Some(PartyToReachOnTakeover { direct: party.direct.or(inbound), ..party })
         };
         SIDES.into_iter().filter_map(party).collect()
     }
 
     /// The caller of a restored, unanswered call, and the callees that have responded or else all that were called.
-    fn parties_in_setup(&self, locals: &LocalListeners) -> Option<Vec<RemoteParty>> {
+    fn parties_in_setup(&self, locals: &LocalListeners) -> Option<Vec<PartyToReachOnTakeover>> {
         let (core, undone) = (&self.core, self.undone.as_ref()?);
         let mut legs = Vec::from_iter(
             undone
@@ -131,13 +132,15 @@ impl Call {
         if legs.is_empty() {
             legs.extend(undone.invites.iter().filter(|out| !out.given_up).filter_map(|out| {
                 let invite = Message::parse(out.bytes.clone()).ok()?;
-                let ringing = Message::parse(Builder::response(&invite, 180, None, UNKNOWN_TAG).finish()).ok()?;
+                let ringing =
+                    Message::parse(MessageBuilder::response(&invite, 180, None, NONEXISTENT_DIALOG_TAG).finish())
+                        .ok()?;
                 Some(Leg { attempt: out.attempt, ..Leg::of_dialog((Dialog::uac(&invite, &ringing)?, out.flow, false)) })
             }));
         }
         let callee = |leg: Leg| {
             let target = core.resources.acquired_target(leg.attempt)?;
-            Some((leg, Source::at(target), !matches!(target, Target::Trunk(_))))
+            Some((leg, TrunkOrUser::at(target), !matches!(target, AttemptTarget::Trunk(_))))
         };
         let caller = core.caller.as_ref()?;
         let calling = self.caller_dialog(&caller.tag).zip(core.setup.invite.as_ref()).map(|(dialog, invite)| {
@@ -148,9 +151,9 @@ impl Call {
             )
         });
         let all = calling.into_iter().chain(legs.into_iter().filter_map(callee));
-        let party = |(leg, source, registers): (Leg, Source, bool)| {
+        let party = |(leg, source, registers): (Leg, TrunkOrUser, bool)| {
             let locals = locals.for_trunk(source.trunk().map(|trunk| &**trunk));
-            RemoteParty::of_leg(&leg, &locals, registers.then(|| source.clone()), source.is_certified())
+            PartyToReachOnTakeover::of_leg(&leg, &locals, registers.then(|| source.clone()), source.is_certified())
         };
         Some(all.filter(|(leg, ..)| !leg.flow.is_between_calls() && !leg.is_local()).map(party).collect())
     }
@@ -159,12 +162,12 @@ impl Call {
         Dialog::uas(self.core.setup.invite.as_ref().filter(|_| !self.core.is_placed())?, tag)
     }
 
-    /// For a restored call whose caller had no dialog: the one that it has if the previous node went on with the call, and
-    /// one that it cannot have. The caller is then the first of the [`Self::remote_parties`].
+    /// For a restored call whose caller had no dialog: the one that it has if the previous node went on with the call,
+    /// and one that it cannot have. The caller is then the first of the [`Self::remote_parties`].
     #[must_use]
     pub fn unexpected_caller_dialogs(&self) -> Option<[Dialog; 2]> {
         let caller = self.core.caller.as_ref().filter(|it| !it.has_dialog && !it.flow.is_between_calls())?;
-        Some([self.caller_dialog(&caller.tag)?, self.caller_dialog(UNKNOWN_TAG)?])
+        Some([self.caller_dialog(&caller.tag)?, self.caller_dialog(NONEXISTENT_DIALOG_TAG)?])
     }
 
     /// Each remote party of a restored call, with its flow on the previous node and the one that a takeover would use.
@@ -179,8 +182,8 @@ impl Call {
         SIDES.into_iter().filter_map(flows).collect()
     }
 
-    /// An UPDATE without an offer (RFC 3311), whose response shows whether a party still has the restored call. Its CSeq
-    /// lies between the previous node's and the takeover's, so a party that accepts it must be taken over.
+    /// An UPDATE without an offer (RFC 3311), whose response shows whether a party still has the restored call. Its
+    /// CSeq lies between the previous node's and the takeover's, so a party that accepts it must be taken over.
     pub fn session_probe(&mut self, side: MediaSide, via: &str, contact: &str) -> Option<Bytes> {
         let mut dialog = self.core.leg(side)?.dialog.clone();
         dialog.take_over(0);
@@ -220,7 +223,7 @@ impl Call {
 
     /// How the call depends on the sockets of `node`, if it does.
     #[must_use]
-    pub fn dependence_on(&self, node: u64) -> Option<EdgeDependence> {
+    pub fn dependence_on(&self, node: u64) -> Option<EdgeNodeDependence> {
         if self.has_ended() {
             return None;
         }
@@ -234,7 +237,7 @@ impl Call {
         let dependence = |flow: Flow| {
             // UDP requests are retransmitted until the node is back, but transactions on a connection are lost with it.
             let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && is_in_setup);
-            if is_at_risk { EdgeDependence::InProgress } else { EdgeDependence::Established }
+            if is_at_risk { EdgeNodeDependence::InProgress } else { EdgeNodeDependence::Established }
         };
         of_legs.chain(servers).chain(clients).filter(|flow| flow.edge == node).map(dependence).max()
     }

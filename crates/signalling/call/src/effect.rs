@@ -4,15 +4,15 @@ mod event;
 pub mod siprec;
 pub mod voicemail;
 
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::record::CdrOperation;
 use bytes::Bytes;
 use dtls::SdpParameters;
-pub use event::{Direction, MetricEvent, TakeoverResponse};
-use routing::Target;
+pub use event::{MetricEvent, TakeoverReinviteResponse, TrunkDirection};
+use routing::AttemptTarget;
 use serde::{Deserialize, Serialize};
-use sip::sdp::Protocol;
-use sip::{AddressScope, Flow, Outline};
+use sip::sdp::MediaProtocol;
+use sip::{AddressScope, Flow, OutgoingMessageSummary};
 use smallvec::SmallVec;
 use srtp::{IndexSnapshot, Keys};
 use std::net::{IpAddr, SocketAddr};
@@ -32,25 +32,25 @@ pub enum Effect {
         /// An ID chosen by the call, to match a send failure.
         mark: u32,
         /// Summary of the message.
-        outline: Outline,
+        outline: OutgoingMessageSummary,
     },
     /// Acquire a channel of the ingress trunk, within its CPS limit, or of the calling SIP user. Answered by
     /// [`crate::Input::Admitted`].
     AcquireIngress {
         /// The trunk or SIP user.
-        from: Target,
+        from: AttemptTarget,
     },
     /// Record that a call was offered to a customer's PBX, so that the PBX may forward it with the original caller ID.
-    Delivered(CallDelivery),
+    Delivered(DeliveredCallerId),
     /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
     /// [`crate::Input::DeliveryChecked`].
-    CheckDelivery(CallDelivery),
+    CheckDelivery(DeliveredCallerId),
     /// Query an external server before routing. Answered by [`crate::Input::Replied`]. The call has its own deadline.
     Inquire {
         /// An ID chosen by the call, to match the reply.
         id: u32,
         /// The question.
-        inquiry: Box<crate::inquiry::Inquiry>,
+        inquiry: Box<crate::inquiry::ExternalQuery>,
     },
     /// Add a DID that has placed an emergency call to the [`crate::EmergencyCallbacks`] of all nodes.
     ExpectCallback {
@@ -59,12 +59,13 @@ pub enum Effect {
         /// For how long.
         period: Duration,
     },
-    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::EgressAcquired`].
+    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by
+    /// [`crate::Input::EgressAcquired`].
     AcquireEgress {
         /// The attempt number.
         attempt: u32,
         /// Trunk, registered trunk or user.
-        target: Target,
+        target: AttemptTarget,
         /// The seed for the weighted shuffle of the trunk's gateways.
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
@@ -74,14 +75,14 @@ pub enum Effect {
         payers: Box<[schema::Name]>,
         /// The credit that each paying account must have. Otherwise the result is
         /// [`crate::input::ChannelRefusal::Credit`].
-        wants: Reservations,
+        wants: CreditReservations,
     },
     /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
     Watch {
         /// The attempt number.
         attempt: u32,
         /// The paying account and the destination.
-        leg: Box<fraud::Leg>,
+        leg: Box<fraud::MonitoredLeg>,
     },
     /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
     /// unused part.
@@ -89,20 +90,20 @@ pub enum Effect {
         /// The attempt that created the leg.
         attempt: u32,
         /// The total amount to reserve.
-        wants: Reservation,
+        wants: CreditReservation,
     },
     /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
-    /// that was not tried yet. Nothing is reported if there is none within [`AbsentParty::timeout`].
-    AwaitReconnect(Box<AbsentParty>),
+    /// that was not tried yet. Nothing is reported if there is none within [`UnresponsiveRegisteredParty::timeout`].
+    AwaitReconnect(Box<UnresponsiveRegisteredParty>),
     /// Release the ingress channel.
     ReleaseIngress {
         /// The trunk or SIP user.
-        from: Target,
+        from: AttemptTarget,
     },
     /// Release an attempt's egress channel.
     ReleaseEgress {
         /// The trunk or SIP user on which the channel was acquired.
-        target: Target,
+        target: AttemptTarget,
     },
     /// Report the outcome of a request to a gateway, for health tracking.
     Outcome {
@@ -117,12 +118,12 @@ pub enum Effect {
     /// [`crate::Input::Anchored`].
     Anchor {
         /// The ports to allocate, with one entry per `m=` line.
-        ports: PortRequests,
+        ports: RelayPortRequests,
     },
     /// Configure the relay for one side of one stream.
-    UpdateMedia(Box<MediaUpdate>),
+    UpdateMedia(Box<RelayStreamUpdate>),
     /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
-    Engine(Box<EngineRequest>),
+    Engine(Box<MediaEngineRequest>),
     /// Use the mailbox on a side. Answered by [`crate::Input::Voicemail`].
     Voicemail(Box<voicemail::VoicemailRequest>),
     /// Store the audio of the relay session until it is freed. May be answered by [`crate::Input::RecordingLost`].
@@ -133,7 +134,7 @@ pub enum Effect {
     /// Act for the session with the external recorder of this name. May be answered by [`crate::Input::Siprec`].
     Siprec(Box<(schema::Name, siprec::SiprecRequest)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
-    Stream(Box<StreamRequest>),
+    Stream(Box<AudioStreamRequest>),
     /// Deliver a report to the coordinator of a queue or room, which may send [`crate::Input::Visit`]. It may be lost.
     Visit(Box<proto::VisitReport>),
     /// Deliver a report to another call of the bridge, as its [`crate::Input::Bridge`]. It may be lost.
@@ -149,14 +150,14 @@ pub enum Effect {
     /// Update metrics.
     Event(MetricEvent),
     /// Record a decision in the SIP trace.
-    Note(Note),
+    Note(TraceNote),
     /// The last effect. All channels and ports have been released.
     Ended,
 }
 
 /// A request to a call's media engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EngineRequest {
+pub enum MediaEngineRequest {
     /// Start or reconfigure the engine. With `None` it stops, and packets are relayed unchanged.
     Configure(Option<transcoder::EnginePlan>),
     /// Send the other party a digit that arrived in INFO.
@@ -177,9 +178,9 @@ pub enum EngineRequest {
 
 /// A request about a call's stream. A call has at most one at a time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StreamRequest {
+pub enum AudioStreamRequest {
     /// Start the stream, on the attempt's connection or on a new one.
-    Start(StreamStart),
+    Start(AudioStreamStart),
     /// Send the service a DTMF key.
     Digit(char),
     /// End the stream.
@@ -188,7 +189,7 @@ pub enum StreamRequest {
 
 /// The stream to start, and the call details for its service.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StreamStart {
+pub struct AudioStreamStart {
     /// The name of the stream's row.
     pub name: Arc<str>,
     /// The number of the attempt that led to the stream.
@@ -217,11 +218,11 @@ pub struct Playback {
 /// Describes a registered party that does not respond to an in-dialog request, so that the driver can watch for its
 /// next registration.
 #[derive(Clone, Debug)]
-pub struct AbsentParty {
+pub struct UnresponsiveRegisteredParty {
     /// The ID (`mark`) that the request had in its [`Effect::Send`].
     pub mark: u32,
     /// The SIP user or registered trunk.
-    pub party: Target,
+    pub party: AttemptTarget,
     /// The party's Contact in the call, which it also registers.
     pub contact: Box<str>,
     /// The flows that the request was sent over, starting with the one that the leg was using.
@@ -233,12 +234,13 @@ pub struct AbsentParty {
 }
 
 /// One reservation per paying account that is under credit control.
-pub type Reservations = SmallVec<[Reservation; 1]>;
+pub type CreditReservations = SmallVec<[CreditReservation; 1]>;
 
 /// The total credit to reserve from an account for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reservation {
-    /// The paying account, its [daily limit](ledger::credit::daily_name), or the [book of its bundle](ledger::bundle_book).
+pub struct CreditReservation {
+    /// The paying account, its [daily limit](ledger::credit::daily_name), or the [book of its
+    /// bundle](ledger::bundle_book).
     pub account: Arc<str>,
     /// The amount, and the limits that it counts against.
     pub amount: ledger::credit::ReservationRequest,
@@ -249,7 +251,8 @@ pub struct Reservation {
 /// Flags that describe how an attempt relates to the other attempts of its call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AttemptFlags {
-    /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::ChannelRefusal::Down`].
+    /// Other attempts remain, so a trunk known to be unavailable is skipped with
+    /// [`crate::input::ChannelRefusal::Down`].
     pub has_others: bool,
     /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.
     pub is_emergency: bool,
@@ -258,18 +261,18 @@ pub struct AttemptFlags {
 }
 
 /// The relay ports that a call requests, for each stream towards leg A and leg B.
-pub type PortRequests = SmallVec<[[PortRequest; 2]; 1]>;
+pub type RelayPortRequests = SmallVec<[[RelayPortRequest; 2]; 1]>;
 
 /// The port request for one side of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PortRequest {
+pub struct RelayPortRequest {
     /// The party's address, which is used to select a local address that the party can reach.
     pub peer: IpAddr,
     /// Our media address already advertised to the party. It is kept if it is still suitable.
     pub held: Option<SocketAddr>,
 }
 
-impl PortRequest {
+impl RelayPortRequest {
     /// Whether the party can reach the address already advertised, as far as the call can determine.
     #[must_use]
     pub fn fits(&self) -> bool {
@@ -313,7 +316,7 @@ impl MediaSide {
 
 /// The new relay configuration for one side of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MediaUpdate {
+pub struct RelayStreamUpdate {
     /// Index of the m= line.
     pub stream: usize,
     /// The side of the call that this configuration applies to.
@@ -326,7 +329,7 @@ pub struct MediaUpdate {
     /// The RTP destination from the side's SDP; `None` if it is unknown or the stream is rejected.
     pub remote: Option<SocketAddr>,
     /// The media host name and port, set instead of `remote` if the SDP does not give an IP address.
-    pub unknown: Option<UnresolvedAddress>,
+    pub unknown: Option<UnresolvedMediaAddress>,
     /// The RTCP destination; `None` for the RTP port plus one.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP on one port (RFC 5761).
@@ -336,9 +339,9 @@ pub struct MediaUpdate {
     /// Media is accepted from this side.
     pub sends: bool,
     /// The media transport protocol.
-    pub protocol: Protocol,
+    pub protocol: MediaProtocol,
     /// How the packets are encrypted.
-    pub protection: Protection,
+    pub protection: MediaEncryption,
     /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
     pub handshake: Option<Arc<SdpParameters>>,
     /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843).
@@ -349,12 +352,12 @@ pub struct MediaUpdate {
     /// it.
     pub progress: Option<Arc<[IndexSnapshot; 2]>>,
     /// The negotiated payload types; empty allows any.
-    pub payloads: SmallVec<[Payload; 8]>,
+    pub payloads: SmallVec<[NegotiatedPayloadType; 8]>,
 }
 
 /// How the packets of a stream are encrypted between us and a side.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Protection {
+pub enum MediaEncryption {
     /// Unencrypted.
     Clear,
     /// End-to-end SRTP with keys that the two parties share (RFC 4568).
@@ -385,7 +388,7 @@ pub enum NegotiationStage {
 
 /// A media destination whose IP address is not in the SDP, so it must be resolved by DNS or found by latching.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct UnresolvedAddress {
+pub struct UnresolvedMediaAddress {
     /// The host name; `None` if the SDP has no address at all.
     pub host: Option<Arc<str>>,
     /// The RTP port from the SDP.
@@ -394,7 +397,7 @@ pub struct UnresolvedAddress {
 
 /// One negotiated payload type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Payload {
+pub struct NegotiatedPayloadType {
     /// The payload type that the side sends, 0–127.
     pub number: u8,
     /// The payload type that the other side expects. It differs if the sender uses its own numbering, contrary to RFC
@@ -409,7 +412,7 @@ pub struct Payload {
 /// The record that a call with a given caller ID was offered to an account. It lets the account's PBX forward the call
 /// with that caller ID.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
-pub struct CallDelivery {
+pub struct DeliveredCallerId {
     /// The called account.
     pub account: Arc<str>,
     /// The caller ID presented to the account.

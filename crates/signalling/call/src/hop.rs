@@ -1,18 +1,18 @@
 //! The next hop of an outgoing request.
 
 use serde::{Deserialize, Serialize};
-use sip::{Builder, Flow, Method, Name, Transport};
+use sip::{Flow, MessageBuilder, Method, Name, Transport};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The pseudo-flow to an announcement. Like the one between calls, it has no socket and no address.
-pub(crate) const LOCAL_FLOW: Flow = Flow { connection: 1, ..Flow::between_calls() };
+pub(crate) const ANNOUNCEMENT_PSEUDO_FLOW: Flow = Flow { connection: 1, ..Flow::between_calls() };
 /// The host in an announcement's URIs.
-pub(crate) const LOCAL_HOST: &str = "announcement.invalid";
+pub(crate) const ANNOUNCEMENT_URI_HOST: &str = "announcement.invalid";
 
 /// One next hop to which an attempt can be sent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Hop {
+pub struct NextHop {
     /// The gateway's name in the tables, for health tracking; `None` for a registered contact.
     pub gateway: Option<Arc<str>>,
     /// The host part of the Request-URI, with its port if one was written.
@@ -33,11 +33,11 @@ pub struct Hop {
     pub q: u16,
 }
 
-impl Hop {
+impl NextHop {
     /// The hop to an announcement. The call answers that leg itself, and no message is sent.
     #[must_use]
     pub fn to_announcement() -> Self {
-        let (flow, host) = (LOCAL_FLOW, LOCAL_HOST.into());
+        let (flow, host) = (ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST.into());
         Self {
             gateway: None,
             host,
@@ -58,15 +58,15 @@ impl Hop {
     }
 
     /// Begins a request to this hop outside a dialog.
-    pub(crate) fn request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> Builder {
-        let mut builder = Builder::request(method, uri).header(Name::Via, via);
+    pub(crate) fn request(&self, method: Method, uri: &str, via: String, max_forwards: u8) -> MessageBuilder {
+        let mut builder = MessageBuilder::request(method, uri).header(Name::Via, via);
         self.route.iter().for_each(|route| builder.add(Name::Route, route));
         builder.header(Name::MaxForwards, max_forwards)
     }
 
     /// The address for which relay ports are chosen. An announcement has none, so it uses the `other` party's.
     pub(crate) fn media_peer(&self, other: IpAddr) -> IpAddr {
-        if self.flow == Some(LOCAL_FLOW) { other } else { self.remote.ip() }
+        if self.flow == Some(ANNOUNCEMENT_PSEUDO_FLOW) { other } else { self.remote.ip() }
     }
 
     /// The transport actually used to reach the hop.

@@ -2,12 +2,12 @@
 
 mod media_stats;
 
-pub use crate::hop::Hop;
-pub(crate) use crate::hop::{LOCAL_FLOW, LOCAL_HOST};
-pub use media_stats::{AudioGaps, MediaStats, SideStats};
+pub use crate::hop::NextHop;
+pub(crate) use crate::hop::{ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST};
+pub use media_stats::{AudioGaps, MediaSideStats, MediaStats};
 
 use crate::effect::MediaSide;
-use crate::record::UNDECRYPTABLE_MEDIA;
+use crate::record::CDR_REASON_UNDECRYPTABLE_MEDIA;
 use ledger::credit::Money;
 use serde::{Deserialize, Serialize};
 use sip::{Flow, Message};
@@ -37,14 +37,14 @@ pub enum Input {
         /// The inquiry's ID.
         id: u32,
         /// The reply.
-        reply: Box<crate::inquiry::InquiryReply>,
+        reply: Box<crate::inquiry::ExternalQueryReply>,
     },
     /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
     EgressAcquired {
         /// The attempt number.
         attempt: u32,
         /// The next hops, best first and never empty, or the reason for refusal.
-        result: Result<SmallVec<[Hop; 1]>, ChannelRefusal>,
+        result: Result<SmallVec<[NextHop; 1]>, ChannelRefusal>,
     },
     /// The result of a credit reservation, [`crate::Effect::Reserve`].
     Reserved {
@@ -149,7 +149,7 @@ pub enum Input {
         /// The number of the attempt that led to the stream.
         attempt: u32,
         /// The reason.
-        end: StreamEnd,
+        end: AudioStreamEndReason,
     },
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
@@ -174,7 +174,7 @@ pub enum Input {
 
 /// Why a stream does not continue.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StreamEnd {
+pub enum AudioStreamEndReason {
     /// The service has closed the connection normally.
     Finished,
     /// The service hands its caller to this destination.
@@ -191,7 +191,7 @@ pub enum StreamEnd {
 #[derive(Clone, Debug)]
 pub enum SiprecReply {
     /// The recorder's next hops, best first; empty if none is known to work.
-    Located(Vec<Hop>),
+    Located(Vec<NextHop>),
     /// The RTP address of each stream for our SDP; `None` if no ports were free.
     Opened(Option<[SocketAddr; 2]>),
     /// The destination rules do not allow media to an address in the recorder's SDP.
@@ -234,7 +234,7 @@ impl Input {
         if let Self::MediaInsecure { side, reason } = self {
             Some((*side, *reason))
         } else if let Self::MediaUnreadable(side) = self {
-            Some((*side, UNDECRYPTABLE_MEDIA))
+            Some((*side, CDR_REASON_UNDECRYPTABLE_MEDIA))
         } else {
             None
         }

@@ -12,35 +12,35 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long after its INVITE an attempt may still come back.
-const RETURN_WINDOW: Duration = Duration::from_secs(20);
+const LOOP_DETECTION_WINDOW: Duration = Duration::from_secs(20);
 /// Ringing sooner than this may be the vendor's own, and does not show that the call has arrived.
 const MIN_GENUINE_PDD: Duration = Duration::from_secs(1);
 /// How long a call is held before it changes the vendor.
-pub(crate) const HOLD_STEP: Duration = Duration::from_secs(1);
+pub(crate) const SUSPECTED_LOOP_DELAY_STEP: Duration = Duration::from_secs(1);
 /// For how many such steps it is held before it is rejected. That outlasts nearly every real PDD.
-const REJECT_STEPS: u8 = 7;
+const LOOP_STEPS_BEFORE_REJECT: u8 = 7;
 /// The part of a step in which the call is certainly still held, although its notice has taken time to arrive.
-const CERTAIN_HOLD: Duration = Duration::from_millis(700);
+const GUARANTEED_LOOP_DELAY: Duration = Duration::from_millis(700);
 /// For how long after a rejection further returns are rejected at once, so that failover does not multiply them.
-const LOOP_MEMORY: Duration = Duration::from_secs(10);
+const LOOP_FAST_REJECT_WINDOW: Duration = Duration::from_secs(10);
 /// For how long two numbers are not held again, once their calls have proved to be independent.
-const HOLD_EXEMPTION_TIME: Duration = Duration::from_secs(600);
+const LOOP_DELAY_EXEMPTION_TIME: Duration = Duration::from_secs(600);
 /// The most pairs of numbers and attempts that are tracked, and the most attempts per pair.
-const MAX_TRACKED: usize = 200_000;
-const MAX_PER_PAIR: usize = 16;
+const MAX_LOOP_DETECTOR_ENTRIES: usize = 200_000;
+const MAX_LOOP_ATTEMPTS_PER_PAIR: usize = 16;
 
 /// What to do with a new call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LoopVerdict {
     /// Route it, but try the trunks with these hashes last.
     Avoid(SmallVec<[u64; 2]>),
-    /// Ask again after [`HOLD_STEP`].
+    /// Ask again after [`SUSPECTED_LOOP_DELAY_STEP`].
     Hold,
     Reject,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct PendingAttempt {
+struct LoopTrackedAttempt {
     notice: AttemptNotice,
     sent: Instant,
     has_rung: bool,
@@ -48,8 +48,8 @@ struct PendingAttempt {
 
 /// The unanswered attempts between two numbers.
 #[derive(Debug, Default)]
-struct NumberPair {
-    pending: SmallVec<[PendingAttempt; 1]>,
+struct NumberPairLoopState {
+    pending: SmallVec<[LoopTrackedAttempt; 1]>,
     /// The call that was held last.
     held_call: u64,
     held_until: Instant,
@@ -60,8 +60,8 @@ struct NumberPair {
 }
 
 #[derive(Debug, Default)]
-struct LoopState {
-    pairs: FxHashMap<u64, NumberPair>,
+struct LoopDetectorState {
+    pairs: FxHashMap<u64, NumberPairLoopState>,
     /// The key in `pairs` of each attempt.
     attempts: FxHashMap<u64, u64>,
     /// The notices for other nodes; `None` if there are none.
@@ -71,32 +71,34 @@ struct LoopState {
 
 /// The cluster's unanswered attempts to carriers.
 #[derive(Debug, Default)]
-pub struct LoopDetector(Mutex<LoopState>);
+pub struct LoopDetector(Mutex<LoopDetectorState>);
 
-impl NumberPair {
+impl NumberPairLoopState {
     fn note_suspicion(&mut self, now: Instant, notice: AttemptNotice) {
         if notice.stage() == AttemptStage::Looped {
-            self.looping_until = now + LOOP_MEMORY;
+            self.looping_until = now + LOOP_FAST_REJECT_WINDOW;
         } else if now < self.held_until && self.held_call != notice.attempt {
-            self.independent_until = now + HOLD_EXEMPTION_TIME;
+            self.independent_until = now + LOOP_DELAY_EXEMPTION_TIME;
         } else {
-            (self.held_call, self.held_until) = (notice.attempt, now + CERTAIN_HOLD);
+            (self.held_call, self.held_until) = (notice.attempt, now + GUARANTEED_LOOP_DELAY);
         }
     }
 
     fn judge(&self, now: Instant, customer: u64, steps: u8) -> LoopVerdict {
-        let pending = || self.pending.iter().filter(|it| now.since(it.sent) < RETURN_WINDOW);
+        let pending = || self.pending.iter().filter(|it| now.since(it.sent) < LOOP_DETECTION_WINDOW);
         let is_second_round = pending().any(|it| it.notice.is_suspected);
-        let may_be_cause = |it: &PendingAttempt| {
+        let may_be_cause = |it: &LoopTrackedAttempt| {
             (is_second_round || it.notice.customer == customer)
                 && (!it.has_rung || now.since(it.sent) < MIN_GENUINE_PDD)
         };
         let is_suspected = now >= self.independent_until
             && match steps {
                 0 => now < self.held_until || pending().any(may_be_cause),
-                _ => now.since(self.progressed) >= HOLD_STEP * u32::from(steps),
+                _ => now.since(self.progressed) >= SUSPECTED_LOOP_DELAY_STEP * u32::from(steps),
             };
-        if (now < self.looping_until && pending().next().is_some()) || (is_suspected && steps >= REJECT_STEPS) {
+        if (now < self.looping_until && pending().next().is_some())
+            || (is_suspected && steps >= LOOP_STEPS_BEFORE_REJECT)
+        {
             LoopVerdict::Reject
         } else if is_suspected && (steps == 0 || is_second_round) {
             LoopVerdict::Hold
@@ -111,15 +113,15 @@ impl NumberPair {
     }
 }
 
-impl LoopState {
+impl LoopDetectorState {
     /// Returns whether the notice concerns a tracked attempt.
     fn apply(&mut self, now: Instant, notice: AttemptNotice) -> bool {
         if notice.stage() == AttemptStage::Sent {
             self.sweep(now);
-            let has_room = self.pairs.len().max(self.attempts.len()) < MAX_TRACKED;
+            let has_room = self.pairs.len().max(self.attempts.len()) < MAX_LOOP_DETECTOR_ENTRIES;
             let pair = has_room.then(|| self.pairs.entry(notice.numbers).or_default());
-            let Some(pair) = pair.filter(|pair| pair.pending.len() < MAX_PER_PAIR) else { return false };
-            pair.pending.push(PendingAttempt { notice, sent: now, has_rung: false });
+            let Some(pair) = pair.filter(|pair| pair.pending.len() < MAX_LOOP_ATTEMPTS_PER_PAIR) else { return false };
+            pair.pending.push(LoopTrackedAttempt { notice, sent: now, has_rung: false });
             self.attempts.insert(notice.attempt, notice.numbers);
             return true;
         }
@@ -144,9 +146,9 @@ impl LoopState {
         if now < self.next_sweep {
             return;
         }
-        self.next_sweep = now + RETURN_WINDOW / 4;
+        self.next_sweep = now + LOOP_DETECTION_WINDOW / 4;
         self.pairs.retain(|_, pair| {
-            while pair.pending.first().is_some_and(|it| now.since(it.sent) >= RETURN_WINDOW) {
+            while pair.pending.first().is_some_and(|it| now.since(it.sent) >= LOOP_DETECTION_WINDOW) {
                 self.attempts.remove(&pair.pending.remove(0).notice.attempt);
             }
             !pair.pending.is_empty() || now < pair.looping_until.max(pair.independent_until)
@@ -155,7 +157,7 @@ impl LoopState {
 }
 
 impl LoopDetector {
-    fn lock(&self) -> MutexGuard<'_, LoopState> {
+    fn lock(&self) -> MutexGuard<'_, LoopDetectorState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,7 +165,7 @@ impl LoopDetector {
     pub(crate) fn note(&self, now: Instant, notice: AttemptNotice) {
         let mut state = self.lock();
         if state.apply(now, notice)
-            && let Some(unsent) = state.unsent.as_mut().filter(|it| it.len() < MAX_TRACKED)
+            && let Some(unsent) = state.unsent.as_mut().filter(|it| it.len() < MAX_LOOP_DETECTOR_ENTRIES)
         {
             unsent.push(notice);
         }

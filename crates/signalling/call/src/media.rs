@@ -29,26 +29,26 @@ mod services;
 mod takeover;
 mod voicemail;
 
-pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, PauseReport};
-pub(crate) use key_generator::KeyGenerator;
-pub(crate) use keying::{LinkSecurity, MediaSecurity, is_certified, is_keyed, is_shaken};
-pub(crate) use members::{ANY_PARTY, BridgeCallState, dismissal};
+pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, RecordingPauseReportState};
+pub(crate) use key_generator::MediaKeyGenerator;
+pub(crate) use keying::{KeyExchangeProperties, MediaSecurity, is_certified, is_keyed, is_shaken};
+pub(crate) use members::{BridgeCallState, JOIN_ANY_PARTY_WILDCARD, dismissal};
 pub(crate) use port_needs::place;
 pub(crate) use recoding::lacks_common_codec;
 pub use recording::RecordingState;
-pub(crate) use recording::{NOT_RECORDED, Recording};
-pub(crate) use services::{Profile, Services, codecs_of};
+pub(crate) use recording::{CDR_REASON_RECORDING_FAILED, Recording};
+pub(crate) use services::{MediaServices, Profile, codecs_of};
 
-use crate::effect::{Effect, MediaSide, MediaUpdate};
+use crate::effect::{Effect, MediaSide, RelayStreamUpdate};
 use crate::media::keying::SdpKeying;
 use crate::media::leg::LegMedia;
-use crate::media::recoding::SdpHistory;
+use crate::media::recoding::LastExchangedSdp;
 use bytes::Bytes;
 use schema::Preconditions;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    Direction, DtlsLeg, Error, LocalDescription, MediaAddress, MediaTarget, Protocol, Rewrite, Session, following,
-    media_count,
+    DtlsLeg, LocalDescription, MediaDirection, MediaProtocol, MediaSectionHandling, RelayMediaAddress, SdpError,
+    SdpRewritePlan, SessionDescription, following, media_count,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -56,20 +56,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The codecs that a trunk allows, in order. `None` allows all.
-pub(crate) type Codecs = Option<Arc<[Arc<str>]>>;
+pub(crate) type AllowedCodecs = Option<Arc<[Arc<str>]>>;
 
 /// Our addresses towards leg A and leg B, for each stream.
-pub(crate) type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
+pub(crate) type RelayStreamAddresses = SmallVec<[[SocketAddr; 2]; 1]>;
 
 /// The most streams relayed per call. Further streams are rejected.
-const MAX_STREAMS: usize = 8;
+const MAX_RELAYED_STREAMS: usize = 8;
 
 /// An SDP offer that has been forwarded and may still be answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Offer {
+struct PendingSdpOffer {
     from: MediaSide,
     /// The offer as received, parsed once for all forks that answer it.
-    session: Arc<Session>,
+    session: Arc<SessionDescription>,
     /// A reliable provisional response carried an SDP answer to this offer. UPDATE is now allowed, and other forks may
     /// still answer (RFC 3262 §5).
     settled: bool,
@@ -85,8 +85,8 @@ struct Offer {
     is_received: bool,
 }
 
-impl Offer {
-    const fn new(from: MediaSide, session: Arc<Session>, former: Option<Bytes>) -> Self {
+impl PendingSdpOffer {
+    const fn new(from: MediaSide, session: Arc<SessionDescription>, former: Option<Bytes>) -> Self {
         Self { from, session, settled: false, former, answered: false, is_received: false }
     }
 }
@@ -95,21 +95,21 @@ impl Offer {
 #[derive(Clone, Debug, Serialize, Deserialize, Default)]
 pub(crate) struct Media {
     /// The relay's addresses for each stream; empty if the media bypasses the relay.
-    pub(crate) ports: Ports,
+    pub(crate) ports: RelayStreamAddresses,
     /// Legs A and B.
     #[serde(with = "leg")]
     pub(crate) legs: [LegMedia; 2],
-    offer: Option<Offer>,
+    offer: Option<PendingSdpOffer>,
     /// The side that made the last negotiated offer.
     offerer: MediaSide,
     /// The codec in use, of the audio if there is any.
     codec: Arc<str>,
     /// Cache of an SDP body that was parsed before being processed as an offer.
     #[serde(skip)]
-    read: Option<Arc<Session>>,
+    read: Option<Arc<SessionDescription>>,
     /// Pending relay updates for an unanswered offer.
     #[serde(skip)]
-    early: Vec<MediaUpdate>,
+    early: Vec<RelayStreamUpdate>,
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
@@ -124,7 +124,7 @@ pub(crate) struct Media {
     pub(crate) security: Option<Box<MediaSecurity>>,
     /// The media services, if the call has any. A checkpoint stores them in its extension block.
     #[serde(skip)]
-    pub(crate) services: Option<Box<Services>>,
+    pub(crate) services: Option<Box<MediaServices>>,
 }
 
 /// Copies a body, so that it does not keep its datagram's buffer alive.
@@ -143,12 +143,12 @@ impl Media {
     }
 
     /// Sets the relay ports.
-    pub(crate) fn anchor(&mut self, ports: Ports) {
+    pub(crate) fn anchor(&mut self, ports: RelayStreamAddresses) {
         self.ports = ports;
     }
 
     /// Sets the codecs that may be offered to legs A and B.
-    pub(crate) fn allow(&mut self, codecs: [Codecs; 2]) {
+    pub(crate) fn allow(&mut self, codecs: [AllowedCodecs; 2]) {
         [self.legs[0].codecs, self.legs[1].codecs] = codecs;
     }
 
@@ -159,7 +159,9 @@ impl Media {
 
     /// Whether a side's SDP has an address or a key that its previous one lacked, and that passes end to end.
     pub(crate) fn moves(&self, side: MediaSide, body: &Bytes) -> bool {
-        let (Some(before), Ok(now)) = (self.received(side), Session::from_bytes(body.clone())) else { return false };
+        let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
+            return false;
+        };
         before.medias().zip(now.medias()).any(|(before, now)| {
             let has_new_key =
                 key_lines::lines(&now).any(|new| key_lines::lines(&before).all(|old| old.keys != new.keys));
@@ -201,9 +203,9 @@ impl Media {
     }
 
     /// Parses SDP and caches the result, in case it is the next offer.
-    pub(crate) fn read(&mut self, body: Bytes) -> Result<Arc<Session>, Error> {
+    pub(crate) fn read(&mut self, body: Bytes) -> Result<Arc<SessionDescription>, SdpError> {
         let known = self.read.take().filter(|read| *read.body() == body);
-        let session = known.map_or_else(|| Session::from_bytes(body).map(Arc::new), Ok)?;
+        let session = known.map_or_else(|| SessionDescription::from_bytes(body).map(Arc::new), Ok)?;
         self.read = Some(Arc::clone(&session));
         Ok(session)
     }
@@ -214,7 +216,7 @@ impl Media {
     }
 
     /// Processes an offer from `from` and returns the SDP for the other side.
-    pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, Error> {
+    pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes) -> Result<Bytes, SdpError> {
         let session = self.read(body.clone())?;
         self.put_away();
         let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
@@ -227,11 +229,11 @@ impl Media {
 
     /// Processes an offer like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's
     /// streams.
-    pub(crate) fn offer_read(&mut self, from: MediaSide, session: Arc<Session>) -> Result<Bytes, Error> {
+    pub(crate) fn offer_read(&mut self, from: MediaSide, session: Arc<SessionDescription>) -> Result<Bytes, SdpError> {
         let former = self.legs[from.other().index()].local.last().cloned();
         let out = self.offer_to(from.other(), &session)?;
         self.expect(from, &session);
-        self.offer = Some(Offer::new(from, session, former));
+        self.offer = Some(PendingSdpOffer::new(from, session, former));
         Ok(out)
     }
 
@@ -244,8 +246,8 @@ impl Media {
         body: &Bytes,
         reliable: bool,
         is_final: bool,
-    ) -> Result<Bytes, Error> {
-        let offer = self.offer.as_ref().filter(|offer| offer.from != from).ok_or(Error::NoOffer)?;
+    ) -> Result<Bytes, SdpError> {
+        let offer = self.offer.as_ref().filter(|offer| offer.from != from).ok_or(SdpError::NoOffer)?;
         let (offerer, offered, answered) = (offer.from, offer.session.clone(), offer.answered);
         // The relay must see an offer before its answer, which a local party gives at once.
         out.extend(std::iter::from_fn(|| self.poll_early()));
@@ -255,7 +257,7 @@ impl Media {
             && self.legs[from.index()].remote.as_ref() == Some(body)
             && self.legs[offerer.index()].remote.as_ref() == Some(offered.body());
         let description = if is_repeated {
-            self.last(offerer).ok_or(Error::NoOffer)?
+            self.last(offerer).ok_or(SdpError::NoOffer)?
         } else {
             self.exchange(out, offerer, &offered, body)?
         };
@@ -273,9 +275,9 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         offerer: MediaSide,
-        offer: &Session,
+        offer: &SessionDescription,
         body: &Bytes,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes, SdpError> {
         let answer = self.read_answer(offerer.other(), offer, body)?;
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
@@ -289,12 +291,12 @@ impl Media {
     /// Closes the open offer when no final SDP answer will arrive. An early answer stays in effect; without one, the
     /// previous session applies again.
     pub(crate) fn close_offer(&mut self) {
-        if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
+        if let Some(PendingSdpOffer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
             self.legs[from.other().index()].local.take_back(&former);
         }
     }
 
-    fn take_offer(&mut self) -> Option<Offer> {
+    fn take_offer(&mut self) -> Option<PendingSdpOffer> {
         if let Some(security) = &mut self.security {
             security.received = None;
         }
@@ -302,14 +304,14 @@ impl Media {
     }
 
     /// Whether this SDP offer from side `from` may still be answered.
-    pub(crate) fn awaits_answer(&self, from: MediaSide, session: &Session) -> bool {
+    pub(crate) fn awaits_answer(&self, from: MediaSide, session: &SessionDescription) -> bool {
         self.offer.as_ref().is_some_and(|offer| offer.from == from && offer.session.body() == session.body())
     }
 
     /// Reopens an earlier SDP offer from side `from`, so that a fork that has seen only this offer can answer it after
     /// another fork has answered later offers.
-    pub(crate) fn reopen(&mut self, from: MediaSide, session: Arc<Session>) {
-        self.offer = Some(Offer::new(from, session, None));
+    pub(crate) fn reopen(&mut self, from: MediaSide, session: Arc<SessionDescription>) {
+        self.offer = Some(PendingSdpOffer::new(from, session, None));
     }
 
     /// Whether SDP has been negotiated with both sides.
@@ -318,8 +320,13 @@ impl Media {
     }
 
     /// Rewrites one side's answer for the side that made `offer`.
-    fn write_answer(&mut self, to: MediaSide, offer: &Session, answer: &Session) -> Result<Bytes, Error> {
-        let plan = Rewrite { offer: Some(offer), is_anonymous: self.hides_peers, ..Rewrite::default() };
+    fn write_answer(
+        &mut self,
+        to: MediaSide,
+        offer: &SessionDescription,
+        answer: &SessionDescription,
+    ) -> Result<Bytes, SdpError> {
+        let plan = SdpRewritePlan { offer: Some(offer), is_anonymous: self.hides_peers, ..SdpRewritePlan::default() };
         let mut keyed = self.key_answer(to, offer, answer);
         let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
         let received = self.security.as_ref().filter(|_| is_received).and_then(|security| security.received.as_deref());
@@ -332,12 +339,12 @@ impl Media {
         write(&mut self.legs[to.index()].local, &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
-    fn history(&self, side: MediaSide) -> SdpHistory {
-        SdpHistory { sent: self.sent(side), received: self.received(side) }
+    fn history(&self, side: MediaSide) -> LastExchangedSdp {
+        LastExchangedSdp { sent: self.sent(side), received: self.received(side) }
     }
 
     /// Writes an offer for the party on `to`, with the codecs that it may be offered.
-    pub(crate) fn offer_to(&mut self, to: MediaSide, session: &Session) -> Result<Bytes, Error> {
+    pub(crate) fn offer_to(&mut self, to: MediaSide, session: &SessionDescription) -> Result<Bytes, SdpError> {
         self.write_offer(to, session, &self.legs[to.index()].codecs.clone(), false)
     }
 
@@ -345,10 +352,10 @@ impl Media {
     fn write_offer(
         &mut self,
         to: MediaSide,
-        session: &Session,
-        codecs: &Codecs,
+        session: &SessionDescription,
+        codecs: &AllowedCodecs,
         repeats: bool,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes, SdpError> {
         let histories = || [to, to.other()].map(|side| self.history(side));
         match self.recoding().and_then(|services| services.offer(to, session, codecs, &histories())) {
             Some(recoded) => self.write_formats(to, &recoded, &recoding::widened(codecs, &recoded), repeats),
@@ -361,13 +368,13 @@ impl Media {
     fn write_formats(
         &mut self,
         to: MediaSide,
-        session: &Session,
-        codecs: &Codecs,
+        session: &SessionDescription,
+        codecs: &AllowedCodecs,
         repeats: bool,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes, SdpError> {
         // In a bridge a hold concerns only its own leg. It continues if the offer only `repeats` the session.
         let own_hold = || Some(self.sent(to)?.live_audio()?.1.direction()).filter(|it| repeats && !it.sends());
-        let direction = self.has_company().then(|| own_hold().unwrap_or(Direction::SendRecv));
+        let direction = self.has_company().then(|| own_hold().unwrap_or(MediaDirection::SendRecv));
         let reordered = self.decodable_first(session);
         let session = reordered.as_ref().unwrap_or(session);
         let with_music = self.with_music(to.other(), session);
@@ -376,10 +383,14 @@ impl Media {
         let session = with_preconditions.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.legs[to.index()].local;
-        let plan =
-            Rewrite { codecs: codecs.as_deref(), direction, is_anonymous: self.hides_peers, ..Rewrite::default() };
+        let plan = SdpRewritePlan {
+            codecs: codecs.as_deref(),
+            direction,
+            is_anonymous: self.hides_peers,
+            ..SdpRewritePlan::default()
+        };
         let former = local.last().filter(|last| media_count(last) > session.media_count()).cloned();
-        match former.map(Session::from_bytes) {
+        match former.map(SessionDescription::from_bytes) {
             Some(Ok(former)) => write(local, &self.ports, to, &following(session.clone(), &former), &plan, &keyed),
             Some(Err(_)) | None => write(local, &self.ports, to, session, &plan, &keyed),
         }
@@ -391,26 +402,27 @@ fn write(
     local: &mut LocalDescription,
     ports: &[[SocketAddr; 2]],
     to: MediaSide,
-    session: &Session,
-    plan: &Rewrite<'_>,
+    session: &SessionDescription,
+    plan: &SdpRewritePlan<'_>,
     keyed: &SdpKeying,
-) -> Result<Bytes, Error> {
+) -> Result<Bytes, SdpError> {
     let Some(first) = ports.first() else {
         // The media bypasses the relay, so the SDP is forwarded as it is.
         return Ok(compact(&keyed.pass(session.body())));
     };
-    let targets: SmallVec<[MediaTarget; 4]> = session
+    let targets: SmallVec<[MediaSectionHandling; 4]> = session
         .medias()
         .enumerate()
         .map(|(index, media)| match (media.protocol(), ports.get(index)) {
-            _ if keyed.refuses(index) => MediaTarget::Reject,
-            (Protocol::Connection, _) => MediaTarget::Pass,
-            (_, None) => MediaTarget::Reject,
+            _ if keyed.refuses(index) => MediaSectionHandling::Reject,
+            (MediaProtocol::Connection, _) => MediaSectionHandling::Pass,
+            (_, None) => MediaSectionHandling::Reject,
             // DTLS-SRTP must terminate on this node.
-            (Protocol::DtlsSrtp, _) if !keyed.is_own(index) => MediaTarget::Reject,
-            (Protocol::Rtp | Protocol::Srtp | Protocol::DtlsSrtp | Protocol::Datagrams, Some(ports)) => {
-                MediaTarget::Relay(MediaAddress { rtp: ports[to.index()], rtcp: None })
-            }
+            (MediaProtocol::DtlsSrtp, _) if !keyed.is_own(index) => MediaSectionHandling::Reject,
+            (
+                MediaProtocol::Rtp | MediaProtocol::Srtp | MediaProtocol::DtlsSrtp | MediaProtocol::Datagrams,
+                Some(ports),
+            ) => MediaSectionHandling::Relay(RelayMediaAddress { rtp: ports[to.index()], rtcp: None }),
         })
         .collect();
     let (keying, beside) = (&keyed.streams, &keyed.session);
@@ -424,7 +436,7 @@ fn write(
     local.write(
         session,
         first[to.index()].ip(),
-        &Rewrite { media: &targets, keying, session: beside, dtls_leg, ..*plan },
+        &SdpRewritePlan { media: &targets, keying, session: beside, dtls_leg, ..*plan },
     )
 }
 

@@ -1,16 +1,16 @@
 //! A call's decisions and their reasons, for the SIP trace. Notes have no effect on the call.
 
-use routing::{Attempt, Target};
+use routing::{Attempt, AttemptTarget};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// One decision. Trunk, user and plan names are as they were in the tables at the time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Note {
+pub enum TraceNote {
     /// The sender of the call was identified.
     Recognised {
         /// The sender.
-        from: Party,
+        from: SourceOrDestination,
         /// How the sender was identified.
         by: IdentificationMethod,
     },
@@ -33,7 +33,7 @@ pub enum Note {
         /// The attempt number, starting at 1.
         number: u32,
         /// The destination.
-        to: Party,
+        to: SourceOrDestination,
         /// The routing plan that selected the destination; `None` if a DID leads there directly.
         plan: Option<Arc<str>>,
         /// The routing plan's prefix that matched the called number.
@@ -96,7 +96,7 @@ pub enum Note {
 
 /// The source or destination of a call. Checkpoints store it too, so the order of the variants is fixed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Party {
+pub enum SourceOrDestination {
     /// A trunk, at its gateways.
     Trunk(Arc<str>),
     /// A trunk, at the contact that it registered with us.
@@ -121,21 +121,21 @@ pub enum IdentificationMethod {
     Api,
 }
 
-impl Party {
-    pub(crate) fn at(target: &Target) -> Self {
+impl SourceOrDestination {
+    pub(crate) fn at(target: &AttemptTarget) -> Self {
         match target {
-            Target::Trunk(trunk) => Self::Trunk(trunk.name.clone()),
-            Target::Registered(trunk) => Self::Registered(trunk.name.clone()),
-            Target::User(user) => Self::Line(user.name.clone()),
+            AttemptTarget::Trunk(trunk) => Self::Trunk(trunk.name.clone()),
+            AttemptTarget::Registered(trunk) => Self::Registered(trunk.name.clone()),
+            AttemptTarget::User(user) => Self::Line(user.name.clone()),
         }
     }
 }
 
-impl Note {
+impl TraceNote {
     pub(crate) fn attempt(number: u32, plan: &Attempt) -> Self {
         Self::Attempt {
             number,
-            to: Party::at(&plan.target),
+            to: SourceOrDestination::at(&plan.target),
             plan: plan.plan.clone(),
             prefix: plan.prefix.to_string().into(),
             forwarded_by: plan

@@ -1,36 +1,36 @@
 //! Builds the INVITE that an attempt would send, without placing a call. It uses the code of real calls.
 
-use crate::context::{Context, Env};
-use crate::core::Core;
+use crate::context::{NodeContext, NodeContextWithTime};
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::resources::GrantedHops;
 use crate::effect::Effect;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
-use crate::identity::source::Source;
-use crate::input::Hop;
-use crate::note::Note;
+use crate::identity::source::TrunkOrUser;
+use crate::input::NextHop;
+use crate::note::TraceNote;
 use crate::setup::{offer, portability, write_invite};
 use crate::state::arriving;
 use primitives::clock::Now;
-use routing::{Attempt, Origin};
+use routing::{Attempt, CallOrigin};
 use schema::Srtp;
-use sip::{Builder, Flow, Message, Method, Name, Transport};
+use sip::{Flow, Message, MessageBuilder, Method, Name, Transport};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// Stands for addresses that only a real call has (RFC 5737).
-const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+const PREVIEW_PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// Stands for the relay's port.
-const RELAY_PORT: u16 = 20_000;
+const PREVIEW_PLACEHOLDER_RELAY_PORT: u16 = 20_000;
 
 /// The caller's INVITE in a preview.
 #[derive(Clone, Copy, Debug)]
-pub struct SampleInvite<'a> {
+pub struct PreviewCallerInvite<'a> {
     /// The calling trunk or SIP user.
-    pub origin: Origin<'a>,
+    pub origin: CallOrigin<'a>,
     /// The user part of the Request-URI.
     pub called: &'a str,
     /// The user part of From.
@@ -45,31 +45,31 @@ pub struct SampleInvite<'a> {
 
 /// The result of a preview.
 #[derive(Clone, Debug, Default)]
-pub struct Preview {
+pub struct OutgoingInvitePreview {
     /// The lines of the INVITE, without secrets; empty if none would be sent.
     pub invite: Vec<String>,
     /// Why none would be sent.
     pub failure: Option<&'static str>,
-    /// The [`Note::Rule`]s of both legs.
-    pub notes: Vec<Note>,
+    /// The [`TraceNote::Rule`]s of both legs.
+    pub notes: Vec<TraceNote>,
 }
 
-impl SampleInvite<'_> {
+impl PreviewCallerInvite<'_> {
     /// The INVITE that `attempt` sends to its first gateway; `None` if the sample's headers make no valid request.
     #[must_use]
-    pub fn preview(&self, cx: &Context<'_>, now: Now, attempt: &Attempt) -> Option<Preview> {
-        let env = Env::new(cx, now);
+    pub fn preview(&self, cx: &NodeContext<'_>, now: Now, attempt: &Attempt) -> Option<OutgoingInvitePreview> {
+        let env = NodeContextWithTime::new(cx, now);
         let source = match self.origin {
-            Origin::Trunk(trunk) => Source::Trunk(Arc::new(trunk.clone())),
-            Origin::User(user) => Source::User(Arc::new(user.clone())),
+            CallOrigin::Trunk(trunk) => TrunkOrUser::Trunk(Arc::new(trunk.clone())),
+            CallOrigin::User(user) => TrunkOrUser::User(Arc::new(user.clone())),
         };
-        let mut core = Core::new(CallId { shard: 0, epoch: 0, call: 0 }, 0);
-        let remote = SocketAddr::new(PLACEHOLDER_IP, Transport::Udp.default_port());
+        let mut core = CommonState::new(CallId { shard: 0, epoch: 0, call: 0 }, 0);
+        let remote = SocketAddr::new(PREVIEW_PLACEHOLDER_IP, Transport::Udp.default_port());
         let flow = Flow::new(Transport::Udp, remote, remote);
         let invite = Arc::new(self.invite(source.srtp())?);
         arriving::adopt(&mut core, &env, source, 0, &invite, &flow).ok()?;
         if self.is_emergency {
-            crate::setup::emergency::prepare(&mut core, &env, &routing::Plan::default());
+            crate::setup::emergency::prepare(&mut core, &env, &routing::PlannedAttempts::default());
         } else {
             portability::read_invite(&mut core, &env);
         }
@@ -80,21 +80,26 @@ impl SampleInvite<'_> {
         write_invite::prepare(&mut core, &env, &mut attempt);
         if let Some(streams) = offer::prepare(&mut core, &env, &mut attempt) {
             core.resources.anchored(true);
-            core.media.anchor(streams.iter().map(|_| [SocketAddr::new(PLACEHOLDER_IP, RELAY_PORT); 2]).collect());
+            core.media.anchor(
+                streams
+                    .iter()
+                    .map(|_| [SocketAddr::new(PREVIEW_PLACEHOLDER_IP, PREVIEW_PLACEHOLDER_RELAY_PORT); 2])
+                    .collect(),
+            );
         }
         let failure = write_invite::invite(&mut core, &env, &mut attempt).err();
         let failure = failure.map(|failure| match core.setup.unfit {
             Some(unfit) => unfit.reason(),
-            None if matches!(failure, Failure::Transport) => {
+            None if matches!(failure, AttemptFailure::Transport) => {
                 "this node has no listener for the trunk's transport and `local_address`"
             }
             None => failure.reject().reason,
         });
-        let mut preview = Preview { failure, ..Preview::default() };
+        let mut preview = OutgoingInvitePreview { failure, ..OutgoingInvitePreview::default() };
         for effect in core.out {
             if let Effect::Send { bytes, .. } = effect {
                 preview.invite = bytes.split_inclusive(|byte| *byte == b'\n').map(shown).collect();
-            } else if let Effect::Note(note @ Note::Rule { .. }) = effect {
+            } else if let Effect::Note(note @ TraceNote::Rule { .. }) = effect {
                 preview.notes.push(note);
             }
         }
@@ -102,10 +107,10 @@ impl SampleInvite<'_> {
     }
 
     fn invite(&self, srtp: Srtp) -> Option<Message> {
-        let uri = |user: &str| format!("sip:{}@{PLACEHOLDER_IP}", escaped(user));
+        let uri = |user: &str| format!("sip:{}@{PREVIEW_PLACEHOLDER_IP}", escaped(user));
         let caller = uri(if self.caller.is_empty() { "unknown" } else { self.caller });
-        let mut builder = Builder::request(Method::Invite, &uri(self.called))
-            .header(Name::Via, format_args!("SIP/2.0/UDP {PLACEHOLDER_IP};branch=z9hG4bK1"))
+        let mut builder = MessageBuilder::request(Method::Invite, &uri(self.called))
+            .header(Name::Via, format_args!("SIP/2.0/UDP {PREVIEW_PLACEHOLDER_IP};branch=z9hG4bK1"))
             .header(Name::From, format_args!("<{caller}>;tag=1"))
             .header(Name::To, format_args!("<{}>", uri(self.called)))
             .header(Name::CallId, "preview")
@@ -122,7 +127,7 @@ fn usual_offer(srtp: Srtp) -> String {
     let key = format!("a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:{}", "B".repeat(40));
     let (protocol, key) = if srtp == Srtp::Required { ("RTP/SAVP", &*key) } else { ("RTP/AVP", "") };
     format!(
-        "v=0\no=- 1 1 IN IP4 {PLACEHOLDER_IP}\ns=-\nc=IN IP4 {PLACEHOLDER_IP}\nt=0 0\nm=audio 4000 {protocol} 8 0 9 18 96 101\n\
+        "v=0\no=- 1 1 IN IP4 {PREVIEW_PLACEHOLDER_IP}\ns=-\nc=IN IP4 {PREVIEW_PLACEHOLDER_IP}\nt=0 0\nm=audio 4000 {protocol} 8 0 9 18 96 101\n\
          a=rtpmap:8 PCMA/8000\na=rtpmap:0 PCMU/8000\na=rtpmap:9 G722/8000\na=rtpmap:18 G729/8000\n\
          a=rtpmap:96 opus/48000/2\na=rtpmap:101 telephone-event/8000\n{key}"
     )
@@ -145,7 +150,7 @@ fn shown(line: &[u8]) -> String {
 }
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
-fn hop(attempt: &CallAttempt) -> Hop {
+fn hop(attempt: &CallAttempt) -> NextHop {
     let egress = attempt.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
@@ -154,12 +159,12 @@ fn hop(attempt: &CallAttempt) -> Hop {
         schema::Transport::Tls => Transport::Tls,
     };
     let proxy = egress.and_then(|egress| egress.proxy.as_deref()).filter(|_| gateway.is_some());
-    let ip = gateway.and_then(|gateway| gateway.host_port().0.parse().ok()).unwrap_or(PLACEHOLDER_IP);
-    Hop {
+    let ip = gateway.and_then(|gateway| gateway.host_port().0.parse().ok()).unwrap_or(PREVIEW_PLACEHOLDER_IP);
+    NextHop {
         gateway: gateway.map(|gateway| gateway.address.clone()),
         host: gateway.map_or_else(|| "contact.invalid".into(), |gateway| gateway.address.clone()),
         uri: None,
-        route: proxy.map(|proxy| Hop::route_through(proxy, transport)),
+        route: proxy.map(|proxy| NextHop::route_through(proxy, transport)),
         transport,
         remote: SocketAddr::new(ip, transport.default_port()),
         flow: None,

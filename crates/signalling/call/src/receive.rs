@@ -1,20 +1,25 @@
 //! Turns messages into events: matches transactions, answers retransmissions and rejects invalid requests.
 
-use crate::context::Env;
-use crate::core::event::{Event, IncomingRequest, NoResponseCause};
-use crate::core::large_requests::{self, TCP_MARK};
+use crate::context::NodeContextWithTime;
+use crate::core::event::{IncomingRequest, NoResponseCause, StateMachineEvent};
+use crate::core::large_requests::{self, TCP_COPY_SEND_FLAG};
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, reliability, sip_i, trunk_rules};
+use crate::core::{CommonState, reliability, sip_i, trunk_rules};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use crate::siprec;
-use sip::transaction::Action;
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::transaction::TransactionAction;
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::sync::Arc;
 
 /// Processes a message and returns the event for the state machine, if any.
-pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
+pub(crate) fn receive(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    message: Message,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     if message.is_request() { request(core, env, message, flow) } else { response(core, env, message, flow) }
 }
 
@@ -23,7 +28,12 @@ fn number_in(branch: &str) -> Option<u32> {
     u32::from_str_radix(branch.rsplit_once('-')?.1, 16).ok()
 }
 
-fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -> Option<Event> {
+fn response(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    mut message: Message,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     let branch = number_in(message.top_via()?.branch())?;
     let method = message.method();
     let recovering = core.tx.client_of(branch, &message).filter(|client| client.recovery.is_some());
@@ -45,7 +55,7 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
     let challenged = (400..500).contains(&code).then(|| client.repeatable()).flatten();
     let action = client.handle_response(env.now.mono, &message);
     let about = client.about();
-    if let Action::Nothing | Action::Over | Action::Timeout = action {
+    if let TransactionAction::Nothing | TransactionAction::Over | TransactionAction::Timeout = action {
         return None;
     }
     if is_2xx && client.won.is_some() {
@@ -55,8 +65,8 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
     if is_2xx && about.purpose.is_within() {
         client.won = Some(message.to_tag().unwrap_or("").into());
     }
-    let delivers = matches!(action, Action::Deliver | Action::SendAndDeliver(_));
-    if let Action::Send(bytes) | Action::SendAndDeliver(bytes) = action {
+    let delivers = matches!(action, TransactionAction::Deliver | TransactionAction::SendAndDeliver(_));
+    if let TransactionAction::Send(bytes) | TransactionAction::SendAndDeliver(bytes) = action {
         core.out.push_back(client.transports.send(ack, bytes, to, 0));
     }
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {
@@ -75,13 +85,13 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
         if about.purpose == RequestPurpose::Setup { None } else { trunk_rules::received(core, &message, flow) };
     let message = rewritten.unwrap_or(message);
     linked_pause::on_response(core, env, side, id, code);
-    Some(Event::Response { about, message: Box::new(message) })
+    Some(StateMachineEvent::Response { about, message: Box::new(message) })
 }
 
 /// Handles a 2xx after the first: either the ACK was lost or another fork answered too. Continued retransmissions mean
 /// that the Contact is unreachable, for example behind NAT. Requests then go to the INVITE's destination or, if that
 /// fails too, to the response's source, because a phone may have changed networks while ringing.
-fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, flow: &Flow) {
+fn repeated_answer(core: &mut CommonState, env: &NodeContextWithTime<'_>, id: u32, message: &Message, flow: &Flow) {
     let tag = message.to_tag().unwrap_or("");
     let Some(client) = core.tx.client(id) else { return };
     let (called, side) = (client.to, client.side);
@@ -105,12 +115,12 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
         core.send(outline, ack, to, 0);
     } else if client.won.as_deref() != Some(tag) {
         // A peer that keeps inventing tags must not run up a bill.
-        let is_billed = client.acked.len() < fork::MAX_PATHS && message.contact().is_some();
+        let is_billed = client.acked.len() < fork::MAX_EARLY_DIALOGS_PER_ATTEMPT && message.contact().is_some();
         let attempt = Some(client.attempt).filter(|_| is_billed && client.purpose == RequestPurpose::Setup);
         let abandoned = client.abandoned.clone().filter(|_| is_billed);
         abandoned_invite::end_fork(core, env, id, message);
         abandoned.iter().for_each(|it| core.record_unusable_answer(env, &it.attempt, false));
-        core.events.extend(attempt.map(|attempt| Event::ForkAnswered { attempt }));
+        core.events.extend(attempt.map(|attempt| StateMachineEvent::ForkAnswered { attempt }));
     }
 }
 
@@ -118,12 +128,17 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
 /// second.
 const MAX_TRANSACTIONS: usize = 4_096;
 
-fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -> Option<Event> {
+fn request(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    mut message: Message,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     let method = message.method();
     if let Some(server) = core.tx.server_of(&message, if method == Method::Ack { Method::Invite } else { method }) {
         let action = server.handle_request(env.now.mono, method);
         let (outline, to) = (server.outline, server.to);
-        if action != Action::Deliver {
+        if action != TransactionAction::Deliver {
             core.end.has_repeated_bye |= method == Method::Bye;
             core.perform(action, outline, to);
             return None;
@@ -149,11 +164,16 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
     if method == Method::Ack { acknowledged(core, message) } else { fresh(core, env, Arc::new(message), flow) }
 }
 
-fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
+fn fresh(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    message: Arc<Message>,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     let Some(tag) = message.to_tag() else {
         let begins = matches!(message.method(), Method::Invite | Method::Message);
         if core.caller.is_none() && core.setup.invite.is_none() && begins && !core.end.rests {
-            return Some(Event::Invite { message, flow: *flow });
+            return Some(StateMachineEvent::Invite { message, flow: *flow });
         }
         if replaces::is_meant(core, &message) {
             return replaces::receive(core, env, message, flow);
@@ -181,9 +201,9 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         let setup = core.caller.as_ref().filter(|_| is_ended)?.server;
         // After a PRACK, the answer that has waited for it may proceed.
         return Some(if message.method() == Method::Bye {
-            Event::Cancelled { server: setup, reason: None }
+            StateMachineEvent::Cancelled { server: setup, reason: None }
         } else {
-            Event::Timer
+            StateMachineEvent::Timer
         });
     };
     let cseq = message.cseq()?;
@@ -196,7 +216,9 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         let invite =
             core.tx.client(core.paths[path].invite).filter(|it| it.purpose == RequestPurpose::Setup && it.is_needed());
         match invite.filter(|_| message.method() == Method::Update && message.has_sdp()) {
-            Some(_) => core.events.push_back(Event::Request(IncomingRequest { server, side, path, message })),
+            Some(_) => {
+                core.events.push_back(StateMachineEvent::Request(IncomingRequest { server, side, path, message }))
+            }
             None => fork::answer_locally(core, env, server, &message),
         }
         return None;
@@ -210,17 +232,17 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, 200);
         return None;
     }
-    core.hold_back(Event::Request(IncomingRequest { server, side, path, message }))
+    core.hold_back(StateMachineEvent::Request(IncomingRequest { server, side, path, message }))
 }
 
-fn find_dialog(core: &Core, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
+fn find_dialog(core: &CommonState, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
     core.paths.iter().enumerate().find_map(|(index, path)| {
         let side = [MediaSide::A, MediaSide::B].into_iter().find(|side| path.leg(*side).dialog.local_tag() == tag)?;
         path.leg(side).dialog.matches(message).then_some((index, side))
     })
 }
 
-fn acknowledged(core: &mut Core, message: Message) -> Option<Event> {
+fn acknowledged(core: &mut CommonState, message: Message) -> Option<StateMachineEvent> {
     let (_, side) = find_dialog(core, message.to_tag()?, &message)?;
     let cseq = message.cseq()?.number;
     // The 2xx may have a direct copy.
@@ -229,10 +251,15 @@ fn acknowledged(core: &mut Core, message: Message) -> Option<Event> {
         acknowledged = acknowledged.or(answer.machine.acknowledge(cseq).then_some(answer.late));
     }
     let late = acknowledged?;
-    Some(Event::Acknowledged { side, late, message: Arc::new(message) })
+    Some(StateMachineEvent::Acknowledged { side, late, message: Arc::new(message) })
 }
 
-fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
+fn cancelled(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    message: Message,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     let message = Arc::new(message);
     let id = core.serve(env, MediaSide::A, flow, &message);
     let invite = core.tx.server_of(&message, Method::Invite);
@@ -243,27 +270,32 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
     // RFC 3261 §9.2: the To tag is that of the responses to the INVITE.
     let tag = core.caller.as_ref().map_or_else(Arc::default, |caller| caller.tag.clone());
     if let Some(reply) = core.reply_as(id, 200, b"", &tag) {
-        core.respond(env, id, 200, Builder::finish(reply));
+        core.respond(env, id, 200, MessageBuilder::finish(reply));
     }
     let reasons: Vec<&str> = message.lines(Name::Reason).collect();
     let reason = (!reasons.is_empty()).then(|| reasons.join("\n").into());
-    open.then_some(Event::Cancelled { server: target, reason })
+    open.then_some(StateMachineEvent::Cancelled { server: target, reason })
 }
 
 /// Processes the timers of all transactions.
-pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn tick(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let (silent, sides) = core.tx.handle_timeout(env.now.mono, &mut core.out);
     silent.into_iter().for_each(|client| lost(core, env, client, NoResponseCause::Timeout));
-    core.events.extend(sides.into_iter().map(|side| Event::Unacknowledged { side }));
+    core.events.extend(sides.into_iter().map(|side| StateMachineEvent::Unacknowledged { side }));
     reliability::on_timer(core, env);
     core.recover_due(env.now.mono);
     core.tx.sweep();
 }
 
 /// Handles a transport failure for an outgoing message.
-pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option<sip::TlsFault>) {
-    if mark & TCP_MARK != 0 {
-        if let Some(client) = core.tx.client(mark & !TCP_MARK).filter(|client| client.is_needed())
+pub(crate) fn unreachable(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    mark: u32,
+    tls: Option<sip::TlsFault>,
+) {
+    if mark & TCP_COPY_SEND_FLAG != 0 {
+        if let Some(client) = core.tx.client(mark & !TCP_COPY_SEND_FLAG).filter(|client| client.is_needed())
             && client.transports.tcp_failed()
             && let Some(request) = client.sent()
         {
@@ -282,7 +314,7 @@ pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option
     core.tx.sweep();
 }
 
-fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: NoResponseCause) {
+fn lost(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, loss: NoResponseCause) {
     let Some(client) = core.tx.client(client) else { return };
     let about = client.about();
     if about.purpose == RequestPurpose::Abandoned {
@@ -290,6 +322,6 @@ fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: NoResponseCause) {
     } else if about.purpose == RequestPurpose::Siprec {
         siprec::on_result(core, env, about.client, Err(loss));
     } else {
-        core.events.push_back(Event::Lost { about, loss });
+        core.events.push_back(StateMachineEvent::Lost { about, loss });
     }
 }

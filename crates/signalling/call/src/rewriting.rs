@@ -1,40 +1,44 @@
-//! Converts a SIP message into the [`Draft`] that trunk rules change, and back.
+//! Converts a SIP message into the [`EditableMessage`] that trunk rules change, and back.
 
 use bytes::Bytes;
-use rules::{BodyPart, Draft, Header, Phase, Scope, Variable};
+use rules::{BodyPart, EditableMessage, Header, MessagePhase, MessageScope, Variable};
 use schema::{Egress, Trunk};
 use sip::multipart::{self, describes_body};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::borrow::Cow;
 
 /// A message with its body cut into parts.
-pub(crate) struct OriginalMessage<'m> {
+pub(crate) struct MessageBeforeTrunkRules<'m> {
     message: &'m Message,
     parts: Vec<multipart::BodyPart>,
 }
 
-impl<'m> OriginalMessage<'m> {
+impl<'m> MessageBeforeTrunkRules<'m> {
     pub(crate) fn new(message: &'m Message) -> Self {
         Self { message, parts: message.body_parts() }
     }
 
-    pub(crate) fn draft(&self) -> Draft<'_> {
+    pub(crate) fn draft(&self) -> EditableMessage<'_> {
         let body = self.parts.iter().map(|part| BodyPart {
             content_type: &part.content_type,
             headers: part.headers.iter().map(|(name, value)| Header { name, value: value.into() }).collect(),
             content: Cow::Borrowed(&part.content[..]),
         });
-        Draft { uri: self.message.uri().into(), headers: headers_of(self.message).collect(), body: body.collect() }
+        EditableMessage {
+            uri: self.message.uri().into(),
+            headers: headers_of(self.message).collect(),
+            body: body.collect(),
+        }
     }
 
     /// The message as rules have changed it from `old`, its [`Self::draft`]; `None` if they have not.
-    pub(crate) fn rewritten<'d>(&self, old: &Draft<'d>, new: Draft<'d>) -> Option<Bytes> {
+    pub(crate) fn rewritten<'d>(&self, old: &EditableMessage<'d>, new: EditableMessage<'d>) -> Option<Bytes> {
         if new == *old {
             return None;
         }
         let mut builder = match self.message.code() {
-            Some(code) => Builder::status_as(code, self.message.reason_phrase()),
-            None => Builder::request_as(self.message.method_text(), &new.uri),
+            Some(code) => MessageBuilder::status_as(code, self.message.reason_phrase()),
+            None => MessageBuilder::request_as(self.message.method_text(), &new.uri),
         };
         let has_same_body = new.body == old.body;
         // The builder keeps each value on one line.
@@ -70,22 +74,22 @@ pub(crate) fn username(trunk: &Trunk) -> Option<&str> {
     trunk.egress.as_ref().and_then(Egress::account_name)
 }
 
-/// Applies a trunk's rules to our REGISTER or OPTIONS ping. Credentials must be added afterwards, because they cover the
-/// Request-URI.
+/// Applies a trunk's rules to our REGISTER or OPTIONS ping. Credentials must be added afterwards, because they cover
+/// the Request-URI.
 #[must_use]
 pub fn rewrite_probe(trunk: Option<&Trunk>, request: Bytes) -> Bytes {
     trunk.and_then(|trunk| rewritten_probe(trunk, &request)).unwrap_or(request)
 }
 
 fn rewritten_probe(trunk: &Trunk, request: &Bytes) -> Option<Bytes> {
-    let rules =
-        Some(&trunk.egress.as_ref()?.rules).filter(|it| it.has_message_rules(&[Phase::Register, Phase::Options]))?;
+    let rules = Some(&trunk.egress.as_ref()?.rules)
+        .filter(|it| it.has_message_rules(&[MessagePhase::Register, MessagePhase::Options]))?;
     let request = Message::parse(request.clone()).ok()?;
-    let phases = [if request.method() == Method::Register { Phase::Register } else { Phase::Options }];
-    let original = OriginalMessage::new(&request);
+    let phases = [if request.method() == Method::Register { MessagePhase::Register } else { MessagePhase::Options }];
+    let original = MessageBeforeTrunkRules::new(&request);
     let old = original.draft();
     let mut new = old.clone();
-    let scope = Scope { phases: &phases, is_our_request: true, ..Scope::default() };
+    let scope = MessageScope { phases: &phases, is_our_request: true, ..MessageScope::default() };
     rules.apply(&scope, &mut new, &|variable| {
         username(trunk).filter(|_| *variable == Variable::Username).map(Cow::from)
     });

@@ -2,8 +2,8 @@
 
 use crate::test_calls::TestCalls;
 use primitives::clock::Now;
-use protection::auth::{DigestExchange, Monitor, Peer};
-use routing::Quality;
+use protection::auth::{AuthMonitor, DigestExchange, RequestSender};
+use routing::CarrierRuntimeState;
 use routing::View;
 use sip::Message;
 use sip::digest::Challenger;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The response to an INVITE from an unknown source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum UnknownSource {
+pub enum UnknownSourcePolicy {
     /// Respond with 403.
     #[default]
     Forbidden,
@@ -25,9 +25,9 @@ pub enum UnknownSource {
 
 /// The secret from which a node derives SRTP keys.
 #[derive(Clone)]
-pub struct KeySecret([u8; 32]);
+pub struct SrtpDerivationSecret([u8; 32]);
 
-impl KeySecret {
+impl SrtpDerivationSecret {
     /// Wraps secret bytes from the node's random source.
     #[must_use]
     pub const fn new(random: [u8; 32]) -> Self {
@@ -40,7 +40,7 @@ impl KeySecret {
 }
 
 /// Prints a placeholder instead of the secret, so that it never appears in logs.
-impl fmt::Debug for KeySecret {
+impl fmt::Debug for SrtpDerivationSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("KeySecret(..)")
     }
@@ -68,16 +68,16 @@ pub struct Settings {
     /// Issues digest challenges. The default has a publicly known secret, so a node must set its own.
     pub challenger: Challenger,
     /// Checks every digest authentication for password guessing and replayed credentials.
-    pub auth: Arc<Monitor>,
+    pub auth: Arc<AuthMonitor>,
     /// The source of our SRTP keys. Without it, keys pass end to end, and calls that need this node to terminate SRTP
     /// are rejected.
-    pub key_secret: Option<KeySecret>,
+    pub key_secret: Option<SrtpDerivationSecret>,
     /// Whether SDES keys may be sent over unencrypted signalling. If not, SDES is rejected on such transports.
     pub clear_keys: bool,
     /// The DTLS certificate's fingerprint, as in `a=fingerprint` (RFC 8122 §5). Without it DTLS-SRTP is disabled.
     pub fingerprint: Option<Arc<str>>,
     /// The response to unknown sources.
-    pub unknown_source: UnknownSource,
+    pub unknown_source: UnknownSourcePolicy,
     /// Max-Forwards for requests that we originate, and for those received without one.
     pub max_forwards: u8,
     /// The most attempts that one call may make, including those that follow redirections.
@@ -85,7 +85,7 @@ pub struct Settings {
     /// Most redirections followed by one call.
     pub max_redirects: u32,
     /// Recent call quality per trunk, aggregated over all nodes.
-    pub quality: Arc<Quality>,
+    pub quality: Arc<CarrierRuntimeState>,
     /// The cluster's unanswered attempts to carriers.
     pub loops: Arc<crate::loops::LoopDetector>,
     /// The CPU budget of this node's media engine. While it is spent, new attempts are not transcoded.
@@ -93,11 +93,11 @@ pub struct Settings {
     /// The test calls that this node is placing.
     pub test_calls: Arc<TestCalls>,
     /// The STIR/SHAKEN keys, CAs and cached certificates.
-    pub stir: Arc<stir::Service>,
+    pub stir: Arc<stir::SignerVerifier>,
     /// The DIDs that expect a callback from an emergency service.
     pub callbacks: Arc<crate::EmergencyCallbacks>,
     /// Which UDP peers accept large requests over TCP.
-    pub tcp_support: Arc<crate::TcpSupport>,
+    pub tcp_support: Arc<crate::PeerTcpSupportCache>,
 }
 
 impl Settings {
@@ -114,7 +114,7 @@ impl Settings {
         // A customer must not escape the bans for password guessing by listing its address.
         let is_trunk = view.trunks_from(source).iter().any(|trunk| !trunk.is_unverified_at(source))
             || request.proven().iter().any(|name| view.trunk_by_certificate(name).is_some());
-        let peer = Peer { address: source, is_trunk };
+        let peer = RequestSender { address: source, is_trunk };
         let challenger = self.challenger.in_realm(realm);
         DigestExchange { monitor: &self.auth, challenger, now, peer, request, failed_by_ban: false.into() }
     }
@@ -136,7 +136,7 @@ impl Default for Settings {
             key_secret: None,
             clear_keys: true,
             fingerprint: None,
-            unknown_source: UnknownSource::Forbidden,
+            unknown_source: UnknownSourcePolicy::Forbidden,
             max_forwards: 70,
             max_attempts: 12,
             max_redirects: 5,

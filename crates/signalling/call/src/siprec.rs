@@ -12,14 +12,14 @@ mod streams;
 
 pub(crate) use stored::{StoredSiprec, take_over};
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::{Event, NoResponseCause};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::{NoResponseCause, StateMachineEvent};
 use crate::core::siprec::{Participants, SdpOrigin, SiprecSession, SiprecStreams, SiprecWait};
 use crate::effect::siprec::{SiprecFailure, SiprecRequest};
 use crate::effect::{CheckpointKind, Effect};
 use crate::input::SiprecReply as Reply;
-use crate::media::NOT_RECORDED;
+use crate::media::CDR_REASON_RECORDING_FAILED;
 use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use schema::{Name, Trunk};
@@ -27,18 +27,18 @@ use sip::{Flow, Message};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use streams::AcceptedStream;
+use streams::SiprecAcceptedStream;
 
 /// The interval of the OPTIONS requests that check an established session. RTP does not show that a recorder has died.
-const PROBE_INTERVAL: Duration = Duration::from_secs(20);
+const SIPREC_OPTIONS_INTERVAL: Duration = Duration::from_secs(20);
 /// The longest pause between attempts to reach a recorder.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+const MAX_SIPREC_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-fn sessions(core: &Core) -> impl Iterator<Item = &SiprecSession> {
+fn sessions(core: &CommonState) -> impl Iterator<Item = &SiprecSession> {
     core.siprec.as_deref().into_iter().flatten()
 }
 
-fn each_session(core: &mut Core, mut act: impl FnMut(&mut SiprecSession, &mut Core)) {
+fn each_session(core: &mut CommonState, mut act: impl FnMut(&mut SiprecSession, &mut CommonState)) {
     if let Some(mut sessions) = core.siprec.take() {
         sessions.iter_mut().for_each(|session| act(session, core));
         core.siprec = Some(sessions);
@@ -46,7 +46,7 @@ fn each_session(core: &mut Core, mut act: impl FnMut(&mut SiprecSession, &mut Co
 }
 
 /// Starts the recording sessions that an answered call needs, and takes each session's next step.
-pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     for recorder in core.media.recorders() {
         if sessions(core).all(|session| *session.trunk.name != *recorder) {
             core.siprec.get_or_insert_default().push(SiprecSession::new(env, recorder, Participants::default()));
@@ -56,7 +56,7 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
 }
 
 /// When [`update`] is due.
-pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     let timers = sessions(core).flat_map(|session| {
         let is_timed = match session.awaited {
             SiprecWait::Time => core.resources.is_anchored(),
@@ -68,7 +68,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     timers.flatten().min()
 }
 
-pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (recorder, reply): (Name, Reply)) {
+pub(crate) fn on_reply(core: &mut CommonState, env: &NodeContextWithTime<'_>, (recorder, reply): (Name, Reply)) {
     each_session(core, |session, core| match (&reply, session.awaited) {
         _ if session.trunk.name != recorder => {}
         (Reply::Located(hops), SiprecWait::Hops) => {
@@ -91,7 +91,12 @@ pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (recorder, reply): (Name,
 }
 
 /// Handles a response to a request with [`crate::core::transactions::RequestPurpose::Siprec`], or the lack of one.
-pub(crate) fn on_result(core: &mut Core, env: &Env<'_>, client: u32, result: Result<&Message, NoResponseCause>) {
+pub(crate) fn on_result(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    client: u32,
+    result: Result<&Message, NoResponseCause>,
+) {
     each_session(core, |session, core| match result {
         _ if session.awaited != SiprecWait::Response(client) => {}
         Ok(response) => session.on_response(core, env, client, response),
@@ -100,12 +105,12 @@ pub(crate) fn on_result(core: &mut Core, env: &Env<'_>, client: u32, result: Res
 }
 
 /// Whether a request belongs to a recording session's dialog.
-pub(crate) fn is_meant(core: &Core, request: &Message) -> bool {
+pub(crate) fn is_meant(core: &CommonState, request: &Message) -> bool {
     sessions(core).any(|session| session.is_meant(request))
 }
 
 /// Handles a new request, or an ACK, for which [`is_meant`] holds.
-pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
+pub(crate) fn on_request(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &Arc<Message>, flow: &Flow) {
     each_session(core, |session, core| {
         if session.is_meant(request) {
             session.on_request(core, env, request, flow);
@@ -114,13 +119,13 @@ pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Arc<Message>,
 }
 
 /// Ends the recording sessions of a call that is ending.
-pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn end(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     each_session(core, |session, core| session.hang_up(core, env));
     core.siprec = None;
 }
 
 impl SiprecSession {
-    fn new(env: &Env<'_>, recorder: &str, participants: Participants) -> Self {
+    fn new(env: &NodeContextWithTime<'_>, recorder: &str, participants: Participants) -> Self {
         Self {
             // The trunk of a long call may have been deleted.
             trunk: env.view.trunk(recorder).cloned().unwrap_or_else(|| Arc::new(Trunk::named(recorder))),
@@ -138,7 +143,7 @@ impl SiprecSession {
         }
     }
 
-    fn ask(&self, core: &mut Core, request: SiprecRequest) {
+    fn ask(&self, core: &mut CommonState, request: SiprecRequest) {
         core.out.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
     }
 
@@ -146,7 +151,7 @@ impl SiprecSession {
         self.leg.as_ref().is_some_and(|leg| leg.dialog.matches(request))
     }
 
-    fn update(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn update(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let now = env.now.mono;
         self.repeat_answer(core, now);
         if let (SiprecWait::Response(client), true) = (self.awaited, self.due <= now) {
@@ -175,7 +180,7 @@ impl SiprecSession {
         }
     }
 
-    fn step(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
+    fn step(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), SiprecFailure> {
         let next_hop = self.hops.front().map(|hop| (hop.transport, hop.remote));
         let Some((transport, remote)) = self.leg.as_ref().map(|leg| (leg.flow.transport, leg.flow.remote)).or(next_hop)
         else {
@@ -200,7 +205,7 @@ impl SiprecSession {
 
     /// Ends the failed session, and schedules the next attempt: at once if another hop remains or an established
     /// session has failed for the first time. Otherwise a call that requires this recorder ends.
-    fn fail(&mut self, core: &mut Core, env: &Env<'_>, failure: SiprecFailure) {
+    fn fail(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, failure: SiprecFailure) {
         let was_established = self.leg.is_some() || failure == SiprecFailure::Ended;
         self.hang_up(core, env);
         self.ask(core, SiprecRequest::Report { failure: Some(failure) });
@@ -214,21 +219,22 @@ impl SiprecSession {
         }
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
-            self.due = env.now.mono + Backoff::new(Duration::from_secs(2), MAX_RETRY_DELAY).delay_after(self.failures);
+            self.due =
+                env.now.mono + Backoff::new(Duration::from_secs(2), MAX_SIPREC_RETRY_DELAY).delay_after(self.failures);
             if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
-                core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
+                core.events.push_back(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
             }
         }
     }
 
     /// Reads the streams that the SDP of a message from the recorder accepts; `None` if it accepts neither.
-    fn accept(&self, message: &Message) -> Option<[Option<AcceptedStream>; 2]> {
-        let sdp = sip::sdp::Session::from_bytes(message.sdp()?).ok()?;
+    fn accept(&self, message: &Message) -> Option<[Option<SiprecAcceptedStream>; 2]> {
+        let sdp = sip::sdp::SessionDescription::from_bytes(message.sdp()?).ok()?;
         self.streams.as_ref()?.accepted(&sdp, self.leg.as_ref()?.flow.remote.ip().to_canonical())
     }
 
     /// Directs the streams as the recorder's SDP asks.
-    fn aim(&self, core: &mut Core, accepted: &[Option<AcceptedStream>; 2]) {
+    fn aim(&self, core: &mut CommonState, accepted: &[Option<SiprecAcceptedStream>; 2]) {
         let Some(leg) = &self.leg else { return };
         let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
         self.ask(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });

@@ -14,16 +14,16 @@ pub(crate) mod placing;
 mod transferring;
 
 pub(crate) use admitting::AdmittingState;
-pub(crate) use announcing::AnnouncingState;
+pub(crate) use announcing::AnnouncingRejectionState;
 pub(crate) use answering::AnsweringState;
 pub(crate) use calling::CallingState;
 pub(crate) use clearing::ClearingState;
 pub(crate) use pager_message::PagerMessage;
 pub(crate) use transferring::TransferringState;
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::Event;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::StateMachineEvent;
 use crate::records::answered::ConnectedCall;
 use primitives::clock::Instant;
 
@@ -39,7 +39,7 @@ pub(crate) enum State {
     /// The route is being dialled.
     Calling(Box<CallingState>),
     /// The caller hears why its call is about to be rejected.
-    Announcing(Box<AnnouncingState>),
+    Announcing(Box<AnnouncingRejectionState>),
     /// The 200 was sent to the caller and is waiting for its ACK.
     Answering(AnsweringState),
     /// The call is established.
@@ -54,7 +54,12 @@ pub(crate) enum State {
 
 impl State {
     /// Handles one event.
-    pub(crate) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Self {
+    pub(crate) fn on_event(
+        self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> Self {
         match self {
             Self::Arriving => arriving::on_event(core, env, event),
             Self::PagerMessage(state) => state.on_event(core, env, event),
@@ -98,8 +103,8 @@ impl State {
         }
     }
 
-    /// When the current state's next timer expires, so that the state needs an [`Event::Timer`].
-    pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+    /// When the current state's next timer expires, so that the state needs an [`StateMachineEvent::Timer`].
+    pub(crate) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         match self {
             Self::Arriving | Self::Over => None,
             Self::PagerMessage(state) => Some(state.until),

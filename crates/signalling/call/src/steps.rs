@@ -1,25 +1,25 @@
 //! The steps from which menus, announcements, streams and transfers are composed, and their runner.
 //!
-//! Each side of an answered call is at no more than one [`ProgramStep`]. [`current`] derives it from checkpointed state and
+//! Each side of an answered call is at no more than one [`IvrStep`]. [`current`] derives it from checkpointed state and
 //! the tables, so a node that takes over continues with the same step. [`run`] executes it, and [`finish`] passes its
-//! [`StepOutcome`] to the side's program, which moves to the next one.
+//! [`IvrStepOutcome`] to the side's program, which moves to the next one.
 
 pub(crate) mod action;
 mod menu;
 pub(crate) mod visit;
 pub(crate) mod voicemail;
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::event::Event;
+use crate::core::event::StateMachineEvent;
 use crate::core::pending::Transfer;
-use crate::core::program::Program;
+use crate::core::program::MenuOrStreamProgram;
 use crate::dialog::{digits, replaces};
 use crate::effect::voicemail::{VoicemailReply as MailboxReply, VoicemailRequest as MailboxRequest};
-use crate::effect::{CheckpointKind, Effect, EngineRequest, MediaSide, StreamRequest, StreamStart};
-use crate::input::StreamEnd;
-use crate::media::NOT_RECORDED;
+use crate::effect::{AudioStreamRequest, AudioStreamStart, CheckpointKind, Effect, MediaEngineRequest, MediaSide};
+use crate::input::AudioStreamEndReason;
+use crate::media::CDR_REASON_RECORDING_FAILED;
 use crate::records::answered::ConnectedCall;
 use crate::transfer::onward;
 use primitives::clock::Instant;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use transcoder::Digit;
 
 /// One thing that the switch does for the party on the other side.
-pub(crate) enum ProgramStep {
+pub(crate) enum IvrStep {
     /// Plays an announcement to its end.
     Play(Name),
     /// Plays a prompt, which a digit interrupts.
@@ -50,13 +50,13 @@ pub(crate) enum ProgramStep {
     /// Records the call and plays the notice. It runs beside the steps of both sides until the call ends.
     Record,
     /// Calls a party, which takes this side when it answers.
-    Dial(DialTarget),
+    Dial(IvrDialTarget),
     /// Gives this side to the party of the other call that this REFER names.
     Join(Arc<Message>),
 }
 
-/// The target of [`ProgramStep::Dial`].
-pub(crate) enum DialTarget {
+/// The target of [`IvrStep::Dial`].
+pub(crate) enum IvrDialTarget {
     /// A trunk, user, number, ring group or further local party, at the cost of the DID that led to the program.
     Destination(Destination),
     /// These agents of a queue, on the same terms.
@@ -68,7 +68,7 @@ pub(crate) enum DialTarget {
 }
 
 /// How a step has ended. A successful dial or join has no outcome, because it ends the program.
-pub(crate) enum StepOutcome {
+pub(crate) enum IvrStepOutcome {
     Done,
     Digit(char),
     Mailbox(MailboxReply),
@@ -79,24 +79,24 @@ pub(crate) enum StepOutcome {
 }
 
 /// The step that `side` is at; `None` for a party that only talks.
-pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<ProgramStep> {
+pub(crate) fn current(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Option<IvrStep> {
     let refer = core.change.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
     Some(match (refer, core.program(side)) {
-        (Some(refer), _) if replaces::names_dialog(&refer) => ProgramStep::Join(refer),
-        (Some(refer), _) => ProgramStep::Dial(DialTarget::Referred(refer)),
+        (Some(refer), _) if replaces::names_dialog(&refer) => IvrStep::Join(refer),
+        (Some(refer), _) => IvrStep::Dial(IvrDialTarget::Referred(refer)),
         _ if let Some(step) = action::step(core, side) => step,
-        (_, Some(Program { next: Some(to), .. })) => ProgramStep::Dial(DialTarget::Destination(to.clone())),
-        (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
-        (_, Some(Program { visit: Some(visit), .. })) => visit::step(env, &visit.at),
-        _ if let Some(name) = core.trunk_at(side)?.stream() => ProgramStep::Stream(name.into()),
+        (_, Some(MenuOrStreamProgram { next: Some(to), .. })) => IvrStep::Dial(IvrDialTarget::Destination(to.clone())),
+        (_, Some(MenuOrStreamProgram { menu: Some(position), .. })) => menu::step(env, position)?,
+        (_, Some(MenuOrStreamProgram { visit: Some(visit), .. })) => visit::step(env, &visit.at),
+        _ if let Some(name) = core.trunk_at(side)?.stream() => IvrStep::Stream(name.into()),
         _ if voicemail::is_on(core, side) => voicemail::step(core.media.mailbox(side)?, side),
-        _ if core.trunk_at(side)?.is_echo() => ProgramStep::Echo,
-        _ => ProgramStep::Play(core.trunk_at(side)?.announcement()?.into()),
+        _ if core.trunk_at(side)?.is_echo() => IvrStep::Echo,
+        _ => IvrStep::Play(core.trunk_at(side)?.announcement()?.into()),
     })
 }
 
 /// Starts the steps of the local party that has answered `attempt`.
-pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt) {
+pub(crate) fn start(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
     let target = &attempt.plan.target;
     if let Some(venue) = target.trunk().filter(|trunk| trunk.is_queue_or_room()) {
         return visit::start(core, env, attempt, &venue.name);
@@ -110,7 +110,7 @@ pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt) {
 }
 
 /// Ends the step of `side`, and begins the next one.
-pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: StepOutcome) {
+pub(crate) fn finish(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, outcome: IvrStepOutcome) {
     if action::has_floor(core, side) {
         return action::next(core, env, side, &outcome);
     }
@@ -118,14 +118,14 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: S
     let mut program = core.program_mut(side);
     program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
     let moved = match (program, outcome) {
-        (Some(program), StepOutcome::Diverted(to)) => {
+        (Some(program), IvrStepOutcome::Diverted(to)) => {
             program.next = Some(to);
             Ok(())
         }
         (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
         (_, outcome) if is_mailbox => voicemail::next(core, env, side, outcome),
-        (Some(Program { visit: Some(visit), .. }), outcome) => visit::next(env, visit, outcome),
-        (_, StepOutcome::Failed(reason)) => Err(reason),
+        (Some(MenuOrStreamProgram { visit: Some(visit), .. }), outcome) => visit::next(env, visit, outcome),
+        (_, IvrStepOutcome::Failed(reason)) => Err(reason),
         _ => Err("announcement ended"),
     };
     core.out.extend(moved.is_ok().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
@@ -133,16 +133,14 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: S
 }
 
 /// Starts the sound of the step to which a program has `moved`, or ends the call with the program's reason.
-fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'static str>) {
+fn begin(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, moved: Result<(), &'static str>) {
     let (prompt, repeats) = match moved.map(|()| current(core, env, side)) {
-        Err(reason) => return core.events.push_back(Event::Hangup { reason }),
-        Ok(Some(ProgramStep::Play(name) | ProgramStep::Collect(name))) => (Some(name), false),
-        Ok(Some(ProgramStep::Hold(music))) => (Some(music), true),
-        Ok(Some(ProgramStep::Dial(DialTarget::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
-        Ok(Some(ProgramStep::Dial(_) | ProgramStep::Join(_))) => {
-            (core.program(side).map(|it| onward::ringback(env, it)), true)
-        }
-        Ok(Some(ProgramStep::Mailbox(request))) => (voicemail::tone(&request), false),
+        Err(reason) => return core.events.push_back(StateMachineEvent::Hangup { reason }),
+        Ok(Some(IvrStep::Play(name) | IvrStep::Collect(name))) => (Some(name), false),
+        Ok(Some(IvrStep::Hold(music))) => (Some(music), true),
+        Ok(Some(IvrStep::Dial(IvrDialTarget::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
+        Ok(Some(IvrStep::Dial(_) | IvrStep::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
+        Ok(Some(IvrStep::Mailbox(request))) => (voicemail::tone(&request), false),
         Ok(_) => (None, false),
     };
     core.media.set_prompt(&mut core.out, side, prompt, repeats);
@@ -150,54 +148,59 @@ fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'st
 
 /// Executes the call's steps, and returns an event if one has ended. `call` is `None` unless the call is established.
 /// Steps that need the listener's attention or a new leg wait until the call `is_ready`.
-pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&ConnectedCall>, is_ready: bool) -> Option<Event> {
+pub(crate) fn run(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    call: Option<&ConnectedCall>,
+    is_ready: bool,
+) -> Option<StateMachineEvent> {
     if let Some(event) = call.filter(|_| is_ready).and_then(|call| action::advance(core, env, call)) {
         return Some(event);
     }
     core.media.services.as_ref()?;
     if call.is_some_and(|call| visit::update(core, env, call)) {
-        return core.events.pop_front().or(Some(Event::Timer));
+        return core.events.pop_front().or(Some(StateMachineEvent::Timer));
     }
-    let recording = core.media.has_recording().then_some((MediaSide::A, ProgramStep::Record));
+    let recording = core.media.has_recording().then_some((MediaSide::A, IvrStep::Record));
     let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
     for (side, step) in [MediaSide::B, MediaSide::A].into_iter().zip(&sides) {
-        let request = if let Some((_, ProgramStep::Mailbox(request))) = step { Some(&**request) } else { None };
+        let request = if let Some((_, IvrStep::Mailbox(request))) = step { Some(&**request) } else { None };
         core.media.ask_mailbox(&mut core.out, side, request);
     }
     let mut is_streaming = false;
     for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
         let is_done = match step {
-            ProgramStep::Collect(_) | ProgramStep::Wait(_) | ProgramStep::Dial(_)
+            IvrStep::Collect(_) | IvrStep::Wait(_) | IvrStep::Dial(_)
                 if !is_ready || core.change.transfer.is_some() =>
             {
                 false
             }
-            ProgramStep::Play(_) | ProgramStep::Collect(_) => !core.media.has_prompt(side),
-            ProgramStep::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
-            ProgramStep::Stream(name) => {
+            IvrStep::Play(_) | IvrStep::Collect(_) => !core.media.has_prompt(side),
+            IvrStep::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
+            IvrStep::Stream(name) => {
                 // A call has one stream at a time.
                 is_streaming = is_streaming || stream(core, call?, side, name);
                 false
             }
             // The engine's plan follows from the party's profile.
-            ProgramStep::Echo => false,
-            ProgramStep::Mailbox(_) | ProgramStep::Hold(_) | ProgramStep::Mix => false,
-            ProgramStep::Record => {
+            IvrStep::Echo => false,
+            IvrStep::Mailbox(_) | IvrStep::Hold(_) | IvrStep::Mix => false,
+            IvrStep::Record => {
                 call.into_iter().for_each(|call| call.stop_departed_recordings(core, env));
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
-                    return Some(Event::Hangup { reason: NOT_RECORDED });
+                    return Some(StateMachineEvent::Hangup { reason: CDR_REASON_RECORDING_FAILED });
                 }
                 false
             }
             // The transferring state continues from here.
-            ProgramStep::Dial(_) | ProgramStep::Join(_) => {
+            IvrStep::Dial(_) | IvrStep::Join(_) => {
                 core.change.transfer.get_or_insert_with(|| Transfer::new(side, None, None));
                 false
             }
         };
         if is_done {
-            finish(core, env, side, StepOutcome::Done);
-            return Some(Event::Timer);
+            finish(core, env, side, IvrStepOutcome::Done);
+            return Some(StateMachineEvent::Timer);
         }
     }
     if !is_streaming {
@@ -206,16 +209,16 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&ConnectedCall>, 
     if call.is_some() && core.change.transfer.is_none() {
         fill_silence(core, env);
     }
-    core.media.update_playback(&mut core.out, env, call.is_some()).then_some(Event::Timer)
+    core.media.update_playback(&mut core.out, env, call.is_some()).then_some(StateMachineEvent::Timer)
 }
 
 /// Plays silence during a mailbox's recording and between a placed call's prompts, because a peer may end a call that
 /// sends no RTP.
-fn fill_silence(core: &mut Core, env: &Env<'_>) {
+fn fill_silence(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     for side in [MediaSide::A, MediaSide::B] {
         let step = current(core, env, side);
-        let is_recording = matches!(&step, Some(ProgramStep::Mailbox(request)) if voicemail::tone(request).is_some());
-        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(ProgramStep::Wait(_)));
+        let is_recording = matches!(&step, Some(IvrStep::Mailbox(request)) if voicemail::tone(request).is_some());
+        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(IvrStep::Wait(_)));
         // A prompt would replace the audio of a bridge.
         let is_alone = !core.media.has_company() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
         if (is_idle || (is_recording && is_alone)) && is_alone != core.media.has_prompt(side) {
@@ -224,8 +227,8 @@ fn fill_silence(core: &mut Core, env: &Env<'_>) {
     }
 }
 
-/// The end of the [`ProgramStep::Wait`] on `side`, once that has begun.
-fn timer(core: &mut Core, side: MediaSide) -> Option<&mut Option<Instant>> {
+/// The end of the [`IvrStep::Wait`] on `side`, once that has begun.
+fn timer(core: &mut CommonState, side: MediaSide) -> Option<&mut Option<Instant>> {
     Some(if action::has_floor(core, side) {
         &mut core.actions.as_mut()?.until
     } else {
@@ -233,25 +236,23 @@ fn timer(core: &mut Core, side: MediaSide) -> Option<&mut Option<Instant>> {
     })
 }
 
-/// When the next [`ProgramStep::Wait`] ends.
-pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+/// When the next [`IvrStep::Wait`] ends.
+pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     core.programs.as_ref()?.iter().flatten().filter_map(|program| program.until).min()
 }
 
 /// Handles a digit from the media engine for the party on `to`.
-pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
+pub(crate) fn on_digit(core: &mut CommonState, env: &NodeContextWithTime<'_>, to: MediaSide, digit: Digit) {
     match (current(core, env, to), digit.key()) {
-        (Some(ProgramStep::Collect(_) | ProgramStep::Wait(_)), Some(key)) => {
-            finish(core, env, to, StepOutcome::Digit(key))
-        }
-        (Some(ProgramStep::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
-        (Some(ProgramStep::Mix), Some(key)) => visit::on_key(core, to, key),
-        (Some(ProgramStep::Hold(_)), _) => {}
-        (Some(ProgramStep::Echo), _) => {
-            core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit })))
+        (Some(IvrStep::Collect(_) | IvrStep::Wait(_)), Some(key)) => finish(core, env, to, IvrStepOutcome::Digit(key)),
+        (Some(IvrStep::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
+        (Some(IvrStep::Mix), Some(key)) => visit::on_key(core, to, key),
+        (Some(IvrStep::Hold(_)), _) => {}
+        (Some(IvrStep::Echo), _) => {
+            core.out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from: to, digit })))
         }
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
-            core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
+            core.out.push_back(Effect::Stream(Box::new(AudioStreamRequest::Digit(key))));
         }
         _ if action::has_floor(core, to) => {}
         _ => digits::queue(core, to, digit),
@@ -260,11 +261,11 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
 
 /// Keeps the stream of `side` running. Its parameters follow from the CDR state of its leg, so a node that takes the
 /// call over starts the same stream again. Returns `false` if that leg has none.
-fn stream(core: &mut Core, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
+fn stream(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
     let Some(callee) = call.callee_of(side) else { return false };
     if core.media.set_stream(&mut core.out, Some((side, callee.attempt))) {
         let is_withheld = callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.hidden);
-        core.out.push_back(Effect::Stream(Box::new(StreamRequest::Start(StreamStart {
+        core.out.push_back(Effect::Stream(Box::new(AudioStreamRequest::Start(AudioStreamStart {
             name,
             attempt: callee.attempt,
             party: side.other(),
@@ -277,14 +278,23 @@ fn stream(core: &mut Core, call: &ConnectedCall, side: MediaSide, name: Name) ->
 }
 
 /// Handles the end of the stream of `attempt`, unless the call has stopped that stream itself.
-pub(crate) fn on_stream_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: StreamEnd) {
+pub(crate) fn on_stream_end(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: u32,
+    end: AudioStreamEndReason,
+) {
     let Some((side, _)) = core.media.stream().filter(|(_, running)| *running == attempt) else { return };
     let outcome = match end {
-        StreamEnd::Transfer(to) if action::hand_over(core, side, &to) => return,
-        StreamEnd::Finished | StreamEnd::Transfer(_) => StepOutcome::Failed("stream ended"),
-        StreamEnd::Deleted => StepOutcome::Failed("stream deleted"),
-        StreamEnd::Unreachable(fallback) if core.program(side).is_some() => StepOutcome::Diverted(fallback),
-        StreamEnd::Unreachable(_) | StreamEnd::Lost => StepOutcome::Failed("stream unreachable"),
+        AudioStreamEndReason::Transfer(to) if action::hand_over(core, side, &to) => return,
+        AudioStreamEndReason::Finished | AudioStreamEndReason::Transfer(_) => IvrStepOutcome::Failed("stream ended"),
+        AudioStreamEndReason::Deleted => IvrStepOutcome::Failed("stream deleted"),
+        AudioStreamEndReason::Unreachable(fallback) if core.program(side).is_some() => {
+            IvrStepOutcome::Diverted(fallback)
+        }
+        AudioStreamEndReason::Unreachable(_) | AudioStreamEndReason::Lost => {
+            IvrStepOutcome::Failed("stream unreachable")
+        }
     };
     finish(core, env, side, outcome);
 }

@@ -1,12 +1,12 @@
 //! A summary of one call, for lists of live calls. Computed on demand and never stored.
 
 use crate::call::Call;
-use crate::context::{Context, Env};
+use crate::context::{NodeContext, NodeContextWithTime};
 use crate::core::attempt::CallAttempt;
 use crate::dialog::linked_pause;
 use crate::id::CallId;
 use crate::record::{CdrRow, EndedBy};
-use crate::records::charging::{self, Callee, EndCause};
+use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use crate::state::State;
 use primitives::clock::{Now, Wall};
 use rating::ChargeRole;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// The fields that `tandem calls` shows for a call.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Summary {
+pub struct LiveCallSummary {
     /// The call's ID.
     pub id: CallId,
     /// The Call-ID of the caller's leg.
@@ -74,10 +74,10 @@ pub struct Summary {
 impl Call {
     /// Returns a summary of the call.
     #[must_use]
-    pub fn summary(&self, now: Now) -> Summary {
+    pub fn summary(&self, now: Now) -> LiveCallSummary {
         let core = &self.core;
         let caller = core.caller.as_deref();
-        let mut summary = Summary {
+        let mut summary = LiveCallSummary {
             id: core.id,
             ingress_call_id: caller.map_or_else(Arc::default, |caller| caller.call_id.clone()),
             state: if self.has_ended() { "clearing" } else { "setup" },
@@ -96,7 +96,7 @@ impl Call {
             emergency: caller.is_some_and(|caller| {
                 core.is_emergency() || caller.is_callback() || is_well_known_emergency(&caller.called_in)
             }),
-            ..Summary::default()
+            ..LiveCallSummary::default()
         };
         if let Some(call) = self.state.answered() {
             let state = if self.state.connected().is_some() { "connected" } else { "answered" };
@@ -133,19 +133,19 @@ impl Call {
     /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
-    pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<CdrRow> {
+    pub fn offered_row(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
         let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
         let attempt = state.dialling.outgoing()?.attempt();
-        let mut callee = Callee::of(attempt);
+        let mut callee = CdrCalleeFields::of(attempt);
         if caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
         let ending = EndCause::new(0, 0, EndedBy::Switch, "");
-        Some(charging::row(&self.core, &Env::new(cx, now), caller, &callee, &ending, true))
+        Some(charging::row(&self.core, &NodeContextWithTime::new(cx, now), caller, &callee, &ending, true))
     }
 }
 
-impl Summary {
+impl LiveCallSummary {
     fn attempted(&mut self, attempt: &CallAttempt) {
         self.egress_call_id = attempt.call_id.clone();
         self.egress_trunk = attempt.callee().trunk_name();
@@ -161,7 +161,7 @@ impl Summary {
         }
     }
 
-    fn established(&mut self, state: &'static str, callee: &Callee, now: Now) {
+    fn established(&mut self, state: &'static str, callee: &CdrCalleeFields, now: Now) {
         self.state = state;
         self.egress_call_id = callee.call_id.clone();
         self.egress_trunk = callee.trunk.clone();

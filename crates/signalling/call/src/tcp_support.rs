@@ -5,50 +5,54 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The most peers that are remembered.
-const MAX_PEERS: usize = 20_000;
+const MAX_TCP_SUPPORT_CACHE_PEERS: usize = 20_000;
 /// How many large requests start on UDP before TCP is tried again. A period instead of a count would delay every call
 /// of a quiet trunk.
-const UDP_REQUESTS: u16 = 1_000;
+const UDP_REQUESTS_BEFORE_TCP_RETRY: u16 = 1_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum PeerTransport {
+enum LargeRequestTransport {
     Tcp,
     Udp { requests_left: u16 },
 }
 
 /// The transport over which each peer last accepted a large request.
 #[derive(Debug, Default)]
-pub struct TcpSupport(Mutex<BTreeMap<SocketAddr, PeerTransport>>);
+pub struct PeerTcpSupportCache(Mutex<BTreeMap<SocketAddr, LargeRequestTransport>>);
 
-impl TcpSupport {
+impl PeerTcpSupportCache {
     /// Counts a large request, and returns whether it should start on TCP.
     pub(crate) fn tries_tcp(&self, peer: SocketAddr) -> bool {
         let mut peers = self.lock();
-        let Some(PeerTransport::Udp { requests_left }) = peers.get_mut(&peer) else { return true };
-        *requests_left = requests_left.checked_sub(1).unwrap_or(UDP_REQUESTS);
-        *requests_left == UDP_REQUESTS
+        let Some(LargeRequestTransport::Udp { requests_left }) = peers.get_mut(&peer) else { return true };
+        *requests_left = requests_left.checked_sub(1).unwrap_or(UDP_REQUESTS_BEFORE_TCP_RETRY);
+        *requests_left == UDP_REQUESTS_BEFORE_TCP_RETRY
     }
 
     pub(crate) fn accepted(&self, peer: SocketAddr, over_tcp: bool) {
         let mut peers = self.lock();
-        if peers.len() >= MAX_PEERS && !peers.contains_key(&peer) {
+        if peers.len() >= MAX_TCP_SUPPORT_CACHE_PEERS && !peers.contains_key(&peer) {
             peers.pop_last();
         }
         peers.insert(
             peer,
-            if over_tcp { PeerTransport::Tcp } else { PeerTransport::Udp { requests_left: UDP_REQUESTS } },
+            if over_tcp {
+                LargeRequestTransport::Tcp
+            } else {
+                LargeRequestTransport::Udp { requests_left: UDP_REQUESTS_BEFORE_TCP_RETRY }
+            },
         );
     }
 
     pub(crate) fn has_accepted_tcp(&self, peer: SocketAddr) -> bool {
-        self.lock().get(&peer) == Some(&PeerTransport::Tcp)
+        self.lock().get(&peer) == Some(&LargeRequestTransport::Tcp)
     }
 
     pub(crate) fn forget(&self, peer: SocketAddr) {
         self.lock().remove(&peer);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, PeerTransport>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, LargeRequestTransport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -59,7 +63,7 @@ mod tests {
 
     #[test]
     fn udp_peer_is_tried_over_tcp_after_every_thousand_requests() {
-        let (support, peer) = (TcpSupport::default(), SocketAddr::from(([192, 0, 2, 1], 5060)));
+        let (support, peer) = (PeerTcpSupportCache::default(), SocketAddr::from(([192, 0, 2, 1], 5060)));
         assert!(support.tries_tcp(peer));
         support.accepted(peer, false);
         assert_eq!((0..2_500).filter(|_| support.tries_tcp(peer)).collect::<Vec<_>>(), [1_000, 2_001]);

@@ -3,30 +3,30 @@
 
 use crate::Error;
 use crate::call::Call;
-use crate::context::{Context, Env};
-use crate::core::Core;
+use crate::context::{NodeContext, NodeContextWithTime};
+use crate::core::CommonState;
 use crate::core::leg::LegPair;
 use crate::core::reroute::way_back;
-use crate::core::resources::Resources;
-use crate::core::trunk_rules::RuleState;
+use crate::core::resources::HeldResources;
+use crate::core::trunk_rules::TrunkRuleState;
 use crate::dialog::bye::ByeReason;
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
-use crate::note::Party;
+use crate::note::SourceOrDestination;
 use crate::record::{CdrRow, EndedBy};
-use crate::records::charging::{self, Callee, EndCause};
+use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use crate::setup::final_response;
 use crate::state::ClearingState;
-use crate::tail::{Tail, write_block};
+use crate::tail::{AppendedFieldsReader, write_block};
 use crate::takeover::checkpoint::{caller_part, invites, leg_part, serialise};
 use crate::takeover::extension::Extension;
-use crate::takeover::format::{CallerSnapshot, FORMAT_VERSION, InviteSnapshot, LegSnapshot};
+use crate::takeover::format::{CHECKPOINT_FORMAT_VERSION, CallerSnapshot, InviteSnapshot, LegSnapshot};
 use crate::takeover::restore::{restore_caller, restore_leg, restore_target};
 use crate::takeover::undo::{RestoreLocation, recall};
 use bytes::Bytes;
 use primitives::clock::Now;
 use serde::{Deserialize, Serialize};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ const TEMPORARY_FAILURE_CAUSE: u16 = 41;
 const ECHOED_HEADERS: [Name; 6] = [Name::Via, Name::Route, Name::From, Name::To, Name::CallId, Name::CSeq];
 
 #[derive(Serialize, Deserialize)]
-struct Teardown {
+struct CrashTeardownRecord {
     version: u16,
     id: CallId,
     last_number: u32,
@@ -45,7 +45,7 @@ struct Teardown {
     invite: Option<Bytes>,
     invites: Vec<InviteSnapshot>,
     legs: Option<[LegSnapshot; 2]>,
-    targets: Vec<(u32, Party)>,
+    targets: Vec<(u32, SourceOrDestination)>,
     #[serde(skip_deserializing, serialize_with = "write_block")]
     extension: Extension,
 }
@@ -58,15 +58,20 @@ impl Call {
         let caller = core.caller.as_deref().filter(|_| !self.has_ended())?;
         let shortened = |out: InviteSnapshot| InviteSnapshot { bytes: own_head(&out.bytes), ..out };
         let path = core.paths.first().filter(|_| is_answered);
-        let teardown = Teardown {
-            version: FORMAT_VERSION,
+        let teardown = CrashTeardownRecord {
+            version: CHECKPOINT_FORMAT_VERSION,
             id: core.id,
             last_number: core.last_number,
             caller: caller_part(core, caller),
             invite: core.setup.invite.as_deref().filter(|_| !is_answered).map(head),
             invites: invites(core).into_iter().map(shortened).collect(),
             legs: path.map(|path| SIDES.map(|side| LegSnapshot { timer: None, ..leg_part(path.leg(side), now) })),
-            targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
+            targets: core
+                .resources
+                .acquired_targets()
+                .iter()
+                .map(|(number, to)| (*number, SourceOrDestination::at(to)))
+                .collect(),
             extension: Extension { ruled_legs: core.ruled_legs(), ..Extension::default() },
         };
         serialise(&teardown)
@@ -74,23 +79,31 @@ impl Call {
 
     /// The open CDR row of an unanswered call. It has no end and no status, which marks it as provisional.
     #[must_use]
-    pub fn unanswered_row(&self, cx: &Context<'_>, now: Now) -> Option<CdrRow> {
+    pub fn unanswered_row(&self, cx: &NodeContext<'_>, now: Now) -> Option<CdrRow> {
         let caller = self.core.caller.as_deref().filter(|_| !self.is_set_up())?;
         let row = self.offered_row(cx, now).unwrap_or_else(|| {
             let ending = EndCause::new(0, 0, EndedBy::Switch, "");
-            charging::row(&self.core, &Env::new(cx, now), caller, &Callee::default(), &ending, true)
+            charging::row(
+                &self.core,
+                &NodeContextWithTime::new(cx, now),
+                caller,
+                &CdrCalleeFields::default(),
+                &ending,
+                true,
+            )
         });
         Some(CdrRow { ended: row.started, ..row })
     }
 
-    /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered. It
-    /// writes no CDR. Also returns the caller's unanswered INVITE, whose retransmissions belong to this call.
+    /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered.
+    /// It writes no CDR. Also returns the caller's unanswered INVITE, whose retransmissions belong to this call.
     ///
     /// # Errors
     /// Fails if the bytes are not the output of [`Self::teardown`].
-    pub fn tear_down(bytes: &[u8], cx: &Context<'_>, now: Now) -> Result<(Self, Option<Bytes>), Error> {
-        let (env, (stored, tail)) = (&Env::new(cx, now), Tail::after::<Teardown>(bytes)?);
-        if stored.version != FORMAT_VERSION {
+    pub fn tear_down(bytes: &[u8], cx: &NodeContext<'_>, now: Now) -> Result<(Self, Option<Bytes>), Error> {
+        let (env, (stored, tail)) =
+            (&NodeContextWithTime::new(cx, now), AppendedFieldsReader::after::<CrashTeardownRecord>(bytes)?);
+        if stored.version != CHECKPOINT_FORMAT_VERSION {
             return Err(Error::Version(stored.version));
         }
         let mut call = Self::new(stored.id, 0, now);
@@ -98,9 +111,9 @@ impl Call {
         // As after a takeover, a BYE waits for its party to reconnect.
         (core.last_number, core.takeover.count) = (stored.last_number, 1);
         core.diverge(env);
-        core.rules = RuleState::restored(env, &mut tail.block::<Extension>()?);
+        core.rules = TrunkRuleState::restored(env, &mut tail.block::<Extension>()?);
         let targets = stored.targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
-        core.resources = Resources::restored(None, targets, Vec::new(), false);
+        core.resources = HeldResources::restored(None, targets, Vec::new(), false);
         let mut caller = restore_caller(stored.caller, env);
         if let Some(invite) = stored.invite.clone().and_then(|bytes| Message::parse(bytes).ok()) {
             let invite = Arc::new(invite.from_source(caller.flow.remote));
@@ -117,7 +130,7 @@ impl Call {
     }
 }
 
-fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegSnapshot; 2]) {
+fn hang_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, legs: [LegSnapshot; 2]) {
     let legs = legs.map(|part| restore_leg(part, Duration::ZERO, env.now.mono));
     core.paths.push(Box::new(LegPair { legs, early: None, attempt: 0, invite: 0, is_announced: true, rseq: 0 }));
     for side in SIDES {
@@ -136,7 +149,7 @@ fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegSnapshot; 2]) {
 }
 
 fn head(invite: &Message) -> Bytes {
-    Builder::request(Method::Invite, invite.uri()).copy(invite, &ECHOED_HEADERS).finish()
+    MessageBuilder::request(Method::Invite, invite.uri()).copy(invite, &ECHOED_HEADERS).finish()
 }
 
 /// Like [`head`] without parsing, for an INVITE of ours, in which these headers are not folded.

@@ -21,7 +21,7 @@ pub struct TestCalls(Mutex<Vec<ExpectedTestCall>>);
 
 /// Admits the INVITE of one test call until it is dropped.
 #[derive(Debug)]
-pub struct TestTicket {
+pub struct TestCallPermit {
     calls: Arc<TestCalls>,
     call_id: Box<str>,
 }
@@ -45,7 +45,7 @@ impl TestCalls {
         gateway: Option<usize>,
         source: SocketAddr,
         random: u128,
-    ) -> Option<TestTicket> {
+    ) -> Option<TestCallPermit> {
         let call_id: Box<str> = format!("{}{random:032x}", Self::CALL_ID_PREFIX).into();
         let mut all = self.lock();
         (all.len() < Self::MAX_CONCURRENT).then(|| {
@@ -55,7 +55,7 @@ impl TestCalls {
                 origin: Trunk::of_test(trunk).into(),
                 gateway,
             });
-            TestTicket { calls: Arc::clone(self), call_id }
+            TestCallPermit { calls: Arc::clone(self), call_id }
         })
     }
 
@@ -75,7 +75,7 @@ impl TestCalls {
     }
 }
 
-impl TestTicket {
+impl TestCallPermit {
     /// The Call-ID that the INVITE must have.
     #[must_use]
     pub fn call_id(&self) -> &str {
@@ -83,7 +83,7 @@ impl TestTicket {
     }
 }
 
-impl Drop for TestTicket {
+impl Drop for TestCallPermit {
     fn drop(&mut self) {
         self.calls.lock().retain(|one| one.call_id != self.call_id);
     }

@@ -24,7 +24,7 @@ pub enum PhoneState {
 pub type PhoneStates = BTreeMap<Name, PhoneState>;
 
 #[derive(Default)]
-struct Agent {
+struct AgentAvailability {
     /// When it was last seen in a call, or missed one.
     active: Option<Instant>,
     /// When it answered the queue call that it is in, and the wrap-up time that will follow.
@@ -34,12 +34,12 @@ struct Agent {
 }
 
 #[derive(Default)]
-pub(crate) struct Agents(BTreeMap<Name, Agent>);
+pub(crate) struct QueueAgents(BTreeMap<Name, AgentAvailability>);
 
-impl Agents {
+impl QueueAgents {
     pub(crate) fn answered(&mut self, now: Instant, user: &str, queue: &Queue) {
         let serving = Some((now, Duration::from_secs(queue.wrap_up_seconds.into())));
-        self.0.insert(user.into(), Agent { active: Some(now), serving, rests: None });
+        self.0.insert(user.into(), AgentAvailability { active: Some(now), serving, rests: None });
     }
 
     pub(crate) fn missed(&mut self, now: Instant, user: &str) {
@@ -78,7 +78,7 @@ impl Agents {
         match (lines.get(user), self.0.get(user)) {
             _ if queue.paused.contains(user) => Some("paused"),
             _ if ringing.contains(&**user) => Some("ringing"),
-            (Some(PhoneState::Busy), _) | (_, Some(Agent { serving: Some(_), .. })) => Some("busy"),
+            (Some(PhoneState::Busy), _) | (_, Some(AgentAvailability { serving: Some(_), .. })) => Some("busy"),
             (Some(PhoneState::Offline) | None, _) => Some("offline"),
             (Some(PhoneState::Idle), agent) => agent?.rests.filter(|(until, _)| now < *until).map(|(_, why)| why),
         }

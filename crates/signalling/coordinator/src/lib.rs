@@ -8,7 +8,7 @@ mod pin_throttle;
 
 pub use agents::{PhoneState, PhoneStates};
 
-use agents::Agents;
+use agents::QueueAgents;
 use pin_throttle::PinThrottle;
 use primitives::clock::Instant;
 use proto::{QueueAgent, RoomAction, VisitRefusal, VisitReport, VisitStatus, VisitVerdict};
@@ -18,10 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A call that has not reported for this long is gone. Until then it keeps its place, which covers a takeover.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+const CALL_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Verdicts, each with the node of its call.
-pub type Verdicts = Vec<(u64, VisitVerdict)>;
+pub type VisitVerdictsWithNode = Vec<(u64, VisitVerdict)>;
 
 fn queue<'t>(tables: &'t Tables, venue: &str) -> Option<&'t Queue> {
     tables.queues().get(venue.strip_prefix(Trunk::QUEUE_PREFIX)?).map(|row| &**row)
@@ -45,7 +45,7 @@ pub fn agents_of<'t>(tables: &'t Tables, venue: &str) -> &'t [Name] {
 }
 
 /// One call in a venue.
-struct Visit {
+struct QueueOrRoomVisit {
     node: u64,
     report: VisitReport,
     heard: Instant,
@@ -53,7 +53,7 @@ struct Visit {
     verdict: VisitVerdict,
 }
 
-impl Visit {
+impl QueueOrRoomVisit {
     fn elapsed(&self, now: Instant) -> Duration {
         Duration::from_millis(self.report.elapsed_ms) + now.since(self.heard)
     }
@@ -79,14 +79,14 @@ impl Visit {
 }
 
 #[derive(Default)]
-struct Venue {
+struct QueueOrRoom {
     /// By call and attempt.
-    visits: BTreeMap<(String, u32), Visit>,
+    visits: BTreeMap<(String, u32), QueueOrRoomVisit>,
     guesses: PinThrottle,
 }
 
-impl Venue {
-    fn admitted(&self) -> impl Iterator<Item = &Visit> {
+impl QueueOrRoom {
+    fn admitted(&self) -> impl Iterator<Item = &QueueOrRoomVisit> {
         self.visits.values().filter(|visit| visit.verdict.is_admitted)
     }
 
@@ -109,7 +109,7 @@ impl Venue {
     }
 
     /// Applies a moderator's keys to those who are no moderators.
-    fn moderate(&mut self, now: Instant, action: RoomAction) -> Verdicts {
+    fn moderate(&mut self, now: Instant, action: RoomAction) -> VisitVerdictsWithNode {
         let others = self.visits.values_mut().filter(|it| it.verdict.is_admitted && !it.report.is_moderator);
         match action {
             RoomAction::None => Vec::new(),
@@ -122,8 +122,8 @@ impl Venue {
 /// The venues that one node coordinates.
 #[derive(Default)]
 pub struct Coordinator {
-    venues: BTreeMap<String, Venue>,
-    agents: Agents,
+    venues: BTreeMap<String, QueueOrRoom>,
+    agents: QueueAgents,
 }
 
 impl Coordinator {
@@ -135,7 +135,7 @@ impl Coordinator {
         tables: &Tables,
         (node, report): (u64, VisitReport),
         is_settled: bool,
-    ) -> Verdicts {
+    ) -> VisitVerdictsWithNode {
         let (venue, key) =
             (self.venues.entry(report.venue.clone()).or_default(), (report.call.clone(), report.attempt));
         let mut verdict = venue.visits.remove(&key).map(|visit| visit.verdict).unwrap_or_default();
@@ -164,14 +164,14 @@ impl Coordinator {
         verdict.is_mixed =
             report.is_mixed || (verdict.is_admitted && room(tables, &report.venue).is_some_and(has_begun));
         let mut verdicts = venue.moderate(now, report.action());
-        let visit = Visit { node, report, heard: now, verdict };
+        let visit = QueueOrRoomVisit { node, report, heard: now, verdict };
         verdicts.extend(visit.pending());
         venue.visits.insert(key, visit);
         verdicts
     }
 
     /// Mutes, unmutes or removes the participant with the ID `call`, if it is in this venue.
-    pub fn act(&mut self, venue: &str, call: &str, action: RoomAction) -> Verdicts {
+    pub fn act(&mut self, venue: &str, call: &str, action: RoomAction) -> VisitVerdictsWithNode {
         let visits = self.venues.get_mut(venue).into_iter().flat_map(|venue| venue.visits.values_mut());
         visits.filter(|it| it.verdict.is_admitted && it.report.call == call).filter_map(|it| it.act(action)).collect()
     }
@@ -180,7 +180,7 @@ impl Coordinator {
     /// needs regular calls of this method and of [`Self::distribute`].
     pub fn expire(&mut self, now: Instant, tables: &Tables, has_moved: impl Fn(&str) -> bool) -> bool {
         self.venues.retain(|name, venue| {
-            venue.visits.retain(|_, visit| now.since(visit.heard) < REPORT_TIMEOUT);
+            venue.visits.retain(|_, visit| now.since(visit.heard) < CALL_REPORT_TIMEOUT);
             (venue.guesses.expire(now) || !venue.visits.is_empty()) && !has_moved(name)
         });
         self.agents.forget_deleted(tables);
@@ -200,7 +200,12 @@ impl Coordinator {
     }
 
     /// Gives free agents to the callers that have waited longest, in any queue. `lines` were requested at `asked`.
-    pub fn distribute(&mut self, now: Instant, tables: &Tables, (asked, lines): (Instant, &PhoneStates)) -> Verdicts {
+    pub fn distribute(
+        &mut self,
+        now: Instant,
+        tables: &Tables,
+        (asked, lines): (Instant, &PhoneStates),
+    ) -> VisitVerdictsWithNode {
         self.agents.observe(now, asked, lines);
         let (mut ringing, mut verdicts, mut exhausted) = (self.ringing(), Vec::new(), BTreeSet::new());
         let visits = self.venues.values_mut().flat_map(|venue| venue.visits.values_mut());
@@ -224,15 +229,21 @@ impl Coordinator {
 
     /// The reserved agents. They follow from the visits, so none stays reserved after its caller has gone.
     fn ringing(&self) -> BTreeSet<String> {
-        self.venues.values().flat_map(Venue::admitted).flat_map(|visit| visit.verdict.agents.iter().cloned()).collect()
+        self.venues
+            .values()
+            .flat_map(QueueOrRoom::admitted)
+            .flat_map(|visit| visit.verdict.agents.iter().cloned())
+            .collect()
     }
 
     /// The callers and agents of the venue with this name. `lines` are those of [`agents_of`] it.
     pub fn status(&mut self, now: Instant, tables: &Tables, name: &str, lines: &PhoneStates) -> VisitStatus {
         let mut status = VisitStatus::default();
         if let Some(venue) = self.venues.get_mut(name) {
-            let report =
-                |it: &Visit| VisitReport { elapsed_ms: it.elapsed(now).as_millis() as u64, ..it.report.clone() };
+            let report = |it: &QueueOrRoomVisit| VisitReport {
+                elapsed_ms: it.elapsed(now).as_millis() as u64,
+                ..it.report.clone()
+            };
             status.visits = venue.admitted().map(report).collect();
             status.visits.sort_by_key(|visit| Reverse(visit.elapsed_ms));
             status.is_locked = room(tables, name).is_some_and(|room| venue.guesses.is_locked(now, room, ""));

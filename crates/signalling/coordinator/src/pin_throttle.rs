@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// How long a wrong PIN counts.
 const WRONG_PIN_WINDOW: Duration = Duration::from_secs(600);
-const MAX_FAILURES_PER_CALLER: usize = 9;
+const MAX_WRONG_PINS_PER_CALLER: usize = 9;
 /// A room allows one more for every five places, because more participants make more mistakes.
-const MAX_FAILURES_PER_ROOM: usize = 20;
+const MAX_WRONG_PINS_PER_ROOM: usize = 20;
 
 #[derive(Default)]
 pub(crate) struct PinThrottle {
@@ -36,7 +36,8 @@ impl PinThrottle {
         }
         self.expire(now);
         let own = self.wrong.iter().filter(|(_, by)| by == caller && !caller.is_empty()).count();
-        own >= MAX_FAILURES_PER_CALLER || self.wrong.len() >= MAX_FAILURES_PER_ROOM + room.max_participants as usize / 5
+        own >= MAX_WRONG_PINS_PER_CALLER
+            || self.wrong.len() >= MAX_WRONG_PINS_PER_ROOM + room.max_participants as usize / 5
     }
 
     pub(crate) fn add(&mut self, now: Instant, caller: &str) {

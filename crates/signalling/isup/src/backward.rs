@@ -6,36 +6,37 @@ use crate::message::{Message, MessageType, code};
 use crate::number;
 
 /// Backward call indicators: charge, interworking encountered, and echo control included (Q.763 §3.5).
-const DEFAULT_INDICATORS: [u8; 2] = [0x02, 0x21];
-const CALLED_STATUS: u8 = 0x0c;
+const DEFAULT_BACKWARD_INDICATORS: [u8; 2] = [0x02, 0x21];
+const CALLED_STATUS_MASK: u8 = 0x0c;
 const SUBSCRIBER_FREE: u8 = 0x04;
 /// Optional backward call indicators: in-band information is available (Q.763 §3.37).
-const IN_BAND: u8 = 0x01;
+const IN_BAND_INFO_FLAG: u8 = 0x01;
 
 /// Event indicators (Q.763 §3.21).
-const ALERTING: u8 = 1;
-const PROGRESS: u8 = 2;
-const IN_BAND_EVENT: u8 = 3;
+const EVENT_ALERTING: u8 = 1;
+const EVENT_PROGRESS: u8 = 2;
+const EVENT_IN_BAND_INFO: u8 = 3;
 
 /// Cause location: network beyond the interworking point, in ITU-T coding (Q.850 §2.2).
-const BEYOND_INTERWORKING: u8 = 0x8a;
+const CAUSE_LOCATION_BEYOND_INTERWORKING: u8 = 0x8a;
 
 /// The ACM or CPG for a provisional response with this `status`, based on the `passed` one if there is any.
 #[must_use]
 pub fn progress(passed: Option<Message>, status: u16, has_sdp: bool, has_acm: bool) -> Message {
     let passed = passed.filter(|passed| matches!(passed.kind(), MessageType::Acm | MessageType::Cpg));
     let adds_in_band = passed.is_none() && has_sdp;
-    let event = if has_sdp { IN_BAND_EVENT } else { PROGRESS };
+    let event = if has_sdp { EVENT_IN_BAND_INFO } else { EVENT_PROGRESS };
     let mut message = if has_acm {
         convert(passed, MessageType::Cpg, &[event])
     } else {
-        convert(passed, MessageType::Acm, &DEFAULT_INDICATORS)
+        convert(passed, MessageType::Acm, &DEFAULT_BACKWARD_INDICATORS)
     };
     if status == 180 {
-        message.fixed[0] = if has_acm { ALERTING } else { (message.fixed[0] & !CALLED_STATUS) | SUBSCRIBER_FREE };
+        message.fixed[0] =
+            if has_acm { EVENT_ALERTING } else { (message.fixed[0] & !CALLED_STATUS_MASK) | SUBSCRIBER_FREE };
     }
     if adds_in_band {
-        message.set(code::OPTIONAL_BACKWARD_INDICATORS, Some(vec![IN_BAND]));
+        message.set(code::OPTIONAL_BACKWARD_INDICATORS, Some(vec![IN_BAND_INFO_FLAG]));
     }
     message
 }
@@ -47,10 +48,10 @@ pub fn answer(passed: Option<Message>, is_withheld: bool, has_acm: bool) -> Mess
     let mut message = if has_acm {
         convert(passed, MessageType::Anm, &[])
     } else {
-        convert(passed, MessageType::Con, &DEFAULT_INDICATORS)
+        convert(passed, MessageType::Con, &DEFAULT_BACKWARD_INDICATORS)
     };
     if is_withheld {
-        message.values_mut(code::CONNECTED).for_each(number::restrict);
+        message.values_mut(code::CONNECTED_NUMBER).for_each(number::restrict);
     }
     message
 }
@@ -60,7 +61,7 @@ pub fn answer(passed: Option<Message>, is_withheld: bool, has_acm: bool) -> Mess
 pub fn release(passed: Option<Message>, cause: u8) -> Message {
     passed.filter(|passed| passed.cause() == Some(cause)).unwrap_or_else(|| {
         let mut message = Message::new(MessageType::Rel, &[]);
-        message.variable = vec![BEYOND_INTERWORKING, 0x80 | cause];
+        message.variable = vec![CAUSE_LOCATION_BEYOND_INTERWORKING, 0x80 | cause];
         message
     })
 }

@@ -2,13 +2,13 @@
 
 use crate::message::{Error, Message};
 use bytes::Bytes;
-use sip::multipart::{BodyPart, MIXED, describes_body, is_sdp};
+use sip::multipart::{BodyPart, MULTIPART_MIXED_TYPE, describes_body, is_sdp};
 use sip::param::Params;
-use sip::{Builder, Name};
+use sip::{MessageBuilder, Name};
 
-const ISUP: &str = "application/isup";
+const ISUP_CONTENT_TYPE: &str = "application/isup";
 /// Cisco's Generic Transparency Descriptor is ISUP as text, with the same numbers in it.
-const GTD: &str = "application/gtd";
+const GTD_CONTENT_TYPE: &str = "application/gtd";
 /// How the `version` or `base` of the variants with the ITU-T layout begins.
 const ITU_VARIANTS: [&str; 4] = ["itu", "etsi", "uk", "spirou"];
 
@@ -90,8 +90,8 @@ impl<'m> SplitBody<'m> {
             return carrier.bytes().clone();
         }
         let mut builder = match carrier.code() {
-            Some(code) => Builder::status_as(code, carrier.reason_phrase()),
-            None => Builder::request_as(carrier.method_text(), carrier.uri()),
+            Some(code) => MessageBuilder::status_as(code, carrier.reason_phrase()),
+            None => MessageBuilder::request_as(carrier.method_text(), carrier.uri()),
         };
         for field in carrier.fields() {
             let name = String::from_utf8_lossy(carrier.field_name(field));
@@ -101,7 +101,7 @@ impl<'m> SplitBody<'m> {
         }
         added.iter().for_each(|(name, value)| builder.add(*name, value));
         parts.extend(isup);
-        builder.finish_with_parts(MIXED, &parts)
+        builder.finish_with_parts(MULTIPART_MIXED_TYPE, &parts)
     }
 }
 
@@ -115,13 +115,13 @@ fn is_itu(part: &BodyPart) -> bool {
     let kind = folded(part.content_type.as_bytes());
     let params = Params::new(kind.split_once(';').map_or("", |(_, params)| params));
     let variant = params.get("base").or_else(|| params.get("version")).unwrap_or("itu").trim_matches('"');
-    kind.starts_with(ISUP) && ITU_VARIANTS.iter().any(|known| variant.starts_with(known))
+    kind.starts_with(ISUP_CONTENT_TYPE) && ITU_VARIANTS.iter().any(|known| variant.starts_with(known))
 }
 
 fn encloses_isup(part: &BodyPart) -> bool {
     is_container(&part.content_type) && {
         let text = folded(&part.content);
-        text.contains(ISUP) || text.contains(GTD)
+        text.contains(ISUP_CONTENT_TYPE) || text.contains(GTD_CONTENT_TYPE)
     }
 }
 
@@ -132,7 +132,7 @@ fn folded(text: &[u8]) -> String {
 
 fn is_signalling(content_type: &str) -> bool {
     let kind = folded(content_type.as_bytes());
-    kind.starts_with(ISUP) || kind.starts_with(GTD)
+    kind.starts_with(ISUP_CONTENT_TYPE) || kind.starts_with(GTD_CONTENT_TYPE)
 }
 
 fn is_container(content_type: &str) -> bool {

@@ -3,22 +3,22 @@
 
 /// Parameter codes (Q.763 table 5).
 pub(crate) mod code {
-    pub(crate) const CALLING: u8 = 0x0a;
-    pub(crate) const REDIRECTING: u8 = 0x0b;
+    pub(crate) const CALLING_PARTY_NUMBER: u8 = 0x0a;
+    pub(crate) const REDIRECTING_NUMBER: u8 = 0x0b;
     pub(crate) const BACKWARD_INDICATORS: u8 = 0x11;
     pub(crate) const USER_SERVICE_INFORMATION: u8 = 0x1d;
     pub(crate) const REDIRECTION_INFORMATION: u8 = 0x13;
-    pub(crate) const CONNECTED: u8 = 0x21;
-    pub(crate) const ORIGINAL_CALLED: u8 = 0x28;
+    pub(crate) const CONNECTED_NUMBER: u8 = 0x21;
+    pub(crate) const ORIGINAL_CALLED_NUMBER: u8 = 0x28;
     pub(crate) const OPTIONAL_BACKWARD_INDICATORS: u8 = 0x29;
-    pub(crate) const CALLED_DIRECTORY: u8 = 0x7d;
-    pub(crate) const NETWORK_ROUTING: u8 = 0x84;
+    pub(crate) const CALLED_DIRECTORY_NUMBER: u8 = 0x7d;
+    pub(crate) const NETWORK_ROUTING_NUMBER: u8 = 0x84;
     pub(crate) const PORTABILITY_INFORMATION: u8 = 0x8d;
     pub(crate) const GENERIC_NUMBER: u8 = 0xc0;
 }
 
 /// The longest mandatory variable parameter, in bytes, that the one-byte pointer to the optional part can skip.
-const MAX_VARIABLE_BYTES: usize = 253;
+const MAX_VARIABLE_PARAMETER_BYTES: usize = 253;
 
 /// The message types of the basic call (Q.763 table 4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,7 +107,7 @@ impl Message {
         if kind.has_variable() {
             let offset = pointers.first().filter(|offset| **offset >= 2)?;
             let (value, _) = split_value(pointers.get(usize::from(*offset)..)?)?;
-            message.variable = (2..=MAX_VARIABLE_BYTES).contains(&value.len()).then(|| value.to_vec())?;
+            message.variable = (2..=MAX_VARIABLE_PARAMETER_BYTES).contains(&value.len()).then(|| value.to_vec())?;
             pointers = &pointers[1..];
         }
         // A zero pointer, which means that there is no optional part, points at itself and reads as the end marker.

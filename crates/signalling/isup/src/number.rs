@@ -7,12 +7,12 @@ const NATURE_INTERNATIONAL: u8 = 4;
 const ODD_DIGITS_FLAG: u8 = 0x80;
 
 /// The E.164 numbering plan, among the indicators.
-pub(crate) const E164: u8 = 0x10;
+pub(crate) const NUMBERING_PLAN_E164: u8 = 0x10;
 const PRESENTATION_MASK: u8 = 0x0c;
-const RESTRICTED: u8 = 0x04;
+const PRESENTATION_RESTRICTED: u8 = 0x04;
 
 /// The first byte of a generic number that is an additional calling party number (Q.763 §3.26).
-pub(crate) const ADDITIONAL_CALLING: u8 = 6;
+pub(crate) const QUALIFIER_ADDITIONAL_CALLING: u8 = 6;
 
 /// Enough for an international number behind a routing prefix.
 const MAX_DIGITS: usize = 32;
@@ -76,12 +76,12 @@ pub(crate) fn agrees(value: &[u8], text: &str, country: Option<&str>) -> bool {
 
 /// Whether presentation is restricted, by the user or by the network.
 pub(crate) fn is_restricted(value: &[u8]) -> bool {
-    value.get(1).is_some_and(|indicators| indicators & RESTRICTED != 0)
+    value.get(1).is_some_and(|indicators| indicators & PRESENTATION_RESTRICTED != 0)
 }
 
 /// Restricts presentation.
 pub(crate) fn restrict(value: &mut [u8]) {
-    if let Some(indicators) = value.get_mut(1).filter(|indicators| **indicators & RESTRICTED == 0) {
-        *indicators = (*indicators & !PRESENTATION_MASK) | RESTRICTED;
+    if let Some(indicators) = value.get_mut(1).filter(|indicators| **indicators & PRESENTATION_RESTRICTED == 0) {
+        *indicators = (*indicators & !PRESENTATION_MASK) | PRESENTATION_RESTRICTED;
     }
 }

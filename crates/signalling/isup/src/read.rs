@@ -15,7 +15,7 @@ pub fn headers(message: &Message, carrier: &sip::Message, country: Option<&str>)
     let lacks = |names: &[Name]| !names.iter().any(|name| carrier.has(*name));
     let mut out = Vec::new();
     let is_iam = message.kind() == MessageType::Iam;
-    let party = message.get(if is_iam { code::CALLING } else { code::CONNECTED });
+    let party = message.get(if is_iam { code::CALLING_PARTY_NUMBER } else { code::CONNECTED_NUMBER });
     if let Some(number) = party.and_then(|value| number::international(value, country))
         && lacks(&[Name::PAssertedIdentity, Name::PPreferredIdentity, Name::RemotePartyId])
     {
@@ -47,8 +47,8 @@ fn diversions(iam: &Message, country: Option<&str>) -> impl Iterator<Item = Stri
             "<sip:{number}@{PLACEHOLDER_HOST};user=phone>;reason={reason};counter={counter};privacy={privacy}"
         ))
     };
-    let is_distinct = count > 1 || iam.get(code::REDIRECTING).is_none();
-    let original = entry(code::ORIGINAL_CALLED, first >> 4, 1).filter(|_| is_distinct);
+    let is_distinct = count > 1 || iam.get(code::REDIRECTING_NUMBER).is_none();
+    let original = entry(code::ORIGINAL_CALLED_NUMBER, first >> 4, 1).filter(|_| is_distinct);
     let later = count.saturating_sub(u8::from(original.is_some())).max(1);
-    entry(code::REDIRECTING, second >> 4, later).into_iter().chain(original)
+    entry(code::REDIRECTING_NUMBER, second >> 4, later).into_iter().chain(original)
 }

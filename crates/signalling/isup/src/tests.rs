@@ -1,7 +1,7 @@
 //! The mappings, against encoded messages.
 
 use crate::{Error, Message, Parties, Redirection, SplitBody, answer, headers, initial_address, is_present, progress};
-use sip::{Builder, Name};
+use sip::{MessageBuilder, Name};
 
 /// From a restricted payphone, 20 7123 0001, to 20 7123 0000, with an unknown parameter.
 const IAM: &str = "01 00 2001 0f 00 02 09 07 0310 0217320000 0a 07 0315 0217320010 fe 01 2a 00";
@@ -16,7 +16,7 @@ fn decoded(hex: &str) -> Message {
 }
 
 fn carrier(more: &[(Name, &str)], content_type: &str, body: &[u8]) -> sip::Message {
-    let mut builder = Builder::request_as("INVITE", "sip:1@h");
+    let mut builder = MessageBuilder::request_as("INVITE", "sip:1@h");
     more.iter().for_each(|(name, value)| builder.add(*name, value));
     sip::Message::parse(builder.finish_with(content_type, body)).unwrap()
 }

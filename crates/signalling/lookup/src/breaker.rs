@@ -7,13 +7,13 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The consecutive failures that open the breaker.
-const FAILURE_THRESHOLD: u32 = 5;
+const BREAKER_FAILURE_THRESHOLD: u32 = 5;
 /// The interval between probes while the breaker is open.
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const BREAKER_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A change of a circuit breaker's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transition {
+pub enum BreakerTransition {
     /// Calls no longer wait for the server.
     Opened,
     /// The server responds again.
@@ -36,21 +36,21 @@ impl Breaker {
     pub(crate) fn take_probe(&mut self, now: Instant) -> bool {
         let is_due = self.next_probe.is_some_and(|at| at <= now);
         if is_due {
-            self.next_probe = Some(now + PROBE_INTERVAL);
+            self.next_probe = Some(now + BREAKER_PROBE_INTERVAL);
         }
         is_due
     }
 
     /// Records the end of a request.
-    pub(crate) fn record(&mut self, now: Instant, has_failed: bool) -> Option<Transition> {
+    pub(crate) fn record(&mut self, now: Instant, has_failed: bool) -> Option<BreakerTransition> {
         if !has_failed {
             self.failures = 0;
-            return self.next_probe.take().map(|_| Transition::Closed);
+            return self.next_probe.take().map(|_| BreakerTransition::Closed);
         }
         self.failures = self.failures.saturating_add(1);
-        (self.failures == FAILURE_THRESHOLD).then(|| {
-            self.next_probe = Some(now + PROBE_INTERVAL);
-            Transition::Opened
+        (self.failures == BREAKER_FAILURE_THRESHOLD).then(|| {
+            self.next_probe = Some(now + BREAKER_PROBE_INTERVAL);
+            BreakerTransition::Opened
         })
     }
 }

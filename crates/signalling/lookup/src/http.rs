@@ -1,7 +1,7 @@
 //! Lookups by HTTP: builds the URL of a GET request, and reads the response as JSON or plain text.
 
 use crate::portability::routing_number;
-use crate::{Answer, Failure, MAX_SIGNATURES, MAX_TARGETS, Request, caller_name};
+use crate::{Answer, Failure, MAX_IDENTITY_HEADERS, MAX_ROUTE_TARGETS, Request, caller_name};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use schema::{E164, LookupResult, LookupServer};
 use serde_json::Value;
@@ -71,8 +71,10 @@ fn read(request: &Request, result: LookupResult, value: &Value, answer: &mut Ans
         (LookupResult::Lrn, Value::Number(number)) => answer.lrn = routing_number(request.called, &number.to_string())?,
         (LookupResult::Name, Value::String(text)) => answer.name = caller_name(text)?,
         (LookupResult::Block, Value::Bool(is_blocked)) => answer.is_blocked = *is_blocked,
-        (LookupResult::Route, _) => answer.route = strings(value, MAX_TARGETS)?,
-        (LookupResult::Signature, _) => answer.signatures = request.signatures(strings(value, MAX_SIGNATURES)?)?,
+        (LookupResult::Route, _) => answer.route = strings(value, MAX_ROUTE_TARGETS)?,
+        (LookupResult::Signature, _) => {
+            answer.signatures = request.signatures(strings(value, MAX_IDENTITY_HEADERS)?)?
+        }
         _ => return Err(Failure::Invalid),
     }
     Ok(())

@@ -12,8 +12,8 @@ pub mod redirect;
 #[cfg(test)]
 mod tests;
 
-pub use breaker::Transition;
-pub use client::{Client, Decision};
+pub use breaker::BreakerTransition;
+pub use client::{CacheAndBreaker, CacheOrQueryDecision};
 pub use portability::Portability;
 
 use schema::{E164, Lookup};
@@ -22,13 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most characters of a caller name.
-const MAX_NAME_CHARS: usize = 64;
+const MAX_CALLER_NAME_CHARS: usize = 64;
 /// The most targets of a route.
-const MAX_TARGETS: usize = 16;
+const MAX_ROUTE_TARGETS: usize = 16;
 /// The most Identity values of an answer.
-const MAX_SIGNATURES: usize = 4;
+const MAX_IDENTITY_HEADERS: usize = 4;
 /// The most bytes of an Identity value.
-const MAX_SIGNATURE_BYTES: usize = 2048;
+const MAX_IDENTITY_HEADER_BYTES: usize = 2048;
 
 /// A query about one call.
 #[derive(Clone, Debug)]
@@ -63,7 +63,8 @@ impl Request {
     /// called number is compared when the INVITE is complete.
     fn signatures(&self, identities: Vec<String>) -> Result<Vec<String>, Failure> {
         let is_safe = |value: &String| {
-            (1..=MAX_SIGNATURE_BYTES).contains(&value.len()) && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+            (1..=MAX_IDENTITY_HEADER_BYTES).contains(&value.len())
+                && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
         };
         let attests = |caller: E164| {
             let passports = stir::Passports::parse(identities.iter().map(String::as_str));
@@ -173,7 +174,9 @@ impl Outcome {
 fn caller_name(text: &str) -> Result<Option<String>, Failure> {
     let text = text.trim();
     // Angle brackets mean that a web server sent its error page.
-    if text.chars().count() > MAX_NAME_CHARS || text.contains(|sign: char| sign.is_control() || "<>".contains(sign)) {
+    if text.chars().count() > MAX_CALLER_NAME_CHARS
+        || text.contains(|sign: char| sign.is_control() || "<>".contains(sign))
+    {
         return Err(Failure::Invalid);
     }
     Ok((!text.is_empty()).then(|| text.to_owned()))

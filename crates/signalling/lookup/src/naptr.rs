@@ -2,14 +2,14 @@
 
 use crate::portability::Portability;
 use crate::redirect::target;
-use crate::{Answer, Failure, MAX_TARGETS, Request};
+use crate::{Answer, Failure, MAX_ROUTE_TARGETS, Request};
 use regex_lite::RegexBuilder;
 use schema::{E164, LookupResult};
 use sip::locate::Naptr;
 use sip::uri::{Scheme, Uri};
 
 /// The most bytes of a record's compiled regular expression, which comes from the network.
-const MAX_REGEX_BYTES: usize = 64 << 10;
+const MAX_COMPILED_NAPTR_REGEX_BYTES: usize = 64 << 10;
 
 /// The domain name of a number in an ENUM tree (RFC 6116 §3.2).
 #[must_use]
@@ -34,7 +34,7 @@ pub fn answer(request: &Request, records: &[Naptr]) -> Result<Answer, Failure> {
     records.sort_by_key(|record| (record.order, record.preference));
     let number = request.called.to_string();
     let texts: Vec<String> =
-        records.iter().take(MAX_TARGETS).filter_map(|record| substitute(&record.regexp, &number)).collect();
+        records.iter().take(MAX_ROUTE_TARGETS).filter_map(|record| substitute(&record.regexp, &number)).collect();
     let uris: Vec<Uri<'_>> = texts.iter().filter_map(|text| Uri::parse(text)).collect();
     if uris.is_empty() && !records.is_empty() {
         return Err(Failure::Invalid);
@@ -57,7 +57,8 @@ pub fn answer(request: &Request, records: &[Naptr]) -> Result<Answer, Failure> {
 fn substitute(expression: &str, number: &str) -> Option<String> {
     let mut parts = expression.split(expression.chars().next()?).skip(1);
     let (pattern, replacement) = (parts.next()?, parts.next()?);
-    let groups = RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build().ok()?.captures(number)?;
+    let groups =
+        RegexBuilder::new(pattern).size_limit(MAX_COMPILED_NAPTR_REGEX_BYTES).build().ok()?.captures(number)?;
     let (mut uri, mut signs) = (String::new(), replacement.chars());
     while let Some(sign) = signs.next() {
         if sign != '\\' {

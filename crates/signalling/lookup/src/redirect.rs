@@ -1,7 +1,7 @@
 //! Lookups by SIP: reads a redirect server's final response to our INVITE (RFC 3261 §8.3).
 
 use crate::portability::{Portability, routing_number};
-use crate::{Answer, Failure, MAX_SIGNATURES, MAX_TARGETS, Request, caller_name};
+use crate::{Answer, Failure, MAX_IDENTITY_HEADERS, MAX_ROUTE_TARGETS, Request, caller_name};
 use schema::LookupResult;
 use sip::addr::NameAddr;
 use sip::param::Params;
@@ -46,7 +46,7 @@ fn redirection(request: &Request, response: &Message) -> Result<Answer, Failure>
     }
     if lookup.provides(LookupResult::Route) {
         uris.first().ok_or(Failure::Invalid)?;
-        answer.route = uris.iter().take(MAX_TARGETS).map(target).collect();
+        answer.route = uris.iter().take(MAX_ROUTE_TARGETS).map(target).collect();
     }
     if lookup.provides(LookupResult::Name) {
         let name = asserted_name(response, |_| true);
@@ -64,9 +64,9 @@ fn redirection(request: &Request, response: &Message) -> Result<Answer, Failure>
 #[must_use]
 pub fn identities(response: &Message, contact: Option<&Uri<'_>>) -> Vec<String> {
     let embedded = contact.into_iter().flat_map(|uri| uri.header_values("Identity")).filter_map(unescape);
-    let found: Vec<String> = embedded.take(MAX_SIGNATURES).collect();
+    let found: Vec<String> = embedded.take(MAX_IDENTITY_HEADERS).collect();
     if found.is_empty() {
-        response.values(Name::Identity).take(MAX_SIGNATURES).map(Into::into).collect()
+        response.values(Name::Identity).take(MAX_IDENTITY_HEADERS).map(Into::into).collect()
     } else {
         found
     }

@@ -137,27 +137,35 @@ fn enum_records_are_ordered_and_substituted() {
 fn answer_is_cached_by_the_numbers_that_it_depends_on_until_it_expires() {
     for (provides, is_shared) in [("'lrn'", true), ("['lrn', 'block']", false)] {
         let first = request(&format!("url = 'sip:h'\nprovides = {provides}\ncache_seconds = 60"));
-        let (mut client, now) = (Client::default(), Instant::ORIGIN);
+        let (mut client, now) = (CacheAndBreaker::default(), Instant::ORIGIN);
         client.record(now, &first, &Ok(ported()));
-        assert_eq!(client.decide(now + 59 * SECOND, &first), Decision::Cached(ported()));
-        assert_eq!(client.decide(now + 60 * SECOND, &first), Decision::Query);
-        assert_eq!(client.decide(now, &Request { caller: None, ..first }) != Decision::Query, is_shared);
+        assert_eq!(client.decide(now + 59 * SECOND, &first), CacheOrQueryDecision::Cached(ported()));
+        assert_eq!(client.decide(now + 60 * SECOND, &first), CacheOrQueryDecision::Query);
+        assert_eq!(client.decide(now, &Request { caller: None, ..first }) != CacheOrQueryDecision::Query, is_shared);
     }
 }
 
 #[test]
 fn breaker_opens_after_five_outages_in_a_row_and_closes_after_a_probe() {
     let (request, now) = (request("url = 'sip:h'\nprovides = 'block'"), Instant::ORIGIN);
-    let mut client = Client::default();
+    let mut client = CacheAndBreaker::default();
     for failure in [[Failure::Timeout; 4], [Failure::Invalid; 4], [Failure::Status(400); 4], [Failure::Timeout; 4]] {
         assert_eq!(failure.map(|failure| client.record(now, &request, &Err(failure))), [None; 4]);
     }
-    assert_eq!(client.record(now, &request, &Err(Failure::Unreachable)), Some(Transition::Opened));
+    assert_eq!(client.record(now, &request, &Err(Failure::Unreachable)), Some(BreakerTransition::Opened));
     let decisions = [1, 2, 3, 4].map(|seconds| client.decide(now + seconds * SECOND, &request));
-    assert_eq!(decisions, [Decision::Skip, Decision::Probe, Decision::Skip, Decision::Probe]);
+    assert_eq!(
+        decisions,
+        [
+            CacheOrQueryDecision::Skip,
+            CacheOrQueryDecision::Probe,
+            CacheOrQueryDecision::Skip,
+            CacheOrQueryDecision::Probe
+        ]
+    );
     assert_eq!(client.record(now, &request, &Err(Failure::Timeout)), None);
-    assert_eq!(client.record(now, &request, &Ok(Answer::default())), Some(Transition::Closed));
-    assert_eq!(client.decide(now, &request), Decision::Query);
+    assert_eq!(client.record(now, &request, &Ok(Answer::default())), Some(BreakerTransition::Closed));
+    assert_eq!(client.decide(now, &request), CacheOrQueryDecision::Query);
 }
 
 #[test]

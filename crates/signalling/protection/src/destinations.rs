@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The addresses that are closed to peers, and the operator's exceptions.
 #[derive(Clone, Debug, Default)]
-pub struct DestinationPolicy {
+pub struct OutboundAddressPolicy {
     /// Networks that are permitted although they are loopback, link-local or a management address.
     pub allowed: Vec<Cidr>,
     /// The listeners that nothing may be sent to: those of the API and the cluster and, for media, those of SIP.
@@ -15,7 +15,7 @@ pub struct DestinationPolicy {
     pub own: Vec<IpAddr>,
 }
 
-impl DestinationPolicy {
+impl OutboundAddressPolicy {
     /// Whether the node may send to `to`. `seen` is an address that is not merely the peer's claim: the source of its
     /// packets, or the listener that it reached. A peer on this machine may name this machine.
     #[must_use]
@@ -61,15 +61,15 @@ mod tests {
     const PEER: &str = "198.51.100.7";
 
     /// A node with SIP on a public address, the API on a management network, and the cluster on all addresses.
-    fn node(allowed: &[&str]) -> DestinationPolicy {
-        DestinationPolicy {
+    fn node(allowed: &[&str]) -> OutboundAddressPolicy {
+        OutboundAddressPolicy {
             allowed: allowed.iter().map(|network| network.parse().unwrap()).collect(),
             closed: ["10.9.0.1:8060", "0.0.0.0:7060"].map(|listener| listener.parse().unwrap()).into(),
             own: vec!["192.0.2.1".parse().unwrap()],
         }
     }
 
-    fn permits(node: &DestinationPolicy, to: &str, seen: &str) -> bool {
+    fn permits(node: &OutboundAddressPolicy, to: &str, seen: &str) -> bool {
         node.permits(to.parse().unwrap(), seen.parse().ok())
     }
 

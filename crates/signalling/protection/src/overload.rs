@@ -4,8 +4,8 @@
 //! source are dropped once the socket's buffer is nearly full, before the kernel would drop everyone's. From then on:
 //!
 //! - A source that offers clearly less than its max-min fair share is never rejected.
-//! - The source with the most admissions is rejected whenever its request has waited for [`TARGET_DELAY`]. The others are
-//!   allowed a longer delay, so their admissions even out, and the queue settles near `TARGET_DELAY`.
+//! - The source with the most admissions is rejected whenever its request has waited for [`TARGET_QUEUE_DELAY`]. The others are
+//!   allowed a longer delay, so their admissions even out, and the queue settles near `TARGET_QUEUE_DELAY`.
 //!
 //! There is no rate to tune. The node takes new work whenever its queue is short, so it stays fully used and recovers
 //! as soon as the queue has drained.
@@ -17,40 +17,41 @@ use std::time::Duration;
 
 /// The queue delay at which the source with the most admitted requests is rejected. Below it, every request is
 /// admitted.
-pub const TARGET_DELAY: Duration = Duration::from_millis(40);
-/// The queue delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
-const ONSET_DELAY: Duration = Duration::from_millis(200);
-const ONSET_TIME: Duration = Duration::from_secs(1);
+pub const TARGET_QUEUE_DELAY: Duration = Duration::from_millis(40);
+/// The queue delay that starts overload control if it lasts for [`OVERLOAD_ONSET_DURATION`]. Peers retransmit after 500
+/// ms (T1).
+const OVERLOAD_ONSET_QUEUE_DELAY: Duration = Duration::from_millis(200);
+const OVERLOAD_ONSET_DURATION: Duration = Duration::from_secs(1);
 /// The queue delay from which a request is deferred before overload control has started. It is also what a UDP buffer
 /// that is three quarters full counts as.
-const DEFER_DELAY: Duration = Duration::from_millis(300);
+const DEFERRAL_QUEUE_DELAY_THRESHOLD: Duration = Duration::from_millis(300);
 /// The longest gap between two delayed requests that still counts as one continuous period of delay.
-const ONSET_GAP: Duration = Duration::from_millis(400);
+const MAX_GAP_BETWEEN_DELAYED_REQUESTS: Duration = Duration::from_millis(400);
 /// Overload control ends after this long without a rejection.
-const RELEASE_TIME: Duration = Duration::from_secs(2);
+const OVERLOAD_RELEASE_TIME: Duration = Duration::from_secs(2);
 /// The call rate per second that is always admitted. A node that has a long queue delay at a lower rate is short of CPU
 /// for another reason, and rejecting them would not help.
 const MIN_ADMITTED_CPS: f64 = 25.0;
 /// The fraction of its fair share of the throughput below which a source is never rejected.
-const PROTECTED_SHARE: f64 = 0.8;
+const GUARANTEED_FAIR_SHARE_FRACTION: f64 = 0.8;
 /// The time over which throughput is averaged. It outlasts the pause in admissions while the first backlog drains.
-const THROUGHPUT_TIME: Duration = Duration::from_secs(4);
+const THROUGHPUT_AVERAGING_WINDOW: Duration = Duration::from_secs(4);
 /// The weight of a REGISTER or SUBSCRIBE in overload control, relative to a call. It is far above their real cost, so
 /// that they yield to calls without being starved.
-const REGISTRATION_COST: f64 = 4.0;
+const REGISTRATION_OVERLOAD_WEIGHT: f64 = 4.0;
 /// How much less queue delay a request without credentials may have before it is rejected, so that phones that were
 /// already challenged can finish.
-const UNCHALLENGED_PENALTY: Duration = Duration::from_millis(10);
-/// The interval at which all request counts are multiplied by [`DECAY_FACTOR`]. The counts then equal rates per second,
-/// averaged over a second.
-const DECAY_INTERVAL: Duration = Duration::from_millis(100);
-const DECAY_FACTOR: f64 = 0.9;
+const UNCHALLENGED_QUEUE_DELAY_PENALTY: Duration = Duration::from_millis(10);
+/// The interval at which all request counts are multiplied by [`REQUEST_RATE_DECAY_FACTOR`]. The counts then equal
+/// rates per second, averaged over a second.
+const REQUEST_RATE_DECAY_INTERVAL: Duration = Duration::from_millis(100);
+const REQUEST_RATE_DECAY_FACTOR: f64 = 0.9;
 /// The share of a source's requests above which their rejection is an outage.
-const OUTAGE_LOSS: f64 = 0.1;
+const OUTAGE_REJECTION_FRACTION: f64 = 0.1;
 
 /// A group of requests that gets one fair share.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Source {
+pub enum FairShareGroup {
     /// Calls from the address or certificate of this trunk.
     Trunk(Arc<str>),
     /// Calls from all other addresses. Their senders are unknown before authentication, so they share.
@@ -61,9 +62,9 @@ pub enum Source {
 
 /// A request that would start new work.
 #[derive(Clone, Debug)]
-pub struct Request {
+pub struct AdmissionRequest {
     /// The group of senders that the request is counted under.
-    pub source: Source,
+    pub source: FairShareGroup,
     /// How long the request has waited in the node's queues.
     pub delay: Duration,
     /// Whether the request will only get a digest challenge.
@@ -72,9 +73,9 @@ pub struct Request {
     pub is_retransmitted: bool,
 }
 
-/// The decision on a [`Request`].
+/// The decision on a [`AdmissionRequest`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Decision {
+pub enum AdmissionDecision {
     /// Process the request.
     Admit,
     /// Drop the request, and decide again when it is retransmitted. By then it is known whether the backlog was a stall
@@ -87,21 +88,21 @@ pub enum Decision {
     },
 }
 
-impl Source {
+impl FairShareGroup {
     /// The weight of one request from this source, relative to a call.
     fn cost(&self) -> f64 {
-        if *self == Self::Registrations { REGISTRATION_COST } else { 1.0 }
+        if *self == Self::Registrations { REGISTRATION_OVERLOAD_WEIGHT } else { 1.0 }
     }
 }
 
 /// Recent requests per second, weighted by their cost.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rates {
+struct AdmissionRates {
     admitted: f64,
     rejected: f64,
 }
 
-impl Rates {
+impl AdmissionRates {
     fn offered(self) -> f64 {
         self.admitted + self.rejected
     }
@@ -132,20 +133,20 @@ enum OverloadState {
 
 /// One node's overload controller. It has at most one entry per trunk.
 #[derive(Debug, Default)]
-pub struct Controller {
+pub struct OverloadController {
     state: OverloadState,
-    sources: BTreeMap<Source, Rates>,
+    sources: BTreeMap<FairShareGroup, AdmissionRates>,
     /// The highest admission rate among `sources`.
     most_admitted: f64,
-    /// The admission rate of all sources together, averaged over [`THROUGHPUT_TIME`].
+    /// The admission rate of all sources together, averaged over [`THROUGHPUT_AVERAGING_WINDOW`].
     throughput: f64,
     fair_share: f64,
-    calls: Rates,
+    calls: AdmissionRates,
     decayed: Instant,
 }
 
-impl Controller {
-    /// Whether requests that have waited less than [`TARGET_DELAY`] need to be passed to [`Self::decide`].
+impl OverloadController {
+    /// Whether requests that have waited less than [`TARGET_QUEUE_DELAY`] need to be passed to [`Self::decide`].
     #[must_use]
     pub const fn is_engaged(&self) -> bool {
         !matches!(self.state, OverloadState::Normal)
@@ -164,38 +165,42 @@ impl Controller {
     }
 
     /// The sources that are losing more than a tenth of their requests, and at least one per second.
-    pub fn losing(&self) -> impl Iterator<Item = &Source> {
-        let is_losing = |rates: &Rates| self.is_overloaded() && rates.rejected >= 1.0 && rates.loss() > OUTAGE_LOSS;
+    pub fn losing(&self) -> impl Iterator<Item = &FairShareGroup> {
+        let is_losing = |rates: &AdmissionRates| {
+            self.is_overloaded() && rates.rejected >= 1.0 && rates.loss() > OUTAGE_REJECTION_FRACTION
+        };
         self.sources.iter().filter(move |(_, rates)| is_losing(rates)).map(|(source, _)| source)
     }
 
     /// The source that offers the most load.
     #[must_use]
-    pub fn heaviest(&self) -> Option<&Source> {
+    pub fn heaviest(&self) -> Option<&FairShareGroup> {
         self.sources.iter().max_by(|a, b| a.1.offered().total_cmp(&b.1.offered())).map(|(source, _)| source)
     }
 
     /// Decides on a request. In-dialog requests and emergency calls must not be passed here.
-    pub fn decide(&mut self, now: Instant, request: Request) -> Decision {
+    pub fn decide(&mut self, now: Instant, request: AdmissionRequest) -> AdmissionDecision {
         self.advance(now);
         self.observe(now, &request);
         if !self.is_engaged() {
-            return Decision::Admit;
+            return AdmissionDecision::Admit;
         }
-        let (is_call, is_overloaded) = (request.source != Source::Registrations, self.is_overloaded());
+        let (is_call, is_overloaded) = (request.source != FairShareGroup::Registrations, self.is_overloaded());
         let cost = request.source.cost();
         let rates = self.sources.entry(request.source).or_default();
         let weight = rates.admitted / self.most_admitted.max(1.0);
-        let delay = request.delay + if request.needs_challenge { UNCHALLENGED_PENALTY } else { Duration::ZERO };
-        let is_late = delay.mul_f64(weight.powi(3)) >= TARGET_DELAY;
-        let is_protected =
-            rates.offered() < PROTECTED_SHARE * self.fair_share || is_call && self.calls.admitted < MIN_ADMITTED_CPS;
+        let delay =
+            request.delay + if request.needs_challenge { UNCHALLENGED_QUEUE_DELAY_PENALTY } else { Duration::ZERO };
+        let is_late = delay.mul_f64(weight.powi(3)) >= TARGET_QUEUE_DELAY;
+        let is_protected = rates.offered() < GUARANTEED_FAIR_SHARE_FRACTION * self.fair_share
+            || is_call && self.calls.admitted < MIN_ADMITTED_CPS;
         let is_excess = is_late && !is_protected;
-        let may_defer =
-            request.is_retransmitted && request.delay >= DEFER_DELAY && rates.admitted >= MIN_ADMITTED_CPS * cost;
+        let may_defer = request.is_retransmitted
+            && request.delay >= DEFERRAL_QUEUE_DELAY_THRESHOLD
+            && rates.admitted >= MIN_ADMITTED_CPS * cost;
         if is_excess && !is_overloaded && may_defer {
             rates.count(false, cost);
-            return Decision::Defer;
+            return AdmissionDecision::Defer;
         }
         let is_admitted = !is_overloaded || !is_excess;
         rates.count(is_admitted, cost);
@@ -204,10 +209,10 @@ impl Controller {
         }
         if is_admitted {
             self.most_admitted = self.most_admitted.max(rates.admitted);
-            return Decision::Admit;
+            return AdmissionDecision::Admit;
         }
         self.state = OverloadState::Overloaded { last: now };
-        Decision::Reject { loss_percent: (rates.loss() * 100.0).ceil() as u8 }
+        AdmissionDecision::Reject { loss_percent: (rates.loss() * 100.0).ceil() as u8 }
     }
 
     /// Advances the controller's time, which ages its rates. Call it several times per second while
@@ -215,12 +220,12 @@ impl Controller {
     pub fn advance(&mut self, now: Instant) {
         let is_over = match self.state {
             OverloadState::Normal => return,
-            OverloadState::Late { last, .. } => now.since(last) > ONSET_GAP,
-            OverloadState::Overloaded { last } => now.since(last) > RELEASE_TIME,
+            OverloadState::Late { last, .. } => now.since(last) > MAX_GAP_BETWEEN_DELAYED_REQUESTS,
+            OverloadState::Overloaded { last } => now.since(last) > OVERLOAD_RELEASE_TIME,
         };
         if is_over {
             *self = Self::default();
-        } else if now.since(self.decayed) >= DECAY_INTERVAL {
+        } else if now.since(self.decayed) >= REQUEST_RATE_DECAY_INTERVAL {
             self.step(now.since(self.decayed));
             self.decayed = now;
         }
@@ -228,7 +233,7 @@ impl Controller {
 
     /// Ages the rates and recomputes the fair share.
     fn step(&mut self, elapsed: Duration) {
-        let factor = DECAY_FACTOR.powf(elapsed.div_duration_f64(DECAY_INTERVAL));
+        let factor = REQUEST_RATE_DECAY_FACTOR.powf(elapsed.div_duration_f64(REQUEST_RATE_DECAY_INTERVAL));
         self.most_admitted *= factor;
         self.calls.scale(factor);
         self.sources.retain(|_, rates| {
@@ -236,23 +241,25 @@ impl Controller {
             rates.offered() > 0.01
         });
         let admitted: f64 = self.sources.values().map(|rates| rates.admitted).sum();
-        let gain = if self.is_overloaded() { elapsed.div_duration_f64(THROUGHPUT_TIME).min(1.0) } else { 1.0 };
+        let gain =
+            if self.is_overloaded() { elapsed.div_duration_f64(THROUGHPUT_AVERAGING_WINDOW).min(1.0) } else { 1.0 };
         self.throughput += gain * (admitted - self.throughput);
         self.fair_share = fair_share(self.throughput, self.sources.values().map(|rates| rates.offered()).collect());
     }
 
     /// Records a request's queue delay, to detect a queue that does not drain. Short delays are ignored, because they
     /// may come from another socket.
-    fn observe(&mut self, now: Instant, request: &Request) {
-        if request.delay < ONSET_DELAY {
+    fn observe(&mut self, now: Instant, request: &AdmissionRequest) {
+        if request.delay < OVERLOAD_ONSET_QUEUE_DELAY {
             return;
         }
         // Deferring makes a longer delay fall to this value, even if the overload continues.
-        let delay = if request.is_retransmitted { request.delay.min(DEFER_DELAY) } else { request.delay };
+        let delay =
+            if request.is_retransmitted { request.delay.min(DEFERRAL_QUEUE_DELAY_THRESHOLD) } else { request.delay };
         let first = OverloadState::Late { since: now, last: now, delay };
         self.state = match self.state {
             OverloadState::Normal => first,
-            OverloadState::Late { since, delay, .. } if now.since(since) < ONSET_TIME => {
+            OverloadState::Late { since, delay, .. } if now.since(since) < OVERLOAD_ONSET_DURATION => {
                 OverloadState::Late { since, last: now, delay }
             }
             // The queue is draining by itself, as after a stall.

@@ -3,7 +3,7 @@
 use crate::binding::Binding;
 use crate::request::{Contact, Contacts, Register, RegisterResponse, Reject};
 use crate::row::Row;
-use crate::{Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, MIN_SHORTENED_EXPIRY_SECONDS, OverflowPolicy};
+use crate::{ContactOverflowPolicy, Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, MIN_SHORTENED_EXPIRY_SECONDS};
 use primitives::clock::{Instant, Now};
 use sip::uri::Uri;
 use sip::{Flow, Transport};
@@ -251,8 +251,8 @@ impl Aor {
         }
         while next.len() > limits.max_contacts {
             match limits.overflow {
-                OverflowPolicy::Refuse => return Err(too_many()),
-                OverflowPolicy::ReplaceOldest => drop_oldest(&mut next),
+                ContactOverflowPolicy::Refuse => return Err(too_many()),
+                ContactOverflowPolicy::ReplaceOldest => drop_oldest(&mut next),
             }
         }
         Ok(next)

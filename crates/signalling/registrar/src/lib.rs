@@ -33,7 +33,7 @@ pub const MIN_SHORTENED_EXPIRY_SECONDS: u32 = 900;
 
 /// How a new contact is handled when an AoR is at its contact limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum OverflowPolicy {
+pub enum ContactOverflowPolicy {
     /// Reject the request.
     Refuse,
     /// Evict the least recently refreshed binding, so that a phone with a new port after a restart can still register.
@@ -51,11 +51,11 @@ pub struct Limits {
     pub max_expires: u32,
     /// The expiry granted if the request has none, in seconds.
     pub default_expires: u32,
-    /// By how many thousandths a requested expiry of [`MIN_SHORTENED_EXPIRY_SECONDS`] seconds or more is shortened. A different value
-    /// for each request keeps phones that registered together from refreshing together.
+    /// By how many thousandths a requested expiry of [`MIN_SHORTENED_EXPIRY_SECONDS`] seconds or more is shortened. A
+    /// different value for each request keeps phones that registered together from refreshing together.
     pub shorten_permille: u16,
     /// The policy when `max_contacts` is exceeded.
-    pub overflow: OverflowPolicy,
+    pub overflow: ContactOverflowPolicy,
 }
 
 impl Default for Limits {
@@ -66,7 +66,7 @@ impl Default for Limits {
             max_expires: 7200,
             default_expires: 3600,
             shorten_permille: 0,
-            overflow: OverflowPolicy::ReplaceOldest,
+            overflow: ContactOverflowPolicy::ReplaceOldest,
         }
     }
 }

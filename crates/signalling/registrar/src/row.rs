@@ -29,8 +29,8 @@ pub struct VersionStamp {
     /// The incarnation (restart counter) of the writing node. A restarted node keeps the shard's epoch but has lost its
     /// state.
     pub incarnation: u64,
-    /// The write counter since the writing node started. It advances by [`VersionStamp::WRITE_INCREMENT`], leaving room for writes by
-    /// nodes that cannot reach the AoR's owner.
+    /// The write counter since the writing node started. It advances by [`VersionStamp::WRITE_INCREMENT`], leaving room
+    /// for writes by nodes that cannot reach the AoR's owner.
     pub number: u32,
 }
 

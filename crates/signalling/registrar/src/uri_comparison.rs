@@ -25,7 +25,8 @@ fn same_user(a: Option<&str>, b: Option<&str>) -> bool {
     a == b || a.zip(b).is_some_and(|(a, b)| plain(a) == plain(b))
 }
 
-/// True if no parameter of `a` conflicts with `b`. Those in `MUST_MATCH_PARAMETERS` must match even if one side omits them.
+/// True if no parameter of `a` conflicts with `b`. Those in `MUST_MATCH_PARAMETERS` must match even if one side omits
+/// them.
 fn covers(a: &Uri<'_>, b: &Uri<'_>) -> bool {
     const MUST_MATCH_PARAMETERS: [&str; 5] = ["user", "ttl", "method", "maddr", "transport"];
     a.params.iter().all(|(name, value)| {

@@ -3,9 +3,9 @@
 use primitives::clock::Instant;
 
 /// Slot duration in microseconds.
-const TICK_MICROS: u64 = 1_000_000;
+const EXPIRY_WHEEL_TICK_MICROS: u64 = 1_000_000;
 /// The number of slots; later entries go round the wheel again. Kept small because a node has a thousand wheels.
-const SLOT_COUNT: u64 = 256;
+const EXPIRY_WHEEL_SLOT_COUNT: u64 = 256;
 
 /// Keys with their due times. Insertion and expiry take constant time per key.
 #[derive(Clone, Debug)]
@@ -20,8 +20,8 @@ impl<K> ExpiryWheel<K> {
     /// An empty wheel that begins at `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        let slots = (0..SLOT_COUNT).map(|_| Vec::new()).collect();
-        Self { slots, next: now.as_micros() / TICK_MICROS, len: 0 }
+        let slots = (0..EXPIRY_WHEEL_SLOT_COUNT).map(|_| Vec::new()).collect();
+        Self { slots, next: now.as_micros() / EXPIRY_WHEEL_TICK_MICROS, len: 0 }
     }
 
     /// The number of scheduled keys.
@@ -45,10 +45,10 @@ impl<K> ExpiryWheel<K> {
 
     /// Removes and returns the due keys, unordered within a second.
     pub fn expire(&mut self, now: Instant) -> Vec<(K, Instant)> {
-        let last = now.as_micros() / TICK_MICROS;
+        let last = now.as_micros() / EXPIRY_WHEEL_TICK_MICROS;
         let mut due = Vec::new();
         // One rotation covers every slot, however long ago the last call was.
-        let first = self.next.max((last + 1).saturating_sub(SLOT_COUNT));
+        let first = self.next.max((last + 1).saturating_sub(EXPIRY_WHEEL_SLOT_COUNT));
         for tick in first..=last {
             let slot = &mut self.slots[Self::slot(tick)];
             if slot.is_empty() {
@@ -70,19 +70,19 @@ impl<K> ExpiryWheel<K> {
         if self.is_empty() {
             return None;
         }
-        let mut ticks = self.next..self.next + SLOT_COUNT;
+        let mut ticks = self.next..self.next + EXPIRY_WHEEL_SLOT_COUNT;
         ticks
             .find(|tick| !self.slots[Self::slot(*tick)].is_empty())
-            .map(|tick| Instant::from_micros(tick * TICK_MICROS))
+            .map(|tick| Instant::from_micros(tick * EXPIRY_WHEEL_TICK_MICROS))
     }
 
     /// The first tick at which `at` has passed.
     const fn tick(at: Instant) -> u64 {
-        at.as_micros().div_ceil(TICK_MICROS)
+        at.as_micros().div_ceil(EXPIRY_WHEEL_TICK_MICROS)
     }
 
     fn slot(tick: u64) -> usize {
-        usize::try_from(tick % SLOT_COUNT).unwrap_or(0)
+        usize::try_from(tick % EXPIRY_WHEEL_SLOT_COUNT).unwrap_or(0)
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn nothing_is_early_and_nothing_is_lost_beyond_one_round() {
         let mut wheel = ExpiryWheel::new(at(0));
-        let far = (SLOT_COUNT + 5) * 1000;
+        let far = (EXPIRY_WHEEL_SLOT_COUNT + 5) * 1000;
         wheel.schedule("soon", at(1500));
         wheel.schedule("far", at(far));
         assert_eq!((wheel.expire(at(1999)), wheel.poll_timeout()), (vec![], Some(at(2000))));

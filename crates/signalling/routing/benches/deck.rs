@@ -4,11 +4,11 @@
 //! `cargo bench -p routing --bench deck`. Times are the thread's CPU time.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
-use importer::{DeletionPolicy, ImportList, Ported as PortedFile, RateList, RateOptions, Rates};
+use importer::{DeletedPrefixPolicy, ImportList, Ported as PortedFile, RateList, RateOptions, Rates};
 use primitives::clock::Wall;
-use routing::{RebuildScope, View};
+use routing::{IndexRebuildScope, View};
 use rust_decimal::Decimal;
-use schema::{Breakout, Change, E164, Prefix, Row, RowKey, Tables, block};
+use schema::{Change, DestinationName, E164, Prefix, Row, RowKey, Tables, block};
 use schema::{Deck, Ported, Price};
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -46,7 +46,7 @@ fn prices() -> Vec<Price> {
     let price = |prefix| Price {
         prefix,
         rate: Decimal::new(rng.below(5_000) as i64, 4),
-        qualifier: schema::Qualifier::NONE,
+        qualifier: schema::RateQualifier::NONE,
         first_rate: None,
         short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::ZERO,
@@ -55,7 +55,7 @@ fn prices() -> Vec<Price> {
         from: Some(Wall(NEW_YEAR)),
         to: None,
         closed: false,
-        destination: Breakout::NONE,
+        destination: DestinationName::NONE,
     };
     set.into_iter().map(price).collect()
 }
@@ -117,7 +117,7 @@ fn whole_decks(prices: &[Price]) -> Tables {
             replace: false,
             dates: None,
             decimal: None,
-            deleted: DeletionPolicy::Closed,
+            deleted: DeletedPrefixPolicy::Closed,
             now: Wall(NEW_YEAR),
         };
         let mut reader = Rates::new(Path::new("r.csv"), options);
@@ -129,8 +129,9 @@ fn whole_decks(prices: &[Price]) -> Tables {
     let mut tables = empty.clone();
     let start = computed();
     timed("apply and validate it", || tables.apply(&change).expect("valid"));
-    let view =
-        timed("rebuild the view", || View::rebuild(&View::build(&empty, 1), &tables, &RebuildScope::by(&change), 2));
+    let view = timed("rebuild the view", || {
+        View::rebuild(&View::build(&empty, 1), &tables, &IndexRebuildScope::by(&change), 2)
+    });
     println!("apply, validate and rebuild together: {:.1} ms", (computed() - start) / 1e6);
     let inverse = timed("its inverse", || change.inverse(&empty));
     assert_eq!(inverse.delete.len(), ROWS);
@@ -148,7 +149,7 @@ fn whole_decks(prices: &[Price]) -> Tables {
         }
     });
     assert_eq!(timed("the difference of one rate", || tables.diff(&after)).put.len(), 1);
-    timed("rebuild the view for one rate", || View::rebuild(&view, &after, &RebuildScope::by(&one), 3));
+    timed("rebuild the view for one rate", || View::rebuild(&view, &after, &IndexRebuildScope::by(&one), 3));
 
     let blocks: Vec<Vec<u8>> = timed("pack blocks", || list.blocks().collect());
     let bytes: usize = blocks.iter().map(Vec::len).sum();

@@ -2,8 +2,8 @@
 #![allow(clippy::print_stdout, reason = "a benchmark reports on its standard output")]
 
 use primitives::clock::Wall;
-use routing::plan::essential::{ChangedRows, defective_calls, new_defects};
-use routing::{RebuildScope, View};
+use routing::plan::essential::{EssentialCallChangedRows, defective_calls, new_defects};
+use routing::{IndexRebuildScope, View};
 use schema::{ApplyScope, Destination, Document, Number, NumberStatus, Row, Tables};
 use std::time::{Duration, Instant};
 
@@ -44,9 +44,9 @@ fn main() {
     for (of_account, of_trunk) in [("countries = ['DE']", ""), ("", "disabled = true")] {
         let (change, mut after) = (change(&tables, customer(7, of_account, of_trunk)), tables.clone());
         after.apply_unchecked(&change);
-        let (began, mut changed) = (Instant::now(), ChangedRows::default());
+        let (began, mut changed) = (Instant::now(), EssentialCallChangedRows::default());
         change.put.iter().for_each(|row| changed.add(&row.key(), false));
-        let after = View::rebuild(&before, &after, &RebuildScope::by(&change), 2);
+        let after = View::rebuild(&before, &after, &IndexRebuildScope::by(&change), 2);
         let (broken, took) = (new_defects([&before, &after], &changed, NOW).len(), began.elapsed());
         println!("{of_account}{of_trunk}: {broken} calls break, found in {took:.1?} (target {TARGET_DURATION:?})");
         assert!(broken > 0 && took <= TARGET_DURATION);

@@ -1,7 +1,8 @@
-//! A route with fifty vendors, each with a price list of a million codes: how long the cheapest is looked for, and what the lists weigh.
+//! A route with fifty vendors, each with a price list of a million codes: how long the cheapest is looked for, and what
+//! the lists weigh.
 //!
-//! `cargo bench -p routing --bench vendors`; it needs 4 GB and two minutes. `VENDORS` and `CODES` make it smaller. It ends with 1 where a limit is
-//! passed.
+//! `cargo bench -p routing --bench vendors`; it needs 4 GB and two minutes. `VENDORS` and `CODES` make it smaller. It
+//! ends with 1 where a limit is passed.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
 #[path = "vendors/world.rs"]

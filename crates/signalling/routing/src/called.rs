@@ -1,6 +1,6 @@
 //! Classifies a normalised called number, so that screening, routing and rating all read it the same way.
 
-use schema::digits::{E164, MAX_DIGITS, Prefix};
+use schema::digits::{E164, MAX_PHONE_NUMBER_DIGITS, Prefix};
 
 /// Minimum digits of an international number without its `+`.
 const MIN_INTERNATIONAL_DIGITS: usize = 7;
@@ -53,7 +53,7 @@ impl CalledNumber {
             let number = inner.map(|inner| E164::dialled(inner).ok_or(CalledNumberError::Malformed)).transpose()?;
             return Ok(Self { kind: NumberKind::ServiceCode, digits, number });
         }
-        if text.len() > MAX_DIGITS || text.contains('+') {
+        if text.len() > MAX_PHONE_NUMBER_DIGITS || text.contains('+') {
             return Err(CalledNumberError::Malformed);
         }
         let number = E164::dialled(text);

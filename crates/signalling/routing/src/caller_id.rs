@@ -1,6 +1,6 @@
 //! The caller ID as rating sees it: the number that prices the customer's call, and the number that a vendor receives.
 
-use schema::{E164, Identity, Notation, Prefix, Trunk};
+use schema::{E164, Identity, PeerNumberNotation, Prefix, Trunk};
 
 /// The caller numbers of a call, after the ingress caller policy has been applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,7 +43,7 @@ impl CallerId {
     }
 
     /// The digits by which the vendor behind `trunk` bills: the asserted identity if it receives one, or else From.
-    pub(crate) fn sent_to(self, trunk: &Trunk, notation: impl FnOnce() -> Notation) -> Prefix {
+    pub(crate) fn sent_to(self, trunk: &Trunk, notation: impl FnOnce() -> PeerNumberNotation) -> Prefix {
         if self.is_asserted && self.network == self.from {
             return self.network;
         }

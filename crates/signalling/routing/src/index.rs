@@ -25,7 +25,7 @@ struct PrefixEntry {
     parent: u32,
 }
 
-const NO_PARENT: u32 = u32::MAX;
+const NO_PARENT_PREFIX: u32 = u32::MAX;
 
 impl PrefixIndex {
     /// Builds the index from unique prefixes in ascending order.
@@ -44,7 +44,7 @@ impl PrefixIndex {
                 open.pop();
             }
             let here = u32::try_from(index.entries.len()).expect("fewer than 2^32 prefixes");
-            let parent = open.last().map_or(NO_PARENT, |(_, place)| *place);
+            let parent = open.last().map_or(NO_PARENT_PREFIX, |(_, place)| *place);
             index.entries.push(PrefixEntry { word: prefix.word(), value, parent });
             open.push((prefix, here));
         }
@@ -78,7 +78,7 @@ impl PrefixIndex {
             while let Some(place) = at {
                 let entry = self.entries[place];
                 let prefix = Prefix::of_packed(entry.word);
-                at = (entry.parent != NO_PARENT).then_some(entry.parent as usize);
+                at = (entry.parent != NO_PARENT_PREFIX).then_some(entry.parent as usize);
                 if prefix.begins(number) {
                     return Some((prefix, entry.value));
                 }
@@ -109,7 +109,7 @@ impl PrefixIndex {
     /// total. Slots are indexed in decimal, not by nibble: six of sixteen nibble values are not digits, so a million
     /// slots would cover only five digits instead of six, and a large country would crowd into a few slots.
     fn fill_directory(&mut self) {
-        self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MAX_DIRECTORY_DIGITS);
+        self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MAX_PREFIX_DIRECTORY_DIGITS);
         let mut place = 0;
         self.directory = (0..=10usize.pow(self.leading))
             .map(|slot| {
@@ -123,7 +123,7 @@ impl PrefixIndex {
 }
 
 /// Maximum number of digits that the directory indexes.
-const MAX_DIRECTORY_DIGITS: u32 = 6;
+const MAX_PREFIX_DIRECTORY_DIGITS: u32 = 6;
 
 /// The first `leading` symbols of a packed word as a decimal number, monotonic in the word. `*` and `#` sort above all
 /// digits, so they and everything after them count as nines.
@@ -140,7 +140,7 @@ const fn slot_of(word: u64, leading: u32) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{MAX_DIRECTORY_DIGITS, slot_of};
+    use super::{MAX_PREFIX_DIRECTORY_DIGITS, slot_of};
     use schema::digits::Prefix;
 
     fn slot(digits: &str, leading: u32) -> usize {
@@ -169,7 +169,7 @@ mod tests {
             })
             .collect();
         words.sort_unstable();
-        for leading in 1..=MAX_DIRECTORY_DIGITS {
+        for leading in 1..=MAX_PREFIX_DIRECTORY_DIGITS {
             assert!(words.is_sorted_by_key(|word| slot_of(*word, leading)), "{leading}");
         }
     }

@@ -1,7 +1,7 @@
 //! Routing decisions from the tables: a prefix index, and the planning of a call's attempts.
 //!
-//! Pure: no file access, clock or randomness. Time is passed in as [`primitives::clock::Wall`], and randomness as a seed. Calls
-//! read an immutable, shared [`View`], which is built off the call path.
+//! Pure: no file access, clock or randomness. Time is passed in as [`primitives::clock::Wall`], and randomness as a
+//! seed. Calls read an immutable, shared [`View`], which is built off the call path.
 
 mod called;
 mod caller_id;
@@ -16,8 +16,8 @@ pub mod volumes;
 pub use caller_id::CallerId;
 pub use exhausted_vendors::ExhaustedVendors;
 pub use plan::{
-    AnsweredLeg, Attempt, AttemptDetails, BillTo, Candidate, Forwarder, GroupMember, Hints, MissedReason, Origin, Plan,
-    Query, Refusal, Target,
+    AnsweredMenuOrStreamLeg, Attempt, AttemptDetails, AttemptTarget, BillTo, CallOrigin, Candidate, ExternalCallHints,
+    ForwardingNumber, MissedCallReason, PlannedAttempts, Query, Refusal, RingGroupMember,
 };
-pub use quality::Quality;
-pub use view::{RebuildScope, Sale, View};
+pub use quality::CarrierRuntimeState;
+pub use view::{CallRatingInputs, IndexRebuildScope, View};

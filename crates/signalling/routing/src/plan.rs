@@ -13,20 +13,20 @@ mod replay;
 mod repricing;
 mod restrictions;
 
-pub use advice::{AdviceScope, BuyerGroup, Warning, advice};
-pub use fallback::MissedReason;
+pub use advice::{PricingAdviceScope, PricingWarning, SameDeckAndPlanCustomers, advice};
+pub use fallback::MissedCallReason;
 pub(crate) use fallback::stands_in;
-pub use forwarders::Forwarder;
+pub use forwarders::ForwardingNumber;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_domestic_lrn;
 pub(crate) use planner::{onward, plan, ported};
-pub use replay::{PastCall, ReplayContext, Replayer, replay};
-pub use repricing::{Repricing, repriced};
+pub use replay::{PastCall, PastCallReplayer, ReplayContext, replay};
+pub use repricing::{RateDeckChangeImpact, repriced};
 pub use restrictions::is_well_known_emergency;
 
 use crate::CallerId;
-use crate::quality::Quality;
-use crate::view::Sale;
+use crate::quality::CarrierRuntimeState;
+use crate::view::CallRatingInputs;
 use primitives::clock::Wall;
 use rating::ChargeRole;
 use schema::digits::{E164, Prefix};
@@ -36,18 +36,18 @@ use std::fmt;
 use std::sync::Arc;
 
 /// Maximum DIDs examined per call; each may forward to five others.
-const MAX_NUMBERS: u32 = 256;
+const MAX_DIDS_EXAMINED_PER_CALL: u32 = 256;
 
 /// The source of a call.
 #[derive(Clone, Copy, Debug)]
-pub enum Origin<'a> {
+pub enum CallOrigin<'a> {
     /// A trunk.
     Trunk(&'a Trunk),
     /// A SIP user.
     User(&'a User),
 }
 
-impl<'a> Origin<'a> {
+impl<'a> CallOrigin<'a> {
     /// The owning account.
     #[must_use]
     pub const fn account(self) -> Option<&'a Name> {
@@ -116,7 +116,7 @@ impl<'a> Origin<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
     /// The source of the call.
-    pub origin: Origin<'a>,
+    pub origin: CallOrigin<'a>,
     /// The called party: an international number (its `+` may be missing), an emergency number, `urn:service:sos`, or
     /// the name of a user of the same account. A tech prefix must be stripped first.
     pub called: &'a str,
@@ -126,15 +126,15 @@ pub struct Query<'a> {
     pub at: Wall,
     /// The random seed for choosing between trunks of equal priority.
     pub seed: u64,
-    /// Whether [`Plan::candidates`] is filled.
+    /// Whether [`PlannedAttempts::candidates`] is filled.
     pub explain: bool,
     /// Recent trunk quality statistics, if available.
-    pub quality: Option<&'a Quality>,
+    pub quality: Option<&'a CarrierRuntimeState>,
 }
 
 /// What is known about a call from outside the tables.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Hints<'a> {
+pub struct ExternalCallHints<'a> {
     /// The routing number of the dialled number, from a lookup or a trusted peer. It overrides `[[ported]]`.
     pub ported: Option<Ported>,
     /// The trunks that a lookup chose for the dialled number, in order, instead of those of the plan's route.
@@ -154,7 +154,7 @@ pub struct Hints<'a> {
 
 /// The attempts for a call, in order. Never empty.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub struct PlannedAttempts {
     /// The attempts, in the order in which they are tried.
     pub attempts: SmallVec<[Attempt; 4]>,
     /// The routing number of a ported number.
@@ -172,14 +172,14 @@ pub struct Plan {
     pub candidates: Vec<Candidate>,
 }
 
-impl Plan {
+impl PlannedAttempts {
     /// The leg from a party of `account` to the bridge of the call with the ID `call`. It stays within the account, so
     /// it is free.
     #[must_use]
     pub fn of_bridge(account: Option<&Name>, call: &str) -> Self {
         let trunk = Trunk { account: account.cloned(), session_expires: 0, ..Trunk::named(Trunk::BRIDGE_NAME) };
         let attempt = Attempt(AttemptDetails {
-            target: Target::Trunk(Arc::new(trunk)),
+            target: AttemptTarget::Trunk(Arc::new(trunk)),
             called: call.into(),
             plan: None,
             prefix: Prefix::default(),
@@ -197,7 +197,7 @@ impl Plan {
 
 /// Where an attempt goes.
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum AttemptTarget {
     /// To the gateways of a trunk.
     Trunk(Arc<Trunk>),
     /// To the contact that a trunk registered with us.
@@ -206,7 +206,7 @@ pub enum Target {
     User(Arc<User>),
 }
 
-impl Target {
+impl AttemptTarget {
     /// Whether both are the same destination.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {
@@ -225,7 +225,8 @@ impl Target {
         }
     }
 
-    /// Like [`Target::same`], but compares pointers. Valid for targets from one `View`, which holds each row once.
+    /// Like [`AttemptTarget::same`], but compares pointers. Valid for targets from one `View`, which holds each row
+    /// once.
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Trunk(a), Self::Trunk(b)) | (Self::Registered(a), Self::Registered(b)) => Arc::ptr_eq(a, b),
@@ -236,10 +237,10 @@ impl Target {
 
     /// The same trunk or user as a call origin.
     #[must_use]
-    pub fn as_origin(&self) -> Origin<'_> {
+    pub fn as_origin(&self) -> CallOrigin<'_> {
         match self {
-            Self::Trunk(trunk) | Self::Registered(trunk) => Origin::Trunk(trunk),
-            Self::User(user) => Origin::User(user),
+            Self::Trunk(trunk) | Self::Registered(trunk) => CallOrigin::Trunk(trunk),
+            Self::User(user) => CallOrigin::User(user),
         }
     }
 
@@ -293,7 +294,7 @@ impl Target {
 }
 
 /// Formats the target for messages: `trunk alpha`, `registered acme-pbx`, `user alice`.
-impl fmt::Display for Target {
+impl fmt::Display for AttemptTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Trunk(trunk) if let Some(name) = trunk.announcement() => write!(f, "announcement {name}"),
@@ -328,7 +329,7 @@ impl std::ops::Deref for Attempt {
 #[derive(Clone, Debug)]
 pub struct AttemptDetails {
     /// The destination.
-    pub target: Target,
+    pub target: AttemptTarget,
     /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
     pub called: Arc<str>,
     /// The routing plan that chose this attempt; `None` if a DID points there directly.
@@ -344,17 +345,17 @@ pub struct AttemptDetails {
     pub bill_to: Option<Arc<BillTo>>,
     /// The caller ID, which qualified rates depend on. Forwarding and redirection keep it.
     pub caller: CallerId,
-    /// [`Hints::ported`], by which that number is rated.
+    /// [`ExternalCallHints::ported`], by which that number is rated.
     pub ported: Option<Ported>,
     /// The member of a ring group that this attempt calls.
-    pub member: Option<Arc<GroupMember>>,
+    pub member: Option<Arc<RingGroupMember>>,
     /// The route's limit on attempts. It is not checkpointed.
     pub max_attempts: Option<u32>,
 }
 
 /// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMember {
+pub struct RingGroupMember {
     /// The name of the group.
     pub group: Name,
     /// The member's position in the group, from 0.
@@ -363,14 +364,14 @@ pub struct GroupMember {
     pub ring: Ring,
 }
 
-impl GroupMember {
-    /// The group of [`Hints::emergency_callers`]. No row can have this name.
+impl RingGroupMember {
+    /// The group of [`ExternalCallHints::emergency_callers`]. No row can have this name.
     const CALLBACK_GROUP: &str = "emergency:callback";
 }
 
 /// The leg to a menu or stream that has answered a call, from which the call can continue to another destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AnsweredLeg {
+pub struct AnsweredMenuOrStreamLeg {
     /// The DID that led there. Its owner pays for the onward leg.
     pub number: E164,
     /// The accounts that pay for the answered leg. They keep paying for the onward leg.
@@ -451,8 +452,8 @@ impl Attempt {
     /// What is needed to continue the call after this attempt has answered it. `originator` is the account that placed
     /// the call, or empty. `None` unless a DID led here.
     #[must_use]
-    pub fn answered(&self, originator: &str) -> Option<AnsweredLeg> {
-        Some(AnsweredLeg { number: self.did()?, payer: self.payer(originator) })
+    pub fn answered(&self, originator: &str) -> Option<AnsweredMenuOrStreamLeg> {
+        Some(AnsweredMenuOrStreamLeg { number: self.did()?, payer: self.payer(originator) })
     }
 
     /// The number of the DID that led to this attempt, with its extension if the attempt calls one in a block.
@@ -476,7 +477,7 @@ impl Attempt {
 
     /// The parties and numbers that price this leg. `originator` is the account that placed the call, or empty.
     #[must_use]
-    pub fn sale<'a>(&'a self, originator: &'a str, at: Wall) -> Sale<'a> {
+    pub fn sale<'a>(&'a self, originator: &'a str, at: Wall) -> CallRatingInputs<'a> {
         let bill_to = self.bill_to.as_deref();
         let (payer, sold_as) = match bill_to {
             Some(BillTo { account, number, .. }) => (&**account, &**number),
@@ -485,7 +486,7 @@ impl Attempt {
         let callee = self.target.as_origin();
         let taker = callee.account().map_or("", |account| account);
         let is_ours = self.plan.is_none();
-        Sale {
+        CallRatingInputs {
             payer,
             taker,
             trunk: callee.trunk(),
@@ -599,7 +600,7 @@ impl Refusal {
     }
 }
 
-impl Plan {
+impl PlannedAttempts {
     /// The `on_failure` of the number that was called.
     #[must_use]
     pub fn on_failure(&self) -> Option<&Destination> {

@@ -4,7 +4,7 @@
 //! totals. Counts and times are passed in, and the same counts give the same order on every node.
 
 use primitives::clock::Wall;
-use proto::{Convert, QualityCount};
+use proto::{QualityCount, WireConvert};
 use rustc_hash::FxHashMap;
 use schema::{Name, Prefix, country};
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,15 @@ use std::fmt;
 use std::sync::{PoisonError, RwLock};
 
 /// The duration of one time bucket of trunk quality counts, in milliseconds.
-const BUCKET_MS: u64 = 5 * 60_000;
+const QUALITY_TIME_BUCKET_MS: u64 = 5 * 60_000;
 /// The number of time buckets over which trunk quality is measured: half an hour.
-const BUCKET_COUNT: u64 = 6;
+const QUALITY_TIME_BUCKET_COUNT: u64 = 6;
 /// Minimum attempts needed to rate a trunk.
-const MIN_ATTEMPTS: u64 = 20;
+const MIN_ATTEMPTS_FOR_QUALITY_RATING: u64 = 20;
 /// One call in this many goes to a random trunk that is not demoted, so that little-used trunks get measured.
 const EXPLORE_ONE_IN: u64 = 20;
 /// Maximum trunk and prefix pairs tracked per node. Further ones are not counted.
-const MAX_TRACKED_PAIRS: usize = 20_000;
+const MAX_QUALITY_TRUNK_PREFIX_PAIRS: usize = 20_000;
 
 /// Minimum digits of an international number without its `+`.
 const MIN_INTERNATIONAL_DIGITS: usize = 7;
@@ -63,7 +63,7 @@ pub struct FinishedAttempt {
 
 /// One node's counts for a trunk and a [`destination`] in one bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct BucketStats {
+pub struct QualityBucketStats {
     trunk: Name,
     prefix: Prefix,
     bucket: u64,
@@ -72,33 +72,33 @@ pub struct BucketStats {
 
 proto::convert!(AttemptStats, QualityTally);
 
-impl Convert<QualityCount> for BucketStats {
+impl WireConvert<QualityCount> for QualityBucketStats {
     fn into_wire(self) -> QualityCount {
         let Self { trunk, prefix, bucket, tally } = self;
         QualityCount { trunk: trunk.to_string(), prefix: prefix.to_string(), bucket, tally: tally.into_wire() }
     }
 
     fn from_wire(QualityCount { trunk, prefix, bucket, tally }: QualityCount) -> Option<Self> {
-        Some(Self { trunk: trunk.into(), prefix: prefix.parse().ok()?, bucket, tally: Convert::from_wire(tally)? })
+        Some(Self { trunk: trunk.into(), prefix: prefix.parse().ok()?, bucket, tally: WireConvert::from_wire(tally)? })
     }
 }
 
 /// The run-time state of the carriers, which routing needs in addition to the tables.
 #[derive(Debug, Default)]
-pub struct Quality {
+pub struct CarrierRuntimeState {
     /// The trunk quality statistics of all nodes, by node ID.
-    nodes: RwLock<FxHashMap<u64, NodeStats>>,
+    nodes: RwLock<FxHashMap<u64, NodeQualityStats>>,
     /// The vendors that routes skip for lack of credit.
     pub exhausted: crate::ExhaustedVendors,
     /// The health of each trunk and destination.
-    pub health: std::sync::Arc<crate::health::Health>,
+    pub health: std::sync::Arc<crate::health::RouteHealth>,
     /// This month's minutes per trunk.
-    pub volumes: std::sync::Arc<crate::volumes::Volumes>,
+    pub volumes: std::sync::Arc<crate::volumes::MonthlyTrunkVolumes>,
 }
 
 /// One node's statistics of finished attempts, by trunk, prefix and time bucket.
 #[derive(Clone, Debug, Default)]
-struct NodeStats {
+struct NodeQualityStats {
     by: FxHashMap<(Name, Prefix), Vec<(u64, AttemptStats)>>,
     /// The time bucket during which expired statistics were last removed.
     swept: u64,
@@ -192,33 +192,34 @@ impl fmt::Display for AttemptStats {
 }
 
 const fn bucket_of(at: Wall) -> u64 {
-    at.0 / BUCKET_MS
+    at.0 / QUALITY_TIME_BUCKET_MS
 }
 
-impl NodeStats {
+impl NodeQualityStats {
     /// The buckets for a trunk and prefix; `None` if too many pairs are tracked.
     fn of(&mut self, key: (Name, Prefix), bucket: u64) -> Option<&mut Vec<(u64, AttemptStats)>> {
         if self.swept != bucket {
-            self.by.retain(|_, tallies| tallies.last().is_some_and(|(last, _)| last + BUCKET_COUNT > bucket));
+            self.by
+                .retain(|_, tallies| tallies.last().is_some_and(|(last, _)| last + QUALITY_TIME_BUCKET_COUNT > bucket));
             self.swept = bucket;
         }
-        if self.by.len() >= MAX_TRACKED_PAIRS && !self.by.contains_key(&key) {
+        if self.by.len() >= MAX_QUALITY_TRUNK_PREFIX_PAIRS && !self.by.contains_key(&key) {
             return None;
         }
         let tallies = self.by.entry(key).or_default();
-        tallies.retain(|(known, _)| known + BUCKET_COUNT > bucket);
+        tallies.retain(|(known, _)| known + QUALITY_TIME_BUCKET_COUNT > bucket);
         Some(tallies)
     }
 }
 
-impl Quality {
+impl CarrierRuntimeState {
     /// A copy shifted `ms` into the future, for simulating future calls with today's statistics.
     #[must_use]
     pub fn later(&self, ms: u64) -> Self {
         let mut nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner).clone();
         for counts in nodes.values_mut() {
-            counts.swept += ms / BUCKET_MS;
-            counts.by.values_mut().flatten().for_each(|(bucket, _)| *bucket += ms / BUCKET_MS);
+            counts.swept += ms / QUALITY_TIME_BUCKET_MS;
+            counts.by.values_mut().flatten().for_each(|(bucket, _)| *bucket += ms / QUALITY_TIME_BUCKET_MS);
         }
         Self {
             nodes: RwLock::new(nodes),
@@ -241,13 +242,13 @@ impl Quality {
 
     /// A node's trunk quality counts for the last few minutes, to send to the other nodes.
     #[must_use]
-    pub fn latest(&self, node: u64, now: Wall) -> Vec<BucketStats> {
+    pub fn latest(&self, node: u64, now: Wall) -> Vec<QualityBucketStats> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         let current = bucket_of(now);
         let counts =
             nodes.get(&node).into_iter().flat_map(|counts| &counts.by).flat_map(|((trunk, prefix), tallies)| {
                 let latest = tallies.iter().filter(move |(bucket, _)| bucket + 2 > current);
-                latest.map(move |(bucket, tally)| BucketStats {
+                latest.map(move |(bucket, tally)| QualityBucketStats {
                     trunk: trunk.clone(),
                     prefix: *prefix,
                     bucket: *bucket,
@@ -258,11 +259,11 @@ impl Quality {
     }
 
     /// Stores another node's trunk quality counts, replacing earlier ones for the same time bucket.
-    pub fn hear(&self, node: u64, heard: Vec<BucketStats>) {
+    pub fn hear(&self, node: u64, heard: Vec<QualityBucketStats>) {
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let counts = nodes.entry(node).or_default();
         let latest = heard.iter().map(|count| count.bucket).max().unwrap_or_default();
-        for BucketStats { trunk, prefix, bucket, tally } in heard {
+        for QualityBucketStats { trunk, prefix, bucket, tally } in heard {
             let Some(tallies) = counts.of((trunk, prefix), latest) else { continue };
             tallies.retain(|(known, _)| *known != bucket);
             tallies.push((bucket, tally));
@@ -277,7 +278,7 @@ impl Quality {
         let (mut all, mut recent, mut last) = (AttemptStats::default(), AttemptStats::default(), 0);
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         for (of, tally) in nodes.values().filter_map(|counts| counts.by.get(&key)).flatten() {
-            if of + BUCKET_COUNT > bucket {
+            if of + QUALITY_TIME_BUCKET_COUNT > bucket {
                 all.add(tally);
             }
             // A demoted trunk is retried once its failures leave these recent buckets.
@@ -286,10 +287,14 @@ impl Quality {
                 last = last.max(*of);
             }
         }
-        if recent.attempts >= MIN_ATTEMPTS && recent.delivered * 2 < recent.attempts {
-            return QualityRating::Demoted(Wall((last + 2) * BUCKET_MS), recent);
+        if recent.attempts >= MIN_ATTEMPTS_FOR_QUALITY_RATING && recent.delivered * 2 < recent.attempts {
+            return QualityRating::Demoted(Wall((last + 2) * QUALITY_TIME_BUCKET_MS), recent);
         }
-        if all.attempts < MIN_ATTEMPTS { QualityRating::Unknown } else { QualityRating::Good(all.points(), all) }
+        if all.attempts < MIN_ATTEMPTS_FOR_QUALITY_RATING {
+            QualityRating::Unknown
+        } else {
+            QualityRating::Good(all.points(), all)
+        }
     }
 }
 
@@ -324,17 +329,17 @@ mod tests {
     const ANSWERED: FinishedAttempt =
         FinishedAttempt { is_delivered: true, talked_ms: Some(120_000), pdd_ms: Some(1_000), mos: 4.2 };
 
-    fn note(quality: &Quality, node: u64, trunk: &str, finished: &FinishedAttempt, times: u32, at: Wall) {
+    fn note(quality: &CarrierRuntimeState, node: u64, trunk: &str, finished: &FinishedAttempt, times: u32, at: Wall) {
         (0..times).for_each(|_| quality.note(node, &trunk.into(), Prefix::EMPTY, finished, at));
     }
 
-    fn standing(quality: &Quality, trunk: &str, at: Wall) -> QualityRating {
+    fn standing(quality: &CarrierRuntimeState, trunk: &str, at: Wall) -> QualityRating {
         quality.standing(&trunk.into(), Prefix::EMPTY, at)
     }
 
     #[test]
     fn few_attempts_are_inconclusive_and_those_of_all_nodes_count() {
-        let (here, there) = (Quality::default(), Quality::default());
+        let (here, there) = (CarrierRuntimeState::default(), CarrierRuntimeState::default());
         note(&here, 1, "alpha", &ANSWERED, 10, HOUR);
         note(&there, 2, "alpha", &BUSY, 10, HOUR);
         assert_eq!(standing(&here, "alpha", HOUR), QualityRating::Unknown);
@@ -345,7 +350,7 @@ mod tests {
         assert_eq!(tally.to_string(), "NER 100 %, ASR 50 %, ACD 120 s, PDD 1.5 s, MOS 4.20 of 20 attempts");
         assert_eq!(points, 40 + 10 + 18 + 6 + 8);
         assert_eq!(
-            standing(&here, "alpha", Wall(HOUR.0 + 7 * BUCKET_MS)),
+            standing(&here, "alpha", Wall(HOUR.0 + 7 * QUALITY_TIME_BUCKET_MS)),
             QualityRating::Unknown,
             "half an hour later"
         );
@@ -353,11 +358,11 @@ mod tests {
 
     #[test]
     fn failing_trunk_is_demoted_until_a_stated_time() {
-        let quality = Quality::default();
+        let quality = CarrierRuntimeState::default();
         note(&quality, 1, "alpha", &ANSWERED, 15, HOUR);
         note(&quality, 1, "alpha", &FAILED, 16, HOUR);
         note(&quality, 1, "beta", &BUSY, 30, HOUR);
-        let until = Wall(HOUR.0 + 2 * BUCKET_MS);
+        let until = Wall(HOUR.0 + 2 * QUALITY_TIME_BUCKET_MS);
         let rests = standing(&quality, "alpha", HOUR);
         assert!(matches!(rests, QualityRating::Demoted(at, _) if at == until), "{rests:?}");
         assert!(standing(&quality, "beta", HOUR).rank() < QualityRating::Unknown.rank());
@@ -383,7 +388,7 @@ mod tests {
 
     #[test]
     fn quality_statistics_can_be_shifted_to_a_later_time() {
-        let quality = Quality::default();
+        let quality = CarrierRuntimeState::default();
         note(&quality, 1, "alpha", &FAILED, 30, HOUR);
         let week = Wall(HOUR.0 + 7 * 24 * 3_600_000);
         assert_eq!(standing(&quality, "alpha", week), QualityRating::Unknown);

@@ -12,29 +12,31 @@ mod reasons;
 mod screening;
 mod sources;
 
-pub use charges::Sale;
-use classes::QualifierIndex;
-pub(crate) use classes::SampleCall;
-pub(crate) use cost_cache::{Cost, CostCache};
+pub use charges::CallRatingInputs;
+pub(crate) use classes::PriceWarningSampleCall;
+use classes::RateQualifierIndex;
+pub(crate) use cost_cache::{BuyCostLookup, CostCache};
 pub use domains::AuthDomain;
 use members::AccountIndex;
 pub use members::ExtensionOwner;
-pub(crate) use plans::{Margin, PlanIndex};
+pub(crate) use plans::{MinimumMargin, PlanIndex};
 pub(crate) use screening::Screening;
 
 use crate::CallerId;
-use crate::plan::{Attempt, Forwarder, Hints, MissedReason, Origin, Plan, Query, Refusal};
+use crate::plan::{
+    Attempt, CallOrigin, ExternalCallHints, ForwardingNumber, MissedCallReason, PlannedAttempts, Query, Refusal,
+};
 use primitives::clock::Wall;
-use primitives::secret::Algorithm;
+use primitives::secret::DigestAlgorithm;
 use rustc_hash::{FxHashMap, FxHashSet};
 use schema::change::Change;
 use schema::digits::{E164, Prefix};
-use schema::notation::Notation;
+use schema::notation::PeerNumberNotation;
 use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
 use schema::{Account, Emergency, Name, Ported, Price, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
-use sources::SourceIndex;
+use sources::TrunkSourceAddressIndex;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -51,7 +53,7 @@ pub struct View {
     has_closed: bool,
     /// Whether any rate deck has a qualified rate.
     has_qualifiers: bool,
-    classes: Arc<QualifierIndex>,
+    classes: Arc<RateQualifierIndex>,
     /// Whether any plan routes by quality.
     by_quality: bool,
     /// Whether any plan needs the health of its routes.
@@ -63,24 +65,24 @@ pub struct View {
     /// The suspended accounts. Every attempt is checked against them, and usually there are none.
     suspended: FxHashSet<Name>,
     screening: Arc<Screening>,
-    blocks: Arc<::fraud::BlockIndex>,
+    blocks: Arc<::fraud::BlockingIncidentIndex>,
     /// In a simulation, the start of the past call. It selects time bands and opening hours, but not which rates are in
     /// effect.
     pub(crate) replayed_at: Option<Wall>,
 }
 
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
-const ACCOUNT_POOL_PREFIX: &str = "account:";
+const ACCOUNT_LIMITS_KEY_PREFIX: &str = "account:";
 
 /// The name under which an account's channel and CPS limits are enforced, as if the account were a trunk.
 fn pool_name(account: &str) -> Name {
-    [ACCOUNT_POOL_PREFIX, account].concat().into()
+    [ACCOUNT_LIMITS_KEY_PREFIX, account].concat().into()
 }
 
 /// The inverse of `pool_name`: the account whose channel and CPS limits are enforced under this name.
 #[must_use]
 pub fn pool_of(name: &str) -> Option<&str> {
-    name.strip_prefix(ACCOUNT_POOL_PREFIX)
+    name.strip_prefix(ACCOUNT_LIMITS_KEY_PREFIX)
 }
 
 fn suspended(tables: &Tables) -> FxHashSet<Name> {
@@ -93,7 +95,7 @@ struct TrunkIndex {
     by_name: FxHashMap<Name, Arc<Trunk>>,
     by_username: FxHashMap<Name, Arc<Trunk>>,
     by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>>,
-    by_source: SourceIndex,
+    by_source: TrunkSourceAddressIndex,
     /// The accounts of the trunks with a gateway at each address.
     gateway_accounts: FxHashMap<IpAddr, FxHashSet<Option<Name>>>,
     /// The accounts of the trunks that authenticate by password from any address, and do not register.
@@ -110,7 +112,7 @@ impl View {
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), Arc::new(PlanIndex::build(rows)))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
             market: CostCache::build(tables),
-            classes: Arc::new(QualifierIndex::build(tables)),
+            classes: Arc::new(RateQualifierIndex::build(tables)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
             by_quality: false,
@@ -129,7 +131,7 @@ impl View {
     /// Builds a view incrementally from `previous`. Untouched indexes are reused, so a trunk change does not rebuild a
     /// plan of a million prefixes.
     #[must_use]
-    pub fn rebuild(previous: &Self, tables: &Tables, touched: &RebuildScope, revision: u64) -> Self {
+    pub fn rebuild(previous: &Self, tables: &Tables, touched: &IndexRebuildScope, revision: u64) -> Self {
         let plan = |name: &Name, rows| match previous.plans.get(name) {
             Some(index) if !touched.plans.contains(name) => index.clone(),
             Some(_) | None => Arc::new(PlanIndex::build(rows)),
@@ -140,7 +142,7 @@ impl View {
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), plan(name, rows))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
             classes: match [Kind::Zone, Kind::State, Kind::Band].iter().any(|kind| touched.kinds.contains(kind)) {
-                true => Arc::new(QualifierIndex::build(tables)),
+                true => Arc::new(RateQualifierIndex::build(tables)),
                 false => previous.classes.clone(),
             },
             market: previous.market.renew(tables, touched.kinds.contains(&Kind::Trunk)),
@@ -182,7 +184,7 @@ impl View {
 
     /// Whether a trunk or SIP user belongs to a wholesale partner.
     #[must_use]
-    pub fn is_carrier(&self, party: Origin<'_>) -> bool {
+    pub fn is_carrier(&self, party: CallOrigin<'_>) -> bool {
         !self.accounts.carriers.is_empty() && party.account().is_some_and(|name| self.accounts.carriers.contains(name))
     }
 
@@ -271,7 +273,7 @@ impl View {
 
     /// The weakest digest algorithm allowed for the SIP user or trunk with this username; `None` if it is unknown.
     #[must_use]
-    pub fn digest_of(&self, username: &str) -> Option<Algorithm> {
+    pub fn digest_of(&self, username: &str) -> Option<DigestAlgorithm> {
         let line = self.user(username).map(|user| user.digest);
         let trunk = self.trunk_by_username(username).and_then(|trunk| trunk.ingress.as_ref());
         line.max(trunk.map(|ingress| ingress.digest))
@@ -310,7 +312,7 @@ impl View {
     /// The rate in `deck` or its bases for a call to `number` starting at `at` that matches no qualifier.
     #[must_use]
     pub fn price(&self, deck: &str, number: Prefix, at: Wall) -> Option<Price> {
-        self.tables.deck_chain(deck)?.price(number, at, &schema::CallClass::default())
+        self.tables.deck_chain(deck)?.price(number, at, &schema::CallRatingClass::default())
     }
 
     /// Whether any plan routes by quality; otherwise quality need not be measured.
@@ -344,20 +346,20 @@ impl View {
 
     /// The effective dialling and number formats of a trunk or SIP user.
     #[must_use]
-    pub fn notation(&self, of: Origin<'_>) -> Notation {
+    pub fn notation(&self, of: CallOrigin<'_>) -> PeerNumberNotation {
         let account = of.account().and_then(|account| self.account(account)?.numbering.as_deref());
-        Notation::of(of.numbering(), account)
+        PeerNumberNotation::of(of.numbering(), account)
     }
 
     /// The owner of the extension `dialled` within the caller's account.
     #[must_use]
-    pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<ExtensionOwner<'_>> {
+    pub fn colleague(&self, of: CallOrigin<'_>, dialled: &str) -> Option<ExtensionOwner<'_>> {
         self.accounts.find(of.account()?, dialled)
     }
 
     /// Whether `dialled` is a SIP user or an extension of the caller's account, which need no normalisation.
     #[must_use]
-    pub fn is_internal_number(&self, of: Origin<'_>, dialled: &str) -> bool {
+    pub fn is_internal_number(&self, of: CallOrigin<'_>, dialled: &str) -> bool {
         self.colleague(of, dialled).is_some() || self.user_in(of.account().map(|name| &**name), dialled).is_some()
     }
 
@@ -365,7 +367,7 @@ impl View {
     /// call. A form that no screen lists, such as 9911, yields to an extension with that number. 911 and the
     /// country's own emergency numbers never do.
     #[must_use]
-    pub fn emergency(&self, of: Origin<'_>, dialled: &str) -> Option<&Emergency> {
+    pub fn emergency(&self, of: CallOrigin<'_>, dialled: &str) -> Option<&Emergency> {
         if self.screening.is_too_long_for_emergency(dialled) {
             return None;
         }
@@ -380,7 +382,7 @@ impl View {
 
     /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first.
     #[must_use]
-    pub fn forwarders(&self, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
+    pub fn forwarders(&self, dialled: &str, attempt: &Attempt) -> SmallVec<[ForwardingNumber; 1]> {
         crate::plan::forwarders(self, dialled, attempt)
     }
 
@@ -393,7 +395,7 @@ impl View {
         dialled: &str,
         failed: &Attempt,
         next: &Attempt,
-        why: Option<MissedReason>,
+        why: Option<MissedCallReason>,
     ) -> Option<bool> {
         crate::plan::stands_in(self, dialled, failed, next, why)
     }
@@ -408,7 +410,7 @@ impl View {
     ///
     /// # Errors
     /// Returns the reason if the call cannot be routed.
-    pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
+    pub fn plan(&self, query: &Query<'_>) -> Result<PlannedAttempts, Refusal> {
         self.plan_from(CallerId::presented(query.caller), query)
     }
 
@@ -416,15 +418,20 @@ impl View {
     ///
     /// # Errors
     /// As [`View::plan`].
-    pub fn plan_from(&self, caller: CallerId, query: &Query<'_>) -> Result<Plan, Refusal> {
-        self.plan_with(caller, Hints::default(), query)
+    pub fn plan_from(&self, caller: CallerId, query: &Query<'_>) -> Result<PlannedAttempts, Refusal> {
+        self.plan_with(caller, ExternalCallHints::default(), query)
     }
 
     /// Like [`View::plan_from`], with what is known about the call from outside the tables.
     ///
     /// # Errors
     /// As [`View::plan`].
-    pub fn plan_with(&self, caller: CallerId, hints: Hints<'_>, query: &Query<'_>) -> Result<Plan, Refusal> {
+    pub fn plan_with(
+        &self,
+        caller: CallerId,
+        hints: ExternalCallHints<'_>,
+        query: &Query<'_>,
+    ) -> Result<PlannedAttempts, Refusal> {
         crate::plan::plan(self, query, caller, hints, None).0
     }
 
@@ -438,12 +445,12 @@ impl View {
         query: &Query<'_>,
         redirected: &Attempt,
         originator: &str,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<PlannedAttempts, Refusal> {
         crate::plan::plan(
             self,
             query,
             redirected.caller,
-            Hints { ported: redirected.ported, ..Hints::default() },
+            ExternalCallHints { ported: redirected.ported, ..ExternalCallHints::default() },
             Some((redirected, originator)),
         )
         .0
@@ -457,11 +464,11 @@ impl View {
     pub fn plan_onward(
         &self,
         caller: CallerId,
-        hints: Hints<'_>,
+        hints: ExternalCallHints<'_>,
         query: &Query<'_>,
-        answered: &crate::plan::AnsweredLeg,
+        answered: &crate::plan::AnsweredMenuOrStreamLeg,
         to: &schema::Destination,
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<PlannedAttempts, Refusal> {
         crate::plan::onward(self, query, caller, hints, answered, to)
     }
 
@@ -470,19 +477,28 @@ impl View {
     ///
     /// # Errors
     /// As [`View::plan`].
-    pub fn plan_ported(&self, query: &Query<'_>, attempt: &Attempt, ported: Ported) -> Result<Plan, Refusal> {
+    pub fn plan_ported(
+        &self,
+        query: &Query<'_>,
+        attempt: &Attempt,
+        ported: Ported,
+    ) -> Result<PlannedAttempts, Refusal> {
         crate::plan::ported(self, query, attempt, ported)
     }
 
     /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
-    pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
+    pub fn explain(&self, query: &Query<'_>) -> (Result<PlannedAttempts, Refusal>, Vec<crate::Candidate>) {
         self.explain_from(CallerId::presented(query.caller), query)
     }
 
     /// Like [`View::explain`], with the caller ID of [`View::plan_from`].
-    pub fn explain_from(&self, caller: CallerId, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
+    pub fn explain_from(
+        &self,
+        caller: CallerId,
+        query: &Query<'_>,
+    ) -> (Result<PlannedAttempts, Refusal>, Vec<crate::Candidate>) {
         let (result, candidates) =
-            crate::plan::plan(self, &Query { explain: true, ..*query }, caller, Hints::default(), None);
+            crate::plan::plan(self, &Query { explain: true, ..*query }, caller, ExternalCallHints::default(), None);
         match result {
             Ok(plan) => {
                 let candidates = plan.candidates.clone();
@@ -524,19 +540,19 @@ impl TrunkIndex {
             by_name: trunks.iter().map(|(name, trunk)| (name.clone(), trunk.clone())).collect(),
             by_username: trunks.values().filter_map(username).collect(),
             by_certificate,
-            by_source: SourceIndex::build(trunks.values()),
+            by_source: TrunkSourceAddressIndex::build(trunks.values()),
         }
     }
 }
 
 /// The tables and plans affected by changes, which determine the indexes to rebuild.
 #[derive(Clone, Debug, Default)]
-pub struct RebuildScope {
+pub struct IndexRebuildScope {
     kinds: Vec<Kind>,
     plans: FxHashSet<Name>,
 }
 
-impl RebuildScope {
+impl IndexRebuildScope {
     /// Collects the effects of one change.
     #[must_use]
     pub fn by(change: &Change) -> Self {

@@ -1,7 +1,7 @@
 //! Writes SIP messages. Our own headers are written in order; headers from a peer are copied byte for byte, except for
 //! control characters.
 
-use crate::message::{Field, Message};
+use crate::message::{HeaderField, Message};
 use crate::method::Method;
 use crate::name::Name;
 use crate::param::find_outside_quotes;
@@ -13,9 +13,10 @@ use memchr::{memchr, memchr2};
 use std::fmt::{Display, Write as _};
 use std::net::{IpAddr, SocketAddr};
 
-/// A message under construction. Content-Length is written by [`Builder::finish`] or [`Builder::finish_with`].
+/// A message under construction. Content-Length is written by [`MessageBuilder::finish`] or
+/// [`MessageBuilder::finish_with`].
 #[derive(Debug)]
-pub struct Builder {
+pub struct MessageBuilder {
     out: Vec<u8>,
 }
 
@@ -25,12 +26,12 @@ const REQUEST_CAPACITY_BYTES: usize = 1_024;
 const RESPONSE_CAPACITY_BYTES: usize = 768;
 
 /// The first byte of the C1 control characters in UTF-8.
-const C1_LEAD: u8 = 0xc2;
+const UTF8_C1_LEAD_BYTE: u8 = 0xc2;
 
 /// A quick test for control characters, without branches so that the compiler vectorizes it. It is also true for tabs
 /// and for some letters.
 fn may_have_control(bytes: &[u8]) -> bool {
-    bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == 0x7f) | (*byte == C1_LEAD))
+    bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == 0x7f) | (*byte == UTF8_C1_LEAD_BYTE))
 }
 
 /// Lets `write!` append to bytes.
@@ -43,7 +44,7 @@ impl std::fmt::Write for ByteSink<'_> {
     }
 }
 
-impl Builder {
+impl MessageBuilder {
     /// Begins a request.
     #[must_use]
     pub fn request(method: Method, uri: &str) -> Self {
@@ -122,7 +123,7 @@ impl Builder {
         builder
     }
 
-    fn tagged_to(&mut self, request: &Message, field: &Field, to_tag: &str) {
+    fn tagged_to(&mut self, request: &Message, field: &HeaderField, to_tag: &str) {
         self.out.extend_from_slice(b"To: ");
         self.out.extend_from_slice(request.written_value(field));
         if !to_tag.is_empty() && request.to_tag().is_none() {
@@ -134,7 +135,7 @@ impl Builder {
 
     /// Copies the topmost Via line and adds the request's source: `received` if the sent-by differs or `rport` was
     /// requested, and the `rport` value in the latter case (RFC 3581 §4).
-    fn top_via(&mut self, request: &Message, field: &Field, source: Option<SocketAddr>) {
+    fn top_via(&mut self, request: &Message, field: &HeaderField, source: Option<SocketAddr>) {
         let text = std::str::from_utf8(request.field_value(field)).unwrap_or("");
         let end = find_outside_quotes(text, b',').unwrap_or(text.len());
         let (Some(via), Some(source)) = (Via::parse(&text[..end]), source) else {
@@ -273,7 +274,7 @@ impl Builder {
                 match line[at..] {
                     [b'\t', ..] => {}
                     [0..=0x1f | 0x7f, ..] => line[at] = b' ',
-                    [C1_LEAD, 0x80..=0x9f, ..] => line[at..at + 2].fill(b' '),
+                    [UTF8_C1_LEAD_BYTE, 0x80..=0x9f, ..] => line[at..at + 2].fill(b' '),
                     _ => {}
                 }
             }
@@ -283,13 +284,13 @@ impl Builder {
 
     /// Copies one header line byte for byte.
     #[must_use]
-    pub fn field(mut self, message: &Message, field: &Field) -> Self {
+    pub fn field(mut self, message: &Message, field: &HeaderField) -> Self {
         self.field_ref(message, field);
         self
     }
 
     /// Copies one header line byte for byte, in place.
-    pub fn field_ref(&mut self, message: &Message, field: &Field) {
+    pub fn field_ref(&mut self, message: &Message, field: &HeaderField) {
         let from = self.out.len();
         for piece in [message.field_name(field), b": ", message.field_value(field)] {
             self.out.extend_from_slice(piece);
@@ -394,7 +395,7 @@ mod tests {
         let text = "INVITE sip:b@h SIP/2.0\r\nv: SIP/2.0/UDP a;branch=z9hG4bKx\r\nFrom: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\n\
                     Call-ID: c\r\nCSeq: 1 INVITE\r\nSubject: no\r\n\r\n";
         let request = Message::parse(Bytes::from_static(text.as_bytes())).expect("valid");
-        let response = Message::parse(Builder::response(&request, 180, None, "t").finish()).expect("valid");
+        let response = Message::parse(MessageBuilder::response(&request, 180, None, "t").finish()).expect("valid");
         assert_eq!(response.code(), Some(180));
         assert_eq!(response.to_tag(), Some("t"));
         assert_eq!(response.get(Name::Subject), None);
@@ -408,7 +409,7 @@ mod tests {
                 format!("BYE sip:b@h SIP/2.0\r\nVia: {vias}\r\nFrom: <sip:a@h>;tag=1\r\nTo: <sip:b@h>;tag=2\r\n\r\n");
             let request =
                 Message::parse(Bytes::from(text)).expect("valid").from_source(source.parse().expect("address"));
-            let response = Message::parse(Builder::response(&request, 200, None, "").finish()).expect("valid");
+            let response = Message::parse(MessageBuilder::response(&request, 200, None, "").finish()).expect("valid");
             response.lines(Name::Via).map(str::to_owned).collect::<Vec<_>>()
         };
         assert_eq!(
@@ -434,7 +435,7 @@ mod tests {
 
     #[test]
     fn no_value_can_break_out_of_its_line() {
-        let bytes = Builder::request(Method::Bye, "sip:h").header(Name::Subject, "a\r\nEvil: 1").finish();
+        let bytes = MessageBuilder::request(Method::Bye, "sip:h").header(Name::Subject, "a\r\nEvil: 1").finish();
         let message = Message::parse(bytes).expect("valid");
         assert_eq!(message.fields().len(), 2);
     }
@@ -443,20 +444,20 @@ mod tests {
     fn control_characters_are_not_passed_on() {
         let received = "BYE sip:h SIP/2.0\r\nX-Note: a\0b\u{1b}[2J\u{9b}\u{7f}\t£é\r\n\r\n";
         let received = Message::parse(Bytes::from(received)).expect("it has a header");
-        let request = Builder::request(Method::Invite, "sip:1\u{1b}\r\n2@h")
+        let request = MessageBuilder::request(Method::Invite, "sip:1\u{1b}\r\n2@h")
             .header(Name::From, "\"A\0\u{1b}[31m\" <sip:a@h>")
             .field(&received, &received.fields()[0])
             .finish_with("text/plain;\u{7}", b"\0");
         let expected = "INVITE sip:1%1B%0D%0A2@h SIP/2.0\r\nFrom: \"A  [31m\" <sip:a@h>\r\nX-Note: a b [2J   \t£é\r\n\
                         Content-Type: text/plain; \r\nContent-Length: 1\r\n\r\n\0";
         assert_eq!(request, expected);
-        assert!(Builder::status_as(486, b"Busy\x1b[2J").finish().starts_with(b"SIP/2.0 486 Busy [2J\r\n"));
+        assert!(MessageBuilder::status_as(486, b"Busy\x1b[2J").finish().starts_with(b"SIP/2.0 486 Busy [2J\r\n"));
     }
 
     #[test]
     fn text_and_numbers_are_written_like_display() {
-        let mut written = Builder::status(200);
-        let mut displayed = Builder::status(200);
+        let mut written = MessageBuilder::status(200);
+        let mut displayed = MessageBuilder::status(200);
         for number in [0, 9, 10, 70, 4_294_967_295] {
             written.add_number(Name::MaxForwards, number);
             displayed.add(Name::MaxForwards, number);
@@ -471,7 +472,7 @@ mod tests {
     #[test]
     fn finished_message_has_little_spare_capacity() {
         for (headers, body) in [(1, 0), (1, 40), (30, 0), (30, 300), (60, 0), (60, 2_000)] {
-            let mut builder = Builder::request(Method::Bye, "sip:h");
+            let mut builder = MessageBuilder::request(Method::Bye, "sip:h");
             for _ in 0..headers {
                 builder.add(Name::Subject, "twenty bytes of text");
             }

@@ -4,7 +4,7 @@
 //! it is the core of a call's checkpoint. It never sends and holds no transactions.
 
 use crate::addr::NameAddr;
-use crate::build::Builder;
+use crate::build::MessageBuilder;
 use crate::header::CSeq;
 use crate::message::{Message, Reject};
 use crate::method::Method;
@@ -16,11 +16,11 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 
 /// The number of CSeq values reserved ahead of use. A node that takes over continues after the reservation.
-pub const RESERVED_SEQS: u32 = 16;
+pub const RESERVED_CSEQ_COUNT: u32 = 16;
 
 /// The number of CSeq values that a node skips beyond the reserved ones when it takes over a call, because the previous
 /// node's last requests may have exceeded the reservation.
-pub const TAKEOVER_GAP: u32 = 1_000;
+pub const TAKEOVER_CSEQ_GAP: u32 = 1_000;
 
 /// One dialog, early or confirmed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +106,7 @@ impl Dialog {
                 &[request.from_tag().unwrap_or("")],
             ]),
             local_seq: 0,
-            ceiling: RESERVED_SEQS,
+            ceiling: RESERVED_CSEQ_COUNT,
             remote_seq: Some(request.cseq()?.number),
             route_set: request.values(Name::RecordRoute).map(Box::from).collect(),
             remote_target: target.into(),
@@ -156,7 +156,7 @@ impl Dialog {
                 &[to.tag().unwrap_or("")],
             ]),
             local_seq,
-            ceiling: local_seq.saturating_add(RESERVED_SEQS),
+            ceiling: local_seq.saturating_add(RESERVED_CSEQ_COUNT),
             remote_seq: None,
             route_set: reversed_routes(response),
             remote_target: target.into(),
@@ -213,12 +213,24 @@ impl Dialog {
     /// Writes the next request: start line, Via, Route, Max-Forwards, From, To, Call-ID, CSeq and, if given, Contact.
     ///
     /// `via` is the whole Via value with a branch of its own. [`Self::local_seq`] is the request's number afterwards.
-    pub fn request(&mut self, method: Method, via: impl Display, contact: Option<&str>, max_forwards: u8) -> Builder {
+    pub fn request(
+        &mut self,
+        method: Method,
+        via: impl Display,
+        contact: Option<&str>,
+        max_forwards: u8,
+    ) -> MessageBuilder {
         self.request_as(method.token(), via, contact, max_forwards)
     }
 
     /// [`Self::request`] for an extension method, by its text.
-    pub fn request_as(&mut self, method: &str, via: impl Display, contact: Option<&str>, max_forwards: u8) -> Builder {
+    pub fn request_as(
+        &mut self,
+        method: &str,
+        via: impl Display,
+        contact: Option<&str>,
+        max_forwards: u8,
+    ) -> MessageBuilder {
         let seq = self.next_seq();
         let mut builder = self.write(method, seq, via, max_forwards);
         if let Some(contact) = contact {
@@ -231,7 +243,7 @@ impl Dialog {
     pub fn next_seq(&mut self) -> u32 {
         self.local_seq = self.local_seq.saturating_add(1);
         if self.local_seq > self.ceiling {
-            self.ceiling = self.local_seq.saturating_add(RESERVED_SEQS);
+            self.ceiling = self.local_seq.saturating_add(RESERVED_CSEQ_COUNT);
         }
         self.local_seq
     }
@@ -239,21 +251,21 @@ impl Dialog {
     /// Writes the ACK of a 2xx to our INVITE of number `invite_seq` (RFC 3261 §13.2.2.4). `via` has a branch of its
     /// own.
     #[must_use]
-    pub fn ack(&self, invite_seq: u32, via: impl Display, max_forwards: u8) -> Builder {
+    pub fn ack(&self, invite_seq: u32, via: impl Display, max_forwards: u8) -> MessageBuilder {
         self.write(Method::Ack.token(), invite_seq, via, max_forwards)
     }
 
-    /// Builds an OPTIONS that repeats the last CSeq, so that the peer still accepts every later request of the node that
-    /// has the dialog. The peer may reject it with 500 (RFC 3261 §12.2.2).
+    /// Builds an OPTIONS that repeats the last CSeq, so that the peer still accepts every later request of the node
+    /// that has the dialog. The peer may reject it with 500 (RFC 3261 §12.2.2).
     #[must_use]
-    pub fn probe(&self, via: impl Display, max_forwards: u8) -> Builder {
+    pub fn probe(&self, via: impl Display, max_forwards: u8) -> MessageBuilder {
         self.write(Method::Options.token(), self.local_seq, via, max_forwards)
     }
 
-    fn write(&self, method: &str, seq: u32, via: impl Display, max_forwards: u8) -> Builder {
+    fn write(&self, method: &str, seq: u32, via: impl Display, max_forwards: u8) -> MessageBuilder {
         let strict = self.strict_router();
         let uri = strict.unwrap_or(&self.remote_target);
-        let mut builder = Builder::request_as(method, uri);
+        let mut builder = MessageBuilder::request_as(method, uri);
         builder.add(Name::Via, via);
         for route in self.route_set.iter().skip(usize::from(strict.is_some())) {
             builder.add_pieces(Name::Route, &[route]);
@@ -289,8 +301,8 @@ impl Dialog {
     /// checkpoint. `spare` more are skipped in case another node had the call in between and failed before its
     /// checkpoint was replicated.
     pub fn take_over(&mut self, spare: u32) {
-        self.local_seq = self.ceiling.saturating_add(TAKEOVER_GAP - 1).saturating_add(spare);
-        self.ceiling = self.local_seq.saturating_add(RESERVED_SEQS);
+        self.local_seq = self.ceiling.saturating_add(TAKEOVER_CSEQ_GAP - 1).saturating_add(spare);
+        self.ceiling = self.local_seq.saturating_add(RESERVED_CSEQ_COUNT);
     }
 
     /// Whether `message`, which came from the remote side, belongs to this dialog.

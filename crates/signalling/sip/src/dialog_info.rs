@@ -1,11 +1,11 @@
 //! Dialog state documents for busy lamp fields (BLF, RFC 4235).
 
 /// The body's content type.
-pub const DIALOG_INFO: &str = "application/dialog-info+xml";
+pub const DIALOG_INFO_CONTENT_TYPE: &str = "application/dialog-info+xml";
 
 /// A dialog's state (RFC 4235 §3.7.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DialogState {
+pub enum BlfDialogState {
     /// No dialog; phones turn the lamp off.
     Terminated,
     /// The user is making a call that is not yet answered.
@@ -19,12 +19,12 @@ pub enum DialogState {
 /// Builds the full state of `entity`, the URI that the subscriber requested. `version` increases with each
 /// notification.
 #[must_use]
-pub fn dialog_info(entity: &str, version: u32, progress: DialogState) -> String {
+pub fn dialog_info(entity: &str, version: u32, progress: BlfDialogState) -> String {
     let (state, direction) = match progress {
-        DialogState::Terminated => ("terminated", ""),
-        DialogState::Proceeding => ("proceeding", " direction=\"initiator\""),
-        DialogState::Early => ("early", " direction=\"recipient\""),
-        DialogState::Confirmed => ("confirmed", ""),
+        BlfDialogState::Terminated => ("terminated", ""),
+        BlfDialogState::Proceeding => ("proceeding", " direction=\"initiator\""),
+        BlfDialogState::Early => ("early", " direction=\"recipient\""),
+        BlfDialogState::Confirmed => ("confirmed", ""),
     };
     let entity = escaped(entity);
     format!(
@@ -54,9 +54,9 @@ mod tests {
 
     #[test]
     fn a_phone_that_rings_is_reported_as_the_rfc_writes_it() {
-        let body = dialog_info("sip:101@h", 3, DialogState::Early);
+        let body = dialog_info("sip:101@h", 3, BlfDialogState::Early);
         assert!(body.contains("version=\"3\" state=\"full\" entity=\"sip:101@h\">"), "{body}");
         assert!(body.contains("<dialog id=\"1\" direction=\"recipient\"><state>early</state></dialog>"), "{body}");
-        assert!(dialog_info("sip:a&b\"@h", 0, DialogState::Terminated).contains("entity=\"sip:a&amp;b&quot;@h\""));
+        assert!(dialog_info("sip:a&b\"@h", 0, BlfDialogState::Terminated).contains("entity=\"sip:a&amp;b&quot;@h\""));
     }
 }

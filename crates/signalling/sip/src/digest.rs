@@ -13,10 +13,10 @@ mod credentials;
 mod params;
 mod response;
 
-pub use challenger::{Challenger, Verdict};
+pub use challenger::{Challenger, DigestVerdict};
 pub use client::{Challenge, answer};
 pub use credentials::Credentials;
-pub use primitives::secret::{Algorithm, Ha1};
+pub use primitives::secret::{DigestAlgorithm, Ha1};
 
 #[cfg(test)]
 mod tests;

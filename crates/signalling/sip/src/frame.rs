@@ -9,7 +9,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use memchr::memchr;
 
 /// Longest header section that a stream may carry, in bytes.
-pub const MAX_HEADER_BYTES: usize = 16 * 1024;
+pub const MAX_HEADER_SECTION_BYTES: usize = 16 * 1024;
 /// Longest message that a stream may carry, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = crate::message::MAX_MESSAGE_BYTES;
 
@@ -27,7 +27,7 @@ pub enum Frame {
 /// Why the stream can no longer be framed. The connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The header section is longer than [`MAX_HEADER_BYTES`].
+    /// The header section is longer than [`MAX_HEADER_SECTION_BYTES`].
     #[error("the header section of the SIP message is too long")]
     HeadersTooLong,
     /// The message is longer than [`MAX_MESSAGE_BYTES`].
@@ -133,12 +133,12 @@ impl Framer {
                     continue;
                 }
             };
-            if end > MAX_HEADER_BYTES {
+            if end > MAX_HEADER_SECTION_BYTES {
                 return Err(FrameError::HeadersTooLong);
             }
             return Ok(Some(end));
         }
-        if self.buffer.len() > MAX_HEADER_BYTES { Err(FrameError::HeadersTooLong) } else { Ok(None) }
+        if self.buffer.len() > MAX_HEADER_SECTION_BYTES { Err(FrameError::HeadersTooLong) } else { Ok(None) }
     }
 }
 
@@ -220,7 +220,7 @@ mod tests {
         }
         assert_eq!(fails(b"A b SIP/2.0\r\nl: 1\r\nContent-Length: 2\r\n\r\n"), FrameError::BadContentLength);
         assert_eq!(fails(b"A b SIP/2.0\r\nl: 65536\r\n\r\n"), FrameError::MessageTooLong);
-        assert_eq!(fails(&vec![b'a'; MAX_HEADER_BYTES + 1]), FrameError::HeadersTooLong);
+        assert_eq!(fails(&vec![b'a'; MAX_HEADER_SECTION_BYTES + 1]), FrameError::HeadersTooLong);
         assert_eq!(fails(&b"a: b\r\n".repeat(4_000)), FrameError::HeadersTooLong);
     }
 }

@@ -11,7 +11,7 @@ use crate::{Message, Name};
 const MAX_DIVERSIONS: usize = 10;
 
 /// The most values of one header that are examined.
-const MAX_ENTRIES: usize = 64;
+const MAX_HISTORY_HEADER_VALUES: usize = 64;
 
 /// The causes of RFC 4458 with their Diversion reasons. Any other reason has the first cause.
 const DIVERSION_CAUSES: [(u16, &str); 7] = [
@@ -66,7 +66,8 @@ impl Diversion {
 /// party is private if any entry says so. Of a very long list, the first and the latest are kept.
 #[must_use]
 pub fn diversions(request: &Message) -> Vec<Diversion> {
-    let entries = |name| Vec::from_iter(request.values(name).take(MAX_ENTRIES).filter_map(NameAddr::parse));
+    let entries =
+        |name| Vec::from_iter(request.values(name).take(MAX_HISTORY_HEADER_VALUES).filter_map(NameAddr::parse));
     let (history, is_hidden) = (entries(Name::HistoryInfo), hides_history(request));
     let mut lists = [
         Vec::from_iter((1..history.len()).filter_map(|target| of_history(&history, target, is_hidden))),

@@ -37,12 +37,12 @@ pub mod transaction;
 pub mod uri;
 pub mod via;
 
-pub use build::Builder;
+pub use build::MessageBuilder;
 pub use flow::{Flow, Transport};
 pub use message::{Message, StartLine};
 pub use method::Method;
 pub use name::Name;
-pub use outline::Outline;
+pub use outline::OutgoingMessageSummary;
 pub use primitives::ip::AddressScope;
 pub use sent_request::SentRequest;
 pub use tls_fault::TlsFault;

@@ -1,21 +1,21 @@
 //! SIP server location (RFC 3263 §4): which DNS names to look up for a URI, and the order in which to try the results.
 //!
-//! [`Locator`] is pure: the I/O layer takes [`Locator::next_query`], queries a resolver, passes the result to
-//! [`Locator::answer`], and reads [`Locator::targets`] when no queries remain. A nonexistent name is an answer without
-//! records; a failed lookup is [`DnsAnswer::Unknown`].
+//! [`DnsServerLocator`] is pure: the I/O layer takes [`DnsServerLocator::next_query`], queries a resolver, passes the
+//! result to [`DnsServerLocator::answer`], and reads [`DnsServerLocator::targets`] when no queries remain. A
+//! nonexistent name is an answer without records; a failed lookup is [`DnsAnswer::Unknown`].
 
 mod order;
 
 use crate::flow::Transport;
 use crate::uri::{Scheme, Uri, host_ip};
-use order::{ShuffleRng, by_priority};
+use order::{SrvShuffleRng, by_priority};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 /// Maximum DNS queries per URI; the search then ends with the targets found so far.
-pub const MAX_QUERIES: usize = 24;
+pub const MAX_DNS_QUERIES_PER_URI: usize = 24;
 /// Maximum number of targets.
-pub const MAX_TARGETS: usize = 16;
+pub const MAX_RESOLVED_TARGETS: usize = 16;
 
 /// A DNS query. Names have no trailing dot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ pub struct Srv {
 
 /// A destination to try.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Target {
+pub struct ResolvedTarget {
     /// The transport protocol.
     pub transport: Transport,
     /// The address and port.
@@ -82,7 +82,7 @@ pub struct Target {
 
 /// A look-up that still has to be made.
 #[derive(Clone, Debug)]
-enum PendingLookup {
+enum PendingDnsLookup {
     Naptr { domain: String },
     Srv { name: String, transport: Transport },
     Host { name: String, port: u16, transport: Transport },
@@ -90,20 +90,20 @@ enum PendingLookup {
 
 /// The search for the targets of one URI.
 #[derive(Clone, Debug)]
-pub struct Locator {
-    steps: VecDeque<PendingLookup>,
+pub struct DnsServerLocator {
+    steps: VecDeque<PendingDnsLookup>,
     /// The DNS lookup that is in progress.
-    asked: Option<PendingLookup>,
+    asked: Option<PendingDnsLookup>,
     /// The domain itself, tried when no SRV record was found for it (RFC 3263 §4.2).
     fallback: Option<(String, u16, Transport)>,
     secure: bool,
     supported: Vec<Transport>,
-    targets: Vec<Target>,
+    targets: Vec<ResolvedTarget>,
     queries: usize,
-    shuffle: ShuffleRng,
+    shuffle: SrvShuffleRng,
 }
 
-impl Locator {
+impl DnsServerLocator {
     /// Begins the search for a SIP URI. `supported` lists our transports in order of preference, and `seed` spreads the
     /// load over SRV records of equal priority.
     ///
@@ -152,7 +152,7 @@ impl Locator {
             supported,
             targets: Vec::new(),
             queries: 0,
-            shuffle: ShuffleRng::new(seed),
+            shuffle: SrvShuffleRng::new(seed),
         }
     }
 
@@ -176,27 +176,28 @@ impl Locator {
         }
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         if let Some(port) = port {
-            self.steps.push_back(PendingLookup::Host { name, port, transport: usual });
+            self.steps.push_back(PendingDnsLookup::Host { name, port, transport: usual });
             return;
         }
         self.fallback = Some((name.clone(), usual.default_port(), usual));
         self.steps.push_back(match transport {
-            Some(transport) => PendingLookup::Srv { name: srv_name(transport, &name), transport },
-            None => PendingLookup::Naptr { domain: name },
+            Some(transport) => PendingDnsLookup::Srv { name: srv_name(transport, &name), transport },
+            None => PendingDnsLookup::Naptr { domain: name },
         });
     }
 
     /// The next query; `None` when the search is over or an answer is pending.
     pub fn next_query(&mut self) -> Option<DnsQuery> {
-        if self.asked.is_some() || self.queries >= MAX_QUERIES || self.targets.len() >= MAX_TARGETS {
+        if self.asked.is_some() || self.queries >= MAX_DNS_QUERIES_PER_URI || self.targets.len() >= MAX_RESOLVED_TARGETS
+        {
             return None;
         }
         let step = self.steps.pop_front()?;
         self.queries += 1;
         let query = match &step {
-            PendingLookup::Naptr { domain } => DnsQuery::Naptr(domain.clone()),
-            PendingLookup::Srv { name, .. } => DnsQuery::Srv(name.clone()),
-            PendingLookup::Host { name, .. } => DnsQuery::Host(name.clone()),
+            PendingDnsLookup::Naptr { domain } => DnsQuery::Naptr(domain.clone()),
+            PendingDnsLookup::Srv { name, .. } => DnsQuery::Srv(name.clone()),
+            PendingDnsLookup::Host { name, .. } => DnsQuery::Host(name.clone()),
         };
         self.asked = Some(step);
         Some(query)
@@ -205,23 +206,23 @@ impl Locator {
     /// Supplies the answer to the last query. An answer of the wrong kind counts as empty.
     pub fn answer(&mut self, answer: DnsAnswer) {
         match (self.asked.take(), answer) {
-            (Some(PendingLookup::Naptr { domain }), DnsAnswer::Naptr(records)) => self.naptr(&domain, records),
-            (Some(PendingLookup::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
-            (Some(PendingLookup::Srv { transport, .. }), DnsAnswer::Srv(records)) => self.srv(transport, records),
+            (Some(PendingDnsLookup::Naptr { domain }), DnsAnswer::Naptr(records)) => self.naptr(&domain, records),
+            (Some(PendingDnsLookup::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
+            (Some(PendingDnsLookup::Srv { transport, .. }), DnsAnswer::Srv(records)) => self.srv(transport, records),
             // Fall back to the domain itself only if it certainly has no SRV records (RFC 3263 §4.2); it is usually a
             // web site.
-            (Some(PendingLookup::Srv { .. }), DnsAnswer::Unknown) => self.fallback = None,
-            (Some(PendingLookup::Host { port, transport, .. }), DnsAnswer::Host(addresses)) => {
+            (Some(PendingDnsLookup::Srv { .. }), DnsAnswer::Unknown) => self.fallback = None,
+            (Some(PendingDnsLookup::Host { port, transport, .. }), DnsAnswer::Host(addresses)) => {
                 for ip in addresses {
                     self.add(SocketAddr::new(ip, port), transport);
                 }
             }
-            (Some(PendingLookup::Srv { .. } | PendingLookup::Host { .. }) | None, _) => {}
+            (Some(PendingDnsLookup::Srv { .. } | PendingDnsLookup::Host { .. }) | None, _) => {}
         }
         if self.steps.is_empty() && self.targets.is_empty() {
             // No targets were found, so try the domain itself as a host.
             if let Some((name, port, transport)) = self.fallback.take() {
-                self.steps.push_back(PendingLookup::Host { name, port, transport });
+                self.steps.push_back(PendingDnsLookup::Host { name, port, transport });
             }
         }
     }
@@ -231,12 +232,12 @@ impl Locator {
         for record in records.iter().filter(|record| record.flags.eq_ignore_ascii_case("s")) {
             let Some(transport) = service(&record.service).filter(|one| self.supported.contains(one)) else { continue };
             let name = record.replacement.trim_end_matches('.').to_ascii_lowercase();
-            self.steps.push_back(PendingLookup::Srv { name, transport });
+            self.steps.push_back(PendingDnsLookup::Srv { name, transport });
         }
         if self.steps.is_empty() {
             // RFC 3263 §4.1: without NAPTR, query SRV for each supported transport.
             for transport in self.supported.clone() {
-                self.steps.push_back(PendingLookup::Srv { name: srv_name(transport, domain), transport });
+                self.steps.push_back(PendingDnsLookup::Srv { name: srv_name(transport, domain), transport });
             }
         }
     }
@@ -248,14 +249,14 @@ impl Locator {
         }
         let hosts = records.into_iter().filter_map(|record| {
             let name = record.target.trim_end_matches('.').to_ascii_lowercase();
-            (!name.is_empty()).then_some(PendingLookup::Host { name, port: record.port, transport })
+            (!name.is_empty()).then_some(PendingDnsLookup::Host { name, port: record.port, transport })
         });
         self.steps.extend(hosts);
     }
 
     fn add(&mut self, address: SocketAddr, transport: Transport) {
-        let target = Target { transport, address };
-        if self.targets.len() < MAX_TARGETS && !self.targets.contains(&target) {
+        let target = ResolvedTarget { transport, address };
+        if self.targets.len() < MAX_RESOLVED_TARGETS && !self.targets.contains(&target) {
             self.targets.push(target);
         }
     }
@@ -263,14 +264,14 @@ impl Locator {
     /// The hosts still to be resolved, in order of preference.
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| match step {
-            PendingLookup::Host { name, .. } => Some(name.as_str()),
-            PendingLookup::Naptr { .. } | PendingLookup::Srv { .. } => None,
+            PendingDnsLookup::Host { name, .. } => Some(name.as_str()),
+            PendingDnsLookup::Naptr { .. } | PendingDnsLookup::Srv { .. } => None,
         })
     }
 
     /// The targets found so far, in order of preference.
     #[must_use]
-    pub fn targets(&self) -> &[Target] {
+    pub fn targets(&self) -> &[ResolvedTarget] {
         &self.targets
     }
 }

@@ -19,7 +19,7 @@ use crate::method::Method;
 use crate::name::Name;
 use crate::param::{split_outside_quotes, trim};
 use bytes::Bytes;
-use charset::OriginalAddresses;
+use charset::OriginalFromAndTo;
 use header_cache::HeaderCache;
 use std::fmt;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use text::MessageText;
 /// The largest message that we read: the largest UDP payload there is.
 pub const MAX_MESSAGE_BYTES: usize = 65_535;
 /// Maximum number of header lines.
-pub const MAX_FIELDS: usize = 256;
+pub const MAX_HEADER_LINES: usize = 256;
 
 /// A byte range in a message; [`MAX_MESSAGE_BYTES`] ensures that it fits 16 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -65,7 +65,7 @@ pub enum StartLine {
 
 /// One unfolded header line: its kind and the spans of its name and value.
 #[derive(Clone, Copy, Debug)]
-pub struct Field {
+pub struct HeaderField {
     /// The header's name, if it is one that we interpret.
     pub name: Name,
     name_at: Span,
@@ -81,7 +81,7 @@ pub struct Message {
     first: Span,
     second: Span,
     version: Span,
-    fields: Vec<Field>,
+    fields: Vec<HeaderField>,
     /// Bit sets of the [`Name`]s that are present, and of those that occur more than once.
     present: u64,
     repeated: u64,
@@ -98,7 +98,7 @@ pub struct Message {
     /// The sender's names as authenticated by its TLS certificate.
     proven: Option<Arc<[Box<str>]>>,
     /// The original From and To, if display names were converted from another character set.
-    written: Option<Box<OriginalAddresses>>,
+    written: Option<Box<OriginalFromAndTo>>,
 }
 
 impl Message {
@@ -204,25 +204,25 @@ impl Message {
 
     /// Every header line, in order.
     #[must_use]
-    pub fn fields(&self) -> &[Field] {
+    pub fn fields(&self) -> &[HeaderField] {
         &self.fields
     }
 
     /// A header's name as written (it may be compact).
     #[must_use]
-    pub fn field_name(&self, field: &Field) -> &[u8] {
+    pub fn field_name(&self, field: &HeaderField) -> &[u8] {
         field.name_at.of(self.bytes())
     }
 
     /// A header's value, without the white space around it.
     #[must_use]
-    pub fn field_value(&self, field: &Field) -> &[u8] {
+    pub fn field_value(&self, field: &HeaderField) -> &[u8] {
         field.value.of(self.bytes())
     }
 
     /// Like [`Self::field_value`], but returns From and To in their original character set, because a response must
     /// echo them.
-    pub(crate) fn written_value(&self, field: &Field) -> &[u8] {
+    pub(crate) fn written_value(&self, field: &HeaderField) -> &[u8] {
         match (&self.written, field.name) {
             (Some(written), Name::From) => &written.from,
             (Some(written), Name::To) => &written.to,

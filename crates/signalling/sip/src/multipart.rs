@@ -4,7 +4,7 @@
 
 mod parts;
 
-pub use parts::{BodyPart, MIXED, describes_body, join};
+pub use parts::{BodyPart, MULTIPART_MIXED_TYPE, describes_body, join};
 
 use crate::message::Message;
 use crate::name::Name;
@@ -14,18 +14,18 @@ use memchr::memmem;
 use std::ops::Range;
 
 /// Maximum number of parts; a body with more is not parsed as multipart.
-pub const MAX_PARTS: usize = 16;
+pub const MAX_MULTIPART_PARTS: usize = 16;
 
 /// A multipart body.
 #[derive(Clone, Debug)]
 pub struct Multipart {
     body: Bytes,
-    parts: Vec<PartRanges>,
+    parts: Vec<BodyPartRanges>,
 }
 
 /// The byte ranges of one part.
 #[derive(Clone, Debug)]
-struct PartRanges {
+struct BodyPartRanges {
     headers: Range<usize>,
     content: Range<usize>,
 }
@@ -38,7 +38,7 @@ impl Multipart {
         let mut parts = Vec::new();
         let mut from = delimiter_line(&body, 0, &delimiter)?;
         while !from.last {
-            if parts.len() == MAX_PARTS {
+            if parts.len() == MAX_MULTIPART_PARTS {
                 return None;
             }
             let next = delimiter_line(&body, from.after, &delimiter)?;
@@ -143,7 +143,7 @@ fn delimiter(content_type: &str) -> Option<Vec<u8>> {
 }
 
 /// A line that separates parts.
-struct Delimiter {
+struct MultipartDelimiter {
     /// The offset at which the preceding part ends. The line end before the delimiter belongs to the delimiter.
     before: usize,
     /// The offset at which the next part begins.
@@ -152,7 +152,7 @@ struct Delimiter {
     last: bool,
 }
 
-fn delimiter_line(body: &[u8], from: usize, delimiter: &[u8]) -> Option<Delimiter> {
+fn delimiter_line(body: &[u8], from: usize, delimiter: &[u8]) -> Option<MultipartDelimiter> {
     let mut search = from;
     loop {
         let at = search + memmem::find(body.get(search..)?, delimiter)?;
@@ -169,24 +169,24 @@ fn delimiter_line(body: &[u8], from: usize, delimiter: &[u8]) -> Option<Delimite
                     before -= 1;
                 }
             }
-            return Some(Delimiter { before, after: end + line, last });
+            return Some(MultipartDelimiter { before, after: end + line, last });
         }
     }
 }
 
 /// Cuts a part into headers (each line with its end) and content.
-fn part(body: &[u8], range: Range<usize>) -> PartRanges {
+fn part(body: &[u8], range: Range<usize>) -> BodyPartRanges {
     let mut at = range.start;
     while at < range.end {
         let rest = &body[at..range.end];
         let line = rest.iter().position(|b| *b == b'\n').map_or(rest.len(), |end| end + 1);
         if rest[..line].trim_ascii().is_empty() {
-            return PartRanges { headers: range.start..at, content: at + line..range.end };
+            return BodyPartRanges { headers: range.start..at, content: at + line..range.end };
         }
         at += line;
     }
     // No empty line: headers only.
-    PartRanges { headers: range.clone(), content: range.end..range.end }
+    BodyPartRanges { headers: range.clone(), content: range.end..range.end }
 }
 
 /// Header lines with their continuation lines and line ends.
@@ -245,7 +245,7 @@ mod tests {
         assert!(Multipart::parse("multipart/mixed; boundary=other", body()).is_none());
         let unclosed = Bytes::from_static(b"--x\r\n\r\na\r\n--x\r\n");
         assert!(Multipart::parse("multipart/mixed;boundary=x", unclosed).is_none());
-        let many = Bytes::from("--x\r\n\r\na\r\n".repeat(MAX_PARTS + 1) + "--x--");
+        let many = Bytes::from("--x\r\n\r\na\r\n".repeat(MAX_MULTIPART_PARTS + 1) + "--x--");
         assert!(Multipart::parse("multipart/mixed;boundary=x", many).is_none());
     }
 }

@@ -132,8 +132,8 @@ const COMPACT_FORMS: [Name; 26] = {
 };
 
 /// Maps each [`slot`] to the index in [`HEADER_NAMES`] of its only candidate. A collision fails to compile.
-const HASH_SLOTS: [u8; HASH_SLOT_COUNT] = {
-    let mut slots = [u8::MAX; HASH_SLOT_COUNT];
+const HEADER_NAME_HASH_SLOTS: [u8; HEADER_NAME_HASH_SLOT_COUNT] = {
+    let mut slots = [u8::MAX; HEADER_NAME_HASH_SLOT_COUNT];
     let mut at = 0;
     while at < HEADER_NAMES.len() {
         let slot = slot(HEADER_NAMES[at].1.as_bytes());
@@ -147,10 +147,10 @@ const HASH_SLOTS: [u8; HASH_SLOT_COUNT] = {
 /// A case-insensitive perfect hash of a name's length, first letter and last letter.
 const fn slot(text: &[u8]) -> usize {
     let (first, last) = (text[0] | 0x20, text[text.len() - 1] | 0x20);
-    (text.len() + last as usize + first as usize * 22) % HASH_SLOT_COUNT
+    (text.len() + last as usize + first as usize * 22) % HEADER_NAME_HASH_SLOT_COUNT
 }
 
-const HASH_SLOT_COUNT: usize = 256;
+const HEADER_NAME_HASH_SLOT_COUNT: usize = 256;
 
 impl Name {
     /// Reads a header name, in any case, long or compact.
@@ -162,7 +162,7 @@ impl Name {
                 let at = letter.to_ascii_lowercase().wrapping_sub(b'a');
                 COMPACT_FORMS.get(usize::from(at)).copied().unwrap_or(Self::Other)
             }
-            _ => match HEADER_NAMES.get(usize::from(HASH_SLOTS[slot(text)])) {
+            _ => match HEADER_NAMES.get(usize::from(HEADER_NAME_HASH_SLOTS[slot(text)])) {
                 // Try an exact comparison first, since nearly all peers use the canonical case.
                 Some((name, long, _)) if long.as_bytes() == text || long.as_bytes().eq_ignore_ascii_case(text) => *name,
                 Some(_) | None => Self::Other,

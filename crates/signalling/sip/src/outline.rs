@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 /// The key properties of an outgoing message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Outline {
+pub struct OutgoingMessageSummary {
     /// The method of the request, or of the request that a response answers.
     pub method: Method,
     /// The status of a response.
@@ -18,7 +18,7 @@ pub struct Outline {
     pub is_within: bool,
 }
 
-impl Outline {
+impl OutgoingMessageSummary {
     /// The outline of a request without credentials, serialised as `bytes`.
     #[must_use]
     pub fn request(method: Method, bytes: &[u8]) -> Self {
@@ -49,8 +49,8 @@ impl Outline {
 /// Whether a message contains SDP with SRTP keys (RFC 4568 §9.1), including keys wrapped as in RFC 5939. The whole
 /// message is searched, because a trailing empty line does not prove that there is no body.
 fn has_key(message: &[u8]) -> bool {
-    static CRYPTO_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
-    CRYPTO_FINDER.find(message).is_some()
+    static SDP_CRYPTO_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
+    SDP_CRYPTO_FINDER.find(message).is_some()
 }
 
 #[cfg(test)]
@@ -60,11 +60,11 @@ mod tests {
     #[test]
     fn srtp_keys_and_digest_responses_are_flagged_as_secret() {
         let keys = b"INVITE sip:h SIP/2.0\r\n\r\nv=0\r\na=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19z\r\n";
-        assert!(Outline::request(Method::Invite, keys).has_secret);
-        assert!(Outline::response(Method::Invite, 200, keys).has_secret);
+        assert!(OutgoingMessageSummary::request(Method::Invite, keys).has_secret);
+        assert!(OutgoingMessageSummary::response(Method::Invite, 200, keys).has_secret);
         let ends_empty = [&keys[..], b"\r\n"].concat();
-        assert!(Outline::request(Method::Invite, &ends_empty).has_secret, "as if it had no body");
-        let plain = Outline::request(Method::Bye, b"BYE sip:h SIP/2.0\r\nCall-ID: c\r\n\r\n");
+        assert!(OutgoingMessageSummary::request(Method::Invite, &ends_empty).has_secret, "as if it had no body");
+        let plain = OutgoingMessageSummary::request(Method::Bye, b"BYE sip:h SIP/2.0\r\nCall-ID: c\r\n\r\n");
         assert_eq!((plain.method, plain.code, plain.has_secret), (Method::Bye, None, false));
         assert!(plain.proving(true).has_secret && !plain.proving(false).has_secret);
     }
@@ -72,12 +72,12 @@ mod tests {
     #[test]
     fn in_dialog_flag_excludes_ack_prack_cancel_and_responses() {
         let is_within = |method, within: bool| {
-            let outline = Outline::request(method, b"");
+            let outline = OutgoingMessageSummary::request(method, b"");
             if within { outline.within() } else { outline }.is_within
         };
         assert!(is_within(Method::Bye, false) && is_within(Method::Bye, true) && is_within(Method::Invite, true));
         assert!(!is_within(Method::Invite, false) && !is_within(Method::Cancel, false));
         assert!(!is_within(Method::Ack, true) && !is_within(Method::Prack, true));
-        assert!(!Outline::response(Method::Bye, 200, b"").is_within);
+        assert!(!OutgoingMessageSummary::response(Method::Bye, 200, b"").is_within);
     }
 }

@@ -11,7 +11,7 @@ use memchr::memchr;
 /// The values that identify a message's call or transaction. Each is searched for on demand, since most messages need
 /// only one, near the top.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Peek<'a> {
+pub struct UnparsedMessagePeek<'a> {
     /// The method of a request; `None` for a response.
     pub method: Option<Method>,
     /// The status code of a response.
@@ -56,7 +56,7 @@ impl PeekHeader {
     }
 }
 
-impl<'a> Peek<'a> {
+impl<'a> UnparsedMessagePeek<'a> {
     /// Reads the first line. `None` if it is not a SIP start line.
     #[must_use]
     pub fn of(bytes: &'a [u8]) -> Option<Self> {
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn peek_reads_a_request_and_a_response() {
-        let peek = Peek::of(
+        let peek = UnparsedMessagePeek::of(
             b"INVITE sip:b@h SIP/2.0\r\nVia: SIP/2.0/UDP h:5060;branch=z9hG4bKa, SIP/2.0/UDP i;branch=z9hG4bKb\r\n\
               f: \"x;tag=no\" <sip:a@h;tag=no>;tag=yes\r\nTo: <sip:b@h>\r\ni: id@h\r\nCSeq:  7\tINVITE\r\n\r\n",
         )
@@ -242,18 +242,21 @@ mod tests {
         assert_eq!((peek.branch(), peek.sent_by()), (&b"z9hG4bKa"[..], &b"h:5060"[..]));
         assert_eq!((peek.from_tag(), peek.to_tag()), (&b"yes"[..], &b""[..]));
         assert_eq!((peek.call_id(), peek.cseq(), peek.cseq_method()), (&b"id@h"[..], Some(7), Some(Method::Invite)));
-        let quoted = Peek::of(b"BYE sip:h SIP/2.0\r\nFrom: \"<>;tag=no\" <sip:a@h>;x=\";tag=no>\";tag=yes\r\n\r\n")
-            .expect("sip");
+        let quoted = UnparsedMessagePeek::of(
+            b"BYE sip:h SIP/2.0\r\nFrom: \"<>;tag=no\" <sip:a@h>;x=\";tag=no>\";tag=yes\r\n\r\n",
+        )
+        .expect("sip");
         assert_eq!(quoted.from_tag(), b"yes");
-        let folded = Peek::of(b"BYE sip:h SIP/2.0\r\nTo: <sip:b@h>\r\n ;tag=t\r\nCall-ID: c\r\n\r\n").expect("sip");
+        let folded = UnparsedMessagePeek::of(b"BYE sip:h SIP/2.0\r\nTo: <sip:b@h>\r\n ;tag=t\r\nCall-ID: c\r\n\r\n")
+            .expect("sip");
         assert_eq!((folded.to_tag(), folded.call_id()), (&b"t"[..], &b"c"[..]));
-        assert_eq!(Peek::of(b"SIP/2.0 200 OK\r\nCSeq: 1 BYE\r\n\r\n").expect("sip").code, Some(200));
-        let odd = Peek::of(b"BYE sip:h SIP/2.0\r\nTimestamp: 1\r\nT\t: <sip:b@h>;tag=t\r\nCSeqs: 1\r\ncSEQ :2 BYE\r\n\r\nCall-ID: body")
+        assert_eq!(UnparsedMessagePeek::of(b"SIP/2.0 200 OK\r\nCSeq: 1 BYE\r\n\r\n").expect("sip").code, Some(200));
+        let odd = UnparsedMessagePeek::of(b"BYE sip:h SIP/2.0\r\nTimestamp: 1\r\nT\t: <sip:b@h>;tag=t\r\nCSeqs: 1\r\ncSEQ :2 BYE\r\n\r\nCall-ID: body")
             .expect("sip");
         assert_eq!((odd.to_tag(), odd.cseq(), odd.call_id()), (&b"t"[..], Some(2), &b""[..]));
-        assert_eq!(Peek::of(b"GET / HTTP/1.1\r\n\r\n"), None);
+        assert_eq!(UnparsedMessagePeek::of(b"GET / HTTP/1.1\r\n\r\n"), None);
         for peek in [peek, quoted, folded, odd] {
-            let read = |peek: Peek<'static>| {
+            let read = |peek: UnparsedMessagePeek<'static>| {
                 let names = [peek.branch(), peek.sent_by(), peek.from_tag(), peek.to_tag(), peek.call_id()];
                 (names, peek.replaced_tag(), peek.cseq(), peek.cseq_method())
             };

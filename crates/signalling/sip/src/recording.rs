@@ -3,17 +3,17 @@
 use std::fmt::{self, Display, Write as _};
 
 /// The content type of [`body`].
-pub const CONTENT_TYPE: &str = "multipart/mixed;boundary=siprec-part";
+pub const SIPREC_BODY_CONTENT_TYPE: &str = "multipart/mixed;boundary=siprec-part";
 /// The content type with which a recorder asks for the complete metadata (RFC 7866 §9.2).
-pub const SNAPSHOT_REQUEST: &str = "application/rs-metadata-request";
+pub const SIPREC_METADATA_REQUEST_TYPE: &str = "application/rs-metadata-request";
 
 /// The most characters of a name or address that are written. They come from a party's own headers.
-const MAX_TEXT_CHARS: usize = 200;
+const MAX_SIPREC_TEXT_CHARS: usize = 200;
 
 /// A complete snapshot of the metadata of a call with two parties. IDs are UUIDs in base64 (RFC 7865 §6.9), and times
 /// are in the format of RFC 3339.
 #[derive(Clone, Debug)]
-pub struct Metadata<'a> {
+pub struct SiprecMetadata<'a> {
     /// The ID of the communication session.
     pub session: String,
     /// When the recording began.
@@ -23,12 +23,12 @@ pub struct Metadata<'a> {
     /// The IDs of the streams with the SDP labels 1 and 2.
     pub streams: [String; 2],
     /// The present and former participants.
-    pub participants: Vec<Participant<'a>>,
+    pub participants: Vec<SiprecParticipant<'a>>,
 }
 
 /// A party of a recorded call.
 #[derive(Clone, Debug)]
-pub struct Participant<'a> {
+pub struct SiprecParticipant<'a> {
     /// The participant's ID.
     pub id: String,
     /// The party's URI.
@@ -45,7 +45,7 @@ pub struct Participant<'a> {
 
 /// Builds the body of an INVITE to a recorder. No part can contain the delimiter, because user text has no line breaks.
 #[must_use]
-pub fn body(sdp: &str, metadata: &Metadata<'_>) -> String {
+pub fn body(sdp: &str, metadata: &SiprecMetadata<'_>) -> String {
     format!(
         "--siprec-part\r\nContent-Type: application/sdp\r\n\r\n{sdp}\r\n\
          --siprec-part\r\nContent-Type: application/rs-metadata+xml\r\nContent-Disposition: recording-session\r\n\r\n\
@@ -54,7 +54,7 @@ pub fn body(sdp: &str, metadata: &Metadata<'_>) -> String {
 }
 
 /// Writes the XML document, with its elements in the order of the schema (RFC 7865 §9).
-impl Display for Metadata<'_> {
+impl Display for SiprecMetadata<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { session, started, call, streams, participants } = self;
         write!(
@@ -64,7 +64,7 @@ impl Display for Metadata<'_> {
              <session session_id=\"{session}\"><start-time>{started}</start-time>\
              <call xmlns=\"urn:tandem:siprec\">{call}</call></session>"
         )?;
-        for Participant { id, aor, name, .. } in participants {
+        for SiprecParticipant { id, aor, name, .. } in participants {
             write!(f, "<participant participant_id=\"{id}\"><nameID aor=\"{}\">", XmlText(aor))?;
             if !name.is_empty() {
                 write!(f, "<name>{}</name>", XmlText(name))?;
@@ -79,7 +79,7 @@ impl Display for Metadata<'_> {
             "<sessionrecordingassoc session_id=\"{session}\"><associate-time>{started}</associate-time>\
              </sessionrecordingassoc>"
         )?;
-        for Participant { id, joined, left, .. } in participants {
+        for SiprecParticipant { id, joined, left, .. } in participants {
             write!(f, "<participantsessionassoc participant_id=\"{id}\" session_id=\"{session}\">")?;
             write!(f, "<associate-time>{joined}</associate-time>")?;
             if let Some(left) = left {
@@ -87,7 +87,8 @@ impl Display for Metadata<'_> {
             }
             f.write_str("</participantsessionassoc>")?;
         }
-        for Participant { id, stream, .. } in participants.iter().filter(|participant| participant.left.is_none()) {
+        for SiprecParticipant { id, stream, .. } in participants.iter().filter(|participant| participant.left.is_none())
+        {
             let (sent, received) = (&streams[stream % 2], &streams[(stream + 1) % 2]);
             write!(f, "<participantstreamassoc participant_id=\"{id}\"><send>{sent}</send><recv>{received}</recv>")?;
             f.write_str("</participantstreamassoc>")?;
@@ -101,7 +102,7 @@ struct XmlText<'a>(&'a str);
 
 impl Display for XmlText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().take(MAX_TEXT_CHARS).try_for_each(|character| match character {
+        self.0.chars().take(MAX_SIPREC_TEXT_CHARS).try_for_each(|character| match character {
             '&' => f.write_str("&amp;"),
             '<' => f.write_str("&lt;"),
             '>' => f.write_str("&gt;"),
@@ -121,6 +122,6 @@ mod tests {
     fn user_text_cannot_add_markup_or_end_the_part() {
         let written = XmlText("</name>\"&\r\n--siprec-part--\0é").to_string();
         assert_eq!(written, "&lt;/name&gt;&quot;&amp;  --siprec-part-- é");
-        assert_eq!(XmlText(&"é".repeat(5_000)).to_string().chars().count(), MAX_TEXT_CHARS);
+        assert_eq!(XmlText(&"é".repeat(5_000)).to_string().chars().count(), MAX_SIPREC_TEXT_CHARS);
     }
 }

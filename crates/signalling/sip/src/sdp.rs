@@ -1,8 +1,8 @@
 //! SDP (RFC 8866) and the offer/answer model (RFC 3264).
 //!
-//! [`Session`] parses a body and keeps its bytes, [`rewrite()`] produces the body that a B2BUA with a media relay
-//! forwards, and [`OfferAnswer`] enforces the offer/answer rules on one leg. Lines that need no change are forwarded
-//! byte for byte. This module never resolves a name, opens a port or chooses an address.
+//! [`SessionDescription`] parses a body and keeps its bytes, [`rewrite()`] produces the body that a B2BUA with a media
+//! relay forwards, and [`OfferAnswer`] enforces the offer/answer rules on one leg. Lines that need no change are
+//! forwarded byte for byte. This module never resolves a name, opens a port or chooses an address.
 
 mod address;
 mod align;
@@ -28,49 +28,49 @@ mod session;
 #[cfg(test)]
 mod samples;
 
-pub use address::Host;
+pub use address::SdpConnectionHost;
 pub use align::{answering, following, media_count, rearranged};
 pub use description::LocalDescription;
-pub use direction::Direction;
+pub use direction::MediaDirection;
 pub use hold::{agreeing, resumed, sending};
-pub use keying::{Crypto, Fingerprint, Keying, without_keys};
-pub use media::Media;
+pub use keying::{Fingerprint, SdpCryptoAttribute, SrtpKeying, without_keys};
+pub use media::MediaDescription;
 pub use negotiate::{CommonCodec, NegotiatedStream, common_codec, hold, negotiated};
-pub use offer_answer::{AnswerKind, OfferAnswer, OfferState};
-pub use origin::Origin;
-pub use payload::Payload;
-pub use plan::{DtlsLeg, MediaAddress, MediaTarget, Rewrite};
-pub use primitives::codec::{ENCODING_NAMES as CODEC_NAMES, NO_TELEPHONE_EVENT, codec_name};
-pub use protocol::Protocol;
-pub use recode::{Recoding, recoded};
+pub use offer_answer::{OfferAnswer, OfferState, SdpAnswerRepetition};
+pub use origin::LocalSdpOrigin;
+pub use payload::RtpPayloadFormat;
+pub use plan::{DtlsLeg, MediaSectionHandling, RelayMediaAddress, SdpRewritePlan};
+pub use primitives::codec::{NO_TELEPHONE_EVENT, SDP_ENCODING_NAMES as CODEC_NAMES, codec_name};
+pub use protocol::MediaProtocol;
+pub use recode::{ReplacementStreamFormats, recoded};
 pub use rewrite::rewrite;
-pub use session::{RemoteOrigin, Session};
+pub use session::{RemoteSdpOrigin, SessionDescription};
 
 /// Longest body that is read, in bytes.
-pub const MAX_BYTES: usize = 64 * 1024;
+pub const MAX_SDP_BYTES: usize = 64 * 1024;
 /// Maximum lines per body.
-pub const MAX_LINES: usize = 512;
+pub const MAX_SDP_LINES: usize = 512;
 /// Maximum media descriptions (`m=` lines) per body.
-pub const MAX_MEDIA: usize = 16;
+pub const MAX_SDP_MEDIA_SECTIONS: usize = 16;
 /// Maximum formats per media description.
-pub const MAX_FORMATS: usize = 64;
+pub const MAX_SDP_FORMATS_PER_MEDIA: usize = 64;
 /// Maximum early answers (forks) kept per offer.
-pub const MAX_FORKS: usize = 8;
+pub const MAX_EARLY_ANSWERS_PER_OFFER: usize = 8;
 
 /// Why a session description cannot be read, written or exchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Error {
-    /// The body is longer than [`MAX_BYTES`].
-    #[error("session description is longer than {MAX_BYTES} bytes")]
+pub enum SdpError {
+    /// The body is longer than [`MAX_SDP_BYTES`].
+    #[error("session description is longer than {MAX_SDP_BYTES} bytes")]
     TooLong,
-    /// The body has more lines than [`MAX_LINES`].
-    #[error("session description has more than {MAX_LINES} lines")]
+    /// The body has more lines than [`MAX_SDP_LINES`].
+    #[error("session description has more than {MAX_SDP_LINES} lines")]
     TooManyLines,
-    /// The body has more `m=` lines than [`MAX_MEDIA`].
-    #[error("session description has more than {MAX_MEDIA} media sections")]
+    /// The body has more `m=` lines than [`MAX_SDP_MEDIA_SECTIONS`].
+    #[error("session description has more than {MAX_SDP_MEDIA_SECTIONS} media sections")]
     TooManyMedia,
-    /// A media description has more formats than [`MAX_FORMATS`].
-    #[error("line {line}: the m= line has more than {MAX_FORMATS} formats")]
+    /// A media description has more formats than [`MAX_SDP_FORMATS_PER_MEDIA`].
+    #[error("line {line}: the m= line has more than {MAX_SDP_FORMATS_PER_MEDIA} formats")]
     TooManyFormats {
         /// Number of the line, from 1.
         line: u16,
@@ -119,12 +119,12 @@ pub enum Error {
         /// `m=` lines of the answer.
         answer: u16,
     },
-    /// More forks answered one offer than [`MAX_FORKS`].
-    #[error("more than {MAX_FORKS} early dialogs answered one SDP offer")]
+    /// More forks answered one offer than [`MAX_EARLY_ANSWERS_PER_OFFER`].
+    #[error("more than {MAX_EARLY_ANSWERS_PER_OFFER} early dialogs answered one SDP offer")]
     TooManyForks,
 }
 
-impl Error {
+impl SdpError {
     /// The SIP status code for rejecting a request whose body has this error.
     #[must_use]
     pub const fn status(&self) -> u16 {

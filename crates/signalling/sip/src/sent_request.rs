@@ -1,7 +1,7 @@
 //! A request that we sent, with the few values needed to create a dialog extracted without a full parse.
 
 use crate::message::Message;
-use crate::peek::Peek;
+use crate::peek::UnparsedMessagePeek;
 use bytes::Bytes;
 use std::ops::Range;
 
@@ -38,7 +38,7 @@ impl SentRequest {
     /// Indexes a request; `None` if it is not a request or a needed value is not UTF-8.
     #[must_use]
     pub fn of(bytes: Bytes) -> Option<Self> {
-        let peek = Peek::of(&bytes).filter(|peek| peek.method.is_some())?.whole();
+        let peek = UnparsedMessagePeek::of(&bytes).filter(|peek| peek.method.is_some())?.whole();
         let mut words = bytes.split(|byte| *byte == b' ');
         let uri = words.nth(1)?;
         let parts = [uri, peek.from(), peek.from_tag(), peek.call_id()];

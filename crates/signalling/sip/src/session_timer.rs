@@ -1,7 +1,7 @@
 //! Session timers (RFC 4028): periodic refreshes that check whether a session is still alive.
 //!
-//! [`Policy`] negotiates and [`SessionTimer`] tracks the time. Neither sends anything; the owner writes the headers,
-//! the refresh and the BYE.
+//! [`SessionTimerPolicy`] negotiates and [`SessionTimer`] tracks the time. Neither sends anything; the owner writes the
+//! headers, the refresh and the BYE.
 
 use crate::header::{Refresher, SessionExpires};
 use crate::message::Message;
@@ -10,24 +10,24 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The minimum interval that RFC 4028 §4 allows, in seconds.
-pub const MIN_INTERVAL_SECONDS: u32 = 90;
+pub const MIN_SESSION_EXPIRES_SECONDS: u32 = 90;
 /// The default interval, in seconds.
-pub const DEFAULT_INTERVAL_SECONDS: u32 = 1_800;
+pub const DEFAULT_SESSION_EXPIRES_SECONDS: u32 = 1_800;
 /// The longest accepted interval, in seconds; a longer one is ignored.
-const MAX_INTERVAL_SECONDS: u32 = 7 * 24 * 3_600;
+const MAX_SESSION_EXPIRES_SECONDS: u32 = 7 * 24 * 3_600;
 
 /// Our session timer settings for a leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Policy {
+pub struct SessionTimerPolicy {
     /// The interval that we ask for, in seconds.
     pub seconds: u32,
     /// The minimum that we accept, in seconds.
     pub min_seconds: u32,
 }
 
-impl Default for Policy {
+impl Default for SessionTimerPolicy {
     fn default() -> Self {
-        Self { seconds: DEFAULT_INTERVAL_SECONDS, min_seconds: MIN_INTERVAL_SECONDS }
+        Self { seconds: DEFAULT_SESSION_EXPIRES_SECONDS, min_seconds: MIN_SESSION_EXPIRES_SECONDS }
     }
 }
 
@@ -49,18 +49,18 @@ pub struct NegotiatedTimer {
     pub timer: SessionTimer,
 }
 
-impl Policy {
+impl SessionTimerPolicy {
     /// The Session-Expires and Min-SE values, in seconds, that our request carries along with `Supported: timer`.
     #[must_use]
     pub fn offer(&self) -> (SessionExpires, u32) {
-        let min = self.min_seconds.max(MIN_INTERVAL_SECONDS);
+        let min = self.min_seconds.max(MIN_SESSION_EXPIRES_SECONDS);
         (SessionExpires { seconds: self.seconds.max(min), refresher: None }, min)
     }
 
     /// The policy for a retry after a 422 (RFC 4028 §7.3). `None` if the response's minimum is no greater than ours.
     #[must_use]
     pub fn after_422(&self, response: &Message) -> Option<Self> {
-        let min = response.min_se().filter(|min| *min <= MAX_INTERVAL_SECONDS)?;
+        let min = response.min_se().filter(|min| *min <= MAX_SESSION_EXPIRES_SECONDS)?;
         let (asked, ours) = self.offer();
         (min > ours || min > asked.seconds)
             .then(|| Self { seconds: asked.seconds.max(min), min_seconds: ours.max(min) })
@@ -71,11 +71,11 @@ impl Policy {
     /// # Errors
     /// [`IntervalTooSmallError`] when the UAC understands timers and asks for less than our minimum.
     pub fn answer(&self, now: Instant, request: &Message) -> Result<NegotiatedTimer, IntervalTooSmallError> {
-        let ours = self.min_seconds.max(MIN_INTERVAL_SECONDS);
+        let ours = self.min_seconds.max(MIN_SESSION_EXPIRES_SECONDS);
         let supports = request.lists(Name::Supported, "timer") || request.lists(Name::Require, "timer");
-        let asked = request.session_expires().filter(|asked| asked.seconds <= MAX_INTERVAL_SECONDS);
+        let asked = request.session_expires().filter(|asked| asked.seconds <= MAX_SESSION_EXPIRES_SECONDS);
         // A proxy on the way may have raised the minimum.
-        let least = request.min_se().filter(|min| *min <= MAX_INTERVAL_SECONDS).unwrap_or(0).max(ours);
+        let least = request.min_se().filter(|min| *min <= MAX_SESSION_EXPIRES_SECONDS).unwrap_or(0).max(ours);
         let seconds = match asked {
             Some(asked) if asked.seconds < ours && supports => return Err(IntervalTooSmallError { min_seconds: ours }),
             // The UAS may lower the interval to the minimum but never raise it, except when it is below the minimum and
@@ -100,7 +100,7 @@ impl Policy {
     #[must_use]
     pub fn answered(&self, now: Instant, response: &Message) -> Option<SessionTimer> {
         let agreed = response.session_expires()?;
-        let sane = (MIN_INTERVAL_SECONDS..=MAX_INTERVAL_SECONDS).contains(&agreed.seconds);
+        let sane = (MIN_SESSION_EXPIRES_SECONDS..=MAX_SESSION_EXPIRES_SECONDS).contains(&agreed.seconds);
         // Without a refresher parameter the UAC refreshes, which is us.
         sane.then(|| SessionTimer::new(now, agreed.seconds, agreed.refresher != Some(Refresher::Uas)))
     }
@@ -169,14 +169,14 @@ impl SessionTimer {
         SessionTimerAction::Nothing
     }
 
-    /// The refresh could not be sent or was temporarily rejected (491, 503). [`SessionTimerAction::Refresh`] fires again after
-    /// `wait`.
+    /// The refresh could not be sent or was temporarily rejected (491, 503). [`SessionTimerAction::Refresh`] fires
+    /// again after `wait`.
     pub fn retry_after(&mut self, now: Instant, wait: Duration) {
         self.refresh_at = Some(now + wait);
     }
 
-    /// After [`SessionTimerAction::Expired`], allows the rest of the interval for one last refresh of ours. Returns `false` if that
-    /// time was already used.
+    /// After [`SessionTimerAction::Expired`], allows the rest of the interval for one last refresh of ours. Returns
+    /// `false` if that time was already used.
     pub fn allow_grace(&mut self, now: Instant) -> bool {
         self.we_refresh = true;
         self.overdue_until.replace(now + self.margin()).is_none()

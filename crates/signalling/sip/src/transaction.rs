@@ -1,9 +1,9 @@
 //! The transactions of RFC 3261 §17 as corrected by RFC 6026, and the two retransmissions that RFC 3261 and RFC 3262
 //! assign to the UAS core.
 //!
-//! Each state machine is owned by a call, which performs the returned [`Action`] and calls back at the time given by
-//! [`ClientInvite::poll_timeout`] and its equivalents. A machine keeps the last bytes it sent only while it may have to
-//! retransmit them. It does not match messages; the owner does that by branch and method.
+//! Each state machine is owned by a call, which performs the returned [`TransactionAction`] and calls back at the time
+//! given by [`ClientInvite::poll_timeout`] and its equivalents. A machine keeps the last bytes it sent only while it
+//! may have to retransmit them. It does not match messages; the owner does that by branch and method.
 
 mod answer;
 mod client_invite;
@@ -27,7 +27,7 @@ use bytes::Bytes;
 /// What the owner of a transaction state machine has to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "the machine has already moved on"]
-pub enum Action {
+pub enum TransactionAction {
     /// Nothing: the message was a retransmission or arrived in the wrong state.
     Nothing,
     /// Send these bytes to the transaction's destination.

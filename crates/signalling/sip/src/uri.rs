@@ -35,26 +35,26 @@ pub struct Uri<'a> {
 }
 
 /// Control characters, spaces, angle brackets and quotes, which no URI may contain.
-const CLASS_FORBIDDEN: u8 = 1;
+const URI_CHAR_CLASS_FORBIDDEN: u8 = 1;
 /// Characters of a host name or IPv4 address.
-const CLASS_HOST: u8 = 2;
+const URI_CHAR_CLASS_HOST: u8 = 2;
 /// The character class of `@`. Each delimiter has its own bit, so that one pass over a URI shows which delimiters
 /// occur.
-const CLASS_AT: u8 = 4;
-const CLASS_SEMICOLON: u8 = 8;
-const CLASS_QUESTION: u8 = 16;
+const URI_CHAR_CLASS_AT: u8 = 4;
+const URI_CHAR_CLASS_SEMICOLON: u8 = 8;
+const URI_CHAR_CLASS_QUESTION: u8 = 16;
 
 /// The class of each byte.
-const BYTE_CLASSES: [u8; 256] = {
+const URI_CHAR_CLASSES: [u8; 256] = {
     let mut table = [0; 256];
     let mut byte = 0_u8;
     while byte < 128 {
         table[byte as usize] = match byte {
-            0..=b' ' | b'<' | b'>' | b'"' | 0x7f => CLASS_FORBIDDEN,
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => CLASS_HOST,
-            b'@' => CLASS_AT,
-            b';' => CLASS_SEMICOLON,
-            b'?' => CLASS_QUESTION,
+            0..=b' ' | b'<' | b'>' | b'"' | 0x7f => URI_CHAR_CLASS_FORBIDDEN,
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => URI_CHAR_CLASS_HOST,
+            b'@' => URI_CHAR_CLASS_AT,
+            b';' => URI_CHAR_CLASS_SEMICOLON,
+            b'?' => URI_CHAR_CLASS_QUESTION,
             _ => 0,
         };
         byte += 1;
@@ -73,8 +73,8 @@ impl<'a> Uri<'a> {
     /// `None` if it has no scheme, an empty host, a bad port, white space or `<>` inside.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
-        let seen = text.bytes().fold(0, |seen, byte| seen | BYTE_CLASSES[usize::from(byte)]);
-        if seen & CLASS_FORBIDDEN != 0 {
+        let seen = text.bytes().fold(0, |seen, byte| seen | URI_CHAR_CLASSES[usize::from(byte)]);
+        if seen & URI_CHAR_CLASS_FORBIDDEN != 0 {
             return None;
         }
         if text.as_bytes().get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"sip:")) {
@@ -107,7 +107,7 @@ impl<'a> Uri<'a> {
         let (mut user, mut tail) = (None, rest);
         // The user part may contain `;` and `?` (RFC 3261 §25.1 user-unreserved), so find the `@` first. A second `@`
         // would make the URI ambiguous.
-        if seen & CLASS_AT != 0 {
+        if seen & URI_CHAR_CLASS_AT != 0 {
             let (info, host) = cut(rest, b'@');
             tail = host.get(1..)?;
             let end = info.bytes().position(|byte| byte == b':').unwrap_or(info.len());
@@ -118,11 +118,11 @@ impl<'a> Uri<'a> {
             }
         }
         let mut headers = "";
-        if seen & CLASS_QUESTION != 0 {
+        if seen & URI_CHAR_CLASS_QUESTION != 0 {
             (tail, headers) = cut(tail, b'?');
             headers = headers.get(1..).unwrap_or("");
         }
-        let (hostport, params) = if seen & CLASS_SEMICOLON == 0 { (tail, "") } else { cut(tail, b';') };
+        let (hostport, params) = if seen & URI_CHAR_CLASS_SEMICOLON == 0 { (tail, "") } else { cut(tail, b';') };
         let (host, port) = split_host_port(hostport)?;
         Some(Self { scheme, user, host, port, params: Params::new(params), headers })
     }
@@ -208,7 +208,10 @@ pub fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
         host_ip(host)?;
         (host, rest)
     } else {
-        let end = text.bytes().position(|byte| BYTE_CLASSES[usize::from(byte)] != CLASS_HOST).unwrap_or(text.len());
+        let end = text
+            .bytes()
+            .position(|byte| URI_CHAR_CLASSES[usize::from(byte)] != URI_CHAR_CLASS_HOST)
+            .unwrap_or(text.len());
         // A multibyte character also ends the host, and then fails the colon check.
         (text.get(..end).filter(|host| !host.is_empty())?, &text[end..])
     };

@@ -1,7 +1,7 @@
 //! Reads from an X.509 certificate what its validation needs (RFC 5280, RFC 8226).
 
 use crate::name_constraints::{NameConstraints, canonical_attributes};
-use crate::policies::Policies;
+use crate::policies::CertificatePolicyExtensions;
 use crate::signature::{PublicKey, SignedMessage};
 use primitives::clock::Wall;
 use ring::digest::{Context, SHA256};
@@ -18,19 +18,19 @@ const TN_AUTH_LIST: Oid<'static> = oid!(1.3.6.1.5.5.7.1.26);
 /// The hash of a distinguished name. It ignores string types, case and spacing (RFC 5280 §7.1), and also the order of
 /// attributes, so that a revocation applies however a third party has copied the CA's name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct NameHash([u8; 32]);
+pub(crate) struct DistinguishedNameHash([u8; 32]);
 
 /// A certificate as a CRL identifies it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CertificateId {
-    pub(crate) issuer: NameHash,
+    pub(crate) issuer: DistinguishedNameHash,
     serial: Box<[u8]>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Certificate {
     pub(crate) id: CertificateId,
-    pub(crate) subject: NameHash,
+    pub(crate) subject: DistinguishedNameHash,
     pub(crate) key: PublicKey,
     pub(crate) signed: SignedMessage,
     pub(crate) not_before: Wall,
@@ -44,11 +44,11 @@ pub(crate) struct Certificate {
     /// The service provider codes of its TNAuthList in DER; `None` without that extension.
     pub(crate) provider_codes: Option<Vec<Vec<u8>>>,
     pub(crate) names: NameConstraints,
-    pub(crate) policies: Policies,
+    pub(crate) policies: CertificatePolicyExtensions,
     pub(crate) has_unsupported_extension: bool,
 }
 
-impl NameHash {
+impl DistinguishedNameHash {
     pub(crate) fn new(name: &X509Name<'_>) -> Self {
         let mut attributes = canonical_attributes(name);
         attributes.sort();
@@ -60,7 +60,7 @@ impl NameHash {
 
 impl CertificateId {
     /// Leading zeros are dropped, because not every CA pads a serial number whose first bit is set.
-    pub(crate) fn new(issuer: NameHash, serial: &[u8]) -> Self {
+    pub(crate) fn new(issuer: DistinguishedNameHash, serial: &[u8]) -> Self {
         Self { issuer, serial: serial.iter().copied().skip_while(|byte| *byte == 0).collect() }
     }
 }
@@ -78,8 +78,8 @@ impl Certificate {
         let constraints = parsed.basic_constraints().ok()?.map(|extension| extension.value);
         let body = &parsed.tbs_certificate;
         Some(Self {
-            id: CertificateId::new(NameHash::new(parsed.issuer()), parsed.raw_serial()),
-            subject: NameHash::new(parsed.subject()),
+            id: CertificateId::new(DistinguishedNameHash::new(parsed.issuer()), parsed.raw_serial()),
+            subject: DistinguishedNameHash::new(parsed.subject()),
             key: PublicKey::new(parsed.public_key()),
             signed: SignedMessage::x509(body.as_ref(), &body.signature, &parsed.signature_value),
             not_before: wall(parsed.validity().not_before),
@@ -89,7 +89,7 @@ impl Certificate {
             usage: parsed.key_usage().ok()?.map_or(KeyUsage { flags: u16::MAX }, |extension| *extension.value),
             provider_codes: provider_codes(&parsed),
             names: NameConstraints::of(&parsed)?,
-            policies: Policies::of(&parsed),
+            policies: CertificatePolicyExtensions::of(&parsed),
             has_unsupported_extension: !parsed.extensions().iter().all(is_supported),
         })
     }

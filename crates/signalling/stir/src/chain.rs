@@ -1,16 +1,16 @@
 //! Matches a request's PASSporTs to the call: the checks of RFC 8224 §6.2 that need no certificate.
 
-use crate::failure::Failure;
+use crate::failure::VerificationFailure;
 use crate::passport::Passport;
 use primitives::clock::Wall;
 use std::time::Duration;
 
 /// The most Identity headers that are read. Each may cost a download and a signature check.
-const MAX_HEADERS: usize = 8;
+const MAX_IDENTITY_HEADERS: usize = 8;
 /// The most sequences of PASSporTs that are examined, since diversions can be combined in many orders.
-const MAX_PATHS: usize = 16;
+const MAX_PASSPORT_CHAINS_EXAMINED: usize = 16;
 /// The age allowed for a PASSporT that a fresh one diverts, because a call may be transferred late (RFC 8946 §4.2).
-const MAX_DIVERTED_AGE: Duration = Duration::from_secs(3 * 3600);
+const MAX_DIVERTED_PASSPORT_AGE: Duration = Duration::from_secs(3 * 3600);
 
 /// What a request says about its call.
 #[derive(Clone, Copy, Debug)]
@@ -34,14 +34,14 @@ pub struct Call<'a> {
 pub struct Passports<'a> {
     all: Vec<Passport<'a>>,
     /// Why other headers could not be read.
-    unread: Option<Failure>,
+    unread: Option<VerificationFailure>,
 }
 
 /// A SHAKEN PASSporT and the diversions that lead from it to the called number. The signatures are not yet checked.
 #[derive(Debug)]
-pub struct Chain<'a>(pub(crate) Vec<&'a Passport<'a>>);
+pub struct PassportChain<'a>(pub(crate) Vec<&'a Passport<'a>>);
 
-impl<'a> Chain<'a> {
+impl<'a> PassportChain<'a> {
     /// The SHAKEN PASSporT, whose claims hold if the chain is verified.
     #[must_use]
     pub fn shaken(&self) -> &'a Passport<'a> {
@@ -52,21 +52,21 @@ impl<'a> Chain<'a> {
         self.0[self.0.len() - 1]
     }
 
-    fn check(&self, call: &Call<'_>) -> Result<(), Failure> {
+    fn check(&self, call: &Call<'_>) -> Result<(), VerificationFailure> {
         if !self.newest().calls(call.called) {
             let is_for_to = self.newest().calls(call.to);
             return Err(if is_for_to {
-                Failure::Retargeted
+                VerificationFailure::Retargeted
             } else {
-                Failure::Invalid("signature is for another callee")
+                VerificationFailure::Invalid("signature is for another callee")
             });
         }
         let age = |time: Wall| Duration::from_secs((time.0 / 1000).abs_diff(call.at.0 / 1000));
         // A forwarder may leave the Date of the original call.
-        let oldest = if self.0.len() > 1 { MAX_DIVERTED_AGE } else { call.max_age };
+        let oldest = if self.0.len() > 1 { MAX_DIVERTED_PASSPORT_AGE } else { call.max_age };
         let mut times = self.0.iter().map(|passport| passport.issued()).chain(call.date);
         if age(self.newest().issued()) > call.max_age || times.any(|time| age(time) > oldest) {
-            return Err(Failure::Stale);
+            return Err(VerificationFailure::Stale);
         }
         Ok(())
     }
@@ -76,7 +76,7 @@ impl<'a> Passports<'a> {
     /// Reads the values of a request's Identity headers.
     pub fn parse(identities: impl Iterator<Item = &'a str>) -> Self {
         let mut read = Self::default();
-        for identity in identities.take(MAX_HEADERS) {
+        for identity in identities.take(MAX_IDENTITY_HEADERS) {
             match Passport::parse(identity) {
                 Ok(passport) => read.all.extend(passport),
                 Err(failure) => read.unread = Some(read.unread.unwrap_or(failure).or(failure)),
@@ -120,11 +120,11 @@ impl<'a> Passports<'a> {
     ///
     /// # Errors
     /// Fails if there is no readable PASSporT, or if all are for other numbers or another time.
-    pub fn chains(&self, call: &Call<'_>) -> Result<Vec<Chain<'_>>, Failure> {
+    pub fn chains(&self, call: &Call<'_>) -> Result<Vec<PassportChain<'_>>, VerificationFailure> {
         let mut paths = self.paths(call.caller);
-        let mut failure = self.unread.unwrap_or(Failure::Unsigned);
+        let mut failure = self.unread.unwrap_or(VerificationFailure::Unsigned);
         if paths.is_empty() && self.shaken().is_some() {
-            return Err(Failure::Invalid("signature is for another caller").or(failure));
+            return Err(VerificationFailure::Invalid("signature is for another caller").or(failure));
         }
         if paths.iter().any(|path| path.newest().calls(call.called)) {
             paths.retain(|path| path.newest().calls(call.called));
@@ -134,16 +134,17 @@ impl<'a> Passports<'a> {
     }
 
     /// Each SHAKEN PASSporT of `caller`, alone and with each sequence of diversions that continues it; shortest first.
-    fn paths(&self, caller: &str) -> Vec<Chain<'_>> {
-        let mut paths: Vec<Chain<'_>> = self.shaken_for(caller).map(|shaken| Chain(vec![shaken])).collect();
+    fn paths(&self, caller: &str) -> Vec<PassportChain<'_>> {
+        let mut paths: Vec<PassportChain<'_>> =
+            self.shaken_for(caller).map(|shaken| PassportChain(vec![shaken])).collect();
         let mut done = 0;
         while done < paths.len() {
             for next in &self.all {
                 let path = &paths[done];
                 let is_used = path.0.iter().any(|used| used.identity() == next.identity());
-                if paths.len() < MAX_PATHS && next.diverts(path.newest()) && !is_used {
+                if paths.len() < MAX_PASSPORT_CHAINS_EXAMINED && next.diverts(path.newest()) && !is_used {
                     let longer = path.0.iter().copied().chain([next]).collect();
-                    paths.push(Chain(longer));
+                    paths.push(PassportChain(longer));
                 }
             }
             done += 1;

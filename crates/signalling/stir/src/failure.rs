@@ -2,7 +2,7 @@
 
 /// Why a call's caller ID is not verified. The text is for CDRs and traces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Failure {
+pub enum VerificationFailure {
     /// There is no SHAKEN PASSporT.
     #[error("no signature")]
     Unsigned,
@@ -24,7 +24,7 @@ pub enum Failure {
     Untrusted(&'static str),
 }
 
-impl Failure {
+impl VerificationFailure {
     /// The status code that rejects the call (RFC 8224 §6.2.2).
     #[must_use]
     pub const fn code(self) -> u16 {

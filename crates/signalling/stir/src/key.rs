@@ -3,7 +3,7 @@
 use crate::certificate::{Certificate, CertificateId};
 use crate::failure::LoadError;
 use crate::list::TrustList;
-use crate::passport::{Claims, Header, Number, Numbers, encode};
+use crate::passport::{Claims, JoseHeader, NumberClaim, NumberListClaim, encode};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use primitives::clock::Wall;
@@ -16,14 +16,14 @@ use x509_parser::asn1_rs::{Any, FromDer as _};
 
 /// A signing key, with the URL at which its certificate is published.
 #[derive(Debug)]
-pub struct Key {
+pub struct PassportSigningKey {
     pair: EcdsaKeyPair,
     url: Box<str>,
     expires: Wall,
     certificate: CertificateId,
 }
 
-impl Key {
+impl PassportSigningKey {
     /// Reads a key (PKCS #8 or SEC 1) and its certificate, both in PEM. `url` must satisfy [`crate::is_x5u`].
     ///
     /// # Errors
@@ -74,11 +74,12 @@ impl Key {
     /// The value of an Identity header that says that `from` has diverted a call to `called` (RFC 8946 §3).
     #[must_use]
     pub fn div(&self, caller: &str, called: &str, at: Wall, from: &str) -> String {
-        self.sign("div", &Claims { div: Some(Number { tn: from.to_owned() }), ..claims(caller, called, at) })
+        self.sign("div", &Claims { div: Some(NumberClaim { tn: from.to_owned() }), ..claims(caller, called, at) })
     }
 
     fn sign(&self, ppt: &str, claims: &Claims) -> String {
-        let header = Header { alg: "ES256".into(), ppt: ppt.into(), typ: "passport".into(), x5u: self.url.to_string() };
+        let header =
+            JoseHeader { alg: "ES256".into(), ppt: ppt.into(), typ: "passport".into(), x5u: self.url.to_string() };
         let mut identity = [encode(&header), encode(claims)].join(".");
         // The nonce comes from the system and not from the call's seed, because a predictable one reveals the key.
         let signature = self.pair.sign(&SystemRandom::new(), identity.as_bytes()).expect("the system has randomness");
@@ -90,7 +91,7 @@ impl Key {
 }
 
 fn claims(caller: &str, called: &str, at: Wall) -> Claims {
-    let (orig, dest) = (Number { tn: caller.to_owned() }, Numbers { tn: vec![called.to_owned()] });
+    let (orig, dest) = (NumberClaim { tn: caller.to_owned() }, NumberListClaim { tn: vec![called.to_owned()] });
     Claims { attest: None, dest, div: None, iat: at.0 / 1000, orig, origid: None }
 }
 

@@ -1,7 +1,7 @@
 //! STIR/SHAKEN: signed caller IDs (RFC 8224, RFC 8225, RFC 8588) and their diversion (RFC 8946).
 //!
-//! A [`Service`] holds a node's signing keys, the CAs that it trusts and the certificates that it has validated. It
-//! fetches nothing: it names the URLs that it lacks, and is given their contents. Numbers are digits without `+`.
+//! A [`SignerVerifier`] holds a node's signing keys, the CAs that it trusts and the certificates that it has validated.
+//! It fetches nothing: it names the URLs that it lacks, and is given their contents. Numbers are digits without `+`.
 
 mod certificate;
 mod chain;
@@ -16,10 +16,10 @@ mod service;
 mod signature;
 mod trust;
 
-pub use chain::{Call, Chain, Passports};
-pub use failure::{Failure, LoadError};
-pub use key::{Key, origid};
-pub use list::{ListKind, TrustList};
+pub use chain::{Call, PassportChain, Passports};
+pub use failure::{LoadError, VerificationFailure};
+pub use key::{PassportSigningKey, origid};
+pub use list::{TrustList, TrustListKind};
 pub use passport::{Passport, is_other_type, is_x5u};
-pub use service::Service;
+pub use service::SignerVerifier;
 pub use trust::TrustStore;

@@ -1,8 +1,8 @@
 //! Lists of trusted CAs and of revoked certificates: their formats, who may sign them, and their age.
 
-use crate::certificate::{Certificate, CertificateId, NameHash, objects, wall};
+use crate::certificate::{Certificate, CertificateId, DistinguishedNameHash, objects, wall};
 use crate::failure::LoadError;
-use crate::path::{CertificatePath, PathSearch};
+use crate::path::{CertificatePath, CertificatePathSearch};
 use crate::signature::SignedMessage;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,19 +16,19 @@ use x509_parser::parse_x509_crl;
 use x509_parser::prelude::{GeneralName, ParsedExtension, RevokedCertificate, X509Extension};
 
 /// The extension that names the issuer of an entry in an indirect CRL (RFC 5280 §5.3.3).
-const CERTIFICATE_ISSUER: Oid<'static> = oid!(2.5.29.29);
+const CRL_ENTRY_ISSUER_OID: Oid<'static> = oid!(2.5.29.29);
 /// The extension of a CRL that has only the changes since another one (RFC 5280 §5.2.4).
-const DELTA_INDICATOR: Oid<'static> = oid!(2.5.29.27);
+const DELTA_CRL_INDICATOR_OID: Oid<'static> = oid!(2.5.29.27);
 /// The access method for the certificate of a CRL's signer (RFC 5280 §5.2.7).
-const CA_ISSUERS: Oid<'static> = oid!(1.3.6.1.5.5.7.48.2);
+const CA_ISSUERS_OID: Oid<'static> = oid!(1.3.6.1.5.5.7.48.2);
 /// How far the clock of a CRL's issuer may be ahead of ours.
-const CLOCK_SKEW_MS: u64 = 300_000;
+const MAX_CRL_CLOCK_SKEW_MS: u64 = 300_000;
 /// The most certificates that are read with a list. Each may cost a signature check.
-const MAX_ATTACHED: usize = 64;
+const MAX_LIST_ATTACHED_CERTIFICATES: usize = 64;
 
 /// What a list contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ListKind {
+pub enum TrustListKind {
     /// Trusted CAs: certificates in PEM, or the signed JWT of a policy administrator (STI-PA).
     Authorities,
     /// Certificate revocation lists (RFC 5280 §5): any number in PEM, or one in DER.
@@ -40,7 +40,7 @@ pub enum ListKind {
 pub struct TrustList {
     pub(crate) authorities: Vec<Arc<Certificate>>,
     pub(crate) revoked: Vec<CertificateId>,
-    signatures: Vec<(SignedMessage, SignatureScope)>,
+    signatures: Vec<(SignedMessage, TrustListSignatureScope)>,
     /// Untrusted certificates that may lead from a signature to a trusted one.
     attached: Vec<Arc<Certificate>>,
     signer_url: Option<String>,
@@ -54,12 +54,12 @@ pub struct TrustList {
 
 /// What a signature vouches for.
 #[derive(Clone, Copy, Debug)]
-enum SignatureScope {
+enum TrustListSignatureScope {
     Authorities,
     /// A CRL of this issuer with only its own certificates.
-    Direct(NameHash),
+    Direct(DistinguishedNameHash),
     /// A CRL of this issuer with certificates of others.
-    Indirect(NameHash),
+    Indirect(DistinguishedNameHash),
 }
 
 impl TrustList {
@@ -67,9 +67,9 @@ impl TrustList {
     ///
     /// # Errors
     /// Fails if the file is damaged, is of another kind, or has no CA.
-    pub fn parse(kind: ListKind, file: &[u8]) -> Result<Self, LoadError> {
+    pub fn parse(kind: TrustListKind, file: &[u8]) -> Result<Self, LoadError> {
         match kind {
-            ListKind::Authorities => {
+            TrustListKind::Authorities => {
                 let plain =
                     || Some(Self { authorities: Certificate::all_in(file).collect::<Option<_>>()?, ..Self::default() });
                 Self::from_jwt(file)
@@ -77,7 +77,7 @@ impl TrustList {
                     .filter(|list| !list.authorities.is_empty())
                     .ok_or(LoadError::Certificate)
             }
-            ListKind::Revocations => {
+            TrustListKind::Revocations => {
                 let mut list = Self::default();
                 for der in objects::<CertificateRevocationListDer<'static>>(file) {
                     der.and_then(|der| list.add_crl(&der)).ok_or(LoadError::Crl)?;
@@ -100,7 +100,7 @@ impl TrustList {
         Some(Self {
             // The operator cannot repair a signed list, so one damaged entry must not cost the others.
             authorities: entries.flat_map(|pem| Certificate::all_in(pem.as_bytes())).flatten().collect(),
-            signatures: vec![(SignedMessage::es256(message, decode(signature)?), SignatureScope::Authorities)],
+            signatures: vec![(SignedMessage::es256(message, decode(signature)?), TrustListSignatureScope::Authorities)],
             signer_url: header["x5u"].as_str().map(str::to_owned),
             sequence: Some(claims["sequence"].as_u64().unwrap_or(0)),
             next_update: Some(Wall(claims["exp"].as_u64()?.saturating_mul(1000))),
@@ -110,13 +110,13 @@ impl TrustList {
 
     fn add_crl(&mut self, der: &[u8]) -> Option<()> {
         let (_, crl) = parse_x509_crl(der).ok()?;
-        let own = NameHash::new(crl.issuer());
-        let (mut issuer, mut scope) = (own, SignatureScope::Direct(own));
+        let own = DistinguishedNameHash::new(crl.issuer());
+        let (mut issuer, mut scope) = (own, TrustListSignatureScope::Direct(own));
         for entry in crl.iter_revoked_certificates() {
             // An entry's issuer also applies to the entries that follow it.
             issuer = issuer_of(entry).unwrap_or(issuer);
             if issuer != own {
-                scope = SignatureScope::Indirect(own);
+                scope = TrustListSignatureScope::Indirect(own);
             }
             self.revoked.push(CertificateId::new(issuer, entry.raw_serial()));
         }
@@ -125,7 +125,7 @@ impl TrustList {
         self.signer_url = self.signer_url.take().or_else(|| crl.extensions().iter().find_map(signer_url));
         self.issued = self.issued.max(Some(wall(crl.last_update())));
         self.next_update = self.next_update.into_iter().chain(crl.next_update().map(wall)).min();
-        self.is_delta |= crl.extensions().iter().any(|extension| extension.oid == DELTA_INDICATOR);
+        self.is_delta |= crl.extensions().iter().any(|extension| extension.oid == DELTA_CRL_INDICATOR_OID);
         Some(())
     }
 
@@ -150,7 +150,7 @@ impl TrustList {
     /// Supplies the signer's certificate and its intermediates. They are not trusted for that.
     pub fn attach(&mut self, certificates: &[u8]) {
         self.attached.extend(Certificate::all_in(certificates).flatten());
-        self.attached.truncate(MAX_ATTACHED);
+        self.attached.truncate(MAX_LIST_ATTACHED_CERTIFICATES);
     }
 
     /// Checks the list's signatures. `signers` and their subordinates may sign any list. `authorities` and their
@@ -167,20 +167,20 @@ impl TrustList {
         let mut verdict = Ok(());
         for (signed, scope) in &self.signatures {
             let fits = |signer: &Certificate| match *scope {
-                SignatureScope::Authorities => signer.usage.digital_signature(),
-                SignatureScope::Direct(issuer) | SignatureScope::Indirect(issuer) => {
+                TrustListSignatureScope::Authorities => signer.usage.digital_signature(),
+                TrustListSignatureScope::Direct(issuer) | TrustListSignatureScope::Indirect(issuer) => {
                     signer.subject == issuer && signer.usage.crl_sign()
                 }
             };
             let mut entitled = self.signers_under(signers, at, fits);
-            if let SignatureScope::Direct(_) = scope {
+            if let TrustListSignatureScope::Direct(_) = scope {
                 entitled
                     .extend(self.signers_under(authorities, at, |signer| fits(signer) && signer.is_ca == Some(true)));
             }
             if entitled.iter().any(|signer| signed.is_by(&signer.key)) {
                 continue;
             }
-            if !entitled.is_empty() && !matches!(scope, SignatureScope::Authorities) {
+            if !entitled.is_empty() && !matches!(scope, TrustListSignatureScope::Authorities) {
                 return Err(LoadError::Signature);
             }
             verdict = Err(LoadError::UnknownSigner);
@@ -196,7 +196,7 @@ impl TrustList {
         fit: impl Fn(&Certificate) -> bool,
     ) -> Vec<Arc<Certificate>> {
         let anchors = trusted.map(|list| list.authorities.as_slice()).unwrap_or_default();
-        let search = PathSearch { anchors, intermediates: &self.attached, revoked: &BTreeSet::new(), at };
+        let search = CertificatePathSearch { anchors, intermediates: &self.attached, revoked: &BTreeSet::new(), at };
         // Providers may be under the same root, but neither they nor their subordinates may sign lists.
         let has_no_provider =
             |path: CertificatePath| path.iter().all(|certificate| certificate.provider_codes.is_none());
@@ -219,7 +219,7 @@ impl TrustList {
         let current = current.filter(|current| !(has_expired(current) && self.is_signed()));
         if self.is_delta {
             Err(LoadError::Delta)
-        } else if has_expired(self) || self.issued > Some(Wall(now.0 + CLOCK_SKEW_MS)) {
+        } else if has_expired(self) || self.issued > Some(Wall(now.0 + MAX_CRL_CLOCK_SKEW_MS)) {
             Err(LoadError::NotCurrent)
         } else if current.is_some_and(|current| (self.sequence, self.issued) < (current.sequence, current.issued)) {
             Err(LoadError::Superseded)
@@ -229,13 +229,13 @@ impl TrustList {
     }
 }
 
-fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<NameHash> {
-    let extension = entry.extensions().iter().find(|extension| extension.oid == CERTIFICATE_ISSUER)?;
+fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<DistinguishedNameHash> {
+    let extension = entry.extensions().iter().find(|extension| extension.oid == CRL_ENTRY_ISSUER_OID)?;
     let mut names = Any::from_der(extension.value).ok()?.1.data;
     loop {
         let (rest, name) = GeneralName::from_der(names).ok()?;
         if let GeneralName::DirectoryName(name) = name {
-            return Some(NameHash::new(&name));
+            return Some(DistinguishedNameHash::new(&name));
         }
         names = rest;
     }
@@ -243,7 +243,7 @@ fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<NameHash> {
 
 fn signer_url(extension: &X509Extension<'_>) -> Option<String> {
     let ParsedExtension::AuthorityInfoAccess(access) = extension.parsed_extension() else { return None };
-    access.iter().filter(|entry| entry.access_method == CA_ISSUERS).find_map(|entry| {
+    access.iter().filter(|entry| entry.access_method == CA_ISSUERS_OID).find_map(|entry| {
         let GeneralName::URI(url) = entry.access_location else { return None };
         url.starts_with("http").then(|| url.to_owned())
     })

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, GeneralSubtree, X509Certificate, X509Name};
 
 /// The most names, and the most subtrees, of a certificate. Each name is compared with each subtree.
-const MAX_NAMES: usize = 100;
+const MAX_NAMES_PER_CERTIFICATE: usize = 100;
 
 /// A certificate's own names, and the subtrees for the certificates below it.
 #[derive(Debug)]
@@ -37,7 +37,11 @@ impl NameConstraints {
         let constraints = certificate.name_constraints().ok()?.map(|extension| extension.value);
         let permitted = bases(constraints.and_then(|constraints| constraints.permitted_subtrees.as_deref()));
         let excluded = bases(constraints.and_then(|constraints| constraints.excluded_subtrees.as_deref()));
-        (names.len().max(permitted.len() + excluded.len()) <= MAX_NAMES).then_some(Self { names, permitted, excluded })
+        (names.len().max(permitted.len() + excluded.len()) <= MAX_NAMES_PER_CERTIFICATE).then_some(Self {
+            names,
+            permitted,
+            excluded,
+        })
     }
 
     /// Whether this CA may have `subject` below it.

@@ -1,6 +1,6 @@
 //! One PASSporT (RFC 8225) in the full form of an Identity header (RFC 8224 §4).
 
-use crate::failure::Failure;
+use crate::failure::VerificationFailure;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use primitives::clock::Wall;
@@ -9,13 +9,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The longest certificate URL or `origid`, in bytes. Both are copied to the CDR.
-const MAX_TEXT_BYTES: usize = 256;
+const MAX_URL_OR_ORIGID_BYTES: usize = 256;
 
-const MALFORMED: Failure = Failure::Invalid("Identity header is malformed");
+const MALFORMED_IDENTITY_HEADER: VerificationFailure = VerificationFailure::Invalid("Identity header is malformed");
 
 /// The JOSE header. Here and in the claims, fields are in the lexicographic order that RFC 8225 §9 requires.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Header {
+pub(crate) struct JoseHeader {
     pub(crate) alg: String,
     #[serde(default)]
     pub(crate) ppt: String,
@@ -28,23 +28,23 @@ pub(crate) struct Header {
 pub(crate) struct Claims {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) attest: Option<String>,
-    pub(crate) dest: Numbers,
+    pub(crate) dest: NumberListClaim,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) div: Option<Number>,
+    pub(crate) div: Option<NumberClaim>,
     /// Unix seconds.
     pub(crate) iat: u64,
-    pub(crate) orig: Number,
+    pub(crate) orig: NumberClaim,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origid: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Number {
+pub(crate) struct NumberClaim {
     pub(crate) tn: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Numbers {
+pub(crate) struct NumberListClaim {
     /// Empty if the destination is a URI.
     #[serde(default)]
     pub(crate) tn: Vec<String>,
@@ -62,26 +62,26 @@ pub struct Passport<'a> {
 
 impl<'a> Passport<'a> {
     /// Reads an Identity header's value. `None` for other extensions, which a verifier ignores (RFC 8224 §6.2).
-    pub(crate) fn parse(identity: &'a str) -> Result<Option<Self>, Failure> {
+    pub(crate) fn parse(identity: &'a str) -> Result<Option<Self>, VerificationFailure> {
         let (token, parameters) = identity.split_once(';').unwrap_or((identity, ""));
         let [info, alg, ppt] = ["info", "alg", "ppt"].map(|name| parameter(parameters, name));
         if ppt.is_some_and(|ppt| !is_supported(ppt)) {
             return Ok(None);
         }
-        let (signed, signature) = token.trim().rsplit_once('.').ok_or(MALFORMED)?;
-        let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
-        let header: Header = decode(header)?;
+        let (signed, signature) = token.trim().rsplit_once('.').ok_or(MALFORMED_IDENTITY_HEADER)?;
+        let (header, claims) = signed.split_once('.').ok_or(MALFORMED_IDENTITY_HEADER)?;
+        let header: JoseHeader = decode(header)?;
         if ppt.is_none() && !is_supported(&header.ppt) {
             return Ok(None);
         }
         let info = info.and_then(|info| info.strip_prefix('<')?.strip_suffix('>'));
-        let info = info.filter(|url| is_x5u(url)).ok_or(Failure::Unavailable)?;
+        let info = info.filter(|url| is_x5u(url)).ok_or(VerificationFailure::Unavailable)?;
         let agrees = |parameter: Option<&str>, signed: &str| parameter.is_none_or(|it| it.eq_ignore_ascii_case(signed));
         if info != header.x5u || !agrees(alg, &header.alg) || !agrees(ppt, &header.ppt) {
-            return Err(Failure::Invalid("Identity parameters contradict the signature"));
+            return Err(VerificationFailure::Invalid("Identity parameters contradict the signature"));
         }
         if header.alg != "ES256" {
-            return Err(Failure::Untrusted("signature algorithm is not supported"));
+            return Err(VerificationFailure::Untrusted("signature algorithm is not supported"));
         }
         let mut claims: Claims = decode(claims)?;
         let has_claims = if header.ppt.eq_ignore_ascii_case("div") {
@@ -91,14 +91,14 @@ impl<'a> Passport<'a> {
             matches!(claims.attest.as_deref(), Some("A" | "B" | "C")) && claims.origid.as_deref().is_some_and(is_text)
         };
         if !has_claims || header.typ != "passport" {
-            return Err(MALFORMED);
+            return Err(MALFORMED_IDENTITY_HEADER);
         }
         // The canonical form has no `+` (RFC 8224 §8.3), but some signers write one.
         let diverted = claims.div.iter_mut().map(|number| &mut number.tn);
         for number in claims.dest.tn.iter_mut().chain([&mut claims.orig.tn]).chain(diverted) {
             number.retain(|sign| sign != '+');
         }
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED)?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| MALFORMED_IDENTITY_HEADER)?;
         Ok(Some(Self { claims, identity, x5u: header.x5u, signed, signature }))
     }
 
@@ -178,11 +178,12 @@ pub fn is_x5u(url: &str) -> bool {
 }
 
 fn is_text(text: &str) -> bool {
-    (1..=MAX_TEXT_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+    (1..=MAX_URL_OR_ORIGID_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-fn decode<T: DeserializeOwned>(part: &str) -> Result<T, Failure> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED)?).map_err(|_| MALFORMED)
+fn decode<T: DeserializeOwned>(part: &str) -> Result<T, VerificationFailure> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).map_err(|_| MALFORMED_IDENTITY_HEADER)?)
+        .map_err(|_| MALFORMED_IDENTITY_HEADER)
 }
 
 pub(crate) fn encode(part: &impl Serialize) -> String {

@@ -10,7 +10,7 @@ const ANY_POLICY: &str = "2.5.29.32.0";
 
 /// The policy extensions of one certificate.
 #[derive(Debug, Default)]
-pub(crate) struct Policies {
+pub(crate) struct CertificatePolicyExtensions {
     asserted: BTreeSet<String>,
     /// Pairs of the issuer's policy and the subject's equivalent.
     mappings: Vec<(String, String)>,
@@ -21,7 +21,7 @@ pub(crate) struct Policies {
     is_self_issued: bool,
 }
 
-impl Policies {
+impl CertificatePolicyExtensions {
     #[allow(clippy::wildcard_enum_match_arm, reason = "only four of all extensions concern policies")]
     pub(crate) fn of(certificate: &X509Certificate<'_>) -> Self {
         let mut own = Self { is_self_issued: certificate.subject() == certificate.issuer(), ..Self::default() };
@@ -46,7 +46,7 @@ impl Policies {
 }
 
 /// Whether a path, from the trusted certificate down, has a common policy or needs none.
-pub(crate) fn are_satisfied(path: &[&Policies]) -> bool {
+pub(crate) fn are_satisfied(path: &[&CertificatePolicyExtensions]) -> bool {
     let mut expected = BTreeSet::from([ANY_POLICY]);
     let (mut until_explicit, mut until_no_mapping, mut until_no_any) = (u32::MAX, u32::MAX, u32::MAX);
     for (index, own) in path.iter().enumerate() {

@@ -23,7 +23,7 @@ pub(crate) struct PublicKey {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Hash {
+enum HashAlgorithm {
     Sha256,
     Sha384,
     Sha512,
@@ -32,8 +32,8 @@ enum Hash {
 #[derive(Clone, Copy, Debug)]
 enum Algorithm {
     Es256,
-    Ecdsa(Hash),
-    Rsa(Hash),
+    Ecdsa(HashAlgorithm),
+    Rsa(HashAlgorithm),
     RsaPss,
     Ed25519,
     Unsupported,
@@ -63,7 +63,7 @@ impl PublicKey {
     }
 }
 
-impl Hash {
+impl HashAlgorithm {
     fn of(self, message: &[u8]) -> digest::Digest {
         let algorithm = match self {
             Self::Sha256 => &SHA256,
@@ -79,13 +79,13 @@ impl SignedMessage {
     /// ignored, because an approved CA writes a NULL where RFC 5758 §3.2 allows none.
     pub(crate) fn x509(message: &[u8], algorithm: &AlgorithmIdentifier<'_>, signature: &BitString<'_>) -> Self {
         let algorithm = match &*algorithm.algorithm.to_id_string() {
-            "1.2.840.10045.4.3.2" => Algorithm::Ecdsa(Hash::Sha256),
-            "1.2.840.10045.4.3.3" => Algorithm::Ecdsa(Hash::Sha384),
-            "1.2.840.10045.4.3.4" => Algorithm::Ecdsa(Hash::Sha512),
+            "1.2.840.10045.4.3.2" => Algorithm::Ecdsa(HashAlgorithm::Sha256),
+            "1.2.840.10045.4.3.3" => Algorithm::Ecdsa(HashAlgorithm::Sha384),
+            "1.2.840.10045.4.3.4" => Algorithm::Ecdsa(HashAlgorithm::Sha512),
             "1.2.840.113549.1.1.10" => Algorithm::RsaPss,
-            "1.2.840.113549.1.1.11" => Algorithm::Rsa(Hash::Sha256),
-            "1.2.840.113549.1.1.12" => Algorithm::Rsa(Hash::Sha384),
-            "1.2.840.113549.1.1.13" => Algorithm::Rsa(Hash::Sha512),
+            "1.2.840.113549.1.1.11" => Algorithm::Rsa(HashAlgorithm::Sha256),
+            "1.2.840.113549.1.1.12" => Algorithm::Rsa(HashAlgorithm::Sha384),
+            "1.2.840.113549.1.1.13" => Algorithm::Rsa(HashAlgorithm::Sha512),
             "1.3.101.112" => Algorithm::Ed25519,
             _ => Algorithm::Unsupported,
         };
@@ -112,16 +112,16 @@ impl SignedMessage {
         }
         match (key.kind, self.algorithm) {
             (KeyType::P256, Algorithm::Es256) => with(&algorithms::ECDSA_P256_SHA256_FIXED),
-            (KeyType::P256, Algorithm::Ecdsa(Hash::Sha256)) => with(&algorithms::ECDSA_P256_SHA256_ASN1),
-            (KeyType::P256, Algorithm::Ecdsa(Hash::Sha384)) => with(&algorithms::ECDSA_P256_SHA384_ASN1),
+            (KeyType::P256, Algorithm::Ecdsa(HashAlgorithm::Sha256)) => with(&algorithms::ECDSA_P256_SHA256_ASN1),
+            (KeyType::P256, Algorithm::Ecdsa(HashAlgorithm::Sha384)) => with(&algorithms::ECDSA_P256_SHA384_ASN1),
             (KeyType::P256, Algorithm::Ecdsa(hash)) => on_curve!(p256, hash),
-            (KeyType::P384, Algorithm::Ecdsa(Hash::Sha256)) => with(&algorithms::ECDSA_P384_SHA256_ASN1),
-            (KeyType::P384, Algorithm::Ecdsa(Hash::Sha384)) => with(&algorithms::ECDSA_P384_SHA384_ASN1),
+            (KeyType::P384, Algorithm::Ecdsa(HashAlgorithm::Sha256)) => with(&algorithms::ECDSA_P384_SHA256_ASN1),
+            (KeyType::P384, Algorithm::Ecdsa(HashAlgorithm::Sha384)) => with(&algorithms::ECDSA_P384_SHA384_ASN1),
             (KeyType::P384, Algorithm::Ecdsa(hash)) => on_curve!(p384, hash),
             (KeyType::P521, Algorithm::Ecdsa(hash)) => on_curve!(p521, hash),
-            (KeyType::Rsa, Algorithm::Rsa(Hash::Sha256)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA256),
-            (KeyType::Rsa, Algorithm::Rsa(Hash::Sha384)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA384),
-            (KeyType::Rsa, Algorithm::Rsa(Hash::Sha512)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA512),
+            (KeyType::Rsa, Algorithm::Rsa(HashAlgorithm::Sha256)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA256),
+            (KeyType::Rsa, Algorithm::Rsa(HashAlgorithm::Sha384)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA384),
+            (KeyType::Rsa, Algorithm::Rsa(HashAlgorithm::Sha512)) => with(&algorithms::RSA_PKCS1_2048_8192_SHA512),
             (KeyType::Rsa, Algorithm::RsaPss) => {
                 with(&algorithms::RSA_PSS_2048_8192_SHA256)
                     || with(&algorithms::RSA_PSS_2048_8192_SHA384)

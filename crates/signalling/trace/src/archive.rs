@@ -13,29 +13,29 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Maximum number of calls, however small their traces.
-const MAX_CALLS: usize = 200_000;
+const MAX_ARCHIVED_CALLS: usize = 200_000;
 /// The most traces kept per call. A call that leaves this node and returns has one per stay.
-const MAX_VISITS: u8 = 4;
+const MAX_ARCHIVED_TRACES_PER_CALL: u8 = 4;
 
 /// Identifies one stay of a call on this node: the call ID and a counter, since a call may move away and return.
-type VisitKey = (CallId, u8);
+type ArchivedTraceKey = (CallId, u8);
 
 #[derive(Default)]
-struct ArchiveState {
-    kept: FxHashMap<VisitKey, (Box<Entries>, usize)>,
+struct MemoryArchiveState {
+    kept: FxHashMap<ArchivedTraceKey, (Box<Entries>, usize)>,
     /// The stored traces with the time at which each was stored, oldest first.
-    order: VecDeque<(VisitKey, Instant, EvictionAnchor)>,
+    order: VecDeque<(ArchivedTraceKey, Instant, EvictionAnchor)>,
     bytes: usize,
 }
 
 /// A bounded store of finished traces.
-pub(super) struct Archive {
-    inside: Mutex<ArchiveState>,
+pub(super) struct MemoryArchive {
+    inside: Mutex<MemoryArchiveState>,
     bytes: usize,
     time: Duration,
 }
 
-impl Archive {
+impl MemoryArchive {
     pub(super) fn new(bytes: usize, time: Duration) -> Self {
         Self { inside: Mutex::default(), bytes, time }
     }
@@ -46,7 +46,9 @@ impl Archive {
         let mut gone = Vec::new();
         {
             let mut inside = self.inside.lock();
-            let Some(visit) = (0..MAX_VISITS).map(|visit| (id, visit)).find(|visit| !inside.kept.contains_key(visit))
+            let Some(visit) = (0..MAX_ARCHIVED_TRACES_PER_CALL)
+                .map(|visit| (id, visit))
+                .find(|visit| !inside.kept.contains_key(visit))
             else {
                 entries.leave(ring);
                 return evicted("lives", 1);
@@ -54,7 +56,10 @@ impl Archive {
             inside.bytes += size;
             inside.kept.insert(visit, (entries, size));
             inside.order.push_back((visit, now, anchor));
-            while inside.bytes > self.bytes || inside.order.len() > MAX_CALLS || inside.is_oldest_overwritten(ring) {
+            while inside.bytes > self.bytes
+                || inside.order.len() > MAX_ARCHIVED_CALLS
+                || inside.is_oldest_overwritten(ring)
+            {
                 gone.extend(inside.forget());
             }
             ring.taken_elsewhere(inside.bytes);
@@ -80,7 +85,7 @@ impl Archive {
     /// A call's traces, one for each time that it was on this node, oldest first.
     pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<DecodedTrace> {
         let inside = self.inside.lock();
-        let mut visits: Vec<DecodedTrace> = (0..MAX_VISITS)
+        let mut visits: Vec<DecodedTrace> = (0..MAX_ARCHIVED_TRACES_PER_CALL)
             .filter_map(|visit| inside.kept.get(&(id, visit)))
             .map(|(entries, _)| entries.show(ring))
             .collect();
@@ -95,7 +100,7 @@ impl Archive {
     }
 }
 
-impl ArchiveState {
+impl MemoryArchiveState {
     fn is_oldest_overwritten(&self, ring: &Ring) -> bool {
         self.order.front().is_some_and(|(.., anchor)| ring.has_lost(*anchor))
     }
@@ -145,9 +150,10 @@ mod tests {
     fn oldest_trace_is_evicted_by_size_or_age() {
         let ring = large();
         let size = entries(&ring, 0).size();
-        let archive = Archive::new(3 * size, Duration::from_secs(10));
+        let archive = MemoryArchive::new(3 * size, Duration::from_secs(10));
         (0..5).for_each(|call| archive.keep(&ring, at(call), id(call), entries(&ring, call)));
-        let found = |archive: &Archive| (0..5).map(|call| archive.find(&ring, id(call)).len()).collect::<Vec<_>>();
+        let found =
+            |archive: &MemoryArchive| (0..5).map(|call| archive.find(&ring, id(call)).len()).collect::<Vec<_>>();
         assert_eq!((found(&archive), archive.size()), (vec![0, 0, 1, 1, 1], (3, 3 * size)));
         archive.expire(&ring, at(13));
         assert_eq!((found(&archive), archive.size()), (vec![0, 0, 0, 1, 1], (2, 2 * size)));
@@ -157,7 +163,7 @@ mod tests {
 
     #[test]
     fn trace_overwritten_in_the_ring_is_not_archived() {
-        let (ring, archive) = (Ring::new(0), Archive::new(1 << 20, Duration::from_secs(10)));
+        let (ring, archive) = (Ring::new(0), MemoryArchive::new(1 << 20, Duration::from_secs(10)));
         (0..3).for_each(|call| archive.keep(&ring, at(call), id(call), entries(&ring, call)));
         let fill = |room: &mut [u8]| Some(room.len());
         (0..2).for_each(|_| assert!(ring.append(&mut RingHandle::default(), fill)));
@@ -169,7 +175,7 @@ mod tests {
     #[test]
     fn compressed_traces_do_not_keep_overwritten_ones_in_memory() {
         for ends_uncompressed in [false, true] {
-            let (ring, archive) = (large(), Archive::new(1 << 19, Duration::from_secs(3_600)));
+            let (ring, archive) = (large(), MemoryArchive::new(1 << 19, Duration::from_secs(3_600)));
             for call in 0..1_000 {
                 let mut trace = entries(&ring, call);
                 if call % 10 == 0 {
@@ -190,7 +196,7 @@ mod tests {
 
     #[test]
     fn returning_call_has_one_trace_per_visit_up_to_a_limit() {
-        let (ring, archive) = (large(), Archive::new(1 << 20, Duration::from_secs(10)));
+        let (ring, archive) = (large(), MemoryArchive::new(1 << 20, Duration::from_secs(10)));
         (0..10).for_each(|visit| archive.keep(&ring, at(visit), id(1), entries(&ring, visit)));
         let began = || -> Vec<_> { archive.find(&ring, id(1)).iter().map(|shown| shown.began.mono).collect() };
         assert_eq!(began(), [at(0), at(1), at(2), at(3)]);

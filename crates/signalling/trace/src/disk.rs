@@ -12,15 +12,15 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 /// The most ended calls that may wait for their trace to be written.
-const MAX_QUEUED_CALLS: usize = 20_000;
+const MAX_CALLS_QUEUED_FOR_DISK: usize = 20_000;
 /// The disk limit is divided into this many segments.
-const SEGMENT_COUNT: u64 = 16;
+const DISK_SEGMENT_COUNT: u64 = 16;
 /// The largest segment, in bytes. It bounds the index that a lookup holds in memory.
-const SEGMENT_BYTES: u64 = 64 << 20;
+const MAX_DISK_SEGMENT_BYTES: u64 = 64 << 20;
 /// A segment takes traces for at most this long, so that it can expire soon after its oldest trace.
-const SEGMENT_AGE: Duration = Duration::from_secs(3_600);
+const DISK_SEGMENT_ROTATION_AGE: Duration = Duration::from_secs(3_600);
 /// The largest trace, in bytes.
-const TRACE_BYTES: usize = 4 << 20;
+const MAX_DISK_TRACE_BYTES: usize = 4 << 20;
 /// The size of an index entry: the call ID, then the block's offset, length and uncompressed length, in little-endian.
 const INDEX_ENTRY_BYTES: usize = 16 + 3 * 4;
 
@@ -42,10 +42,10 @@ pub struct DiskStore {
     options: DiskOptions,
     waiting: Mutex<Vec<CallId>>,
     /// The segment that is being written. Only the writer's thread locks it.
-    open: Mutex<Option<Segment>>,
+    open: Mutex<Option<DiskSegment>>,
 }
 
-struct Segment {
+struct DiskSegment {
     blocks: File,
     index: File,
     /// The sizes of the blocks, and of both files.
@@ -65,7 +65,7 @@ impl DiskStore {
     pub(crate) fn offer(&self, id: CallId, has_failed: bool) {
         if self.options.bytes > 0 && (has_failed || crate::sample::is_chosen(id, self.options.percent)) {
             let mut waiting = self.waiting.lock();
-            if waiting.len() < MAX_QUEUED_CALLS {
+            if waiting.len() < MAX_CALLS_QUEUED_FOR_DISK {
                 waiting.push(id);
             } else {
                 metrics::counter!("tandem_queue_full_total", "queue" => "traces").increment(1);
@@ -85,7 +85,7 @@ impl DiskStore {
     pub fn write(&self, id: CallId, trace: &[u8], now: SystemTime) -> io::Result<()> {
         let block = lz4_flex::compress(trace);
         let (size, limit) = ((block.len() + INDEX_ENTRY_BYTES) as u64, self.segment_bytes());
-        if trace.len() > TRACE_BYTES || size > limit {
+        if trace.len() > MAX_DISK_TRACE_BYTES || size > limit {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let mut open = self.open.lock();
@@ -123,7 +123,7 @@ impl DiskStore {
             let entry = index.as_chunks::<INDEX_ENTRY_BYTES>().0.iter().rfind(|entry| entry.starts_with(&key))?;
             let numbers = entry[key.len()..].as_chunks::<4>().0;
             let [offset, length, whole] = [0, 1, 2].map(|at| u32::from_le_bytes(numbers[at]) as usize);
-            if length.max(whole) > 2 * TRACE_BYTES {
+            if length.max(whole) > 2 * MAX_DISK_TRACE_BYTES {
                 return None;
             }
             let mut block = vec![0; length];
@@ -133,7 +133,7 @@ impl DiskStore {
     }
 
     fn segment_bytes(&self) -> u64 {
-        (self.options.bytes / SEGMENT_COUNT).min(SEGMENT_BYTES)
+        (self.options.bytes / DISK_SEGMENT_COUNT).min(MAX_DISK_SEGMENT_BYTES)
     }
 
     fn paths(&self, number: u64) -> [PathBuf; 2] {
@@ -150,13 +150,19 @@ impl DiskStore {
     }
 
     /// Makes room for a whole segment and creates it.
-    fn begin_segment(&self, now: SystemTime) -> io::Result<Segment> {
+    fn begin_segment(&self, now: SystemTime) -> io::Result<DiskSegment> {
         // Traces contain phone numbers and addresses.
         DirBuilder::new().recursive(true).mode(0o700).create(&self.options.folder)?;
         let number = self.segments().first().map_or(1, |newest| newest + 1);
         self.trim(self.options.bytes - self.segment_bytes(), now)?;
         let [blocks, index] = self.paths(number);
-        Ok(Segment { blocks: File::create(blocks)?, index: File::create(index)?, offset: 0, bytes: 0, created: now })
+        Ok(DiskSegment {
+            blocks: File::create(blocks)?,
+            index: File::create(index)?,
+            offset: 0,
+            bytes: 0,
+            created: now,
+        })
     }
 
     fn trim(&self, limit: u64, now: SystemTime) -> io::Result<u64> {
@@ -178,10 +184,10 @@ impl DiskStore {
     }
 }
 
-impl Segment {
+impl DiskSegment {
     fn is_young(&self, now: SystemTime) -> bool {
         // The cluster's time can step back a little.
-        now.duration_since(self.created).unwrap_or_else(|early| early.duration()) < SEGMENT_AGE
+        now.duration_since(self.created).unwrap_or_else(|early| early.duration()) < DISK_SEGMENT_ROTATION_AGE
     }
 }
 
@@ -214,8 +220,8 @@ mod tests {
         let disk = open(&tempfile::tempdir().unwrap());
         (0..100).for_each(|call| disk.offer(id(call), call == 77));
         assert_eq!(disk.take_waiting(), (0..10).chain([77]).map(id).collect::<Vec<_>>());
-        (0..=MAX_QUEUED_CALLS).for_each(|_| disk.offer(id(1), true));
-        assert_eq!(disk.take_waiting().len(), MAX_QUEUED_CALLS);
+        (0..=MAX_CALLS_QUEUED_FOR_DISK).for_each(|_| disk.offer(id(1), true));
+        assert_eq!(disk.take_waiting().len(), MAX_CALLS_QUEUED_FOR_DISK);
     }
 
     #[test]

@@ -2,21 +2,21 @@
 //! fixed-size header. Other entries are rare and varied, and use serde; a CDR row is serialised directly into the ring.
 //! Only this process reads the format.
 
-use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Tick, TracedMessage};
+use crate::entry::{Entry, EntryContent, MessageDirection, MessageEndpoints, Tick, TracedMessage};
 use crate::hop;
 use bytes::Bytes;
 use call::record::CdrRow;
 
 /// Entry tags, in addition to the message directions.
-const TAG_NOTE: u8 = 3;
-const TAG_ROW: u8 = 4;
+const ENTRY_TAG_NOTE: u8 = 3;
+const ENTRY_TAG_CDR_ROW: u8 = 4;
 /// Size of a message header: direction, time, length and addresses.
-const HEADER_BYTES: usize = 1 + 4 + 4 + hop::ENCODED_BYTES;
+const MESSAGE_ENTRY_HEADER_BYTES: usize = 1 + 4 + 4 + hop::ENCODED_ENDPOINTS_BYTES;
 
 /// One entry, to be written.
 pub(super) enum NewEntry<'a> {
     /// A message.
-    Passed { at: Tick, way: MessageDirection, hop: Hop, length: u32, bytes: &'a [u8] },
+    Passed { at: Tick, way: MessageDirection, hop: MessageEndpoints, length: u32, bytes: &'a [u8] },
     /// A CDR row, which is decoded as [`EntryContent::Row`].
     Row { at: Tick, row: &'a CdrRow },
     /// Anything else.
@@ -28,23 +28,23 @@ impl NewEntry<'_> {
     pub(super) fn write(&self, room: &mut [u8]) -> Option<usize> {
         match self {
             Self::Passed { at, way, hop, length, bytes } => {
-                let (head, rest) = room.split_first_chunk_mut::<HEADER_BYTES>()?;
+                let (head, rest) = room.split_first_chunk_mut::<MESSAGE_ENTRY_HEADER_BYTES>()?;
                 head[0] = code(*way);
                 head[1..5].copy_from_slice(&at.to_bits().to_le_bytes());
                 head[5..9].copy_from_slice(&length.to_le_bytes());
                 head[9..].copy_from_slice(&hop::write(hop));
                 rest.get_mut(..bytes.len())?.copy_from_slice(bytes);
-                Some(HEADER_BYTES + bytes.len())
+                Some(MESSAGE_ENTRY_HEADER_BYTES + bytes.len())
             }
             Self::Row { at, row } => {
                 let (head, rest) = room.split_first_chunk_mut::<5>()?;
-                head[0] = TAG_ROW;
+                head[0] = ENTRY_TAG_CDR_ROW;
                 head[1..].copy_from_slice(&at.to_bits().to_le_bytes());
                 Some(5 + postcard::to_slice(row, rest).ok()?.len())
             }
             Self::Noted { at, what } => {
                 let (head, rest) = room.split_first_mut()?;
-                *head = TAG_NOTE;
+                *head = ENTRY_TAG_NOTE;
                 Some(1 + postcard::to_slice(&(at, what), rest).ok()?.len())
             }
         }
@@ -52,16 +52,16 @@ impl NewEntry<'_> {
 }
 
 /// Decodes an entry, with its addresses if it is a message.
-pub(super) fn read(written: &[u8]) -> Option<(Entry, Option<Hop>)> {
-    if let Some(noted) = written.strip_prefix(&[TAG_NOTE]) {
+pub(super) fn read(written: &[u8]) -> Option<(Entry, Option<MessageEndpoints>)> {
+    if let Some(noted) = written.strip_prefix(&[ENTRY_TAG_NOTE]) {
         let (at, what) = postcard::from_bytes(noted).ok()?;
         return Some((Entry { at, what }, None));
     }
-    if let Some(written) = written.strip_prefix(&[TAG_ROW]) {
+    if let Some(written) = written.strip_prefix(&[ENTRY_TAG_CDR_ROW]) {
         let (at, row) = written.split_first_chunk()?;
         return Some((Entry { at: Tick::of_bits(u32::from_le_bytes(*at)), what: EntryContent::Row(row.into()) }, None));
     }
-    let (head, bytes) = written.split_first_chunk::<HEADER_BYTES>()?;
+    let (head, bytes) = written.split_first_chunk::<MESSAGE_ENTRY_HEADER_BYTES>()?;
     let number = |at: usize| Some(u32::from_le_bytes(head.get(at..at + 4)?.try_into().ok()?));
     let (at, length) = (Tick::of_bits(number(1)?), number(5)?);
     let (way, hop) = (way(head[0])?, hop::read(head.last_chunk()?)?);
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn entries_round_trip_and_are_not_written_without_space() {
-        let hop = Hop {
+        let hop = MessageEndpoints {
             transport: Transport::Tcp,
             local: "192.0.2.1:5060".parse().expect("an address"),
             remote: "[2001:db8::1]:40000".parse().expect("an address"),
@@ -125,11 +125,15 @@ mod tests {
         let passed = NewEntry::Passed { at, way: MessageDirection::In, hop, length: 5, bytes: b"12345" };
         assert_eq!(
             passed
-                .write(&mut [0; HEADER_BYTES + 4])
-                .or(passed.write(&mut [0; HEADER_BYTES - 1]))
+                .write(&mut [0; MESSAGE_ENTRY_HEADER_BYTES + 4])
+                .or(passed.write(&mut [0; MESSAGE_ENTRY_HEADER_BYTES - 1]))
                 .or(noted.write(&mut [])),
             None
         );
-        assert!(read(b"").is_none() && read(&[0; HEADER_BYTES - 1]).is_none() && read(&[5; HEADER_BYTES]).is_none());
+        assert!(
+            read(b"").is_none()
+                && read(&[0; MESSAGE_ENTRY_HEADER_BYTES - 1]).is_none()
+                && read(&[5; MESSAGE_ENTRY_HEADER_BYTES]).is_none()
+        );
     }
 }

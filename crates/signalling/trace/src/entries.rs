@@ -5,7 +5,7 @@
 //! dropped from the middle, keeping the call's start and its current state.
 
 use crate::encoding::{self, NewEntry};
-use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Section, Tick};
+use crate::entry::{EntriesWithEndpoints, Entry, EntryContent, MessageDirection, MessageEndpoints, Tick};
 use crate::ring::{EvictionAnchor, Ring, RingHandle};
 use call::record::CdrRow;
 use foldhash::fast::FixedState;
@@ -40,7 +40,7 @@ const LZ4_DICTIONARY: &[u8] = b"SIP/2.0 100 Trying\r\nSIP/2.0 180 Ringing\r\nSIP
 
 /// The compressed part of a trace.
 struct CompressedEntries {
-    /// A serialised and compressed [`Section`].
+    /// A serialised and compressed [`EntriesWithEndpoints`].
     block: Box<[u8]>,
     /// The number of entries in the compressed block.
     count: usize,
@@ -82,7 +82,7 @@ pub struct DecodedTrace {
     /// The trace's start time, to which the entries' times are relative.
     pub began: Now,
     /// The entries in order, each with its transport and addresses if it is a message.
-    pub entries: Vec<(Entry, Option<Hop>)>,
+    pub entries: Vec<(Entry, Option<MessageEndpoints>)>,
     /// The number of entries dropped from the middle of the trace to keep it within its limits.
     pub left_out: u32,
 }
@@ -107,7 +107,7 @@ impl Entries {
         ring: &Ring,
         now: Instant,
         way: MessageDirection,
-        hop: Hop,
+        hop: MessageEndpoints,
         bytes: &[u8],
         most: usize,
     ) {
@@ -129,7 +129,7 @@ impl Entries {
 
     /// Adds an entry other than a message.
     pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &EntryContent, most: usize) {
-        self.recognised |= !matches!(what, EntryContent::Note(call::note::Note::TurnedAway { .. }));
+        self.recognised |= !matches!(what, EntryContent::Note(call::note::TraceNote::TurnedAway { .. }));
         self.add(ring, now, most, |at| NewEntry::Noted { at, what });
     }
 
@@ -183,7 +183,7 @@ impl Entries {
     fn pack(&mut self, ring: &Ring, most: usize) {
         let (mut all, missing) = self.read(ring);
         self.left_out = self.left_out.saturating_add(missing);
-        let bytes = |section: &Section| section.message_bytes();
+        let bytes = |section: &EntriesWithEndpoints| section.message_bytes();
         // Leave room for new entries.
         while all.entries.len() > most * 3 / 4 || bytes(&all) > MAX_TRACE_BYTES * 3 / 4 {
             all.entries.remove((most / 2).min(all.entries.len() - 1));
@@ -209,7 +209,7 @@ impl Entries {
     }
 
     /// All entries in order, and the number of uncompressed ones that the ring has evicted.
-    fn read(&self, ring: &Ring) -> (Section, u32) {
+    fn read(&self, ring: &Ring) -> (EntriesWithEndpoints, u32) {
         let mut all = self.packed.as_ref().map(|packed| packed.read()).unwrap_or_default();
         let (fresh, missing) = self.fresh.read(ring);
         all.append(fresh);
@@ -234,8 +234,8 @@ impl Entries {
 
 impl UncompressedEntries {
     /// The entries that are still in the shared ring buffer, and the number that it has overwritten.
-    fn read(&self, ring: &Ring) -> (Section, u32) {
-        let mut section = Section::default();
+    fn read(&self, ring: &Ring) -> (EntriesWithEndpoints, u32) {
+        let mut section = EntriesWithEndpoints::default();
         // This process wrote the entries, so they decode.
         ring.walk(&self.held, |written| {
             if let Some((entry, hop)) = encoding::read(written) {
@@ -262,7 +262,7 @@ impl Retransmissions {
     }
 
     /// Adds the retransmission counts to the messages of a trace section whose first `missing` entries are lost.
-    fn count_in(&self, section: &mut Section, missing: usize) {
+    fn count_in(&self, section: &mut EntriesWithEndpoints, missing: usize) {
         for (place, count, last) in &self.0 {
             let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
             if let Some(Entry { what: EntryContent::Passed(passed), .. }) = entry {
@@ -274,21 +274,21 @@ impl Retransmissions {
 }
 
 impl CompressedEntries {
-    fn read(&self) -> Section {
+    fn read(&self) -> EntriesWithEndpoints {
         let mut section = unpack(&self.block);
         self.echoes.count_in(&mut section, 0);
         section
     }
 }
 
-fn pack(section: &Section) -> Box<[u8]> {
+fn pack(section: &EntriesWithEndpoints) -> Box<[u8]> {
     // Plain values always serialise.
     let room = Vec::with_capacity(section.message_bytes() + SECTION_OVERHEAD_BYTES);
     let written = postcard::to_extend(section, room).expect("a trace can always be written");
     lz4_flex::block::compress_prepend_size_with_dict(&written, LZ4_DICTIONARY).into_boxed_slice()
 }
 
-fn unpack(block: &[u8]) -> Section {
+fn unpack(block: &[u8]) -> EntriesWithEndpoints {
     let written =
         lz4_flex::block::decompress_size_prepended_with_dict(block, LZ4_DICTIONARY).expect("it was packed here");
     postcard::from_bytes(&written).expect("it was packed here")
@@ -322,7 +322,7 @@ mod tests {
     struct TestTrace(Entries, Ring);
 
     impl TestTrace {
-        fn message(&mut self, now: Instant, way: MessageDirection, hop: Hop, bytes: &[u8], most: usize) {
+        fn message(&mut self, now: Instant, way: MessageDirection, hop: MessageEndpoints, bytes: &[u8], most: usize) {
             self.0.message(&self.1, now, way, hop, bytes, most);
         }
 
@@ -339,9 +339,9 @@ mod tests {
         TestTrace(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(64 << 20))
     }
 
-    fn hop(port: u16) -> Hop {
+    fn hop(port: u16) -> MessageEndpoints {
         let address = |port| SocketAddr::from(([192, 0, 2, 1], port));
-        Hop { transport: Transport::Udp, local: address(5060), remote: address(port) }
+        MessageEndpoints { transport: Transport::Udp, local: address(5060), remote: address(port) }
     }
 
     fn message(number: usize) -> Bytes {
@@ -349,7 +349,7 @@ mod tests {
     }
 
     fn messages(entries: &TestTrace) -> Vec<(String, u16, Option<u16>)> {
-        let message = |(entry, hop): (Entry, Option<Hop>)| {
+        let message = |(entry, hop): (Entry, Option<MessageEndpoints>)| {
             let EntryContent::Passed(passed) = entry.what else { return None };
             let text = String::from_utf8(passed.bytes.to_vec()).expect("text");
             let number = text.split("CSeq: ").nth(1).and_then(|rest| rest.split(' ').next()).map(str::to_owned);

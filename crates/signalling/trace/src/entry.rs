@@ -1,9 +1,9 @@
 //! The entries of a SIP trace: messages, and the decisions between them.
 
 use bytes::Bytes;
-use call::effect::{GatewayOutcome, MediaSide, TakeoverResponse};
+use call::effect::{GatewayOutcome, MediaSide, TakeoverReinviteResponse};
 use call::input::MediaStats;
-use call::note::Note;
+use call::note::TraceNote;
 use placement::NodeId;
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub enum MessageDirection {
 
 /// The transport and addresses of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Hop {
+pub struct MessageEndpoints {
     /// The transport.
     pub transport: Transport,
     /// This node's address.
@@ -64,7 +64,7 @@ pub struct Hop {
     pub remote: SocketAddr,
 }
 
-impl Hop {
+impl MessageEndpoints {
     pub(super) const fn of(flow: &Flow) -> Self {
         Self { transport: flow.transport, local: flow.local, remote: flow.remote }
     }
@@ -93,7 +93,7 @@ pub enum EntryContent {
     /// A message was sent or received.
     Passed(TracedMessage),
     /// A decision made by the call.
-    Note(Note),
+    Note(TraceNote),
     /// The CDR row of a finished attempt or call, in the outbox's encoding.
     Row(#[serde(with = "serde_bytes")] Box<[u8]>),
     /// A gateway failed.
@@ -114,7 +114,7 @@ pub enum EntryContent {
         /// The previous node.
         from: NodeId,
         /// The reason for the move.
-        why: MoveReason,
+        why: CallTakeoverReason,
     },
     /// The call went to another node.
     Went {
@@ -158,7 +158,7 @@ impl GatewayFault {
 
 /// Why a call came from another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum MoveReason {
+pub enum CallTakeoverReason {
     /// The previous node failed.
     NodeLost,
     /// The previous node is draining.
@@ -179,12 +179,12 @@ pub enum TakeoverReply {
 }
 
 impl TakeoverReply {
-    pub(super) const fn of(outcome: TakeoverResponse) -> Self {
+    pub(super) const fn of(outcome: TakeoverReinviteResponse) -> Self {
         match outcome {
-            TakeoverResponse::Answered => Self::Follows,
-            TakeoverResponse::Busy => Self::Busy,
-            TakeoverResponse::Silent => Self::Silent,
-            TakeoverResponse::Gone => Self::Refuses,
+            TakeoverReinviteResponse::Answered => Self::Follows,
+            TakeoverReinviteResponse::Busy => Self::Busy,
+            TakeoverReinviteResponse::Silent => Self::Silent,
+            TakeoverReinviteResponse::Gone => Self::Refuses,
         }
     }
 }
@@ -217,14 +217,14 @@ impl Entry {
 
 /// A part of a SIP trace: ordered entries, with the transports and addresses (hops) that their messages refer to.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub(super) struct Section {
-    hops: Vec<Hop>,
+pub(super) struct EntriesWithEndpoints {
+    hops: Vec<MessageEndpoints>,
     pub(super) entries: Vec<Entry>,
 }
 
-impl Section {
+impl EntriesWithEndpoints {
     /// Interns a hop and returns its index. Hops beyond the limit get none and are not shown.
-    fn hop(&mut self, hop: Hop) -> u8 {
+    fn hop(&mut self, hop: MessageEndpoints) -> u8 {
         if let Some(at) = self.hops.iter().position(|known| *known == hop) {
             return u8::try_from(at).unwrap_or(u8::MAX);
         }
@@ -236,14 +236,14 @@ impl Section {
     }
 
     /// Adds an entry, with its hop if it is a message.
-    pub(super) fn push(&mut self, mut entry: Entry, hop: Option<Hop>) {
+    pub(super) fn push(&mut self, mut entry: Entry, hop: Option<MessageEndpoints>) {
         if let (EntryContent::Passed(passed), Some(hop)) = (&mut entry.what, hop) {
             passed.hop = self.hop(hop);
         }
         self.entries.push(entry);
     }
 
-    pub(super) fn hop_of(&self, passed: &TracedMessage) -> Option<Hop> {
+    pub(super) fn hop_of(&self, passed: &TracedMessage) -> Option<MessageEndpoints> {
         self.hops.get(usize::from(passed.hop)).copied()
     }
 

@@ -7,15 +7,15 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::sleep;
 
 /// Poll interval while waiting for the previous exporter to return the receiver.
-const RECEIVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const EXPORTER_HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The slot that holds the receiver between exporters.
-type ReceiverSlot<T> = Arc<Mutex<Option<Receiver<T>>>>;
+type ExportReceiverSlot<T> = Arc<Mutex<Option<Receiver<T>>>>;
 
 /// A bounded queue whose receiver passes from one exporter to the next.
 pub(crate) struct ExportQueue<T> {
     sender: Sender<T>,
-    taken: ReceiverSlot<T>,
+    taken: ExportReceiverSlot<T>,
 }
 
 impl<T> Clone for ExportQueue<T> {
@@ -38,13 +38,13 @@ impl<T> ExportQueue<T> {
 
     /// Takes the receiver, waiting for the previous exporter to return it. That exporter may end shortly after its
     /// successor starts.
-    pub(crate) async fn take(&self) -> ReceiverGuard<T> {
+    pub(crate) async fn take(&self) -> ExportReceiverGuard<T> {
         loop {
             let receiver = self.taken.lock().take();
             if receiver.is_some() {
-                return ReceiverGuard { taken: Arc::clone(&self.taken), receiver };
+                return ExportReceiverGuard { taken: Arc::clone(&self.taken), receiver };
             }
-            sleep(RECEIVER_POLL_INTERVAL).await;
+            sleep(EXPORTER_HANDOVER_POLL_INTERVAL).await;
         }
     }
 
@@ -58,18 +58,18 @@ impl<T> ExportQueue<T> {
 }
 
 /// A guard that returns the receiver to the queue, however its task ends.
-pub(crate) struct ReceiverGuard<T> {
-    taken: ReceiverSlot<T>,
+pub(crate) struct ExportReceiverGuard<T> {
+    taken: ExportReceiverSlot<T>,
     receiver: Option<Receiver<T>>,
 }
 
-impl<T> ReceiverGuard<T> {
+impl<T> ExportReceiverGuard<T> {
     pub(crate) fn receiver(&mut self) -> &mut Receiver<T> {
         self.receiver.as_mut().expect("it is here until this is dropped")
     }
 }
 
-impl<T> Drop for ReceiverGuard<T> {
+impl<T> Drop for ExportReceiverGuard<T> {
     fn drop(&mut self) {
         *self.taken.lock() = self.receiver.take();
     }

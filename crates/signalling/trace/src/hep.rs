@@ -7,12 +7,12 @@
 mod packet;
 mod rtcp;
 
-use crate::entry::{Hop, MessageDirection};
+use crate::entry::{MessageDirection, MessageEndpoints};
 use crate::export_queue::ExportQueue;
 use crate::sample::is_chosen;
 use bytes::Bytes;
 use call::CallId;
-use packet::{Packet, Payload};
+use packet::{HepPacket, HepPayload};
 use ractor::{ActorCell, SpawnErr};
 use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -24,11 +24,11 @@ use tokio::time::Instant;
 use transport::may_be_cut;
 
 /// The capacity of the HEP export queue, in SIP messages and RTCP reports.
-const QUEUE_CAPACITY: usize = 4_096;
+const HEP_QUEUE_CAPACITY: usize = 4_096;
 /// Interval for resolving the collector's name again.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
+const HEP_COLLECTOR_RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Retry interval after a failed lookup.
-const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const HEP_RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The HEP settings.
 #[derive(Clone)]
@@ -81,11 +81,11 @@ impl CapturedPacket {
     pub(crate) fn message(
         (id, correlation): (CallId, CorrelationId),
         way: MessageDirection,
-        hop: Hop,
+        hop: MessageEndpoints,
         unix_us: u64,
         bytes: Bytes,
     ) -> Self {
-        let Hop { transport, local, remote } = hop;
+        let MessageEndpoints { transport, local, remote } = hop;
         let (from, to) = if matches!(way, MessageDirection::In) { (remote, local) } else { (local, remote) };
         Self { id, correlation, from, to, is_stream: transport.is_reliable(), unix_us, what: PacketKind::Sip(bytes) }
     }
@@ -108,16 +108,16 @@ impl CapturedPacket {
 
 /// The capture queue that calls write to.
 #[derive(Clone)]
-pub struct CaptureQueue {
+pub struct HepCaptureQueue {
     options: HepOptions,
     waiting: ExportQueue<CapturedPacket>,
 }
 
-impl CaptureQueue {
+impl HepCaptureQueue {
     /// Creates a queue for the collector in `options`.
     #[must_use]
     pub fn new(options: HepOptions) -> Self {
-        Self { options, waiting: ExportQueue::new(QUEUE_CAPACITY) }
+        Self { options, waiting: ExportQueue::new(HEP_QUEUE_CAPACITY) }
     }
 
     /// Whether a call is sampled for capture.
@@ -152,7 +152,7 @@ fn wait(waiting: &ExportQueue<CapturedPacket>, captured: CapturedPacket) {
 ///
 /// # Errors
 /// Returns ractor's error if the actor fails to start.
-pub async fn spawn(queue: CaptureQueue, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
+pub async fn spawn(queue: HepCaptureQueue, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
     let work = async move {
         let mut held = queue.waiting.take().await;
         export(&queue.options, held.receiver()).await;
@@ -168,10 +168,10 @@ async fn export(options: &HepOptions, waiting: &mut Receiver<CapturedPacket>) {
         let Some(payload) = captured.what.payload() else { continue };
         if Instant::now() >= look_up {
             match connect(&options.collector).await {
-                Ok(socket) => (way, look_up) = (Some(socket), Instant::now() + RESOLVE_INTERVAL),
+                Ok(socket) => (way, look_up) = (Some(socket), Instant::now() + HEP_COLLECTOR_RESOLVE_INTERVAL),
                 Err(error) => {
                     tracing::warn!(collector = %options.collector, %error, "hep: the collector is unreachable");
-                    look_up = Instant::now() + RESOLVE_RETRY_INTERVAL;
+                    look_up = Instant::now() + HEP_RESOLVE_RETRY_INTERVAL;
                 }
             }
         }
@@ -214,14 +214,14 @@ fn write(buffer: &mut Vec<u8>, options: &HepOptions, captured: &CapturedPacket, 
     let CapturedPacket { id: _, correlation, from, to, is_stream, unix_us, what } = captured;
     packet::write(
         buffer,
-        &Packet {
+        &HepPacket {
             from: *from,
             to: *to,
             is_stream: *is_stream,
             unix_us: *unix_us,
             payload: match what {
-                PacketKind::Sip(_) => Payload::Sip(payload),
-                PacketKind::Rtcp(_) => Payload::Rtcp(payload),
+                PacketKind::Sip(_) => HepPayload::Sip(payload),
+                PacketKind::Rtcp(_) => HepPayload::Rtcp(payload),
             },
             agent: options.id,
             password: options.password.as_deref(),
@@ -245,21 +245,21 @@ mod tests {
 
     fn captured(call: u64) -> CapturedPacket {
         let address = SocketAddr::from(([192, 0, 2, 1], 5060));
-        let hop = Hop { transport: Transport::Udp, local: address, remote: address };
+        let hop = MessageEndpoints { transport: Transport::Udp, local: address, remote: address };
         CapturedPacket::message((name(call), "c@192.0.2.1".into()), MessageDirection::In, hop, 1, Bytes::new())
     }
 
     #[test]
     fn a_queue_that_is_full_drops_and_never_waits() {
-        let queue = CaptureQueue::new(options(100));
-        (0..2 * QUEUE_CAPACITY as u64).for_each(|call| queue.offer(captured(call)));
+        let queue = HepCaptureQueue::new(options(100));
+        (0..2 * HEP_QUEUE_CAPACITY as u64).for_each(|call| queue.offer(captured(call)));
         let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
-        assert_eq!(kept, (0..QUEUE_CAPACITY as u64).collect::<Vec<_>>());
+        assert_eq!(kept, (0..HEP_QUEUE_CAPACITY as u64).collect::<Vec<_>>());
     }
 
     #[test]
     fn a_share_of_the_calls_is_sent_whole() {
-        let queue = CaptureQueue::new(options(30));
+        let queue = HepCaptureQueue::new(options(30));
         (0..200).for_each(|call| (0..3).for_each(|_| queue.offer(captured(call))));
         let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
         assert_eq!(kept.len(), 60 * 3);
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn rtcp_of_sampled_calls_is_queued_verbatim_without_blocking() {
-        let queue = CaptureQueue::new(options(30));
+        let queue = HepCaptureQueue::new(options(30));
         let (from, to) = (SocketAddr::from(([192, 0, 2, 1], 4_001)), SocketAddr::from(([192, 0, 2, 9], 20_001)));
         let rtcp = relay::RtcpPacket { from, to, packet: &[0x80, 201, 0, 1, 0, 0, 0, 7] };
         assert!(
@@ -277,9 +277,9 @@ mod tests {
             "nothing is asked of the relay for the others"
         );
         let tap = queue.tap(name(7), "c@192.0.2.1".into()).expect("it is among thirty of a hundred");
-        (0..2 * QUEUE_CAPACITY).for_each(|_| tap(rtcp));
+        (0..2 * HEP_QUEUE_CAPACITY).for_each(|_| tap(rtcp));
         let kept = queue.waiting.drain();
-        assert_eq!(kept.len(), QUEUE_CAPACITY);
+        assert_eq!(kept.len(), HEP_QUEUE_CAPACITY);
         let one = &kept[0];
         assert_eq!((one.id, one.from, one.to, one.is_stream), (name(7), from, to, false));
         let mut buffer = Vec::new();

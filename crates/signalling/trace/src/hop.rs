@@ -1,33 +1,33 @@
 //! The encoding of a traced message's transport and addresses (its hop) in the shared ring buffer: raw bytes, with no
 //! per-byte processing.
 
-use crate::entry::Hop;
+use crate::entry::MessageEndpoints;
 use sip::Transport;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
 /// The size of an encoded socket address: the IP address as IPv6, the port, the scope, and whether it is IPv4.
-const ADDRESS_BYTES: usize = 16 + 2 + 4 + 1;
+const ENCODED_SOCKET_ADDRESS_BYTES: usize = 16 + 2 + 4 + 1;
 /// The encoded size of a message's transport and two addresses.
-pub(super) const ENCODED_BYTES: usize = 1 + 2 * ADDRESS_BYTES;
+pub(super) const ENCODED_ENDPOINTS_BYTES: usize = 1 + 2 * ENCODED_SOCKET_ADDRESS_BYTES;
 const TRANSPORTS: [Transport; 5] = [Transport::Udp, Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss];
 
 /// Encodes a message's transport and two addresses.
-pub(super) fn write(hop: &Hop) -> [u8; ENCODED_BYTES] {
-    let mut bytes = [0; ENCODED_BYTES];
+pub(super) fn write(hop: &MessageEndpoints) -> [u8; ENCODED_ENDPOINTS_BYTES] {
+    let mut bytes = [0; ENCODED_ENDPOINTS_BYTES];
     bytes[0] =
         TRANSPORTS.iter().position(|one| *one == hop.transport).and_then(|at| u8::try_from(at).ok()).unwrap_or(0);
-    let (local, remote) = bytes[1..].split_at_mut(ADDRESS_BYTES);
+    let (local, remote) = bytes[1..].split_at_mut(ENCODED_SOCKET_ADDRESS_BYTES);
     write_address(local, &hop.local);
     write_address(remote, &hop.remote);
     bytes
 }
 
 /// Decodes a message's transport and two addresses; `None` if invalid.
-pub(super) fn read(bytes: &[u8; ENCODED_BYTES]) -> Option<Hop> {
+pub(super) fn read(bytes: &[u8; ENCODED_ENDPOINTS_BYTES]) -> Option<MessageEndpoints> {
     let (transport, rest) = bytes.split_first()?;
-    let (local, remote) = rest.split_at_checked(ADDRESS_BYTES)?;
+    let (local, remote) = rest.split_at_checked(ENCODED_SOCKET_ADDRESS_BYTES)?;
     let transport = *TRANSPORTS.get(usize::from(*transport))?;
-    Some(Hop { transport, local: address(local)?, remote: address(remote)? })
+    Some(MessageEndpoints { transport, local: address(local)?, remote: address(remote)? })
 }
 
 fn write_address(room: &mut [u8], address: &SocketAddr) {
@@ -62,7 +62,7 @@ mod tests {
         for (one, other) in addresses.iter().zip(addresses.iter().rev()) {
             for transport in TRANSPORTS {
                 let parse = |text: &str| text.parse::<SocketAddr>().expect("an address");
-                let hop = Hop { transport, local: parse(one), remote: parse(other) };
+                let hop = MessageEndpoints { transport, local: parse(one), remote: parse(other) };
                 assert_eq!(read(&write(&hop)), Some(hop));
             }
         }

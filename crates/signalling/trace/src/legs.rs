@@ -2,17 +2,17 @@
 
 use crate::entry::{Entry, EntryContent, MessageDirection};
 use call::CallId;
-use call::note::Note;
+use call::note::TraceNote;
 use sip::Method;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use std::collections::HashMap;
 
 /// The leg of each Call-ID.
-pub struct Legs {
+pub struct LegsByCallId {
     by_call_id: HashMap<Vec<u8>, String>,
 }
 
-impl Legs {
+impl LegsByCallId {
     /// Builds the map from a trace. `attempt` is the attempt number for a taken-over call, whose trace does not show
     /// it.
     #[must_use]
@@ -20,9 +20,9 @@ impl Legs {
         let (mut by_call_id, mut attempt) = (HashMap::new(), attempt);
         for entry in entries {
             match &entry.what {
-                EntryContent::Note(Note::Calling { attempt: number, .. }) => attempt = *number,
+                EntryContent::Note(TraceNote::Calling { attempt: number, .. }) => attempt = *number,
                 EntryContent::Passed(passed) => {
-                    let Some(peek) = Peek::of(&passed.bytes) else { continue };
+                    let Some(peek) = UnparsedMessagePeek::of(&passed.bytes) else { continue };
                     if let Some(leg) = leg(&peek, passed.way, attempt) {
                         by_call_id.entry(peek.call_id().to_vec()).or_insert(leg);
                     }
@@ -43,13 +43,13 @@ impl Legs {
     /// The label of a message's call leg: `a` for the caller's leg, `b1`, `b2` … for the attempts, and `?` if unknown.
     #[must_use]
     pub fn leg(&self, message: &[u8]) -> &str {
-        let call_id = Peek::of(message).map(|peek| peek.call_id().to_vec());
+        let call_id = UnparsedMessagePeek::of(message).map(|peek| peek.call_id().to_vec());
         call_id.and_then(|id| self.by_call_id.get(&id)).map_or("?", String::as_str)
     }
 }
 
 /// The leg that a message implies for its Call-ID.
-fn leg(peek: &Peek<'_>, way: MessageDirection, attempt: u32) -> Option<String> {
+fn leg(peek: &UnparsedMessagePeek<'_>, way: MessageDirection, attempt: u32) -> Option<String> {
     let (is_request, is_in) = (peek.method.is_some(), way == MessageDirection::In);
     if peek.method == Some(Method::Invite) && peek.to_tag().is_empty() {
         return Some(if is_in { "a".to_owned() } else { format!("b{}", attempt.max(1)) });
@@ -82,11 +82,11 @@ mod tests {
     }
 
     fn calling(attempt: u32) -> Entry {
-        Entry { at: Tick::default(), what: EntryContent::Note(Note::Calling { attempt, gateway: None }) }
+        Entry { at: Tick::default(), what: EntryContent::Note(TraceNote::Calling { attempt, gateway: None }) }
     }
 
     fn legs(entries: &[Entry], attempt: u32) -> Vec<String> {
-        let legs = Legs::of(entries, attempt);
+        let legs = LegsByCallId::of(entries, attempt);
         let message = |entry: &Entry| {
             if let EntryContent::Passed(passed) = &entry.what { Some(legs.leg(&passed.bytes).to_owned()) } else { None }
         };

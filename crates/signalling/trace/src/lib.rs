@@ -22,26 +22,27 @@ mod ring;
 mod sample;
 mod sweeper;
 
-use archive::Archive;
+use archive::MemoryArchive;
 use bytes::Bytes;
-use call::effect::{GatewayOutcome, MediaSide, TakeoverResponse};
+use call::effect::{GatewayOutcome, MediaSide, TakeoverReinviteResponse};
 use call::input::MediaStats;
-use call::note::Note;
+use call::note::TraceNote;
 use call::record::{CdrOperation, CdrRow, EndedBy};
 use call::{Call, CallId};
 use disk::DiskStore;
 pub use entries::DecodedTrace;
 use entries::Entries;
 pub use entry::{
-    Entry, EntryContent, GatewayFault, Hop, MessageDirection, MoveReason, TakeoverReply, Tick, TracedMessage,
+    CallTakeoverReason, Entry, EntryContent, GatewayFault, MessageDirection, MessageEndpoints, TakeoverReply, Tick,
+    TracedMessage,
 };
-pub use legs::Legs;
-use otlp::{Phases, SpanEvent};
+pub use legs::LegsByCallId;
+use otlp::{CallPhaseRecorder, SpanEvent};
 use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use ring::Ring;
-use sip::peek::Peek;
-use sip::{Flow, Outline};
+use sip::peek::UnparsedMessagePeek;
+use sip::{Flow, OutgoingMessageSummary};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -49,7 +50,7 @@ pub use sweeper::{LiveCalls, sweep};
 
 /// The limits on how much of the SIP traces is kept, and for how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Options {
+pub struct RetentionOptions {
     /// Messages and decisions kept per call; 0 disables traces.
     pub messages: usize,
     /// Memory limit for the traces of ended calls, in bytes.
@@ -58,7 +59,7 @@ pub struct Options {
     pub kept_for: Duration,
 }
 
-impl Default for Options {
+impl Default for RetentionOptions {
     fn default() -> Self {
         Self { messages: 96, kept_bytes: 64 << 20, kept_for: Duration::from_secs(3_600) }
     }
@@ -72,7 +73,7 @@ pub struct OutgoingMessage<'a> {
     /// The destination.
     pub to: &'a Flow,
     /// A summary of the message, which avoids parsing it.
-    pub outline: Outline,
+    pub outline: OutgoingMessageSummary,
     /// Whether the message was handed to the network.
     pub handed: bool,
 }
@@ -82,7 +83,7 @@ pub struct OutgoingMessage<'a> {
 pub struct CallTrace {
     entries: Option<Box<Entries>>,
     /// The call's phases, such as routing and attempts, for export as OTLP spans. Set only if the call is sampled.
-    phases: Option<Box<Phases>>,
+    phases: Option<Box<CallPhaseRecorder>>,
     /// The caller's Call-ID, if the call is sampled for HEP.
     correlation: Option<hep::CorrelationId>,
     /// Whether the call ended unanswered, or Tandem ended it.
@@ -107,21 +108,22 @@ impl CallTrace {
 }
 
 /// The tracing state shared by all calls of a node.
-pub struct Traces {
-    options: Options,
+pub struct NodeTracer {
+    options: RetentionOptions,
     /// Uncompressed entries of live and ended calls.
     ring: Ring,
-    archive: Archive,
+    archive: MemoryArchive,
     disk: OnceLock<Arc<DiskStore>>,
-    hep: Option<hep::CaptureQueue>,
+    hep: Option<hep::HepCaptureQueue>,
     otlp: Option<otlp::SpanQueue>,
 }
 
-impl Traces {
+impl NodeTracer {
     /// Creates the state with the limits in `options` and optional collector queues.
     #[must_use]
-    pub fn new(options: Options, hep: Option<hep::CaptureQueue>, otlp: Option<otlp::SpanQueue>) -> Self {
-        let (ring, archive) = (Ring::new(options.kept_bytes), Archive::new(options.kept_bytes / 2, options.kept_for));
+    pub fn new(options: RetentionOptions, hep: Option<hep::HepCaptureQueue>, otlp: Option<otlp::SpanQueue>) -> Self {
+        let (ring, archive) =
+            (Ring::new(options.kept_bytes), MemoryArchive::new(options.kept_bytes / 2, options.kept_for));
         Self { options, ring, archive, disk: OnceLock::new(), hep, otlp }
     }
 
@@ -160,15 +162,15 @@ impl Traces {
         id: CallId,
         trace: &mut CallTrace,
         now: Now,
-        (way, flow, outline): (MessageDirection, &Flow, Option<Outline>),
+        (way, flow, outline): (MessageDirection, &Flow, Option<OutgoingMessageSummary>),
         bytes: &Bytes,
     ) {
         if !self.listens() {
             return;
         }
-        self.begin(id, trace, || Phases::new(id, now));
+        self.begin(id, trace, || CallPhaseRecorder::new(id, now));
         self.phased(trace, |phases, _| match outline {
-            Some(Outline { method, code, .. }) => phases.passed(now, way, method, code),
+            Some(OutgoingMessageSummary { method, code, .. }) => phases.passed(now, way, method, code),
             None => phases.received(now, bytes),
         });
         if !self.is_kept() && self.hep.is_none() {
@@ -181,7 +183,7 @@ impl Traces {
         let bytes = masked.as_ref().unwrap_or(bytes);
         let mut unix_us = now.wall.0.saturating_mul(1_000);
         if let Some(entries) = self.entries(trace, now) {
-            entries.message(&self.ring, now.mono, way, Hop::of(flow), bytes, self.options.messages);
+            entries.message(&self.ring, now.mono, way, MessageEndpoints::of(flow), bytes, self.options.messages);
             let began = entries.began();
             let since = u64::try_from(now.mono.since(began.mono).as_micros()).unwrap_or(u64::MAX);
             unix_us = began.wall.0.saturating_mul(1_000).saturating_add(since);
@@ -192,23 +194,29 @@ impl Traces {
         {
             // The first message of a call is the caller's INVITE.
             let of_caller = || {
-                let call_id = Peek::of(bytes).map_or(&b""[..], |peek| peek.call_id());
+                let call_id = UnparsedMessagePeek::of(bytes).map_or(&b""[..], |peek| peek.call_id());
                 String::from_utf8_lossy(call_id).into()
             };
             let correlation = Arc::clone(trace.correlation.get_or_insert_with(of_caller));
-            hep.offer(hep::CapturedPacket::message((id, correlation), way, Hop::of(flow), unix_us, bytes.clone()));
+            hep.offer(hep::CapturedPacket::message(
+                (id, correlation),
+                way,
+                MessageEndpoints::of(flow),
+                unix_us,
+                bytes.clone(),
+            ));
         }
     }
 
     /// Starts collecting a call's phases for OTLP export, if the call is sampled and this has not started yet.
-    fn begin(&self, id: CallId, trace: &mut CallTrace, phases: impl FnOnce() -> Phases) {
+    fn begin(&self, id: CallId, trace: &mut CallTrace, phases: impl FnOnce() -> CallPhaseRecorder) {
         if self.otlp.as_ref().is_some_and(|queue| queue.wants(id)) {
             trace.phases.get_or_insert_with(|| Box::new(phases()));
         }
     }
 
     /// Updates the call's OTLP phases, if it is sampled.
-    fn phased(&self, trace: &mut CallTrace, add: impl FnOnce(&mut Phases, &otlp::SpanQueue)) {
+    fn phased(&self, trace: &mut CallTrace, add: impl FnOnce(&mut CallPhaseRecorder, &otlp::SpanQueue)) {
         if let (Some(queue), Some(phases)) = (&self.otlp, &mut trace.phases) {
             add(phases, queue);
         }
@@ -229,7 +237,7 @@ impl Traces {
     }
 
     /// Records a decision.
-    pub fn decided(&self, trace: &mut CallTrace, now: Now, note: Note) {
+    pub fn decided(&self, trace: &mut CallTrace, now: Now, note: TraceNote) {
         self.phased(trace, |phases, queue| phases.decided(queue, now, &note));
         self.note(trace, now, || EntryContent::Note(note));
     }
@@ -280,8 +288,8 @@ impl Traces {
     }
 
     /// Records that the call was taken over from another node.
-    pub fn came(&self, call: &Call, trace: &mut CallTrace, now: Now, (from, why): (NodeId, MoveReason)) {
-        self.begin(call.id(), trace, || Phases::taken_over(&call.summary(now), now, from, why));
+    pub fn came(&self, call: &Call, trace: &mut CallTrace, now: Now, (from, why): (NodeId, CallTakeoverReason)) {
+        self.begin(call.id(), trace, || CallPhaseRecorder::taken_over(&call.summary(now), now, from, why));
         if self.hep.as_ref().is_some_and(|hep| hep.wants(call.id())) {
             trace.correlation.get_or_insert_with(|| call.summary(now).ingress_call_id);
         }
@@ -295,7 +303,7 @@ impl Traces {
     }
 
     /// Records a party's response to a takeover request.
-    pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: TakeoverResponse) {
+    pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: TakeoverReinviteResponse) {
         self.phased(trace, |phases, _| phases.happened(now, SpanEvent::Followed(TakeoverReply::of(outcome))));
         self.note(trace, now, || EntryContent::Followed { remote, reply: TakeoverReply::of(outcome) });
     }
@@ -331,7 +339,7 @@ impl Traces {
         Arc::clone(self.disk.get_or_init(|| Arc::new(DiskStore::new(options))))
     }
 
-    /// The traces on disk, once [`Traces::keep_on_disk`] was called.
+    /// The traces on disk, once [`NodeTracer::keep_on_disk`] was called.
     #[must_use]
     pub fn disk(&self) -> Option<Arc<DiskStore>> {
         self.disk.get().cloned()
@@ -339,7 +347,7 @@ impl Traces {
 
     /// The HEP queue, if configured.
     #[must_use]
-    pub const fn hep(&self) -> Option<&hep::CaptureQueue> {
+    pub const fn hep(&self) -> Option<&hep::HepCaptureQueue> {
         self.hep.as_ref()
     }
 

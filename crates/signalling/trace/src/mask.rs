@@ -15,7 +15,7 @@ const CREDENTIAL_HEADERS: [&[u8]; 2] = [b"authorization", b"proxy-authorization"
 /// The prefix of an SRTP key (RFC 4568 §9.1).
 const INLINE_KEY_PREFIX: &[u8] = b"inline:";
 /// Occurs in `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
-const KEY_LINE: &[u8] = b"crypto";
+const SDP_CRYPTO_KEYWORD: &[u8] = b"crypto";
 /// The URI parameters with which an app can be woken (RFC 8599 §13). Older Linphone apps use `pn-tok`.
 const PUSH_PARAMETERS: [&[u8]; 3] = [b"pn-prid=", b"pn-param=", b"pn-tok="];
 
@@ -36,14 +36,14 @@ pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
     Some(copy.into())
 }
 
-type Range = std::ops::Range<usize>;
+type ByteRange = std::ops::Range<usize>;
 
 /// Whether the Request-URI has a push token, as one from a binding or a dialog's remote target may.
 pub(super) fn is_to_app(request: &[u8]) -> bool {
     push_tokens(&request[..memchr(b'\n', request).unwrap_or(request.len())]).next().is_some()
 }
 
-fn push_tokens(text: &[u8]) -> impl Iterator<Item = Range> {
+fn push_tokens(text: &[u8]) -> impl Iterator<Item = ByteRange> {
     memchr_iter(b';', text).filter_map(move |at| {
         let rest @ [b'p' | b'P', ..] = &text[at + 1..] else { return None };
         let is_next = |name: &&[u8]| rest.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
@@ -64,7 +64,7 @@ fn may_prove(message: &[u8]) -> bool {
     memchr2_iter(b'z', b'Z', message).any(found)
 }
 
-fn find_proofs(message: &[u8], secrets: &mut Vec<Range>) {
+fn find_proofs(message: &[u8], secrets: &mut Vec<ByteRange>) {
     let mut at = 0;
     while at < message.len() {
         let line = at..memchr(b'\n', &message[at..]).map_or(message.len(), |length| at + length);
@@ -93,7 +93,7 @@ fn name_ends(line: &[u8]) -> Option<usize> {
 }
 
 /// The secret part of a header value: a digest's `response`, or everything after any other scheme.
-fn proof(message: &[u8], value: Range) -> Range {
+fn proof(message: &[u8], value: ByteRange) -> ByteRange {
     let text = &message[value.clone()];
     let trimmed = text.trim_ascii_start();
     let lead = text.len() - trimmed.len();
@@ -110,7 +110,7 @@ fn proof(message: &[u8], value: Range) -> Range {
 }
 
 /// The value of `response` among the parameters of a digest.
-fn response(parameters: &[u8]) -> Option<Range> {
+fn response(parameters: &[u8]) -> Option<ByteRange> {
     let is_name = |at: usize| {
         let before = parameters[..at].last().is_none_or(|b| matches!(b, b',' | b' ' | b'\t' | b'\n'));
         before && parameters[at..].get(..8).is_some_and(|name| name.eq_ignore_ascii_case(b"response"))
@@ -129,11 +129,11 @@ fn response(parameters: &[u8]) -> Option<Range> {
     Some(start..length.map_or(parameters.len(), |length| start + length))
 }
 
-fn find_keys(message: &[u8], secrets: &mut Vec<Range>) {
-    static KEY_LINE_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(KEY_LINE));
+fn find_keys(message: &[u8], secrets: &mut Vec<ByteRange>) {
+    static SDP_CRYPTO_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(SDP_CRYPTO_KEYWORD));
     let mut at = 0;
-    while let Some(line) = KEY_LINE_FINDER.find(&message[at..]) {
-        let start = at + line + KEY_LINE.len();
+    while let Some(line) = SDP_CRYPTO_FINDER.find(&message[at..]) {
+        let start = at + line + SDP_CRYPTO_KEYWORD.len();
         let end = memchr(b'\n', &message[start..]).map_or(message.len(), |length| start + length);
         let mut from = start;
         // Some peers write `inline:` in upper case.
@@ -220,12 +220,16 @@ mod tests {
     #[test]
     fn request_to_an_app_is_traced_without_its_token() {
         let (traces, mut trace) =
-            (crate::Traces::new(crate::Options::default(), None, None), crate::CallTrace::default());
+            (crate::NodeTracer::new(crate::RetentionOptions::default(), None, None), crate::CallTrace::default());
         let address = std::net::SocketAddr::from(([192, 0, 2, 1], 5060));
         let to = &sip::Flow::new(sip::Transport::Udp, address, address);
         let bytes = &Bytes::from_static(b"BYE sip:a@h;pn-prid=token SIP/2.0\r\nCall-ID: c\r\n\r\n");
-        let sent =
-            crate::OutgoingMessage { bytes, to, outline: sip::Outline::request(sip::Method::Bye, bytes), handed: true };
+        let sent = crate::OutgoingMessage {
+            bytes,
+            to,
+            outline: sip::OutgoingMessageSummary::request(sip::Method::Bye, bytes),
+            handed: true,
+        };
         traces.sent(call::CallId { shard: 1, epoch: 1, call: 1 }, &mut trace, Default::default(), sent);
         assert!(format!("{:?}", traces.live(&trace)).contains(";pn-prid=xxxxx SIP/2.0"));
     }

@@ -13,14 +13,14 @@ use crate::sample::is_chosen;
 use call::CallId;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
-use phases::Phase;
-pub(crate) use phases::{Phases, SpanEvent};
+use phases::CompletedCallPhase;
+pub(crate) use phases::{CallPhaseRecorder, SpanEvent};
 use placement::NodeId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
-pub use span::OriginNode;
+pub use span::SpanOriginNode;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Task;
+use supervise::AbortOnDropTask;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -29,23 +29,23 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// The capacity of the OTLP export queue, in spans.
-const QUEUE_CAPACITY: usize = 4_096;
+const OTLP_QUEUE_CAPACITY: usize = 4_096;
 /// Maximum spans per request.
 const MAX_BATCH_SPANS: usize = 512;
 /// Maximum time to wait for a batch to fill.
-const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
+const OTLP_BATCH_FILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connect timeout.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const OTLP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Response timeout.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const OTLP_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Retry delays for a batch, unless the collector specifies its own. After the last retry the batch is dropped.
-const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const OTLP_RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 /// Upper bound on a retry delay requested by the collector.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+const MAX_OTLP_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// TCP keepalive time, to detect a firewall that has dropped an idle connection.
-const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+const OTLP_TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long shutdown waits for unsent spans.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+const OTLP_SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The OTLP settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,14 +60,14 @@ pub struct OtlpOptions {
 #[derive(Clone)]
 pub struct SpanQueue {
     options: OtlpOptions,
-    waiting: ExportQueue<Phase>,
+    waiting: ExportQueue<CompletedCallPhase>,
 }
 
 impl SpanQueue {
     /// Creates a queue for the collector in `options`.
     #[must_use]
     pub fn new(options: OtlpOptions) -> Self {
-        Self { options, waiting: ExportQueue::new(QUEUE_CAPACITY) }
+        Self { options, waiting: ExportQueue::new(OTLP_QUEUE_CAPACITY) }
     }
 
     /// Whether a call is sampled.
@@ -76,7 +76,7 @@ impl SpanQueue {
     }
 
     /// Queues a completed phase of a call for export as a span, or drops it if the queue is full.
-    fn offer(&self, phase: Phase) {
+    fn offer(&self, phase: CompletedCallPhase) {
         if !self.waiting.put(phase) {
             metrics::counter!("tandem_queue_full_total", "queue" => "otlp").increment(1);
         }
@@ -84,14 +84,14 @@ impl SpanQueue {
 }
 
 /// The actor that exports queued spans.
-struct Exporter;
+struct OtlpExporter;
 
 /// Reports that the export task has ended.
 struct ExportTaskExit(String);
 
 /// The export task and its shutdown signal.
 struct ExportTask {
-    task: Task,
+    task: AbortOnDropTask,
     end: Option<oneshot::Sender<()>>,
 }
 
@@ -101,32 +101,32 @@ struct ExportTask {
 /// Returns ractor's error if the actor fails to start.
 pub async fn spawn(
     queue: SpanQueue,
-    origin: OriginNode,
+    origin: SpanOriginNode,
     name_of: Arc<NodeNameLookup>,
     supervisor: ActorCell,
 ) -> Result<ActorCell, SpawnErr> {
-    let (actor, _) = Actor::spawn_linked(None, Exporter, (queue, origin, name_of), supervisor).await?;
+    let (actor, _) = Actor::spawn_linked(None, OtlpExporter, (queue, origin, name_of), supervisor).await?;
     Ok(actor.get_cell())
 }
 
-impl Actor for Exporter {
+impl Actor for OtlpExporter {
     type Msg = ExportTaskExit;
     type State = ExportTask;
-    type Arguments = (SpanQueue, OriginNode, Arc<NodeNameLookup>);
+    type Arguments = (SpanQueue, SpanOriginNode, Arc<NodeNameLookup>);
 
     async fn pre_start(
         &self,
         myself: ActorRef<ExportTaskExit>,
         (queue, origin, name_of): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
-        let collector = Collector::new(&queue.options, origin)?;
+        let collector = OtlpCollectorClient::new(&queue.options, origin)?;
         let (end, ended) = oneshot::channel();
         let exporting = async move {
             let mut held = queue.waiting.take().await;
             export(collector, &*name_of, held.receiver(), ended).await;
             "the queue is closed".to_owned()
         };
-        let task = Task::spawn(exporting, move |why| drop(myself.cast(ExportTaskExit(why))));
+        let task = AbortOnDropTask::spawn(exporting, move |why| drop(myself.cast(ExportTaskExit(why))));
         Ok(ExportTask { task, end: Some(end) })
     }
 
@@ -146,7 +146,7 @@ impl Actor for Exporter {
     ) -> Result<(), ActorProcessingErr> {
         // Flush the spans of the calls that have just ended.
         let _ = exporting.end.take().map(|end| end.send(()));
-        if timeout(FLUSH_TIMEOUT, exporting.task.ended()).await.is_err() {
+        if timeout(OTLP_SHUTDOWN_FLUSH_TIMEOUT, exporting.task.ended()).await.is_err() {
             exporting.task.stop().await;
         }
         Ok(())
@@ -158,9 +158,9 @@ pub type NodeNameLookup = dyn Fn(NodeId) -> String + Send + Sync;
 
 /// Exports batches until shutdown or until the queue closes, then flushes the rest.
 async fn export(
-    mut collector: Collector,
+    mut collector: OtlpCollectorClient,
     name_of: &NodeNameLookup,
-    waiting: &mut Receiver<Phase>,
+    waiting: &mut Receiver<CompletedCallPhase>,
     mut ended: oneshot::Receiver<()>,
 ) {
     let mut phases = Vec::with_capacity(MAX_BATCH_SPANS);
@@ -169,7 +169,7 @@ async fn export(
             goes_on = gather(waiting, &mut phases) => goes_on,
             _ = &mut ended => false,
         };
-        while !goes_on && phases.len() < QUEUE_CAPACITY {
+        while !goes_on && phases.len() < OTLP_QUEUE_CAPACITY {
             match waiting.try_recv() {
                 Ok(phase) => phases.push(phase),
                 Err(_) => break,
@@ -187,11 +187,11 @@ async fn export(
 
 /// Collects a batch to export: waits for one completed call phase, then briefly for more. Returns `false` if the queue
 /// is closed.
-async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool {
+async fn gather(waiting: &mut Receiver<CompletedCallPhase>, phases: &mut Vec<CompletedCallPhase>) -> bool {
     if waiting.recv_many(phases, MAX_BATCH_SPANS).await == 0 {
         return false;
     }
-    let until = Instant::now() + BATCH_TIMEOUT;
+    let until = Instant::now() + OTLP_BATCH_FILL_TIMEOUT;
     while phases.len() < MAX_BATCH_SPANS {
         match timeout_at(until, waiting.recv_many(phases, MAX_BATCH_SPANS - phases.len())).await {
             Ok(0) | Err(_) => break,
@@ -202,27 +202,27 @@ async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool 
 }
 
 /// The gRPC client for the collector.
-struct Collector {
+struct OtlpCollectorClient {
     client: TraceServiceClient<Channel>,
     endpoint: Endpoint,
-    origin: OriginNode,
+    origin: SpanOriginNode,
     /// The last request failed, and that was logged.
     is_away: bool,
 }
 
-impl Collector {
+impl OtlpCollectorClient {
     /// Creates a client that connects on first use.
-    fn new(options: &OtlpOptions, origin: OriginNode) -> Result<Self, tonic::transport::Error> {
+    fn new(options: &OtlpOptions, origin: SpanOriginNode) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(options.endpoint.clone())?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(RESPONSE_TIMEOUT)
-            .tcp_keepalive(Some(TCP_KEEPALIVE));
+            .connect_timeout(OTLP_CONNECT_TIMEOUT)
+            .timeout(OTLP_RESPONSE_TIMEOUT)
+            .tcp_keepalive(Some(OTLP_TCP_KEEPALIVE));
         let client = TraceServiceClient::new(endpoint.connect_lazy());
         Ok(Self { client, endpoint, origin, is_away: false })
     }
 
     /// Sends a batch and counts sent and failed spans.
-    async fn send(&mut self, phases: &[Phase], name_of: &NodeNameLookup) {
+    async fn send(&mut self, phases: &[CompletedCallPhase], name_of: &NodeNameLookup) {
         let spans = span::batch(&self.origin, phases, name_of);
         let request = ExportTraceServiceRequest { resource_spans: vec![spans] };
         let all = phases.len() as u64;
@@ -247,7 +247,7 @@ impl Collector {
 
     /// Sends a request with retries. Returns the number of spans that the collector rejected.
     async fn try_send(&mut self, request: ExportTraceServiceRequest) -> Result<u64, Status> {
-        let mut pauses = RETRY_DELAYS.iter();
+        let mut pauses = OTLP_RETRY_DELAYS.iter();
         loop {
             match self.client.export(request.clone()).await {
                 Ok(response) => {
@@ -260,7 +260,7 @@ impl Collector {
                         self.client = TraceServiceClient::new(self.endpoint.connect_lazy());
                     }
                     match (again(&status), pauses.next()) {
-                        (Some(asked), Some(usual)) => sleep(asked.unwrap_or(*usual).min(MAX_RETRY_DELAY)).await,
+                        (Some(asked), Some(usual)) => sleep(asked.unwrap_or(*usual).min(MAX_OTLP_RETRY_DELAY)).await,
                         (_, _) => return Err(status),
                     }
                 }

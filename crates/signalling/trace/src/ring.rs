@@ -4,7 +4,7 @@
 //! times as much as the copying. Here memory is written sequentially and freed in blocks: when no trace uses a block,
 //! or oldest first when there are too many. A reused block is cold, so each write prefetches the next.
 //!
-//! Concurrent threads each write their own block ([`Lane`]), and contend only when one is full. A trace may span
+//! Concurrent threads each write their own block ([`RingWriteLane`]), and contend only when one is full. A trace may span
 //! several threads' blocks.
 //!
 //! Blocks are mapped directly from the kernel, so that memory is returned after a peak. An allocator would retain it
@@ -20,23 +20,23 @@ use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Block size in bytes.
-const BLOCK_BYTES: usize = 256 << 10;
+const RING_BLOCK_BYTES: usize = 256 << 10;
 /// Minimum number of blocks regardless of the limit: the active block and its predecessor.
-const MIN_BLOCKS: usize = 2;
+const MIN_RING_BLOCKS: usize = 2;
 /// Active, partly filled blocks may use at most `1 / WRITTEN` of the memory limit.
-const ACTIVE_MEMORY_DIVISOR: usize = 4;
+const ACTIVE_BLOCKS_MEMORY_DIVISOR: usize = 4;
 /// Empty blocks kept for reuse. Blocks are freed in bursts, and the kernel is slow to zero a new one.
-const MAX_SPARE_BLOCKS: usize = 4;
+const MAX_SPARE_RING_BLOCKS: usize = 4;
 /// Entry header size: the position of the trace's previous entry, and the length.
-const ENTRY_HEADER_BYTES: usize = 12;
+const RING_ENTRY_HEADER_BYTES: usize = 12;
 /// The previous-entry position stored in a trace's first entry.
 const NO_PREVIOUS_ENTRY: u64 = u64::MAX;
 /// Prefetch distance in bytes; larger than most entries.
-const PREFETCH_BYTES: usize = 1 << 10;
+const CPU_PREFETCH_DISTANCE_BYTES: usize = 1 << 10;
 
 thread_local! {
     /// The index of the write slot (lane) of the ring buffer that this thread used last.
-    static LAST_LANE: Cell<usize> = const { Cell::new(0) };
+    static LAST_USED_WRITE_LANE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// An entry's position: the byte offset from the start of the first block, counting freed blocks.
@@ -45,11 +45,11 @@ struct RingOffset(u64);
 
 impl RingOffset {
     const fn block(self) -> u64 {
-        self.0 / BLOCK_BYTES as u64
+        self.0 / RING_BLOCK_BYTES as u64
     }
 
     fn offset(self) -> usize {
-        usize::try_from(self.0 % BLOCK_BYTES as u64).unwrap_or(BLOCK_BYTES)
+        usize::try_from(self.0 % RING_BLOCK_BYTES as u64).unwrap_or(RING_BLOCK_BYTES)
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) enum EvictionAnchor {
 
 /// The blocks and lanes of the shared trace buffer.
 pub(super) struct Ring {
-    lanes: Box<[Lane]>,
+    lanes: Box<[RingWriteLane]>,
     shared: Mutex<RingState>,
     limit: usize,
     /// The bytes of the trace memory limit that are used outside the ring buffer, by archived traces.
@@ -105,26 +105,26 @@ pub(super) struct Ring {
 /// including paired cache line fetches.
 #[derive(Default)]
 #[repr(align(128))]
-struct Lane(Mutex<Option<Block>>);
+struct RingWriteLane(Mutex<Option<RingBlock>>);
 
 /// The state of all blocks, except the contents of those being written. Lock order: lane first, then this.
 #[derive(Default)]
 struct RingState {
     /// Full blocks by number. Numbers are never reused.
-    full: BTreeMap<u64, Block>,
+    full: BTreeMap<u64, RingBlock>,
     /// The blocks being written.
-    written: Vec<ActiveBlock>,
+    written: Vec<ActiveRingBlock>,
     /// The number of the next block.
     next: u64,
     /// One more than the highest number of an evicted block.
     evicted: u64,
-    /// The memory of empty blocks kept for reuse, at most [`MAX_SPARE_BLOCKS`].
+    /// The memory of empty blocks kept for reuse, at most [`MAX_SPARE_RING_BLOCKS`].
     spare: Vec<MmapMut>,
     /// Number of traces whose first block was evicted.
     lost: u64,
 }
 
-struct Block {
+struct RingBlock {
     number: u64,
     bytes: MmapMut,
     used: usize,
@@ -137,7 +137,7 @@ struct Block {
 }
 
 /// Bookkeeping for a ring buffer block while it is being written.
-struct ActiveBlock {
+struct ActiveRingBlock {
     number: u64,
     lane: usize,
     /// The number of traces that have released this block while it was being written, and are still included in its
@@ -151,11 +151,11 @@ impl Ring {
     /// Creates a ring limited to `limit` bytes.
     pub(super) fn new(limit: usize) -> Self {
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
-        Self::with_lanes(limit, (limit / BLOCK_BYTES / ACTIVE_MEMORY_DIVISOR).clamp(1, threads))
+        Self::with_lanes(limit, (limit / RING_BLOCK_BYTES / ACTIVE_BLOCKS_MEMORY_DIVISOR).clamp(1, threads))
     }
 
     fn with_lanes(limit: usize, lanes: usize) -> Self {
-        let lanes = (0..lanes).map(|_| Lane::default()).collect();
+        let lanes = (0..lanes).map(|_| RingWriteLane::default()).collect();
         Self { lanes, shared: Mutex::default(), limit, elsewhere: AtomicUsize::new(0) }
     }
 
@@ -176,32 +176,32 @@ impl Ring {
 
     /// Locks this thread's write slot (lane). On contention the thread moves to the next lane and stays, so concurrent
     /// writers spread out and a quiet node uses one block.
-    fn lane(&self) -> (usize, MutexGuard<'_, Option<Block>>) {
-        let own = LAST_LANE.get() % self.lanes.len();
+    fn lane(&self) -> (usize, MutexGuard<'_, Option<RingBlock>>) {
+        let own = LAST_USED_WRITE_LANE.get() % self.lanes.len();
         if let Some(block) = self.lanes[own].0.try_lock() {
             return (own, block);
         }
         let next = (own + 1) % self.lanes.len();
-        LAST_LANE.set(next);
+        LAST_USED_WRITE_LANE.set(next);
         (next, self.lanes[next].0.lock())
     }
 
     /// The maximum number of blocks.
     fn room(&self) -> usize {
-        (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / BLOCK_BYTES).max(MIN_BLOCKS)
+        (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / RING_BLOCK_BYTES).max(MIN_RING_BLOCKS)
     }
 
     /// Starts the next block in a write slot (lane), evicting the oldest block if necessary.
-    fn renew(&self, lane: usize, block: &mut Option<Block>) {
+    fn renew(&self, lane: usize, block: &mut Option<RingBlock>) {
         let (number, spare, gone) = self.shared.lock().renew(lane, block.take(), self.room());
         // Unmap and map memory outside the shared lock.
         drop(gone);
-        let bytes = spare.or_else(|| MmapMut::map_anon(BLOCK_BYTES).ok());
+        let bytes = spare.or_else(|| MmapMut::map_anon(RING_BLOCK_BYTES).ok());
         if bytes.is_none() {
             // If the mapping fails, only the trace entry is lost.
             self.shared.lock().written.retain(|written| written.number != number);
         }
-        *block = bytes.map(|bytes| Block { number, bytes, used: 0, fetched: 0, holds: 0, begun: 0 });
+        *block = bytes.map(|bytes| RingBlock { number, bytes, used: 0, fetched: 0, holds: 0, begun: 0 });
     }
 
     /// Visits a trace's entries from the newest to the oldest that has not been evicted.
@@ -213,7 +213,7 @@ impl Ring {
     }
 
     /// Runs `look` on an active or full block. Returns `None` if the block was freed.
-    fn look<R>(&self, number: u64, look: impl FnOnce(&Block) -> R) -> Option<R> {
+    fn look<R>(&self, number: u64, look: impl FnOnce(&RingBlock) -> R) -> Option<R> {
         let lane = self.shared.lock().written(number).map(|written| written.lane);
         if let Some(lane) = lane
             && let Some(block) = self.lanes[lane].0.lock().as_ref().filter(|block| block.number == number)
@@ -264,7 +264,7 @@ impl Ring {
 
     /// Memory use in bytes.
     pub(super) fn size(&self) -> usize {
-        self.shared.lock().count() * BLOCK_BYTES
+        self.shared.lock().count() * RING_BLOCK_BYTES
     }
 
     /// Returns and resets the number of traces whose first block was evicted.
@@ -273,17 +273,19 @@ impl Ring {
     }
 }
 
-impl Block {
+impl RingBlock {
     /// Appends an entry to a trace; `write` fills the remaining space. Returns whether the entry fit.
     fn append(&mut self, held: &mut RingHandle, write: &mut impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
-        let Some((head, body)) = self.bytes[self.used..].split_at_mut_checked(ENTRY_HEADER_BYTES) else { return false };
+        let Some((head, body)) = self.bytes[self.used..].split_at_mut_checked(RING_ENTRY_HEADER_BYTES) else {
+            return false;
+        };
         let written = write(body).and_then(|length| Some((length, u32::try_from(length).ok()?)));
         let Some((length, written)) = written else { return false };
         // A trace's first entry stores a sentinel as its predecessor.
         head[..8].copy_from_slice(&held.newest.map_or(NO_PREVIOUS_ENTRY, |place| place.0).to_le_bytes());
         head[8..].copy_from_slice(&written.to_le_bytes());
-        let at = RingOffset(self.number * BLOCK_BYTES as u64 + self.used as u64);
-        self.used += ENTRY_HEADER_BYTES + length;
+        let at = RingOffset(self.number * RING_BLOCK_BYTES as u64 + self.used as u64);
+        self.used += RING_ENTRY_HEADER_BYTES + length;
         self.begun += usize::from(held.is_empty());
         self.holds += usize::from(held.add(at));
         self.fetch_ahead();
@@ -293,7 +295,7 @@ impl Block {
     /// Prefetches the space for the next entry. Otherwise its writer would stall on a cache miss while holding the
     /// lock.
     fn fetch_ahead(&mut self) {
-        let end = (self.used + PREFETCH_BYTES).min(self.bytes.len());
+        let end = (self.used + CPU_PREFETCH_DISTANCE_BYTES).min(self.bytes.len());
         if let Some(ahead) = self.bytes.get(self.used.max(self.fetched)..end) {
             fetch(ahead);
             self.fetched = end;
@@ -327,17 +329,17 @@ impl RingState {
     }
 
     /// The bookkeeping for a block, if it is being written.
-    fn written(&self, number: u64) -> Option<&ActiveBlock> {
+    fn written(&self, number: u64) -> Option<&ActiveRingBlock> {
         self.written.iter().find(|written| written.number == number)
     }
 
     /// Retires a lane's full block and evicts the oldest blocks over the limit. Returns the next block number, spare
     /// memory for it if any, and the memory to unmap.
-    fn renew(&mut self, lane: usize, full: Option<Block>, room: usize) -> (u64, Option<MmapMut>, Vec<MmapMut>) {
+    fn renew(&mut self, lane: usize, full: Option<RingBlock>, room: usize) -> (u64, Option<MmapMut>, Vec<MmapMut>) {
         let mut gone = Vec::new();
         gone.extend(full.and_then(|block| self.put_aside(block)));
         // Active blocks count towards the limit, and the newest full block is always kept.
-        let most = room.saturating_sub(self.written.len() + 1).max(MIN_BLOCKS - 1);
+        let most = room.saturating_sub(self.written.len() + 1).max(MIN_RING_BLOCKS - 1);
         while self.full.len() > most
             && let Some((_, block)) = self.full.pop_first()
         {
@@ -347,14 +349,14 @@ impl RingState {
         }
         let number = self.next;
         self.next += 1;
-        self.written.push(ActiveBlock { number, lane, left: 0, left_begun: 0 });
+        self.written.push(ActiveRingBlock { number, lane, left: 0, left_begun: 0 });
         (number, self.spare.pop(), gone)
     }
 
     /// Retires a block that is no longer being written. Returns its memory if that should be unmapped.
-    fn put_aside(&mut self, mut block: Block) -> Option<MmapMut> {
+    fn put_aside(&mut self, mut block: RingBlock) -> Option<MmapMut> {
         if let Some(at) = self.written.iter().position(|written| written.number == block.number) {
-            let ActiveBlock { left, left_begun, .. } = self.written.swap_remove(at);
+            let ActiveRingBlock { left, left_begun, .. } = self.written.swap_remove(at);
             (block.holds, block.begun) = (block.holds - left, block.begun - left_begun);
         }
         if block.holds == 0 {
@@ -384,7 +386,7 @@ impl RingState {
 
     /// Keeps memory as a spare block, or returns it if there are enough spares.
     fn keep(&mut self, bytes: MmapMut) -> Option<MmapMut> {
-        if self.spare.len() == MAX_SPARE_BLOCKS {
+        if self.spare.len() == MAX_SPARE_RING_BLOCKS {
             return Some(bytes);
         }
         self.spare.push(bytes);
@@ -413,7 +415,7 @@ mod tests {
 
     /// An entry that fills more than half a block, including its header.
     fn large() -> Vec<u8> {
-        vec![7; BLOCK_BYTES / 2]
+        vec![7; RING_BLOCK_BYTES / 2]
     }
 
     fn read(ring: &Ring, held: &RingHandle) -> Vec<usize> {
@@ -424,7 +426,7 @@ mod tests {
 
     #[test]
     fn interleaved_traces_are_read_separately() {
-        let ring = Ring::new(8 * BLOCK_BYTES);
+        let ring = Ring::new(8 * RING_BLOCK_BYTES);
         let (mut a, mut b) = (begun(&ring, b"1"), begun(&ring, b"22"));
         for _ in 0..3 {
             put(&ring, &mut a, b"333");
@@ -437,50 +439,50 @@ mod tests {
 
     #[test]
     fn block_is_freed_once_no_trace_uses_it() {
-        let ring = Ring::new(100 * BLOCK_BYTES);
+        let ring = Ring::new(100 * RING_BLOCK_BYTES);
         let mut traces: Vec<RingHandle> = (0..8).map(|_| begun(&ring, &large())).collect();
-        assert_eq!(ring.size(), 8 * BLOCK_BYTES);
+        assert_eq!(ring.size(), 8 * RING_BLOCK_BYTES);
         traces.drain(1..6).for_each(|held| ring.leave(&held));
-        assert_eq!(ring.size(), 3 * BLOCK_BYTES, "the first and the last two");
+        assert_eq!(ring.size(), 3 * RING_BLOCK_BYTES, "the first and the last two");
         let found = traces.iter().map(|held| read(&ring, held).len());
         assert_eq!(found.collect::<Vec<_>>(), [1, 1, 1]);
         traces.iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.lost()), (BLOCK_BYTES, 0), "the one that is written");
+        assert_eq!((ring.size(), ring.lost()), (RING_BLOCK_BYTES, 0), "the one that is written");
         begun(&ring, &large());
-        assert_eq!(ring.size(), BLOCK_BYTES, "nobody needed it any more");
+        assert_eq!(ring.size(), RING_BLOCK_BYTES, "nobody needed it any more");
     }
 
     #[test]
     fn a_busy_moment_leaves_no_more_than_a_few_spare_blocks() {
-        let ring = Ring::new(100 * BLOCK_BYTES);
+        let ring = Ring::new(100 * RING_BLOCK_BYTES);
         let traces: Vec<RingHandle> = (0..20).map(|_| begun(&ring, &large())).collect();
-        assert_eq!(ring.size(), 20 * BLOCK_BYTES);
+        assert_eq!(ring.size(), 20 * RING_BLOCK_BYTES);
         traces.iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.shared.lock().spare.len()), (BLOCK_BYTES, MAX_SPARE_BLOCKS));
+        assert_eq!((ring.size(), ring.shared.lock().spare.len()), (RING_BLOCK_BYTES, MAX_SPARE_RING_BLOCKS));
     }
 
     #[test]
     fn a_trace_holds_each_block_that_it_has_written_to_and_lets_go_of_all_of_them() {
-        let ring = Ring::new(100 * BLOCK_BYTES);
+        let ring = Ring::new(100 * RING_BLOCK_BYTES);
         let (other, mut held) = (begun(&ring, b"1"), begun(&ring, b"22"));
         for _ in 0..4 {
             put(&ring, &mut held, &large());
             put(&ring, &mut held, b"333");
         }
-        assert_eq!((read(&ring, &held).len(), ring.size()), (9, 4 * BLOCK_BYTES));
+        assert_eq!((read(&ring, &held).len(), ring.size()), (9, 4 * RING_BLOCK_BYTES));
         ring.leave(&held);
         assert_eq!(
             (read(&ring, &other), ring.size()),
-            (vec![1], 2 * BLOCK_BYTES),
+            (vec![1], 2 * RING_BLOCK_BYTES),
             "the other's, and the one that is written"
         );
         ring.leave(&other);
-        assert_eq!(ring.size(), BLOCK_BYTES);
+        assert_eq!(ring.size(), RING_BLOCK_BYTES);
     }
 
     #[test]
     fn oldest_block_is_evicted_at_a_limit_that_includes_external_usage() {
-        let ring = Ring::new(4 * BLOCK_BYTES);
+        let ring = Ring::new(4 * RING_BLOCK_BYTES);
         assert!(!ring.is_pressing(&RingHandle::default()), "nothing is there");
         let (first, mut held) = (begun(&ring, b"1"), begun(&ring, &large()));
         for _ in 0..3 {
@@ -491,22 +493,22 @@ mod tests {
         assert!(ring.is_pressing(&held) && !ring.has_lost(ring.anchor(&held)));
         assert!(!ring.is_pressing(&last), "it is not its turn");
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size(), ring.lost()), (4, 4 * BLOCK_BYTES, 2));
+        assert_eq!((read(&ring, &held).len(), ring.size(), ring.lost()), (4, 4 * RING_BLOCK_BYTES, 2));
         assert!(
             ring.has_lost(ring.anchor(&held)) && ring.has_lost(ring.anchor(&first)) && read(&ring, &first).is_empty()
         );
         ring.leave(&first);
-        ring.taken_elsewhere(3 * BLOCK_BYTES);
+        ring.taken_elsewhere(3 * RING_BLOCK_BYTES);
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size()), (2, 2 * BLOCK_BYTES), "so much stays in any case");
+        assert_eq!((read(&ring, &held).len(), ring.size()), (2, 2 * RING_BLOCK_BYTES), "so much stays in any case");
         assert_eq!((ring.lost(), ring.has_lost(ring.anchor(&last))), (1, true), "the last one, with its block");
         [last, held].iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.lost()), (BLOCK_BYTES, 0));
+        assert_eq!((ring.size(), ring.lost()), (RING_BLOCK_BYTES, 0));
     }
 
     #[test]
     fn contending_writer_uses_another_lane_and_its_trace_spans_both() {
-        let ring = Ring::with_lanes(8 * BLOCK_BYTES, 2);
+        let ring = Ring::with_lanes(8 * RING_BLOCK_BYTES, 2);
         let mut held = begun(&ring, b"1");
         thread::scope(|scope| {
             // A writer that waited for this lane would block forever.
@@ -515,19 +517,19 @@ mod tests {
             drop(busy);
         });
         put(&ring, &mut held, b"333");
-        assert_eq!((read(&ring, &held), ring.size()), (vec![3, 2, 1], 2 * BLOCK_BYTES));
+        assert_eq!((read(&ring, &held), ring.size()), (vec![3, 2, 1], 2 * RING_BLOCK_BYTES));
         let other = begun(&ring, &large());
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size()), (4, 3 * BLOCK_BYTES), "one of them is full");
+        assert_eq!((read(&ring, &held).len(), ring.size()), (4, 3 * RING_BLOCK_BYTES), "one of them is full");
         ring.leave(&held);
-        assert_eq!((read(&ring, &other).len(), ring.size()), (1, 3 * BLOCK_BYTES));
+        assert_eq!((read(&ring, &other).len(), ring.size()), (1, 3 * RING_BLOCK_BYTES));
         ring.leave(&other);
-        assert_eq!((ring.size(), ring.lost()), (2 * BLOCK_BYTES, 0), "those that are written");
+        assert_eq!((ring.size(), ring.lost()), (2 * RING_BLOCK_BYTES, 0), "those that are written");
     }
 
     #[test]
     fn traces_that_many_threads_write_at_once_stay_whole_and_leave_nothing_behind() {
-        let ring = Ring::with_lanes(64 * BLOCK_BYTES, 3);
+        let ring = Ring::with_lanes(64 * RING_BLOCK_BYTES, 3);
         let rounds = |mark: u8| {
             for _ in 0..20 {
                 let mut traces: [RingHandle; 8] = Default::default();

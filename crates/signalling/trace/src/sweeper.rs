@@ -1,7 +1,7 @@
 //! Periodically compresses idle calls' traces at a bounded rate, and evicts expired ones.
 
 use crate::entries::COMPRESSION_IDLE_TIME;
-use crate::{CallTrace, Traces};
+use crate::{CallTrace, NodeTracer};
 use ractor::{ActorCell, SpawnErr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub trait LiveCalls: Send + Sync + 'static {
 /// # Errors
 /// Returns ractor's error if the actor fails to start.
 pub async fn sweep(
-    traces: Arc<Traces>,
+    traces: Arc<NodeTracer>,
     calls: Arc<dyn LiveCalls>,
     supervisor: ActorCell,
 ) -> Result<ActorCell, SpawnErr> {
@@ -40,7 +40,7 @@ pub async fn sweep(
 }
 
 /// Sweeps some partitions, starting at `next`. Returns the partition to resume from.
-fn look(traces: &Traces, calls: &dyn LiveCalls, next: usize) -> usize {
+fn look(traces: &NodeTracer, calls: &dyn LiveCalls, next: usize) -> usize {
     let now = supervise::now().mono;
     publish(traces.expire(now));
     if !traces.is_kept() {

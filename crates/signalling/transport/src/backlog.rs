@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The queue delay that is assumed when a socket's receive buffer is full. A fast node fills its buffer, and then loses
 /// datagrams, before any of them has waited long.
-const FULL_BUFFER_DELAY: Duration = Duration::from_millis(400);
+const ASSUMED_FULL_BUFFER_QUEUE_DELAY: Duration = Duration::from_millis(400);
 /// The ioctl that returns the arrival time of the last datagram (socket(7)). `libc` does not define it.
 const SIOCGSTAMP: libc::Ioctl = 0x8906;
 
 /// The queue delay of the datagram that was last read from `socket`. The first call enables the kernel's timestamps.
 pub(super) fn of_datagrams(socket: BorrowedFd<'_>) -> Duration {
     let age = arrival(socket).and_then(|arrival| SystemTime::now().duration_since(arrival).ok());
-    age.unwrap_or_default().max(FULL_BUFFER_DELAY.mul_f64(fill(socket)))
+    age.unwrap_or_default().max(ASSUMED_FULL_BUFFER_QUEUE_DELAY.mul_f64(fill(socket)))
 }
 
 #[allow(unsafe_code, reason = "SIOCGSTAMP has no safe form in the libraries")]
@@ -70,6 +70,6 @@ mod tests {
         let socket = looped();
         socket2::SockRef::from(&socket).set_recv_buffer_size(32 << 10).unwrap();
         (0..200).for_each(|_| drop(socket.send(&[0; 1_000])));
-        assert!(of_datagrams(socket.as_fd()) > FULL_BUFFER_DELAY / 2);
+        assert!(of_datagrams(socket.as_fd()) > ASSUMED_FULL_BUFFER_QUEUE_DELAY / 2);
     }
 }

@@ -1,11 +1,13 @@
 //! One actor per connection. It opens the connection, writes in order, reads and frames, and ends on close, framing
 //! error, stall or idle timeout.
 
-use super::link::{ConnectionOrigin, OpenConnection, Reader, TLS_FAILURE_ALERT, TLS_HANDSHAKE_BYTE, Writer};
-use super::silence::SilenceMonitor;
+use super::link::{
+    ConnectionOrigin, ConnectionReader, ConnectionWriter, OpenConnection, TLS_FAILURE_ALERT, TLS_HANDSHAKE_BYTE,
+};
+use super::silence::SilentConnectionMonitor;
 use super::tls::CertificateNames;
 use super::warnings::ConnectionProblem;
-use super::{DispatchMode, Inbox, OutgoingMessage, Transports, WRITE_QUEUE_CAPACITY, websocket};
+use super::{DispatchMode, IncomingMessageHandler, OutgoingMessage, Transports, WRITE_QUEUE_CAPACITY, websocket};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
@@ -18,7 +20,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use supervise::Task;
+use supervise::AbortOnDropTask;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -26,10 +28,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// Write timeout, after which the peer is considered dead.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages read from a connection with a backlog before its loop yields.
-const READ_BURST: usize = 16;
+const CONNECTION_READS_PER_YIELD: usize = 16;
 /// The longest pause after each read while the write queue is half full. Reading never stops altogether, because the
 /// peer may be unable to read until it has finished writing.
-const MAX_READ_PAUSE: Duration = Duration::from_millis(100);
+const MAX_BACKPRESSURE_READ_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a graceful close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -66,14 +68,14 @@ struct ConnectionEntry {
     /// Never sends. Its receivers notice when the entry is dropped.
     closed: Option<watch::Sender<()>>,
     pending: Arc<AtomicUsize>,
-    silence: Arc<SilenceMonitor>,
+    silence: Arc<SilentConnectionMonitor>,
     names: Arc<OnceLock<CertificateNames>>,
 }
 
 /// State shared between the connection table and a connection's actor.
 #[derive(Clone)]
 pub(super) struct SharedConnectionState {
-    pub(super) silence: Arc<SilenceMonitor>,
+    pub(super) silence: Arc<SilentConnectionMonitor>,
     /// The number of messages in the write queue.
     pub(super) pending: Arc<AtomicUsize>,
     /// The host names that the peer's TLS certificate authenticates.
@@ -275,31 +277,31 @@ pub(super) enum ConnectionCommand {
 pub(super) struct ConnectionArgs {
     pub(super) flow: Flow,
     pub(super) transports: Arc<Transports>,
-    pub(super) inbox: Arc<dyn Inbox>,
+    pub(super) inbox: Arc<dyn IncomingMessageHandler>,
     pub(super) shared: SharedConnectionState,
 }
 
 pub(super) struct ConnectionState {
     flow: Flow,
     transports: Arc<Transports>,
-    inbox: Arc<dyn Inbox>,
+    inbox: Arc<dyn IncomingMessageHandler>,
     shared: SharedConnectionState,
-    writer: Option<Writer>,
-    reading: Option<Task>,
+    writer: Option<ConnectionWriter>,
+    reading: Option<AbortOnDropTask>,
     /// Why the connection could not be opened, for the messages that were queued for it.
     tls_fault: Option<TlsFault>,
-    /// Whether a keepalive reply is already queued; see [`WriteQueue::pong`].
+    /// Whether a keepalive reply is already queued; see [`WriteQueueHandle::pong`].
     pong_waits: Arc<AtomicBool>,
 }
 
 /// The read loop's access to the connection's write queue.
-struct WriteQueue {
+struct WriteQueueHandle {
     actor: ActorRef<ConnectionCommand>,
     pending: Arc<AtomicUsize>,
     pong_waits: Arc<AtomicBool>,
 }
 
-impl WriteQueue {
+impl WriteQueueHandle {
     /// Coalesces keepalive replies, so that a peer that sends keepalives without reading cannot fill the mailbox.
     fn pong(&self) {
         if !self.pong_waits.swap(true, Ordering::AcqRel) {
@@ -313,15 +315,15 @@ impl WriteQueue {
         if self.pending.load(Ordering::Relaxed) >= WRITE_QUEUE_CAPACITY / 2 {
             let (done, written) = oneshot::channel();
             let _ = self.actor.cast(ConnectionCommand::Written(done));
-            let _ = timeout(MAX_READ_PAUSE, written).await;
+            let _ = timeout(MAX_BACKPRESSURE_READ_PAUSE, written).await;
         }
     }
 }
 
 /// The actor of one connection.
-pub(super) struct Connection;
+pub(super) struct ConnectionActor;
 
-impl Actor for Connection {
+impl Actor for ConnectionActor {
     type Msg = ConnectionCommand;
     type State = ConnectionState;
     type Arguments = ConnectionArgs;
@@ -422,15 +424,19 @@ impl ConnectionState {
         let (flow, inbox, transports) = (self.flow, Arc::clone(&self.inbox), Arc::clone(&self.transports));
         let (silence, reported) = (Arc::clone(&self.shared.silence), myself.clone());
         let (pending, pong_waits) = (Arc::clone(&self.shared.pending), Arc::clone(&self.pong_waits));
-        let writes = WriteQueue { actor: myself.clone(), pending, pong_waits };
+        let writes = WriteQueueHandle { actor: myself.clone(), pending, pong_waits };
         let reading = async move {
             match reader {
-                Reader::Stream(reader) => read(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await,
-                Reader::Web(reader) => listen(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await,
+                ConnectionReader::Stream(reader) => {
+                    read(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await
+                }
+                ConnectionReader::Web(reader) => {
+                    listen(reader, flow, inbox.as_ref(), &transports, &silence, &writes).await
+                }
             }
             String::new()
         };
-        self.reading = Some(Task::spawn(reading, move |_| drop(reported.cast(ConnectionCommand::Closed))));
+        self.reading = Some(AbortOnDropTask::spawn(reading, move |_| drop(reported.cast(ConnectionCommand::Closed))));
     }
 
     async fn write(&mut self, bytes: &Bytes) -> bool {
@@ -450,10 +456,10 @@ impl ConnectionState {
 async fn read(
     mut reader: impl AsyncRead + Unpin,
     flow: Flow,
-    inbox: &dyn Inbox,
+    inbox: &dyn IncomingMessageHandler,
     transports: &Transports,
-    silence: &SilenceMonitor,
-    writes: &WriteQueue,
+    silence: &SilentConnectionMonitor,
+    writes: &WriteQueueHandle,
 ) {
     let (timeouts, mut framer) = (transports.timeouts, Framer::default());
     let mut buffer = vec![0_u8; 8192];
@@ -498,7 +504,7 @@ async fn read(
         partial = framer.is_partial();
         writes.make_room().await;
         burst += messages;
-        if burst >= READ_BURST {
+        if burst >= CONNECTION_READS_PER_YIELD {
             burst = 0;
             tokio::task::yield_now().await;
         }
@@ -507,12 +513,12 @@ async fn read(
 
 /// The read loop for WebSocket, where messages arrive already framed.
 async fn listen(
-    mut reader: websocket::Reader,
+    mut reader: websocket::WebSocketReader,
     flow: Flow,
-    inbox: &dyn Inbox,
+    inbox: &dyn IncomingMessageHandler,
     transports: &Transports,
-    silence: &SilenceMonitor,
-    writes: &WriteQueue,
+    silence: &SilentConnectionMonitor,
+    writes: &WriteQueueHandle,
 ) {
     let (timeouts, mut heard) = (transports.timeouts, Instant::now());
     loop {
@@ -552,8 +558,8 @@ fn reject(reason: &'static str) {
 fn take(
     framer: &mut Framer,
     flow: Flow,
-    inbox: &dyn Inbox,
-    writes: &WriteQueue,
+    inbox: &dyn IncomingMessageHandler,
+    writes: &WriteQueueHandle,
     waited: Duration,
 ) -> Result<usize, FrameError> {
     let mut messages = 0;

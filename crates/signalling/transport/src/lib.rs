@@ -1,8 +1,8 @@
 //! A node's SIP transport layer: listeners, connections, DNS, and per-source rate limits applied before parsing.
 //!
-//! Messages are delivered to the [`Inbox`] and sent with [`Transports::send`]. Sockets are bound before any actor
-//! starts, so that a wrong address is a startup error, not a restart loop. This crate frames messages, but does not
-//! interpret them and knows nothing of calls.
+//! Messages are delivered to the [`IncomingMessageHandler`] and sent with [`Transports::send`]. Sockets are bound
+//! before any actor starts, so that a wrong address is a startup error, not a restart loop. This crate frames messages,
+//! but does not interpret them and knows nothing of calls.
 
 mod backlog;
 mod balancer;
@@ -39,8 +39,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{ActorHandle, Child, Strategy, SupervisorSpec};
-pub use system::SystemNet;
+use supervise::{ActorHandle, ChildSpec, RestartStrategy, SupervisorSpec};
+pub use system::OsUdpSocketFactory;
 use tls::{CertificateNames, Certificates};
 use tokio::sync::{Semaphore, broadcast};
 use warnings::WarningThrottle;
@@ -52,28 +52,28 @@ const WRITE_QUEUE_CAPACITY: usize = 1024;
 const CONNECT_QUEUE_CAPACITY: usize = 16_384;
 
 /// Limits on concurrent connections. Excess connections are refused and counted.
-struct Limits {
+struct ConnectionLimits {
     /// The limit on all connections. Outgoing connections may raise the total to twice this.
     connections: usize,
     /// The limit on connections per source address. It never blocks an outgoing connection.
     of_source: usize,
 }
 
-impl Default for Limits {
+impl Default for ConnectionLimits {
     fn default() -> Self {
         Self { connections: 20_000, of_source: 2_000 }
     }
 }
 
 /// The receiver of incoming messages.
-pub trait Inbox: Send + Sync + 'static {
+pub trait IncomingMessageHandler: Send + Sync + 'static {
     /// Delivers one datagram or one framed message. Called from a read loop, so it must not block. `waited` estimates
     /// its time in the socket's queue, and is zero without a backlog. On a connection, it is at least the delay of the
     /// UDP sockets.
     fn receive(&self, bytes: &[u8], flow: Flow, handling: DispatchMode, waited: Duration);
     /// A message could not be delivered; `tls` is the cause if TLS failed.
-    fn unreachable(&self, sender: SenderToken, tls: Option<TlsFault>);
-    /// A connection that delivered messages to [`Inbox::receive`] has closed.
+    fn unreachable(&self, sender: DeliveryFailureToken, tls: Option<TlsFault>);
+    /// A connection that delivered messages to [`IncomingMessageHandler::receive`] has closed.
     fn closed(&self, _: Flow) {}
     /// The names in the tables for a peer that this node connects to over TLS. Its certificate must match one of them.
     fn names_of(&self, peer: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>>;
@@ -90,7 +90,7 @@ pub enum DispatchMode {
 
 /// An opaque token returned to the sender if its message cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SenderToken {
+pub struct DeliveryFailureToken {
     /// Identifies the sender.
     pub who: u128,
     /// Identifies the message among the sender's.
@@ -99,23 +99,23 @@ pub struct SenderToken {
 
 /// The SIP listener settings.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct ListenerOptions {
     /// UDP addresses.
     pub udp: Vec<SocketAddr>,
     /// TCP addresses.
     pub tcp: Vec<SocketAddr>,
-    /// TLS addresses; none without [`Options::certificates`].
+    /// TLS addresses; none without [`ListenerOptions::certificates`].
     pub tls: Vec<SocketAddr>,
     /// WebSocket addresses.
     pub ws: Vec<SocketAddr>,
-    /// Secure WebSocket addresses; none without [`Options::certificates`].
+    /// Secure WebSocket addresses; none without [`ListenerOptions::certificates`].
     pub wss: Vec<SocketAddr>,
     /// The TLS certificates.
     pub certificates: Option<Certificates>,
     /// Public addresses to advertise behind NAT, at most one per address family. Usually only IPv4 is translated.
     pub advertise: Vec<IpAddr>,
     /// The load balancers, whose connections start with a PROXY protocol header.
-    pub balancers: Vec<primitives::ip::Network>,
+    pub balancers: Vec<primitives::ip::IpNetwork>,
     /// UDP sockets (SO_REUSEPORT) for each address.
     pub workers: usize,
     /// The DiffServ code point of all packets, 0–63.
@@ -125,14 +125,14 @@ pub struct Options {
 /// A message queued on a connection.
 struct OutgoingMessage {
     bytes: Bytes,
-    sender: Option<SenderToken>,
+    sender: Option<DeliveryFailureToken>,
 }
 
 /// The bound sockets and open connections.
 pub struct Transports {
-    udp: Vec<udp::Listener>,
+    udp: Vec<udp::UdpListener>,
     /// The listeners for all transports except UDP.
-    listeners: Vec<stream::Listener>,
+    listeners: Vec<stream::StreamListener>,
     connections: Connections,
     streams: ActorHandle<stream::SupervisorMessage>,
     /// Limits the messages that wait for a new outgoing connection to [`CONNECT_QUEUE_CAPACITY`].
@@ -143,11 +143,11 @@ pub struct Transports {
     /// Limits how many TLS handshake signatures are computed at once: one per two worker threads.
     signing: Semaphore,
     notices: WarningThrottle,
-    /// TLS failures by peer, for requests that have no [`SenderToken`]. A subscriber that misses a failure falls back on its
-    /// own timeout.
+    /// TLS failures by peer, for requests that have no [`DeliveryFailureToken`]. A subscriber that misses a failure
+    /// falls back on its own timeout.
     tls_faults: broadcast::Sender<(SocketAddr, TlsFault)>,
-    options: Options,
-    limits: Limits,
+    options: ListenerOptions,
+    limits: ConnectionLimits,
     timeouts: Timeouts,
 }
 
@@ -156,21 +156,23 @@ impl Transports {
     ///
     /// # Errors
     /// [`Error::Listen`] names the first that cannot be bound.
-    pub fn bind(options: Options, net: &dyn net::Net) -> Result<Arc<Self>, Error> {
-        let bound = options.udp.iter().map(|at| udp::Listener::bind(net, *at, options.workers, options.dscp));
+    pub fn bind(options: ListenerOptions, net: &dyn net::UdpSocketFactory) -> Result<Arc<Self>, Error> {
+        let bound = options.udp.iter().map(|at| udp::UdpListener::bind(net, *at, options.workers, options.dscp));
         let udp = bound.collect::<Result<_, _>>()?;
         let tcp = options.tcp.iter().map(|at| (Transport::Tcp, *at));
         let ws = options.ws.iter().map(|at| (Transport::Ws, *at));
         let tls = options.tls.iter().map(|at| (Transport::Tls, *at));
         let secure = tls.chain(options.wss.iter().map(|at| (Transport::Wss, *at)));
         let secure = secure.filter(|_| options.certificates.is_some());
-        let listeners =
-            tcp.chain(secure).chain(ws).map(|(transport, at)| stream::Listener::bind(transport, at, options.dscp));
+        let listeners = tcp
+            .chain(secure)
+            .chain(ws)
+            .map(|(transport, at)| stream::StreamListener::bind(transport, at, options.dscp));
         let listeners = listeners.collect::<Result<_, _>>()?;
         Ok(Arc::new(Self::new(udp, listeners, options)))
     }
 
-    fn new(udp: Vec<udp::Listener>, listeners: Vec<stream::Listener>, options: Options) -> Self {
+    fn new(udp: Vec<udp::UdpListener>, listeners: Vec<stream::StreamListener>, options: ListenerOptions) -> Self {
         Self {
             udp,
             listeners,
@@ -183,7 +185,7 @@ impl Transports {
             notices: WarningThrottle::default(),
             tls_faults: broadcast::Sender::new(256),
             options,
-            limits: Limits::default(),
+            limits: ConnectionLimits::default(),
             timeouts: Timeouts::default(),
         }
     }
@@ -207,11 +209,11 @@ impl Transports {
     /// it is bound to, and cannot send from it. Costs a few system calls.
     #[must_use]
     pub fn has_address(&self) -> bool {
-        self.udp.first().is_none_or(udp::Listener::has_address)
+        self.udp.first().is_none_or(udp::UdpListener::has_address)
     }
 
-    /// The `host:port` to advertise for a listener with the advertised address `advertised`. For TLS this may be a host name,
-    /// since peers verify the certificate against it.
+    /// The `host:port` to advertise for a listener with the advertised address `advertised`. For TLS this may be a host
+    /// name, since peers verify the certificate against it.
     #[must_use]
     pub fn host(&self, transport: Transport, advertised: SocketAddr) -> String {
         let is_secure = matches!(transport, Transport::Tls | Transport::Wss);
@@ -247,7 +249,7 @@ impl Transports {
 
     /// Sends one message without blocking: a datagram goes straight to the kernel, a stream message into the
     /// connection's queue. `sender` is notified if delivery from that queue fails.
-    pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
+    pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<DeliveryFailureToken>) -> SendOutcome {
         match to.transport {
             Transport::Udp => self.send_datagram(&bytes, to),
             Transport::Tls if self.tls.is_none() => SendOutcome::Unreachable,
@@ -255,9 +257,9 @@ impl Transports {
         }
     }
 
-    /// Like [`Self::send`], but a datagram is held for a moment and sent together with similar ones, which costs far less
-    /// CPU time. It may be reordered. Call this only within [`Inbox::receive`], for the response to a message whose
-    /// `waited` is not zero, because it is that message's read loop that sends the batch.
+    /// Like [`Self::send`], but a datagram is held for a moment and sent together with similar ones, which costs far
+    /// less CPU time. It may be reordered. Call this only within [`IncomingMessageHandler::receive`], for the response
+    /// to a message whose `waited` is not zero, because it is that message's read loop that sends the batch.
     pub fn send_batched(self: &Arc<Self>, bytes: Bytes, to: &Flow) {
         let listener = self.listener_at(to.local).filter(|_| to.transport == Transport::Udp);
         if !listener.is_some_and(|listener| listener.hold(&bytes, to.remote, to.local.ip())) {
@@ -274,7 +276,7 @@ impl Transports {
     /// sender of an old INVITE may have failed over to another node (RFC 3263 §4.3), so processing it would duplicate
     /// the call. Senders that are still waiting retransmit.
     pub fn discard_queued(&self) {
-        let discarded: usize = self.udp.iter().map(udp::Listener::discard_queued).sum();
+        let discarded: usize = self.udp.iter().map(udp::UdpListener::discard_queued).sum();
         if discarded > 0 {
             metrics::counter!("tandem_sip_rejected_total", "reason" => "stalled").increment(discarded as u64);
         }
@@ -283,10 +285,10 @@ impl Transports {
     /// The longest queue delay among the UDP sockets. A request on a connection counts as having waited at least this
     /// long, because the responses of its call may have to pass those sockets.
     fn udp_backlog(&self) -> Duration {
-        self.udp.iter().map(udp::Listener::backlog).max().unwrap_or_default()
+        self.udp.iter().map(udp::UdpListener::backlog).max().unwrap_or_default()
     }
 
-    fn listener_at(&self, local: SocketAddr) -> Option<&udp::Listener> {
+    fn listener_at(&self, local: SocketAddr) -> Option<&udp::UdpListener> {
         self.udp.iter().find(|listener| listener.is_at(local))
     }
 
@@ -302,7 +304,7 @@ impl Transports {
         }
     }
 
-    fn send_stream(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
+    fn send_stream(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<DeliveryFailureToken>) -> SendOutcome {
         let outgoing = OutgoingMessage { bytes, sender };
         let refused = match self.connections.enqueue(to, outgoing) {
             Ok(()) => return SendOutcome::Handed,
@@ -333,10 +335,10 @@ pub enum SendOutcome {
 }
 
 /// The supervision plan for the listeners, each of which restarts independently.
-pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> SupervisorSpec {
+pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn IncomingMessageHandler>) -> SupervisorSpec {
     let mut children = Vec::new();
     let (shared, taker) = (Arc::clone(transports), Arc::clone(inbox));
-    children.push(Child::new("streams", move |supervisor| {
+    children.push(ChildSpec::new("streams", move |supervisor| {
         let (shared, taker) = (Arc::clone(&shared), Arc::clone(&taker));
         async move {
             let (actor, _) =
@@ -346,7 +348,7 @@ pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> SupervisorS
     }));
     for index in 0..transports.udp.len() {
         let (shared, taker) = (Arc::clone(transports), Arc::clone(inbox));
-        children.push(Child::new("udp", move |supervisor| {
+        children.push(ChildSpec::new("udp", move |supervisor| {
             let args = (Arc::clone(&shared), index, Arc::clone(&taker));
             async move {
                 let (actor, _) = Actor::spawn_linked(None, udp::UdpActor, args, supervisor).await?;
@@ -354,5 +356,5 @@ pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> SupervisorS
             }
         }));
     }
-    SupervisorSpec { name: "transports", strategy: Strategy::OneForOne, children }
+    SupervisorSpec { name: "transports", strategy: RestartStrategy::OneForOne, children }
 }

@@ -1,12 +1,12 @@
 //! Connection setup: TCP, then the TLS and WebSocket handshakes where needed.
 
 use crate::tcp::TcpConnection;
-use crate::tls::{CertificateNames, Tls, fault};
+use crate::tls::{CertificateNames, LoadedTlsConfig, fault};
 use crate::warnings::ConnectionProblem;
 use crate::websocket::{self, ByteStream};
-use crate::{Inbox, Transports, socket};
+use crate::{IncomingMessageHandler, Transports, socket};
 use bytes::Bytes;
-use sip::{Builder, Flow, Message, Method, TlsFault, Transport};
+use sip::{Flow, Message, MessageBuilder, Method, TlsFault, Transport};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// The reply to a TLS handshake on a plain port: the fatal alert `handshake_failure` (RFC 8446 §6).
 pub(crate) const TLS_FAILURE_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 40];
 /// Bytes read from a plain-text message on a TLS port, in order to respond to it.
-const PLAINTEXT_READ_BYTES: usize = 8192;
+const TLS_PORT_PLAINTEXT_READ_BYTES: usize = 8192;
 
 /// The direction of a connection.
 pub(crate) enum ConnectionOrigin {
@@ -34,29 +34,29 @@ pub(crate) enum ConnectionOrigin {
 
 /// A connection that carries SIP.
 pub(crate) struct OpenConnection {
-    pub(crate) reader: Reader,
-    pub(crate) writer: Writer,
+    pub(crate) reader: ConnectionReader,
+    pub(crate) writer: ConnectionWriter,
     /// The host names that the peer's TLS certificate authenticates.
     pub(crate) names: CertificateNames,
 }
 
 /// The read half of a connection.
-pub(crate) enum Reader {
+pub(crate) enum ConnectionReader {
     /// A byte stream that needs framing.
     Stream(Box<dyn AsyncRead + Send + Unpin>),
     /// WebSocket messages, already framed.
-    Web(websocket::Reader),
+    Web(websocket::WebSocketReader),
 }
 
 /// The write half of a connection.
-pub(crate) enum Writer {
+pub(crate) enum ConnectionWriter {
     /// A byte stream.
     Stream(Box<dyn AsyncWrite + Send + Unpin>),
     /// One WebSocket message per SIP message.
-    Web(websocket::Writer),
+    Web(websocket::WebSocketWriter),
 }
 
-impl Writer {
+impl ConnectionWriter {
     pub(crate) async fn send(&mut self, message: &Bytes) -> io::Result<()> {
         match self {
             Self::Stream(writer) => {
@@ -90,7 +90,11 @@ impl OpenConnection {
 
     fn stream(stream: impl ByteStream + 'static, names: CertificateNames) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        Self { reader: Reader::Stream(Box::new(reader)), writer: Writer::Stream(Box::new(writer)), names }
+        Self {
+            reader: ConnectionReader::Stream(Box::new(reader)),
+            writer: ConnectionWriter::Stream(Box::new(writer)),
+            names,
+        }
     }
 }
 
@@ -103,7 +107,7 @@ impl Transports {
         &self,
         link: ConnectionOrigin,
         flow: Flow,
-        inbox: &dyn Inbox,
+        inbox: &dyn IncomingMessageHandler,
     ) -> Result<OpenConnection, Option<TlsFault>> {
         let shaking = async {
             match link {
@@ -140,9 +144,11 @@ impl Transports {
             return Ok(Some(OpenConnection::stream(stream, names)));
         }
         match websocket::accept(stream).await {
-            Ok(Some((reader, writer))) => {
-                Ok(Some(OpenConnection { reader: Reader::Web(reader), writer: Writer::Web(writer), names }))
-            }
+            Ok(Some((reader, writer))) => Ok(Some(OpenConnection {
+                reader: ConnectionReader::Web(reader),
+                writer: ConnectionWriter::Web(writer),
+                names,
+            })),
             Ok(None) => Ok(None),
             Err(error) => {
                 self.notices.report(flow.remote.ip(), ConnectionProblem::Upgrade, &error);
@@ -153,7 +159,7 @@ impl Transports {
 
     async fn decrypt(
         &self,
-        tls: &Tls,
+        tls: &LoadedTlsConfig,
         stream: TcpStream,
         flow: Flow,
     ) -> io::Result<Option<(Box<dyn ByteStream>, CertificateNames)>> {
@@ -180,7 +186,7 @@ impl Transports {
     }
 
     /// The outgoing TLS handshake. WebSocket connections are never opened from here.
-    async fn greet(&self, flow: Flow, inbox: &dyn Inbox) -> io::Result<Option<OpenConnection>> {
+    async fn greet(&self, flow: Flow, inbox: &dyn IncomingMessageHandler) -> io::Result<Option<OpenConnection>> {
         let Some(certificates) = self.tls.as_ref().filter(|_| flow.transport == Transport::Tls) else {
             return Ok(None);
         };
@@ -222,13 +228,13 @@ impl Transports {
 
 /// Answers a plain SIP request on a TLS port with 400.
 async fn refuse(mut stream: TcpStream) -> io::Result<()> {
-    let mut begun = vec![0; PLAINTEXT_READ_BYTES];
+    let mut begun = vec![0; TLS_PORT_PLAINTEXT_READ_BYTES];
     let length = stream.read(&mut begun).await?;
     begun.truncate(length);
     let request =
         Message::parse(begun.into()).ok().filter(|message| message.is_request() && message.method() != Method::Ack);
     if let Some(request) = request {
-        stream.write_all(&Builder::response(&request, 400, Some("TLS Is Spoken Here"), "tls").finish()).await?;
+        stream.write_all(&MessageBuilder::response(&request, 400, Some("TLS Is Spoken Here"), "tls").finish()).await?;
         stream.shutdown().await?;
     }
     Ok(())

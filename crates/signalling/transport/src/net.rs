@@ -1,6 +1,6 @@
 //! An abstraction of the UDP sockets for SIP, so that a simulation can replace the OS sockets.
 
-pub use crate::batch::BatchKey;
+pub use crate::batch::UdpBatchKey;
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +11,7 @@ use std::time::Duration;
 pub type DatagramInfo = (usize, SocketAddr, Option<IpAddr>);
 
 /// A factory for UDP sockets.
-pub trait Net: Debug + Send + Sync + 'static {
+pub trait UdpSocketFactory: Debug + Send + Sync + 'static {
     /// Binds `sockets` sockets to one address, which send with this DSCP. Incoming datagrams are spread across them.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ pub trait DatagramSocket: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails, with nothing sent, if the kernel or the route does not support it, or if the send buffer is full.
-    fn try_send_segments(&self, _bytes: &[u8], _segments: BatchKey) -> io::Result<usize> {
+    fn try_send_segments(&self, _bytes: &[u8], _segments: UdpBatchKey) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }

@@ -18,26 +18,26 @@ const TRUNK_RATE_LIMIT: (f64, f64) = (20_000.0, 20_000.0);
 /// full of phones behind one address.
 const DEFAULT_RATE_LIMIT: (f64, f64) = (100.0, 400.0);
 /// Maximum number of tracked sources.
-const MAX_SOURCES: usize = 65_536;
+const MAX_RATE_LIMITER_SOURCES: usize = 65_536;
 /// Number of separately locked partitions of the source table, to reduce contention.
-const PARTITION_COUNT: usize = 16;
+const RATE_LIMITER_PARTITION_COUNT: usize = 16;
 
-struct Bucket {
+struct SourceTokenBucket {
     tokens: f64,
     at: Instant,
 }
 
 /// One partition's buckets, and the time of its last scan for idle sources.
 #[derive(Default)]
-struct Partition {
-    buckets: FxHashMap<IpAddr, Bucket>,
+struct RateLimiterPartition {
+    buckets: FxHashMap<IpAddr, SourceTokenBucket>,
     looked: Option<Instant>,
 }
 
 /// The rate limiter: one token bucket per source address.
 #[derive(Default)]
 pub struct RateLimiter {
-    parts: [Mutex<Partition>; PARTITION_COUNT],
+    parts: [Mutex<RateLimiterPartition>; RATE_LIMITER_PARTITION_COUNT],
 }
 
 impl RateLimiter {
@@ -47,11 +47,13 @@ impl RateLimiter {
         // A trunk's addresses are configured. Any other sender could use every address in its network.
         let source = if known { source } else { network(source) };
         // The low 26 bits of the hash are well mixed, and the lowest of those select the slot within a partition.
-        let part = usize::try_from(FxBuildHasher.hash_one(source) >> 20).unwrap_or(0) % PARTITION_COUNT;
+        let part = usize::try_from(FxBuildHasher.hash_one(source) >> 20).unwrap_or(0) % RATE_LIMITER_PARTITION_COUNT;
         let mut part = self.parts[part].lock();
-        let key = if part.buckets.len() >= MAX_SOURCES / PARTITION_COUNT && !part.buckets.contains_key(&source) {
+        let key = if part.buckets.len() >= MAX_RATE_LIMITER_SOURCES / RATE_LIMITER_PARTITION_COUNT
+            && !part.buckets.contains_key(&source)
+        {
             part.forget_idle(now);
-            if part.buckets.len() >= MAX_SOURCES / PARTITION_COUNT {
+            if part.buckets.len() >= MAX_RATE_LIMITER_SOURCES / RATE_LIMITER_PARTITION_COUNT {
                 IpAddr::from([0, 0, 0, u8::from(known)])
             } else {
                 source
@@ -59,7 +61,7 @@ impl RateLimiter {
         } else {
             source
         };
-        let bucket = part.buckets.entry(key).or_insert(Bucket { tokens: burst, at: now });
+        let bucket = part.buckets.entry(key).or_insert(SourceTokenBucket { tokens: burst, at: now });
         bucket.tokens = (bucket.tokens + now.since(bucket.at).as_secs_f64() * rate).min(burst);
         bucket.at = now;
         if bucket.tokens < 1.0 {
@@ -70,7 +72,7 @@ impl RateLimiter {
     }
 }
 
-impl Partition {
+impl RateLimiterPartition {
     /// Removes buckets idle for ten seconds, which are full again anyway. Scans at most once per second, because a
     /// flood from ever new sources calls this for every message.
     fn forget_idle(&mut self, now: Instant) {
@@ -112,13 +114,16 @@ mod tests {
     fn the_table_is_bounded() {
         let gate = RateLimiter::default();
         let now = Instant::from_micros(1_000_000);
-        for n in 0..u32::try_from(2 * MAX_SOURCES).expect("small") {
+        for n in 0..u32::try_from(2 * MAX_RATE_LIMITER_SOURCES).expect("small") {
             gate.admit(now, IpAddr::from(n.to_be_bytes()), false);
         }
         let sizes = gate.parts.each_ref().map(|part| part.lock().buckets.len());
-        assert!(sizes.iter().all(|size| *size <= MAX_SOURCES / PARTITION_COUNT + 1), "{sizes:?}");
         assert!(
-            sizes.iter().all(|size| *size > MAX_SOURCES / PARTITION_COUNT / 2),
+            sizes.iter().all(|size| *size <= MAX_RATE_LIMITER_SOURCES / RATE_LIMITER_PARTITION_COUNT + 1),
+            "{sizes:?}"
+        );
+        assert!(
+            sizes.iter().all(|size| *size > MAX_RATE_LIMITER_SOURCES / RATE_LIMITER_PARTITION_COUNT / 2),
             "sources spread over all parts: {sizes:?}"
         );
         assert!(gate.admit(now, IpAddr::from([192, 0, 2, 7]), true), "a trunk does not share with strangers");

@@ -9,9 +9,9 @@ mod servers;
 #[cfg(test)]
 mod tests;
 
-use dns::{AddressFamilies, Dns};
+use dns::{AddressFamilies, CachingDnsClient};
 use sip::Transport;
-use sip::locate::{DnsAnswer, DnsQuery, Locator, Target};
+use sip::locate::{DnsAnswer, DnsQuery, DnsServerLocator, ResolvedTarget};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,20 +19,20 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum targets that a call tries per name.
-const MAX_TARGETS: usize = 8;
+const MAX_RESOLVED_TARGETS: usize = 8;
 /// Timeout for resolving one name. After it, the results so far and cached records are used.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A caching RFC 3263 resolver.
 #[derive(Clone)]
 pub struct Resolver {
-    dns: Dns,
+    dns: CachingDnsClient,
     /// The transports and IP address families of this node's listeners. Only matching targets are reachable.
-    reachable: Arc<[TransportFamily]>,
+    reachable: Arc<[TransportAndIpFamily]>,
 }
 
 /// A transport and an address family (`true` for IPv4).
-type TransportFamily = (Transport, bool);
+type TransportAndIpFamily = (Transport, bool);
 
 /// Why a name did not resolve to a usable target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -62,10 +62,10 @@ impl Resolver {
     pub fn new(name_servers: &[SocketAddr], listeners: impl IntoIterator<Item = (Transport, SocketAddr)>) -> Self {
         // WebSocket peers are never dialled; they connect to this node.
         let ours = listeners.into_iter().filter(|(transport, _)| !matches!(transport, Transport::Ws | Transport::Wss));
-        let reachable: Arc<[TransportFamily]> = ours.map(|(transport, at)| (transport, at.is_ipv4())).collect();
+        let reachable: Arc<[TransportAndIpFamily]> = ours.map(|(transport, at)| (transport, at.is_ipv4())).collect();
         let speaks = |v4| reachable.iter().any(|(_, is_v4)| *is_v4 == v4);
         let families = AddressFamilies { v4: speaks(true), v6: speaks(false) };
-        Self { dns: Dns::new(name_servers, families), reachable }
+        Self { dns: CachingDnsClient::new(name_servers, families), reachable }
     }
 
     /// Resolves `host` (IPv6 without brackets) to targets, best first. Without `transport`, NAPTR and SRV choose among
@@ -79,8 +79,8 @@ impl Resolver {
         port: Option<u16>,
         transport: Option<Transport>,
         seed: u64,
-    ) -> Result<Vec<Target>, ResolveError> {
-        let mut locate = Locator::host(host, port, transport, &self.transports(), seed);
+    ) -> Result<Vec<ResolvedTarget>, ResolveError> {
+        let mut locate = DnsServerLocator::host(host, port, transport, &self.transports(), seed);
         let until = Instant::now() + RESOLVE_TIMEOUT;
         let (mut asked, mut unanswered) = (false, false);
         while let Some(query) = locate.next_query() {
@@ -91,14 +91,16 @@ impl Resolver {
             locate.answer(answer);
             if matches!(query, DnsQuery::Srv(_)) {
                 // Query all hosts in parallel, so that one unresponsive zone does not use up the timeout.
-                locate.hosts().take(MAX_TARGETS).for_each(|host| self.dns.prepare(host));
+                locate.hosts().take(MAX_RESOLVED_TARGETS).for_each(|host| self.dns.prepare(host));
             }
         }
         if Instant::now() >= until {
             metrics::counter!("tandem_dns_timeouts_total").increment(1);
         }
-        let reachable = |target: &&Target| self.reachable.contains(&(target.transport, target.address.is_ipv4()));
-        let targets: Vec<Target> = locate.targets().iter().filter(reachable).take(MAX_TARGETS).copied().collect();
+        let reachable =
+            |target: &&ResolvedTarget| self.reachable.contains(&(target.transport, target.address.is_ipv4()));
+        let targets: Vec<ResolvedTarget> =
+            locate.targets().iter().filter(reachable).take(MAX_RESOLVED_TARGETS).copied().collect();
         match () {
             () if !targets.is_empty() => Ok(targets),
             // No query is made if this node lacks the configured transport.

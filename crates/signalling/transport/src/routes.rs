@@ -4,7 +4,7 @@
 //! the systemd unit's sandbox.
 
 use parking_lot::Mutex;
-use primitives::ip::{Route, Routes};
+use primitives::ip::{IpRoute, IpRoutingTable};
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long results are reused, and so how late a changed route is noticed.
-const CACHE_TTL: Duration = Duration::from_secs(2);
+const KERNEL_ROUTE_CACHE_TTL: Duration = Duration::from_secs(2);
 /// The most cached results. Peers choose the addresses in their SDP.
-const CACHE_CAPACITY: usize = 4_096;
+const KERNEL_ROUTE_CACHE_CAPACITY: usize = 4_096;
 /// Addresses that no host has, so that only a default route covers them (RFC 7600, RFC 9637).
-const UNASSIGNED_ADDRESSES: (Ipv4Addr, Ipv6Addr) =
+const DEFAULT_ROUTE_PROBE_ADDRESSES: (Ipv4Addr, Ipv6Addr) =
     (Ipv4Addr::new(192, 0, 0, 8), Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 1));
 
 /// The routing table for a node with these SIP and media addresses; `None` if neither list leaves a choice.
 #[must_use]
-pub fn for_addresses(sip: &[IpAddr], media: &[IpAddr]) -> Option<Arc<dyn Routes>> {
+pub fn for_addresses(sip: &[IpAddr], media: &[IpAddr]) -> Option<Arc<dyn IpRoutingTable>> {
     let differ = |one: &IpAddr, other: &IpAddr| {
         one != other && one.is_ipv4() == other.is_ipv4() && !(one.is_loopback() && other.is_loopback())
     };
@@ -29,34 +29,38 @@ pub fn for_addresses(sip: &[IpAddr], media: &[IpAddr]) -> Option<Arc<dyn Routes>
     if !has_choice(sip) && !has_choice(media) {
         return None;
     }
-    Some(Arc::new(KernelRoutes(Mutex::new(RouteCache { since: Instant::now(), sources: HashMap::new() }))))
+    Some(Arc::new(KernelRoutes(Mutex::new(KernelRouteCache { since: Instant::now(), sources: HashMap::new() }))))
 }
 
 #[derive(Debug)]
-struct KernelRoutes(Mutex<RouteCache>);
+struct KernelRoutes(Mutex<KernelRouteCache>);
 
 #[derive(Debug)]
-struct RouteCache {
+struct KernelRouteCache {
     since: Instant,
     /// The source address for each destination.
     sources: HashMap<IpAddr, Option<IpAddr>>,
 }
 
-impl Routes for KernelRoutes {
-    fn to(&self, address: IpAddr) -> Option<Route> {
+impl IpRoutingTable for KernelRoutes {
+    fn to(&self, address: IpAddr) -> Option<IpRoute> {
         let address = Some(address.to_canonical()).filter(|address| !address.is_unspecified())?;
         let mut cache = self.0.lock();
-        if cache.since.elapsed() >= CACHE_TTL || cache.sources.len() >= CACHE_CAPACITY {
+        if cache.since.elapsed() >= KERNEL_ROUTE_CACHE_TTL || cache.sources.len() >= KERNEL_ROUTE_CACHE_CAPACITY {
             cache.since = Instant::now();
             cache.sources.clear();
         }
         let network = cache.network(address)?;
-        let elsewhere = if address.is_ipv4() { UNASSIGNED_ADDRESSES.0.into() } else { UNASSIGNED_ADDRESSES.1.into() };
-        Some(Route { network, is_default: cache.network(elsewhere) == Some(network) })
+        let elsewhere = if address.is_ipv4() {
+            DEFAULT_ROUTE_PROBE_ADDRESSES.0.into()
+        } else {
+            DEFAULT_ROUTE_PROBE_ADDRESSES.1.into()
+        };
+        Some(IpRoute { network, is_default: cache.network(elsewhere) == Some(network) })
     }
 }
 
-impl RouteCache {
+impl KernelRouteCache {
     /// An address that is the same for all local addresses of one subnet, and for the peers behind it.
     fn network(&mut self, address: IpAddr) -> Option<IpAddr> {
         match self.source(address)? {

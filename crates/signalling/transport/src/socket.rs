@@ -17,8 +17,8 @@ const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 const MIN_IPV6_MTU: libc::c_int = 1_280;
 /// The listen backlog, which the kernel caps at `somaxconn`.
 const LISTEN_BACKLOG: i32 = 4_096;
-/// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss within the timeout of
-/// [`crate::tcp`].
+/// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss within the timeout
+/// of [`crate::tcp`].
 const TCP_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
 /// Creates a UDP socket. `shared` lets several sockets bind the same address.

@@ -13,25 +13,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The shortest gap between two timer ticks that counts as a process stall. Load alone cannot cause a gap this long.
-const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+const PROCESS_STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// The shortest delay of a timer tick that counts as an audible pause of the process.
-const PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
+const PROCESS_PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
 /// The interval at which short pauses are summed and logged.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+const PROCESS_PAUSE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Pauses are logged only if their total in one interval exceeds this.
-const PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(3);
+const PROCESS_PAUSE_LOG_THRESHOLD: Duration = Duration::from_secs(3);
 /// How long after a process stall the queued datagrams are dropped as stale.
-const STALE_WINDOW: Duration = Duration::from_millis(200);
+const POST_STALL_DATAGRAM_DROP_WINDOW: Duration = Duration::from_millis(200);
 /// How long after a process stall a node that has not renewed its cluster lease must assume that other nodes may have
 /// taken over its calls.
-const TAKEOVER_RISK_WINDOW: Duration = Duration::from_secs(15);
+const POST_STALL_TAKEOVER_RISK_WINDOW: Duration = Duration::from_secs(15);
 
 /// How long after a stall its start is reported. A lease that is lost later was not lost through it.
-const RECENT_STALL: Duration = Duration::from_secs(2);
+const RECENT_PROCESS_STALL_WINDOW: Duration = Duration::from_secs(2);
 
 /// The stall detector.
 #[derive(Default)]
-pub struct StallDetector {
+pub struct ProcessStallDetector {
     ticked: AtomicU64,
     /// The wall clock at the last tick, in milliseconds.
     wall_ticked: AtomicU64,
@@ -41,12 +41,12 @@ pub struct StallDetector {
     woken: AtomicU64,
     /// The last tick before the latest stall, in microseconds.
     began: AtomicU64,
-    pauses: Mutex<PauseLog>,
+    pauses: Mutex<ProcessPauseLog>,
 }
 
 /// The process's stalls since it started, counting pauses of 0.1 s or more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct StallStats {
+pub struct ProcessStallStats {
     /// The number of pauses.
     pub times: u64,
     /// Their total duration.
@@ -54,42 +54,42 @@ pub struct StallStats {
 }
 
 #[derive(Default)]
-struct PauseLog {
-    all: StallStats,
+struct ProcessPauseLog {
+    all: ProcessStallStats,
     /// The start of the current logging interval, and the short pauses in it.
     since: Instant,
-    lately: StallStats,
+    lately: ProcessStallStats,
 }
 
-impl PauseLog {
+impl ProcessPauseLog {
     /// Records a tick that was `late`. Returns the last minute's pauses if they should be logged.
-    fn note(&mut self, now: Instant, late: Duration) -> Option<StallStats> {
-        if late > PAUSE_THRESHOLD {
+    fn note(&mut self, now: Instant, late: Duration) -> Option<ProcessStallStats> {
+        if late > PROCESS_PAUSE_THRESHOLD {
             self.all.add(late);
         }
-        if late > PAUSE_THRESHOLD && late <= STALL_THRESHOLD {
+        if late > PROCESS_PAUSE_THRESHOLD && late <= PROCESS_STALL_THRESHOLD {
             self.lately.add(late);
         }
-        if now.since(self.since) < REPORT_INTERVAL {
+        if now.since(self.since) < PROCESS_PAUSE_LOG_INTERVAL {
             return None;
         }
         self.since = now;
-        Some(std::mem::take(&mut self.lately)).filter(|lately| lately.total > PAUSE_LOG_THRESHOLD)
+        Some(std::mem::take(&mut self.lately)).filter(|lately| lately.total > PROCESS_PAUSE_LOG_THRESHOLD)
     }
 }
 
-impl StallStats {
+impl ProcessStallStats {
     fn add(&mut self, pause: Duration) {
         self.times += 1;
         self.total += pause;
     }
 }
 
-impl StallDetector {
+impl ProcessStallDetector {
     /// When the process stopped running, if a tick has just noticed a stall.
     pub fn recent_start(&self, now: Instant) -> Option<Instant> {
         let [woken, began] = [&self.woken, &self.began].map(|time| Instant::from_micros(time.load(Ordering::Acquire)));
-        (woken != Instant::ORIGIN && now.since(woken) < RECENT_STALL).then_some(began)
+        (woken != Instant::ORIGIN && now.since(woken) < RECENT_PROCESS_STALL_WINDOW).then_some(began)
     }
 
     /// Records a timer tick; call it many times per second. Returns whether the process may have stalled without the
@@ -99,11 +99,11 @@ impl StallDetector {
         let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
         let wall_since = wall.0.saturating_sub(self.wall_ticked.swap(wall.0, Ordering::AcqRel));
         let (since, wall_since) = (now.since(last), Duration::from_millis(wall_since));
-        let by_wall = since <= STALL_THRESHOLD && wall_since > since + STALL_THRESHOLD;
-        if last != Instant::ORIGIN && (since > STALL_THRESHOLD || by_wall) {
+        let by_wall = since <= PROCESS_STALL_THRESHOLD && wall_since > since + PROCESS_STALL_THRESHOLD;
+        if last != Instant::ORIGIN && (since > PROCESS_STALL_THRESHOLD || by_wall) {
             self.began.store(last.as_micros(), Ordering::Release);
             self.woken.store(now.as_micros(), Ordering::Release);
-            self.stale_until.store((now + STALE_WINDOW).as_micros(), Ordering::Release);
+            self.stale_until.store((now + POST_STALL_DATAGRAM_DROP_WINDOW).as_micros(), Ordering::Release);
         }
         // Stored last: until now, other threads have recognised the stall by the age of the previous tick.
         self.ticked.store(now.as_micros(), Ordering::Release);
@@ -111,13 +111,13 @@ impl StallDetector {
             return false;
         }
         let late = since.saturating_sub(Duration::from_micros(self.expected_gap.load(Ordering::Relaxed)));
-        if let Some(StallStats { times, total }) = self.pauses.lock().note(now, late) {
+        if let Some(ProcessStallStats { times, total }) = self.pauses.lock().note(now, late) {
             tracing::warn!(
                 stood_still = ?total, times,
                 "this process was starved of CPU in the last minute: the machine is busy, or its container is throttled"
             );
         }
-        if since > STALL_THRESHOLD {
+        if since > PROCESS_STALL_THRESHOLD {
             tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets");
         } else if by_wall {
             tracing::warn!(
@@ -135,7 +135,7 @@ impl StallDetector {
 
     /// The stalls so far.
     #[must_use]
-    pub fn stalled(&self) -> StallStats {
+    pub fn stalled(&self) -> ProcessStallStats {
         self.pauses.lock().all
     }
 
@@ -143,14 +143,14 @@ impl StallDetector {
     /// yet.
     pub fn has_just_woken(&self, now: Instant) -> bool {
         let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
-        let sleeps = last > 0 && now.since(Instant::from_micros(last)) > STALL_THRESHOLD;
-        sleeps || woken > 0 && now.since(Instant::from_micros(woken)) < TAKEOVER_RISK_WINDOW
+        let sleeps = last > 0 && now.since(Instant::from_micros(last)) > PROCESS_STALL_THRESHOLD;
+        sleeps || woken > 0 && now.since(Instant::from_micros(woken)) < POST_STALL_TAKEOVER_RISK_WINDOW
     }
 
     /// Whether a datagram read now may have been queued during a stall.
     pub fn is_stale(&self, now: Instant) -> bool {
         let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
-        let has_slept = last > Instant::ORIGIN && now.since(last) > STALL_THRESHOLD;
+        let has_slept = last > Instant::ORIGIN && now.since(last) > PROCESS_STALL_THRESHOLD;
         has_slept || now.as_micros() < self.stale_until.load(Ordering::Acquire)
     }
 }
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn stall_with_a_frozen_monotonic_clock_is_detected_by_the_wall_clock() {
-        let stall = StallDetector::default();
+        let stall = ProcessStallDetector::default();
         assert!(!stall.tick(now(0, 0)) && !stall.tick(now(10, 0)) && !stall.tick(now(20, 900)), "a small step is none");
         assert!(stall.tick(now(30, 40_000)), "it was away for 40 s");
         assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_stale(ms(300)));
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn other_threads_see_a_stall_while_the_first_tick_after_it_is_in_progress() {
-        let stall = StallDetector::default();
+        let stall = ProcessStallDetector::default();
         stall.tick(now(0, 0));
         std::thread::scope(|scope| {
             let _blocks_the_tick = stall.pauses.lock();
@@ -194,23 +194,26 @@ mod tests {
 
     #[test]
     fn pauses_that_are_too_short_to_lose_a_call_are_summed_up_and_reported() {
-        let mut pauses = PauseLog::default();
-        let reported: Vec<StallStats> = (1..=150)
+        let mut pauses = ProcessPauseLog::default();
+        let reported: Vec<ProcessStallStats> = (1..=150)
             .flat_map(|second| [second * 1_000, second * 1_000 + 450])
             .filter_map(|at| pauses.note(ms(at), Duration::from_millis(if at % 1_000 == 0 { 10 } else { 450 })))
             .collect();
-        assert_eq!(pauses.all, StallStats { times: 150, total: Duration::from_millis(150 * 450) });
+        assert_eq!(pauses.all, ProcessStallStats { times: 150, total: Duration::from_millis(150 * 450) });
         assert_eq!(reported.len(), 2, "once a minute: {reported:?}");
-        let mut pauses = PauseLog::default();
-        assert!((1..=150).all(|second| pauses.note(ms(second * 1_000), PAUSE_THRESHOLD).is_none()), "load is no pause");
-        assert_eq!(pauses.all, StallStats::default());
+        let mut pauses = ProcessPauseLog::default();
+        assert!(
+            (1..=150).all(|second| pauses.note(ms(second * 1_000), PROCESS_PAUSE_THRESHOLD).is_none()),
+            "load is no pause"
+        );
+        assert_eq!(pauses.all, ProcessStallStats::default());
         pauses.note(ms(200_000), Duration::from_secs(10));
         assert_eq!((pauses.all.times, pauses.lately.times), (1, 0), "a long one is told of by itself");
     }
 
     #[test]
     fn after_a_stall_datagrams_are_briefly_stale_for_every_reader() {
-        let stall = StallDetector::default();
+        let stall = ProcessStallDetector::default();
         assert!(!stall.is_stale(ms(5_000)), "it has not begun");
         stall.tick(now(0, 0));
         stall.tick(now(900, 0));

@@ -1,9 +1,9 @@
 //! Listens for, accepts and opens connections for the TCP-based transports.
 
-use super::connection::{Connection, ConnectionArgs, ConnectionCommand, SharedConnectionState};
+use super::connection::{ConnectionActor, ConnectionArgs, ConnectionCommand, SharedConnectionState};
 use super::link::ConnectionOrigin;
-use super::silence::SilenceMonitor;
-use super::{Error, Inbox, OutgoingMessage, Transports, balancer, socket};
+use super::silence::SilentConnectionMonitor;
+use super::{Error, IncomingMessageHandler, OutgoingMessage, Transports, balancer, socket};
 use crate::warnings::ConnectionProblem;
 use protection::network;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
@@ -12,7 +12,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Task;
+use supervise::AbortOnDropTask;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -26,13 +26,13 @@ const ACCEPT_QUEUE_CAPACITY: usize = 256;
 const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One bound address.
-pub(super) struct Listener {
+pub(super) struct StreamListener {
     pub(super) transport: Transport,
     pub(super) local: SocketAddr,
     socket: Arc<TcpListener>,
 }
 
-impl Listener {
+impl StreamListener {
     pub(super) fn bind(transport: Transport, address: SocketAddr, dscp: u8) -> Result<Self, Error> {
         let failed = |source| Error::Listen { transport: transport.param(), address, source };
         let socket = socket::listener(address, dscp).map_err(failed)?;
@@ -58,14 +58,14 @@ pub(super) enum SupervisorMessage {
 /// The state of [`ConnectionSupervisor`].
 pub(super) struct SupervisorState {
     transports: Arc<Transports>,
-    inbox: Arc<dyn Inbox>,
-    _loops: Vec<Task>,
+    inbox: Arc<dyn IncomingMessageHandler>,
+    _loops: Vec<AbortOnDropTask>,
 }
 
 impl Actor for ConnectionSupervisor {
     type Msg = SupervisorMessage;
     type State = SupervisorState;
-    type Arguments = (Arc<Transports>, Arc<dyn Inbox>);
+    type Arguments = (Arc<Transports>, Arc<dyn IncomingMessageHandler>);
 
     async fn pre_start(
         &self,
@@ -74,7 +74,7 @@ impl Actor for ConnectionSupervisor {
     ) -> Result<SupervisorState, ActorProcessingErr> {
         let accepting = |index| {
             let (accepting, reported) = (accept(Arc::clone(&transports), index, myself.clone()), myself.clone());
-            Task::spawn(accepting, move |why| drop(reported.cast(SupervisorMessage::Ended(why))))
+            AbortOnDropTask::spawn(accepting, move |why| drop(reported.cast(SupervisorMessage::Ended(why))))
         };
         let loops = (0..transports.listeners.len()).map(accepting).collect();
         transports.connections.clear();
@@ -151,10 +151,10 @@ impl SupervisorState {
         }
         let flow = Flow { connection: connections.mint(), ..flow };
         let (transports, inbox) = (Arc::clone(&self.transports), Arc::clone(&self.inbox));
-        let silence = Arc::new(SilenceMonitor::new(transports.timeouts.answer));
+        let silence = Arc::new(SilentConnectionMonitor::new(transports.timeouts.answer));
         let shared = SharedConnectionState { silence, pending: Arc::default(), names: Arc::default() };
         let arguments = ConnectionArgs { flow, transports, inbox, shared: shared.clone() };
-        let (actor, _) = ActorRuntime::spawn_linked_instant(None, Connection, arguments, myself.get_cell())?;
+        let (actor, _) = ActorRuntime::spawn_linked_instant(None, ConnectionActor, arguments, myself.get_cell())?;
         connections.add(flow, actor.clone(), shared, is_ours);
         // Start only after registering the connection, since a received message may be answered immediately.
         let _ = actor.cast(ConnectionCommand::Begin(link));

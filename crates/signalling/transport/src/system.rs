@@ -1,6 +1,6 @@
 //! OS sockets for SIP over UDP.
 
-use crate::net::{BatchKey, DatagramInfo, DatagramSocket, Net};
+use crate::net::{DatagramInfo, DatagramSocket, UdpBatchKey, UdpSocketFactory};
 use crate::socket::ReadWatchedSocket;
 use crate::wildcard::WildcardSocket;
 use crate::{backlog, socket};
@@ -16,11 +16,11 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// The [`Net`] implementation that uses OS sockets.
+/// The [`UdpSocketFactory`] implementation that uses OS sockets.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SystemNet;
+pub struct OsUdpSocketFactory;
 
-impl Net for SystemNet {
+impl UdpSocketFactory for OsUdpSocketFactory {
     fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn DatagramSocket>>> {
         // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
         // the traffic. That socket stays open, because a closed one keeps its port while another thread refers to it.
@@ -38,7 +38,7 @@ impl Net for SystemNet {
         let socket = std::net::UdpSocket::bind(from)?;
         socket.connect(to)?;
         socket.set_nonblocking(true)?;
-        Ok(Box::new(ConnectedSocket(UdpSocket::from_std(socket)?, to)))
+        Ok(Box::new(ConnectedUdpSocket(UdpSocket::from_std(socket)?, to)))
     }
 }
 
@@ -83,7 +83,7 @@ impl DatagramSocket for ReadWatchedSocket {
         self.get_ref().send_to(bytes, to)
     }
 
-    fn try_send_segments(&self, bytes: &[u8], BatchKey { to, from, length }: BatchKey) -> io::Result<usize> {
+    fn try_send_segments(&self, bytes: &[u8], UdpBatchKey { to, from, length }: UdpBatchKey) -> io::Result<usize> {
         // A kernel without this option would ignore the control message and send one long datagram.
         getsockopt(self, UdpGsoSegment)?;
         let segments = Some(ControlMessage::UdpGsoSegments(&length));
@@ -96,9 +96,9 @@ fn internet_address(address: &SockaddrStorage) -> Option<SocketAddr> {
 }
 
 /// A connected UDP socket, on which the OS reports an unreachable peer.
-struct ConnectedSocket(UdpSocket, SocketAddr);
+struct ConnectedUdpSocket(UdpSocket, SocketAddr);
 
-impl DatagramSocket for ConnectedSocket {
+impl DatagramSocket for ConnectedUdpSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
@@ -143,10 +143,10 @@ mod tests {
 
     #[tokio::test]
     async fn sockets_of_one_node_share_an_address_but_a_second_node_cannot() {
-        let sockets = SystemNet.bind("127.0.0.1:0".parse().unwrap(), 3, 0).unwrap();
+        let sockets = OsUdpSocketFactory.bind("127.0.0.1:0".parse().unwrap(), 3, 0).unwrap();
         let at = sockets[0].local().unwrap();
         assert_eq!(Vec::from_iter(sockets.iter().map(|socket| socket.local().unwrap())), [at; 3]);
-        assert_eq!(SystemNet.bind(at, 1, 0).err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
+        assert_eq!(OsUdpSocketFactory.bind(at, 1, 0).err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
     }
 
     #[tokio::test]
@@ -170,7 +170,7 @@ mod tests {
         for host in ["127.0.0.1:0", "[::1]:0"] {
             let (socket, peer) = (open(host.parse().unwrap(), false, 0).unwrap(), UdpSocket::bind(host).await.unwrap());
             let (to, from) = (peer.local_addr().unwrap(), socket.local().unwrap().ip());
-            assert_eq!(socket.try_send_segments(b"aabbcc", BatchKey { to, from, length: 2 }).unwrap(), 6);
+            assert_eq!(socket.try_send_segments(b"aabbcc", UdpBatchKey { to, from, length: 2 }).unwrap(), 6);
             for expected in [b"aa", b"bb", b"cc"] {
                 let mut buffer = [0; 8];
                 let length = peer.recv(&mut buffer).await.unwrap();

@@ -19,7 +19,7 @@ const UNACKED_DATA_TIMEOUT: Duration = Duration::from_secs(10);
 const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time after a write by which its data has been acknowledged, or the connection has failed. Linux starts the user
 /// timeout only with the first retransmission.
-const WRITE_SETTLE_TIME: Duration = Duration::from_secs(20);
+const MAX_TCP_WRITE_ACK_TIME: Duration = Duration::from_secs(20);
 
 /// An established connection. Its timeout returns to that of an idle one only while a read is pending.
 #[derive(Debug)]
@@ -56,8 +56,8 @@ impl TcpConnection {
             if self.timer.as_mut().poll(context).is_pending() {
                 return;
             }
-            if self.timer.deadline() < written + WRITE_SETTLE_TIME {
-                self.timer.as_mut().reset(written + WRITE_SETTLE_TIME);
+            if self.timer.deadline() < written + MAX_TCP_WRITE_ACK_TIME {
+                self.timer.as_mut().reset(written + MAX_TCP_WRITE_ACK_TIME);
             } else {
                 self.written = None;
                 self.set_timeout(DEAD_PEER_TIMEOUT);
@@ -130,7 +130,7 @@ mod tests {
             assert_eq!(timeout(), Some(DEAD_PEER_TIMEOUT));
             for _ in 0..2 {
                 writer.write_all(b"\r\n").await.expect("written");
-                sleep(WRITE_SETTLE_TIME - second).await;
+                sleep(MAX_TCP_WRITE_ACK_TIME - second).await;
                 assert_eq!(timeout(), Some(UNACKED_DATA_TIMEOUT));
             }
             sleep(second).await;

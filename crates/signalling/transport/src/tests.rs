@@ -20,15 +20,15 @@ struct Memory {
     /// The expected certificate names of outgoing TLS connections.
     names: Vec<Box<str>>,
     received: mpsc::UnboundedSender<(Bytes, Flow)>,
-    unreachable: mpsc::UnboundedSender<SenderToken>,
+    unreachable: mpsc::UnboundedSender<DeliveryFailureToken>,
 }
 
-impl Inbox for Memory {
+impl IncomingMessageHandler for Memory {
     fn receive(&self, bytes: &[u8], flow: Flow, _: DispatchMode, _: std::time::Duration) {
         let _ = self.received.send((Bytes::copy_from_slice(bytes), flow));
     }
 
-    fn unreachable(&self, sender: SenderToken, _: Option<TlsFault>) {
+    fn unreachable(&self, sender: DeliveryFailureToken, _: Option<TlsFault>) {
         let _ = self.unreachable.send(sender);
     }
 
@@ -41,28 +41,35 @@ impl Inbox for Memory {
 struct Bench {
     transports: Arc<Transports>,
     received: mpsc::UnboundedReceiver<(Bytes, Flow)>,
-    unreachable: mpsc::UnboundedReceiver<SenderToken>,
+    unreachable: mpsc::UnboundedReceiver<DeliveryFailureToken>,
     root: ActorRef<StatusRequest>,
 }
 
 impl Bench {
-    async fn start(limits: Limits, timeouts: Timeouts) -> Self {
+    async fn start(limits: ConnectionLimits, timeouts: Timeouts) -> Self {
         let at = "127.0.61.1:0".parse().expect("an address");
-        let options = Options { udp: vec![at], tcp: vec![at], workers: 1, ..Options::default() };
+        let options = ListenerOptions { udp: vec![at], tcp: vec![at], workers: 1, ..ListenerOptions::default() };
         Self::with(options, limits, timeouts, Vec::new()).await
     }
 
-    async fn with(options: Options, limits: Limits, timeouts: Timeouts, names: Vec<Box<str>>) -> Self {
-        let transports = Arc::into_inner(Transports::bind(options, &SystemNet).expect("ports")).expect("nobody else's");
+    async fn with(
+        options: ListenerOptions,
+        limits: ConnectionLimits,
+        timeouts: Timeouts,
+        names: Vec<Box<str>>,
+    ) -> Self {
+        let transports =
+            Arc::into_inner(Transports::bind(options, &OsUdpSocketFactory).expect("ports")).expect("nobody else's");
         let transports = Arc::new(Transports { limits, timeouts, ..transports });
         let (received, unreachable) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let inbox: Arc<dyn Inbox> = Arc::new(Memory { names, received: received.0, unreachable: unreachable.0 });
+        let inbox: Arc<dyn IncomingMessageHandler> =
+            Arc::new(Memory { names, received: received.0, unreachable: unreachable.0 });
         let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
         Self { transports, received: received.1, unreachable: unreachable.1, root }
     }
 
     async fn usual() -> Self {
-        Self::start(Limits::default(), Timeouts::default()).await
+        Self::start(ConnectionLimits::default(), Timeouts::default()).await
     }
 
     fn local(&self, transport: Transport) -> SocketAddr {
@@ -92,8 +99,8 @@ fn message(body: &str) -> Vec<u8> {
     format!("{head}{}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-const fn sender(mark: u32) -> SenderToken {
-    SenderToken { who: 9 << 100, mark }
+const fn sender(mark: u32) -> DeliveryFailureToken {
+    DeliveryFailureToken { who: 9 << 100, mark }
 }
 
 async fn closes(peer: &mut TcpStream) -> bool {
@@ -192,7 +199,7 @@ async fn undeliverable_message_is_reported_to_its_sender() {
 #[tokio::test]
 async fn unresponsive_connection_is_replaced() {
     let timeouts = Timeouts { answer: Duration::from_secs(1), ..Timeouts::default() };
-    let bench = Bench::start(Limits::default(), timeouts).await;
+    let bench = Bench::start(ConnectionLimits::default(), timeouts).await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     let ask = || bench.transports.send(message("").into(), &flow, None);
@@ -256,7 +263,7 @@ async fn a_peer_that_does_not_read_holds_up_no_other() {
 
 #[tokio::test]
 async fn one_source_cannot_take_every_connection() {
-    let mut bench = Bench::start(Limits { connections: 3, of_source: 2 }, Timeouts::default()).await;
+    let mut bench = Bench::start(ConnectionLimits { connections: 3, of_source: 2 }, Timeouts::default()).await;
     let mut kept = Vec::new();
     for _ in 0..2 {
         let mut peer = bench.connect().await;
@@ -294,7 +301,7 @@ async fn one_source_cannot_take_every_connection() {
 
 #[tokio::test]
 async fn inbound_connection_flood_does_not_block_connections_to_carriers() {
-    let mut bench = Bench::start(Limits { connections: 1, of_source: 1 }, Timeouts::default()).await;
+    let mut bench = Bench::start(ConnectionLimits { connections: 1, of_source: 1 }, Timeouts::default()).await;
     let mut stranger = bench.connect().await;
     stranger.write_all(&message("")).await.expect("writes");
     bench.next().await;
@@ -308,7 +315,7 @@ async fn inbound_connection_flood_does_not_block_connections_to_carriers() {
 #[tokio::test]
 async fn addresses_of_one_ipv6_network_share_a_connection_limit() {
     let bench = Bench::usual().await;
-    let inbox: Arc<dyn Inbox> = Arc::new(Memory {
+    let inbox: Arc<dyn IncomingMessageHandler> = Arc::new(Memory {
         names: Vec::new(),
         received: mpsc::unbounded_channel().0,
         unreachable: mpsc::unbounded_channel().0,
@@ -317,11 +324,11 @@ async fn addresses_of_one_ipv6_network_share_a_connection_limit() {
     for (number, last) in (1..).zip(["1::1", "1:9:9:9:9", "2::1"]) {
         let remote = format!("[2001:db8:0:{last}]:5060").parse().expect("an address");
         let flow = Flow { connection: number, ..bench.outbound(remote) };
-        let silence = Arc::new(silence::SilenceMonitor::new(TEST_TIMEOUT));
+        let silence = Arc::new(silence::SilentConnectionMonitor::new(TEST_TIMEOUT));
         let shared = connection::SharedConnectionState { silence, pending: Arc::default(), names: Arc::default() };
         let (transports, inbox) = (Arc::clone(&bench.transports), Arc::clone(&inbox));
         let arguments = connection::ConnectionArgs { flow, transports, inbox, shared: shared.clone() };
-        let (actor, _) = Actor::spawn(None, connection::Connection, arguments).await.expect("starts");
+        let (actor, _) = Actor::spawn(None, connection::ConnectionActor, arguments).await.expect("starts");
         connections.add(flow, actor, shared, false);
     }
     let of = |source: &str| connections.count(source.parse().expect("an address"));
@@ -358,7 +365,7 @@ async fn a_double_line_end_is_answered_with_one() {
 #[tokio::test]
 async fn partial_message_times_out_sooner_than_an_idle_connection() {
     let timeouts = Timeouts { message: Duration::from_millis(300), ..Timeouts::default() };
-    let mut bench = Bench::start(Limits::default(), timeouts).await;
+    let mut bench = Bench::start(ConnectionLimits::default(), timeouts).await;
     let (mut quiet, mut half, mut trickle) = (bench.connect().await, bench.connect().await, bench.connect().await);
     let whole = message("0123456789");
     quiet.write_all(&whole).await.expect("writes");
@@ -426,10 +433,11 @@ async fn no_datagram_waits_for_the_next_one_however_close_they_follow() {
 #[tokio::test]
 async fn wildcard_socket_replies_from_the_contacted_address() {
     for (any, asked, peer) in [("0.0.0.0:0", "127.0.61.9", "127.0.61.5:0"), ("[::]:0", "::1", "[::1]:0")] {
-        let options = Options { udp: vec![any.parse().expect("an address")], workers: 2, ..Options::default() };
-        let transports = Transports::bind(options, &SystemNet).expect("binds");
+        let options =
+            ListenerOptions { udp: vec![any.parse().expect("an address")], workers: 2, ..ListenerOptions::default() };
+        let transports = Transports::bind(options, &OsUdpSocketFactory).expect("binds");
         let (received, mut inbox) = mpsc::unbounded_channel();
-        let memory: Arc<dyn Inbox> =
+        let memory: Arc<dyn IncomingMessageHandler> =
             Arc::new(Memory { names: Vec::new(), received, unreachable: mpsc::unbounded_channel().0 });
         let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &memory)).await.expect("starts");
         let at = SocketAddr::new(asked.parse().expect("an address"), transports.locals()[0].1.port());
@@ -455,8 +463,8 @@ async fn peers_get_the_advertised_address_of_their_own_family() {
     let [four, six] = ["127.0.61.1:0", "[::1]:0"].map(|at| at.parse::<SocketAddr>().expect("an address"));
     let reported = |advertise: &[&str]| {
         let advertise = advertise.iter().map(|ip| ip.parse().expect("an address")).collect();
-        let options = Options { udp: vec![four, six], advertise, workers: 1, ..Options::default() };
-        let transports = Transports::bind(options, &SystemNet).expect("binds");
+        let options = ListenerOptions { udp: vec![four, six], advertise, workers: 1, ..ListenerOptions::default() };
+        let transports = Transports::bind(options, &OsUdpSocketFactory).expect("binds");
         transports.locals().iter().map(|local| local.2.ip().to_string()).collect::<Vec<_>>()
     };
     assert_eq!(reported(&["203.0.113.1"]), ["203.0.113.1", "::1"]);

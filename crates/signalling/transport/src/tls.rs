@@ -65,7 +65,7 @@ pub type CertificateNames = Arc<[Box<str>]>;
 #[derive(Clone)]
 pub struct Certificates {
     files: TlsFiles,
-    now: Arc<ArcSwap<Tls>>,
+    now: Arc<ArcSwap<LoadedTlsConfig>>,
 }
 
 impl Certificates {
@@ -74,7 +74,7 @@ impl Certificates {
     /// # Errors
     /// [`Error::Certificate`] names the unusable file and the problem.
     pub fn load(files: TlsFiles) -> Result<Self, Error> {
-        let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files)?));
+        let now = Arc::new(ArcSwap::from_pointee(LoadedTlsConfig::load(&files)?));
         Ok(Self { files, now })
     }
 
@@ -83,7 +83,7 @@ impl Certificates {
     /// # Errors
     /// As [`Certificates::load`]; the previous certificates then stay in use.
     pub fn renew(&self) -> Result<(), Error> {
-        self.now.store(Arc::new(Tls::load(&self.files)?));
+        self.now.store(Arc::new(LoadedTlsConfig::load(&self.files)?));
         Ok(())
     }
 
@@ -92,7 +92,7 @@ impl Certificates {
         self.files.name.as_deref()
     }
 
-    pub(crate) fn now(&self) -> Arc<Tls> {
+    pub(crate) fn now(&self) -> Arc<LoadedTlsConfig> {
         self.now.load_full()
     }
 }
@@ -104,7 +104,7 @@ impl std::fmt::Debug for Certificates {
 }
 
 /// The loaded certificates, ready for handshakes in both directions.
-pub(crate) struct Tls {
+pub(crate) struct LoadedTlsConfig {
     files: TlsFiles,
     /// The TLS configuration for listeners that request a client certificate.
     mutual: Arc<ServerConfig>,
@@ -115,7 +115,7 @@ pub(crate) struct Tls {
     trust: Arc<TrustStore>,
 }
 
-impl Tls {
+impl LoadedTlsConfig {
     fn load(files: &TlsFiles) -> Result<Self, Error> {
         let provider = Arc::new(ring::default_provider());
         let trust = Arc::new(TrustStore::load(files, provider.signature_verification_algorithms)?);

@@ -1,8 +1,8 @@
 //! UDP listeners: one socket per worker for each address, each read until it is empty.
 
-use super::batch::Batch;
-use super::net::{DatagramSocket, Net, readable};
-use super::{DispatchMode, Error, Inbox, Transports};
+use super::batch::UdpSendBatch;
+use super::net::{DatagramSocket, UdpSocketFactory, readable};
+use super::{DispatchMode, Error, IncomingMessageHandler, Transports};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sip::{Flow, Transport};
@@ -11,39 +11,44 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use supervise::Task;
+use supervise::AbortOnDropTask;
 
 /// The size of a receive buffer in bytes, which holds any datagram.
-const RECEIVE_BUFFER_BYTES: usize = 65_536;
+const DATAGRAM_READ_BUFFER_BYTES: usize = 65_536;
 /// Messages read before the loop yields.
-const READ_BURST: usize = 64;
+const UDP_READS_PER_YIELD: usize = 64;
 /// Consecutive messages that the loop processes inline. Further ones are queued for other workers, since a single
 /// sender may be saturating this socket.
 const MAX_INLINE_MESSAGES: usize = 8;
 /// While the socket is not empty, its queue delay is measured once per this many messages.
 const MESSAGES_PER_DELAY_SAMPLE: usize = 8;
-/// The queue delay from which the loop yields after [`SHORT_BURST`] messages. Timers and messages from other nodes share
-/// its threads, and must not wait for a full burst at each step.
-const BACKLOG_DELAY: Duration = Duration::from_millis(20);
-const SHORT_BURST: usize = 16;
+/// The queue delay from which the loop yields after [`BACKLOGGED_UDP_READS_PER_YIELD`] messages. Timers and messages
+/// from other nodes share its threads, and must not wait for a full burst at each step.
+const UDP_BACKLOG_DELAY_THRESHOLD: Duration = Duration::from_millis(20);
+const BACKLOGGED_UDP_READS_PER_YIELD: usize = 16;
 /// The most messages that a loop reads before it sends the batched responses. It also sends them when its socket is
 /// empty.
 const MAX_READS_PER_FLUSH: usize = 128;
 /// The most datagrams discarded from a socket at startup. Its buffer holds fewer, but a flood keeps refilling it.
-const MAX_STALE: usize = 20_000;
+const MAX_DATAGRAMS_DISCARDED_AT_STARTUP: usize = 20_000;
 
 /// The sockets of one address.
-pub(super) struct Listener {
+pub(super) struct UdpListener {
     pub(super) local: SocketAddr,
     /// The sockets; at least one.
     sockets: Vec<Arc<dyn DatagramSocket>>,
     /// The queue delay of each socket in microseconds, as its read loop last measured it.
     delays: Vec<AtomicU64>,
-    batch: Mutex<Batch>,
+    batch: Mutex<UdpSendBatch>,
 }
 
-impl Listener {
-    pub(super) fn bind(net: &dyn Net, address: SocketAddr, workers: usize, dscp: u8) -> Result<Self, Error> {
+impl UdpListener {
+    pub(super) fn bind(
+        net: &dyn UdpSocketFactory,
+        address: SocketAddr,
+        workers: usize,
+        dscp: u8,
+    ) -> Result<Self, Error> {
         let failed = |source| Error::Listen { transport: "udp", address, source };
         let sockets: Vec<Arc<dyn DatagramSocket>> =
             net.bind(address, workers.max(1), dscp).map_err(failed)?.into_iter().map(Arc::from).collect();
@@ -71,9 +76,9 @@ impl Listener {
 
     /// Discards the queued datagrams, and returns their number.
     pub(super) fn discard_queued(&self) -> usize {
-        let mut buffer = vec![0; RECEIVE_BUFFER_BYTES];
+        let mut buffer = vec![0; DATAGRAM_READ_BUFFER_BYTES];
         let mut discard = |socket: &dyn DatagramSocket| {
-            (0..MAX_STALE).take_while(|_| socket.try_receive_at(&mut buffer).is_ok()).count()
+            (0..MAX_DATAGRAMS_DISCARDED_AT_STARTUP).take_while(|_| socket.try_receive_at(&mut buffer).is_ok()).count()
         };
         self.sockets.iter().map(|socket| discard(socket.as_ref())).sum()
     }
@@ -121,8 +126,8 @@ pub(super) struct ReadLoopExit(String);
 
 impl Actor for UdpActor {
     type Msg = ReadLoopExit;
-    type State = Vec<Task>;
-    type Arguments = (Arc<Transports>, usize, Arc<dyn Inbox>);
+    type State = Vec<AbortOnDropTask>;
+    type Arguments = (Arc<Transports>, usize, Arc<dyn IncomingMessageHandler>);
 
     async fn pre_start(
         &self,
@@ -132,7 +137,7 @@ impl Actor for UdpActor {
         let read = |nth: usize| {
             let (transports, inbox, myself) = (Arc::clone(&transports), Arc::clone(&inbox), myself.clone());
             let reading = async move { read(&transports.udp[index], nth, inbox.as_ref()).await.to_string() };
-            Task::spawn(reading, move |why| drop(myself.cast(ReadLoopExit(why))))
+            AbortOnDropTask::spawn(reading, move |why| drop(myself.cast(ReadLoopExit(why))))
         };
         Ok((0..transports.udp[index].sockets.len()).map(read).collect())
     }
@@ -147,10 +152,10 @@ impl Actor for UdpActor {
     }
 }
 
-async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error {
+async fn read(listener: &UdpListener, index: usize, inbox: &dyn IncomingMessageHandler) -> io::Error {
     let (socket, delay) = (listener.sockets[index].as_ref(), &listener.delays[index]);
     let (local, helped) = (listener.local, listener.sockets.len() > 1);
-    let (mut buffers, mut received) = (vec![vec![0_u8; RECEIVE_BUFFER_BYTES]], Vec::new());
+    let (mut buffers, mut received) = (vec![vec![0_u8; DATAGRAM_READ_BUFFER_BYTES]], Vec::new());
     let mut waited = Duration::ZERO;
     // The messages since the last flush whose responses may have been batched.
     let mut unflushed = 0;
@@ -159,8 +164,12 @@ async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error
             return error;
         }
         // With a backlog, one system call reads the whole burst.
-        let (burst, batch) = if waited < BACKLOG_DELAY { (READ_BURST, 1) } else { (SHORT_BURST, SHORT_BURST) };
-        buffers.resize_with(buffers.len().max(batch), || vec![0; RECEIVE_BUFFER_BYTES]);
+        let (burst, batch) = if waited < UDP_BACKLOG_DELAY_THRESHOLD {
+            (UDP_READS_PER_YIELD, 1)
+        } else {
+            (BACKLOGGED_UDP_READS_PER_YIELD, BACKLOGGED_UDP_READS_PER_YIELD)
+        };
+        buffers.resize_with(buffers.len().max(batch), || vec![0; DATAGRAM_READ_BUFFER_BYTES]);
         let (mut nth, mut is_empty) = (0, false);
         while nth < burst && !is_empty {
             match socket.try_receive_many(&mut buffers[..batch], &mut received) {
@@ -175,7 +184,7 @@ async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error
             }
             for ((length, remote, at), buffer) in received.drain(..).zip(&buffers) {
                 let local = at.map_or(local, |ip| SocketAddr::new(ip, local.port()));
-                let is_shared = helped && (nth >= MAX_INLINE_MESSAGES || waited >= BACKLOG_DELAY);
+                let is_shared = helped && (nth >= MAX_INLINE_MESSAGES || waited >= UDP_BACKLOG_DELAY_THRESHOLD);
                 let handling = if is_shared { DispatchMode::Queued } else { DispatchMode::Inline };
                 inbox.receive(&buffer[..length], Flow::new(Transport::Udp, local, remote), handling, waited);
                 nth += 1;

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 /// Minimum interval between warnings for the same address and cause.
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+const CONNECTION_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// Maximum number of tracked warnings. Further ones are suppressed until some expire.
 const MAX_TRACKED_WARNINGS: usize = 1_024;
 
@@ -86,11 +86,11 @@ impl WarningThrottle {
     /// Whether this problem may be logged for the peer now. If so, records the time.
     pub(crate) fn is_news(&self, now: Instant, peer: IpAddr, trouble: ConnectionProblem) -> bool {
         let mut logged = self.0.lock();
-        if logged.get(&(peer, trouble)).is_some_and(|at| now.since(*at) < WARNING_INTERVAL) {
+        if logged.get(&(peer, trouble)).is_some_and(|at| now.since(*at) < CONNECTION_WARNING_INTERVAL) {
             return false;
         }
         if logged.len() >= MAX_TRACKED_WARNINGS {
-            logged.retain(|_, at| now.since(*at) < WARNING_INTERVAL);
+            logged.retain(|_, at| now.since(*at) < CONNECTION_WARNING_INTERVAL);
         }
         let has_room = logged.len() < MAX_TRACKED_WARNINGS;
         if has_room {
@@ -110,16 +110,17 @@ mod tests {
         let [one, other] = [[127, 0, 0, 1], [127, 0, 0, 2]].map(IpAddr::from);
         assert!(
             notices.is_news(start, one, ConnectionProblem::Plain)
-                && !notices.is_news(start + WARNING_INTERVAL / 2, one, ConnectionProblem::Plain)
+                && !notices.is_news(start + CONNECTION_WARNING_INTERVAL / 2, one, ConnectionProblem::Plain)
         );
         assert!(
             notices.is_news(start, one, ConnectionProblem::Handshake)
                 && notices.is_news(start, other, ConnectionProblem::Plain)
         );
-        assert!(notices.is_news(start + WARNING_INTERVAL, one, ConnectionProblem::Plain));
+        assert!(notices.is_news(start + CONNECTION_WARNING_INTERVAL, one, ConnectionProblem::Plain));
         let all = (0..u32::try_from(2 * MAX_TRACKED_WARNINGS).expect("small")).map(|n| IpAddr::from(n.to_be_bytes()));
-        let message =
-            all.filter(|peer| notices.is_news(start + WARNING_INTERVAL, *peer, ConnectionProblem::Encrypted)).count();
+        let message = all
+            .filter(|peer| notices.is_news(start + CONNECTION_WARNING_INTERVAL, *peer, ConnectionProblem::Encrypted))
+            .count();
         assert!(message < MAX_TRACKED_WARNINGS && notices.0.lock().len() <= MAX_TRACKED_WARNINGS, "{message}");
     }
 }

@@ -18,9 +18,9 @@ use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 /// The subprotocol negotiation header.
 const SUBPROTOCOL_HEADER: &str = "Sec-WebSocket-Protocol";
 /// Size of each connection's read buffer.
-const READ_BUFFER_BYTES: usize = 8 << 10;
+const WEBSOCKET_READ_BUFFER_BYTES: usize = 8 << 10;
 /// Limit of the write buffer. The library queues pongs even if the peer reads nothing.
-const MAX_WRITE_BUFFER_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
+const MAX_WEBSOCKET_WRITE_BUFFER_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
 
 /// The stream that carries a WebSocket: TCP or TLS.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -30,18 +30,18 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 type Socket = WebSocketStream<Box<dyn ByteStream>>;
 
 /// The read half of a WebSocket.
-pub(crate) struct Reader(SplitStream<Socket>);
+pub(crate) struct WebSocketReader(SplitStream<Socket>);
 
 /// The write half of a WebSocket.
-pub(crate) struct Writer(SplitSink<Socket, Message>);
+pub(crate) struct WebSocketWriter(SplitSink<Socket, Message>);
 
 /// The response to a plain HTTP request, as sent by load balancers and by people who test the certificate in a browser.
-const UPGRADE_REQUIRED: &[u8] =
+const HTTP_UPGRADE_REQUIRED_RESPONSE: &[u8] =
     b"HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: Upgrade, close\r\n\
     Content-Type: text/plain\r\nContent-Length: 37\r\n\r\nThis port serves SIP over WebSocket.\n";
 
 /// Performs the server side of the WebSocket handshake; `None` after answering a plain HTTP request.
-pub(crate) async fn accept(mut carrier: Box<dyn ByteStream>) -> io::Result<Option<(Reader, Writer)>> {
+pub(crate) async fn accept(mut carrier: Box<dyn ByteStream>) -> io::Result<Option<(WebSocketReader, WebSocketWriter)>> {
     // Only borrowed, so that it can still be answered if this fails. The handshake reads nothing past the request.
     match accept_hdr_async(&mut carrier, agree).await.map(drop) {
         Ok(()) => {}
@@ -51,19 +51,19 @@ pub(crate) async fn accept(mut carrier: Box<dyn ByteStream>) -> io::Result<Optio
             | ProtocolError::WrongHttpMethod
             | ProtocolError::WrongHttpVersion,
         )) => {
-            carrier.write_all(UPGRADE_REQUIRED).await?;
+            carrier.write_all(HTTP_UPGRADE_REQUIRED_RESPONSE).await?;
             carrier.shutdown().await?;
             return Ok(None);
         }
         Err(error) => return Err(io::Error::other(error)),
     }
     let config = WebSocketConfig::default()
-        .read_buffer_size(READ_BUFFER_BYTES)
-        .max_write_buffer_size(MAX_WRITE_BUFFER_BYTES)
+        .read_buffer_size(WEBSOCKET_READ_BUFFER_BYTES)
+        .max_write_buffer_size(MAX_WEBSOCKET_WRITE_BUFFER_BYTES)
         .max_message_size(Some(MAX_MESSAGE_BYTES))
         .max_frame_size(Some(MAX_MESSAGE_BYTES));
     let (writer, reader) = WebSocketStream::from_raw_socket(carrier, Role::Server, Some(config)).await.split();
-    Ok(Some((Reader(reader), Writer(writer))))
+    Ok(Some((WebSocketReader(reader), WebSocketWriter(writer))))
 }
 
 /// Requires the client to offer the `sip` subprotocol (RFC 7118 §4.1).
@@ -80,7 +80,7 @@ fn agree(request: &Request, mut response: Response) -> Result<Response, ErrorRes
     Err(refusal)
 }
 
-impl Reader {
+impl WebSocketReader {
     /// The next message; empty for a ping or pong, and `None` once the peer has closed.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.0.next().await {
@@ -98,7 +98,7 @@ impl Reader {
     }
 }
 
-impl Writer {
+impl WebSocketWriter {
     /// Sends a text frame, or a binary one if the message is not UTF-8 (RFC 7118 §5).
     pub(crate) async fn send(&mut self, message: &Bytes) -> io::Result<()> {
         let text = Utf8Bytes::try_from(message.clone());

@@ -2,7 +2,7 @@
 //! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::backlog;
-use super::net::{BatchKey, DatagramSocket};
+use super::net::{DatagramSocket, UdpBatchKey};
 use super::socket::ReadWatchedSocket;
 use net::pktinfo;
 use std::io;
@@ -56,7 +56,7 @@ impl DatagramSocket for WildcardSocket {
         }
     }
 
-    fn try_send_segments(&self, bytes: &[u8], segments: BatchKey) -> io::Result<usize> {
+    fn try_send_segments(&self, bytes: &[u8], segments: UdpBatchKey) -> io::Result<usize> {
         self.0.try_send_segments(bytes, segments)
     }
 }

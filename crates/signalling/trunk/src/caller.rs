@@ -2,13 +2,13 @@
 //! module writes no headers.
 
 use crate::translate::{MIN_INTERNATIONAL_DIGITS, shown};
-use routing::{Attempt, CallerId, Origin, Target, View};
+use routing::{Attempt, AttemptTarget, CallOrigin, CallerId, View};
 use schema::{CallerPolicy, Extension, Ingress};
-use schema::{E164, Notation};
+use schema::{E164, PeerNumberNotation};
 
 /// The caller identity in the incoming INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct IncomingIdentity<'a> {
+pub struct IncomingCallerIdentity<'a> {
     /// User part of From; empty if there is none.
     pub from: &'a str,
     /// The user part of P-Asserted-Identity (RFC 3325), or else of P-Preferred-Identity. It is set only if the trunk is
@@ -17,12 +17,12 @@ pub struct IncomingIdentity<'a> {
     /// Whether the Privacy header asks for `id`, `user`, `header` or `full` (RFC 3323, RFC 3325), or From is anonymous.
     pub privacy: bool,
     /// The number format of From and P-Asserted-Identity.
-    pub notation: Notation,
+    pub notation: PeerNumberNotation,
 }
 
 /// The caller identity for the outgoing INVITE.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Identity {
+pub struct OutgoingCallerIdentity {
     /// The presentation number, for From; `None` if it is withheld or unavailable.
     pub from: Option<String>,
     /// The network number, for P-Asserted-Identity; `None` for no such header.
@@ -47,7 +47,7 @@ pub enum DisplayNamePolicy {
     All,
 }
 
-impl Identity {
+impl OutgoingCallerIdentity {
     /// The numbers that rates and routes depend on.
     #[must_use]
     pub fn caller_id(&self) -> CallerId {
@@ -57,12 +57,12 @@ impl Identity {
     /// The From number for an attempt. Within the caller's account, this is its extension. A login is half of a
     /// credential, so it never leaves the account.
     #[must_use]
-    pub fn shown_to(&self, caller: Origin<'_>, attempt: &Attempt) -> Option<&str> {
+    pub fn shown_to(&self, caller: CallOrigin<'_>, attempt: &Attempt) -> Option<&str> {
         let account = caller.account();
         let is_same = attempt.target.as_origin().account() == account;
         let is_colleague = attempt.plan.is_none() && account.is_some() && is_same;
         // A trunk without an account may be a carrier.
-        let is_inside = is_same && (account.is_some() || !matches!(attempt.target, Target::Trunk(_)));
+        let is_inside = is_same && (account.is_some() || !matches!(attempt.target, AttemptTarget::Trunk(_)));
         let from =
             self.from.as_deref().filter(|from| is_inside || self.asserted.is_some() || !is_user_name(caller, from));
         self.extension.as_deref().filter(|_| is_colleague).or(from)
@@ -84,8 +84,8 @@ impl Identity {
 
 /// Whether `shown` is the login of the calling SIP user. A login without letters serves as its number.
 #[must_use]
-pub fn is_user_name(caller: Origin<'_>, shown: &str) -> bool {
-    matches!(caller, Origin::User(user) if user.login() == shown) && shown.contains(char::is_alphabetic)
+pub fn is_user_name(caller: CallOrigin<'_>, shown: &str) -> bool {
+    matches!(caller, CallOrigin::User(user) if user.login() == shown) && shown.contains(char::is_alphabetic)
 }
 
 /// The phone numbers in a text, without separators and leading zeros. All digits between two letters form one number.
@@ -100,27 +100,31 @@ fn numbers_in(text: &str) -> impl Iterator<Item = String> {
 
 /// The caller identity for a call from `origin`, by the policy of its trunk or SIP user.
 #[must_use]
-pub fn of_origin(view: &View, origin: Origin<'_>, presented: &IncomingIdentity<'_>) -> Identity {
+pub fn of_origin(
+    view: &View,
+    origin: CallOrigin<'_>,
+    presented: &IncomingCallerIdentity<'_>,
+) -> OutgoingCallerIdentity {
     let owned = |number: E164| origin.account().is_some_and(|account| view.owns(account, number));
     // The caller ID policy applies to what the trunk's rules make of the numbers.
     let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
     let by_rule = |number: &str| ingress?.rules.number(rules::NumberField::Caller, number).map(|(new, _)| new);
     let (from, asserted) = (by_rule(presented.from), presented.asserted.and_then(by_rule));
     let (from, asserted) = (from.as_deref().unwrap_or(presented.from), asserted.as_deref().or(presented.asserted));
-    let presented = &IncomingIdentity { from, asserted, ..*presented };
+    let presented = &IncomingCallerIdentity { from, asserted, ..*presented };
     let mut identity = match origin {
-        Origin::Trunk(trunk) => {
+        CallOrigin::Trunk(trunk) => {
             let usual = Ingress::default();
             identity(trunk.ingress.as_ref().unwrap_or(&usual), presented, owned)
         }
-        Origin::User(user) => identify(CallerPolicy::Owned, user.caller, presented, owned),
+        CallOrigin::User(user) => identify(CallerPolicy::Owned, user.caller, presented, owned),
     };
     // Many phones and PBXs have their login in From, and their choice of caller ID in another header.
     let is_login = || match origin {
-        Origin::Trunk(_) => {
+        CallOrigin::Trunk(_) => {
             ingress.is_some_and(|it| it.caller_policy == CallerPolicy::Owned && it.username.as_deref() == Some(from))
         }
-        Origin::User(user) => user.login() == from,
+        CallOrigin::User(user) => user.login() == from,
     };
     if identity.from.is_some() && identity.from != identity.asserted && is_login() {
         identity.from.clone_from(&identity.asserted);
@@ -128,13 +132,15 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &IncomingIdentity<'
     let claimed = || [Some(presented.from), presented.asserted].into_iter().flatten();
     let extension = match origin {
         // A SIP user presents its own number or another of its account's, or else its user name.
-        Origin::User(user) => {
+        CallOrigin::User(user) => {
             if identity.from.is_none() && !identity.privacy && identity.asserted.is_none() {
                 identity.from = Some(user.login().to_owned());
             }
             user.extension.as_ref().map(Extension::as_str)
         }
-        Origin::Trunk(trunk) => claimed().find(|user| trunk.extensions.iter().any(|extension| extension.holds(user))),
+        CallOrigin::Trunk(trunk) => {
+            claimed().find(|user| trunk.extensions.iter().any(|extension| extension.holds(user)))
+        }
     };
     identity.extension = extension.filter(|_| identity.from.is_some()).map(Box::from);
     identity
@@ -142,7 +148,11 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &IncomingIdentity<'
 
 /// The caller identity for a call from this trunk. `owned` tests whether a number belongs to the trunk's account.
 #[must_use]
-pub fn identity(ingress: &Ingress, presented: &IncomingIdentity<'_>, owned: impl Fn(E164) -> bool) -> Identity {
+pub fn identity(
+    ingress: &Ingress,
+    presented: &IncomingCallerIdentity<'_>,
+    owned: impl Fn(E164) -> bool,
+) -> OutgoingCallerIdentity {
     identify(ingress.caller_policy, ingress.default_caller, presented, owned)
 }
 
@@ -153,9 +163,9 @@ pub fn identity(ingress: &Ingress, presented: &IncomingIdentity<'_>, owned: impl
 pub fn identify(
     policy: CallerPolicy,
     default: Option<E164>,
-    presented: &IncomingIdentity<'_>,
+    presented: &IncomingCallerIdentity<'_>,
     owned: impl Fn(E164) -> bool,
-) -> Identity {
+) -> OutgoingCallerIdentity {
     let claimed = presented.asserted.unwrap_or(presented.from);
     let default = || default.map(|number| number.to_string());
     let is_owned = |number: &String| number.parse().is_ok_and(&owned);
@@ -189,7 +199,7 @@ pub fn identify(
         }
         CallerPolicy::Owned | CallerPolicy::Replace => DisplayNamePolicy::None,
     };
-    Identity { from: from.filter(|_| !anonymous), privacy, asserted: number, names, extension: None }
+    OutgoingCallerIdentity { from: from.filter(|_| !anonymous), privacy, asserted: number, names, extension: None }
 }
 
 /// Whether a non-number user part, such as an extension, can be presented.
@@ -221,7 +231,7 @@ mod tests {
     const DEFAULT: &str = "+442071230000";
 
     fn of(policy: CallerPolicy, from: &str, asserted: Option<&str>, privacy: bool) -> (String, String, bool) {
-        let presented = IncomingIdentity { from, asserted, privacy, notation: Notation::default() };
+        let presented = IncomingCallerIdentity { from, asserted, privacy, notation: PeerNumberNotation::default() };
         let identity = identify(policy, DEFAULT.parse().ok(), &presented, |number| number.to_string() == OWN);
         (identity.from.unwrap_or_default(), identity.asserted.unwrap_or_default(), identity.privacy)
     }
@@ -268,7 +278,7 @@ mod tests {
     #[test]
     fn a_name_is_shown_with_its_own_number_only() {
         let names = |policy, from| {
-            let presented = IncomingIdentity { from, ..IncomingIdentity::default() };
+            let presented = IncomingCallerIdentity { from, ..IncomingCallerIdentity::default() };
             let identity = identify(policy, DEFAULT.parse().ok(), &presented, |number| number.to_string() == OWN);
             [
                 "Example 24 Ltd",
@@ -288,7 +298,7 @@ mod tests {
 
     #[test]
     fn without_a_default_a_foreign_number_is_not_shown() {
-        let presented = IncomingIdentity { from: "+447700900000", ..IncomingIdentity::default() };
-        assert_eq!(identify(CallerPolicy::Owned, None, &presented, |_| false), Identity::default());
+        let presented = IncomingCallerIdentity { from: "+447700900000", ..IncomingCallerIdentity::default() };
+        assert_eq!(identify(CallerPolicy::Owned, None, &presented, |_| false), OutgoingCallerIdentity::default());
     }
 }

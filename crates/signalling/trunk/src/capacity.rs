@@ -4,20 +4,21 @@
 //! them.
 
 use crate::bucket::TokenBucket;
-use crate::quota::{Limits, Refusal};
+use crate::quota::{CapacityRefusal, Limits};
 use primitives::clock::Instant;
 use schema::Trunk;
 
-/// The capacity of one trunk. Every [`Capacity::try_acquire`] that succeeds is matched by one [`Capacity::release`].
+/// The capacity of one trunk. Every [`StandaloneCapacity::try_acquire`] that succeeds is matched by one
+/// [`StandaloneCapacity::release`].
 #[derive(Clone, Debug)]
-pub struct Capacity {
+pub struct StandaloneCapacity {
     limits: Limits,
     used: u32,
     /// The token bucket for the CPS limit. It is created on the first call, when the time is first known.
     rate: Option<TokenBucket>,
 }
 
-impl Capacity {
+impl StandaloneCapacity {
     /// Creates a capacity with these limits; `None` means unlimited.
     #[must_use]
     pub const fn new(channels: Option<u32>, cps: Option<u32>) -> Self {
@@ -35,14 +36,14 @@ impl Capacity {
     ///
     /// # Errors
     /// Returns the limit that was reached. Neither a channel nor a CPS token is then consumed.
-    pub fn try_acquire(&mut self, now: Instant) -> Result<(), Refusal> {
+    pub fn try_acquire(&mut self, now: Instant) -> Result<(), CapacityRefusal> {
         if self.limits.channels.is_some_and(|channels| self.used >= channels) {
-            return Err(Refusal::Channels);
+            return Err(CapacityRefusal::Channels);
         }
         if let Some(cps) = self.limits.cps
             && !self.rate.get_or_insert_with(|| TokenBucket::full(cps, now)).take(now)
         {
-            return Err(Refusal::Rate);
+            return Err(CapacityRefusal::Rate);
         }
         self.used = self.used.saturating_add(1);
         Ok(())
@@ -97,18 +98,18 @@ mod tests {
 
     #[test]
     fn channels_are_limited_and_reusable_after_release() {
-        let mut capacity = Capacity::new(Some(2), None);
+        let mut capacity = StandaloneCapacity::new(Some(2), None);
         assert_eq!((capacity.try_acquire(ZERO), capacity.try_acquire(ZERO)), (Ok(()), Ok(())));
-        assert_eq!(capacity.try_acquire(ZERO), Err(Refusal::Channels));
+        assert_eq!(capacity.try_acquire(ZERO), Err(CapacityRefusal::Channels));
         capacity.release();
         assert_eq!((capacity.try_acquire(ZERO), capacity.free()), (Ok(()), Some(0)));
     }
 
     #[test]
     fn the_rate_refills_over_time() {
-        let mut capacity = Capacity::new(None, Some(10));
+        let mut capacity = StandaloneCapacity::new(None, Some(10));
         assert_eq!((0..20).filter(|_| capacity.try_acquire(ZERO).is_ok()).count(), 10);
-        assert_eq!(capacity.try_acquire(ZERO + Duration::from_millis(99)), Err(Refusal::Rate));
+        assert_eq!(capacity.try_acquire(ZERO + Duration::from_millis(99)), Err(CapacityRefusal::Rate));
         assert_eq!(capacity.try_acquire(ZERO + Duration::from_millis(100)), Ok(()));
         let later = ZERO + Duration::from_secs(3600);
         assert_eq!((0..20).filter(|_| capacity.try_acquire(later).is_ok()).count(), 10, "idle time is not saved up");
@@ -116,10 +117,10 @@ mod tests {
 
     #[test]
     fn channel_refusal_spends_no_cps_token() {
-        let mut capacity = Capacity::new(Some(1), Some(2));
+        let mut capacity = StandaloneCapacity::new(Some(1), Some(2));
         capacity.try_acquire(ZERO).unwrap();
         for _ in 0..5 {
-            assert_eq!(capacity.try_acquire(ZERO), Err(Refusal::Channels));
+            assert_eq!(capacity.try_acquire(ZERO), Err(CapacityRefusal::Channels));
         }
         capacity.release();
         assert_eq!(capacity.try_acquire(ZERO), Ok(()));
@@ -127,12 +128,12 @@ mod tests {
 
     #[test]
     fn a_lower_limit_lets_calls_go_on() {
-        let mut capacity = Capacity::new(Some(3), None);
+        let mut capacity = StandaloneCapacity::new(Some(3), None);
         (0..3).for_each(|_| capacity.try_acquire(ZERO).unwrap());
         capacity.resize(Some(1), None);
         assert_eq!((capacity.used(), capacity.free()), (3, Some(0)));
         (0..3).for_each(|_| capacity.release());
-        assert_eq!((capacity.try_acquire(ZERO), capacity.try_acquire(ZERO)), (Ok(()), Err(Refusal::Channels)));
+        assert_eq!((capacity.try_acquire(ZERO), capacity.try_acquire(ZERO)), (Ok(()), Err(CapacityRefusal::Channels)));
     }
 
     #[derive(Clone, Debug)]
@@ -153,7 +154,7 @@ mod tests {
     proptest! {
         #[test]
         fn used_never_passes_the_limit(limit in 0..6u32, cps in 1..8u32, steps in prop::collection::vec(step(), 0..200)) {
-            let mut capacity = Capacity::new(Some(limit), Some(cps));
+            let mut capacity = StandaloneCapacity::new(Some(limit), Some(cps));
             let (mut now, mut held, mut taken) = (ZERO, 0u32, 0u64);
             for step in steps {
                 match step {

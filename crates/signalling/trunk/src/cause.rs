@@ -6,13 +6,13 @@
 //! carrier without free circuits implies nothing about the callee.
 
 use crate::Reject;
-use crate::gateway::RequestOutcome;
-use routing::MissedReason;
+use crate::gateway::GatewayRequestOutcome;
+use routing::MissedCallReason;
 use std::time::Duration;
 
 /// How an attempt failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failure {
+pub enum AttemptFailure {
     /// A final response of 300 or more, with the Q.850 cause of its Reason header if it had one (RFC 3326).
     Response {
         /// Status code.
@@ -34,7 +34,7 @@ pub enum Failure {
     Absent,
 }
 
-impl Failure {
+impl AttemptFailure {
     /// The equivalent SIP status code (RFC 3261 §8.1.3.1).
     #[must_use]
     pub const fn code(self) -> u16 {
@@ -80,10 +80,10 @@ impl Failure {
 
     /// The gateway health outcome, given the response's Retry-After; `None` if nothing was sent.
     #[must_use]
-    pub const fn outcome(self, retry_after: Option<Duration>) -> Option<RequestOutcome> {
+    pub const fn outcome(self, retry_after: Option<Duration>) -> Option<GatewayRequestOutcome> {
         match self {
-            Self::Response { code, .. } => Some(RequestOutcome::of(code, retry_after)),
-            Self::Timeout | Self::Transport | Self::Tls(_) => Some(RequestOutcome::Silence),
+            Self::Response { code, .. } => Some(GatewayRequestOutcome::of(code, retry_after)),
+            Self::Timeout | Self::Transport | Self::Tls(_) => Some(GatewayRequestOutcome::Silence),
             Self::Capacity | Self::Unfit | Self::Absent => None,
         }
     }
@@ -114,7 +114,7 @@ impl Failure {
     /// calls count as reached.
     #[must_use]
     pub fn is_missed(self, rang: bool) -> bool {
-        matches!(self.missed(rang), Some(MissedReason::NoAnswer | MissedReason::Unreachable))
+        matches!(self.missed(rang), Some(MissedCallReason::NoAnswer | MissedCallReason::Unreachable))
     }
 
     /// Whether the failure concerns the callee or called number, rather than only the carrier.
@@ -130,17 +130,17 @@ impl Failure {
 
     /// Why the callee did not take the call, if the failure indicates that.
     #[must_use]
-    pub fn missed(self, rang: bool) -> Option<MissedReason> {
+    pub fn missed(self, rang: bool) -> Option<MissedCallReason> {
         match self {
             Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => {
-                Some(MissedReason::Unreachable)
+                Some(MissedCallReason::Unreachable)
             }
             // Subscriber absent.
-            Self::Response { q850: Some(20), .. } => Some(MissedReason::Unreachable),
+            Self::Response { q850: Some(20), .. } => Some(MissedCallReason::Unreachable),
             Self::Response { code, q850 } => match meant(code, q850, rang) {
-                None => Some(MissedReason::NoAnswer),
-                Some(486 | 600 | 603) => Some(MissedReason::Busy),
-                Some(404 | 408 | 410 | 480 | 500..=599) => Some(MissedReason::Unreachable),
+                None => Some(MissedCallReason::NoAnswer),
+                Some(486 | 600 | 603) => Some(MissedCallReason::Busy),
+                Some(404 | 408 | 410 | 480 | 500..=599) => Some(MissedCallReason::Unreachable),
                 Some(_) => None,
             },
         }
@@ -218,8 +218,8 @@ mod tests {
     use super::*;
     use schema::Egress;
 
-    const fn response(code: u16) -> Failure {
-        Failure::Response { code, q850: None }
+    const fn response(code: u16) -> AttemptFailure {
+        AttemptFailure::Response { code, q850: None }
     }
 
     #[test]
@@ -247,7 +247,7 @@ mod tests {
 
     /// Whether a response with this cause triggers failover under the default `reroute` list.
     fn goes_on(code: u16, cause: u8, rang: bool) -> bool {
-        Failure::Response { code, q850: Some(cause) }.reroutes(&Egress::DEFAULT_REROUTE_CODES, rang)
+        AttemptFailure::Response { code, q850: Some(cause) }.reroutes(&Egress::DEFAULT_REROUTE_CODES, rang)
     }
 
     #[test]
@@ -259,8 +259,14 @@ mod tests {
             assert!(!response(code).reroutes(&Egress::DEFAULT_REROUTE_CODES, false), "{code}");
         }
         assert!(response(486).reroutes(&[486], false));
-        let ours =
-            [Failure::Timeout, Failure::Transport, Failure::Capacity, Failure::Unfit, Failure::Absent, response(407)];
+        let ours = [
+            AttemptFailure::Timeout,
+            AttemptFailure::Transport,
+            AttemptFailure::Capacity,
+            AttemptFailure::Unfit,
+            AttemptFailure::Absent,
+            response(407),
+        ];
         for failure in ours {
             assert!(failure.reroutes(&[], false), "{failure:?}");
         }
@@ -279,7 +285,7 @@ mod tests {
             }
         }
         // If busy is configured to fail over, it does so however the carrier signals it.
-        assert!(Failure::Response { code: 480, q850: Some(17) }.reroutes(&[486], false));
+        assert!(AttemptFailure::Response { code: 480, q850: Some(17) }.reroutes(&[486], false));
     }
 
     #[test]
@@ -294,16 +300,16 @@ mod tests {
 
     #[test]
     fn busy_unanswered_and_unreachable_are_distinguished() {
-        let cause = |code, cause| Failure::Response { code, q850: Some(cause) };
+        let cause = |code, cause| AttemptFailure::Response { code, q850: Some(cause) };
         for (failure, rang, why) in [
-            (response(486), true, Some(MissedReason::Busy)),
-            (response(603), true, Some(MissedReason::Busy)),
-            (cause(480, 17), false, Some(MissedReason::Busy)),
-            (cause(480, 19), false, Some(MissedReason::NoAnswer)),
-            (response(480), true, Some(MissedReason::NoAnswer)),
-            (response(480), false, Some(MissedReason::Unreachable)),
-            (Failure::Absent, false, Some(MissedReason::Unreachable)),
-            (Failure::Timeout, false, Some(MissedReason::Unreachable)),
+            (response(486), true, Some(MissedCallReason::Busy)),
+            (response(603), true, Some(MissedCallReason::Busy)),
+            (cause(480, 17), false, Some(MissedCallReason::Busy)),
+            (cause(480, 19), false, Some(MissedCallReason::NoAnswer)),
+            (response(480), true, Some(MissedCallReason::NoAnswer)),
+            (response(480), false, Some(MissedCallReason::Unreachable)),
+            (AttemptFailure::Absent, false, Some(MissedCallReason::Unreachable)),
+            (AttemptFailure::Timeout, false, Some(MissedCallReason::Unreachable)),
             (response(403), false, None),
             (response(488), true, None),
         ] {
@@ -314,22 +320,27 @@ mod tests {
     #[test]
     fn callee_failures_are_distinguished_from_carrier_failures() {
         for callee_specific in
-            [response(480), response(404), response(486), Failure::Response { code: 503, q850: Some(17) }]
+            [response(480), response(404), response(486), AttemptFailure::Response { code: 503, q850: Some(17) }]
         {
             assert!(callee_specific.is_callee_specific(), "{callee_specific:?}");
         }
-        let trouble = [Failure::Timeout, Failure::Capacity, response(503), response(408), response(407)];
-        for failure in trouble.into_iter().chain([Failure::Response { code: 404, q850: Some(34) }]) {
+        let trouble = [AttemptFailure::Timeout, AttemptFailure::Capacity, response(503), response(408), response(407)];
+        for failure in trouble.into_iter().chain([AttemptFailure::Response { code: 404, q850: Some(34) }]) {
             assert!(!failure.is_callee_specific(), "{failure:?}");
         }
     }
 
     #[test]
     fn fallback_applies_only_if_the_callee_was_not_reached() {
-        for missed in [Failure::Absent, Failure::Response { code: 480, q850: Some(19) }, response(404), response(503)] {
+        for missed in [
+            AttemptFailure::Absent,
+            AttemptFailure::Response { code: 480, q850: Some(19) },
+            response(404),
+            response(503),
+        ] {
             assert!(missed.is_missed(true), "{missed:?}");
         }
-        for reached in [response(486), response(603), Failure::Response { code: 480, q850: Some(17) }] {
+        for reached in [response(486), response(603), AttemptFailure::Response { code: 480, q850: Some(17) }] {
             assert!(!reached.is_missed(true), "{reached:?}");
         }
     }
@@ -337,19 +348,19 @@ mod tests {
     #[test]
     fn only_sent_requests_affect_gateway_health() {
         let pause = Some(Duration::from_secs(5));
-        assert_eq!(response(486).outcome(None), Some(RequestOutcome::Response));
-        assert_eq!(response(503).outcome(pause), Some(RequestOutcome::Unavailable { retry_after: pause }));
+        assert_eq!(response(486).outcome(None), Some(GatewayRequestOutcome::Response));
+        assert_eq!(response(503).outcome(pause), Some(GatewayRequestOutcome::Unavailable { retry_after: pause }));
         assert_eq!(
-            (Failure::Timeout.outcome(None), Failure::Capacity.outcome(None)),
-            (Some(RequestOutcome::Silence), None)
+            (AttemptFailure::Timeout.outcome(None), AttemptFailure::Capacity.outcome(None)),
+            (Some(GatewayRequestOutcome::Silence), None)
         );
     }
 
     #[test]
     fn the_caller_sees_the_carriers_answer_but_no_challenge_of_it() {
         assert_eq!(response(486).reject().code, 486);
-        assert_eq!(Failure::Response { code: 480, q850: Some(19) }.reject().q850, 19);
+        assert_eq!(AttemptFailure::Response { code: 480, q850: Some(19) }.reject().q850, 19);
         assert_eq!((response(401).reject().code, response(407).reject().code), (503, 503));
-        assert_eq!((Failure::Timeout.reject().code, Failure::Transport.reject().code), (408, 503));
+        assert_eq!((AttemptFailure::Timeout.reject().code, AttemptFailure::Transport.reject().code), (408, 503));
     }
 }

@@ -15,13 +15,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Consecutive failures after which a gateway is taken out of service.
-pub const FAILURE_THRESHOLD: u32 = 3;
+pub const GATEWAY_FAILURE_THRESHOLD: u32 = 3;
 /// Timeout for a ping's response.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay of the ping after a first failure, to distinguish a lost packet from a failed gateway.
-pub const RECHECK_DELAY: Duration = Duration::from_secs(1);
+pub const GATEWAY_RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum ping interval for a gateway that is down.
-pub const MAX_BACKOFF: Duration = Duration::from_secs(60);
+pub const MAX_GATEWAY_PING_BACKOFF: Duration = Duration::from_secs(60);
 /// Interval between probe calls to a failed gateway without pings.
 pub const PROBE_CALL_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest Retry-After that is honoured.
@@ -34,7 +34,7 @@ pub enum GatewayState {
     Unknown,
     /// The gateway responds.
     Up,
-    /// The gateway has failed [`FAILURE_THRESHOLD`] times in a row.
+    /// The gateway has failed [`GATEWAY_FAILURE_THRESHOLD`] times in a row.
     Down,
 }
 
@@ -49,7 +49,7 @@ pub enum Effect {
 
 /// The outcome of a call attempt or ping, as it bears on gateway health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestOutcome {
+pub enum GatewayRequestOutcome {
     /// Any response except 503, which shows that the gateway is alive.
     Response,
     /// A 503, with its Retry-After.
@@ -61,7 +61,7 @@ pub enum RequestOutcome {
     Silence,
 }
 
-impl RequestOutcome {
+impl GatewayRequestOutcome {
     /// The outcome for a response with this status code.
     #[must_use]
     pub const fn of(code: u16, retry_after: Option<Duration>) -> Self {
@@ -132,40 +132,42 @@ impl Gateway {
     }
 
     /// Handles a ping's response or send failure. A late response still shows that the gateway is alive.
-    pub fn handle_ping(&mut self, now: Instant, outcome: RequestOutcome) {
+    pub fn handle_ping(&mut self, now: Instant, outcome: GatewayRequestOutcome) {
         let expected = self.ping_lost_at.take().is_some();
         match outcome {
-            RequestOutcome::Response => self.succeed(now),
-            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence if expected => self.ping_failed(now),
-            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence => {}
+            GatewayRequestOutcome::Response => self.succeed(now),
+            GatewayRequestOutcome::Unavailable { .. } | GatewayRequestOutcome::Silence if expected => {
+                self.ping_failed(now)
+            }
+            GatewayRequestOutcome::Unavailable { .. } | GatewayRequestOutcome::Silence => {}
         }
     }
 
     /// Updates the gateway's health from the outcome of a call attempt. A failure can bring the next OPTIONS ping
     /// forward but never postpones it, because a stream of failing calls would otherwise prevent all pings.
-    pub fn handle_call(&mut self, now: Instant, outcome: RequestOutcome) {
-        if let RequestOutcome::Unavailable { retry_after: Some(pause) } = outcome {
+    pub fn handle_call(&mut self, now: Instant, outcome: GatewayRequestOutcome) {
+        if let GatewayRequestOutcome::Unavailable { retry_after: Some(pause) } = outcome {
             self.paused_until = Some(now + pause.min(MAX_RETRY_AFTER));
         }
         match outcome {
-            RequestOutcome::Response => self.succeed(now),
+            GatewayRequestOutcome::Response => self.succeed(now),
             // Without Retry-After a 503 may concern one destination (RFC 3261 §21.5.4): the next ping decides.
-            RequestOutcome::Unavailable { retry_after: None } if self.state != GatewayState::Down => {
-                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK_DELAY));
+            GatewayRequestOutcome::Unavailable { retry_after: None } if self.state != GatewayState::Down => {
+                self.next_ping = self.next_ping.map(|planned| planned.min(now + GATEWAY_RECHECK_DELAY));
             }
-            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence
+            GatewayRequestOutcome::Unavailable { .. } | GatewayRequestOutcome::Silence
                 if self.row.ping_seconds > 0 && self.state != GatewayState::Down =>
             {
                 self.fail();
-                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK_DELAY));
+                self.next_ping = self.next_ping.map(|planned| planned.min(now + GATEWAY_RECHECK_DELAY));
             }
-            RequestOutcome::Silence if self.row.ping_seconds == 0 => {
+            GatewayRequestOutcome::Silence if self.row.ping_seconds == 0 => {
                 self.failures = self.failures.saturating_add(1);
-                if self.failures >= FAILURE_THRESHOLD {
+                if self.failures >= GATEWAY_FAILURE_THRESHOLD {
                     self.spared_until = Some(now + PROBE_CALL_INTERVAL);
                 }
             }
-            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence => {}
+            GatewayRequestOutcome::Unavailable { .. } | GatewayRequestOutcome::Silence => {}
         }
     }
 
@@ -218,7 +220,7 @@ impl Gateway {
 
     fn fail(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        if self.failures >= FAILURE_THRESHOLD {
+        if self.failures >= GATEWAY_FAILURE_THRESHOLD {
             self.become_state(GatewayState::Down);
         }
     }
@@ -230,10 +232,10 @@ impl Gateway {
 
     /// The pause before the next ping after a failure: short until the gateway counts as down, then doubling.
     fn backoff(&self) -> Duration {
-        match self.failures.checked_sub(FAILURE_THRESHOLD) {
-            None => RECHECK_DELAY.min(self.interval()),
+        match self.failures.checked_sub(GATEWAY_FAILURE_THRESHOLD) {
+            None => GATEWAY_RECHECK_DELAY.min(self.interval()),
             Some(doublings) => {
-                Backoff::new(self.interval(), MAX_BACKOFF.max(self.interval())).delay_after(doublings + 1)
+                Backoff::new(self.interval(), MAX_GATEWAY_PING_BACKOFF.max(self.interval())).delay_after(doublings + 1)
             }
         }
     }

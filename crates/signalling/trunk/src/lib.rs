@@ -1,8 +1,8 @@
 //! Per-trunk logic that outlives a call: local and cluster-wide capacity, gateway health, number translation, caller
 //! ID, screening, and registration with the carrier.
 //!
-//! Pure: no sockets, clock or randomness. Time is passed in as [`primitives::clock::Instant`], and randomness as a seed. The state
-//! machines return the messages to send as effects.
+//! Pure: no sockets, clock or randomness. Time is passed in as [`primitives::clock::Instant`], and randomness as a
+//! seed. The state machines return the messages to send as effects.
 
 mod bucket;
 pub mod caller;
@@ -19,11 +19,11 @@ pub mod starvation;
 pub mod translate;
 pub mod uplink;
 
-pub use caller::Identity;
-pub use capacity::Capacity;
-pub use cause::Failure;
+pub use caller::OutgoingCallerIdentity;
+pub use capacity::StandaloneCapacity;
+pub use cause::AttemptFailure;
 pub use gateway::{Gateway, GatewaySet};
-pub use quota::Refusal;
+pub use quota::CapacityRefusal;
 pub use registration::Registration;
 
 /// A SIP rejection: the final response and its Q.850 cause.

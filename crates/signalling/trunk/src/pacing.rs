@@ -11,21 +11,21 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A peer's initial window, in requests.
-const INITIAL_WINDOW: usize = 50;
+const INITIAL_PEER_TAKEOVER_WINDOW_SIZE: usize = 50;
 /// A peer's smallest window.
-const MIN_WINDOW: usize = 4;
+const MIN_PEER_TAKEOVER_WINDOW_SIZE: usize = 4;
 /// A peer's largest window.
-const MAX_WINDOW: usize = 400;
+const MAX_PEER_TAKEOVER_WINDOW_SIZE: usize = 400;
 /// The window of all peers together.
-const NODE_WINDOW: usize = 1_000;
+const MAX_TAKEOVER_REQUESTS_IN_FLIGHT: usize = 1_000;
 /// When a request counts as lost: T1 (RFC 3261 §17.1.1.1). A window is halved at most once in this time.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+const TAKEOVER_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a ringing call occupies the windows. It sends no re-INVITE whose response would free them.
-const RINGING_SLOT_TIME: Duration = Duration::from_millis(100);
+const RINGING_TAKEOVER_SLOT_TIME: Duration = Duration::from_millis(100);
 
 /// A peer's response to a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PeerResponse {
+pub enum PeerTakeoverResponse {
     /// A normal response: the call continues or had already ended.
     Success,
     /// 503 or no response.
@@ -34,7 +34,7 @@ pub enum PeerResponse {
 
 /// The order in which calls move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Priority {
+pub enum TakeoverPriority {
     /// An emergency call.
     Emergency,
     /// The parties hear nothing until the call has moved.
@@ -46,7 +46,7 @@ pub enum Priority {
 /// What the takeover of one call sends.
 #[derive(Clone, Debug)]
 pub struct TakeoverRequests {
-    /// Identifies the call in [`Pacer::on_response`].
+    /// Identifies the call in [`TakeoverPacer::on_response`].
     pub call: u64,
     /// The recipients.
     pub peers: SmallVec<[SocketAddr; 2]>,
@@ -57,22 +57,22 @@ pub struct TakeoverRequests {
 }
 
 #[derive(Debug)]
-struct Window {
+struct TakeoverCongestionWindow {
     size: usize,
     used: usize,
     halved: Option<Instant>,
 }
 
-impl Window {
+impl TakeoverCongestionWindow {
     fn halve(&mut self, now: Instant) {
-        if self.halved.is_none_or(|at| now.since(at) >= RESPONSE_TIMEOUT) {
-            (self.size, self.halved) = ((self.size / 2).max(MIN_WINDOW), Some(now));
+        if self.halved.is_none_or(|at| now.since(at) >= TAKEOVER_RESPONSE_TIMEOUT) {
+            (self.size, self.halved) = ((self.size / 2).max(MIN_PEER_TAKEOVER_WINDOW_SIZE), Some(now));
         }
     }
 }
 
 #[derive(Debug)]
-struct PendingRequest {
+struct PendingTakeoverRequest {
     call: u64,
     peer: SocketAddr,
     is_ringing: bool,
@@ -81,15 +81,15 @@ struct PendingRequest {
 
 /// The queue of calls waiting to be taken over.
 #[derive(Debug)]
-pub struct Pacer<T> {
-    /// One queue per [`Priority`].
+pub struct TakeoverPacer<T> {
+    /// One queue per [`TakeoverPriority`].
     queues: [Vec<(T, TakeoverRequests)>; 3],
-    windows: FxHashMap<SocketAddr, Window>,
-    unanswered: Vec<PendingRequest>,
+    windows: FxHashMap<SocketAddr, TakeoverCongestionWindow>,
+    unanswered: Vec<PendingTakeoverRequest>,
     polled: Instant,
 }
 
-impl<T> Pacer<T> {
+impl<T> TakeoverPacer<T> {
     /// Creates an empty pacer.
     #[must_use]
     pub fn new(now: Instant) -> Self {
@@ -97,7 +97,7 @@ impl<T> Pacer<T> {
     }
 
     /// Queues a call.
-    pub fn push(&mut self, what: T, priority: Priority, requests: TakeoverRequests) {
+    pub fn push(&mut self, what: T, priority: TakeoverPriority, requests: TakeoverRequests) {
         self.queues[priority as usize].push((what, requests));
     }
 
@@ -107,12 +107,24 @@ impl<T> Pacer<T> {
         let Self { queues, windows, unanswered, .. } = self;
         let mut admit = |TakeoverRequests { call, peers, is_ringing, not_before }: &TakeoverRequests| {
             let has_room = |peer: &SocketAddr| windows.get(peer).is_none_or(|window| window.used < window.size);
-            if unanswered.len() >= NODE_WINDOW || now < *not_before || !peers.iter().all(has_room) {
+            if unanswered.len() >= MAX_TAKEOVER_REQUESTS_IN_FLIGHT || now < *not_before || !peers.iter().all(has_room) {
                 return false;
             }
             for peer in peers {
-                windows.entry(*peer).or_insert(Window { size: INITIAL_WINDOW, used: 0, halved: None }).used += 1;
-                unanswered.push(PendingRequest { call: *call, peer: *peer, is_ringing: *is_ringing, sent: now });
+                windows
+                    .entry(*peer)
+                    .or_insert(TakeoverCongestionWindow {
+                        size: INITIAL_PEER_TAKEOVER_WINDOW_SIZE,
+                        used: 0,
+                        halved: None,
+                    })
+                    .used += 1;
+                unanswered.push(PendingTakeoverRequest {
+                    call: *call,
+                    peer: *peer,
+                    is_ringing: *is_ringing,
+                    sent: now,
+                });
             }
             true
         };
@@ -125,12 +137,12 @@ impl<T> Pacer<T> {
 
     fn expire(&mut self, now: Instant) {
         // After a pause, the windows belong to an earlier failure.
-        if now.since(std::mem::replace(&mut self.polled, now)) > 2 * RESPONSE_TIMEOUT {
+        if now.since(std::mem::replace(&mut self.polled, now)) > 2 * TAKEOVER_RESPONSE_TIMEOUT {
             self.windows.clear();
             self.unanswered.clear();
         }
-        let is_over = |it: &mut PendingRequest| {
-            now.since(it.sent) >= if it.is_ringing { RINGING_SLOT_TIME } else { RESPONSE_TIMEOUT }
+        let is_over = |it: &mut PendingTakeoverRequest| {
+            now.since(it.sent) >= if it.is_ringing { RINGING_TAKEOVER_SLOT_TIME } else { TAKEOVER_RESPONSE_TIMEOUT }
         };
         for request in self.unanswered.extract_if(.., is_over) {
             let Some(window) = self.windows.get_mut(&request.peer) else { continue };
@@ -142,12 +154,12 @@ impl<T> Pacer<T> {
     }
 
     /// Adapts a peer's window to its response. A rejected request stays in the window until its timeout.
-    pub fn on_response(&mut self, now: Instant, call: u64, peer: SocketAddr, response: PeerResponse) {
+    pub fn on_response(&mut self, now: Instant, call: u64, peer: SocketAddr, response: PeerTakeoverResponse) {
         let Some(window) = self.windows.get_mut(&peer) else { return };
-        if response == PeerResponse::Failure {
+        if response == PeerTakeoverResponse::Failure {
             return window.halve(now);
         }
-        window.size = (window.size + 1).min(MAX_WINDOW);
+        window.size = (window.size + 1).min(MAX_PEER_TAKEOVER_WINDOW_SIZE);
         if let Some(at) = self.unanswered.iter().position(|it| it.call == call && it.peer == peer) {
             self.unanswered.swap_remove(at);
             window.used -= 1;
@@ -188,14 +200,18 @@ mod tests {
         TakeoverRequests { call, peers: SmallVec::from_slice(&[peer(port)]), is_ringing: false, not_before: ms(0) }
     }
 
-    fn filled(count: u64) -> Pacer<u64> {
-        let mut pacer = Pacer::new(ms(0));
-        (0..count).for_each(|call| pacer.push(call, Priority::Silent, requests(call, 1)));
+    fn filled(count: u64) -> TakeoverPacer<u64> {
+        let mut pacer = TakeoverPacer::new(ms(0));
+        (0..count).for_each(|call| pacer.push(call, TakeoverPriority::Silent, requests(call, 1)));
         pacer
     }
 
     /// The number of calls released in a period, if each gets `response` after 50 ms.
-    fn sent(pacer: &mut Pacer<u64>, period_ms: std::ops::Range<u64>, response: Option<PeerResponse>) -> usize {
+    fn sent(
+        pacer: &mut TakeoverPacer<u64>,
+        period_ms: std::ops::Range<u64>,
+        response: Option<PeerTakeoverResponse>,
+    ) -> usize {
         let before = pacer.len();
         for at in period_ms.step_by(50) {
             for call in pacer.due(ms(at)) {
@@ -207,39 +223,39 @@ mod tests {
 
     #[test]
     fn window_grows_for_a_responsive_peer_and_shrinks_for_a_failing_one() {
-        assert_eq!(sent(&mut filled(10_000), 0..1_500, Some(PeerResponse::Success)), 10_000);
-        for response in [Some(PeerResponse::Failure), None] {
+        assert_eq!(sent(&mut filled(10_000), 0..1_500, Some(PeerTakeoverResponse::Success)), 10_000);
+        for response in [Some(PeerTakeoverResponse::Failure), None] {
             let mut pacer = filled(10_000);
             assert!(sent(&mut pacer, 0..1_000, response) <= 100);
             sent(&mut pacer, 1_000..5_000, response);
-            assert_eq!(sent(&mut pacer, 5_000..6_000, response), 2 * MIN_WINDOW);
+            assert_eq!(sent(&mut pacer, 5_000..6_000, response), 2 * MIN_PEER_TAKEOVER_WINDOW_SIZE);
         }
     }
 
     #[test]
     fn the_node_keeps_room_for_new_calls_whatever_the_peers_take() {
-        let mut pacer = Pacer::new(ms(0));
-        (0..10_000_u16).for_each(|port| pacer.push(0, Priority::Silent, requests(port.into(), port)));
-        assert_eq!(sent(&mut pacer, 0..500, None), NODE_WINDOW);
+        let mut pacer = TakeoverPacer::new(ms(0));
+        (0..10_000_u16).for_each(|port| pacer.push(0, TakeoverPriority::Silent, requests(port.into(), port)));
+        assert_eq!(sent(&mut pacer, 0..500, None), MAX_TAKEOVER_REQUESTS_IN_FLIGHT);
     }
 
     #[test]
     fn emergency_and_silent_calls_go_first_and_one_blocked_peer_blocks_no_other() {
         let mut pacer = filled(1_000);
-        pacer.push(7_000, Priority::Audible, requests(7_000, 2));
-        pacer.push(6_000, Priority::Silent, requests(6_000, 2));
-        pacer.push(5_000, Priority::Emergency, requests(5_000, 1));
+        pacer.push(7_000, TakeoverPriority::Audible, requests(7_000, 2));
+        pacer.push(6_000, TakeoverPriority::Silent, requests(6_000, 2));
+        pacer.push(5_000, TakeoverPriority::Emergency, requests(5_000, 1));
         let first = pacer.due(ms(0));
-        assert_eq!((first[0], &first[INITIAL_WINDOW..]), (5_000, &[6_000, 7_000][..]));
+        assert_eq!((first[0], &first[INITIAL_PEER_TAKEOVER_WINDOW_SIZE..]), (5_000, &[6_000, 7_000][..]));
     }
 
     #[test]
     fn ringing_calls_need_no_response_and_none_starts_early() {
-        let mut pacer = Pacer::new(ms(0));
+        let mut pacer = TakeoverPacer::new(ms(0));
         for call in 0..500 {
             pacer.push(
                 call,
-                Priority::Silent,
+                TakeoverPriority::Silent,
                 TakeoverRequests { is_ringing: true, not_before: ms(200), ..requests(call, 1) },
             );
         }

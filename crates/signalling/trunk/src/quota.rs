@@ -1,56 +1,57 @@
 //! Cluster-wide channel and CPS limits of one trunk.
 //!
-//! One [`Leader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts (CPS tokens) to one
-//! [`Member`] per node. Calls use their node's quota without a request; a member asks only when it has run out. Both
-//! are pure: they return messages to send and read no clock. Their host must guarantee that:
+//! One [`QuotaLeader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts (CPS tokens) to
+//! one [`QuotaMember`] per node. Calls use their node's quota without a request; a member asks only when it has run
+//! out. Both are pure: they return messages to send and read no clock. Their host must guarantee that:
 //!
-//! - A leader is created once per [`Term`]. A restarted node or recreated leader has a greater term.
+//! - A leader is created once per [`QuotaLeaderTerm`]. A restarted node or recreated leader has a greater term.
 //! - Joins, fencings and leader changes are committed in one order, and every node sees them in that order. So a former
 //!   leader does not know members that joined after it was replaced. A member is created once the tables contain its
 //!   own incarnation's join.
 //! - A node is fenced only when it can no longer use any quota. A new leader is notified again of each fencing not
-//!   older than [`SETTLE_TIME`], and waits out failed nodes whose usage it does not know.
+//!   older than [`FAILED_NODE_QUOTA_HOLD_TIME`], and waits out failed nodes whose usage it does not know.
 
 pub mod leader;
 pub mod member;
 mod message;
 mod wire;
 
-pub use leader::Leader;
-pub use member::{AcquireOutcome, Member, Ticket};
-pub use message::{Amount, Notice, Reply, Request};
+pub use leader::QuotaLeader;
+pub use member::{AcquireOutcome, QuotaMember, QuotaWaitTicket};
+pub use message::{ChannelsAndCpsTokens, QuotaLeaderNotice, QuotaLeaderReply, QuotaMemberRequest};
 
 use schema::Trunk;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Retransmission interval of unanswered messages.
-pub const RETRY_INTERVAL: Duration = Duration::from_millis(150);
+pub const QUOTA_MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 /// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
 /// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
 /// grants anything.
-pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+pub const QUOTA_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
-pub const LEADER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE_TIME`]
-/// plus the time to replace the node that allocates the trunk's limits, so that a node failure alone rejects no call.
-pub const MAX_WAIT: Duration = Duration::from_secs(5);
+pub const QUOTA_LEADER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds
+/// [`FAILED_NODE_QUOTA_HOLD_TIME`] plus the time to replace the node that allocates the trunk's limits, so that a node
+/// failure alone rejects no call.
+pub const MAX_QUOTA_WAIT: Duration = Duration::from_secs(5);
 /// The most calls on one node that may wait for a trunk's quota at the same time.
-pub const MAX_WAITING: usize = 4096;
+pub const MAX_CALLS_AWAITING_QUOTA: usize = 4096;
 /// How long a node may use the CPS tokens (permissions to start a call) that it was granted, counted from when it
 /// requested them.
-pub const TOKEN_LIFETIME: Duration = Duration::from_millis(500);
+pub const CPS_TOKEN_LIFETIME: Duration = Duration::from_millis(500);
 /// The delay between spending a CPS token and reporting it to the leader.
-pub const REPORT_DELAY: Duration = Duration::from_millis(50);
+pub const SPENT_CPS_TOKEN_REPORT_DELAY: Duration = Duration::from_millis(50);
 /// The idle time after which a node returns unused channels.
-pub const IDLE_RETURN_DELAY: Duration = Duration::from_secs(5);
+pub const IDLE_CHANNEL_RETURN_DELAY: Duration = Duration::from_secs(5);
 /// How long a node's share of a trunk's limits still counts as in use after the node is declared failed. The trunk's
 /// leader then asks all nodes twice for their usage. It thereby waits for whichever node took over the calls, even if
 /// that node is unreachable.
-pub const SETTLE_TIME: Duration = Duration::from_secs(1);
+pub const FAILED_NODE_QUOTA_HOLD_TIME: Duration = Duration::from_secs(1);
 /// How long a node's request for channels or call starts waits if an unreachable node holds what it needs. In that time
 /// the unreachable node may be declared failed or become reachable again.
-pub const UNREACHABLE_MEMBER_WAIT: Duration = Duration::from_secs(2);
+pub const UNREACHABLE_QUOTA_HOLDER_WAIT: Duration = Duration::from_secs(2);
 /// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
 const SPARE_QUOTA_DIVISOR: u32 = 16;
 /// The most spare channels or CPS tokens that a node may hold, however high the trunk's limit.
@@ -58,14 +59,14 @@ const MAX_SPARE_QUOTA: u32 = 64;
 
 /// Which limit refused a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum CapacityRefusal {
     /// Every channel is in use.
     Channels,
     /// The CPS limit is exceeded.
     Rate,
-    /// The leader of the limits is unreachable, or has not decided within [`MAX_WAIT`].
+    /// The leader of the limits is unreachable, or has not decided within [`MAX_QUOTA_WAIT`].
     Leader,
-    /// [`MAX_WAITING`] calls are already waiting.
+    /// [`MAX_CALLS_AWAITING_QUOTA`] calls are already waiting.
     Crowded,
 }
 
@@ -93,15 +94,15 @@ impl Limits {
     }
 
     /// The most channels and CPS tokens that one node may hold in reserve under these limits.
-    fn stock(self) -> Amount {
+    fn stock(self) -> ChannelsAndCpsTokens {
         let share = |limit: Option<u32>| (limit.unwrap_or(0) / SPARE_QUOTA_DIVISOR).min(MAX_SPARE_QUOTA);
-        Amount { channels: share(self.channels), starts: share(self.cps) }
+        ChannelsAndCpsTokens { channels: share(self.channels), starts: share(self.cps) }
     }
 }
 
 /// Identifies one period of leadership over a trunk's limits. A greater term supersedes a smaller one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
-pub struct Term {
+pub struct QuotaLeaderTerm {
     /// The epoch of the trunk's shard, which increases when the shard changes owner.
     pub epoch: u64,
     /// The incarnation (restart counter) of the leader's node. It is part of the term because a restarted node has
@@ -111,7 +112,7 @@ pub struct Term {
 
 /// One incarnation of a node, that is, one run of its process, as listed in the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Peer {
+pub struct NodeIncarnation {
     /// The node's ID.
     pub node: u64,
     /// The incarnation, which increases with each start of the node's process.

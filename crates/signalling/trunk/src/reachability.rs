@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A node's reachability report to the other nodes. Encoded by position: see `docs/internals/formats.md` before
 /// changing it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Report {
+pub struct NodeReachabilityReport {
     /// Whether the node has lost its uplink and should be out of service; see [`crate::uplink::Uplink::is_lost`].
     pub is_lost: bool,
     /// Whether the node currently receives nothing from its SIP peers; see [`crate::uplink::Uplink::is_unreachable`].
@@ -31,10 +31,10 @@ pub struct Report {
     /// The node has no media ports for another call.
     #[serde(skip)]
     pub is_full: bool,
-    /// See [`crate::starvation::StarvationDetector::is_slow`].
+    /// See [`crate::starvation::CpuStarvationDetector::is_slow`].
     #[serde(skip)]
     pub is_slow: bool,
-    /// See [`crate::starvation::StarvationDetector::is_starved`].
+    /// See [`crate::starvation::CpuStarvationDetector::is_starved`].
     #[serde(skip)]
     pub is_starved: bool,
     /// By trunk, how badly the node reaches the carrier's registrar. Trunks without a penalty are omitted.
@@ -42,7 +42,7 @@ pub struct Report {
     pub registrar_penalties: BTreeMap<Name, u32>,
 }
 
-impl Report {
+impl NodeReachabilityReport {
     /// Whether this report names no problem and says the same as the `last` one, so that it need not be sent at once.
     #[must_use]
     pub fn is_routine_after(&self, last: &Self) -> bool {
@@ -56,9 +56,9 @@ impl Report {
 
 /// The latest report of each node, by node number. A node without one is assumed to reach everything.
 #[derive(Clone, Debug, Default)]
-pub struct Reports(pub BTreeMap<u64, Arc<Report>>);
+pub struct NodeReachabilityReports(pub BTreeMap<u64, Arc<NodeReachabilityReport>>);
 
-impl Reports {
+impl NodeReachabilityReports {
     /// Whether these nodes differ in the trunks that they reach or in having ports, so that the choice of node matters.
     #[must_use]
     pub fn differ(&self, nodes: &[u64]) -> bool {
@@ -117,20 +117,25 @@ mod tests {
     use super::*;
 
     /// Reports for nodes 1, 2, …, each with the trunks that it cannot reach.
-    fn reports(missed: &[&[&str]]) -> Reports {
-        let report = |trunks: &&[&str]| Report {
+    fn reports(missed: &[&[&str]]) -> NodeReachabilityReports {
+        let report = |trunks: &&[&str]| NodeReachabilityReport {
             unreachable: trunks.iter().copied().map(Name::from).collect(),
-            ..Report::default()
+            ..NodeReachabilityReport::default()
         };
-        Reports((1..).zip(missed.iter().map(report).map(Arc::new)).collect())
+        NodeReachabilityReports((1..).zip(missed.iter().map(report).map(Arc::new)).collect())
     }
 
     #[test]
     fn a_problem_its_end_and_the_first_call_are_not_routine() {
-        let (fine, unresponsive) = (Report::default(), Report { is_unreachable: true, ..Report::default() });
-        assert!(Report { quiet_ms: 9000, ..Report::default() }.is_routine_after(&fine));
+        let (fine, unresponsive) = (
+            NodeReachabilityReport::default(),
+            NodeReachabilityReport { is_unreachable: true, ..NodeReachabilityReport::default() },
+        );
+        assert!(NodeReachabilityReport { quiet_ms: 9000, ..NodeReachabilityReport::default() }.is_routine_after(&fine));
         assert!(!unresponsive.is_routine_after(&unresponsive) && !fine.is_routine_after(&unresponsive));
-        assert!(!Report { has_calls: true, ..Report::default() }.is_routine_after(&fine));
+        assert!(
+            !NodeReachabilityReport { has_calls: true, ..NodeReachabilityReport::default() }.is_routine_after(&fine)
+        );
     }
 
     #[test]
@@ -154,7 +159,7 @@ mod tests {
     #[test]
     fn a_node_with_ports_is_preferred_if_it_reaches_the_trunks() {
         let mut reports = reports(&[&[], &["north"]]);
-        reports.0.insert(3, Arc::new(Report { is_full: true, ..Report::default() }));
+        reports.0.insert(3, Arc::new(NodeReachabilityReport { is_full: true, ..NodeReachabilityReport::default() }));
         assert!(reports.differ(&[1, 3]));
         assert_eq!(reports.better_than(3, &[1, 2, 3], &["north"], 1), Some(1));
         assert_eq!(reports.better_than(3, &[2, 3], &["north"], 1), None);
@@ -163,11 +168,15 @@ mod tests {
     #[test]
     fn the_owner_registers_unless_another_node_has_a_lower_penalty() {
         let registrant = |penalties: [u32; 3]| {
-            let report = |penalty| Report {
+            let report = |penalty| NodeReachabilityReport {
                 registrar_penalties: (penalty > 0).then(|| ("north".into(), penalty)).into_iter().collect(),
-                ..Report::default()
+                ..NodeReachabilityReport::default()
             };
-            Reports((1..).zip(penalties.map(report).map(Arc::new)).collect()).registrant("north", 2, &[3, 2, 1])
+            NodeReachabilityReports((1..).zip(penalties.map(report).map(Arc::new)).collect()).registrant(
+                "north",
+                2,
+                &[3, 2, 1],
+            )
         };
         assert_eq!([[0, 0, 0], [0, 1, 0], [1, 1, 0], [1, 1, 1], [1, 2, 1]].map(registrant), [2, 1, 3, 2, 1]);
     }
@@ -175,7 +184,7 @@ mod tests {
     #[test]
     fn a_node_without_uplink_gets_no_call() {
         let mut reports = reports(&[&["north"]]);
-        reports.0.insert(2, Arc::new(Report { is_lost: true, ..Report::default() }));
+        reports.0.insert(2, Arc::new(NodeReachabilityReport { is_lost: true, ..NodeReachabilityReport::default() }));
         assert_eq!(reports.better_than(1, &[2], &["north"], 0), None);
         assert_eq!(reports.better_than(2, &[1], &["north"], 0), Some(1));
     }

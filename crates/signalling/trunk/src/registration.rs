@@ -8,12 +8,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The delay before retrying after the first failed registration. It doubles with each further failure.
-pub const BASE_BACKOFF: Duration = Duration::from_secs(10);
+pub const INITIAL_REGISTRATION_BACKOFF: Duration = Duration::from_secs(10);
 /// The longest delay between retries of a failed registration.
-pub const MAX_BACKOFF: Duration = Duration::from_secs(600);
+pub const MAX_REGISTRATION_BACKOFF: Duration = Duration::from_secs(600);
 /// The most digest challenges that are answered in one registration attempt. A registrar that challenges more often
 /// does not accept the credentials.
-pub const MAX_CHALLENGES: u8 = 2;
+pub const MAX_REGISTRATION_CHALLENGES: u8 = 2;
 /// Longest expiry that a 423 may ask for, in seconds.
 pub const MAX_EXPIRES_SECONDS: u32 = 86_400;
 
@@ -193,7 +193,7 @@ impl Registration {
                 self.become_registered(Some(now + Duration::from_secs(u64::from(granted))));
                 self.phase = RegistrationPhase::Waiting(now + self.refresh_after(granted));
             }
-            RegisterOutcome::Challenged if self.challenges < MAX_CHALLENGES => {
+            RegisterOutcome::Challenged if self.challenges < MAX_REGISTRATION_CHALLENGES => {
                 self.challenges += 1;
                 self.send(true);
             }
@@ -218,7 +218,7 @@ impl Registration {
     }
 
     fn left(&mut self, answer: RegisterOutcome) {
-        if answer == RegisterOutcome::Challenged && self.challenges < MAX_CHALLENGES {
+        if answer == RegisterOutcome::Challenged && self.challenges < MAX_REGISTRATION_CHALLENGES {
             self.challenges += 1;
             self.effects.push_back(Effect::Register { expires: 0, challenged: true });
         } else {
@@ -236,8 +236,13 @@ impl Registration {
     fn failed(&mut self, now: Instant, retry_after: Option<Duration>) {
         self.failures = self.failures.saturating_add(1);
         self.expires = self.wanted;
-        let pause = self.share(Backoff::new(BASE_BACKOFF, MAX_BACKOFF).delay_after(self.failures), 50, 100);
-        self.phase = RegistrationPhase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_BACKOFF)));
+        let pause = self.share(
+            Backoff::new(INITIAL_REGISTRATION_BACKOFF, MAX_REGISTRATION_BACKOFF).delay_after(self.failures),
+            50,
+            100,
+        );
+        self.phase =
+            RegistrationPhase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_REGISTRATION_BACKOFF)));
     }
 
     /// The delay before a registration is refreshed: a random 50 to 90 % of its expiry, so that many registrations do
@@ -290,7 +295,7 @@ mod tests {
     #[test]
     fn a_challenge_is_answered_but_not_for_ever() {
         let (mut machine, now) = trying(1);
-        for _ in 0..MAX_CHALLENGES {
+        for _ in 0..MAX_REGISTRATION_CHALLENGES {
             machine.handle_answer(now, RegisterOutcome::Challenged);
             assert_eq!(effects(&mut machine), [Effect::Register { expires: 300, challenged: true }]);
         }

@@ -7,41 +7,41 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// A timer that fires this late shows a stall that callers hear.
-const STALL_THRESHOLD: Duration = Duration::from_millis(150);
+const CPU_STALL_THRESHOLD: Duration = Duration::from_millis(150);
 /// The most that one stall adds to the debt.
-const MAX_DEBT_PER_STALL: Duration = Duration::from_millis(1500);
+const MAX_CPU_DEBT_PER_STALL: Duration = Duration::from_millis(1500);
 /// The debt at which a node is starved.
-const DEBT_LIMIT: Duration = Duration::from_secs(6);
+const CPU_STARVATION_DEBT_LIMIT: Duration = Duration::from_secs(6);
 /// How long a node stays starved after its debt was last at the limit. A drained node has little to do and may only
-/// seem well, so this doubles with each relapse within [`MAX_HOLD`].
-const INITIAL_HOLD: Duration = Duration::from_secs(30);
-const MAX_HOLD: Duration = Duration::from_secs(480);
+/// seem well, so this doubles with each relapse within [`MAX_CPU_STARVATION_HOLD`].
+const INITIAL_CPU_STARVATION_HOLD: Duration = Duration::from_secs(30);
+const MAX_CPU_STARVATION_HOLD: Duration = Duration::from_secs(480);
 
 /// The scheduling delays of one node.
 #[derive(Clone, Debug, Default)]
-pub struct StarvationDetector {
+pub struct CpuStarvationDetector {
     /// The time in intervals that ended late, less the time in the others.
     debt: Duration,
     hold: Duration,
     until: Option<Instant>,
 }
 
-impl StarvationDetector {
+impl CpuStarvationDetector {
     /// Records that a timer, set for `wanted`, has fired after `took`.
     pub fn handle_timer(&mut self, now: Instant, wanted: Duration, took: Duration) {
-        let is_late = took >= wanted + STALL_THRESHOLD;
+        let is_late = took >= wanted + CPU_STALL_THRESHOLD;
         self.debt = if is_late {
-            (self.debt + took.min(MAX_DEBT_PER_STALL)).min(DEBT_LIMIT)
+            (self.debt + took.min(MAX_CPU_DEBT_PER_STALL)).min(CPU_STARVATION_DEBT_LIMIT)
         } else {
             self.debt.saturating_sub(took)
         };
-        if self.debt < DEBT_LIMIT {
+        if self.debt < CPU_STARVATION_DEBT_LIMIT {
             return;
         }
         self.hold = match self.until {
             Some(until) if now < until => self.hold,
-            Some(until) if now < until + MAX_HOLD => (self.hold * 2).min(MAX_HOLD),
-            Some(_) | None => INITIAL_HOLD,
+            Some(until) if now < until + MAX_CPU_STARVATION_HOLD => (self.hold * 2).min(MAX_CPU_STARVATION_HOLD),
+            Some(_) | None => INITIAL_CPU_STARVATION_HOLD,
         };
         self.until = Some(now + self.hold);
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     /// Runs timers of 250 ms that take `pattern` milliseconds, `times` over. Returns whether the node is then starved.
-    fn run((node, now): &mut (StarvationDetector, Instant), pattern: &[u64], times: usize) -> bool {
+    fn run((node, now): &mut (CpuStarvationDetector, Instant), pattern: &[u64], times: usize) -> bool {
         for took in pattern.repeat(times).into_iter().map(Duration::from_millis) {
             *now = *now + took;
             node.handle_timer(*now, Duration::from_millis(250), took);

@@ -1,8 +1,8 @@
 //! Number translation on each side of a trunk. It does not decide whether a number may be called.
 //!
 //! Internally, international numbers are E.164 with `+`. A partner may send and receive them in its country's format
-//! ([`dialled`], [`formatting`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
-//! `112`, `*21` or a user name, is left unchanged.
+//! ([`dialled`], [`formatting`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such
+//! as `112`, `*21` or a user name, is left unchanged.
 
 mod context;
 mod formatting;
@@ -14,8 +14,8 @@ pub use schema::dialled::{DialledNumber, DiallingError, MAX_INTERNATIONAL_DIGITS
 pub use porting::with_porting_prefix;
 use schema::dialled;
 
-use routing::{Origin, View};
-use schema::{Emergency, Notation, Ported};
+use routing::{CallOrigin, View};
+use schema::{Emergency, PeerNumberNotation, Ported};
 use std::borrow::Cow;
 
 /// Whether the dialled string begins with the trunk's tech prefix.
@@ -27,11 +27,11 @@ pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
 /// The emergency number in a dial string, with or without the tech prefix, separators, a service code such as `*67` or
 /// a final `#`.
 #[must_use]
-pub fn emergency<'v>(view: &'v View, origin: Origin<'_>, dialled: &str) -> Option<&'v Emergency> {
+pub fn emergency<'v>(view: &'v View, origin: CallOrigin<'_>, dialled: &str) -> Option<&'v Emergency> {
     emergency_in_plain(view, origin, &plain(dialled))
 }
 
-fn emergency_in_plain<'v>(view: &'v View, origin: Origin<'_>, plain: &str) -> Option<&'v Emergency> {
+fn emergency_in_plain<'v>(view: &'v View, origin: CallOrigin<'_>, plain: &str) -> Option<&'v Emergency> {
     let find = |number: &str| {
         let number = dialled::without_terminator(number);
         view.emergency(origin, dialled::behind_code(number).unwrap_or(number))
@@ -47,7 +47,7 @@ fn emergency_in_plain<'v>(view: &'v View, origin: Origin<'_>, plain: &str) -> Op
 ///
 /// # Errors
 /// [`DiallingError`] if the digits are not a valid number under the caller's dialling rules.
-pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<DialledNumber, DiallingError> {
+pub fn called(view: &View, origin: CallOrigin<'_>, dialled: &str) -> Result<DialledNumber, DiallingError> {
     if dialled.get(..4).is_some_and(|scheme| scheme.eq_ignore_ascii_case("urn:")) {
         return Ok(DialledNumber::as_it_is(dialled));
     }
@@ -72,7 +72,7 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<DialledN
 
 /// The dialled number with the porting prefix that [`called`] removes from it, if any.
 #[must_use]
-pub fn porting_prefix(view: &View, origin: Origin<'_>, dialled: &str) -> Option<Ported> {
+pub fn porting_prefix(view: &View, origin: CallOrigin<'_>, dialled: &str) -> Option<Ported> {
     let notation = view.notation(origin);
     if !notation.has_porting_prefixes {
         return None;
@@ -82,9 +82,10 @@ pub fn porting_prefix(view: &View, origin: Origin<'_>, dialled: &str) -> Option<
     porting::split(view, origin, &notation, dialled::without_terminator(number))
 }
 
-/// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency call.
+/// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency
+/// call.
 #[must_use]
-pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<(String, rules::AppliedRule)> {
+pub fn called_by_rule(view: &View, origin: CallOrigin<'_>, dialled: &str) -> Option<(String, rules::AppliedRule)> {
     let ingress = origin.trunk()?.ingress.as_ref().filter(|ingress| !ingress.rules.is_empty())?;
     let plain = plain(dialled);
     let number = without_own_prefix(origin, &plain);
@@ -93,14 +94,14 @@ pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<
 }
 
 /// Strips the origin's tech prefix. A call without it was authenticated by digest. Emergency calls need no prefix.
-fn without_own_prefix<'n>(origin: Origin<'_>, plain: &'n str) -> &'n str {
+fn without_own_prefix<'n>(origin: CallOrigin<'_>, plain: &'n str) -> &'n str {
     let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
     ingress.and_then(|ingress| without_prefix(plain, &ingress.tech_prefix)).unwrap_or(plain)
 }
 
 /// Formats the called number for a partner. A tech prefix replaces the `+`.
 #[must_use]
-pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency: bool) -> String {
+pub fn egress(number: &str, tech_prefix: &str, notation: &PeerNumberNotation, is_emergency: bool) -> String {
     let text = if number.starts_with('+') {
         formatting::number(number, notation.called, notation)
     } else if let Some(plus) = number.find('+') {
@@ -120,28 +121,28 @@ pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency
 
 /// The inverse of [`egress`].
 #[must_use]
-pub fn sent(text: &str, tech_prefix: &str, notation: &Notation) -> String {
+pub fn sent(text: &str, tech_prefix: &str, notation: &PeerNumberNotation) -> String {
     let rest = text.strip_prefix(tech_prefix).unwrap_or(text);
     formatting::back(rest, notation.called, notation).unwrap_or_else(|| rest.to_owned())
 }
 
 /// Formats a caller number for a partner.
 #[must_use]
-pub fn caller<'n>(number: &'n str, notation: &Notation) -> Cow<'n, str> {
+pub fn caller<'n>(number: &'n str, notation: &PeerNumberNotation) -> Cow<'n, str> {
     formatting::number(number, notation.caller, notation)
 }
 
 /// Normalises a presented caller number; `None` if it is not an international number.
 #[must_use]
-pub fn shown(number: &str, notation: &Notation) -> Option<String> {
+pub fn shown(number: &str, notation: &PeerNumberNotation) -> Option<String> {
     dialled::shown(&plain(number), notation)
 }
 
 /// Converts a number from one partner's format to another's. Non-international numbers are unchanged.
 #[must_use]
-pub fn restated<'n>(number: &'n str, from: &Notation, to: &Notation) -> Cow<'n, str> {
+pub fn restated<'n>(number: &'n str, from: &PeerNumberNotation, to: &PeerNumberNotation) -> Cow<'n, str> {
     // Leave the number unchanged if neither side configures a format.
-    if *from == Notation::default() && *to == Notation::default() {
+    if *from == PeerNumberNotation::default() && *to == PeerNumberNotation::default() {
         return Cow::Borrowed(number);
     }
     shown(number, from).map_or(Cow::Borrowed(number), |number| Cow::Owned(caller(&number, to).into_owned()))

@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::histogram::Histogram;
 use crate::net::Poller;
 use crate::{AudioReport, Codec};
-use receiver::Receiver;
+use receiver::RtpToneVerifier;
 use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, Protector, Unprotector};
 use tone::SAMPLES_PER_SECOND;
 
@@ -23,11 +23,11 @@ use tone::SAMPLES_PER_SECOND;
 const FRAME_SAMPLES: usize = 160;
 /// The resolution of the send schedule in microseconds. It is fine-grained so that packets are spread out as on a real
 /// network.
-const TICK_US: u64 = 100;
+const RTP_SEND_TICK_US: u64 = 100;
 /// Ticks between two packets of a leg (20 ms), which is also the number of slots in the send wheel.
 const PACKET_INTERVAL_TICKS: u64 = 200;
 /// Ticks per second. Packets delayed longer than this by a stall of the thread are never sent.
-const MAX_LAG_TICKS: u64 = 10_000;
+const MAX_RTP_SEND_LAG_TICKS: u64 = 10_000;
 /// The first and the last port tried for RTP, even ones only.
 const RTP_PORT_RANGE: (u16, u16) = (16_384, 65_000);
 /// A leg that has received nothing for this many microseconds counts as silent.
@@ -39,7 +39,7 @@ pub struct LegId(usize);
 
 /// All legs of one thread.
 pub struct AudioLegs {
-    legs: Vec<Option<Leg>>,
+    legs: Vec<Option<AudioLeg>>,
     free: Vec<usize>,
     /// Which legs send in which tick of the period.
     slots: Vec<Vec<usize>>,
@@ -54,13 +54,13 @@ pub struct AudioLegs {
     report: AudioReport,
 }
 
-struct Leg {
+struct AudioLeg {
     socket: UdpSocket,
     port: u16,
     far: Option<SocketAddr>,
     codec: Codec,
-    sender: Option<Sender>,
-    receiver: Option<Receiver>,
+    sender: Option<RtpToneSender>,
+    receiver: Option<RtpToneVerifier>,
     slot: Option<usize>,
     moved: bool,
     guard: Option<Box<SrtpState>>,
@@ -73,7 +73,7 @@ struct SrtpState {
     unprotector: Unprotector,
 }
 
-struct Sender {
+struct RtpToneSender {
     samples: Arc<[u8]>,
     position: usize,
     sequence: u16,
@@ -113,7 +113,7 @@ impl AudioLegs {
         let at = self.free.pop().unwrap_or(self.legs.len());
         self.poller.add(&socket, at as u64)?;
         let (far, sender, receiver, slot, guard) = (None, None, None, None, None);
-        let leg = Leg { socket, port, far, codec: Codec::Pcma, sender, receiver, slot, moved: false, guard };
+        let leg = AudioLeg { socket, port, far, codec: Codec::Pcma, sender, receiver, slot, moved: false, guard };
         if at == self.legs.len() {
             self.legs.push(Some(leg));
         } else {
@@ -154,14 +154,14 @@ impl AudioLegs {
         }
         open.codec = codec;
         let number = u32::try_from(leg.0).unwrap_or(0);
-        open.sender = Some(Sender {
+        open.sender = Some(RtpToneSender {
             samples: self.tones.samples(plays, codec),
             position: plays.start(),
             sequence: (now / 1000) as u16,
             timestamp: (now as u32).wrapping_mul(2_654_435_761),
             ssrc: (now as u32).rotate_left(16) ^ number.wrapping_mul(2_246_822_519),
         });
-        open.receiver = Some(Receiver::new(self.tones.samples(hears, codec), codec.payload_type()));
+        open.receiver = Some(RtpToneVerifier::new(self.tones.samples(hears, codec), codec.payload_type()));
     }
 
     /// Enables SRTP on a leg: it sends with the keys `ours` and accepts only packets protected with `theirs`.
@@ -186,7 +186,7 @@ impl AudioLegs {
     pub fn speak(&mut self, leg: LegId, now: u64) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         if open.slot.is_none() {
-            let slot = usize::try_from((now / TICK_US + 1) % PACKET_INTERVAL_TICKS).unwrap_or(0);
+            let slot = usize::try_from((now / RTP_SEND_TICK_US + 1) % PACKET_INTERVAL_TICKS).unwrap_or(0);
             open.slot = Some(slot);
             self.slots[slot].push(leg.0);
         }
@@ -216,10 +216,10 @@ impl AudioLegs {
     /// Sends the packets due at `now` (microseconds on the calling code's clock) and processes received ones. Call it
     /// at least once per millisecond.
     pub fn step(&mut self, now: u64) {
-        let until = now / TICK_US;
-        let pause_ms = until.saturating_sub(self.sent_until) * TICK_US / 1000;
+        let until = now / RTP_SEND_TICK_US;
+        let pause_ms = until.saturating_sub(self.sent_until) * RTP_SEND_TICK_US / 1000;
         self.report.own_pause_ms = self.report.own_pause_ms.max(pause_ms);
-        self.sent_until = self.sent_until.max(until.saturating_sub(MAX_LAG_TICKS));
+        self.sent_until = self.sent_until.max(until.saturating_sub(MAX_RTP_SEND_LAG_TICKS));
         while self.sent_until < until {
             self.sent_until += 1;
             self.send_slot(usize::try_from(self.sent_until % PACKET_INTERVAL_TICKS).unwrap_or(0));
@@ -268,7 +268,7 @@ impl AudioLegs {
     /// How many open legs have received a packet recently.
     #[must_use]
     pub fn legs_hearing(&self, now: u64) -> u64 {
-        let hearing = |leg: &&Leg| {
+        let hearing = |leg: &&AudioLeg| {
             let last = leg.receiver.as_ref().and_then(|receiver| receiver.last_at);
             last.is_some_and(|last| now.saturating_sub(last) < SILENCE_THRESHOLD_US)
         };
@@ -283,7 +283,7 @@ impl AudioLegs {
     }
 }
 
-impl Sender {
+impl RtpToneSender {
     /// The next packet, with space for the SRTP trailer.
     fn next_packet(&mut self, codec: Codec) -> [u8; 12 + FRAME_SAMPLES + MAX_TRAILER_BYTES] {
         let mut packet = [0; 12 + FRAME_SAMPLES + MAX_TRAILER_BYTES];

@@ -7,14 +7,14 @@ use crate::audio::{AudioLegs, LegId, Tone};
 use crate::compose::EchoedHeaders;
 use crate::counters::{CallOutcome, RunCounters};
 use crate::dialog::{Dialog, RequestParts};
-use crate::net::Outbox;
+use crate::net::DatagramSendBatch;
 use crate::options::{Codec, Options, Scenario};
 use crate::{callee, caller, sdp};
 
 /// Timer T2 (RFC 3261 §17.1.2.2), in units of T1.
 pub(crate) const T2: u64 = 8;
 /// How long an ended call is kept to answer retransmissions (T4 of RFC 3261, table 4).
-const LINGER_US: u64 = 5_000_000;
+const ENDED_CALL_LINGER_US: u64 = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -66,7 +66,7 @@ pub(crate) struct CallContext<'a> {
     pub(crate) now: u64,
     pub(crate) own: SocketAddr,
     pub(crate) options: &'a Options,
-    pub(crate) out: &'a mut Outbox,
+    pub(crate) out: &'a mut DatagramSendBatch,
     pub(crate) tally: &'a mut RunCounters,
     pub(crate) audio: &'a mut Option<AudioLegs>,
 }
@@ -205,7 +205,7 @@ impl Call {
         self.close_leg(cx);
         self.state = CallState::Ended;
         (self.retry, self.reinvite) = (None, None);
-        self.due = Some(cx.now + LINGER_US);
+        self.due = Some(cx.now + ENDED_CALL_LINGER_US);
         if let CallOutcome::Failed(reason) = &end {
             cx.tally.log(cx.options, &self.dialog.call_id, |log| log.problems.push(reason.clone()));
         }
@@ -321,7 +321,7 @@ mod tests {
     fn an_invite_is_sent_again_after_1_3_7_15_31_and_63_times_t1_and_given_up_after_64() {
         let at = SocketAddr::from(([127, 0, 0, 1], 5060));
         let options = Options::new(at, None, at);
-        let (mut out, mut tally, mut audio) = (Outbox::default(), RunCounters::default(), None);
+        let (mut out, mut tally, mut audio) = (DatagramSendBatch::default(), RunCounters::default(), None);
         let mut cx =
             CallContext { now: 0, own: at, options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };
         let t1 = caller::micros(options.t1);

@@ -8,13 +8,19 @@ use crate::compose::EchoedHeaders;
 use crate::counters::CallOutcome;
 use crate::dialog::Dialog;
 use crate::options::{Codec, Scenario};
-use crate::wire::{self, Message};
+use crate::wire::{self, SipMessage};
 
 /// The timeout after which a callee gives up if its caller does not cancel.
-const CANCEL_TIMEOUT_US: u64 = 180_000_000;
+const AWAIT_CANCEL_TIMEOUT_US: u64 = 180_000_000;
 
 /// Handles an initial INVITE.
-pub(crate) fn start(serial: u64, run: u64, cx: &mut CallContext<'_>, invite: &Message<'_>, source: SocketAddr) -> Call {
+pub(crate) fn start(
+    serial: u64,
+    run: u64,
+    cx: &mut CallContext<'_>,
+    invite: &SipMessage<'_>,
+    source: SocketAddr,
+) -> Call {
     let wire::StartLine::Request { uri, .. } = invite.start else {
         unreachable!("the engine hands over requests only")
     };
@@ -73,7 +79,7 @@ fn ring(call: &mut Call, cx: &mut CallContext<'_>, offer: &str) {
     }
     send_ringing(call, cx);
     let ring = micros(cx.options.ring);
-    let wait = if call.scenario == Scenario::Cancelled { CANCEL_TIMEOUT_US } else { ring };
+    let wait = if call.scenario == Scenario::Cancelled { AWAIT_CANCEL_TIMEOUT_US } else { ring };
     call.due = Some(cx.now + wait);
     if call.scenario == Scenario::Answered {
         call.open_leg(cx);

@@ -117,7 +117,7 @@ pub(crate) fn on_response(
     call: &mut Call,
     cx: &mut CallContext<'_>,
     code: u16,
-    message: &wire::Message<'_>,
+    message: &wire::SipMessage<'_>,
     source: SocketAddr,
 ) {
     // Another node has taken over the call being cancelled, so resend the CANCEL there.
@@ -141,7 +141,7 @@ pub(crate) fn on_response(
     }
 }
 
-fn on_invite_response(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) {
+fn on_invite_response(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::SipMessage<'_>) {
     let open = matches!(call.state, CallState::Calling | CallState::Proceeding | CallState::Cancelling);
     match code {
         100..=199 if open => on_provisional(call, cx, code, base_of(message)),
@@ -178,13 +178,13 @@ fn on_invite_response(call: &mut Call, cx: &mut CallContext<'_>, code: u16, mess
 
 /// Whether a failure response is from an ingress node that was skipped, or from one node while the call rings at
 /// another.
-fn is_elsewhere(call: &Call, message: &wire::Message<'_>) -> bool {
+fn is_elsewhere(call: &Call, message: &wire::SipMessage<'_>) -> bool {
     let base = base_of(message);
     base != &*call.dialog.branch || call.rang_at.as_deref().is_some_and(|rang| rang != base)
 }
 
 /// The branch without its CSeq, which identifies the failover attempt that a response belongs to.
-fn base_of<'a>(message: &wire::Message<'a>) -> &'a str {
+fn base_of<'a>(message: &wire::SipMessage<'a>) -> &'a str {
     message.branch().rsplit_once('.').map_or("", |(base, _)| base)
 }
 
@@ -204,7 +204,7 @@ fn on_provisional(call: &mut Call, cx: &mut CallContext<'_>, code: u16, placing:
     }
 }
 
-fn on_answer(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
+fn on_answer(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::SipMessage<'_>) {
     call.answered = true;
     let placed = call.dialog.next_hop.ip();
     let crossed = call.state == CallState::Cancelling;
@@ -234,7 +234,7 @@ fn on_answer(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::Message<
 }
 
 /// Handles an additional answer from a skipped ingress node or another fork: sends ACK, then BYE (RFC 3261 §13.2.2.4).
-fn dismiss(call: &Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
+fn dismiss(call: &Call, cx: &mut CallContext<'_>, message: &wire::SipMessage<'_>) {
     let of = &call.dialog;
     let mut fork = Dialog {
         call_id: of.call_id.clone(),
@@ -260,7 +260,7 @@ fn acknowledge(call: &Call, cx: &mut CallContext<'_>) {
 
 /// Sends the ACK of a failure response. It belongs to the INVITE's transaction, so it has the same branch, and takes To
 /// from the response (RFC 3261 §17.1.1.3).
-fn acknowledge_refusal(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
+fn acknowledge_refusal(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::SipMessage<'_>) {
     let line = RequestParts { method: "ACK", cseq: message.cseq, suffix: "", extra: "", body: "" };
     let remote = std::mem::replace(&mut call.dialog.remote, message.to.into());
     let own = base_of(message).into();
@@ -269,7 +269,7 @@ fn acknowledge_refusal(call: &mut Call, cx: &mut CallContext<'_>, message: &wire
     (call.dialog.remote, call.dialog.branch) = (remote, branch);
 }
 
-fn on_refusal(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) {
+fn on_refusal(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::SipMessage<'_>) {
     if matches!(code, 401 | 407) && call.authorization.is_empty() && authorize(call, cx, code, message) {
         return;
     }
@@ -286,7 +286,7 @@ fn on_refusal(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wi
     call.end(cx, end);
 }
 
-fn authorize(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) -> bool {
+fn authorize(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::SipMessage<'_>) -> bool {
     let Some(credentials) = &cx.options.credentials else { return false };
     let Some(value) = digest::answer(&message.challenges, credentials, "INVITE", &call.dialog.target) else {
         return false;

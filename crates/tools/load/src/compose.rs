@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::SocketAddr;
 
-use crate::wire::Message;
+use crate::wire::SipMessage;
 
 /// A request to be written.
 pub(crate) struct Request<'a> {
@@ -48,7 +48,7 @@ pub(crate) struct EchoedHeaders {
 impl EchoedHeaders {
     /// Copies the headers that a response needs from `request`. `tag` is added to To if the request has none (RFC 3261
     /// §8.2.6.2).
-    pub(crate) fn of(request: &Message<'_>, tag: &str, reply_to: SocketAddr) -> Self {
+    pub(crate) fn of(request: &SipMessage<'_>, tag: &str, reply_to: SocketAddr) -> Self {
         let mut lines = String::with_capacity(400);
         let mut line = |name: &str, value: &str| {
             lines.push_str(name);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::histogram::Histogram;
-use crate::report::{CallLog, CalleeReport, TargetReport};
+use crate::report::{CallLog, CalleeReport, IngressNodeReport};
 use crate::{Options, Report};
 
 /// How a call ended.
@@ -51,7 +51,7 @@ pub(crate) struct RunCounters {
     pub(crate) setup: Histogram,
     pub(crate) ringing: Histogram,
     pub(crate) callee: CalleeReport,
-    targets: Vec<TargetReport>,
+    targets: Vec<IngressNodeReport>,
     calls: BTreeMap<String, CallLog>,
 }
 
@@ -99,11 +99,11 @@ impl RunCounters {
     }
 
     /// The counters of the ingress node at which call number `serial` is placed.
-    pub(crate) fn target(&mut self, options: &Options, serial: u64) -> &mut TargetReport {
+    pub(crate) fn target(&mut self, options: &Options, serial: u64) -> &mut IngressNodeReport {
         let (index, _) = options.target_of(serial);
         while self.targets.len() <= options.more_targets.len() {
             let (_, target) = options.target_of(self.targets.len() as u64);
-            self.targets.push(TargetReport { target, offered: 0, answered: 0, failed: 0 });
+            self.targets.push(IngressNodeReport { target, offered: 0, answered: 0, failed: 0 });
         }
         &mut self.targets[index]
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::compose::Request;
-use crate::wire::{Message, entries, host, uri};
+use crate::wire::{SipMessage, entries, host, uri};
 
 /// A dialog, or the INVITE that will create one.
 pub(crate) struct Dialog {
@@ -23,7 +23,7 @@ pub(crate) struct Dialog {
 
 impl Dialog {
     /// Takes the remote target and route set from the message that establishes the dialog.
-    pub(crate) fn establish(&mut self, message: &Message<'_>, reverse_routes: bool) {
+    pub(crate) fn establish(&mut self, message: &SipMessage<'_>, reverse_routes: bool) {
         if let Some(contact) = message.contact {
             self.target = uri(contact).into();
         }
@@ -36,7 +36,7 @@ impl Dialog {
     }
 
     /// Updates the remote target from a target refresh (RFC 3261 §12.2.2).
-    pub(crate) fn refresh(&mut self, message: &Message<'_>) {
+    pub(crate) fn refresh(&mut self, message: &SipMessage<'_>) {
         if let Some(contact) = message.contact {
             self.target = uri(contact).into();
             if self.routes.is_empty() {

@@ -10,9 +10,9 @@ use crate::audio::AudioLegs;
 use crate::call::{Call, CallContext, CallState};
 use crate::caller::micros;
 use crate::counters::RunCounters;
-use crate::net::{Inbox, Outbox, Poller, bind};
+use crate::net::{DatagramReceiveBatch, DatagramSendBatch, Poller, bind};
 use crate::options::{Options, Scenario};
-use crate::progress::{Progress, Snapshot};
+use crate::progress::{Progress, ProgressSnapshot};
 use crate::wheel::TimerWheel;
 use crate::wire::{self, StartLine};
 use crate::{Error, Report, callee, caller, in_dialog};
@@ -22,18 +22,18 @@ const MAX_BURST_CALLS: u64 = 64;
 /// The extra time allowed after the last call's planned end: the 32 s of timers B and F plus a margin.
 const DRAIN_TIMEOUT_US: u64 = 36_000_000;
 /// How often the progress is published, in microseconds.
-const PUBLISH_INTERVAL_US: u64 = 50_000;
+const PROGRESS_PUBLISH_INTERVAL_US: u64 = 50_000;
 /// After an iteration with this many messages, the loop sleeps for [`BATCHING_SLEEP`] to batch the next ones.
-const BUSY_MESSAGE_COUNT: usize = 8;
+const BATCHING_SLEEP_MIN_MESSAGES: usize = 8;
 const BATCHING_SLEEP: Duration = Duration::from_micros(200);
 /// The sleep per iteration with audio. It is short so that packets are sent in small groups.
-const AUDIO_SLEEP: Duration = Duration::from_micros(100);
+const AUDIO_LOOP_SLEEP: Duration = Duration::from_micros(100);
 
 /// The calling or the answering side of the load generator: one SIP socket and its calls.
-struct Side {
+struct SipEndpoint {
     socket: UdpSocket,
     own: SocketAddr,
-    out: Outbox,
+    out: DatagramSendBatch,
     calls: FxHashMap<u64, Call>,
     wheel: TimerWheel<u64>,
 }
@@ -41,12 +41,12 @@ struct Side {
 /// The state of one run of the load generator.
 pub(crate) struct Engine<'a> {
     options: &'a Options,
-    caller: Option<Side>,
-    callee: Option<Side>,
+    caller: Option<SipEndpoint>,
+    callee: Option<SipEndpoint>,
     tally: RunCounters,
     audio: Option<AudioLegs>,
     poller: Poller,
-    inbox: Inbox,
+    inbox: DatagramReceiveBatch,
     /// Distinguishes this run's identifiers from those of other runs.
     run: u64,
     next_serial: u64,
@@ -58,10 +58,16 @@ pub(crate) struct Engine<'a> {
 
 impl<'a> Engine<'a> {
     pub(crate) fn new(options: &'a Options, calls: bool) -> Result<Self, Error> {
-        let side = |address| -> Result<Side, Error> {
+        let side = |address| -> Result<SipEndpoint, Error> {
             let socket = bind(address)?;
             let own = socket.local_addr()?;
-            Ok(Side { socket, own, out: Outbox::default(), calls: FxHashMap::default(), wheel: TimerWheel::new() })
+            Ok(SipEndpoint {
+                socket,
+                own,
+                out: DatagramSendBatch::default(),
+                calls: FxHashMap::default(),
+                wheel: TimerWheel::new(),
+            })
         };
         let caller = calls.then(|| side(options.caller_bind)).transpose()?;
         let callee = options.callee_bind.map(side).transpose()?;
@@ -77,7 +83,7 @@ impl<'a> Engine<'a> {
             tally: RunCounters::default(),
             audio: options.audio.then(AudioLegs::new).transpose()?,
             poller,
-            inbox: Inbox::new(),
+            inbox: DatagramReceiveBatch::new(),
             run: micros(since_epoch),
             next_serial: 0,
             started: Instant::now(),
@@ -96,7 +102,7 @@ impl<'a> Engine<'a> {
             }
             self.offer(progress.poll_pause(|| self.all_have_rung()));
             let handled = self.turn();
-            if self.now >= published + PUBLISH_INTERVAL_US {
+            if self.now >= published + PROGRESS_PUBLISH_INTERVAL_US {
                 published = self.now;
                 progress.publish(&self.snapshot());
             }
@@ -104,8 +110,8 @@ impl<'a> Engine<'a> {
                 break;
             }
             tokens.clear();
-            match (handled >= BUSY_MESSAGE_COUNT, &self.audio) {
-                (_, Some(_)) => std::thread::sleep(AUDIO_SLEEP),
+            match (handled >= BATCHING_SLEEP_MIN_MESSAGES, &self.audio) {
+                (_, Some(_)) => std::thread::sleep(AUDIO_LOOP_SLEEP),
                 (true, None) => std::thread::sleep(BATCHING_SLEEP),
                 (false, None) => {
                     self.poller.wait(Duration::from_millis(1), &mut tokens);
@@ -230,10 +236,10 @@ impl<'a> Engine<'a> {
         open == 0 || self.now > last + hold + micros(self.options.ring) + DRAIN_TIMEOUT_US
     }
 
-    fn snapshot(&self) -> Snapshot {
+    fn snapshot(&self) -> ProgressSnapshot {
         let tally = &self.tally;
         let audio = self.audio.as_ref().map(AudioLegs::report).unwrap_or_default();
-        Snapshot {
+        ProgressSnapshot {
             offered: if self.caller.is_some() { tally.offered } else { tally.callee.offered },
             answered: if self.caller.is_some() { tally.answered } else { tally.callee.answered },
             completed: if self.caller.is_some() { tally.completed } else { tally.callee.completed },
@@ -260,7 +266,7 @@ struct IterationContext<'a> {
     options: &'a Options,
 }
 
-impl Side {
+impl SipEndpoint {
     fn context<'a>(
         &'a mut self,
         now: u64,
@@ -307,7 +313,7 @@ impl Side {
             return;
         };
         tally.log(handling.options, message.call_id, |log| {
-            let wire::Message { start, cseq, cseq_method, .. } = &message;
+            let wire::SipMessage { start, cseq, cseq_method, .. } = &message;
             let (ms, branch, tag) = (handling.now / 1000, message.branch(), message.to_tag().unwrap_or("-"));
             log.received
                 .push(format!("{ms} ms from {source}: {start:?}, {cseq} {cseq_method}, {branch}, To tag {tag}"));
@@ -348,7 +354,7 @@ impl Side {
 }
 
 /// Handles requests that belong to no call. OPTIONS pings are answered and the rest are rejected.
-fn out_of_call(cx: &mut CallContext<'_>, method: &str, message: &wire::Message<'_>, source: SocketAddr) {
+fn out_of_call(cx: &mut CallContext<'_>, method: &str, message: &wire::SipMessage<'_>, source: SocketAddr) {
     match method {
         "OPTIONS" => {
             let code = if message.to_tag().is_some() { 481 } else { 200 };

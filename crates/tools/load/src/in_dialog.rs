@@ -8,7 +8,7 @@ use crate::caller::micros;
 use crate::compose::EchoedHeaders;
 use crate::counters::CallOutcome;
 use crate::options::HangupSide;
-use crate::wire::{Message, parameter};
+use crate::wire::{SipMessage, parameter};
 
 /// How early a BYE may arrive before the planned end of the call, in microseconds. Allows for clocks and queues.
 const EARLY_BYE_TOLERANCE_US: u64 = 100_000;
@@ -18,7 +18,7 @@ pub(crate) fn on_request(
     call: &mut Call,
     cx: &mut CallContext<'_>,
     method: &str,
-    message: &Message<'_>,
+    message: &SipMessage<'_>,
     source: SocketAddr,
 ) {
     // The dialog of an additional answer shares the Call-ID, and must not affect the one that we kept.
@@ -62,12 +62,12 @@ pub(crate) fn on_request(
 }
 
 /// Responds statelessly, with a fixed tag.
-pub(crate) fn respond(cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr, code: u16) {
+pub(crate) fn respond(cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr, code: u16) {
     let echo = EchoedHeaders::of(message, "load", source);
     cx.out.push(source, |out| echo.write(out, code, None, ""));
 }
 
-fn on_bye(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_bye(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr) {
     respond(cx, message, source, 200);
     match call.state {
         CallState::Ended => cx.tally.seen_again += 1,
@@ -96,7 +96,7 @@ fn on_bye(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, sour
     }
 }
 
-fn on_cancel(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_cancel(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr) {
     respond(cx, message, source, 200);
     if call.state == CallState::Ringing {
         callee::refuse(call, cx, 487);
@@ -104,11 +104,11 @@ fn on_cancel(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, s
 }
 
 /// Whether a request has the branch of the last INVITE that we accepted.
-fn is_repeated(call: &Call, message: &Message<'_>) -> bool {
+fn is_repeated(call: &Call, message: &SipMessage<'_>) -> bool {
     call.echo.as_ref().is_some_and(|echo| *echo.branch == *message.branch())
 }
 
-fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr) {
     let repeated = is_repeated(call, message);
     if repeated && call.reinvite.is_some() {
         cx.tally.seen_again += 1;
@@ -135,7 +135,7 @@ fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>,
     call.answer_reinvite(cx);
 }
 
-fn on_update(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_update(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr) {
     call.dialog.refresh(message);
     let echo = EchoedHeaders::of(message, "load", source);
     let mut body = String::new();

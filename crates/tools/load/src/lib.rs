@@ -28,8 +28,8 @@ mod wire;
 pub use histogram::{Histogram, Quantiles};
 pub use net::pin_to_core;
 pub use options::{Codec, Credentials, HangupSide, NumberRange, Options, Scenario, ScenarioMix};
-pub use progress::{Progress, Snapshot};
-pub use report::{AudioReport, CallLog, CalleeReport, Report, TargetReport};
+pub use progress::{Progress, ProgressSnapshot};
+pub use report::{AudioReport, CallLog, CalleeReport, IngressNodeReport, Report};
 
 use std::io;
 use std::net::SocketAddr;

@@ -49,12 +49,12 @@ pub fn pin_to_core(core: usize) -> io::Result<()> {
 
 /// Datagrams that wait to be sent from one socket.
 #[derive(Default)]
-pub(crate) struct Outbox {
+pub(crate) struct DatagramSendBatch {
     bytes: Vec<u8>,
     items: Vec<(usize, usize, SocketAddr)>,
 }
 
-impl Outbox {
+impl DatagramSendBatch {
     /// Adds what `write` appends as one datagram to `to`.
     pub(crate) fn push(&mut self, to: SocketAddr, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
@@ -104,13 +104,13 @@ impl Outbox {
 }
 
 /// A batch of at most [`MAX_BATCH_DATAGRAMS`] received datagrams.
-pub(crate) struct Inbox {
+pub(crate) struct DatagramReceiveBatch {
     buffers: Vec<u8>,
     names: Vec<libc::sockaddr_storage>,
     lengths: Vec<usize>,
 }
 
-impl Inbox {
+impl DatagramReceiveBatch {
     pub(crate) fn new() -> Self {
         // SAFETY: `sockaddr_storage` is plain data, for which all zeroes is the unspecified address.
         let empty: libc::sockaddr_storage = unsafe { mem::zeroed() };

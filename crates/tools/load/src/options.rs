@@ -225,7 +225,7 @@ pub struct NumberRange {
 }
 
 /// Numbers are compared by their last nine digits, because translations change the leading ones.
-const COMPARED_DIGITS: usize = 9;
+const NUMBER_MATCH_SUFFIX_DIGITS: usize = 9;
 
 impl NumberRange {
     /// The number at `index`, wrapping around.
@@ -240,7 +240,7 @@ impl NumberRange {
     /// The position of `number` in the range, judged by its last digits.
     #[must_use]
     pub fn index(&self, number: &str) -> Option<u64> {
-        let own = trailing_digits(&self.first, COMPARED_DIGITS);
+        let own = trailing_digits(&self.first, NUMBER_MATCH_SUFFIX_DIGITS);
         let digits = trailing_digits(number, own.len());
         let modulus = 10_u64.checked_pow(u32::try_from(own.len()).ok()?)?;
         let (first, given): (u64, u64) = (own.parse().ok()?, digits.parse().ok()?);

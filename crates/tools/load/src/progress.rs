@@ -32,7 +32,7 @@ pub struct Progress {
 
 /// The counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Snapshot {
+pub struct ProgressSnapshot {
     /// Calls started.
     pub offered: u64,
     /// Calls answered.
@@ -105,8 +105,8 @@ impl Progress {
 
     /// The current counters. They are updated one by one, so a sum of two may be off by a call in flight.
     #[must_use]
-    pub fn snapshot(&self) -> Snapshot {
-        Snapshot {
+    pub fn snapshot(&self) -> ProgressSnapshot {
+        ProgressSnapshot {
             offered: self.offered.load(Relaxed),
             answered: self.answered.load(Relaxed),
             completed: self.completed.load(Relaxed),
@@ -125,7 +125,7 @@ impl Progress {
         }
     }
 
-    pub(crate) fn publish(&self, now: &Snapshot) {
+    pub(crate) fn publish(&self, now: &ProgressSnapshot) {
         self.offered.store(now.offered, Relaxed);
         self.answered.store(now.answered, Relaxed);
         self.completed.store(now.completed, Relaxed);

@@ -72,7 +72,7 @@ pub struct Report {
     pub post_dial_delay_us: Quantiles,
     /// The calls per ingress node.
     #[serde(default)]
-    pub targets: Vec<TargetReport>,
+    pub targets: Vec<IngressNodeReport>,
     /// The callees' results, if they ran here.
     pub callee: CalleeReport,
     /// The audio results, if audio was on.
@@ -97,7 +97,7 @@ pub struct CallLog {
 
 /// The calls placed at one ingress node of the switch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TargetReport {
+pub struct IngressNodeReport {
     /// The ingress node's address.
     pub target: SocketAddr,
     /// Calls started.
@@ -235,7 +235,8 @@ impl Report {
                 self.busy, self.cancelled, self.not_answered
             )?;
         }
-        for TargetReport { target, offered, answered, failed } in self.targets.iter().filter(|_| self.targets.len() > 1)
+        for IngressNodeReport { target, offered, answered, failed } in
+            self.targets.iter().filter(|_| self.targets.len() > 1)
         {
             writeln!(f, "placed at   {target}: {offered} offered, {answered} answered, {failed} failed")?;
         }

@@ -14,7 +14,7 @@ pub(crate) enum StartLine<'a> {
 
 /// A message, borrowed from its datagram.
 #[derive(Debug)]
-pub(crate) struct Message<'a> {
+pub(crate) struct SipMessage<'a> {
     pub(crate) start: StartLine<'a>,
     pub(crate) vias: Vec<&'a str>,
     pub(crate) record_routes: Vec<&'a str>,
@@ -30,11 +30,11 @@ pub(crate) struct Message<'a> {
 }
 
 /// Parses one datagram; `None` if it is not a SIP message that a user agent could act on.
-pub(crate) fn read(datagram: &[u8]) -> Option<Message<'_>> {
+pub(crate) fn read(datagram: &[u8]) -> Option<SipMessage<'_>> {
     let text = std::str::from_utf8(datagram).ok()?;
     let (head, body) = text.split_once("\r\n\r\n")?;
     let mut lines = head.split("\r\n");
-    let mut message = Message {
+    let mut message = SipMessage {
         start: start_line(lines.next()?)?,
         vias: Vec::with_capacity(2),
         record_routes: Vec::new(),
@@ -68,7 +68,7 @@ fn start_line(line: &str) -> Option<StartLine<'_>> {
     Some(StartLine::Request { method, uri })
 }
 
-fn header<'a>(message: &mut Message<'a>, name: &str, value: &'a str, length: &mut usize) -> Option<()> {
+fn header<'a>(message: &mut SipMessage<'a>, name: &str, value: &'a str, length: &mut usize) -> Option<()> {
     let is = |long: &str, short: &str| name.eq_ignore_ascii_case(long) || name.eq_ignore_ascii_case(short);
     match name.len() {
         1 | 3 if is("via", "v") => message.vias.push(value),
@@ -89,7 +89,7 @@ fn header<'a>(message: &mut Message<'a>, name: &str, value: &'a str, length: &mu
     Some(())
 }
 
-impl<'a> Message<'a> {
+impl<'a> SipMessage<'a> {
     /// The branch of the top Via (RFC 3261 §8.1.1.7).
     pub(crate) fn branch(&self) -> &'a str {
         parameter(self.vias[0], "branch").unwrap_or("")

@@ -62,7 +62,8 @@ fn silence_is_a_failure_after_timer_b_and_its_retransmissions_are_counted() {
     options.t1 = Duration::from_millis(20);
     let report = run(&options);
     assert_eq!(report.failures.get("no response to INVITE"), Some(&1), "{report}");
-    // How many come in this time depends on when this machine has a moment for them; `Retry` has a test with a clock of its own.
+    // How many come in this time depends on when this machine has a moment for them; `Retry` has a test with a clock of
+    // its own.
     silent.set_nonblocking(true).expect("a socket can be asked what is there");
     let sent = std::iter::repeat_with(|| silent.recv(&mut [0; 4096])).take_while(Result::is_ok).count();
     assert!(sent > 1, "it was sent again");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Timeout for one request. A paused node accepts the connection but never responds.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const API_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The body of a successful GET; `None` on any failure, or after five seconds.
 ///
@@ -13,7 +13,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 #[must_use]
 pub fn http_get(url: &str) -> Option<String> {
     let agent: ureq::Agent =
-        ureq::Agent::config_builder().timeout_global(Some(REQUEST_TIMEOUT)).proxy(None).build().into();
+        ureq::Agent::config_builder().timeout_global(Some(API_REQUEST_TIMEOUT)).proxy(None).build().into();
     agent.get(url).call().ok()?.body_mut().read_to_string().ok()
 }
 

@@ -3,7 +3,7 @@
 use crate::{Error, FaultPlan, Topology};
 
 /// Path and text of the files of `cluster/three-sites`.
-pub const THREE_SITES: [(&str, &str); 4] = [
+pub const THREE_SITES_TOPOLOGY_FILES: [(&str, &str); 4] = [
     ("nodes/fra-1.toml", include_str!("../../../../cluster/three-sites/nodes/fra-1.toml")),
     ("nodes/lon-1.toml", include_str!("../../../../cluster/three-sites/nodes/lon-1.toml")),
     ("nodes/ams-1.toml", include_str!("../../../../cluster/three-sites/nodes/ams-1.toml")),
@@ -28,7 +28,7 @@ pub const FAULT_PLANS: [(&str, &str); 9] = [
 /// # Errors
 /// Panics if a bundled file is invalid, which the tests rule out.
 pub fn three_sites() -> Result<Topology, Error> {
-    Topology::parse("three-sites", &THREE_SITES)
+    Topology::parse("three-sites", &THREE_SITES_TOPOLOGY_FILES)
 }
 
 /// The bundled fault plan of this name, if there is one.

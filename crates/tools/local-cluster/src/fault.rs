@@ -41,9 +41,9 @@ pub enum PlannedFault {
     /// The node restarts with its existing data.
     Restart(FaultTarget),
     /// The link drops all traffic in both directions.
-    Cut(Link),
+    Cut(NetworkLink),
     /// The link is restored; `None` restores all links.
-    Heal(Option<Link>),
+    Heal(Option<NetworkLink>),
 }
 
 /// The nodes that a step applies to.
@@ -63,7 +63,7 @@ pub enum FaultTarget {
 
 /// All network paths between two nodes, two sites, or a node and a site.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Link {
+pub struct NetworkLink {
     /// One end.
     pub one: FaultTarget,
     /// The other end.
@@ -128,7 +128,7 @@ impl FaultTarget {
     }
 }
 
-impl Link {
+impl NetworkLink {
     /// The distinct node pairs that the link connects.
     #[must_use]
     pub fn pairs<'t>(&self, topology: &'t Topology) -> Vec<(&'t Node, &'t Node)> {
@@ -157,8 +157,8 @@ impl fmt::Display for PlannedFault {
             Self::Stop(target) => write!(f, "stop {target}"),
             Self::Continue(target) => write!(f, "continue {target}"),
             Self::Restart(target) => write!(f, "restart {target}"),
-            Self::Cut(Link { one, other }) => write!(f, "cut {one} from {other}"),
-            Self::Heal(Some(Link { one, other })) => write!(f, "heal {one} and {other}"),
+            Self::Cut(NetworkLink { one, other }) => write!(f, "cut {one} from {other}"),
+            Self::Heal(Some(NetworkLink { one, other })) => write!(f, "heal {one} and {other}"),
             Self::Heal(None) => f.write_str("heal all"),
         }
     }

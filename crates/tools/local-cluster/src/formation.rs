@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 const SHARD_COUNT: u64 = placement::SHARD_COUNT as u64;
 /// The polling interval. Each status request makes a node query all others, and shards move only every 200 ms.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FORMATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node that the cluster should have.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +69,7 @@ pub fn wait(mut missing: impl FnMut() -> Option<String>) -> Result<(), String> {
         if began.elapsed() > HANG_TIMEOUT {
             return Err(condition);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(FORMATION_POLL_INTERVAL);
     }
     Ok(())
 }

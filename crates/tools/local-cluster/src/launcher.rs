@@ -15,7 +15,7 @@ pub const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 ///
 /// Changes to the fields apply from the next start. For a node in a network namespace, call the methods from a thread
 /// in that namespace.
-pub struct Launcher {
+pub struct NodeLauncher {
     /// The `tandem` executable.
     pub executable: PathBuf,
     /// A command that replaces itself with the executable, such as `taskset -c 1`; empty for none.
@@ -31,7 +31,7 @@ pub struct Launcher {
     process: Option<Process>,
 }
 
-impl Launcher {
+impl NodeLauncher {
     /// A stopped node whose working directory `dir` will hold its configuration `NAME.toml` and its log `NAME.out`.
     #[must_use]
     pub fn new(executable: &Path, dir: &Path, name: &str, http: SocketAddr) -> Self {
@@ -172,8 +172,8 @@ mod tests {
     use super::*;
 
     /// A launcher that runs a shell script instead of the executable.
-    fn scripted(dir: &Path, script: &str) -> Launcher {
-        let mut launcher = Launcher::new(Path::new("/tandem"), dir, "one", ([127, 0, 0, 1], 0).into());
+    fn scripted(dir: &Path, script: &str) -> NodeLauncher {
+        let mut launcher = NodeLauncher::new(Path::new("/tandem"), dir, "one", ([127, 0, 0, 1], 0).into());
         launcher.wrapper = ["sh", "-c", script].map(String::from).into();
         launcher
     }

@@ -43,7 +43,7 @@ impl Node {
     }
 
     fn read(file: &str, document: Table) -> Result<Self, Error> {
-        let page = NamedDocument { file, document: &document };
+        let page = NamedTomlDocument { file, document: &document };
         Ok(Self {
             name: page.words("node", "name")?,
             site: page.words("node", "site")?,
@@ -128,12 +128,12 @@ impl Node {
 }
 
 /// A document, and its name for messages.
-struct NamedDocument<'a> {
+struct NamedTomlDocument<'a> {
     file: &'a str,
     document: &'a Table,
 }
 
-impl NamedDocument<'_> {
+impl NamedTomlDocument<'_> {
     fn get(&self, section: &str, key: &str) -> Option<&Value> {
         self.document.get(section)?.get(key)
     }

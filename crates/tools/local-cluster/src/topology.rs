@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use toml::Value;
 
 /// The subdirectory of a topology that holds the node files.
-const NODES_DIR: &str = "nodes/";
+const NODE_CONFIGS_DIR: &str = "nodes/";
 /// The file of the tables.
 const TABLES_FILE: &str = "tables.toml";
 
@@ -44,10 +44,10 @@ impl Topology {
             if path == TABLES_FILE {
                 let _: toml::Table = toml::from_str(text).map_err(|error| Error::toml(&file, text, &error))?;
                 topology.tables = Some(TablesFile { file, text: text.to_owned() });
-            } else if path.starts_with(NODES_DIR) && path.ends_with(".toml") {
+            } else if path.starts_with(NODE_CONFIGS_DIR) && path.ends_with(".toml") {
                 topology.nodes.push(Node::parse(&file, text)?);
             } else {
-                let hint = format!("a topology has {NODES_DIR}*.toml and {TABLES_FILE}; move it elsewhere");
+                let hint = format!("a topology has {NODE_CONFIGS_DIR}*.toml and {TABLES_FILE}; move it elsewhere");
                 return Err(Error::clash(&file, "does not belong here", hint));
             }
         }
@@ -152,10 +152,10 @@ impl Topology {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bundled::{THREE_SITES, three_sites};
+    use crate::bundled::{THREE_SITES_TOPOLOGY_FILES, three_sites};
 
     fn with(path: &str, from: &str, to: &str) -> Result<Topology, Error> {
-        let files = THREE_SITES.map(|(name, text)| {
+        let files = THREE_SITES_TOPOLOGY_FILES.map(|(name, text)| {
             assert!(name != path || text.contains(from), "{from}");
             (name, if name == path { text.replacen(from, to, 1) } else { text.to_owned() })
         });

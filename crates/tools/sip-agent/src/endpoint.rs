@@ -11,7 +11,7 @@ use rsip::StatusCode;
 use crate::dialog::{Dialog, DialogId, DialogState, serial};
 use crate::digest;
 use crate::message::{MalformedMessageError, Message, finish};
-use crate::transaction::{AwaitedMessage, PendingMessage, RequestContent, Transactions};
+use crate::transaction::{AuthRetryContent, AwaitedMessage, PendingMessage, Transactions};
 use crate::transport::{Flow, Sockets, Transport};
 
 /// The challenges that are answered per request: the first one, and one for a stale nonce.
@@ -120,7 +120,7 @@ impl Endpoint {
             flow,
             id,
             method,
-            RequestContent { headers: headers.to_owned(), body: body.to_owned(), ..RequestContent::default() },
+            AuthRetryContent { headers: headers.to_owned(), body: body.to_owned(), ..AuthRetryContent::default() },
         );
     }
 
@@ -143,7 +143,7 @@ impl Endpoint {
         }
         if request.method == "INVITE" {
             // A 2xx is retransmitted over every transport (RFC 3261 §13.3.1.4).
-            let pending = PendingMessage::new(text, flow, flow.is_udp() || code < 300, RequestContent::default());
+            let pending = PendingMessage::new(text, flow, flow.is_udp() || code < 300, AuthRetryContent::default());
             self.transactions.pending.insert((id, AwaitedMessage::Ack(request.cseq)), pending);
         }
     }
@@ -312,11 +312,11 @@ impl Endpoint {
         };
         let answer = digest::answer(challenge, user, password, &response.method, &self[id].target);
         let (authorization, challenges) = (format!("{name}: {answer}\r\n"), sent.content.challenges + 1);
-        self.send(sent.flow, id, &response.method, RequestContent { authorization, challenges, ..sent.content });
+        self.send(sent.flow, id, &response.method, AuthRetryContent { authorization, challenges, ..sent.content });
         true
     }
 
-    fn send(&mut self, flow: Flow, id: DialogId, method: &str, content: RequestContent) {
+    fn send(&mut self, flow: Flow, id: DialogId, method: &str, content: AuthRetryContent) {
         let dialog = &mut self[id];
         let cseq = dialog.local_cseq + 1;
         (dialog.local_cseq, dialog.sent, dialog.responses) = (cseq, Instant::now(), Vec::new());

@@ -3,8 +3,8 @@
 //! An [`Endpoint`] implements dialogs, transactions and digest authentication over UDP, TCP, TLS and WebSocket. A
 //! [`Script`] decides how calls are answered and provides the media. A [`UserAgent`] runs both on a thread.
 //!
-//! The agent does not use Tandem's `sip` crate. It parses every message with `rsip`, and fails the test if `rsip` rejects
-//! one. It implements what a direct peer of a B2BUA needs: no route sets, PRACK or session timers.
+//! The agent does not use Tandem's `sip` crate. It parses every message with `rsip`, and fails the test if `rsip`
+//! rejects one. It implements what a direct peer of a B2BUA needs: no route sets, PRACK or session timers.
 
 mod dialog;
 pub mod digest;

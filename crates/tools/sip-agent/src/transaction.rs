@@ -23,7 +23,7 @@ pub(crate) enum AwaitedMessage {
 
 /// What is needed to send a request again with credentials.
 #[derive(Default)]
-pub(crate) struct RequestContent {
+pub(crate) struct AuthRetryContent {
     pub(crate) headers: String,
     pub(crate) body: String,
     pub(crate) authorization: String,
@@ -35,14 +35,14 @@ pub(crate) struct RequestContent {
 pub(crate) struct PendingMessage {
     text: String,
     pub(crate) flow: Flow,
-    pub(crate) content: RequestContent,
+    pub(crate) content: AuthRetryContent,
     /// When to retransmit, and the interval before that.
     retransmit: Option<(Instant, Duration)>,
     deadline: Option<Instant>,
 }
 
 impl PendingMessage {
-    pub(crate) fn new(text: String, flow: Flow, retransmits: bool, content: RequestContent) -> Self {
+    pub(crate) fn new(text: String, flow: Flow, retransmits: bool, content: AuthRetryContent) -> Self {
         let now = Instant::now();
         Self {
             text,

@@ -11,9 +11,9 @@ use std::io::Write as _;
 use std::panic::Location;
 
 /// Set where every test has to run, as `.ci/run` does.
-const RUN_ALL_ENV: &str = "TANDEM_TEST_ALL";
+const RUN_ALL_TESTS_ENV: &str = "TANDEM_TEST_ALL";
 /// Names a file that lists the skipped tests, because nextest hides the output of a test that passes.
-const SKIPPED_LIST_ENV: &str = "TANDEM_NOT_RUN";
+const SKIPPED_TESTS_FILE_ENV: &str = "TANDEM_NOT_RUN";
 
 /// Reports that the calling test, or a part of it, is skipped because the machine lacks `requirement`.
 ///
@@ -23,10 +23,10 @@ const SKIPPED_LIST_ENV: &str = "TANDEM_NOT_RUN";
 pub fn skip(requirement: &str) {
     let (thread, place) = (std::thread::current(), Location::caller());
     let line = format!("NOT RUN: {} ({place}) needs {requirement}\n", thread.name().unwrap_or("a test"));
-    assert!(std::env::var_os(RUN_ALL_ENV).is_none(), "{line}{RUN_ALL_ENV} is set, so every test must run");
+    assert!(std::env::var_os(RUN_ALL_TESTS_ENV).is_none(), "{line}{RUN_ALL_TESTS_ENV} is set, so every test must run");
     // `cargo test` would capture the output of `eprintln`.
     let _ = std::io::stderr().write_all(line.as_bytes());
-    if let Some(list) = std::env::var_os(SKIPPED_LIST_ENV) {
+    if let Some(list) = std::env::var_os(SKIPPED_TESTS_FILE_ENV) {
         let file = File::options().create(true).append(true).open(list);
         file.and_then(|mut file| file.write_all(line.as_bytes())).expect("the list of skipped tests is writable");
     }

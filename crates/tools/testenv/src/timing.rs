@@ -1,7 +1,7 @@
 //! Performance targets: rates and latencies that hold only for a release build on an idle machine.
 //!
-//! A target is always reported, and enforced only with `TANDEM_TEST_TIMING=1`. Safety properties, such as counts, limits
-//! and lower bounds on a duration, are plain assertions.
+//! A target is always reported, and enforced only with `TANDEM_TEST_TIMING=1`. Safety properties, such as counts,
+//! limits and lower bounds on a duration, are plain assertions.
 
 use std::time::Duration;
 

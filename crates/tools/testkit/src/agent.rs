@@ -8,12 +8,12 @@ mod negotiation;
 mod script;
 mod server;
 
-pub use script::{Answer, Ring, Script};
+pub use script::{AgentScript, ScriptedFinalResponse, ScriptedProvisionalResponse};
 
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use sip::dialog::Dialog;
-use sip::sdp::Direction;
+use sip::sdp::MediaDirection;
 use sip::transaction::{
     AnswerRetransmit, ClientInvite, ClientNonInvite, ReliableProvisional, ServerInvite, ServerNonInvite, Timers,
 };
@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 
 /// What an agent has seen.
 #[derive(Clone, Debug, Default)]
-pub struct Observations {
+pub struct AgentObservations {
     /// Provisional responses to its INVITE, retransmissions included.
     pub provisionals: Vec<u16>,
     /// Final responses to its INVITE, each once.
@@ -66,40 +66,40 @@ pub struct Observations {
     pub timeouts: u32,
 }
 
-enum ClientMachine {
+enum ClientTransactionMachine {
     Invite(ClientInvite),
     Other(ClientNonInvite),
 }
 
-struct ClientEntry {
+struct ClientTransactionEntry {
     branch: String,
     method: Method,
-    machine: ClientMachine,
+    machine: ClientTransactionMachine,
     request: Message,
     ack: Option<Bytes>,
     /// The To tag of the accepted 2xx.
     tag: Option<String>,
 }
 
-enum ServerMachine {
+enum ServerTransactionMachine {
     Invite(ServerInvite),
     Other(ServerNonInvite),
 }
 
-struct ServerEntry {
+struct ServerTransactionEntry {
     /// The source of the first transmission.
     from: SocketAddr,
     branch: String,
     method: Method,
-    machine: ServerMachine,
+    machine: ServerTransactionMachine,
     request: Message,
 }
 
 /// A scheduled action.
 #[derive(Clone, Debug)]
-pub(crate) enum ScheduledAction {
-    Ring(Ring),
-    Answer(Answer),
+pub(crate) enum ScheduledAgentAction {
+    Ring(ScriptedProvisionalResponse),
+    Answer(ScriptedFinalResponse),
     Hangup,
     Cancel,
     Brood,
@@ -112,22 +112,22 @@ pub struct Agent {
     /// Used in its Call-ID and branches. Agents that share an address need distinct names.
     pub name: String,
     /// The agent's scripted behaviour.
-    pub script: Script,
+    pub script: AgentScript,
     /// The agent's observations.
-    pub seen: Observations,
+    pub seen: AgentObservations,
     /// The last SDP that it wrote.
     pub sent_sdp: Option<Bytes>,
     /// The direction of its last offer.
-    direction: Direction,
+    direction: MediaDirection,
     /// The switch's address.
     pub(crate) peer: SocketAddr,
     timers: Timers,
     pub(crate) dialogs: Vec<Dialog>,
-    clients: Vec<ClientEntry>,
-    servers: Vec<ServerEntry>,
+    clients: Vec<ClientTransactionEntry>,
+    servers: Vec<ServerTransactionEntry>,
     answers: Vec<AnswerRetransmit>,
     reliable: Vec<ReliableProvisional>,
-    plans: Vec<(Instant, ScheduledAction)>,
+    plans: Vec<(Instant, ScheduledAgentAction)>,
     out: Vec<Bytes>,
     counter: u32,
     version: u32,
@@ -141,14 +141,14 @@ pub struct Agent {
 impl Agent {
     /// An agent that talks to the switch at `peer`.
     #[must_use]
-    pub fn new(address: SocketAddr, peer: SocketAddr, script: Script) -> Self {
+    pub fn new(address: SocketAddr, peer: SocketAddr, script: AgentScript) -> Self {
         Self {
             address,
             name: address.ip().to_string(),
             script,
-            seen: Observations::default(),
+            seen: AgentObservations::default(),
             sent_sdp: None,
-            direction: Direction::of(true, true),
+            direction: MediaDirection::of(true, true),
             peer,
             timers: Timers::default(),
             dialogs: Vec::new(),
@@ -233,7 +233,7 @@ impl Agent {
         self.dialogs.truncate(1);
     }
 
-    fn later(&mut self, now: Now, plan: ScheduledAction, after: std::time::Duration) {
+    fn later(&mut self, now: Now, plan: ScheduledAgentAction, after: std::time::Duration) {
         self.plans.push((now.mono + after, plan));
     }
 

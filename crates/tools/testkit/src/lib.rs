@@ -11,9 +11,9 @@ pub mod tables;
 pub mod wire_checker;
 pub mod world;
 
-pub use agent::{Agent, Script};
-pub use net::{Faults, Net};
+pub use agent::{Agent, AgentScript};
+pub use net::{NetworkFaults, SimulatedNetwork};
 pub use node::Node;
-pub use random_call::{RandomCall, play, play_with};
+pub use random_call::{RandomCallSettings, play, play_with};
 pub use seeds::seeds;
 pub use world::World;

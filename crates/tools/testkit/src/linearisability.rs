@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 /// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RegisterOp {
+pub enum LinearisabilityOp {
     /// Wrote this value.
     Write(u64),
     /// Read this value.
@@ -14,9 +14,9 @@ pub enum RegisterOp {
 
 /// An operation with its start and end in the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HistoryEvent {
+pub struct LinearisabilityEvent {
     /// The operation.
-    pub op: RegisterOp,
+    pub op: LinearisabilityOp,
     /// When it was begun.
     pub began: u64,
     /// When it was answered. A write without an answer may have been made at any time since, or never.
@@ -24,15 +24,15 @@ pub struct HistoryEvent {
 }
 
 /// The longest history that can be searched.
-pub const MAX_HISTORY_EVENTS: usize = 128;
+pub const MAX_LINEARISABILITY_EVENTS: usize = 128;
 
 /// Whether the history is linearisable for a register that starts at 0.
 ///
 /// # Panics
-/// Panics if the history is longer than [`MAX_HISTORY_EVENTS`].
+/// Panics if the history is longer than [`MAX_LINEARISABILITY_EVENTS`].
 #[must_use]
-pub fn is_linear(events: &[HistoryEvent]) -> bool {
-    assert!(events.len() <= MAX_HISTORY_EVENTS, "one bit each");
+pub fn is_linear(events: &[LinearisabilityEvent]) -> bool {
+    assert!(events.len() <= MAX_LINEARISABILITY_EVENTS, "one bit each");
     let ended = events.iter().enumerate().filter(|(_, event)| event.ended.is_some());
     let must: u128 = ended.fold(0, |all, (at, _)| all | 1 << at);
     let (mut seen, mut open) = (HashSet::new(), vec![(0_u128, 0_u64)]);
@@ -48,15 +48,15 @@ pub fn is_linear(events: &[HistoryEvent]) -> bool {
         let next = || left().filter(|(_, event)| first_end.is_none_or(|end| event.began <= end));
         for (at, event) in next() {
             match event.op {
-                RegisterOp::Write(new) if event.ended.is_some() => open.push((done | 1 << at, new)),
-                RegisterOp::Read(read) if read == value => open.push((done | 1 << at, value)),
-                RegisterOp::Read(read) => {
-                    let shown = |(_, other): &(usize, &HistoryEvent)| {
-                        other.ended.is_none() && other.op == RegisterOp::Write(read)
+                LinearisabilityOp::Write(new) if event.ended.is_some() => open.push((done | 1 << at, new)),
+                LinearisabilityOp::Read(read) if read == value => open.push((done | 1 << at, value)),
+                LinearisabilityOp::Read(read) => {
+                    let shown = |(_, other): &(usize, &LinearisabilityEvent)| {
+                        other.ended.is_none() && other.op == LinearisabilityOp::Write(read)
                     };
                     open.extend(next().filter(shown).map(|(write, _)| (done | 1 << at | 1 << write, read)));
                 }
-                RegisterOp::Write(_) => {}
+                LinearisabilityOp::Write(_) => {}
             }
         }
     }
@@ -69,8 +69,8 @@ mod tests {
 
     #[test]
     fn non_linearisable_histories_are_detected() {
-        let event = |op, began, ended: u64| HistoryEvent { op, began, ended: (ended > 0).then_some(ended) };
-        let (write, read) = (RegisterOp::Write, RegisterOp::Read);
+        let event = |op, began, ended: u64| LinearisabilityEvent { op, began, ended: (ended > 0).then_some(ended) };
+        let (write, read) = (LinearisabilityOp::Write, LinearisabilityOp::Read);
         let written = event(write(1), 0, 10);
         assert!(is_linear(&[written, event(read(1), 11, 12)]));
         assert!(is_linear(&[written, event(read(0), 5, 12)]), "before it had ended");
@@ -82,12 +82,19 @@ mod tests {
 
     #[test]
     fn search_terminates_with_many_unfinished_writes() {
-        let unknown = (1..60).map(|value| HistoryEvent { op: RegisterOp::Write(value), began: value, ended: None });
-        let seen =
-            (100..120).map(|at| HistoryEvent { op: RegisterOp::Read(7), began: at * 2, ended: Some(at * 2 + 1) });
-        let mut history: Vec<HistoryEvent> = unknown.chain(seen).collect();
+        let unknown = (1..60).map(|value| LinearisabilityEvent {
+            op: LinearisabilityOp::Write(value),
+            began: value,
+            ended: None,
+        });
+        let seen = (100..120).map(|at| LinearisabilityEvent {
+            op: LinearisabilityOp::Read(7),
+            began: at * 2,
+            ended: Some(at * 2 + 1),
+        });
+        let mut history: Vec<LinearisabilityEvent> = unknown.chain(seen).collect();
         assert!(is_linear(&history));
-        history.push(HistoryEvent { op: RegisterOp::Read(0), began: 300, ended: Some(301) });
+        history.push(LinearisabilityEvent { op: LinearisabilityOp::Read(0), began: 300, ended: Some(301) });
         assert!(!is_linear(&history[58..]), "what was there at first does not come back");
     }
 }

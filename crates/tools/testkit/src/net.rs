@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Network fault settings.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Faults {
+pub struct NetworkFaults {
     /// Datagrams lost per thousand.
     pub loss: u64,
     /// Datagrams duplicated per thousand.
@@ -34,24 +34,24 @@ pub struct Datagram {
 
 /// The network.
 #[derive(Debug)]
-pub struct Net {
+pub struct SimulatedNetwork {
     queue: BinaryHeap<Reverse<Datagram>>,
     order: u64,
     seed: u64,
-    faults: Faults,
+    faults: NetworkFaults,
     /// Every datagram that was sent, lost ones too: when, from, to, first line.
     pub trace: Vec<String>,
 }
 
-impl Net {
+impl SimulatedNetwork {
     /// Creates a network with the given faults.
     #[must_use]
-    pub fn new(seed: u64, faults: Faults) -> Self {
+    pub fn new(seed: u64, faults: NetworkFaults) -> Self {
         Self { queue: BinaryHeap::new(), order: 0, seed, faults, trace: Vec::new() }
     }
 
     /// Changes the faults for later datagrams.
-    pub fn set_faults(&mut self, faults: Faults) {
+    pub fn set_faults(&mut self, faults: NetworkFaults) {
         self.faults = faults;
     }
 

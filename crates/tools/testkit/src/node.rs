@@ -7,21 +7,23 @@ mod queues_and_rooms;
 mod resources;
 mod siprec;
 
-pub use policy::Policy;
+pub use policy::SimulatedNodeConditions;
 
-use crate::net::Net;
-use crate::wire_checker::WireChecker;
+use crate::net::SimulatedNetwork;
+use crate::wire_checker::SipInvariantChecker;
 use bytes::Bytes;
-use call::effect::{CheckpointKind, GatewayOutcome, MediaUpdate, MetricEvent, NegotiationStage, TakeoverResponse};
+use call::effect::{
+    CheckpointKind, GatewayOutcome, MetricEvent, NegotiationStage, RelayStreamUpdate, TakeoverReinviteResponse,
+};
 use call::input::ChannelRefusal;
 use call::record::{CdrOperation, CdrRow};
-use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, LocalListeners, Settings};
+use call::{Call, CallId, Checkpoint, Effect, Input, LocalListeners, NodeContext, Settings, SrtpDerivationSecret};
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now, Wall};
-use routing::{Target, View};
+use routing::{AttemptTarget, View};
 use sip::header::Replaces;
 use sip::uri::Uri;
-use sip::{Flow, Message, Name, Outline, Transport};
+use sip::{Flow, Message, Name, OutgoingMessageSummary, Transport};
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,7 +50,7 @@ impl HeldResources {
 
 /// A received BYE.
 #[derive(Clone, Copy, Debug)]
-pub struct Bye {
+pub struct ReceivedBye {
     /// The sender.
     pub from: SocketAddr,
     /// The arrival time.
@@ -70,7 +72,7 @@ pub struct Node {
     /// Names proven by the sender's certificate; `None` as over UDP.
     pub proven: Option<Arc<[Box<str>]>>,
     /// Its simulated conditions.
-    pub policy: Policy,
+    pub policy: SimulatedNodeConditions,
     /// The live calls.
     pub calls: Vec<Call>,
     /// Initial INVITEs that created a call, keyed by Call-ID, From tag and CSeq number.
@@ -90,23 +92,23 @@ pub struct Node {
     /// All outputs in order, for tests of ordering.
     pub done: Vec<String>,
     /// BYEs as they came, retransmissions included.
-    pub byes: Vec<Bye>,
+    pub byes: Vec<ReceivedBye>,
     /// Closed rows.
     pub rows: Vec<CdrRow>,
     /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
     /// Agreed media updates, in order.
-    pub media_updates: Vec<MediaUpdate>,
+    pub media_updates: Vec<RelayStreamUpdate>,
     /// Media updates for offers not yet answered.
-    pub offers: Vec<MediaUpdate>,
+    pub offers: Vec<RelayStreamUpdate>,
     /// Requests to the media engine, in order.
-    pub engine: Vec<call::effect::EngineRequest>,
+    pub engine: Vec<call::effect::MediaEngineRequest>,
     /// The accounts of each recording that was started.
     pub recordings: Vec<Vec<String>>,
     /// Requests of recording sessions, in order.
     pub siprec: Vec<call::effect::siprec::SiprecRequest>,
     /// Requests about the call's stream, in order.
-    pub streams: Vec<call::effect::StreamRequest>,
+    pub streams: Vec<call::effect::AudioStreamRequest>,
     /// The requests to mailboxes, which a test answers.
     pub voicemail: Vec<call::effect::voicemail::VoicemailRequest>,
     /// The coordinator of queues and rooms, which fails with the node.
@@ -120,11 +122,11 @@ pub struct Node {
     /// Calls that reported their end.
     pub ended: u64,
     /// The parties' responses to takeovers.
-    pub moved: Vec<(SocketAddr, TakeoverResponse)>,
+    pub moved: Vec<(SocketAddr, TakeoverReinviteResponse)>,
     /// Calls that could not be taken over because they had no checkpoint.
     pub lost: u64,
     /// Checks invariants on all sent messages.
-    pub wire: WireChecker,
+    pub wire: SipInvariantChecker,
     /// Messages sent through another node.
     pub through: u64,
     /// Messages addressed to [`Flow::ANY_CONNECTION`], including lost ones.
@@ -170,11 +172,11 @@ impl Node {
             call::LocalListener { transport: Transport::Udp, bound: address, advertised: address.to_string().into() };
         Self {
             view,
-            settings: Settings { key_secret: Some(KeySecret::new([7; 32])), ..Settings::default() },
+            settings: Settings { key_secret: Some(SrtpDerivationSecret::new([7; 32])), ..Settings::default() },
             locals: LocalListeners { sip: vec![local], ..LocalListeners::default() },
             address,
             proven: None,
-            policy: Policy::default(),
+            policy: SimulatedNodeConditions::default(),
             calls: Vec::new(),
             known: Vec::new(),
             books: HeldResources::default(),
@@ -186,7 +188,7 @@ impl Node {
             done: Vec::new(),
             moved: Vec::new(),
             lost: 0,
-            wire: WireChecker::default(),
+            wire: SipInvariantChecker::default(),
             through: 0,
             to_any_connection: 0,
             unprotected: false,
@@ -217,7 +219,7 @@ impl Node {
     }
 
     /// Handles a datagram.
-    pub fn receive(&mut self, now: Now, net: &mut Net, from: SocketAddr, bytes: Bytes) {
+    pub fn receive(&mut self, now: Now, net: &mut SimulatedNetwork, from: SocketAddr, bytes: Bytes) {
         let Ok(message) = Message::parse(bytes) else { return };
         if self.is_dead || message.check().is_err() {
             return;
@@ -225,7 +227,7 @@ impl Node {
         let Some(at) = self.call_of(now, &message) else { return };
         if message.method() == sip::Method::Bye && message.is_request() {
             let is_first = matches!(self.calls[at].summary(now).state, "answered" | "connected");
-            self.byes.push(Bye { from, at: now.wall, is_first });
+            self.byes.push(ReceivedBye { from, at: now.wall, is_first });
         }
         let is_inside = from == self.address;
         let flow = if is_inside {
@@ -243,14 +245,14 @@ impl Node {
     }
 
     /// Passes an input to a call.
-    pub fn input(&mut self, now: Now, net: &mut Net, at: usize, input: Input) {
-        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+    pub fn input(&mut self, now: Now, net: &mut SimulatedNetwork, at: usize, input: Input) {
+        let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
         self.calls[at].handle_input(&cx, now, input);
         self.perform(now, net, at);
     }
 
     /// Creates a call without an INVITE, and passes it its first input.
-    pub fn begin(&mut self, now: Now, net: &mut Net, input: Input) {
+    pub fn begin(&mut self, now: Now, net: &mut SimulatedNetwork, input: Input) {
         self.create(now);
         self.input(now, net, self.calls.len() - 1, input);
     }
@@ -301,7 +303,7 @@ impl Node {
     }
 
     /// Runs the due timers of all calls.
-    pub fn handle_timeout(&mut self, now: Now, net: &mut Net) {
+    pub fn handle_timeout(&mut self, now: Now, net: &mut SimulatedNetwork) {
         if self.is_dead {
             return;
         }
@@ -313,14 +315,14 @@ impl Node {
         }
         for at in (0..self.calls.len()).rev() {
             if self.calls[at].poll_timeout().is_some_and(|due| due <= now.mono) {
-                let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
                 self.calls[at].handle_timeout(&cx, now);
                 self.perform(now, net, at);
             }
         }
     }
 
-    fn perform(&mut self, now: Now, net: &mut Net, at: usize) {
+    fn perform(&mut self, now: Now, net: &mut SimulatedNetwork, at: usize) {
         let (mut ended, mut reports, id) = (false, Vec::new(), self.calls[at].id());
         while let Some(effect) = self.calls[at].poll_effect() {
             if self.burns(&effect) {
@@ -342,7 +344,7 @@ impl Node {
             }
             let answer = self.perform_one(now, net, effect, &mut ended);
             if let Some(input) = answer {
-                let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
                 self.calls[at].handle_input(&cx, now, input);
             }
         }
@@ -370,7 +372,7 @@ impl Node {
             |StoredCheckpoint { replicated: (written, before), .. }| {
                 let replicated = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
                 let again = |(written, bytes): &(Now, Vec<u8>)| {
-                    let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+                    let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
                     let call = Call::restore(bytes, now.mono.since(written.mono), &cx, now);
                     let mut bytes = call.expect("a checkpoint of our own").checkpoint(now);
                     // Ignore the counters, which have advanced. A takeover allows for that.
@@ -394,7 +396,7 @@ impl Node {
     /// # Panics
     /// Panics if a checkpoint cannot be read.
     pub fn crash(&mut self, now: Now) {
-        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+        let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
         for call in &mut self.calls {
             let (written, bytes) = &self.kept[&call.id()].own;
             let age = now.mono.since(written.mono);
@@ -408,12 +410,12 @@ impl Node {
         }
         let bytes = self.calls[at].checkpoint(now);
         let age = Duration::ZERO;
-        let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+        let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
         self.calls[at] = Call::restore(&bytes, age, &cx, now).expect("a checkpoint of our own");
         self.restored += 1;
     }
 
-    fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
+    fn perform_one(&mut self, now: Now, net: &mut SimulatedNetwork, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
             Effect::Send { bytes, to, mark, outline } => return self.transmit(now, net, (bytes, outline), to, mark),
             Effect::AcquireIngress { .. } => {
@@ -488,8 +490,8 @@ impl Node {
     fn transmit(
         &mut self,
         now: Now,
-        net: &mut Net,
-        (bytes, outline): (Bytes, Outline),
+        net: &mut SimulatedNetwork,
+        (bytes, outline): (Bytes, OutgoingMessageSummary),
         to: Flow,
         mark: u32,
     ) -> Option<Input> {
@@ -526,7 +528,7 @@ impl Node {
         self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
     }
 
-    fn update_media(&mut self, update: MediaUpdate) {
+    fn update_media(&mut self, update: RelayStreamUpdate) {
         let replicated =
             if update.stage == NegotiationStage::Agreed { &mut self.media_updates } else { &mut self.offers };
         replicated.push(update);
@@ -557,7 +559,7 @@ impl Node {
     }
 
     /// Records a sent message's method or status code.
-    fn note(&mut self, bytes: &Bytes, outline: Outline) {
+    fn note(&mut self, bytes: &Bytes, outline: OutgoingMessageSummary) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         self.wire.note(&message, outline);
         let within = if message.is_request() && message.to_tag().is_some() { " again" } else { "" };
@@ -580,7 +582,7 @@ impl Node {
 }
 
 /// The test kit counts no channels for SIP users.
-fn is_counted(target: &Target) -> bool {
+fn is_counted(target: &AttemptTarget) -> bool {
     target.trunk().is_some_and(|trunk| !trunk.is_local_party())
 }
 

@@ -1,16 +1,16 @@
 //! Random calls over a faulty network with switch failures, deterministic for a seed.
 
-use crate::agent::{Answer, Ring, Script};
-use crate::net::{Faults, Net};
+use crate::agent::{AgentScript, ScriptedFinalResponse, ScriptedProvisionalResponse};
+use crate::net::{NetworkFaults, SimulatedNetwork};
 use crate::tables;
 use crate::world::World;
 use std::time::Duration;
 
 /// Settings for a random call.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RandomCall {
+pub struct RandomCallSettings {
     /// The network faults.
-    pub faults: Faults,
+    pub faults: NetworkFaults,
     /// After every input, replace each call with one restored from its checkpoint, if it has one.
     pub restores: bool,
     /// Maximum number of switch failures, each followed by a takeover.
@@ -21,15 +21,15 @@ pub struct RandomCall {
     pub outage: Duration,
 }
 
-const RUN_DURATION: Duration = Duration::from_secs(6 * 3600);
+const RANDOM_CALL_RUN_DURATION: Duration = Duration::from_secs(6 * 3600);
 
-fn ms(net: &mut Net, limit: u64) -> Duration {
+fn ms(net: &mut SimulatedNetwork, limit: u64) -> Duration {
     Duration::from_millis(net.random(limit))
 }
 
-fn callee(net: &mut Net) -> Script {
+fn callee(net: &mut SimulatedNetwork) -> AgentScript {
     let rings = (0..net.random(4))
-        .map(|_| Ring {
+        .map(|_| ScriptedProvisionalResponse {
             after: ms(net, 3_000),
             code: [180, 183, 181][usize::try_from(net.random(3)).unwrap_or(0)],
             sdp: net.random(2) == 0,
@@ -39,42 +39,42 @@ fn callee(net: &mut Net) -> Script {
         .collect();
     let codes = [200, 200, 200, 486, 503, 480, 404, 302];
     let answers = (0..=net.random(2))
-        .map(|_| Answer {
+        .map(|_| ScriptedFinalResponse {
             after: ms(net, 5_000),
             code: codes[usize::try_from(net.random(8)).unwrap_or(0)],
             fork: u8::try_from(net.random(3)).unwrap_or(0),
         })
         .collect();
-    Script {
+    AgentScript {
         sdp: net.random(8) != 0,
         rings,
         answers,
         cancel: None,
         hangup: (net.random(2) == 0).then(|| ms(net, 60_000)),
         unresponsive: net.random(12) == 0,
-        ..Script::default()
+        ..AgentScript::default()
     }
 }
 
-fn caller(net: &mut Net) -> Script {
+fn caller(net: &mut SimulatedNetwork) -> AgentScript {
     let mut headers = Vec::new();
     if net.random(3) == 0 {
         headers.push(("Supported", "100rel, timer".to_owned()));
     }
-    Script {
+    AgentScript {
         sdp: net.random(6) != 0,
         cancel: (net.random(3) == 0).then(|| ms(net, 6_000)),
         hangup: (net.random(2) == 0).then(|| ms(net, 60_000)),
         headers,
-        ..Script::default()
+        ..AgentScript::default()
     }
 }
 
 /// A callee that usually answers, so that calls get as far as a transfer.
-fn willing(net: &mut Net) -> Script {
+fn willing(net: &mut SimulatedNetwork) -> AgentScript {
     let mut script = callee(net);
     if net.random(4) != 0 {
-        script.answers = vec![Answer { after: ms(net, 3_000), code: 200, fork: 0 }];
+        script.answers = vec![ScriptedFinalResponse { after: ms(net, 3_000), code: 200, fork: 0 }];
         script.sdp = net.random(16) != 0;
         script.unresponsive = false;
         script.hangup = script.hangup.filter(|_| net.random(2) == 0);
@@ -85,14 +85,14 @@ fn willing(net: &mut Net) -> Script {
 
 /// Plays a random call to its end.
 #[must_use]
-pub fn play(seed: u64, how: &RandomCall) -> World {
+pub fn play(seed: u64, how: &RandomCallSettings) -> World {
     play_with(seed, how, |_| {})
 }
 
 /// Like [`play`], in a world that `prepare` changes before the call begins.
 #[must_use]
-pub fn play_with(seed: u64, how: &RandomCall, prepare: impl FnOnce(&mut World)) -> World {
-    let mut rng = Net::new(seed, Faults::default());
+pub fn play_with(seed: u64, how: &RandomCallSettings, prepare: impl FnOnce(&mut World)) -> World {
+    let mut rng = SimulatedNetwork::new(seed, NetworkFaults::default());
     let transfers = seed % 2 == 1;
     let callees = match transfers {
         true => (0..3).map(|_| willing(&mut rng)).collect(),
@@ -146,12 +146,12 @@ pub fn play_with(seed: u64, how: &RandomCall, prepare: impl FnOnce(&mut World)) 
     if how.deaths > 0 {
         pass(&mut world, &mut rng, how, &mut deaths, rest);
     }
-    world.run_for(RUN_DURATION);
+    world.run_for(RANDOM_CALL_RUN_DURATION);
     world
 }
 
 /// Advances time, possibly with switch failures and takeovers.
-fn pass(world: &mut World, rng: &mut Net, how: &RandomCall, deaths: &mut u32, mut time: Duration) {
+fn pass(world: &mut World, rng: &mut SimulatedNetwork, how: &RandomCallSettings, deaths: &mut u32, mut time: Duration) {
     while *deaths > 0 && rng.random(3) != 0 {
         *deaths -= 1;
         let before = ms(rng, u64::try_from(time.as_millis()).unwrap_or(0));

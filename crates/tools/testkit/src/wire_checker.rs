@@ -1,12 +1,12 @@
 //! Invariants on all messages sent by any node: CSeq numbers increase per dialog, SDP versions increase per session,
 //! and each message matches the call's outline of it.
 
-use sip::{Message, Method, Name, Outline};
+use sip::{Message, Method, Name, OutgoingMessageSummary};
 use std::collections::{HashMap, HashSet};
 
 /// Records sent messages and checks the invariants.
 #[derive(Clone, Debug, Default)]
-pub struct WireChecker {
+pub struct SipInvariantChecker {
     /// The highest request CSeq of each dialog, as its peer sees it.
     numbers: HashMap<String, u32>,
     /// Branches of sent requests, to recognise retransmissions.
@@ -17,9 +17,9 @@ pub struct WireChecker {
     pub faults: Vec<String>,
 }
 
-impl WireChecker {
+impl SipInvariantChecker {
     /// Checks and records a message and its outline.
-    pub fn note(&mut self, message: &Message, outline: Outline) {
+    pub fn note(&mut self, message: &Message, outline: OutgoingMessageSummary) {
         let has_secret = message.has(Name::Authorization)
             || message.has(Name::ProxyAuthorization)
             || message.sdp().is_some_and(|body| String::from_utf8_lossy(&body).contains("\na=crypto:"));

@@ -1,7 +1,7 @@
 //! Agents, the network and the node, and the clock that drives them.
 
-use crate::agent::{Agent, Script};
-use crate::net::{Faults, Net};
+use crate::agent::{Agent, AgentScript};
+use crate::net::{NetworkFaults, SimulatedNetwork};
 use crate::node::Node;
 use crate::tables::{PARTNER_TABLES, view};
 use primitives::clock::{Instant, Now, Wall};
@@ -15,7 +15,7 @@ pub struct World {
     /// The time.
     pub now: Now,
     /// The network.
-    pub net: Net,
+    pub net: SimulatedNetwork,
     /// The switch.
     pub node: Node,
     /// The caller first, then the callees.
@@ -31,7 +31,7 @@ fn at(last: u8) -> SocketAddr {
 impl World {
     /// A caller at 192.0.2.1 and callees from 192.0.2.2 on, over the tables of [`PARTNER_TABLES`].
     #[must_use]
-    pub fn new(seed: u64, faults: Faults, caller: Script, callees: Vec<Script>) -> Self {
+    pub fn new(seed: u64, faults: NetworkFaults, caller: AgentScript, callees: Vec<AgentScript>) -> Self {
         // Parsing the tables takes longer than most calls.
         static TABLES: LazyLock<routing::View> = LazyLock::new(|| view(PARTNER_TABLES));
         let switch = at(100);
@@ -40,7 +40,7 @@ impl World {
         let now = Now { mono: Instant::from_micros(40_000_000_000_000), wall: Wall(1_790_000_000_000) };
         Self {
             now,
-            net: Net::new(seed, faults),
+            net: SimulatedNetwork::new(seed, faults),
             node: Node::new(TABLES.clone(), switch, seed),
             agents,
             undelivered: Vec::new(),

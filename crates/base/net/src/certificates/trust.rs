@@ -1,6 +1,6 @@
 //! The CAs that TLS clients trust.
 
-use super::verifier::ServerVerifier;
+use super::verifier::ServerCertificateVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::path::PathBuf;
@@ -63,20 +63,20 @@ pub fn system() -> Vec<CertificateDer<'static>> {
 #[must_use]
 pub fn rustls_config(authorities: Option<&CaCertificates>) -> rustls::ClientConfig {
     config_with(match authorities {
-        Some(CaCertificates(own)) => ServerVerifier::new(own.to_vec(), Vec::new()),
-        None => ServerVerifier::new(PRIVATE_CAS.get().cloned().unwrap_or_default(), system()),
+        Some(CaCertificates(own)) => ServerCertificateVerifier::new(own.to_vec(), Vec::new()),
+        None => ServerCertificateVerifier::new(PRIVATE_CAS.get().cloned().unwrap_or_default(), system()),
     })
 }
 
 /// A TLS configuration that accepts any server with a certificate from these CAs, as libpq's `verify-ca` does.
 #[must_use]
 pub fn rustls_config_for_any_name(authorities: &CaCertificates) -> rustls::ClientConfig {
-    let mut verifier = ServerVerifier::new(authorities.0.to_vec(), Vec::new());
+    let mut verifier = ServerCertificateVerifier::new(authorities.0.to_vec(), Vec::new());
     verifier.checks_name = false;
     config_with(verifier)
 }
 
-fn config_with(verifier: ServerVerifier) -> rustls::ClientConfig {
+fn config_with(verifier: ServerCertificateVerifier) -> rustls::ClientConfig {
     rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default TLS versions")

@@ -10,7 +10,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 /// Applies the web's rules to public CAs. From the operator's own, it also accepts what `openssl req -x509` makes by
 /// default: a certificate that is marked as a CA, and has its host only as the common name.
 #[derive(Debug)]
-pub(super) struct ServerVerifier {
+pub(super) struct ServerCertificateVerifier {
     private: Vec<CertificateDer<'static>>,
     private_roots: RootCertStore,
     all_roots: RootCertStore,
@@ -18,7 +18,7 @@ pub(super) struct ServerVerifier {
     pub(super) checks_name: bool,
 }
 
-impl ServerVerifier {
+impl ServerCertificateVerifier {
     pub(super) fn new(private: Vec<CertificateDer<'static>>, public: Vec<CertificateDer<'static>>) -> Self {
         let mut private_roots = RootCertStore::empty();
         private_roots.add_parsable_certificates(private.iter().cloned());
@@ -29,7 +29,7 @@ impl ServerVerifier {
     }
 }
 
-impl ServerCertVerifier for ServerVerifier {
+impl ServerCertVerifier for ServerCertificateVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -96,13 +96,13 @@ mod tests {
             params.distinguished_name.push(DnType::CommonName, "relay.example");
             params.is_ca = is_ca;
             let own = vec![params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()];
-            let accepts = |verifier: &ServerVerifier, name: &str| {
+            let accepts = |verifier: &ServerCertificateVerifier, name: &str| {
                 verifier.verify_server_cert(&own[0], &[], &name.try_into().unwrap(), &[], UnixTime::now()).is_ok()
             };
-            let private = ServerVerifier::new(own.clone(), Vec::new());
+            let private = ServerCertificateVerifier::new(own.clone(), Vec::new());
             assert!(accepts(&private, "relay.example"));
             assert!(!accepts(&private, "other.example"));
-            assert!(!accepts(&ServerVerifier::new(Vec::new(), own.clone()), "relay.example"));
+            assert!(!accepts(&ServerCertificateVerifier::new(Vec::new(), own.clone()), "relay.example"));
         }
     }
 }

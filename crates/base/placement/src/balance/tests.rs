@@ -1,6 +1,6 @@
 use super::balance;
 use crate::testing::{cluster, make, member, settle};
-use crate::{Cluster, ClusterChange, Liveness, MAX_REBALANCE_MOVES, Member, Move, NodeId};
+use crate::{Cluster, ClusterChange, Liveness, MAX_REBALANCE_MOVES, Member, NodeId, ShardMove};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,7 +244,7 @@ fn walk(cluster: &mut Cluster, steps: usize) {
         let incarnations = |node: Option<NodeId>| {
             node.and_then(|node| cluster.member(node)).is_some_and(|member| member.liveness != Liveness::Fenced)
         };
-        let can_wait = |step: &&Move| {
+        let can_wait = |step: &&ShardMove| {
             let shard = cluster.shard(step.shard);
             incarnations(shard.owner) && (incarnations(shard.backup) || shard.owner != step.owner)
         };

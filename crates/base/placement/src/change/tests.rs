@@ -1,16 +1,16 @@
-use super::{ClusterChange, Move, Outcome, RejectReason};
+use super::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, ShardMove};
 use crate::testing::{cluster, make, member, settle};
 use crate::{Cluster, Liveness, MAX_MEMBERS, MAX_MOVES_PER_CHANGE, Member};
 use proptest::prelude::*;
 
 /// A change that must be refused, and must leave no trace.
-fn refused(cluster: &mut Cluster, change: &ClusterChange) -> RejectReason {
+fn refused(cluster: &mut Cluster, change: &ClusterChange) -> ChangeRejectReason {
     let before = cluster.clone();
     let outcome = cluster.apply(change);
     assert_eq!(*cluster, before, "{change:?} left a trace");
     match outcome {
-        Outcome::Stale(stale) => stale,
-        Outcome::Done { .. } => panic!("{change:?} was made"),
+        ClusterChangeOutcome::Stale(stale) => stale,
+        ClusterChangeOutcome::Done { .. } => panic!("{change:?} was made"),
     }
 }
 
@@ -21,13 +21,13 @@ fn found(founder: Member) -> ClusterChange {
 #[test]
 fn a_cluster_is_founded_once_and_before_anything_else() {
     let mut cluster = Cluster::default();
-    assert_eq!(refused(&mut cluster, &ClusterChange::Join(member("a", "x", false))), RejectReason::Unfounded);
+    assert_eq!(refused(&mut cluster, &ClusterChange::Join(member("a", "x", false))), ChangeRejectReason::Unfounded);
     let nameless = ClusterChange::Found { id: String::new(), secret: [0; 32], founder: member("a", "x", false) };
-    assert!(matches!(refused(&mut cluster, &nameless), RejectReason::Malformed(_)));
-    assert!(matches!(refused(&mut cluster, &found(member("", "x", false))), RejectReason::Malformed(_)));
+    assert!(matches!(refused(&mut cluster, &nameless), ChangeRejectReason::Malformed(_)));
+    assert!(matches!(refused(&mut cluster, &found(member("", "x", false))), ChangeRejectReason::Malformed(_)));
     make(&mut cluster, &found(member("a", "x", false)));
     assert!(cluster.shards().iter().all(|shard| shard.owner == Some(1) && shard.epoch == 1 && shard.past.is_empty()));
-    assert_eq!(refused(&mut cluster, &found(member("b", "x", false))), RejectReason::Founded);
+    assert_eq!(refused(&mut cluster, &found(member("b", "x", false))), ChangeRejectReason::Founded);
 }
 
 #[test]
@@ -41,32 +41,38 @@ fn a_founder_that_is_a_witness_owns_nothing() {
 fn a_name_is_unique_and_a_number_is_never_given_again() {
     let mut cluster = cluster(&["a", "b", "c"]);
     let twin = ClusterChange::Join(member("node-2", "z", false));
-    assert_eq!(refused(&mut cluster, &twin), RejectReason::NameTaken("node-2".to_owned()));
+    assert_eq!(refused(&mut cluster, &twin), ChangeRejectReason::NameTaken("node-2".to_owned()));
     assert!((0..9).all(|node| !cluster.was_removed(node)));
     make(&mut cluster, &ClusterChange::Remove(3));
     assert_eq!((0..9).filter(|node| cluster.was_removed(*node)).collect::<Vec<_>>(), [3]);
     assert_eq!(
         cluster.apply(&ClusterChange::Join(member("node-3", "c", false))),
-        Outcome::Done { node: 4, incarnation: 1 }
+        ClusterChangeOutcome::Done { node: 4, incarnation: 1 }
     );
-    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(3)), RejectReason::Unknown(3));
-    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(1)), RejectReason::Owns(1, 1024));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(3)), ChangeRejectReason::Unknown(3));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(1)), ChangeRejectReason::Owns(1, 1024));
 }
 
 #[test]
 fn a_start_is_a_new_incarnation_of_the_same_node() {
     let mut cluster = cluster(&["a", "b"]);
     let moved = Member { id: 2, mesh: "127.0.0.2:7000".into(), ..member("node-2", "b", false) };
-    assert_eq!(cluster.apply(&ClusterChange::Start(moved.clone())), Outcome::Done { node: 2, incarnation: 2 });
+    assert_eq!(
+        cluster.apply(&ClusterChange::Start(moved.clone())),
+        ClusterChangeOutcome::Done { node: 2, incarnation: 2 }
+    );
     assert_eq!(&*cluster.members()[&2].mesh, "127.0.0.2:7000");
     let stolen = Member { id: 1, ..moved.clone() };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stolen)), RejectReason::NameTaken("node-2".to_owned()));
+    assert_eq!(
+        refused(&mut cluster, &ClusterChange::Start(stolen)),
+        ChangeRejectReason::NameTaken("node-2".to_owned())
+    );
     let known = |incarnation| ClusterChange::Start(Member { incarnation, ..moved.clone() });
-    assert_eq!(refused(&mut cluster, &known(1)), RejectReason::Incarnation(2));
-    assert_eq!(cluster.apply(&known(2)), Outcome::Done { node: 2, incarnation: 3 });
-    assert_eq!(refused(&mut cluster, &known(2)), RejectReason::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &known(1)), ChangeRejectReason::Incarnation(2));
+    assert_eq!(cluster.apply(&known(2)), ClusterChangeOutcome::Done { node: 2, incarnation: 3 });
+    assert_eq!(refused(&mut cluster, &known(2)), ChangeRejectReason::Incarnation(2));
     let stranger = Member { id: 9, ..moved };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stranger)), RejectReason::Unknown(9));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stranger)), ChangeRejectReason::Unknown(9));
 }
 
 #[test]
@@ -74,10 +80,10 @@ fn a_fence_strikes_only_the_incarnation_that_it_was_meant_for() {
     let mut cluster = cluster(&["a", "b"]);
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     let late = ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false };
-    assert_eq!(refused(&mut cluster, &late), RejectReason::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &late), ChangeRejectReason::Incarnation(2));
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 2, ends_drain: false });
     assert!(!cluster.members()[&2].carries());
-    assert_eq!(refused(&mut cluster, &ClusterChange::Drain { node: 2, draining: true }), RejectReason::Fenced(2));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Drain { node: 2, draining: true }), ChangeRejectReason::Fenced(2));
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     assert_eq!((cluster.members()[&2].incarnation, cluster.members()[&2].liveness), (3, Liveness::Up));
 }
@@ -109,7 +115,7 @@ fn drain_outlasts_a_fence_but_not_a_restart_or_an_undrain() {
     let undrain = cluster.undrain_fenced(2).unwrap();
     make(&mut cluster, &undrain);
     assert_eq!(start(&mut cluster, 2, 21, Liveness::Draining), Liveness::Up);
-    assert_eq!(refused(&mut cluster, &undrain), RejectReason::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &undrain), ChangeRejectReason::Incarnation(2));
 }
 
 #[test]
@@ -123,19 +129,19 @@ fn fence_ends_a_drain_while_a_member_runs_an_older_release() {
 #[test]
 fn a_move_takes_effect_only_in_the_epoch_that_it_was_decided_in() {
     let mut cluster = cluster(&["a", "b"]);
-    let step = Move { shard: 7, epoch: 1, owner: Some(2), backup: Some(1) };
+    let step = ShardMove { shard: 7, epoch: 1, owner: Some(2), backup: Some(1) };
     make(&mut cluster, &ClusterChange::Place(vec![step]));
     assert_eq!((cluster.shard(7).owner, cluster.shard(7).backup, cluster.shard(7).epoch), (Some(2), Some(1), 2));
     assert_eq!((cluster.owner_at(7, 1), cluster.owner_at(7, 2), cluster.owner_at(7, 3)), (Some(1), Some(2), None));
     let since = |epoch| cluster.shard(7).owners_since(epoch).collect::<Vec<_>>();
     assert_eq!((since(1), since(2), since(3)), (vec![1, 2], vec![2], vec![]));
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![step])), RejectReason::Moved);
-    let beyond = Move { shard: 1024, ..step };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![beyond])), RejectReason::Moved);
-    let invalid = Move { shard: 8, owner: Some(3), ..step };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![invalid])), RejectReason::Moved);
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![step])), ChangeRejectReason::Moved);
+    let beyond = ShardMove { shard: 1024, ..step };
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![beyond])), ChangeRejectReason::Moved);
+    let invalid = ShardMove { shard: 8, owner: Some(3), ..step };
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![invalid])), ChangeRejectReason::Moved);
     let many = ClusterChange::Place(vec![step; MAX_MOVES_PER_CHANGE + 1]);
-    assert_eq!(refused(&mut cluster, &many), RejectReason::Steps(MAX_MOVES_PER_CHANGE + 1));
+    assert_eq!(refused(&mut cluster, &many), ChangeRejectReason::Steps(MAX_MOVES_PER_CHANGE + 1));
 }
 
 #[test]
@@ -152,14 +158,17 @@ fn a_nodes_self_description_is_bounded() {
         Member { sip: vec!["x".repeat(262).into()], ..good.clone() },
     ];
     for member in bad {
-        assert!(matches!(refused(&mut cluster, &ClusterChange::Join(member.clone())), RejectReason::Malformed(_)));
+        assert!(matches!(
+            refused(&mut cluster, &ClusterChange::Join(member.clone())),
+            ChangeRejectReason::Malformed(_)
+        ));
         let start = ClusterChange::Start(Member { id: 1, ..member });
-        assert!(matches!(refused(&mut cluster, &start), RejectReason::Malformed(_)));
+        assert!(matches!(refused(&mut cluster, &start), ChangeRejectReason::Malformed(_)));
     }
     for nth in 1..MAX_MEMBERS {
         make(&mut cluster, &ClusterChange::Join(member(&format!("more-{nth}"), "x", false)));
     }
-    assert_eq!(refused(&mut cluster, &ClusterChange::Join(good)), RejectReason::Full(MAX_MEMBERS));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Join(good)), ChangeRejectReason::Full(MAX_MEMBERS));
 }
 
 #[test]
@@ -184,9 +193,14 @@ fn any_member() -> impl Strategy<Value = Member> {
     })
 }
 
-fn any_move() -> impl Strategy<Value = Move> {
+fn any_move() -> impl Strategy<Value = ShardMove> {
     let node = || proptest::option::of(1u64..8);
-    (0u16..1030, 0u32..5, node(), node()).prop_map(|(shard, epoch, owner, backup)| Move { shard, epoch, owner, backup })
+    (0u16..1030, 0u32..5, node(), node()).prop_map(|(shard, epoch, owner, backup)| ShardMove {
+        shard,
+        epoch,
+        owner,
+        backup,
+    })
 }
 
 fn any_change() -> impl Strategy<Value = ClusterChange> {
@@ -232,8 +246,8 @@ proptest! {
             let outcome = one.apply(change);
             prop_assert_eq!(&outcome, &other.apply(change));
             match outcome {
-                Outcome::Stale(_) => prop_assert_eq!(&one, &before),
-                Outcome::Done { .. } => prop_assert_eq!(one.version, before.version + 1),
+                ClusterChangeOutcome::Stale(_) => prop_assert_eq!(&one, &before),
+                ClusterChangeOutcome::Done { .. } => prop_assert_eq!(one.version, before.version + 1),
             }
             for (now, then) in one.shards().iter().zip(before.shards()) {
                 prop_assert_eq!(now.epoch > then.epoch, now.owner != then.owner || now.epoch > then.epoch + 1);

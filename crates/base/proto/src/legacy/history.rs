@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
 /// The most bytes of a reply per message. A message must stay below 1 MB, even if JSON escapes every byte.
-const PART_BYTES: usize = 256 << 10;
+const REPLY_PART_BYTES: usize = 256 << 10;
 /// The most long replies whose remaining parts are kept.
-const MAX_LONG_REPLIES: usize = 16;
+const MAX_PENDING_LONG_REPLIES: usize = 16;
 
 /// The messages that transfer a long reply.
 #[derive(Serialize, Deserialize)]
@@ -43,9 +43,9 @@ pub fn ask<R: DeserializeOwned>(
 
 /// Answers the messages of [`ask`].
 #[derive(Debug, Default)]
-pub struct Server(Mutex<LongReplies>);
+pub struct PagedReplyServer(Mutex<LongReplies>);
 
-impl Server {
+impl PagedReplyServer {
     /// Answers one message. `handle` gets `None` for an unknown request.
     pub fn answer<Q: DeserializeOwned, R: Serialize>(
         &self,
@@ -75,7 +75,7 @@ struct LongReplies {
 impl LongReplies {
     /// The message for an encoded reply: the reply itself, or its first part.
     fn first(&mut self, reply: String) -> String {
-        if reply.len() <= PART_BYTES { reply } else { self.part(reply) }
+        if reply.len() <= REPLY_PART_BYTES { reply } else { self.part(reply) }
     }
 
     fn next(&mut self, ticket: u64) -> String {
@@ -87,11 +87,11 @@ impl LongReplies {
     }
 
     fn part(&mut self, mut text: String) -> String {
-        let rest = text.split_off(text.floor_char_boundary(PART_BYTES));
+        let rest = text.split_off(text.floor_char_boundary(REPLY_PART_BYTES));
         if rest.is_empty() {
             return encode(&PagingMessage::Part(text, None));
         }
-        if self.unsent.len() == MAX_LONG_REPLIES {
+        if self.unsent.len() == MAX_PENDING_LONG_REPLIES {
             self.unsent.pop_front();
         }
         self.last_ticket += 1;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-const VERSION: u32 = 1;
+const LEGACY_QUERY_VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct VersionedQuery<T> {
@@ -15,14 +15,14 @@ struct VersionedQuery<T> {
 
 /// Encodes a query or a reply; `None` if it has no JSON form.
 pub fn encode<T: Serialize>(what: &T) -> Option<Bytes> {
-    serde_json::to_vec(&VersionedQuery { version: VERSION, what }).ok().map(Bytes::from)
+    serde_json::to_vec(&VersionedQuery { version: LEGACY_QUERY_VERSION, what }).ok().map(Bytes::from)
 }
 
 /// Decodes a query or a reply; `None` if it is malformed or has a newer version.
 #[must_use]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let read: VersionedQuery<T> = serde_json::from_slice(bytes).ok()?;
-    (read.version <= VERSION).then_some(read.what)
+    (read.version <= LEGACY_QUERY_VERSION).then_some(read.what)
 }
 
 /// Bytes within JSON, for `#[serde(with)]`.

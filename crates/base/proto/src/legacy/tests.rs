@@ -36,7 +36,7 @@ fn frame_has_a_json_header_and_raw_bodies() {
 
 #[test]
 fn long_history_reply_travels_in_parts() {
-    let (server, long) = (history::Server::default(), "é".repeat(200_000));
+    let (server, long) = (history::PagedReplyServer::default(), "é".repeat(200_000));
     let send = |message: &str| server.answer(message, |_: Option<u8>| &long);
     let first = send("1");
     assert!(first.starts_with(r#"{"part":["\"é"#) && first.ends_with(r#"é",1]}"#));

@@ -1,7 +1,7 @@
 //! Each limit, detector and action, at both sides of its threshold.
 
 use crate::world::{DAY, HOUR, World};
-use fraud::{ActionStamp, Change, ChangeOutcome, Observation, Store};
+use fraud::{ActionStamp, ChangeOutcome, IncidentAndHistoryStore, LegEvent, StoreChange};
 use schema::FraudAction;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn place(world: &mut World, calls: u64, number: &str, seconds: u64) {
 
 fn undo(world: &mut World, action: FraudAction) {
     let stamp = ActionStamp { at: world.now().wall, by: Some("noc".into()) };
-    assert_eq!(world.store.apply(&Change::Undo { id: 1, action, stamp }).0, ChangeOutcome::Done);
+    assert_eq!(world.store.apply(&StoreChange::Undo { id: 1, action, stamp }).0, ChangeOutcome::Done);
 }
 
 /// An account that has had three parallel calls to Cuba from 10:00 to 11:00 every day for three weeks.
@@ -74,15 +74,15 @@ fn calls_leave_the_window_of_a_limit() {
 fn failover_and_takeover_count_a_call_once() {
     let mut world = limited("group = 'india', calls = 1, channels = 1, minutes = 2");
     let leg = world.leg("a", INDIA).expect("counted");
-    world.observe(0, (1, 1), Observation::Attempted(leg.clone()));
-    world.observe(0, (1, 2), Observation::Attempted(leg.clone()));
-    world.observe(0, (1, 1), Observation::Ended(Duration::ZERO));
-    world.observe(0, (1, 2), Observation::Answered);
+    world.observe(0, (1, 1), LegEvent::Attempted(leg.clone()));
+    world.observe(0, (1, 2), LegEvent::Attempted(leg.clone()));
+    world.observe(0, (1, 1), LegEvent::Ended(Duration::ZERO));
+    world.observe(0, (1, 2), LegEvent::Answered);
     world.step(59);
     // Node 0 reports the call once more while node 1 already has it.
-    world.observe(1, (1, 2), Observation::Resumed(leg, Duration::from_secs(59)));
+    world.observe(1, (1, 2), LegEvent::Resumed(leg, Duration::from_secs(59)));
     world.step(1);
-    world.observe(0, (1, 2), Observation::Ended(Duration::from_secs(60)));
+    world.observe(0, (1, 2), LegEvent::Ended(Duration::from_secs(60)));
     (0..59).for_each(|_| world.step(1));
     assert_eq!(world.open(), NONE);
     world.step(1);
@@ -94,13 +94,13 @@ fn charge_that_continues_after_a_transfer_counts_until_its_leg_ends() {
     for (seconds, open) in [(50, 0), (70, 1)] {
         let mut world = limited("group = 'india', calls = 1, channels = 1, minutes = 2");
         let leg = world.leg("a", INDIA).expect("counted");
-        world.observe(0, (1, 1), Observation::Attempted(leg.clone()));
-        world.observe(0, (1, 1), Observation::Answered);
+        world.observe(0, (1, 1), LegEvent::Attempted(leg.clone()));
+        world.observe(0, (1, 1), LegEvent::Answered);
         world.step(60);
-        world.observe(0, (1, 1), Observation::Ended(Duration::from_secs(60)));
-        world.observe(0, (1, 2), Observation::Continued(vec![*leg], Duration::ZERO));
+        world.observe(0, (1, 1), LegEvent::Ended(Duration::from_secs(60)));
+        world.observe(0, (1, 2), LegEvent::Continued(vec![*leg], Duration::ZERO));
         world.step(seconds);
-        world.observe(0, (1, 2), Observation::Ended(Duration::from_secs(seconds)));
+        world.observe(0, (1, 2), LegEvent::Ended(Duration::from_secs(seconds)));
         world.step(60);
         assert_eq!(world.open().len(), open, "{seconds}");
     }
@@ -243,7 +243,7 @@ fn closing_an_incident_excuses_only_the_threshold_that_opened_it() {
     assert_eq!(world.store.incidents[&2].finding.reason, "india: 7 calls in the last day, limit 6");
 
     let stamp = ActionStamp { at: world.now().wall, by: Some("noc".into()) };
-    world.store.apply(&Change::Undo { id: 2, action: FraudAction::Alert, stamp });
+    world.store.apply(&StoreChange::Undo { id: 2, action: FraudAction::Alert, stamp });
     place(&mut world, 1, INDIA, 10);
     world.run(60);
     assert!(!world.is_blocked("a", INDIA), "both thresholds are excused");
@@ -266,9 +266,9 @@ fn stored_records_read_back_unchanged() {
     let mut world = established();
     place(&mut world, 9, SATELLITE, 120);
     world.run(60);
-    let Store { incidents, histories } = &world.store;
+    let IncidentAndHistoryStore { incidents, histories } = &world.store;
     assert_eq!((incidents.len(), histories.len()), (1, 1));
     let text = serde_json::to_string(&(incidents, histories)).expect("written");
     let (incidents, histories) = serde_json::from_str(&text).expect("read");
-    assert_eq!(Store { incidents, histories }, world.store);
+    assert_eq!(IncidentAndHistoryStore { incidents, histories }, world.store);
 }

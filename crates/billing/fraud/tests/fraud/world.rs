@@ -1,10 +1,10 @@
 //! Three meters, a monitor and a store, connected as a cluster connects them.
 
-use fraud::{Change, Incident, Leg, Meter, Monitor, Observation, Store};
+use fraud::{AccountMonitor, Incident, IncidentAndHistoryStore, LegEvent, LegUsageMeter, MonitoredLeg, StoreChange};
 use primitives::clock::{Instant, Now, Wall};
 use rating::{LegRating, Tariff};
 use rust_decimal::Decimal;
-use schema::{Breakout, Document, Prefix, Tables};
+use schema::{DestinationName, Document, Prefix, Tables};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,9 +30,9 @@ const RATES: [(&str, i64); 12] = [
 
 pub(crate) struct World {
     pub(crate) tables: Tables,
-    pub(crate) store: Store,
-    meters: [Meter<u64>; 3],
-    monitor: Monitor,
+    pub(crate) store: IncidentAndHistoryStore,
+    meters: [LegUsageMeter<u64>; 3],
+    monitor: AccountMonitor,
     /// Seconds since [`MONDAY_MS`].
     pub(crate) time: u64,
     /// The talk time of each live call, by its end and its ID.
@@ -67,12 +67,12 @@ impl World {
             || (blocks.blocking_high_risk(account).is_some() && leg.is_some_and(|leg| leg.is_high_risk()))
     }
 
-    pub(crate) fn leg(&self, account: &str, number: &str) -> Option<Box<Leg>> {
+    pub(crate) fn leg(&self, account: &str, number: &str) -> Option<Box<MonitoredLeg>> {
         let (prefix, cents) = RATES.into_iter().find(|(prefix, _)| number.starts_with(prefix)).expect("a rate");
         let account = self.tables.accounts().get(account).expect("an account");
         let tariff = Tariff {
             prefix: Prefix::leading(prefix),
-            destination: Breakout::default(),
+            destination: DestinationName::default(),
             currency: account.currency,
             rate: Decimal::new(cents, 2),
             connect_fee: Decimal::ZERO,
@@ -86,10 +86,11 @@ impl World {
             basis: None,
         };
         let deal = LegRating { sold: Some(tariff), ..LegRating::default() };
-        Leg::classify(&self.tables, account, Prefix::leading(number), Some(&deal), self.now().wall).map(Box::new)
+        MonitoredLeg::classify(&self.tables, account, Prefix::leading(number), Some(&deal), self.now().wall)
+            .map(Box::new)
     }
 
-    pub(crate) fn observe(&mut self, node: u64, leg: (u64, u32), observation: Observation) {
+    pub(crate) fn observe(&mut self, node: u64, leg: (u64, u32), observation: LegEvent) {
         let now = self.now().mono;
         self.meters[(node % 3) as usize].observe(now, leg, observation);
     }
@@ -99,9 +100,9 @@ impl World {
         self.calls += 1;
         let (id, Some(leg)) = (self.calls, self.leg(account, number)) else { return };
         self.counted += 1;
-        self.observe(id, (id, 1), Observation::Attempted(leg));
+        self.observe(id, (id, 1), LegEvent::Attempted(leg));
         if seconds > 0 {
-            self.observe(id, (id, 1), Observation::Answered);
+            self.observe(id, (id, 1), LegEvent::Answered);
         }
         self.live.insert((self.time + seconds, id), seconds);
     }
@@ -112,7 +113,7 @@ impl World {
         self.time += seconds;
         let later = self.live.split_off(&(self.time + 1, 0));
         for ((_, id), talked) in std::mem::replace(&mut self.live, later) {
-            self.observe(id, (id, 1), Observation::Ended(Duration::from_secs(talked)));
+            self.observe(id, (id, 1), LegEvent::Ended(Duration::from_secs(talked)));
         }
         let now = self.now();
         for (node, meter) in (0..).zip(&mut self.meters) {
@@ -121,7 +122,7 @@ impl World {
         let mut changes = self.monitor.check(now, &self.tables, &self.store);
         if is_upkeep {
             changes.extend(self.store.expired(now.wall, |_| true));
-            changes.push(Change::Learn(self.monitor.learn(now, &self.tables, &self.store)));
+            changes.push(StoreChange::Learn(self.monitor.learn(now, &self.tables, &self.store)));
         }
         for change in &changes {
             self.store.apply(change);

@@ -5,7 +5,7 @@
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, CreditStanding, Funds, NodeRun};
+use crate::credit::request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding, NodeRun};
 use crate::credit::terms::CreditTerms;
 use schema::Account;
 use serde::{Deserialize, Serialize};
@@ -15,9 +15,9 @@ use std::ops::Range;
 /// Records, for each node, which of its processes (runs) have all their CDRs posted to the ledger. It stores the number
 /// of the first run that does not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct SettledRuns(BTreeMap<u64, u64>);
+pub struct SettledNodeRuns(BTreeMap<u64, u64>);
 
-impl SettledRuns {
+impl SettledNodeRuns {
     pub(crate) fn note(&mut self, node: u64, before: u64) -> bool {
         let known = self.0.entry(node).or_default();
         let is_news = *known < before;
@@ -35,17 +35,17 @@ impl SettledRuns {
 }
 
 /// The sums of two days, newest first.
-type RecentDays = [(Day, Money); 2];
+type LastTwoDaySums = [(Day, Money); 2];
 
-fn is_unused(days: &RecentDays) -> bool {
-    *days == RecentDays::default()
+fn is_unused(days: &LastTwoDaySums) -> bool {
+    *days == LastTwoDaySums::default()
 }
 
-fn sum_on(days: &RecentDays, day: Day) -> Money {
+fn sum_on(days: &LastTwoDaySums, day: Day) -> Money {
     days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
 }
 
-fn add_on(days: &mut RecentDays, day: Day, amount: Money) {
+fn add_on(days: &mut LastTwoDaySums, day: Day, amount: Money) {
     if let Some((_, sum)) = days.iter_mut().find(|(known, _)| *known == day) {
         *sum += amount;
     } else if days[1].0 < day {
@@ -67,22 +67,22 @@ pub struct AccountBook {
     /// The total of all posted CDRs.
     charged: Money,
     /// The charges of the most recent days that had any, newest first.
-    days: RecentDays,
+    days: LastTwoDaySums,
     /// The same for texts, which are part of `paid` and need no allocation.
     #[serde(skip_serializing_if = "is_unused")]
-    texts: RecentDays,
+    texts: LastTwoDaySums,
     /// The day to which the nodes' allocations under the daily spending limit apply.
     day: Day,
     /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
     recall: u64,
     #[serde(rename = "purses")]
-    allocations: Vec<Allocation>,
+    allocations: Vec<NodeCreditAllocation>,
 }
 
 /// The credit allocated to one node process (run).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Allocation {
+struct NodeCreditAllocation {
     run: NodeRun,
     sequence: u64,
     /// The total that this node process's calls may cost, since it started.
@@ -102,7 +102,7 @@ struct Allocation {
     inherited_bundled: Vec<(u64, Money)>,
 }
 
-impl Allocation {
+impl NodeCreditAllocation {
     /// The part of the allowance that is unspent, or spent but not yet posted.
     fn rest(&self) -> Money {
         (self.allowance - self.charged).max(Money::ZERO)
@@ -185,8 +185,8 @@ impl AccountBook {
 
     /// The credit allocated to nodes: reserved by calls, spent but not yet posted, or kept for future calls.
     #[must_use]
-    pub fn lent(&self, settled: &SettledRuns) -> Money {
-        self.allocations.iter().filter(|allocation| !settled.has(allocation.run)).map(Allocation::rest).sum()
+    pub fn lent(&self, settled: &SettledNodeRuns) -> Money {
+        self.allocations.iter().filter(|allocation| !settled.has(allocation.run)).map(NodeCreditAllocation::rest).sum()
     }
 
     /// Whether any of the given processes (runs) of a node has credit allocated.
@@ -223,7 +223,7 @@ impl AccountBook {
     }
 
     /// Posts the total charge of some CDRs. `run` is the node process that carried the calls, if that is certain.
-    pub(crate) fn charge(&mut self, run: Option<NodeRun>, day: Day, amount: Money, settled: &SettledRuns) {
+    pub(crate) fn charge(&mut self, run: Option<NodeRun>, day: Day, amount: Money, settled: &SettledNodeRuns) {
         self.charged += amount;
         if self.days[0].0 < day {
             self.days = [(day, Money::ZERO), self.days[0]];
@@ -238,7 +238,13 @@ impl AccountBook {
             None if !settled.has(run) => {
                 self.forget_settled(settled);
                 let (day, recall) = (self.day, self.recall);
-                self.allocations.push(Allocation { run, charged: amount, day, recall, ..Allocation::default() });
+                self.allocations.push(NodeCreditAllocation {
+                    run,
+                    charged: amount,
+                    day,
+                    recall,
+                    ..NodeCreditAllocation::default()
+                });
             }
             None => {}
         }
@@ -253,13 +259,18 @@ impl AccountBook {
 
     /// Takes what the requester's adopted calls had spent out of the allocations of their failed nodes, because the
     /// request counts it again. A node that is not fenced reports its own usage, and may already have left it out.
-    pub(crate) fn inherit(&mut self, request: &CreditRequest, is_fenced: impl Fn(u64) -> bool, settled: &SettledRuns) {
+    pub(crate) fn inherit(
+        &mut self,
+        request: &CreditRequest,
+        is_fenced: impl Fn(u64) -> bool,
+        settled: &SettledNodeRuns,
+    ) {
         let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
         if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
             return;
         }
         let own = known.unwrap_or_else(|| {
-            self.allocations.push(Allocation { run: request.run, ..Allocation::default() });
+            self.allocations.push(NodeCreditAllocation { run: request.run, ..NodeCreditAllocation::default() });
             self.allocations.len() - 1
         });
         let before = std::mem::replace(&mut self.allocations[own].inherited, request.inherited.clone());
@@ -282,7 +293,7 @@ impl AccountBook {
 
     /// Frees the unspent credit of node processes whose CDRs are all posted. Their spending today still counts against
     /// the daily limit, capped at the day's posted charges.
-    fn forget_settled(&mut self, settled: &SettledRuns) {
+    fn forget_settled(&mut self, settled: &SettledNodeRuns) {
         let day = self.day;
         let mut charged = self.charged_on(day);
         for allocation in
@@ -297,7 +308,7 @@ impl AccountBook {
     }
 
     /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
-    fn free(&self, terms: &CreditTerms, settled: &SettledRuns) -> [Option<Money>; 2] {
+    fn free(&self, terms: &CreditTerms, settled: &SettledNodeRuns) -> [Option<Money>; 2] {
         let spent = || self.allocated_on(self.day) + sum_on(&self.texts, self.day);
         let balance = terms.credit.map(|credit| self.balance() + credit - self.lent(settled));
         [balance, terms.daily.map(|daily| daily - spent())]
@@ -311,17 +322,17 @@ impl AccountBook {
         request: &CreditRequest,
         terms: &CreditTerms,
         nodes: u32,
-        settled: &SettledRuns,
+        settled: &SettledNodeRuns,
     ) -> bool {
         let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
         if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
             return false;
         }
-        let mut allocation = known.map_or_else(Allocation::default, |at| self.allocations.swap_remove(at));
+        let mut allocation = known.map_or_else(NodeCreditAllocation::default, |at| self.allocations.swap_remove(at));
         let day = self.day.max(request.day);
         self.day = day;
         self.forget_settled(settled);
-        let of_day = |funds: Funds| if request.day == day { funds.today } else { Money::ZERO };
+        let of_day = |funds: BalanceAndDailyAmounts| if request.day == day { funds.today } else { Money::ZERO };
         (allocation.run, allocation.sequence, allocation.day) = (request.run, request.sequence, day);
         (allocation.allowance, allocation.today) = (request.uses.balance, of_day(request.uses));
         allocation.recall = allocation.recall.max(request.recall);
@@ -353,9 +364,9 @@ impl AccountBook {
     }
 
     /// The account's ledger state as seen by one node process.
-    pub(crate) fn standing(&self, run: NodeRun, terms: &CreditTerms, settled: &SettledRuns) -> CreditStanding {
+    pub(crate) fn standing(&self, run: NodeRun, terms: &CreditTerms, settled: &SettledNodeRuns) -> CreditStanding {
         let own = self.allocations.iter().find(|allocation| allocation.run == run);
-        let may_give = |allocation: &&Allocation| {
+        let may_give = |allocation: &&NodeCreditAllocation| {
             let has_daily = terms.daily.is_some() && allocation.day == self.day && allocation.today > Money::ZERO;
             allocation.run != run && !settled.has(allocation.run) && (has_daily || allocation.rest() > Money::ZERO)
         };
@@ -367,11 +378,14 @@ impl AccountBook {
         CreditStanding {
             sequence: own.map_or(0, |allocation| allocation.sequence),
             day: self.day,
-            allowance: own.map_or_else(Funds::default, |allocation| Funds {
+            allowance: own.map_or_else(BalanceAndDailyAmounts::default, |allocation| BalanceAndDailyAmounts {
                 balance: allocation.allowance,
                 today: if allocation.day == self.day { allocation.today } else { Money::ZERO },
             }),
-            free: Funds { balance: free(balance), today: if is_day_spent { Money::ZERO } else { free(today) } },
+            free: BalanceAndDailyAmounts {
+                balance: free(balance),
+                today: if is_day_spent { Money::ZERO } else { free(today) },
+            },
             is_over_balance: is_over(balance),
             is_over_daily: is_day_spent || is_over(today),
             recall: self.recall,

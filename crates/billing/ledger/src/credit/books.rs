@@ -1,9 +1,9 @@
 //! The balances of all accounts, identical on every node after the same entry.
 //!
-//! The storage layer persists what [`Books::apply`] reports as changed, one value per [`AccountBook`], and restores it with
-//! [`Books::insert`].
+//! The storage layer persists what [`AccountBooks::apply`] reports as changed, one value per [`AccountBook`], and
+//! restores it with [`AccountBooks::insert`].
 
-use crate::credit::book::{AccountBook, SettledRuns};
+use crate::credit::book::{AccountBook, SettledNodeRuns};
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
 use crate::credit::request::{CreditRequest, CreditStanding, NodeRun};
@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How many recent changes are kept by account name. A reader that falls further behind must scan all accounts.
-const MAX_RECENT_CHANGES: usize = 4096;
+const MAX_RECENT_BALANCE_CHANGES: usize = 4096;
 
 /// Begins the name of a book that allocates the seconds of a bundle, and is no balance.
-pub(crate) const BUNDLE_PREFIX: &str = "bundle:";
+pub(crate) const BUNDLE_BOOK_PREFIX: &str = "bundle:";
 /// Begins the name of a vendor balance.
-pub(crate) const VENDOR_PREFIX: &str = "vendor:";
+pub(crate) const VENDOR_BOOK_PREFIX: &str = "vendor:";
 
 /// An operation on the balances.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -71,22 +71,22 @@ pub enum BalanceOperation {
 pub struct BalanceChanges {
     /// The account whose balance or allocations changed.
     pub account: Option<Name>,
-    /// Whether [`Books::settled`] changed.
+    /// Whether [`AccountBooks::settled`] changed.
     pub settled: bool,
 }
 
 /// The replicated balances and credit allocations of all accounts.
 #[derive(Clone, Debug, Default)]
-pub struct Books {
+pub struct AccountBooks {
     books: BTreeMap<Name, AccountBook>,
-    settled: SettledRuns,
+    settled: SettledNodeRuns,
     /// The number of changes applied so far.
     version: u64,
     /// The accounts of the most recent changes.
     last: VecDeque<Name>,
 }
 
-impl Books {
+impl AccountBooks {
     /// Restores an account's stored balance and allocations.
     pub fn insert(&mut self, account: Name, book: AccountBook) {
         self.books.insert(account, book);
@@ -95,12 +95,12 @@ impl Books {
 
     /// The node processes whose CDRs are all posted. Stored as one value.
     #[must_use]
-    pub const fn settled(&self) -> &SettledRuns {
+    pub const fn settled(&self) -> &SettledNodeRuns {
         &self.settled
     }
 
-    /// Restores the stored value of [`Books::settled`].
-    pub fn set_settled(&mut self, settled: SettledRuns) {
+    /// Restores the stored value of [`AccountBooks::settled`].
+    pub fn set_settled(&mut self, settled: SettledNodeRuns) {
         self.settled = settled;
         self.forget_last();
     }
@@ -113,7 +113,7 @@ impl Books {
 
     /// The balances and allocations of all accounts.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &AccountBook)> {
-        self.books.iter().filter(|(name, _)| !name.starts_with(BUNDLE_PREFIX))
+        self.books.iter().filter(|(name, _)| !name.starts_with(BUNDLE_BOOK_PREFIX))
     }
 
     /// An account's credit that is allocated to nodes.
@@ -182,7 +182,7 @@ impl Books {
         let terms = row.map(|row| self.terms(row)).unwrap_or_default();
         let is_new = !self.books.contains_key(account);
         let book = self.books.entry(account.clone()).or_default();
-        let as_vendor = || tables.accounts().get(account.strip_prefix(VENDOR_PREFIX)?)?.vendor_balance;
+        let as_vendor = || tables.accounts().get(account.strip_prefix(VENDOR_BOOK_PREFIX)?)?.vendor_balance;
         let is_opened = book.open_with(row.map_or_else(as_vendor, |row| row.balance));
         let is_changed = match entry {
             BalanceOperation::Open { .. } | BalanceOperation::Settle { .. } => false,
@@ -216,7 +216,7 @@ impl Books {
     }
 
     /// Changes a book, which is created if it does not exist.
-    pub(crate) fn change<R>(&mut self, name: &Name, change: impl FnOnce(&mut AccountBook, &SettledRuns) -> R) -> R {
+    pub(crate) fn change<R>(&mut self, name: &Name, change: impl FnOnce(&mut AccountBook, &SettledNodeRuns) -> R) -> R {
         self.note_change(name);
         change(self.books.entry(name.clone()).or_default(), &self.settled)
     }
@@ -233,7 +233,7 @@ impl Books {
     pub(crate) fn note_change(&mut self, account: &Name) {
         self.version += 1;
         self.last.push_back(account.clone());
-        if self.last.len() > MAX_RECENT_CHANGES {
+        if self.last.len() > MAX_RECENT_BALANCE_CHANGES {
             self.last.pop_front();
         }
     }

@@ -8,12 +8,12 @@ mod requests;
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, Funds, NodeRun};
+use crate::credit::request::{BalanceAndDailyAmounts, CreditRequest, NodeRun};
 use crate::credit::terms::{CreditTerms, LimitScope};
-use crate::credit::{EXHAUSTED_BACKOFF, MAX_CREDIT_WAIT, MAX_WAITING_CALLS, RECALL_TIMEOUT};
-use demand::Demand;
+use crate::credit::{CREDIT_RECALL_TIMEOUT, EXHAUSTED_CREDIT_BACKOFF, MAX_CREDIT_WAIT, MAX_WAITING_CALLS};
+use demand::CreditDemand;
 use primitives::clock::Instant;
-use requests::PendingRequest;
+use requests::PendingCreditRequest;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
@@ -21,7 +21,7 @@ const RESERVATION_DIVISOR: i64 = 8;
 
 /// Identifies a call that waits for credit, uniquely among the account's waiting calls on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct WaitTicket(u64);
+pub struct CreditWaitTicket(u64);
 
 /// The amount that a call wants to reserve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -86,7 +86,7 @@ pub enum ReservationResult {
     /// The reservation was refused.
     Refused(CreditRefusal),
     /// The call waits until [`Effect::Granted`] or [`Effect::Denied`].
-    Ask(WaitTicket),
+    Ask(CreditWaitTicket),
 }
 
 /// An action that the code hosting a `NodeCredit` must perform.
@@ -96,14 +96,14 @@ pub enum Effect {
     /// failure with [`NodeCredit::failed`].
     Enter(CreditRequest),
     /// A waiting call got this reservation. If the call has ended meanwhile, release it.
-    Granted(WaitTicket, Reservation),
+    Granted(CreditWaitTicket, Reservation),
     /// A waiting call is refused.
-    Denied(WaitTicket, CreditRefusal),
+    Denied(CreditWaitTicket, CreditRefusal),
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Waiter {
-    ticket: WaitTicket,
+struct CreditWaiter {
+    ticket: CreditWaitTicket,
     want: ReservationRequest,
     until: Instant,
 }
@@ -116,14 +116,14 @@ pub struct NodeCredit {
     /// Calls may proceed without credit while the ledger is unreachable.
     trusts: bool,
     /// The cost of all calls since this process started, plus current reservations.
-    uses: Funds,
+    uses: BalanceAndDailyAmounts,
     /// The total that calls may cost.
-    allowance: Funds,
+    allowance: BalanceAndDailyAmounts,
     day: Day,
-    waiting: VecDeque<Waiter>,
+    waiting: VecDeque<CreditWaiter>,
     tickets: u64,
     sequence: u64,
-    open: Option<PendingRequest>,
+    open: Option<PendingCreditRequest>,
     /// Whether the account is over its balance, so that this node's spare credit is no longer covered. The next field
     /// says the same of the daily limit.
     is_over_balance: bool,
@@ -142,14 +142,14 @@ pub struct NodeCredit {
     may_get_more: bool,
     /// The level below which spare credit is replenished.
     low: Money,
-    demand: Demand,
+    demand: CreditDemand,
     /// The unallocated credit when the ledger was last read.
-    free: Funds,
+    free: BalanceAndDailyAmounts,
     /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
     /// See [`CreditRequest::inherited`].
-    inherited: BTreeMap<u64, Funds>,
+    inherited: BTreeMap<u64, BalanceAndDailyAmounts>,
     /// Whether `inherited` has changed since the last credit request.
     has_inherited: bool,
     effects: VecDeque<Effect>,
@@ -163,8 +163,8 @@ impl NodeCredit {
             run,
             terms,
             trusts,
-            uses: Funds::default(),
-            allowance: Funds::default(),
+            uses: BalanceAndDailyAmounts::default(),
+            allowance: BalanceAndDailyAmounts::default(),
             day: Day::default(),
             waiting: VecDeque::new(),
             tickets: 0,
@@ -179,8 +179,8 @@ impl NodeCredit {
             empty_until: [Instant::ORIGIN; 3],
             may_get_more: true,
             low: Money::ZERO,
-            demand: Demand::default(),
-            free: Funds::default(),
+            demand: CreditDemand::default(),
+            free: BalanceAndDailyAmounts::default(),
             recalled_at: None,
             stocked_at: None,
             inherited: BTreeMap::new(),
@@ -212,15 +212,15 @@ impl NodeCredit {
             return ReservationResult::Refused(CreditRefusal::Crowded);
         }
         self.tickets += 1;
-        let ticket = WaitTicket(self.tickets);
-        self.waiting.push_back(Waiter { ticket, want, until: now + MAX_CREDIT_WAIT });
+        let ticket = CreditWaitTicket(self.tickets);
+        self.waiting.push_back(CreditWaiter { ticket, want, until: now + MAX_CREDIT_WAIT });
         self.may_get_more |= self.short.is_none();
         self.settle(now);
         ReservationResult::Ask(ticket)
     }
 
     /// Cancels a waiting call's request. Returns `false` if it was already granted or denied.
-    pub fn cancel(&mut self, ticket: WaitTicket) -> bool {
+    pub fn cancel(&mut self, ticket: CreditWaitTicket) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|waiter| waiter.ticket != ticket);
         before != self.waiting.len()
@@ -228,7 +228,7 @@ impl NodeCredit {
 
     /// Reserves credit regardless of limits, for a call that was taken over or that proceeds while the ledger is
     /// unreachable.
-    pub fn adopt(&mut self, now: Instant, day: Day, amount: Funds) -> Reservation {
+    pub fn adopt(&mut self, now: Instant, day: Day, amount: BalanceAndDailyAmounts) -> Reservation {
         self.begin_day(day);
         let reservation = self.add(amount);
         self.settle(now);
@@ -236,7 +236,7 @@ impl NodeCredit {
     }
 
     /// Notes what the call that is [adopted](Self::adopt) next had spent from the allocation of a failed node.
-    pub fn inherit(&mut self, node: u64, spent: Funds) {
+    pub fn inherit(&mut self, node: u64, spent: BalanceAndDailyAmounts) {
         let total = self.inherited.entry(node).or_default();
         *total = total.with(spent, |total, more| total + more);
         self.has_inherited = true;
@@ -283,9 +283,9 @@ impl NodeCredit {
     /// When [`NodeCredit::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(PendingRequest::lost_at);
+        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(PendingCreditRequest::lost_at);
         let overdue = self.waiting.front().map(|waiter| waiter.until);
-        let given_up = self.short.map(|since| since + RECALL_TIMEOUT).filter(|_| !self.waiting.is_empty());
+        let given_up = self.short.map(|since| since + CREDIT_RECALL_TIMEOUT).filter(|_| !self.waiting.is_empty());
         let retry = (self.open.is_none() && self.wants()).then_some(self.retry_at);
         lost.into_iter().chain(overdue).chain(given_up).chain(retry).min()
     }
@@ -297,7 +297,7 @@ impl NodeCredit {
 
     /// The cost of all calls since this process started, plus current reservations.
     #[must_use]
-    pub const fn uses(&self) -> Funds {
+    pub const fn uses(&self) -> BalanceAndDailyAmounts {
         self.uses
     }
 
@@ -364,7 +364,7 @@ impl NodeCredit {
         (spare >= least).then(|| self.add(limits.funds(most.min(part).max(least))))
     }
 
-    fn add(&mut self, amount: Funds) -> Reservation {
+    fn add(&mut self, amount: BalanceAndDailyAmounts) -> Reservation {
         self.demand.note_reserved(amount);
         self.uses = self.uses.with(amount, |uses, more| uses + more);
         Reservation { amount: amount.balance, daily: amount.today, day: self.day, today: amount.today }
@@ -394,10 +394,10 @@ impl NodeCredit {
     /// Resolves the waiting calls that can no longer get credit in time.
     fn give_up(&mut self, now: Instant) {
         self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
-        if self.short.is_some_and(|since| since + RECALL_TIMEOUT <= now) {
+        if self.short.is_some_and(|since| since + CREDIT_RECALL_TIMEOUT <= now) {
             self.find_empty(now);
         }
-        while let Some(Waiter { ticket, want, until }) = self.waiting.front().copied()
+        while let Some(CreditWaiter { ticket, want, until }) = self.waiting.front().copied()
             && (self.is_lost || until <= now)
         {
             self.waiting.pop_front();
@@ -425,6 +425,6 @@ impl NodeCredit {
             }
         }
         (self.short, self.may_get_more) = (None, !self.waiting.is_empty());
-        self.empty_until[limits as usize] = now + EXHAUSTED_BACKOFF;
+        self.empty_until[limits as usize] = now + EXHAUSTED_CREDIT_BACKOFF;
     }
 }

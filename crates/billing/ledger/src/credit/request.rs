@@ -15,14 +15,14 @@ pub struct NodeRun {
 
 /// A pair of amounts: one against the balance and one against the daily limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Funds {
+pub struct BalanceAndDailyAmounts {
     /// The amount that counts against the account's balance.
     pub balance: Money,
     /// The amount that counts against the account's daily limit.
     pub today: Money,
 }
 
-impl Funds {
+impl BalanceAndDailyAmounts {
     /// The same amount against the balance and against the daily limit.
     #[must_use]
     pub const fn both(amount: Money) -> Self {
@@ -46,11 +46,11 @@ pub struct CreditRequest {
     /// The day that the daily amounts refer to.
     pub day: Day,
     /// The cost of all the process's calls since it started, plus current reservations.
-    pub uses: Funds,
+    pub uses: BalanceAndDailyAmounts,
     /// The spare credit that the node keeps. Anything beyond that is returned.
-    pub keeps: Funds,
+    pub keeps: BalanceAndDailyAmounts,
     /// The additional credit that the node asks for, for waiting calls and as spare credit.
-    pub lacks: Funds,
+    pub lacks: BalanceAndDailyAmounts,
     /// Whether the node wants a fair share of the free credit as spare credit.
     pub stocks: bool,
     /// Whether other nodes should return unused credit (a recall) if there is too little.
@@ -75,9 +75,9 @@ pub struct CreditStanding {
     /// The day that the daily amounts refer to.
     pub day: Day,
     /// The total that this node process's calls may cost, since it started and on `day`.
-    pub allowance: Funds,
+    pub allowance: BalanceAndDailyAmounts,
     /// The unallocated credit under each limit; the greatest amount where there is none.
-    pub free: Funds,
+    pub free: BalanceAndDailyAmounts,
     /// Whether more is allocated than the balance and credit limit cover, as after a correction or a lowered limit.
     pub is_over_balance: bool,
     /// Whether more is allocated or charged on `day` than the daily limit allows.

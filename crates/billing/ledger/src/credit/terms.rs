@@ -1,22 +1,22 @@
 //! An account's credit limits.
 
 use crate::credit::money::Money;
-use crate::credit::request::Funds;
+use crate::credit::request::BalanceAndDailyAmounts;
 use schema::{Account, Billing, Name};
 
 /// Begins the name under which a call reserves from a daily limit alone. No account can have such a name.
-const DAILY_PREFIX: &str = "daily:";
+const DAILY_LIMIT_NAME_PREFIX: &str = "daily:";
 
 /// The name of a call's reservation from the daily limit of `account`; see [`LimitScope::Daily`].
 #[must_use]
 pub fn daily_name(account: &str) -> Name {
-    format!("{DAILY_PREFIX}{account}").into()
+    format!("{DAILY_LIMIT_NAME_PREFIX}{account}").into()
 }
 
 /// The ledger book that holds the reservations of this name.
 #[must_use]
 pub fn book_of(name: &str) -> &str {
-    name.strip_prefix(DAILY_PREFIX).unwrap_or(name)
+    name.strip_prefix(DAILY_LIMIT_NAME_PREFIX).unwrap_or(name)
 }
 
 /// The limits of an account against which a reservation counts.
@@ -34,9 +34,9 @@ pub enum LimitScope {
 impl LimitScope {
     /// The limits of the reservation `name`, given the names of `all` reservations of its leg.
     pub fn of<'a>(name: &str, mut all: impl Iterator<Item = &'a str>) -> Self {
-        if name.starts_with(DAILY_PREFIX) {
+        if name.starts_with(DAILY_LIMIT_NAME_PREFIX) {
             Self::Daily
-        } else if all.any(|other| other.strip_prefix(DAILY_PREFIX) == Some(name)) {
+        } else if all.any(|other| other.strip_prefix(DAILY_LIMIT_NAME_PREFIX) == Some(name)) {
             Self::Balance
         } else {
             Self::Both
@@ -45,9 +45,9 @@ impl LimitScope {
 
     /// What an amount takes from each limit.
     #[must_use]
-    pub fn funds(self, amount: Money) -> Funds {
+    pub fn funds(self, amount: Money) -> BalanceAndDailyAmounts {
         let unless = |other| if self == other { Money::ZERO } else { amount };
-        Funds { balance: unless(Self::Daily), today: unless(Self::Balance) }
+        BalanceAndDailyAmounts { balance: unless(Self::Daily), today: unless(Self::Balance) }
     }
 
     /// Those of two values that belong to these limits.

@@ -1,7 +1,7 @@
 //! Allocations of bundle seconds, and of the credit of calls that were taken over.
 
 use super::*;
-use crate::credit::{CreditRequest, Funds, LimitScope, member};
+use crate::credit::{BalanceAndDailyAmounts, CreditRequest, LimitScope, member};
 
 const ACME: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '0'\n\
                     bundle = [{ name = 'uk', minutes = 10, prefixes = ['44'] }]";
@@ -9,7 +9,11 @@ const ACME: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'pre
 const OCTOBER_BUNDLE_BOOK: &str = "bundle:acme:uk:19997";
 
 fn request(node: u64, sequence: u64, uses: i64, lacks: i64) -> CreditRequest {
-    let (run, uses, lacks) = (NodeRun { node, number: 1 }, Funds::both(Money(uses)), Funds::both(Money(lacks)));
+    let (run, uses, lacks) = (
+        NodeRun { node, number: 1 },
+        BalanceAndDailyAmounts::both(Money(uses)),
+        BalanceAndDailyAmounts::both(Money(lacks)),
+    );
     CreditRequest { run, sequence, uses, lacks, ..CreditRequest::default() }
 }
 
@@ -75,7 +79,10 @@ fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
         // The failed node has also spent 20 on calls that have ended.
         world.lend(
             "acme",
-            CreditRequest { uses: Funds { balance: Money(30), today: Money(80) }, ..request(2, 1, 0, 0) },
+            CreditRequest {
+                uses: BalanceAndDailyAmounts { balance: Money(30), today: Money(80) },
+                ..request(2, 1, 0, 0)
+            },
         );
         let incarnation = world.cluster.member(2).unwrap().incarnation;
         world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation, ends_drain: false });
@@ -93,7 +100,7 @@ fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
                 heir.read(now, &world.ledger.standing(&account, "acme", run));
             }
         }
-        assert_eq!(world.ledger.standing(&account, "acme", run).free, Funds::both(Money(20)));
+        assert_eq!(world.ledger.standing(&account, "acme", run).free, BalanceAndDailyAmounts::both(Money(20)));
     }
 }
 

@@ -1,4 +1,5 @@
-//! Random faults. At every step no more is spent than there is; once the faults stop, the books add up and all that is left can be spent.
+//! Random faults. At every step no more is spent than there is; once the faults stop, the books add up and all that is
+//! left can be spent.
 
 use crate::world::{CALL_RESERVATION, MILLI, SECOND, SeededRng, World};
 use ledger::credit::{Day, Money};

@@ -3,9 +3,9 @@
 use crate::world::tables;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    BalanceOperation, Books, CreditRefusal, CreditRequest, CreditTerms, Day, Funds, LEDGER_TIMEOUT, LimitScope,
-    MIN_REQUEST_INTERVAL, Money, NodeCredit, NodeRun, REVIEW_INTERVAL, Reservation, ReservationRequest,
-    ReservationResult,
+    AccountBooks, BalanceAndDailyAmounts, BalanceOperation, CreditRefusal, CreditRequest, CreditTerms, Day,
+    LEDGER_TIMEOUT, LimitScope, MIN_CREDIT_REQUEST_INTERVAL, Money, NodeCredit, NodeRun, Reservation,
+    ReservationRequest, ReservationResult, SPARE_CREDIT_REVIEW_INTERVAL,
 };
 use primitives::clock::{Instant, Wall};
 use schema::Tables;
@@ -22,18 +22,24 @@ fn want(least: i64, most: i64) -> ReservationRequest {
 }
 
 fn request(run: NodeRun, sequence: u64, lacks: i64) -> CreditRequest {
-    CreditRequest { run, sequence, day: TODAY, lacks: Funds::both(Money(lacks)), ..CreditRequest::default() }
+    CreditRequest {
+        run,
+        sequence,
+        day: TODAY,
+        lacks: BalanceAndDailyAmounts::both(Money(lacks)),
+        ..CreditRequest::default()
+    }
 }
 
 /// Books that two nodes use.
 struct Fixture {
     tables: Tables,
-    books: Books,
+    books: AccountBooks,
 }
 
 impl Fixture {
     fn new(columns: &str) -> Self {
-        Self { tables: tables(columns), books: Books::default() }
+        Self { tables: tables(columns), books: AccountBooks::default() }
     }
 
     fn enter(&mut self, entry: &BalanceOperation) -> bool {
@@ -104,12 +110,12 @@ fn returning_idle_credit_keeps_unreported_usage_pending() {
     let mut member = NodeCredit::new(OWN_RUN, fixture.terms(), false);
     assert!(matches!(member.reserve(T0, TODAY, want(10, 50)), ReservationResult::Ask(_)));
     assert_eq!(fixture.serve(&mut member, T0).len(), 1, "it has some in stock");
-    member.adopt(T0, TODAY, Funds::both(Money(10_000_000)));
+    member.adopt(T0, TODAY, BalanceAndDailyAmounts::both(Money(10_000_000)));
     let Some(Effect::Enter(lost)) = member.poll_effect() else { panic!("it says that it has a call more") };
     member.failed(T0, lost.sequence);
     fixture.lend(CreditRequest { recalls: true, ..request(OTHER_RUN, 1, 20_000_000) });
     member.read(T0, &fixture.standing(OWN_RUN));
-    let later = T0 + MIN_REQUEST_INTERVAL;
+    let later = T0 + MIN_CREDIT_REQUEST_INTERVAL;
     member.handle_timeout(later);
     assert!(member.owes(), "nobody else knows of that call");
     assert!(fixture.serve(&mut member, later).is_empty() && !member.owes());
@@ -298,8 +304,8 @@ fn partitioned_node_spends_its_allocation_then_refuses_or_trusts() {
         }
         member.failed(now, 2);
         let used = member.uses().balance;
-        member.handle_timeout(now + MIN_REQUEST_INTERVAL);
-        fixture.serve(&mut member, now + MIN_REQUEST_INTERVAL);
+        member.handle_timeout(now + MIN_CREDIT_REQUEST_INTERVAL);
+        fixture.serve(&mut member, now + MIN_CREDIT_REQUEST_INTERVAL);
         assert!(!member.is_lost(), "it looks for them again by itself");
         assert!(fixture.standing(OWN_RUN).allowance.balance >= used, "and tells all");
     }
@@ -309,11 +315,11 @@ fn partitioned_node_spends_its_allocation_then_refuses_or_trusts() {
 fn releasing_yesterdays_reservation_does_not_raise_todays_allowance() {
     let terms = CreditTerms { credit: None, daily: Some(Money(100)) };
     let mut member = NodeCredit::new(OWN_RUN, terms, false);
-    let yesterday = member.adopt(T0, TODAY, Funds::both(Money(80)));
+    let yesterday = member.adopt(T0, TODAY, BalanceAndDailyAmounts::both(Money(80)));
     let tomorrow = Day(TODAY.0 + 1);
-    let reservation = member.adopt(T0, tomorrow, Funds::both(Money(30)));
+    let reservation = member.adopt(T0, tomorrow, BalanceAndDailyAmounts::both(Money(30)));
     member.release(T0, tomorrow, yesterday.with(reservation), Money(20));
-    assert_eq!(member.uses(), Funds { balance: Money(20), today: Money::ZERO });
+    assert_eq!(member.uses(), BalanceAndDailyAmounts { balance: Money(20), today: Money::ZERO });
 }
 
 #[test]
@@ -343,7 +349,7 @@ fn calls_posted_before_any_allocation_are_counted_once() {
     };
     fixture.enter(&charge(2_000_000));
     // It reports the cost of all its calls, including those.
-    let uses = Funds::both(Money(2_000_000));
+    let uses = BalanceAndDailyAmounts::both(Money(2_000_000));
     fixture.lend(CreditRequest { uses, ..request(OWN_RUN, 1, 1_000_000) });
     assert_eq!((fixture.books.lent("a"), fixture.free()), (Money(1_000_000), 9_000_000));
 }
@@ -414,13 +420,13 @@ fn a_first_daily_limit_counts_what_was_charged_earlier_that_day() {
     fixture.tables = tables("daily_spend_limit = \"20\"");
     let mut member = NodeCredit::new(OWN_RUN, fixture.terms(), false);
     assert!(!is_granted(&mut fixture, &mut member, TODAY));
-    member.handle_timeout(T0 + MIN_REQUEST_INTERVAL);
+    member.handle_timeout(T0 + MIN_CREDIT_REQUEST_INTERVAL);
     assert!(matches!(
-        member.reserve(T0 + MIN_REQUEST_INTERVAL, Day(TODAY.0 + 1), want(10, 50)),
+        member.reserve(T0 + MIN_CREDIT_REQUEST_INTERVAL, Day(TODAY.0 + 1), want(10, 50)),
         ReservationResult::Ask(_)
     ));
     assert!(
-        matches!(fixture.serve(&mut member, T0 + MIN_REQUEST_INTERVAL)[..], [Effect::Granted(..)]),
+        matches!(fixture.serve(&mut member, T0 + MIN_CREDIT_REQUEST_INTERVAL)[..], [Effect::Granted(..)]),
         "the next day starts afresh"
     );
 }
@@ -449,9 +455,9 @@ fn call_that_outlasts_its_bundle_counts_once_against_each_limit() {
     let [daily, beyond] = [(90, LimitScope::Daily), (30, LimitScope::Balance)].map(|(amount, limits)| {
         taken(member.reserve(T0, TODAY, ReservationRequest { limits, ..want(amount, amount) }))
     });
-    assert_eq!(member.uses(), Funds { balance: Money(30), today: Money(90) });
+    assert_eq!(member.uses(), BalanceAndDailyAmounts { balance: Money(30), today: Money(90) });
     member.release(T0, TODAY, daily.with(beyond), Money(70));
-    assert_eq!(member.uses(), Funds::both(Money(70)));
+    assert_eq!(member.uses(), BalanceAndDailyAmounts::both(Money(70)));
 }
 
 const LARGE_BALANCE: &str = "billing = \"prepaid\"\nbalance = \"100000\"";
@@ -469,14 +475,14 @@ fn spend(
     member.read(*now, &fixture.standing(OWN_RUN));
     for _ in 0..minutes {
         for call in 0..calls_per_minute {
-            let at = *now + REVIEW_INTERVAL * call / calls_per_minute;
+            let at = *now + SPARE_CREDIT_REVIEW_INTERVAL * call / calls_per_minute;
             waited += u32::from(!matches!(
                 member.reserve(at, TODAY, want(CALL_PRICE, CALL_PRICE)),
                 ReservationResult::Taken(_)
             ));
             fixture.serve(member, at);
         }
-        *now = *now + REVIEW_INTERVAL;
+        *now = *now + SPARE_CREDIT_REVIEW_INTERVAL;
         member.review(*now);
         fixture.serve(member, *now);
     }

@@ -1,10 +1,10 @@
-//! A cluster in virtual time: nodes with the books as far as each has them, a log that loses and delays, calls that reserve, cost and are taken
-//! over. Everything comes from one seed.
+//! A cluster in virtual time: nodes with the books as far as each has them, a log that loses and delays, calls that
+//! reserve, cost and are taken over. Everything comes from one seed.
 
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    BalanceOperation, Books, CreditRefusal, CreditRequest, Day, Money, NodeCredit, NodeRun, Reservation,
-    ReservationRequest, ReservationResult, WaitTicket,
+    AccountBooks, BalanceOperation, CreditRefusal, CreditRequest, CreditWaitTicket, Day, Money, NodeCredit, NodeRun,
+    Reservation, ReservationRequest, ReservationResult,
 };
 use primitives::clock::Instant;
 use schema::{Account, Change, Document, Tables};
@@ -70,10 +70,10 @@ pub(crate) struct Node {
     pub(crate) run: NodeRun,
     pub(crate) up: bool,
     pub(crate) member: NodeCredit,
-    books: Books,
+    books: AccountBooks,
     applied: usize,
     pub(crate) calls: BTreeMap<u64, Reservation>,
-    waiting: BTreeMap<WaitTicket, Option<u64>>,
+    waiting: BTreeMap<CreditWaitTicket, Option<u64>>,
     /// On the disk.
     rows: Vec<Row>,
     /// Calls of an ended process that no node has taken over yet.
@@ -152,7 +152,7 @@ impl World {
     }
 
     fn fresh(&self, run: NodeRun, rows: Vec<Row>, orphans: BTreeMap<u64, (NodeRun, Reservation)>) -> Node {
-        let mut books = Books::default();
+        let mut books = AccountBooks::default();
         let nodes = u32::try_from(self.nodes.len().max(1)).unwrap();
         self.log.iter().for_each(|entry| drop(books.apply(entry, &self.tables, nodes)));
         let member = NodeCredit::new(run, books.terms(&self.account()), false);
@@ -400,8 +400,11 @@ impl World {
         let Some((_, reservation)) = self.node(from.node).orphans.remove(&call) else { return };
         let successor = successors[usize::try_from(self.rng.within(0..successors.len() as u64)).unwrap()];
         let (now, day) = (self.clock(), self.day);
-        let reservation =
-            self.node(successor.node).member.adopt(now, day, ledger::credit::Funds::both(reservation.amount));
+        let reservation = self.node(successor.node).member.adopt(
+            now,
+            day,
+            ledger::credit::BalanceAndDailyAmounts::both(reservation.amount),
+        );
         self.granted(successor.node, Some(call), reservation);
         self.perform(successor.node);
     }
@@ -484,7 +487,7 @@ impl World {
     }
 
     /// The books as they are after all that was entered.
-    pub(crate) fn books(&self) -> Books {
+    pub(crate) fn books(&self) -> AccountBooks {
         self.fresh(NodeRun::default(), Vec::new(), BTreeMap::new()).books
     }
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
     Tariff {
         prefix: "44".parse().expect("digits"),
-        destination: Breakout::default(),
+        destination: DestinationName::default(),
         currency: "EUR".parse().expect("a currency"),
         rate: rate.parse().expect("a decimal"),
         connect_fee: connect_fee.parse().expect("a decimal"),

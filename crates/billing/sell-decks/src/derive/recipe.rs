@@ -8,11 +8,11 @@ use schema::tables::DeckChain;
 use schema::{Currency, Deck, Name, ShortCalls, Tables, Trunk};
 
 /// The most vendors of one derivation.
-const MAX_VENDORS: usize = 100;
+const MAX_DERIVATION_VENDORS: usize = 100;
 
 /// How sell prices follow from vendors' prices.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Recipe {
+pub struct DerivationSettings {
     /// The vendors' decks. Among equally cheap ones, the first counts as the cheapest.
     pub vendors: Vec<Name>,
     /// Which vendor sets the price: 1 is the cheapest for a three-minute call.
@@ -37,7 +37,7 @@ pub(crate) fn exchange(tables: &Tables, deck: &Deck, to: Currency, at: Wall) -> 
     rating::exchange::rate(tables, deck.currency, to, at).ok_or_else(missing)
 }
 
-impl Recipe {
+impl DerivationSettings {
     /// The earliest time for a new increase: midnight UTC after the notice period, or `now` if there is none.
     #[must_use]
     pub fn notice_end(&self, now: Wall) -> Wall {
@@ -128,7 +128,7 @@ impl Recipe {
         let is_up_to = |value: Decimal, most: u32| (Decimal::ZERO..=most.into()).contains(&value);
         let is_increment = |(initial, next): (u32, u32)| initial <= 86_400 && (1..=86_400).contains(&next);
         let rules = [
-            ("vendors", (1..=MAX_VENDORS).contains(&self.vendors.len()), "name 1 to 100 decks"),
+            ("vendors", (1..=MAX_DERIVATION_VENDORS).contains(&self.vendors.len()), "name 1 to 100 decks"),
             ("nth", (1..=self.vendors.len()).contains(&self.nth), "choose from 1 to the number of vendors"),
             ("markup", is_up_to(self.markup, 10_000), "choose from 0% to 10000%"),
             ("add", is_up_to(self.add, 1_000_000), "choose from 0 to 1000000"),

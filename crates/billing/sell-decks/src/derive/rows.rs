@@ -1,12 +1,12 @@
 //! Turns derived prices into the rates of a deck.
 
-use super::{NameSource, PrefixNode};
+use super::{DestinationNameSource, PrefixNode};
 use crate::class::RatingClass;
 use crate::terms::PriceTerms;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::tables::DeckRows;
-use schema::{Prefix, Price, Qualifier, ShortCalls};
+use schema::{Prefix, Price, RateQualifier, ShortCalls};
 
 /// The terms of a blocked prefix.
 const BLOCKED_TERMS: PriceTerms = PriceTerms {
@@ -30,8 +30,8 @@ pub(super) fn write(
     let occurring = || classes.iter().enumerate().filter(|(_, class)| class.occurs(prefix));
     // The parent's times are among these, because each deck's schedule extends its parent's.
     for (period, &at) in node.derived.times.iter().enumerate() {
-        let shows_name =
-            node.naming == NameSource::Own && occurring().any(|(index, _)| node.derived.get(at, index).is_some());
+        let shows_name = node.naming == DestinationNameSource::Own
+            && occurring().any(|(index, _)| node.derived.get(at, index).is_some());
         if !shows_name && occurring().all(|(index, _)| node.derived.get(at, index) == parent.derived.get(at, index)) {
             continue;
         }
@@ -69,8 +69,8 @@ fn is_same(one: &Price, other: &Price) -> bool {
 }
 
 /// A few qualified rates that give each class its price: a general rate, and exceptions to it.
-fn qualified(wanted: &[(&RatingClass, Option<PriceTerms>)]) -> Vec<(Qualifier, Option<PriceTerms>)> {
-    let mut rates: Vec<(Qualifier, Option<PriceTerms>)> = Vec::new();
+fn qualified(wanted: &[(&RatingClass, Option<PriceTerms>)]) -> Vec<(RateQualifier, Option<PriceTerms>)> {
+    let mut rates: Vec<(RateQualifier, Option<PriceTerms>)> = Vec::new();
     // An exception can capture calls of an earlier class, so repeat until none is added. This ends, because each class
     // can always fall back on its closest qualifier.
     loop {
@@ -82,12 +82,12 @@ fn qualified(wanted: &[(&RatingClass, Option<PriceTerms>)]) -> Vec<(Qualifier, O
             if best.is_some_and(|(_, found)| found == terms) {
                 continue;
             }
-            let wins = |qualifier: &Qualifier| call.fit(*qualifier) > best.map(|(fit, _)| fit);
-            let is_uniform = |qualifier: Qualifier| {
+            let wins = |qualifier: &RateQualifier| call.fit(*qualifier) > best.map(|(fit, _)| fit);
+            let is_uniform = |qualifier: RateQualifier| {
                 wanted.iter().all(|(other, its_terms)| *its_terms == terms || other.call().fit(qualifier).is_none())
             };
             let is_free =
-                |qualifier: &Qualifier| best.is_none() || *qualifier == class.closest() || is_uniform(*qualifier);
+                |qualifier: &RateQualifier| best.is_none() || *qualifier == class.closest() || is_uniform(*qualifier);
             rates.extend(
                 class.qualifiers.iter().copied().filter(wins).find(is_free).map(|qualifier| (qualifier, terms)),
             );

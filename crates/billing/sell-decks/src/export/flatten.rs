@@ -7,7 +7,7 @@ use crate::terms::PriceTerms;
 use crate::walk::{check_cases, with_dates};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
-use schema::{Conditions, Price, Qualifier};
+use schema::{Price, RateConditions, RateQualifier};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,8 +40,8 @@ pub(super) fn flatten(rivals: &[(usize, Price)], classes: &[RatingClass], start:
 }
 
 /// The winning rates by qualifier, and copies with a closer qualifier where another one would capture their calls.
-fn qualified(winners: &[(&RatingClass, Price)]) -> Result<BTreeMap<Qualifier, Price>, Error> {
-    let mut rates: BTreeMap<Qualifier, Price> = winners.iter().map(|(_, rate)| (rate.qualifier, *rate)).collect();
+fn qualified(winners: &[(&RatingClass, Price)]) -> Result<BTreeMap<RateQualifier, Price>, Error> {
+    let mut rates: BTreeMap<RateQualifier, Price> = winners.iter().map(|(_, rate)| (rate.qualifier, *rate)).collect();
     let mut settled = BTreeSet::new();
     loop {
         let known = settled.len();
@@ -55,8 +55,9 @@ fn qualified(winners: &[(&RatingClass, Price)]) -> Result<BTreeMap<Qualifier, Pr
             let alike = winners.iter().filter(|(other, _)| other.closest() == class.closest()).map(|(_, rate)| *rate);
             let highest =
                 alike.max_by_key(|rate| (!rate.closed, PriceTerms::of(rate).rank(Decimal::ONE))).unwrap_or(wanted);
-            let conditions = Conditions { surcharge: wanted.qualifier.is_surcharge(), ..class.closest().conditions() };
-            rates.insert(Qualifier::new(conditions).map_err(|_| Error::TooComplex(wanted.prefix))?, highest);
+            let conditions =
+                RateConditions { surcharge: wanted.qualifier.is_surcharge(), ..class.closest().conditions() };
+            rates.insert(RateQualifier::new(conditions).map_err(|_| Error::TooComplex(wanted.prefix))?, highest);
         }
         if settled.len() == known {
             return Ok(rates);

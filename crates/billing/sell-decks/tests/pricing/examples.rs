@@ -2,8 +2,8 @@
 
 use crate::world::{Call, DAY, day, derive, rate, recipe, replace, tables};
 use primitives::clock::Wall;
-use schema::{Breakout, Jurisdiction, Prefix, Price, Tables};
-use sell_decks::{ComparisonRequest, Recipe};
+use schema::{DestinationName, Jurisdiction, Prefix, Price, Tables};
+use sell_decks::{ComparisonRequest, DerivationSettings};
 
 fn qualified(prefix: &str, qualifier: &str, amount: &str) -> Price {
     Price { qualifier: qualifier.parse().unwrap(), ..rate(prefix, amount) }
@@ -11,7 +11,7 @@ fn qualified(prefix: &str, qualifier: &str, amount: &str) -> Price {
 
 fn notice(tables: &Tables, since: Wall) -> Vec<String> {
     let mut lines = Vec::new();
-    let line = |change: sell_decks::Change| {
+    let line = |change: sell_decks::RateNoticeLine| {
         let price = change.terms.map(|terms| terms.rate.to_string()).unwrap_or_default();
         let days = (change.effective.0 - day(0).0) / DAY;
         lines.push(format!("{} {} {} {price} day {days}", change.prefix, change.qualifier, change.kind.as_str()));
@@ -22,7 +22,7 @@ fn notice(tables: &Tables, since: Wall) -> Vec<String> {
 
 #[test]
 fn deriving_again_does_not_postpone_an_announced_increase() {
-    let (mut tables, recipe) = (tables(), Recipe { notice_days: 7, ..recipe(&["a"]) });
+    let (mut tables, recipe) = (tables(), DerivationSettings { notice_days: 7, ..recipe(&["a"]) });
     replace(&mut tables, "a", &[rate("33", "0.02"), rate("44", "0.01"), rate("53", "0.5")]);
     derive(&mut tables, &recipe, day(0));
     replace(&mut tables, "a", &[rate("33", "0.01"), rate("44", "0.03"), rate("49", "0.01")]);
@@ -32,7 +32,7 @@ fn deriving_again_does_not_postpone_an_announced_increase() {
     assert_eq!(derive(&mut tables, &recipe, day(5)), announced);
     assert_eq!(derive(&mut tables, &recipe, day(100)), announced);
     assert_eq!(
-        derive(&mut tables, &Recipe { kept_since: day(10), ..recipe }, day(100)).len(),
+        derive(&mut tables, &DerivationSettings { kept_since: day(10), ..recipe }, day(100)).len(),
         3,
         "rates that ended long ago are dropped"
     );
@@ -67,8 +67,8 @@ fn a_recipe_that_would_damage_a_deck_is_refused() {
     for (deck, recipe, message) in [
         ("sell", recipe(&["a", "b"]), "deck `b` has no current or future rates"),
         ("sell", recipe(&["a", "a"]), "deck `a` is listed twice"),
-        ("sell", Recipe { nth: 2, ..recipe(&["a"]) }, "`nth` is out of range"),
-        ("sell", Recipe { increment: Some((60, 0)), ..recipe(&["a"]) }, "`increment` is out of range"),
+        ("sell", DerivationSettings { nth: 2, ..recipe(&["a"]) }, "`nth` is out of range"),
+        ("sell", DerivationSettings { increment: Some((60, 0)), ..recipe(&["a"]) }, "`increment` is out of range"),
         ("list", recipe(&["c"]), "deck `list` cannot be derived from its own rates in `c`"),
         ("c", recipe(&["a"]), "deck `c` holds exceptions over the base deck `list`"),
     ] {
@@ -79,7 +79,7 @@ fn a_recipe_that_would_damage_a_deck_is_refused() {
 #[test]
 fn a_comparison_converts_currencies_and_uses_each_decks_longest_match() {
     let mut tables = tables();
-    let mobile = |prefix, amount| Price { destination: Breakout::named("Mobile"), ..rate(prefix, amount) };
+    let mobile = |prefix, amount| Price { destination: DestinationName::named("Mobile"), ..rate(prefix, amount) };
     replace(
         &mut tables,
         "a",
@@ -138,7 +138,7 @@ fn another_initial_increment_is_priced_from_the_vendors_cost_for_it() {
     let mut tables = tables();
     let first = |prefix, first: &str, then| Price { first_rate: first.parse().ok(), initial: 10, ..rate(prefix, then) };
     replace(&mut tables, "a", &[first("33", "0.30", "0.01"), first("34", "0.01", "0.30")]);
-    let rates = derive(&mut tables, &Recipe { increment: Some((60, 60)), ..recipe(&["a"]) }, day(0));
+    let rates = derive(&mut tables, &DerivationSettings { increment: Some((60, 60)), ..recipe(&["a"]) }, day(0));
     assert_eq!(rates.iter().map(|rate| rate.first_rate.unwrap().to_string()).collect::<Vec<_>>(), ["0.0584", "0.2517"]);
 }
 
@@ -146,7 +146,7 @@ fn another_initial_increment_is_priced_from_the_vendors_cost_for_it() {
 fn an_offer_that_ends_within_the_notice_period_is_reported() {
     let mut tables = tables();
     replace(&mut tables, "a", &[rate("33", "0.01"), Price { to: Some(day(3)), ..rate("34", "0.01") }]);
-    let recipe = Recipe { notice_days: 7, ..recipe(&["a"]) };
+    let recipe = DerivationSettings { notice_days: 7, ..recipe(&["a"]) };
     let derived = sell_decks::derive(&tables, &"sell".into(), &recipe, day(0), || {}).unwrap();
     assert_eq!((derived.rates.len(), derived.omitted), (1, vec![Prefix::leading("34")]));
 }
@@ -165,7 +165,8 @@ fn an_exception_overrides_the_qualified_rates_of_its_base() {
 fn equal_prices_are_merged_only_under_equal_names() {
     let mut tables = tables();
     let mut sold = |rows: &[(&str, &str)], at: Wall| {
-        let named = |(prefix, name): &(&str, &str)| Price { destination: Breakout::named(name), ..rate(prefix, "0.1") };
+        let named =
+            |(prefix, name): &(&str, &str)| Price { destination: DestinationName::named(name), ..rate(prefix, "0.1") };
         replace(&mut tables, "a", &rows.iter().map(named).collect::<Vec<_>>());
         let current = derive(&mut tables, &recipe(&["a"]), at).into_iter().filter(|rate| rate.is_in_effect(at));
         current.map(|rate| format!("{} {}", rate.prefix, rate.destination)).collect::<Vec<_>>()

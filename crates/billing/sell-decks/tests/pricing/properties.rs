@@ -4,7 +4,7 @@ use crate::world::{Call, calls, day, derive, recipe, replace, tables, vendors};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::{Prefix, ShortCalls, Tables};
-use sell_decks::{ChangeKind, Decimal, ExportPeriod, PriceTerms, Recipe};
+use sell_decks::{Decimal, DerivationSettings, ExportPeriod, PriceTerms, RateChangeKind};
 use std::collections::BTreeMap;
 
 /// All generated dates are before this day.
@@ -46,7 +46,7 @@ fn rises(old: Option<PriceTerms>, new: Option<PriceTerms>) -> bool {
 }
 
 /// The sell price of a call without a notice period.
-fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<PriceTerms> {
+fn expected(tables: &Tables, recipe: &DerivationSettings, call: &Call, at: Wall) -> Option<PriceTerms> {
     let tenths = |vendor: &str| match vendor {
         "b" if at < day(6) => 9,
         "b" => 11,
@@ -79,9 +79,9 @@ fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<P
     })
 }
 
-fn recipes() -> impl Strategy<Value = Recipe> {
+fn recipes() -> impl Strategy<Value = DerivationSettings> {
     (1..=3usize, 0..40i64, 0..3i64, 2..6u32, prop::option::weighted(0.3, Just((60, 1)))).prop_map(
-        |(nth, markup, add, decimals, increment)| Recipe {
+        |(nth, markup, add, decimals, increment)| DerivationSettings {
             nth,
             markup: markup.into(),
             add: Decimal::new(add, 3),
@@ -128,7 +128,7 @@ proptest! {
 
     #[test]
     fn prices_rise_only_after_notice_and_fall_at_once(first in vendors(true), second in vendors(true), recipe in recipes()) {
-        let (mut tables, recipe) = (tables(), Recipe { notice_days: 4, ..recipe });
+        let (mut tables, recipe) = (tables(), DerivationSettings { notice_days: 4, ..recipe });
         first.put_into(&mut tables);
         derive(&mut tables, &recipe, day(1));
         let before = tables.clone();
@@ -179,7 +179,7 @@ proptest! {
         sell_decks::changes(&tables, &"c".into(), day(3), || {}, |change| changes.push(change)).unwrap();
         for at in (3..END_DAY).map(day) {
             for change in changes.iter().filter(|change| change.effective == at) {
-                let is_bad_news = matches!(change.kind, ChangeKind::Increase | ChangeKind::Closed);
+                let is_bad_news = matches!(change.kind, RateChangeKind::Increase | RateChangeKind::Closed);
                 prop_assert!(change.previous.is_none() || is_bad_news == rises(change.previous, change.terms), "{:?}", change);
                 match change.is_listed {
                     false => list.remove(&change.prefix),

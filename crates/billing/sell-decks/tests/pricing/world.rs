@@ -3,9 +3,11 @@
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use proptest::sample::select;
-use schema::qualifier::Label;
-use schema::{Breakout, CallClass, Change, Document, Jurisdiction, Prefix, Price, Qualifier, ShortCalls, Tables};
-use sell_decks::{Decimal, PriceTerms, Recipe};
+use schema::qualifier::ZoneOrBandName;
+use schema::{
+    CallRatingClass, Change, DestinationName, Document, Jurisdiction, Prefix, Price, RateQualifier, ShortCalls, Tables,
+};
+use sell_decks::{Decimal, DerivationSettings, PriceTerms};
 
 pub(crate) const DAY: u64 = 86_400_000;
 
@@ -43,9 +45,9 @@ pub(crate) fn replace(tables: &mut Tables, deck: &str, rates: &[Price]) {
 }
 
 /// The cheapest vendor without markup or notice.
-pub(crate) fn recipe(vendors: &[&str]) -> Recipe {
+pub(crate) fn recipe(vendors: &[&str]) -> DerivationSettings {
     let (vendors, zero) = (vendors.iter().map(|name| (*name).into()).collect(), Decimal::ZERO);
-    Recipe {
+    DerivationSettings {
         vendors,
         nth: 1,
         markup: zero,
@@ -58,7 +60,7 @@ pub(crate) fn recipe(vendors: &[&str]) -> Recipe {
 }
 
 /// Derives and stores the deck `sell`.
-pub(crate) fn derive(tables: &mut Tables, recipe: &Recipe, now: Wall) -> Vec<Price> {
+pub(crate) fn derive(tables: &mut Tables, recipe: &DerivationSettings, now: Wall) -> Vec<Price> {
     let rates = sell_decks::derive(tables, &"sell".into(), recipe, now, || {}).unwrap().rates;
     replace(tables, "sell", &rates);
     assert_eq!(tables.decks()["sell"].len(), rates.len(), "two rates have the same key");
@@ -69,7 +71,7 @@ pub(crate) fn derive(tables: &mut Tables, recipe: &Recipe, now: Wall) -> Vec<Pri
 pub(crate) fn rate(prefix: &str, rate: &str) -> Price {
     Price {
         prefix: prefix.parse().unwrap(),
-        qualifier: Qualifier::NONE,
+        qualifier: RateQualifier::NONE,
         rate: rate.parse().unwrap_or_default(),
         first_rate: None,
         connect_fee: Decimal::ZERO,
@@ -79,7 +81,7 @@ pub(crate) fn rate(prefix: &str, rate: &str) -> Price {
         from: None,
         to: None,
         closed: rate == "blocked",
-        destination: Breakout::NONE,
+        destination: DestinationName::NONE,
     }
 }
 
@@ -106,7 +108,7 @@ fn generated_rate(is_qualified: bool) -> impl Strategy<Value = Price> {
     let short = prop::option::weighted(0.3, select(&[(3, 0, 0), (0, 6, 100), (2, 70, 30), (65, 0, 0)][..]));
     (prefix, qualifier, amounts, increment, dates, short, prop::bool::weighted(0.15)).prop_map(
         move |(prefix, qualifier, (minute, fee, first), (initial, next), (from, days), short, closed)| {
-            let qualifier: Qualifier = qualifier.filter(|_| is_qualified).unwrap_or_default().parse().unwrap();
+            let qualifier: RateQualifier = qualifier.filter(|_| is_qualified).unwrap_or_default().parse().unwrap();
             let (grace_seconds, seconds, short_fee) = short.filter(|_| !qualifier.is_surcharge()).unwrap_or_default();
             Price {
                 qualifier,
@@ -147,21 +149,21 @@ impl Vendors {
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) number: Prefix,
-    origins: Vec<Label>,
+    origins: Vec<ZoneOrBandName>,
     jurisdiction: Option<Jurisdiction>,
-    bands: Vec<Label>,
+    bands: Vec<ZoneOrBandName>,
 }
 
 impl Call {
     pub(crate) fn new(number: &str, origins: &[&str]) -> Self {
-        let origins = origins.iter().copied().map(Label::of).collect();
+        let origins = origins.iter().copied().map(ZoneOrBandName::of).collect();
         Self { number: number.parse().unwrap(), origins, jurisdiction: None, bands: Vec::new() }
     }
 
     /// What the call is charged in a deck; `None` if it is blocked or has no rate.
     pub(crate) fn terms(&self, tables: &Tables, deck: &str, at: Wall) -> Option<PriceTerms> {
         let bands = self.bands.iter().copied().collect();
-        let class = CallClass { origins: &self.origins, jurisdiction: self.jurisdiction, bands };
+        let class = CallRatingClass { origins: &self.origins, jurisdiction: self.jurisdiction, bands };
         let price = tables.deck_chain(deck).unwrap().price(self.number, at, &class)?;
         (!price.closed).then(|| PriceTerms::of(&price))
     }
@@ -179,7 +181,7 @@ pub(crate) fn calls(is_qualified: bool) -> Vec<Call> {
         let american = [Some(Interstate), Some(Intrastate), Some(Indeterminate)];
         for &jurisdiction in if number.starts_with('1') { &american[..] } else { &[None] } {
             for origins in [&[][..], &["eea"], &["de", "eea"], &["invalid"]] {
-                for bands in [Vec::new(), vec![Label::of("peak")]] {
+                for bands in [Vec::new(), vec![ZoneOrBandName::of("peak")]] {
                     calls.push(Call { jurisdiction, bands, ..Call::new(number, origins) });
                 }
             }

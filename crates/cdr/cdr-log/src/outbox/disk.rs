@@ -4,7 +4,7 @@ use super::Outbox;
 use super::files::ExportThrottle;
 use crate::error::{Error, failed};
 use crate::folder::SegmentFile;
-use crate::log::{SEGMENT_HEADER, Segment};
+use crate::log::{SEGMENT_HEADER, SegmentInfo};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const MIN_FREE_BYTES: u64 = 8 << 20;
 const EXTRA_PREALLOC_BYTES: u64 = 4 << 20;
 /// The size of the chunks in which unsynced entries are copied into a new segment. The last chunk is written under the
 /// lock that all calls need.
-const COPY_CHUNK_BYTES: usize = 256 << 10;
+const SEGMENT_COPY_CHUNK_BYTES: usize = 256 << 10;
 
 impl Outbox {
     /// Waits until an entry is unsynced, or the heartbeat is due within `lead`.
@@ -120,15 +120,15 @@ impl Outbox {
         let (mut bytes, mut next) = (SEGMENT_HEADER.len(), self.state().log.synced());
         file.write(SEGMENT_HEADER).map_err(failed)?;
         loop {
-            let (piece, behind) = self.state().log.recent(next, COPY_CHUNK_BYTES);
+            let (piece, behind) = self.state().log.recent(next, SEGMENT_COPY_CHUNK_BYTES);
             file.write(&piece).map_err(failed)?;
             (bytes, next) = (bytes + piece.len(), behind);
             // Write the entries added meanwhile under the lock, so that none is missed before the switch.
             let mut state = self.state();
-            let (rest, behind) = state.log.recent(next, COPY_CHUNK_BYTES);
+            let (rest, behind) = state.log.recent(next, SEGMENT_COPY_CHUNK_BYTES);
             if behind == state.log.present().1 {
                 file.write(&rest).map_err(failed)?;
-                let segment = Segment::new((bytes + rest.len()) as u64, room);
+                let segment = SegmentInfo::new((bytes + rest.len()) as u64, room);
                 state.log.begin(number, file.clone(), segment);
                 return Ok(behind);
             }

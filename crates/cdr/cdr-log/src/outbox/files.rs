@@ -1,33 +1,33 @@
 //! Exports finished rows to CSV files. This is the log's first reader.
 
-use super::reader::Reader;
+use super::reader::ReaderCursor;
 use super::{Outbox, OutboxState};
 use crate::csv_file;
 use crate::error::{Error, failed};
-use crate::finished_row::{FinishedRow, Origin};
-use crate::log::CSV_READER;
-use crate::op::{Batch, row_key};
+use crate::finished_row::{FinishedRow, OriginNode};
+use crate::log::CSV_READER_NAME;
+use crate::op::{KeyValueBatch, row_key};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Maximum rows per file.
-pub(crate) const MAX_FILE_ROWS: usize = 50_000;
-const FILE_KEY: &[u8] = b"f";
+pub(crate) const MAX_CSV_FILE_ROWS: usize = 50_000;
+const PENDING_CSV_FILE_KEY: &[u8] = b"f";
 /// The number of rows exported between pauses; see [`ExportThrottle`].
-const ROWS_PER_PAUSE: u32 = 128;
-const PAUSE_FACTOR: u32 = 9;
-const MAX_PAUSE: Duration = Duration::from_millis(10);
+const EXPORT_ROWS_PER_PAUSE: u32 = 128;
+const EXPORT_PAUSE_FACTOR: u32 = 9;
+const MAX_EXPORT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Export progress.
 pub(crate) struct ExportProgress {
-    reader: Reader,
+    reader: ReaderCursor,
     /// The timestamp in the newest file's name.
     newest: String,
 }
 
 impl Default for ExportProgress {
     fn default() -> Self {
-        Self { reader: Reader::at(0), newest: String::new() }
+        Self { reader: ReaderCursor::at(0), newest: String::new() }
     }
 }
 
@@ -49,14 +49,14 @@ impl Outbox {
         let mut files = self.files.lock();
         files.newest = csv_file::remove_unfinished(&self.folder()).map_err(failed)?;
         self.pass_named()?;
-        files.reader = Reader::at(self.state().passed_by_files());
+        files.reader = ReaderCursor::at(self.state().passed_by_files());
         Ok(())
     }
 
     /// Marks the rows of the last CSV file as exported, if the file was completed (renamed) just before a failure
     /// prevented that.
     fn pass_named(&self) -> Result<(), Error> {
-        let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
+        let intent = self.state().log.get(PENDING_CSV_FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
         let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
         if self.folder().join(&name).exists() {
@@ -121,17 +121,17 @@ impl Outbox {
     fn write_file(
         &self,
         files: &mut ExportProgress,
-        batch: &FileRows,
+        batch: &CsvFileRows,
         pace: &mut ExportThrottle,
     ) -> Result<String, Error> {
         let name = csv_file::name(&self.options.node, files.next_stamp(), batch.first);
-        let mut intent = Batch::default();
-        intent.put(FILE_KEY, postcard::to_allocvec(&(batch.first, batch.last, &name)).map_err(failed)?);
+        let mut intent = KeyValueBatch::default();
+        intent.put(PENDING_CSV_FILE_KEY, postcard::to_allocvec(&(batch.first, batch.last, &name)).map_err(failed)?);
         self.state().write(intent)?;
         self.force()?;
         std::fs::create_dir_all(self.folder()).map_err(failed)?;
         let rows = batch.rows.iter().inspect(|_| pace.step());
-        let own = Origin { node: (*self.options.node).into(), site: (*self.options.site).into() };
+        let own = OriginNode { node: (*self.options.node).into(), site: (*self.options.site).into() };
         csv_file::write(&self.folder().join(&name), &own, rows).map_err(failed)?;
         if let Some(id) = csv_file::id(&name) {
             // A standalone node has no receiver.
@@ -141,11 +141,16 @@ impl Outbox {
     }
 
     /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.
-    fn next_file(&self, reader: &mut Reader, bound: u64, pace: &mut ExportThrottle) -> Result<Option<FileRows>, Error> {
-        let (mut rows, mut strange) = (None::<FileRows>, Vec::new());
+    fn next_file(
+        &self,
+        reader: &mut ReaderCursor,
+        bound: u64,
+        pace: &mut ExportThrottle,
+    ) -> Result<Option<CsvFileRows>, Error> {
+        let (mut rows, mut strange) = (None::<CsvFileRows>, Vec::new());
         self.read(reader, bound, |number, value| {
-            let rows = rows.get_or_insert_with(|| FileRows { first: number, last: number, rows: Vec::new() });
-            if rows.rows.len() == MAX_FILE_ROWS {
+            let rows = rows.get_or_insert_with(|| CsvFileRows { first: number, last: number, rows: Vec::new() });
+            if rows.rows.len() == MAX_CSV_FILE_ROWS {
                 return false;
             }
             rows.last = number;
@@ -165,20 +170,21 @@ impl Outbox {
 }
 
 impl OutboxState {
-    /// Marks rows as exported, into the named file if they needed one, and removes those that no sink needs from the replica.
+    /// Marks rows as exported, into the named file if they needed one, and removes those that no sink needs from the
+    /// replica.
     fn pass_files(&mut self, rows: Range<u64>, file: Option<&str>) -> Result<(), Error> {
         let next = rows.end;
         if let Some(name) = file {
             self.await_mirror(name, rows)?;
         }
         let mut batch = self.release(next);
-        batch.delete(FILE_KEY);
-        self.pass(CSV_READER, next, batch)
+        batch.delete(PENDING_CSV_FILE_KEY);
+        self.pass(CSV_READER_NAME, next, batch)
     }
 }
 
 /// The rows of one file and their range of numbers.
-struct FileRows {
+struct CsvFileRows {
     first: u64,
     last: u64,
     rows: Vec<FinishedRow>,
@@ -197,15 +203,15 @@ impl ExportThrottle {
         Self { rests: false, rows: 0, since: Instant::now() }
     }
 
-    /// The normal pace: the export processes [`ROWS_PER_PAUSE`] rows, then sleeps [`PAUSE_FACTOR`] times as long. This uses a tenth of a
-    /// core, which a node at 80% of peak load can spare.
+    /// The normal pace: the export processes [`EXPORT_ROWS_PER_PAUSE`] rows, then sleeps [`EXPORT_PAUSE_FACTOR`] times
+    /// as long. This uses a tenth of a core, which a node at 80% of peak load can spare.
     pub(crate) fn steady() -> Self {
         Self { rests: true, ..Self::unthrottled() }
     }
 
     pub(super) fn step(&mut self) {
         self.rows += 1;
-        if self.rows.is_multiple_of(ROWS_PER_PAUSE) {
+        if self.rows.is_multiple_of(EXPORT_ROWS_PER_PAUSE) {
             self.rest();
         }
     }
@@ -213,7 +219,7 @@ impl ExportThrottle {
     /// Sleeps in proportion to the work done since the last pause.
     pub(crate) fn rest(&mut self) {
         if self.rests {
-            std::thread::sleep((self.since.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+            std::thread::sleep((self.since.elapsed() * EXPORT_PAUSE_FACTOR).min(MAX_EXPORT_PAUSE));
             self.since = Instant::now();
         }
     }
@@ -231,7 +237,7 @@ impl Outbox {
 
     /// Appends a row that no version can read.
     pub(crate) fn damage_next(&self) -> Result<(), Error> {
-        let (mut state, mut batch) = (self.state(), Batch::default());
+        let (mut state, mut batch) = (self.state(), KeyValueBatch::default());
         batch.put(row_key(state.log.next_row()), [0xff; 3]);
         state.write(batch)
     }

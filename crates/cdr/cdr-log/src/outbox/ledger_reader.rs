@@ -6,15 +6,15 @@
 
 use super::files::ExportThrottle;
 use super::orphans::OrphanReason;
-use super::reader::Reader;
+use super::reader::ReaderCursor;
 use super::{Outbox, OutboxState};
 use crate::error::Error;
 use crate::finished_row::FinishedRow;
 use crate::log::{cursor_key, number_of};
-use crate::op::{Batch, row_key};
+use crate::op::{KeyValueBatch, row_key};
 use call_record::CdrRow;
 use ledger::credit::{Day, Money, NodeRun};
-use ledger::{BundleUsage, Charge, UsageSums};
+use ledger::{BundleUsage, BundleUsageSums, DailyCallCharge};
 use placement::NodeId;
 use primitives::clock::Instant;
 use schema::Name;
@@ -23,22 +23,22 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// The name under which the ledger's reader stores its cursor in the log.
-pub(crate) const LEDGER_READER: &str = "ledger";
+pub(crate) const LEDGER_READER_NAME: &str = "ledger";
 /// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
 /// them. An exported row stays replicated only up to a limit, so its charge could otherwise be lost with this node.
-const POSTING_TIMEOUT: Duration = Duration::from_secs(5);
+const EXPORT_WAIT_FOR_POSTING: Duration = Duration::from_secs(5);
 /// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
 /// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
 /// always do so within this time.
-const CREDIT_RELEASE_DELAY: Duration = Duration::from_secs(5);
+const RESTART_CREDIT_RELEASE_DELAY: Duration = Duration::from_secs(5);
 /// The most per-account totals in one posting to the ledger; the row that reaches this number is the posting's last.
-/// `MAX_POSTING_ROWS` limits the rows per posting.
-const MAX_POSTING_TOTALS: usize = 2_000;
-const MAX_POSTING_ROWS: usize = 10_000;
+/// `MAX_ROWS_PER_LEDGER_POSTING` limits the rows per posting.
+const MAX_ACCOUNT_TOTALS_PER_POSTING: usize = 2_000;
+const MAX_ROWS_PER_LEDGER_POSTING: usize = 10_000;
 
 /// A function that computes a row's charges, and passes the account, day and amount of each to its second argument.
 /// It adds the charges that bundles cover to its third.
-pub type ChargeFn = Box<dyn FnMut(&CdrRow, &mut dyn FnMut(Name, Day, Money), &mut UsageSums) + Send>;
+pub type ChargeFn = Box<dyn FnMut(&CdrRow, &mut dyn FnMut(Name, Day, Money), &mut BundleUsageSums) + Send>;
 
 /// Tracks which finished rows are posted to the ledger.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ pub(crate) struct PostedRows {
 /// The summed charges of a range of rows.
 #[derive(Debug, Default)]
 pub(crate) struct ChargeTotals {
-    pub(crate) charges: Vec<Charge>,
+    pub(crate) charges: Vec<DailyCallCharge>,
     /// The part of `charges` that bundles cover.
     pub(crate) usage: Vec<BundleUsage>,
     /// One more than the number of the last row in the range.
@@ -111,19 +111,19 @@ impl OutboxState {
     /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
     /// the lowered `bound`.
     pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
-        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < POSTING_TIMEOUT);
-        if is_near { bound.min(self.log.cursor(LEDGER_READER)) } else { bound }
+        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < EXPORT_WAIT_FOR_POSTING);
+        if is_near { bound.min(self.log.cursor(LEDGER_READER_NAME)) } else { bound }
     }
 
     /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
     /// may have fewer rows than that, and new rows are then numbered from `place` on.
     pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
-        let unread = self.booked.place.max(self.booked.first).max(self.log.cursor(LEDGER_READER));
+        let unread = self.booked.place.max(self.booked.first).max(self.log.cursor(LEDGER_READER_NAME));
         self.booked.overtaken.extend(Some(unread..place.min(self.log.next_row())).filter(|rows| !rows.is_empty()));
         self.booked.place = self.booked.place.max(place);
-        if self.log.cursor(LEDGER_READER) < place {
+        if self.log.cursor(LEDGER_READER_NAME) < place {
             let before = self.first_replicated(self.passed_by_files());
-            self.pass(LEDGER_READER, place, Batch::default())?;
+            self.pass(LEDGER_READER_NAME, place, KeyValueBatch::default())?;
             self.release_since(before)?;
         }
         self.booked.others.retain(|others| others.end > place);
@@ -135,24 +135,24 @@ impl OutboxState {
     /// rows if some were written `before` the ledger existed. It never starts below `former`, the position reached
     /// under the node's identity in a previous cluster. The choice is stored, so that it survives a crash.
     pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
-        let first = match self.log.get(&cursor_key(LEDGER_READER)) {
-            Some(_) => self.log.cursor(LEDGER_READER),
+        let first = match self.log.get(&cursor_key(LEDGER_READER_NAME)) {
+            Some(_) => self.log.cursor(LEDGER_READER_NAME),
             None if before => self.log.next_row(),
             None => self.booked.first,
         };
         let first = first.max(former);
-        self.pass(LEDGER_READER, first, Batch::default())?;
+        self.pass(LEDGER_READER_NAME, first, KeyValueBatch::default())?;
         Ok(first)
     }
 
     /// Like [`Self::posted`], but `None` until posting has begun.
     pub(super) fn ledger_cursor(&self) -> Option<u64> {
-        self.log.get(&cursor_key(LEDGER_READER)).map(number_of)
+        self.log.get(&cursor_key(LEDGER_READER_NAME)).map(number_of)
     }
 
     /// The number of the first row that is not known to be posted.
     pub(crate) fn posted(&self) -> u64 {
-        self.log.cursor(LEDGER_READER)
+        self.log.cursor(LEDGER_READER_NAME)
     }
 
     /// Records that the ledger is fully up to date.
@@ -166,7 +166,8 @@ impl OutboxState {
     }
 
     /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
-    /// removed nodes. Their rows must all be below `until`, and must have been ready for `CREDIT_RELEASE_DELAY`.
+    /// removed nodes. Their rows must all be below `until`, and must have been ready for
+    /// `RESTART_CREDIT_RELEASE_DELAY`.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
         let is_clean = until >= self.booked.first
             && self.booked.others.last().is_none_or(|last| last.end <= until)
@@ -178,7 +179,7 @@ impl OutboxState {
                 .all(|orphan| orphan.why == OrphanReason::Abandoned || orphan.is_continued);
         let since = if is_clean { *self.booked.clean.get_or_insert(now) } else { now };
         self.booked.clean = is_clean.then_some(since);
-        is_clean && now.since(since) >= CREDIT_RELEASE_DELAY
+        is_clean && now.since(since) >= RESTART_CREDIT_RELEASE_DELAY
     }
 }
 
@@ -189,13 +190,13 @@ impl Outbox {
             let Some(rows) = self.state().booked.overtaken.first().cloned() else { return Ok(()) };
             let mut unposted = Vec::new();
             self.force()?;
-            self.read(&mut Reader::at(rows.start), rows.end, |_, value| {
+            self.read(&mut ReaderCursor::at(rows.start), rows.end, |_, value| {
                 unposted.extend(
                     FinishedRow::read(value).ok().filter(|it| crate::finished_row::is_priced(&it.row) && !it.is_booked),
                 );
                 true
             })?;
-            let (mut state, mut batch) = (self.state(), Batch::default());
+            let (mut state, mut batch) = (self.state(), KeyValueBatch::default());
             // A round that has timed out may still be running.
             if state.booked.overtaken.first() != Some(&rows) {
                 continue;
@@ -216,7 +217,7 @@ impl Outbox {
     /// replicas of this node's rows.
     pub(crate) fn charges(
         &self,
-        reader: &mut Reader,
+        reader: &mut ReaderCursor,
         (place, run): (u64, NodeRun),
         others: &[NodeId],
         scale: &mut ChargeFn,
@@ -226,7 +227,7 @@ impl Outbox {
         let bound = self.visible(true)?;
         let (own, first) = {
             let state = self.state();
-            let first = place.max(state.log.cursor(LEDGER_READER));
+            let first = place.max(state.log.cursor(LEDGER_READER_NAME));
             // No more rows are written below the bound, so this snapshot stays valid.
             let known = &state.booked;
             let own = PostedRows {
@@ -244,9 +245,9 @@ impl Outbox {
         }
         let (mut sums, mut rows, mut pace) =
             (BTreeMap::<(Name, Option<NodeRun>, Day), Money>::new(), 0, ExportThrottle::steady());
-        let mut usage = UsageSums::default();
+        let mut usage = BundleUsageSums::default();
         let mut take = |number: u64, value: &[u8]| {
-            if rows == MAX_POSTING_ROWS || sums.len() + usage.count() >= MAX_POSTING_TOTALS {
+            if rows == MAX_ROWS_PER_LEDGER_POSTING || sums.len() + usage.count() >= MAX_ACCOUNT_TOTALS_PER_POSTING {
                 return false;
             }
             rows += 1;
@@ -262,7 +263,7 @@ impl Outbox {
         if reader.next() < bound {
             self.read(reader, bound, &mut take)?;
         }
-        let charge = |((account, run, day), amount)| Charge { account, run, day, amount };
+        let charge = |((account, run, day), amount)| DailyCallCharge { account, run, day, amount };
         let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
         let mut state = self.state();
         // From now on these rows count as possibly posted, whatever the ledger responds.

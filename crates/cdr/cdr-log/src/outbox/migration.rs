@@ -4,13 +4,13 @@
 //! interrupted migration restarts and assigns the same row numbers, so duplicates in the log count once.
 //!
 //! A journal record is its length and CRC-32, four little-endian bytes each, then changes: 0 put, 1 delete, 2 delete
-//! range, with length-prefixed keys and values. A segment whose first change deletes [`RESET_KEY`] supersedes all earlier
-//! ones.
+//! range, with length-prefixed keys and values. A segment whose first change deletes [`LEGACY_JOURNAL_RESET_KEY`]
+//! supersedes all earlier ones.
 
 use super::{OpenRowId, Outbox, name_of};
 use crate::error::{Error, failed};
-use crate::log::{CSV_READER, cursor_key};
-use crate::op::{Batch, Op, open_key, open_number, row_key, row_number};
+use crate::log::{CSV_READER_NAME, cursor_key};
+use crate::op::{KeyValueBatch, KeyValueOp, open_key, open_number, row_key, row_number};
 use call_record::CdrRow;
 use rocksdb::{ColumnFamilyDescriptor, DB, IteratorMode, WriteBatch, WriteOptions};
 use rustc_hash::FxHashMap;
@@ -21,15 +21,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The journal's directory, inside RocksDB's.
-const JOURNAL_DIR: &str = "journal";
-const JOURNAL_EXTENSION: &str = "journal";
-const DAMAGED_EXTENSION: &str = "damaged";
-const RESET_KEY: &[u8] = b"w";
+const LEGACY_JOURNAL_DIR: &str = "journal";
+const LEGACY_JOURNAL_EXTENSION: &str = "journal";
+const DAMAGED_JOURNAL_EXTENSION: &str = "damaged";
+const LEGACY_JOURNAL_RESET_KEY: &[u8] = b"w";
 /// Key prefixes that have their own column family.
-const COLUMN_FAMILIES: [(u8, &str); 2] = [(b'k', "kept"), (b'o', "open")];
+const LEGACY_COLUMN_FAMILIES: [(u8, &str); 2] = [(b'k', "kept"), (b'o', "open")];
 /// Bytes of changes written per batch.
-const BATCH_BYTES: usize = 256 << 10;
-const PROGRESS_KEY: &[u8] = b"m";
+const MIGRATION_BATCH_BYTES: usize = 256 << 10;
+const MIGRATION_PROGRESS_KEY: &[u8] = b"m";
 
 /// The progress of migrating an earlier release's outbox into the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,11 +44,12 @@ struct MigrationProgress {
 
 /// Migrates an earlier release's outbox from this directory.
 pub(crate) fn take_over(outbox: &Outbox, folder: &Path) -> Result<(), Error> {
-    let is_there = folder.join("CURRENT").exists() || !segments(&folder.join(JOURNAL_DIR)).map_err(failed)?.is_empty();
+    let is_there =
+        folder.join("CURRENT").exists() || !segments(&folder.join(LEGACY_JOURNAL_DIR)).map_err(failed)?.is_empty();
     let mark = outbox
         .state()
         .log
-        .get(PROGRESS_KEY)
+        .get(MIGRATION_PROGRESS_KEY)
         .map(postcard::from_bytes::<MigrationProgress>)
         .transpose()
         .map_err(failed)?;
@@ -71,10 +72,10 @@ pub(crate) fn take_over(outbox: &Outbox, folder: &Path) -> Result<(), Error> {
 }
 
 fn note(outbox: &Outbox, mark: Option<MigrationProgress>) -> Result<(), Error> {
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     match mark {
-        Some(mark) => batch.put(PROGRESS_KEY, postcard::to_allocvec(&mark).map_err(failed)?),
-        None => batch.delete(PROGRESS_KEY),
+        Some(mark) => batch.put(MIGRATION_PROGRESS_KEY, postcard::to_allocvec(&mark).map_err(failed)?),
+        None => batch.delete(MIGRATION_PROGRESS_KEY),
     }
     outbox.state().write(batch)?;
     outbox.force()
@@ -82,16 +83,16 @@ fn note(outbox: &Outbox, mark: Option<MigrationProgress>) -> Result<(), Error> {
 
 /// Removes the old outbox, keeping the log and any damaged files.
 fn remove(folder: &Path) -> io::Result<()> {
-    for folder in [folder.join(JOURNAL_DIR), folder.to_owned()] {
+    for folder in [folder.join(LEGACY_JOURNAL_DIR), folder.to_owned()] {
         for entry in fs::read_dir(&folder).into_iter().flatten() {
             let path = entry?.path();
-            if path.is_file() && path.extension().is_none_or(|extension| extension != DAMAGED_EXTENSION) {
+            if path.is_file() && path.extension().is_none_or(|extension| extension != DAMAGED_JOURNAL_EXTENSION) {
                 fs::remove_file(path)?;
             }
         }
     }
     // The directory stays if it contains damaged files.
-    let _ = fs::remove_dir(folder.join(JOURNAL_DIR));
+    let _ = fs::remove_dir(folder.join(LEGACY_JOURNAL_DIR));
     Ok(())
 }
 
@@ -107,11 +108,11 @@ impl LegacyOutbox {
         settings.create_if_missing(true);
         settings.create_missing_column_families(true);
         settings.set_keep_log_file_num(1);
-        let names = COLUMN_FAMILIES.iter().map(|(_, name)| *name).chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
+        let names = LEGACY_COLUMN_FAMILIES.iter().map(|(_, name)| *name).chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
         let families = names.map(|name| ColumnFamilyDescriptor::new(name, settings.clone()));
         let former = Self(DB::open_cf_descriptors(&settings, folder, families).map_err(failed)?);
         let mut lost = 0;
-        for path in segments(&folder.join(JOURNAL_DIR)).map_err(failed)?.values() {
+        for path in segments(&folder.join(LEGACY_JOURNAL_DIR)).map_err(failed)?.values() {
             let bytes = fs::read(path).map_err(failed)?;
             if is_reset(&bytes) {
                 lost = 0;
@@ -122,7 +123,7 @@ impl LegacyOutbox {
             former.write(ops)?;
             if whole < bytes.len() {
                 lost += bytes.len() - whole;
-                fs::copy(path, path.with_extension(DAMAGED_EXTENSION)).map_err(failed)?;
+                fs::copy(path, path.with_extension(DAMAGED_JOURNAL_EXTENSION)).map_err(failed)?;
             }
         }
         if lost > 0 {
@@ -140,22 +141,22 @@ impl LegacyOutbox {
         self.0.cf_handle(name).expect("a column family that was opened with the store")
     }
 
-    fn write(&self, ops: Vec<Op>) -> Result<(), Error> {
+    fn write(&self, ops: Vec<KeyValueOp>) -> Result<(), Error> {
         let default = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
         let family = |key: &[u8]| {
-            let own = COLUMN_FAMILIES.iter().find(|(byte, _)| key.first() == Some(byte));
+            let own = LEGACY_COLUMN_FAMILIES.iter().find(|(byte, _)| key.first() == Some(byte));
             self.family(own.map_or(default, |(_, name)| name))
         };
         let mut batch = WriteBatch::default();
         for op in ops {
             match op {
-                Op::Put(key, value) => batch.put_cf(family(&key), &key, value),
-                Op::Delete(key) => batch.delete_cf(family(&key), &key),
-                Op::DeleteRange(from, to) if from < to => {
-                    let all = COLUMN_FAMILIES.iter().map(|(_, name)| *name).chain([default]);
+                KeyValueOp::Put(key, value) => batch.put_cf(family(&key), &key, value),
+                KeyValueOp::Delete(key) => batch.delete_cf(family(&key), &key),
+                KeyValueOp::DeleteRange(from, to) if from < to => {
+                    let all = LEGACY_COLUMN_FAMILIES.iter().map(|(_, name)| *name).chain([default]);
                     all.for_each(|name| batch.delete_range_cf(self.family(name), &from, &to));
                 }
-                Op::DeleteRange(..) => {}
+                KeyValueOp::DeleteRange(..) => {}
             }
         }
         self.0.write(batch).map_err(failed)
@@ -167,7 +168,8 @@ impl LegacyOutbox {
 
     /// Iterates over all column families, in key order within each.
     fn all(&self) -> impl Iterator<Item = Result<KeyValue, Error>> {
-        let names = [rocksdb::DEFAULT_COLUMN_FAMILY_NAME].into_iter().chain(COLUMN_FAMILIES.map(|(_, name)| name));
+        let names =
+            [rocksdb::DEFAULT_COLUMN_FAMILY_NAME].into_iter().chain(LEGACY_COLUMN_FAMILIES.map(|(_, name)| name));
         let families = names.flat_map(|name| self.0.iterator_cf(self.family(name), IteratorMode::Start));
         families.map(|entry| entry.map_err(failed))
     }
@@ -207,12 +209,12 @@ impl LegacyOutbox {
             let open = state.log.last_before(b"p").and_then(open_number).unwrap_or(0);
             MigrationProgress { finished: state.log.next_row().max(next).max(last), open, is_done: false }
         };
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         // Any replicas already in the log are older than those being migrated.
         batch.delete_range(b"k", b"l");
         let pending = outbox.pending();
         if pending == 0 {
-            batch.put(cursor_key(CSV_READER), mark.finished.to_be_bytes());
+            batch.put(cursor_key(CSV_READER_NAME), mark.finished.to_be_bytes());
         }
         outbox.state().write(batch)?;
         note(outbox, Some(mark))?;
@@ -231,7 +233,7 @@ impl LegacyOutbox {
                 open.insert(key, value);
             }
         }
-        let mut copied = MigrationBuffer { outbox, batch: Batch::default(), bytes: 0 };
+        let mut copied = MigrationBuffer { outbox, batch: KeyValueBatch::default(), bytes: 0 };
         for entry in self.all() {
             let (key, value) = entry?;
             match key.first() {
@@ -261,7 +263,7 @@ impl LegacyOutbox {
 /// A buffer of changes to write to the log.
 struct MigrationBuffer<'o> {
     outbox: &'o Outbox,
-    batch: Batch,
+    batch: KeyValueBatch,
     bytes: usize,
 }
 
@@ -269,7 +271,7 @@ impl MigrationBuffer<'_> {
     fn put(&mut self, key: &[u8], value: Box<[u8]>) -> Result<(), Error> {
         self.bytes += key.len() + value.len();
         self.batch.put(key, value);
-        if self.bytes < BATCH_BYTES { Ok(()) } else { self.write() }
+        if self.bytes < MIGRATION_BATCH_BYTES { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Result<(), Error> {
@@ -285,7 +287,7 @@ fn segments(folder: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(folder).into_iter().flatten() {
         let path = entry?.path();
-        let is_segment = path.extension().is_some_and(|extension| extension == JOURNAL_EXTENSION);
+        let is_segment = path.extension().is_some_and(|extension| extension == LEGACY_JOURNAL_EXTENSION);
         let number = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).filter(|_| is_segment);
         all.extend(number.map(|number: u64| (number, path)));
     }
@@ -295,12 +297,13 @@ fn segments(folder: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 /// Whether a segment supersedes all earlier ones.
 fn is_reset(bytes: &[u8]) -> bool {
     let mut ops = Vec::new();
-    let content = record(bytes).map(|content| &content[..content.len().min(1 + 4 + RESET_KEY.len())]);
-    content.and_then(|first| read(first, &mut ops)).is_some() && ops == [Op::Delete(RESET_KEY.to_vec())]
+    let content = record(bytes).map(|content| &content[..content.len().min(1 + 4 + LEGACY_JOURNAL_RESET_KEY.len())]);
+    content.and_then(|first| read(first, &mut ops)).is_some()
+        && ops == [KeyValueOp::Delete(LEGACY_JOURNAL_RESET_KEY.to_vec())]
 }
 
 /// Decodes records up to the first incomplete one, and returns the bytes consumed.
-fn decode(bytes: &[u8], ops: &mut Vec<Op>) -> usize {
+fn decode(bytes: &[u8], ops: &mut Vec<KeyValueOp>) -> usize {
     let mut whole = 0;
     while let Some(content) = record(&bytes[whole..]) {
         let before = ops.len();
@@ -321,14 +324,14 @@ fn record(bytes: &[u8]) -> Option<&[u8]> {
     (!content.is_empty() && crc32fast::hash(content) == u32::from_le_bytes(*sum)).then_some(content)
 }
 
-fn read(mut content: &[u8], ops: &mut Vec<Op>) -> Option<()> {
+fn read(mut content: &[u8], ops: &mut Vec<KeyValueOp>) -> Option<()> {
     while let Some((kind, rest)) = content.split_first() {
         let (key, rest) = part(rest)?;
         let op;
         (op, content) = match kind {
-            0 => part(rest).map(|(value, rest)| (Op::Put(key, value), rest))?,
-            1 => (Op::Delete(key), rest),
-            2 => part(rest).map(|(to, rest)| (Op::DeleteRange(key, to), rest))?,
+            0 => part(rest).map(|(value, rest)| (KeyValueOp::Put(key, value), rest))?,
+            1 => (KeyValueOp::Delete(key), rest),
+            2 => part(rest).map(|(to, rest)| (KeyValueOp::DeleteRange(key, to), rest))?,
             _ => return None,
         };
         ops.push(op);

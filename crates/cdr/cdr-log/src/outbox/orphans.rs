@@ -1,10 +1,11 @@
 //! Orphaned rows, of calls that this process does not carry: from before a restart, of calls that another node may have
-//! taken over, and of removed nodes. They stay open until they are [merged](crate::observations) into their calls' CDRs.
+//! taken over, and of removed nodes. They stay open until they are [merged](crate::observations) into their calls'
+//! CDRs.
 
 use super::{Outbox, OutboxState, close_orphan};
 use crate::error::{Error, failed};
 use crate::finished_row::{FinishedRow, row_of, written};
-use crate::op::Batch;
+use crate::op::KeyValueBatch;
 use call_record::CallId;
 use call_record::CdrRow;
 use primitives::clock::Wall;
@@ -17,21 +18,21 @@ pub(crate) const TAKEOVER_RETENTION: Duration = Duration::from_hours(7 * 24);
 
 /// After another node takes a call from this one, how long this node answers queries about the call with "undecided". A
 /// node that asks all members in turn may have asked the new owner before the call arrived there.
-const UNDECIDED_PERIOD: Duration = Duration::from_secs(5);
+const TAKEOVER_UNDECIDED_PERIOD: Duration = Duration::from_secs(5);
 
 /// Rows processed per batch.
-const BATCH_ROWS: usize = 1_024;
+const ORPHAN_BATCH_ROWS: usize = 1_024;
 
 /// A CDR row of a call that this process does not handle, for example one interrupted by a crash. A provisional row
 /// already stores when the call was last active on this node, because only a later process may be able to finalise it.
-pub(crate) struct Orphan {
+pub(crate) struct OrphanedRow {
     pub(crate) key: [u8; 9],
     pub(crate) why: OrphanReason,
     /// Another node has taken the call over, so this row can at most correct its CDR.
     pub(crate) is_continued: bool,
 }
 
-impl Orphan {
+impl OrphanedRow {
     pub(crate) const fn new(key: [u8; 9], why: OrphanReason) -> Self {
         Self { key, why, is_continued: false }
     }
@@ -47,7 +48,7 @@ pub(crate) enum OrphanReason {
 }
 
 /// All orphaned rows, bounded by the calls that one node carries.
-pub(crate) type Orphans = FxHashMap<CallId, Vec<Orphan>>;
+pub(crate) type OrphanedRowsByCall = FxHashMap<CallId, Vec<OrphanedRow>>;
 
 /// The calls taken over by this process, and when. Those taken over by an earlier process died with it.
 #[derive(Default)]
@@ -99,9 +100,12 @@ impl Outbox {
         let oldest = now.0.saturating_sub(u64::try_from(TAKEOVER_RETENTION.as_millis()).unwrap_or(0));
         let mut from = b"t".to_vec();
         loop {
-            let (mut state, mut batch, mut last) = (self.state(), Batch::default(), None);
-            for (key, value) in
-                state.log.from(&from).take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u'))).take(BATCH_ROWS)
+            let (mut state, mut batch, mut last) = (self.state(), KeyValueBatch::default(), None);
+            for (key, value) in state
+                .log
+                .from(&from)
+                .take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u')))
+                .take(ORPHAN_BATCH_ROWS)
             {
                 if postcard::from_bytes::<u64>(value).is_ok_and(|at| at < oldest) {
                     batch.delete(key);
@@ -123,13 +127,13 @@ impl OutboxState {
         let there = self.log.from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
         let keys: Vec<[u8; 9]> = there.filter_map(|(key, _)| key.try_into().ok()).collect();
         let mut found = 0;
-        for page in keys.chunks(BATCH_ROWS) {
-            let mut ends = Batch::default();
+        for page in keys.chunks(ORPHAN_BATCH_ROWS) {
+            let mut ends = KeyValueBatch::default();
             for key in page {
                 let value = self.log.get(key).unwrap_or_default().to_vec();
                 match row_of(&value) {
                     Ok(row) => {
-                        let orphan = Orphan::new(*key, OrphanReason::Left);
+                        let orphan = OrphanedRow::new(*key, OrphanReason::Left);
                         self.orphans.entry(row.call).or_default().push(orphan);
                         end(&mut ends, key, row, ended)?;
                         found += 1;
@@ -165,12 +169,12 @@ impl OutboxState {
         if let Err(error) = self.end_all(call, &keys, ended) {
             tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
-        let orphans = keys.into_iter().map(|key| Orphan::new(key, OrphanReason::Abandoned));
+        let orphans = keys.into_iter().map(|key| OrphanedRow::new(key, OrphanReason::Abandoned));
         self.orphans.entry(call).or_default().extend(orphans);
     }
 
     fn end_all(&mut self, call: CallId, keys: &[[u8; 9]], ended: Wall) -> Result<(), Error> {
-        let mut ends = Batch::default();
+        let mut ends = KeyValueBatch::default();
         self.delete_teardown(&mut ends, call);
         for key in keys {
             if let Some(Ok(row)) = self.log.get(key).map(row_of) {
@@ -182,7 +186,7 @@ impl OutboxState {
 
     /// Deletes the open rows of a call that certainly continues on another node.
     pub(crate) fn discard(&mut self, call: CallId) -> Result<(), Error> {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         self.retaken.0.remove(&call);
         self.delete_teardown(&mut batch, call);
         self.forget_open(call).into_iter().for_each(|key| batch.delete(key));
@@ -197,8 +201,8 @@ impl OutboxState {
         orphans.filter_map(|orphan| FinishedRow::read(self.log.get(&orphan.key)?).ok()).collect()
     }
 
-    /// Finalises the rows from this node's last ownership of a call if it `is_ours`, and deletes all other orphaned rows of
-    /// it. Returns the count of the former.
+    /// Finalises the rows from this node's last ownership of a call if it `is_ours`, and deletes all other orphaned
+    /// rows of it. Returns the count of the former.
     pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
         let mut rows = self.observations(call);
         rows.retain(|found| Some(found.row.takeovers) == self.waiting_takeovers(call));
@@ -208,7 +212,7 @@ impl OutboxState {
 
     /// Atomically replaces a call's orphaned rows with the finished rows that they add to its CDRs.
     pub(crate) fn replace_orphans(&mut self, call: CallId, added: &[FinishedRow]) -> Result<(), Error> {
-        let (Some(orphans), mut batch) = (self.orphans.get(&call), Batch::default()) else { return Ok(()) };
+        let (Some(orphans), mut batch) = (self.orphans.get(&call), KeyValueBatch::default()) else { return Ok(()) };
         orphans.iter().for_each(|orphan| batch.delete(orphan.key));
         if added.iter().any(|found| found.row.is_final) {
             note_published(&mut batch, call);
@@ -230,8 +234,8 @@ impl OutboxState {
             return Ok(());
         }
         let now = supervise::now().wall.0;
-        let until = now + u64::try_from(UNDECIDED_PERIOD.as_millis()).unwrap_or(0);
-        let mut batch = Batch::default();
+        let until = now + u64::try_from(TAKEOVER_UNDECIDED_PERIOD.as_millis()).unwrap_or(0);
+        let mut batch = KeyValueBatch::default();
         // `forget_taken` expires entries by the first number, and earlier releases read it as a takeover.
         batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(failed)?);
         self.write(batch)
@@ -260,7 +264,7 @@ fn passed_on(value: &[u8]) -> Option<Wall> {
 }
 
 /// Stores in an open row when its call was last active here.
-fn end(batch: &mut Batch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<(), Error> {
+fn end(batch: &mut KeyValueBatch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<(), Error> {
     if close_orphan(&mut row, ended) {
         batch.put(key, written(&row)?);
     }
@@ -268,14 +272,14 @@ fn end(batch: &mut Batch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<()
 }
 
 /// Adds to `batch` a record that this node took the row's call over.
-pub(crate) fn note_taken(batch: &mut Batch, row: &CdrRow, now: Wall) {
+pub(crate) fn note_taken(batch: &mut KeyValueBatch, row: &CdrRow, now: Wall) {
     // Writing a number to a vector cannot fail.
     let at = postcard::to_allocvec(&now.0).expect("a number can be written");
     batch.put(taken_key(row.call), at);
 }
 
 /// Adds to `batch` that a call has a final row, whatever orphaned rows it has here.
-pub(crate) fn note_published(batch: &mut Batch, call: CallId) {
+pub(crate) fn note_published(batch: &mut KeyValueBatch, call: CallId) {
     batch.put(published_key(call), postcard::to_allocvec(&supervise::now().wall.0).expect("a number can be written"));
 }
 

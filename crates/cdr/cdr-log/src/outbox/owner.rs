@@ -7,21 +7,21 @@
 use super::OutboxState;
 use crate::error::{Error, failed};
 use crate::log::Log;
-use crate::op::{Batch, OUTDATED_KEY, copied_key, copy_key};
+use crate::op::{KeyValueBatch, OUTDATED_REPLICAS_KEY, copied_key, copy_key};
 use crate::wire::ReplicaVersion;
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-const OWNER_KEY: &[u8] = b"i";
+const OUTBOX_OWNER_KEY: &[u8] = b"i";
 /// This bit marks the ID of a node of a previous cluster.
-const FORMER_CLUSTER_BIT: NodeId = 1 << 63;
+const FORMER_CLUSTER_NODE_BIT: NodeId = 1 << 63;
 /// In the ID for a node of a previous cluster, the number of low bits that hold its ID in that cluster. The bits above
 /// come from the cluster's name, which earlier releases omitted.
-const NODE_ID_BITS: u32 = 32;
+const FORMER_CLUSTER_NODE_ID_BITS: u32 = 32;
 /// After this node has moved to a new cluster, how long it keeps the CDR replicas of the previous cluster's nodes
 /// without exporting them. Those nodes may still join and export their own rows.
-const FORMER_REPLICA_GRACE: Duration = Duration::from_hours(1);
+const FORMER_CLUSTER_REPLICA_GRACE: Duration = Duration::from_hours(1);
 /// The number of previous clusters for which this node's ID is remembered.
 const MAX_FORMER_CLUSTERS: usize = 16;
 
@@ -33,25 +33,25 @@ struct OutboxOwner {
     /// The incarnation (membership period) of the node that last wrote to the outbox.
     incarnation: u64,
     /// The node's identities in previous clusters, oldest first.
-    formers: Vec<FormerIdentity>,
+    formers: Vec<FormerClusterIdentity>,
 }
 
 /// This node's ID in a previous cluster, and the wall time in milliseconds when it left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct FormerIdentity {
+struct FormerClusterIdentity {
     node: NodeId,
     until: u64,
 }
 
 /// Whether an ID denotes a node of a previous cluster.
 pub(crate) const fn is_former(node: NodeId) -> bool {
-    node & FORMER_CLUSTER_BIT != 0
+    node & FORMER_CLUSTER_NODE_BIT != 0
 }
 
 /// Builds the ID for a node of a previous cluster.
 fn former(cluster: &str, node: NodeId) -> NodeId {
     let name = u64::from(crc32fast::hash(cluster.as_bytes()) >> 1);
-    FORMER_CLUSTER_BIT | name << NODE_ID_BITS | node & ((1 << NODE_ID_BITS) - 1)
+    FORMER_CLUSTER_NODE_BIT | name << FORMER_CLUSTER_NODE_ID_BITS | node & ((1 << FORMER_CLUSTER_NODE_ID_BITS) - 1)
 }
 
 /// The permanent ID of a node's outbox, which survives a change of cluster.
@@ -61,25 +61,26 @@ pub(crate) fn number_of(cluster: &str, node: NodeId) -> u64 {
 
 /// The ID that a node had within its previous cluster.
 pub(crate) const fn number_there(node: NodeId) -> NodeId {
-    node & ((1 << NODE_ID_BITS) - 1)
+    node & ((1 << FORMER_CLUSTER_NODE_ID_BITS) - 1)
 }
 
 /// The cluster part of an ID; 0 in IDs from earlier releases.
 const fn cluster_of(node: NodeId) -> u64 {
-    (node & !FORMER_CLUSTER_BIT) >> NODE_ID_BITS
+    (node & !FORMER_CLUSTER_NODE_BIT) >> FORMER_CLUSTER_NODE_ID_BITS
 }
 
 /// The node and cluster that own the outbox: as stored by an earlier process, and as they are now.
 #[derive(Default)]
-pub(crate) struct Ownership {
+pub(crate) struct OutboxOwnership {
     found: OutboxOwner,
     now: Option<OutboxOwner>,
 }
 
-impl Ownership {
+impl OutboxOwnership {
     /// Loads the owner stored by an earlier process.
     pub(crate) fn read(log: &Log) -> Result<Self, Error> {
-        let found = log.get(OWNER_KEY).map_or(Ok(OutboxOwner::default()), postcard::from_bytes).map_err(failed)?;
+        let found =
+            log.get(OUTBOX_OWNER_KEY).map_or(Ok(OutboxOwner::default()), postcard::from_bytes).map_err(failed)?;
         Ok(Self { found, now: None })
     }
 
@@ -107,7 +108,7 @@ impl Ownership {
         let formers = self.now.iter().flat_map(|home| &home.formers);
         let since = formers.rev().find(|former| cluster_of(former.node) == cluster_of(node));
         let passed = supervise::now().wall.0.saturating_sub(since.map_or(0, |former| former.until));
-        passed >= u64::try_from(FORMER_REPLICA_GRACE.as_millis()).unwrap_or(u64::MAX)
+        passed >= u64::try_from(FORMER_CLUSTER_REPLICA_GRACE.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Whether `node` is a former identity of this node.
@@ -116,7 +117,7 @@ impl Ownership {
         if cluster_of(node) != 0 {
             return formers.any(|former| former.node == node);
         }
-        let number = |node: NodeId| node & ((1 << NODE_ID_BITS) - 1);
+        let number = |node: NodeId| node & ((1 << FORMER_CLUSTER_NODE_ID_BITS) - 1);
         is_former(node) && formers.next().is_some_and(|former| number(former.node) == number(node))
     }
 }
@@ -131,14 +132,17 @@ impl OutboxState {
             Some(home) => (home.formers.clone(), true),
             None => (found.formers.clone(), false),
         };
-        let (mut batch, mut moved) = (Batch::default(), Vec::new());
+        let (mut batch, mut moved) = (KeyValueBatch::default(), Vec::new());
         if !is_rescued && !found.cluster.is_empty() && found.cluster != cluster {
             // The new cluster uses the same IDs for other nodes.
-            batch.delete(OUTDATED_KEY);
+            batch.delete(OUTDATED_REPLICAS_KEY);
             // Replicas from even earlier clusters already have their final IDs.
             let copies = self.kept.nodes().into_iter().filter(|node| !is_former(*node));
             moved.extend(copies.map(|node| (node, former(&found.cluster, node))));
-            formers.push(FormerIdentity { node: former(&found.cluster, found.node), until: supervise::now().wall.0 });
+            formers.push(FormerClusterIdentity {
+                node: former(&found.cluster, found.node),
+                until: supervise::now().wall.0,
+            });
             formers.drain(..formers.len().saturating_sub(MAX_FORMER_CLUSTERS));
             tracing::warn!(
                 copies = moved.len(),
@@ -153,7 +157,7 @@ impl OutboxState {
             batch.delete_range(copy_key(*node), copy_key(node + 1));
         }
         let home = OutboxOwner { cluster: cluster.to_owned(), node, incarnation, formers };
-        batch.put(OWNER_KEY, postcard::to_allocvec(&home).map_err(failed)?);
+        batch.put(OUTBOX_OWNER_KEY, postcard::to_allocvec(&home).map_err(failed)?);
         self.write(batch)?;
         moved.iter().for_each(|(node, number)| self.kept.rename(*node, *number));
         self.homes.now = Some(home);
@@ -185,13 +189,13 @@ mod tests {
             read(&written(None)),
             OutboxOwner { cluster: "c".into(), node: 3, incarnation: 7, formers: Vec::new() }
         );
-        assert_eq!(read(&written(Some((2, 9)))).formers, [FormerIdentity { node: 2, until: 9 }]);
-        let homes = Ownership { now: Some(read(&written(Some((2, 9))))), ..Ownership::default() };
+        assert_eq!(read(&written(Some((2, 9)))).formers, [FormerClusterIdentity { node: 2, until: 9 }]);
+        let homes = OutboxOwnership { now: Some(read(&written(Some((2, 9))))), ..OutboxOwnership::default() };
         assert!(
-            homes.was(FORMER_CLUSTER_BIT | 2)
-                && !homes.was(FORMER_CLUSTER_BIT | 3)
+            homes.was(FORMER_CLUSTER_NODE_BIT | 2)
+                && !homes.was(FORMER_CLUSTER_NODE_BIT | 3)
                 && !homes.was(2)
-                && homes.is_over(FORMER_CLUSTER_BIT | 5)
+                && homes.is_over(FORMER_CLUSTER_NODE_BIT | 5)
         );
     }
 
@@ -200,9 +204,14 @@ mod tests {
         let (one, other) = (former("one", 2), former("other", 2));
         assert!(one != other && is_former(one) && cluster_of(one) != 0);
         let now = supervise::now().wall.0;
-        let formers =
-            vec![FormerIdentity { node: one, until: 0 }, FormerIdentity { node: former("other", 3), until: now }];
-        let homes = Ownership { now: Some(OutboxOwner { formers, ..OutboxOwner::default() }), ..Ownership::default() };
+        let formers = vec![
+            FormerClusterIdentity { node: one, until: 0 },
+            FormerClusterIdentity { node: former("other", 3), until: now },
+        ];
+        let homes = OutboxOwnership {
+            now: Some(OutboxOwner { formers, ..OutboxOwner::default() }),
+            ..OutboxOwnership::default()
+        };
         assert!(homes.was(one) && !homes.was(other) && homes.is_over(one) && !homes.is_over(other));
     }
 }

@@ -2,13 +2,13 @@
 //! no other and catches up later.
 //!
 //! A reader takes the [visible](Outbox::visible) rows, [reads](Outbox::read) them in order, stores them and [commits
-//! its cursor](OutboxState::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's number
-//! and `id` never change, so either can be used to deduplicate.
+//! its cursor](OutboxState::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's
+//! number and `id` never change, so either can be used to deduplicate.
 
 use super::{Outbox, OutboxState};
 use crate::error::{Error, failed};
 use crate::log::{EntryIter, SEGMENT_HEADER, cursor_key};
-use crate::op::{Batch, OpRef};
+use crate::op::{KeyValueBatch, KeyValueOpRef};
 use std::io;
 
 /// Bytes read from a segment at a time, unless one entry is longer.
@@ -19,7 +19,7 @@ const READ_CHUNK_BYTES: u64 = 1 << 10;
 
 /// A reader's cursor.
 #[derive(Clone, Debug)]
-pub(crate) struct Reader {
+pub(crate) struct ReaderCursor {
     /// The number of the next row.
     next: u64,
     /// The number of the earliest log segment that can contain the next row.
@@ -27,7 +27,7 @@ pub(crate) struct Reader {
     byte: u64,
 }
 
-impl Reader {
+impl ReaderCursor {
     /// A cursor that starts at row `next`.
     pub(crate) const fn at(next: u64) -> Self {
         Self { next, segment: 0, byte: 0 }
@@ -44,8 +44,8 @@ impl Reader {
     }
 
     /// Consumes the rows of one entry; returns `false` if reading should stop.
-    fn take(&mut self, changes: &[OpRef<'_>], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
-        for (number, value) in changes.iter().filter_map(OpRef::finished) {
+    fn take(&mut self, changes: &[KeyValueOpRef<'_>], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
+        for (number, value) in changes.iter().filter_map(KeyValueOpRef::finished) {
             if number < self.next {
                 continue;
             }
@@ -61,7 +61,7 @@ impl Reader {
 impl OutboxState {
     /// Stores that the named reader has consumed the CDR rows below `next`, together with the changes in `batch`. The
     /// reader resumes from there even after a crash.
-    pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: Batch) -> Result<(), Error> {
+    pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: KeyValueBatch) -> Result<(), Error> {
         batch.put(cursor_key(reader), next.to_be_bytes());
         self.write(batch)
     }
@@ -85,7 +85,7 @@ impl Outbox {
     /// Reads a reader's unread finished rows below `bound`, until `take` declines one.
     pub(crate) fn read(
         &self,
-        reader: &mut Reader,
+        reader: &mut ReaderCursor,
         bound: u64,
         mut take: impl FnMut(u64, &[u8]) -> bool,
     ) -> Result<(), Error> {
@@ -106,7 +106,7 @@ impl Outbox {
                 bytes => (bytes.map_err(failed)?, true),
             };
             let (begin, mut entries) = (reader.byte, EntryIter::new(&bytes));
-            while let Some(entry) = entries.decode::<OpRef<'_>>() {
+            while let Some(entry) = entries.decode::<KeyValueOpRef<'_>>() {
                 let wants = |number, value: &[u8]| withdrawn.contains(&number) || take(number, value);
                 if !reader.take(&entry.changes, bound, wants) {
                     return Ok(());

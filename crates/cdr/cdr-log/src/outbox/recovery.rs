@@ -1,15 +1,15 @@
 //! Recovers the CDR rows that this node wrote before it restarted, from its own disk, or from other nodes' replicas
 //! where those are newer.
 
-use super::orphans::{Orphan, OrphanReason, note_taken};
-use super::reader::Reader;
+use super::orphans::{OrphanReason, OrphanedRow, note_taken};
+use super::reader::ReaderCursor;
 use super::replicas::ReplicaInfo;
-use super::sinks::EXPORTED_KEY;
+use super::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
 use crate::error::{Error, failed};
 use crate::finished_row::FinishedRow;
 use crate::log::number_of;
-use crate::op::{Batch, OUTDATED_KEY, Op, row_number};
+use crate::op::{KeyValueBatch, KeyValueOp, OUTDATED_REPLICAS_KEY, row_number};
 use crate::wire::ReplicaRowPage;
 use call_record::CdrRow;
 use placement::NodeId;
@@ -17,7 +17,7 @@ use primitives::clock::Wall;
 use rustc_hash::FxHashSet;
 
 /// Bytes of rows per response.
-const PAGE_BYTES: usize = 256 << 10;
+const RECOVERY_PAGE_BYTES: usize = 256 << 10;
 
 /// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
@@ -48,7 +48,7 @@ impl Outbox {
     /// missing locally.
     ///
     /// Finished rows below `booked` were already posted to the ledger by an earlier process.
-    pub(crate) fn recall(&self, alive: Wall, rows: Vec<Op>, booked: u64) -> Result<(usize, usize), Error> {
+    pub(crate) fn recall(&self, alive: Wall, rows: Vec<KeyValueOp>, booked: u64) -> Result<(usize, usize), Error> {
         let here = self.finished_names()?;
         self.state().recall(alive, rows, (&here, booked))
     }
@@ -56,7 +56,7 @@ impl Outbox {
     /// The local finished rows, including exported ones that are still in the log.
     fn finished_names(&self) -> Result<FxHashSet<OpenRowId>, Error> {
         let mut names = FxHashSet::default();
-        self.read(&mut Reader::at(0), u64::MAX, |_, value| {
+        self.read(&mut ReaderCursor::at(0), u64::MAX, |_, value| {
             names.extend(postcard::from_bytes::<CdrRow>(value).ok().map(|row| name_of(&row)));
             true
         })?;
@@ -65,18 +65,19 @@ impl Outbox {
 }
 
 impl OutboxState {
-    /// Records that this disk is outdated. The replicas of nodes that are removed by now may have been taken over in the
-    /// time that it lacks; no other can have been.
+    /// Records that this disk is outdated. The replicas of nodes that are removed by now may have been taken over in
+    /// the time that it lacks; no other can have been.
     pub(crate) fn note_outdated(&mut self, was_removed: impl Fn(NodeId) -> bool) -> Result<(), Error> {
-        let (mut nodes, mut batch) = (self.kept.nodes(), Batch::default());
+        let (mut nodes, mut batch) = (self.kept.nodes(), KeyValueBatch::default());
         nodes.retain(|node| was_removed(*node));
-        batch.put(OUTDATED_KEY, postcard::to_allocvec(&nodes).map_err(failed)?);
+        batch.put(OUTDATED_REPLICAS_KEY, postcard::to_allocvec(&nodes).map_err(failed)?);
         self.write(batch)
     }
 
     /// Whether `node`'s replica may have been taken over already; see [`Self::note_outdated`].
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
-        let nodes = self.log.get(OUTDATED_KEY).and_then(|value| postcard::from_bytes::<Vec<NodeId>>(value).ok());
+        let nodes =
+            self.log.get(OUTDATED_REPLICAS_KEY).and_then(|value| postcard::from_bytes::<Vec<NodeId>>(value).ok());
         nodes.is_some_and(|nodes| nodes.contains(&node))
     }
 
@@ -87,12 +88,12 @@ impl OutboxState {
         let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;
         let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
         for (there, value) in self.rows_of(node, from) {
-            if bytes >= PAGE_BYTES {
+            if bytes >= RECOVERY_PAGE_BYTES {
                 next = Some(there.to_vec());
                 break;
             }
             bytes += there.len() + value.len();
-            rows.push(Op::Put(there.to_vec(), value.to_vec()));
+            rows.push(KeyValueOp::Put(there.to_vec(), value.to_vec()));
         }
         Some(ReplicaRowPage { alive: copy.alive, rows, next })
     }
@@ -100,7 +101,7 @@ impl OutboxState {
     fn recall(
         &mut self,
         alive: Wall,
-        rows: Vec<Op>,
+        rows: Vec<KeyValueOp>,
         (here, booked): (&FxHashSet<OpenRowId>, u64),
     ) -> Result<(usize, usize), Error> {
         // Number the restored rows after the posted ones.
@@ -109,8 +110,8 @@ impl OutboxState {
         let booked = self.booked.found_at.unwrap_or(booked);
         let (mut open, mut finished, mut exported) = (Vec::new(), Vec::new(), 0);
         for op in rows.into_iter().filter(|op| !op.is_of_file()) {
-            let Op::Put(key, value) = op else { continue };
-            if key == EXPORTED_KEY {
+            let KeyValueOp::Put(key, value) = op else { continue };
+            if key == REPLICA_EXPORT_CURSOR_KEY {
                 exported = number_of(&value);
                 continue;
             }
@@ -126,7 +127,7 @@ impl OutboxState {
             }
         }
         let keys = self.open_keys(open.len());
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
@@ -144,7 +145,7 @@ impl OutboxState {
             !rows.is_empty()
         });
         for (call, key) in calls.iter().zip(&keys) {
-            self.orphans.entry(*call).or_default().push(Orphan::new(*key, OrphanReason::Left));
+            self.orphans.entry(*call).or_default().push(OrphanedRow::new(*key, OrphanReason::Left));
         }
         self.past.until = alive;
         Ok((calls.len(), finished.len()))

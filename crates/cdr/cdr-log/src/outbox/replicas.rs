@@ -7,9 +7,9 @@
 use super::owner::is_former;
 use super::{Outbox, OutboxState};
 use crate::error::{Error, failed};
-use crate::finished_row::Origin;
+use crate::finished_row::OriginNode;
 use crate::log::Log;
-use crate::op::{Batch, Op, ROWS_END, ROWS_START, copied_key, copy_key};
+use crate::op::{KeyValueBatch, KeyValueOp, ROW_KEY_RANGE_END, ROW_KEY_RANGE_START, copied_key, copy_key};
 use crate::wire::{ReplicaVersion, ReplicationBatch};
 use call_record::CallId;
 use placement::{Cluster as Replicated, NodeId};
@@ -23,9 +23,9 @@ use std::collections::BTreeMap;
 pub(crate) const MAX_REPLICA_ROWS: u64 = 1_000_000;
 /// Rows deleted per batch.
 #[cfg(not(test))]
-const DELETE_BATCH_ROWS: usize = 2_048;
+const REPLICA_DELETE_BATCH_ROWS: usize = 2_048;
 #[cfg(test)]
-const DELETE_BATCH_ROWS: usize = 64;
+const REPLICA_DELETE_BATCH_ROWS: usize = 64;
 
 /// The index of the replicas held by this node.
 #[derive(Default)]
@@ -44,7 +44,7 @@ pub(crate) struct ReplicaInfo {
     pub(crate) alive: u64,
     /// The number of CDR rows that the source node had at its last heartbeat.
     pub(crate) rows: u64,
-    pub(crate) origin: Origin,
+    pub(crate) origin: OriginNode,
     /// Whether the node that wrote these CDRs was removed, and this node has moved them into its own log. Only the
     /// replica's position is then kept, to answer other nodes' queries.
     pub(crate) is_taken: bool,
@@ -130,7 +130,7 @@ impl ReplicaIndex {
     /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
     /// rows.
     fn takes(&self, node: NodeId, part: &ReplicationBatch) -> bool {
-        let is_of_rows = part.changes.iter().all(Op::is_of_rows);
+        let is_of_rows = part.changes.iter().all(KeyValueOp::is_of_rows);
         let has_room = self.has_room_for(node, part.rows);
         if !is_of_rows {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
@@ -155,7 +155,7 @@ impl Outbox {
     pub(crate) fn keep(
         &self,
         node: NodeId,
-        origin: Origin,
+        origin: OriginNode,
         part: ReplicationBatch,
     ) -> Result<Option<ReplicaVersion>, Error> {
         let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
@@ -165,7 +165,7 @@ impl Outbox {
                 return Ok(None);
             }
             for change in &part.changes {
-                if let (Some(known), Op::DeleteRange(from, to)) = (known, change) {
+                if let (Some(known), KeyValueOp::DeleteRange(from, to)) = (known, change) {
                     self.thin(node, known, from, to)?;
                 }
             }
@@ -190,10 +190,10 @@ impl Outbox {
             let behind = state
                 .rows_of(node, from)
                 .take_while(|(key, _)| *key < to)
-                .nth(DELETE_BATCH_ROWS)
+                .nth(REPLICA_DELETE_BATCH_ROWS)
                 .map(|(key, _)| key.to_vec());
             let Some(behind) = behind else { return Ok(()) };
-            let mut batch = Batch::default();
+            let mut batch = KeyValueBatch::default();
             batch.delete_range(copied_key(node, from), copied_key(node, &behind));
             state.write(batch)?;
         }
@@ -205,7 +205,7 @@ impl Outbox {
         let is_old = |copy: &&ReplicaInfo| !copy.is_taken && copy.mark.age() <= mark.age();
         let old = self.state().kept.copy(node).filter(is_old).map(|copy| copy.mark);
         if let Some(old) = old {
-            self.thin(node, old, ROWS_START, ROWS_END)?;
+            self.thin(node, old, ROW_KEY_RANGE_START, ROW_KEY_RANGE_END)?;
         }
         let mut state = self.state();
         state.let_go(node, mark)?;
@@ -224,7 +224,7 @@ impl OutboxState {
     fn keep(
         &mut self,
         node: NodeId,
-        origin: Origin,
+        origin: OriginNode,
         part: ReplicationBatch,
     ) -> Result<(Option<ReplicaVersion>, bool), Error> {
         let known = self.kept.copy(node).map(|copy| copy.mark);
@@ -232,7 +232,7 @@ impl OutboxState {
             return Ok((known, false));
         }
         let copy = ReplicaInfo { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.0.extend(part.changes.into_iter().map(|op| op.under(&copy_key(node))));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
         self.write(batch)?;
@@ -242,7 +242,7 @@ impl OutboxState {
 
     fn let_go(&mut self, node: NodeId, mark: ReplicaVersion) -> Result<(), Error> {
         if self.kept.copy(node).is_some_and(|copy| !copy.is_taken && copy.mark.age() <= mark.age()) {
-            let mut batch = Batch::default();
+            let mut batch = KeyValueBatch::default();
             batch.delete_range(copy_key(node), copy_key(node + 1));
             self.write(batch)?;
             self.kept.copies.remove(&node);
@@ -253,8 +253,8 @@ impl OutboxState {
 
     fn note_taken_over(&mut self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
         let copy = ReplicaInfo { is_taken: true, rows: 0, ..copy };
-        let mut batch = Batch::default();
-        batch.delete_range(copied_key(node, ROWS_START), copy_key(node + 1));
+        let mut batch = KeyValueBatch::default();
+        batch.delete_range(copied_key(node, ROW_KEY_RANGE_START), copy_key(node + 1));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
         self.write(batch)?;
         self.kept.copies.insert(node, copy);

@@ -7,16 +7,16 @@
 use super::OutboxState;
 use crate::error::Error;
 use crate::log::{cursor_key, number_of};
-use crate::op::{Batch, Op, row_key};
+use crate::op::{KeyValueBatch, KeyValueOp, row_key};
 
 /// The name under which the embedded CDR store is fed. No configured sink may have it.
-pub const STORE_SINK: &str = "store";
+pub const EMBEDDED_STORE_SINK_NAME: &str = "store";
 /// The prefix of the sinks' reader names.
 const SINK_READER_PREFIX: &str = "sink:";
 /// The reader name of the event log.
-const EVENTS_READER: &str = "events";
+const EVENTS_READER_NAME: &str = "events";
 /// The key of the CSV export's cursor in a replica. It sorts between the open and the finished rows.
-pub(crate) const EXPORTED_KEY: &[u8] = b"r";
+pub(crate) const REPLICA_EXPORT_CURSOR_KEY: &[u8] = b"r";
 
 /// The name under which a sink stores its cursor in the log.
 pub(crate) fn reader_name(sink: &str) -> String {
@@ -34,27 +34,27 @@ impl OutboxState {
 
     /// The first row that the history lacks; `None` if it is switched off.
     pub(crate) fn history_cursor(&self) -> Option<u64> {
-        self.log.get(&cursor_key(&reader_name(STORE_SINK))).map(number_of)
+        self.log.get(&cursor_key(&reader_name(EMBEDDED_STORE_SINK_NAME))).map(number_of)
     }
 
     /// Returns a sink's cursor. A new sink starts at the first row that is not in a CSV file yet.
     pub(crate) fn open_sink(&mut self, sink: &str) -> Result<u64, Error> {
         let stored = self.sinks().find(|(name, _)| *name == sink).map(|(_, cursor)| cursor);
         let cursor = stored.unwrap_or_else(|| self.passed_by_files());
-        self.pass(&reader_name(sink), cursor, Batch::default())?;
+        self.pass(&reader_name(sink), cursor, KeyValueBatch::default())?;
         Ok(cursor)
     }
 
     /// Stores that a sink has the rows below `next`.
     pub(crate) fn pass_sink(&mut self, sink: &str, next: u64) -> Result<(), Error> {
         let before = self.first_replicated(self.passed_by_files());
-        self.pass(&reader_name(sink), next, Batch::default())?;
+        self.pass(&reader_name(sink), next, KeyValueBatch::default())?;
         self.release_since(before)
     }
 
     /// Deletes the cursors of the sinks that `is_removed` selects.
     pub(crate) fn remove_sinks(&mut self, is_removed: impl Fn(&str) -> bool) -> Result<(), Error> {
-        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
+        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), KeyValueBatch::default());
         for (sink, cursor) in self.sinks().filter(|(sink, _)| is_removed(sink)) {
             let undelivered = self.log.next_row().saturating_sub(cursor);
             tracing::warn!(sink, undelivered, "cdr: a sink is no longer configured; deleting its cursor");
@@ -66,16 +66,16 @@ impl OutboxState {
 
     /// The first row whose events are not replicated yet; `None` while no events are recorded.
     pub(crate) fn event_cursor(&self) -> Option<u64> {
-        self.log.get(&cursor_key(EVENTS_READER)).map(number_of)
+        self.log.get(&cursor_key(EVENTS_READER_NAME)).map(number_of)
     }
 
     /// Stores or deletes the [`OutboxState::event_cursor`].
     pub(crate) fn set_event_cursor(&mut self, cursor: Option<u64>) -> Result<(), Error> {
-        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
+        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), KeyValueBatch::default());
         if let Some(next) = cursor {
-            self.pass(EVENTS_READER, next, batch)?;
+            self.pass(EVENTS_READER_NAME, next, batch)?;
         } else {
-            batch.delete(cursor_key(EVENTS_READER));
+            batch.delete(cursor_key(EVENTS_READER_NAME));
             self.write(batch)?;
         }
         self.release_since(before)
@@ -89,14 +89,14 @@ impl OutboxState {
     }
 
     /// The change that tells the replica which of its rows are exported, if any are.
-    pub(crate) fn exported_mark(&self, exported: u64) -> Option<Op> {
+    pub(crate) fn exported_mark(&self, exported: u64) -> Option<KeyValueOp> {
         let holds_exported = self.first_replicated(exported) < exported;
-        holds_exported.then(|| Op::Put(EXPORTED_KEY.to_vec(), exported.to_be_bytes().to_vec()))
+        holds_exported.then(|| KeyValueOp::Put(REPLICA_EXPORT_CURSOR_KEY.to_vec(), exported.to_be_bytes().to_vec()))
     }
 
     /// The changes that update the replica when the CSV export's cursor moves to `exported`.
-    pub(crate) fn release(&self, exported: u64) -> Batch {
-        let (first, mut batch) = (self.first_replicated(exported), Batch::default());
+    pub(crate) fn release(&self, exported: u64) -> KeyValueBatch {
+        let (first, mut batch) = (self.first_replicated(exported), KeyValueBatch::default());
         batch.delete_range(row_key(0), row_key(first));
         self.forget_files(first, &mut batch);
         batch.0.extend(self.exported_mark(exported));

@@ -1,14 +1,14 @@
 //! What a node needs to end its calls after a crash. The values are opaque here, and are not replicated.
 
 use super::orphans::call_key;
-use super::{FINAL_ROW, Outbox, OutboxState};
+use super::{FINAL_ROW_SENTINEL, Outbox, OutboxState};
 use crate::Handle;
 use crate::error::Error;
-use crate::op::Batch;
+use crate::op::KeyValueBatch;
 use call_record::CallId;
 use call_record::CdrRow;
 
-const KEY_PREFIX: u8 = b'd';
+const CALL_TEARDOWN_KEY_PREFIX: u8 = b'd';
 
 impl Handle {
     /// Stores a call's teardown until its final row is closed. The same write opens `row`, unless
@@ -17,7 +17,8 @@ impl Handle {
     /// # Errors
     /// As [`Handle::put`].
     pub fn put_teardown(&self, call: CallId, teardown: Vec<u8>, row: Option<&CdrRow>) -> Result<(), Error> {
-        let (key, mut batch, mut state) = (call_key(KEY_PREFIX, call), Batch::default(), self.outbox.state());
+        let (key, mut batch, mut state) =
+            (call_key(CALL_TEARDOWN_KEY_PREFIX, call), KeyValueBatch::default(), self.outbox.state());
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
@@ -26,7 +27,7 @@ impl Handle {
                 || state
                     .open
                     .rows
-                    .get(&(call, FINAL_ROW))
+                    .get(&(call, FINAL_ROW_SENTINEL))
                     .is_none_or(|open| !open.is_answered && open.attempt <= row.attempt)
         });
         let Some(row) = row else { return state.write(batch) };
@@ -45,7 +46,7 @@ impl Handle {
     /// # Errors
     /// [`Error::Storage`].
     pub fn delete_teardown(&self, call: CallId) -> Result<(), Error> {
-        let (mut state, mut batch) = (self.outbox.state(), Batch::default());
+        let (mut state, mut batch) = (self.outbox.state(), KeyValueBatch::default());
         if !state.is_open(call) {
             state.delete_teardown(&mut batch, call);
         }
@@ -57,15 +58,18 @@ impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
     pub(super) fn find_teardowns(&self) {
         let mut state = self.state();
-        let stored = state.log.from(&[KEY_PREFIX]).take_while(|(key, _)| key.starts_with(&[KEY_PREFIX]));
+        let stored = state
+            .log
+            .from(&[CALL_TEARDOWN_KEY_PREFIX])
+            .take_while(|(key, _)| key.starts_with(&[CALL_TEARDOWN_KEY_PREFIX]));
         state.left_teardowns = stored.map(|(_, teardown)| teardown.to_vec()).collect();
     }
 }
 
 impl OutboxState {
     /// Adds the deletion of a call's teardown to `batch`, if it has one.
-    pub(super) fn delete_teardown(&self, batch: &mut Batch, call: CallId) {
-        let key = call_key(KEY_PREFIX, call);
+    pub(super) fn delete_teardown(&self, batch: &mut KeyValueBatch, call: CallId) {
+        let key = call_key(CALL_TEARDOWN_KEY_PREFIX, call);
         if self.log.get(&key).is_some() {
             batch.delete(key);
         }

@@ -3,7 +3,7 @@
 
 use super::Outbox;
 use crate::csv_file;
-use crate::finished_row::{FinishedRow, Origin};
+use crate::finished_row::{FinishedRow, OriginNode};
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;
 
@@ -11,7 +11,7 @@ impl Outbox {
     /// Replaces the file, or removes it if this node is part of its cluster.
     pub(super) fn write_undecided(&self) -> io::Result<()> {
         let options = &self.options;
-        let path = options.data_dir.join(format!("{}.{}", options.node, cdr::UNDECIDED_EXTENSION));
+        let path = options.data_dir.join(format!("{}.{}", options.node, cdr::UNDECIDED_FILE_EXTENSION));
         let mut open = Vec::new();
         if self.is_cut_off.load(Ordering::Relaxed) {
             open.extend(
@@ -24,6 +24,6 @@ impl Outbox {
             return std::fs::remove_file(path)
                 .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) });
         }
-        csv_file::write(&path, &Origin { node: (*options.node).into(), site: (*options.site).into() }, ended.iter())
+        csv_file::write(&path, &OriginNode { node: (*options.node).into(), site: (*options.site).into() }, ended.iter())
     }
 }

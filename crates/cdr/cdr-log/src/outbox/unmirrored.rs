@@ -4,43 +4,43 @@
 //! file again for the mirror, so the CDR feed has every row once, and its cursors stay valid.
 
 use super::replicas::ReplicaInfo;
-use super::sinks::EXPORTED_KEY;
+use super::sinks::REPLICA_EXPORT_CURSOR_KEY;
 use super::{Outbox, OutboxState};
 use crate::csv_file;
 use crate::error::{Error, failed};
 use crate::finished_row::FinishedRow;
-use crate::mirror::Mirrors;
-use crate::op::{Batch, copied_key, file_key, file_number, row_key, row_number};
+use crate::mirror::CsvMirrors;
+use crate::op::{KeyValueBatch, copied_key, file_key, file_number, row_key, row_number};
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The rows that are read under the log's lock at a time.
-const PAGE_ROWS: usize = 512;
+const UNMIRRORED_READ_PAGE_ROWS: usize = 512;
 
 /// The value of a [`file_key`].
 #[derive(Serialize, Deserialize)]
-struct FileDescription {
+struct UnmirroredFileInfo {
     series: String,
     id: String,
     /// The number after the file's last row.
     end: u64,
 }
 
-fn description((key, value): (&[u8], &[u8])) -> Option<(u64, FileDescription)> {
+fn description((key, value): (&[u8], &[u8])) -> Option<(u64, UnmirroredFileInfo)> {
     Some((file_number(key)?, postcard::from_bytes(value).ok()?))
 }
 
 impl OutboxState {
     /// Keeps the rows of a new file in the replica, unless it needs no mirror or has one already.
     pub(super) fn await_mirror(&mut self, name: &str, rows: Range<u64>) -> Result<(), Error> {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         match self.mirrored.as_ref().filter(|_| self.lag.has_others()).zip(csv_file::id(name)) {
             Some(((series, newest), id)) if id > *newest => {
-                let file = FileDescription { series: series.clone(), id, end: rows.end };
+                let file = UnmirroredFileInfo { series: series.clone(), id, end: rows.end };
                 batch.put(file_key(rows.start), postcard::to_allocvec(&file).map_err(failed)?);
                 // Together, or else the heir could both rebuild and export the rows.
-                batch.put(EXPORTED_KEY, rows.end.to_be_bytes());
+                batch.put(REPLICA_EXPORT_CURSOR_KEY, rows.end.to_be_bytes());
             }
             Some(_) | None => self.forget_files(u64::MAX, &mut batch),
         }
@@ -51,14 +51,14 @@ impl OutboxState {
     pub(crate) fn note_mirrored(&mut self, series: &str, newest: &str) -> Result<(), Error> {
         self.mirrored = Some((series.to_owned(), newest.to_owned()));
         let waiting = self.log.from(&file_key(0)).map_while(description).find(|(_, file)| file.id.as_str() > newest);
-        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
+        let (before, mut batch) = (self.first_replicated(self.passed_by_files()), KeyValueBatch::default());
         self.forget_files(waiting.map_or(u64::MAX, |(first, _)| first), &mut batch);
         self.write(batch)?;
         self.release_since(before)
     }
 
     /// Deletes the descriptions of the files that begin below a row.
-    pub(super) fn forget_files(&self, below: u64, batch: &mut Batch) {
+    pub(super) fn forget_files(&self, below: u64, batch: &mut KeyValueBatch) {
         if self.log.first_unmirrored().is_some_and(|first| first < below) {
             batch.delete_range(file_key(0), file_key(below));
         }
@@ -66,11 +66,11 @@ impl OutboxState {
 }
 
 impl Outbox {
-    /// Writes the unmirrored files of a removed node from its replica, into [`Mirrors::rebuilt`]. It must precede
+    /// Writes the unmirrored files of a removed node from its replica, into [`CsvMirrors::rebuilt`]. It must precede
     /// the takeover of the rows.
     pub(crate) fn rebuild_files(&self, node: NodeId, copy: &ReplicaInfo) -> Result<(), Error> {
         let files = Vec::from_iter(self.state().rows_of(node, &file_key(0)).map_while(description));
-        let mirrors = Mirrors::new(&self.options.data_dir);
+        let mirrors = CsvMirrors::new(&self.options.data_dir);
         for (first, file) in files {
             // With only a part of its rows, the file would have other offsets.
             let is_whole = copy.mark.is_whole && self.state().log.get(&copied_key(node, &row_key(first))).is_some();
@@ -78,7 +78,7 @@ impl Outbox {
                 let path = mirrors.rebuilt_path(&file.series, &file.id).map_err(failed)?;
                 csv_file::write(&path, &copy.origin, self.file_rows(node, first..file.end).iter()).map_err(failed)?;
             }
-            let mut batch = Batch::default();
+            let mut batch = KeyValueBatch::default();
             batch.delete(copied_key(node, &file_key(first)));
             self.state().write(batch)?;
         }
@@ -92,8 +92,9 @@ impl Outbox {
             let within = |(key, value): (&[u8], &[u8])| {
                 row_number(key).filter(|number| *number < range.end).map(|number| (number, value.to_vec()))
             };
-            let page =
-                Vec::from_iter(self.state().rows_of(node, &row_key(range.start)).map_while(within).take(PAGE_ROWS));
+            let page = Vec::from_iter(
+                self.state().rows_of(node, &row_key(range.start)).map_while(within).take(UNMIRRORED_READ_PAGE_ROWS),
+            );
             let Some((last, _)) = page.last() else { return rows };
             range.start = last + 1;
             let found = page.iter().filter_map(|(_, value)| FinishedRow::read(value).ok());

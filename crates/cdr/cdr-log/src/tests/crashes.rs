@@ -1,7 +1,7 @@
 //! Whatever happens to the disk, the process and the machine, in any order: one final row for each call that was stored, and never two.
 
-use super::super::op::Batch;
-use super::super::outbox::reader::Reader;
+use super::super::op::KeyValueBatch;
+use super::super::outbox::reader::ReaderCursor;
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ struct World {
     stored: BTreeMap<u64, Stage>,
     /// The calls that must have a final row, and whether that row shows how they ended.
     due: BTreeMap<u64, Stage>,
-    reader: Reader,
+    reader: ReaderCursor,
     read: BTreeMap<String, u64>,
 }
 
@@ -77,9 +77,9 @@ impl World {
     fn new() -> Self {
         let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let outbox = Self::open(dir.path(), &memory);
-        outbox.state().pass(OTHER_READER, 0, Batch::default()).expect("kept");
+        outbox.state().pass(OTHER_READER, 0, KeyValueBatch::default()).expect("kept");
         outbox.force().expect("synced");
-        let (next, reader) = (0, Reader::at(0));
+        let (next, reader) = (0, ReaderCursor::at(0));
         let (up, now, stored, due, read) = Default::default();
         Self { dir, memory, outbox, next, up, now, stored, due, reader, read }
     }
@@ -152,7 +152,7 @@ impl World {
             count <= rows
         });
         done.expect("reads");
-        self.outbox.state().pass(OTHER_READER, self.reader.next(), Batch::default()).expect("kept");
+        self.outbox.state().pass(OTHER_READER, self.reader.next(), KeyValueBatch::default()).expect("kept");
     }
 
     /// Another process opens what is left, on a disk that takes everything again.
@@ -163,7 +163,7 @@ impl World {
         self.due.extend(kept.iter().map(|(call, stage)| (*call, *stage)));
         (self.up, self.now, self.stored) = Default::default();
         self.outbox = Self::open(self.dir.path(), &self.memory);
-        self.reader = Reader::at(self.outbox.state().log.cursor(OTHER_READER));
+        self.reader = ReaderCursor::at(self.outbox.state().log.cursor(OTHER_READER));
     }
 
     fn finish(mut self) -> Result<(), TestCaseError> {

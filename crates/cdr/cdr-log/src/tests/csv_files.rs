@@ -71,7 +71,7 @@ fn one_row_that_cannot_be_read_holds_up_no_other() {
 #[test]
 fn more_rows_than_one_file_holds_become_several() {
     let dir = tempfile::tempdir().expect("a folder");
-    let rows = outbox::files::MAX_FILE_ROWS as u64 + 3;
+    let rows = outbox::files::MAX_CSV_FILE_ROWS as u64 + 3;
     for calls in [0..rows - 3, rows - 3..rows] {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         calls.for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));

@@ -45,14 +45,14 @@ fn forwarded_twice(call: u64, payer: &str) -> CdrRow {
     row
 }
 
-fn exported(filter: &read::Filter) -> Vec<read::Columns> {
+fn exported(filter: &read::Filter) -> Vec<read::RowByColumnName> {
     let dialled = leg(1, "shop", "carrier-a", "shop");
     let forwarded = leg(2, "carrier-a", "carrier-b", "shop");
     let received = leg(3, "hotel", "shop", "hotel");
     export_of(&[dialled, forwarded, received], filter)
 }
 
-fn export_of(rows: &[CdrRow], filter: &read::Filter) -> Vec<read::Columns> {
+fn export_of(rows: &[CdrRow], filter: &read::Filter) -> Vec<read::RowByColumnName> {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for row in rows {
@@ -63,7 +63,7 @@ fn export_of(rows: &[CdrRow], filter: &read::Filter) -> Vec<read::Columns> {
     rows.into_iter().filter_map(|row| export::row(filter, row)).collect()
 }
 
-fn column<'r>(rows: &'r [read::Columns], name: &str) -> Vec<&'r str> {
+fn column<'r>(rows: &'r [read::RowByColumnName], name: &str) -> Vec<&'r str> {
     rows.iter().map(|row| &*row[name]).collect()
 }
 
@@ -88,7 +88,7 @@ fn a_payer_export_reveals_no_costs_or_carriers() {
 fn a_payer_export_has_no_destination_name_from_the_buy_deck() {
     let mut unnamed = leg(2, "shop", "carrier-a", "shop");
     let deal = Arc::make_mut(unnamed.deal.as_mut().expect("prices"));
-    deal.sold.as_mut().expect("a price").destination = schema::Breakout::NONE;
+    deal.sold.as_mut().expect("a price").destination = schema::DestinationName::NONE;
     let rows = [leg(1, "shop", "carrier-a", "shop"), unnamed];
     let of_payer = export_of(&rows, &read::Filter { payer: Some("shop".into()), ..read::Filter::default() });
     assert_eq!(column(&of_payer, "destination"), ["UK, mobile", ""]);
@@ -154,7 +154,7 @@ fn other_charges_are_stored_behind_all_that_an_older_release_reads() {
 
 #[test]
 fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
-    let row = |is_final: &str| -> read::Columns {
+    let row = |is_final: &str| -> read::RowByColumnName {
         let columns = [
             ("final", is_final),
             ("ingress_account", "acme"),
@@ -196,7 +196,8 @@ fn customer_learns_only_of_its_own_limits_and_transfers() {
             ("did_account", "bolt"),
             more,
         ];
-        let row: read::Columns = columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let row: read::RowByColumnName =
+            columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         ["acme", "bolt"]
             .map(|it| export::customer_row(it, row.clone()).expect("a party").remove(field).unwrap_or_default())
     };

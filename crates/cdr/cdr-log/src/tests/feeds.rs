@@ -1,7 +1,7 @@
 //! Feeding sinks from the CDR log.
 
 use super::*;
-use crate::feed::Feeder;
+use crate::feed::SinkFeeder;
 use cdr::{Cdr, Column, RejectedRow, Sink};
 use parking_lot::Mutex;
 
@@ -30,8 +30,8 @@ impl Sink for Collector {
     }
 }
 
-pub(super) fn options() -> FeedOptions {
-    FeedOptions { name: "db".to_owned(), batch_rows: 10, interval: Duration::from_secs(3_600) }
+pub(super) fn options() -> SinkFeedOptions {
+    SinkFeedOptions { name: "db".to_owned(), batch_rows: 10, interval: Duration::from_secs(3_600) }
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside(
     let (dir, sink) = (tempfile::tempdir().expect("a folder"), Collector::default());
     let open = || {
         let outbox = Arc::new(Outbox::open(super::options(dir.path())).expect("opens"));
-        (Feeder::open(Arc::clone(&outbox), options(), Box::new(sink.clone())).expect("opens"), outbox)
+        (SinkFeeder::open(Arc::clone(&outbox), options(), Box::new(sink.clone())).expect("opens"), outbox)
     };
     let (mut feeder, outbox) = open();
     (0..24).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));

@@ -1,9 +1,9 @@
 //! The log itself: what its changes come to, whatever happens to its files.
 
 use super::super::folder::SegmentDir;
-use super::super::log::{CSV_READER, EntryIter, Log, SEGMENT_HEADER};
-use super::super::op::{Batch, Op, row_key};
-use super::super::outbox::reader::Reader;
+use super::super::log::{CSV_READER_NAME, EntryIter, Log, SEGMENT_HEADER};
+use super::super::op::{KeyValueBatch, KeyValueOp, row_key};
+use super::super::outbox::reader::ReaderCursor;
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone, Debug)]
 enum TestAction {
-    Write(Vec<Op>),
+    Write(Vec<KeyValueOp>),
     Settle,
     /// The disk refuses changes until the next sync.
     Fail,
@@ -37,11 +37,11 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     (prop::sample::select(KEY_PREFIXES), 0..12_u8).prop_map(|(kind, number)| key_of(kind, number))
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn op() -> impl Strategy<Value = KeyValueOp> {
     prop_oneof![
-        6 => (key(), prop::collection::vec(any::<u8>(), 0..400)).prop_map(|(key, value)| Op::Put(key, value)),
-        3 => key().prop_map(Op::Delete),
-        1 => (key(), key()).prop_map(|(one, other)| Op::DeleteRange(one.clone().min(other.clone()), one.max(other))),
+        6 => (key(), prop::collection::vec(any::<u8>(), 0..400)).prop_map(|(key, value)| KeyValueOp::Put(key, value)),
+        3 => key().prop_map(KeyValueOp::Delete),
+        1 => (key(), key()).prop_map(|(one, other)| KeyValueOp::DeleteRange(one.clone().min(other.clone()), one.max(other))),
     ]
 }
 
@@ -54,11 +54,11 @@ fn step() -> impl Strategy<Value = TestAction> {
     ]
 }
 
-fn change(model: &mut Model, op: &Op) {
+fn change(model: &mut Model, op: &KeyValueOp) {
     match op.clone() {
-        Op::Put(key, value) => drop(model.insert(key, value)),
-        Op::Delete(key) => drop(model.remove(&key)),
-        Op::DeleteRange(from, to) => model.retain(|key, _| !(from.clone()..to.clone()).contains(key)),
+        KeyValueOp::Put(key, value) => drop(model.insert(key, value)),
+        KeyValueOp::Delete(key) => drop(model.remove(&key)),
+        KeyValueOp::DeleteRange(from, to) => model.retain(|key, _| !(from.clone()..to.clone()).contains(key)),
     }
 }
 
@@ -82,7 +82,7 @@ proptest! {
             match step {
                 TestAction::Write(ops) => {
                     ops.iter().for_each(|op| change(&mut model, op));
-                    outbox.state().write(Batch(ops)).expect("kept");
+                    outbox.state().write(KeyValueBatch(ops)).expect("kept");
                 }
                 TestAction::Settle => {
                     outbox.settle(&mut ExportThrottle::unthrottled());
@@ -90,7 +90,7 @@ proptest! {
                 }
                 TestAction::Fail => {
                     memory.set_room(Some(7));
-                    outbox.state().write(Batch(vec![Op::Delete(b"z".to_vec())])).expect("kept");
+                    outbox.state().write(KeyValueBatch(vec![KeyValueOp::Delete(b"z".to_vec())])).expect("kept");
                     model.remove(&b"z"[..]);
                     memory.set_room(None);
                 }
@@ -122,7 +122,7 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
     let outbox = in_memory(dir.path(), &memory);
     let mut expected = vec![Model::new()];
     for number in 0..5 {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.put([b'o', number], vec![number; usize::from(number) * 40]);
         batch.delete([b'o', number - number.min(1)]);
         batch.put([b'o', 9], [number]);
@@ -161,14 +161,14 @@ fn nothing_is_appended_after_a_failed_write() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let put = |key: &str, value: &str| {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.put(key, value);
         outbox.state().write(batch).expect("kept");
     };
     put("o1", "open");
     outbox.force().expect("synced");
     let heal = outbox.break_disk();
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     batch.delete("o1");
     batch.put("t1", "closed");
     outbox.state().write(batch).expect("kept");
@@ -204,7 +204,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             for _ in 0..100 {
-                let (mut reader, mut rows) = (Reader::at(outbox.state().passed_by_files()), Vec::new());
+                let (mut reader, mut rows) = (ReaderCursor::at(outbox.state().passed_by_files()), Vec::new());
                 let read = outbox.read(&mut reader, ROWS, |number, _| {
                     rows.push(number);
                     true
@@ -216,7 +216,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
             }
         });
         for passed in (100..ROWS).step_by(100) {
-            outbox.state().pass(CSV_READER, passed, Batch::default()).expect("kept");
+            outbox.state().pass(CSV_READER_NAME, passed, KeyValueBatch::default()).expect("kept");
             outbox.settle(&mut ExportThrottle::unthrottled());
         }
         reader.join().expect("it misses nothing");
@@ -304,7 +304,7 @@ fn no_call_is_taken_while_too_much_waits_for_the_disk() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     let write = |_| {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         batch.put("z", vec![7; 1 << 20]);
         outbox.state().write(batch).expect("kept");
     };
@@ -321,7 +321,7 @@ fn a_retracted_row_is_never_read() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     (0..3).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     batch.delete(row_key(1));
     outbox.state().write(batch).expect("kept");
     assert_eq!(outbox.pending(), 2);

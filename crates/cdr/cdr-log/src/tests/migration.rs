@@ -1,4 +1,5 @@
-//! Outboxes of earlier releases, as their nodes left them when they were killed: `tests/outboxes` has one of each format that was on a disk.
+//! Outboxes of earlier releases, as their nodes left them when they were killed: `tests/outboxes` has one of each
+//! format that was on a disk.
 
 use super::super::log::{EntryIter, SEGMENT_HEADER};
 use super::super::outbox::migration::LegacyOutbox;

@@ -18,7 +18,7 @@ use ledger::{Change, EntryKind, Payment, Subscriptions};
 use reference::{DAY, ExpectedCharge, ExpectedLedger, MARCH};
 use routing::View;
 use std::collections::{BTreeMap, BTreeSet};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 /// The calls begin two days before March and end two days after it.
 const START_MS: u64 = (MARCH - 2) * DAY;
@@ -91,7 +91,8 @@ impl Switch {
 
     /// Makes a call between simulated user agents, and returns its CDR.
     fn place(&mut self, id: u64, call: &Call) -> CdrRow {
-        let mut world = World::new(id, Faults::default(), Script::default(), vec![Script::default(); 5]);
+        let mut world =
+            World::new(id, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 5]);
         std::mem::swap(&mut world.node.view, &mut self.view);
         // Such a call continues from its checkpoint after every message, as it would on another node.
         world.node.restores = id.is_multiple_of(5);
@@ -133,7 +134,7 @@ impl Switch {
 }
 
 /// The charges in an exported CDR.
-fn charges(cdr: &read::Columns) -> BTreeSet<ExpectedCharge> {
+fn charges(cdr: &read::RowByColumnName) -> BTreeSet<ExpectedCharge> {
     let priced = |role: &str, account: &str, seconds: &str, amount: &str| ExpectedCharge {
         role: role.to_owned(),
         account: account.to_owned(),

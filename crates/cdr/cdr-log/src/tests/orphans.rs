@@ -62,7 +62,8 @@ fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {
     outbox.defer(Box::new(failed(4, 1, true))).expect("kept");
     outbox.abandon(row(4, 1).call);
     assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 0);
-    // The first call resumes here, the second and fourth were taken over, and the third is still held when the process dies.
+    // The first call resumes here, the second and fourth were taken over, and the third is still held when the process
+    // dies.
     outbox.put_closed(&failed(1, 1, false)).expect("kept");
     outbox.put_closed(&failed(1, 2, true)).expect("kept");
     outbox.abandon(row(2, 1).call);
@@ -349,8 +350,8 @@ fn a_call_is_charged_until_its_own_process_died_however_often_the_node_restarts(
     assert_eq!(all(dir.path())[0]["duration_ms"], "8000");
 }
 
-/// The journal that a node of the first release left when it was killed: calls that were up, one of them taken over, one that had failed
-/// at a first carrier, finished rows, one of them of a removed node.
+/// The journal that a node of the first release left when it was killed: calls that were up, one of them taken over,
+/// one that had failed at a first carrier, finished rows, one of them of a removed node.
 #[test]
 fn an_outbox_of_the_first_release_is_read_whole() {
     let dir = tempfile::tempdir().expect("a folder");

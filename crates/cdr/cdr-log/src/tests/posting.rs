@@ -3,9 +3,9 @@
 use super::prices::priced;
 use super::*;
 use crate::outbox::owner::number_of;
-use crate::posting::{ChargedRows, CreditReportFuture, Ledger, PostingFuture, PostingProgress};
+use crate::posting::{ChargedReplicaRows, CreditReportFuture, Ledger, PostingFuture, PostingProgress};
 use bytes::Bytes;
-use ledger::credit::{BalanceOperation, CreditRequest, Funds, Money, NodeRun};
+use ledger::credit::{BalanceAndDailyAmounts, BalanceOperation, CreditRequest, Money, NodeRun};
 use ledger::{ApplyContext, CdrPosting, Change};
 use parking_lot::Mutex;
 use placement::{ClusterChange, Liveness, Member, NodeId, PROTOCOL_VERSION};
@@ -81,7 +81,7 @@ impl Node {
     }
 }
 
-impl Cluster for Node {
+impl ClusterAccess for Node {
     fn me(&self) -> NodeId {
         self.me
     }
@@ -102,11 +102,11 @@ impl Cluster for Node {
         Vec::new()
     }
 
-    fn encoding(&self, _: NodeId) -> proto::Encoding {
-        proto::Encoding::Protobuf
+    fn encoding(&self, _: NodeId) -> proto::BodyEncoding {
+        proto::BodyEncoding::Protobuf
     }
 
-    fn ask(&self, _: NodeId, _: Bytes, _: Duration) -> ResponseFuture<'_> {
+    fn ask(&self, _: NodeId, _: Bytes, _: Duration) -> PeerResponseFuture<'_> {
         Box::pin(async { None })
     }
 
@@ -136,7 +136,7 @@ impl Ledger for Node {
         self.books.lock().logs()
     }
 
-    fn restored_until(&self) -> RestoredUntil {
+    fn restored_until(&self) -> RestoreChargedUntilByNode {
         self.books.lock().restored_until()
     }
 
@@ -203,7 +203,7 @@ async fn crash_before_the_cursor_is_saved_posts_nothing_twice() {
     progress.book(&outbox, &node).await.expect("booked");
     let rows_cost: Money = {
         outbox.export_all(ExportThrottle::unthrottled()).expect("exports");
-        let amount = |row: &read::Columns| row["sell_amount"].parse().map_or(Money::ZERO, Money::of_charge);
+        let amount = |row: &read::RowByColumnName| row["sell_amount"].parse().map_or(Money::ZERO, Money::of_charge);
         all(dir.path()).iter().map(amount).sum()
     };
     assert_eq!(node.spent(), rows_cost.0, "as the records have it, to the last digit");
@@ -269,7 +269,7 @@ async fn node_restored_from_an_image_posts_its_new_rows() {
     assert_eq!(node.spent(), 7 * CALL_COST);
     // Only now does a replica answer, with the last row that was posted and one that was not.
     let replicated = [(4, 5), (5, 8)].map(|(number, call)| {
-        op::Op::Put(op::row_key(number).to_vec(), FinishedRow::own(priced(call)).written().expect("written"))
+        op::KeyValueOp::Put(op::row_key(number).to_vec(), FinishedRow::own(priced(call)).written().expect("written"))
     });
     outbox.recall(supervise::now().wall, replicated.to_vec(), node.booked()).expect("stored");
     progress.book(&outbox, &node).await.expect("booked");
@@ -305,7 +305,7 @@ async fn a_node_that_joins_after_a_restore_posts_only_what_the_restore_has_not_c
 
 #[test]
 fn a_replica_from_a_lost_cluster_posts_only_what_the_restore_has_not_charged() {
-    let charged = ChargedRows::of(&restored(13), number_of("lost", 2));
+    let charged = ChargedReplicaRows::of(&restored(13), number_of("lost", 2));
     let has = |writer, second| charged.has(writer, 0, &FinishedRow::own(ended_at(second)));
     assert_eq!([has("fra-1", 13), has("fra-1", 14), has("lon-1", 13)], [true, false, false]);
 }
@@ -317,7 +317,7 @@ async fn a_rescue_does_not_forget_what_a_lost_node_has_posted() {
     outbox.put_closed(&priced(1)).expect("kept");
     PostingProgress::default().book(&outbox, &lost).await.expect("booked");
     let survivor = Node { cluster: Arc::new(lost.cluster.rescued(2, "rescued".to_owned())), ..lost.next(2) };
-    let has = |number| ChargedRows::of(&survivor, 1).has("fra-1", number, &FinishedRow::own(priced(1)));
+    let has = |number| ChargedReplicaRows::of(&survivor, 1).has("fra-1", number, &FinishedRow::own(priced(1)));
     assert_eq!([has(0), has(1)], [true, false]);
 }
 
@@ -325,7 +325,8 @@ async fn a_rescue_does_not_forget_what_a_lost_node_has_posted() {
 async fn credit_of_an_earlier_process_is_freed_once_its_successors_have_reported() {
     let (dir, former) = (tempfile::tempdir().expect("a folder"), Node::new());
     let run = former.run().expect("it has one");
-    let request = CreditRequest { run, sequence: 1, uses: Funds::both(Money(5)), ..CreditRequest::default() };
+    let request =
+        CreditRequest { run, sequence: 1, uses: BalanceAndDailyAmounts::both(Money(5)), ..CreditRequest::default() };
     let (tables, lend) =
         (Tables::default(), Change::Enter(vec![BalanceOperation::Lend { account: "acme".into(), request }]));
     former.books.lock().apply(&lend, ApplyContext { tables: &tables, cluster: &former.cluster }, &[]);

@@ -1,15 +1,15 @@
 //! Prices go with a row wherever it is kept, and what it comes to is counted when it is written out.
 
 use super::*;
-use crate::finished_row::{FinishedRow, Origin};
+use crate::finished_row::{FinishedRow, OriginNode};
 use rating::{LegRating, Tariff};
-use schema::Breakout;
+use schema::DestinationName;
 use std::sync::Arc;
 
 fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
     Tariff {
         prefix: "44".parse().expect("digits"),
-        destination: Breakout::named("UK, mobile"),
+        destination: DestinationName::named("UK, mobile"),
         currency: currency.parse().expect("a currency"),
         rate: rate.parse().expect("a decimal"),
         connect_fee: Default::default(),
@@ -99,14 +99,14 @@ fn abandoned_row_keeps_its_prices_when_it_is_closed() {
 
 #[test]
 fn prices_are_stored_where_older_releases_ignore_them() {
-    let origin = Origin { node: "lon-1".into(), site: "lon".into() };
+    let origin = OriginNode { node: "lon-1".into(), site: "lon".into() };
     for of in [None, Some(&origin)] {
         let bytes = FinishedRow::bytes(&priced(1), of).expect("written");
         let found = FinishedRow::read(&bytes).expect("reads");
         assert_eq!((found.row, found.origin.as_ref()), (priced(1), of));
         let (older, rest) = postcard::take_from_bytes::<CdrRow>(&bytes).expect("a row comes first");
         assert_eq!(older, row(1, 1));
-        postcard::take_from_bytes::<Origin>(rest).expect("then whose it is");
+        postcard::take_from_bytes::<OriginNode>(rest).expect("then whose it is");
     }
 }
 
@@ -133,7 +133,7 @@ fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
     row.extension.destination = Some(Destination::new("+447700900123;npdi", CallDirection::Forwarded));
     let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
     deal.sold.as_mut().expect("a price").first_rate = "0.5".parse().ok();
-    deal.sold.as_mut().expect("a price").origin_class = Some(schema::qualifier::Label::of("eea"));
+    deal.sold.as_mut().expect("a price").origin_class = Some(schema::qualifier::ZoneOrBandName::of("eea"));
     deal.bought.as_mut().expect("a cost").rounding.seconds = schema::Round::Down;
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");

@@ -1,14 +1,14 @@
 //! Log readers other than the CSV export.
 
-use super::super::log::{CSV_READER, Log};
-use super::super::op::Batch;
-use super::super::outbox::reader::Reader;
+use super::super::log::{CSV_READER_NAME, Log};
+use super::super::op::KeyValueBatch;
+use super::super::outbox::reader::ReaderCursor;
 use super::*;
 
 const OTHER_READER: &str = "other";
 
 /// The calls of the rows that this reader gets now, as it would store them elsewhere.
-fn read(outbox: &Outbox, reader: &mut Reader, limit: usize) -> Vec<u64> {
+fn read(outbox: &Outbox, reader: &mut ReaderCursor, limit: usize) -> Vec<u64> {
     let (bound, mut calls) = (outbox.visible(true).expect("there"), Vec::new());
     let read = outbox.read(reader, bound, |_, value| {
         let fits = calls.len() < limit;
@@ -20,7 +20,7 @@ fn read(outbox: &Outbox, reader: &mut Reader, limit: usize) -> Vec<u64> {
 }
 
 fn pass(outbox: &Outbox, next: u64) {
-    outbox.state().pass(OTHER_READER, next, Batch::default()).expect("kept");
+    outbox.state().pass(OTHER_READER, next, KeyValueBatch::default()).expect("kept");
 }
 
 fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
@@ -46,14 +46,14 @@ fn stopped_reader_catches_up_and_blocks_no_other() {
     assert!(memory.lengths().len() > 3, "its rows are kept");
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = Reader::at(outbox.state().log.cursor(OTHER_READER));
+    let mut reader = ReaderCursor::at(outbox.state().log.cursor(OTHER_READER));
     let mut calls = read(&outbox, &mut reader, 250);
     pass(&outbox, reader.next());
     // It dies, and had read more than it had stored.
     read(&outbox, &mut reader, 70);
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = Reader::at(outbox.state().log.cursor(OTHER_READER));
+    let mut reader = ReaderCursor::at(outbox.state().log.cursor(OTHER_READER));
     loop {
         let more = read(&outbox, &mut reader, 99);
         if more.is_empty() {
@@ -75,7 +75,7 @@ fn disk_space_held_for_an_absent_reader_is_bounded() {
     (0..60).for_each(|number| round(&outbox, number));
     let bytes: usize = memory.lengths().values().sum();
     assert!((1 << 19..1 << 21).contains(&bytes), "{bytes}");
-    let calls = read(&outbox, &mut Reader::at(0), usize::MAX);
+    let calls = read(&outbox, &mut ReaderCursor::at(0), usize::MAX);
     let first = calls[0];
     assert!(first > 0 && calls == (first..6_000).collect::<Vec<_>>(), "it goes on with the oldest that are there");
 }
@@ -172,5 +172,5 @@ fn damaged_log_revives_no_call() {
 #[test]
 fn empty_log_has_zero_cursors_and_no_pending_rows() {
     let log = Log::default();
-    assert_eq!((log.cursor(CSV_READER), log.next_row(), log.pending()), (0, 0, 0));
+    assert_eq!((log.cursor(CSV_READER_NAME), log.next_row(), log.pending()), (0, 0, 0));
 }

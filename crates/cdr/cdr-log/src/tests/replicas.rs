@@ -1,8 +1,8 @@
 //! Copies of an outbox on another node: what they hold, and what becomes of them.
 
 use super::super::backlog::REPLICATION_TIMEOUT;
-use super::super::op::{Op, ROWS_START, row_key};
-use super::super::outbox::reader::Reader;
+use super::super::op::{KeyValueOp, ROW_KEY_RANGE_START, row_key};
+use super::super::outbox::reader::ReaderCursor;
 use super::super::outbox::replicas::MAX_REPLICA_ROWS;
 
 use super::super::wire::{ReplicaVersion, ReplicationBatch};
@@ -18,8 +18,8 @@ fn among_others(dir: &Path, memory: &MemoryFolder) -> Outbox {
     Outbox::open(options).expect("opens")
 }
 
-fn origin() -> Origin {
-    Origin { node: "lon-1".into(), site: "lon".into() }
+fn origin() -> OriginNode {
+    OriginNode { node: "lon-1".into(), site: "lon".into() }
 }
 
 /// Copies one outbox to another, part by part, as over a mesh that loses nothing.
@@ -44,7 +44,7 @@ impl<'a> Copying<'a> {
         copying
     }
 
-    fn send(&mut self, changes: Vec<Op>) {
+    fn send(&mut self, changes: Vec<KeyValueOp>) {
         self.mark.number += 1;
         let rows = self.from.state().size();
         let part = ReplicationBatch { mark: self.mark, alive: T0 + 60_000, rows, changes };
@@ -69,11 +69,11 @@ fn kept(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
 fn own(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
     let (mut rows, passed) = {
         let state = outbox.state();
-        let open = state.log.from(ROWS_START).take_while(|(key, _)| key.starts_with(b"o"));
+        let open = state.log.from(ROW_KEY_RANGE_START).take_while(|(key, _)| key.starts_with(b"o"));
         let open: Vec<_> = open.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
         (open, state.passed_by_files())
     };
-    let finished = outbox.read(&mut Reader::at(passed), u64::MAX, |number, value| {
+    let finished = outbox.read(&mut ReaderCursor::at(passed), u64::MAX, |number, value| {
         rows.push((row_key(number).to_vec(), value.to_vec()));
         true
     });
@@ -151,7 +151,7 @@ fn replication_batches_are_accepted_only_in_order() {
     let theirs = among_others(dir.path(), &memory);
     let mark = |term, number| ReplicaVersion { incarnation: 1, term, number, is_whole: true };
     let part = |mark, changes| ReplicationBatch { mark, alive: T0, rows: 1, changes };
-    let put = |key: &[u8]| vec![Op::Put(key.to_vec(), vec![1])];
+    let put = |key: &[u8]| vec![KeyValueOp::Put(key.to_vec(), vec![1])];
     let keep = |mark, key: &[u8]| theirs.keep(NODE, origin(), part(mark, put(key))).expect("kept");
     assert_eq!(keep(mark(1, 2), b"o2"), None, "the first one is not there");
     assert_eq!(keep(mark(1, 1), b"o1"), Some(mark(1, 1)));
@@ -193,7 +193,8 @@ fn batch_is_confirmed_only_once_it_is_durable() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let theirs = among_others(dir.path(), &memory);
     let mark = ReplicaVersion { incarnation: 1, term: 1, number: 1, is_whole: true };
-    let part = || ReplicationBatch { mark, alive: T0, rows: 1, changes: vec![Op::Put(b"o1".to_vec(), vec![1])] };
+    let part =
+        || ReplicationBatch { mark, alive: T0, rows: 1, changes: vec![KeyValueOp::Put(b"o1".to_vec(), vec![1])] };
     memory.refuse_syncs(true);
     theirs.keep(NODE, origin(), part()).expect_err("not forced");
     theirs.keep(NODE, origin(), part()).expect_err("not yet either");
@@ -259,7 +260,7 @@ fn removed_nodes_rows_are_exported_once_under_its_name_unless_taken_over() {
     let (key, value) = open_6.expect("it is open");
     ours.put_closed(&row(6, 1)).expect("kept");
     copying.go_on();
-    copying.send(vec![Op::Put(key, value)]);
+    copying.send(vec![KeyValueOp::Put(key, value)]);
     drop(ours);
 
     assert_eq!(inherit(&theirs, true), 3);
@@ -388,7 +389,7 @@ fn node_with_an_outdated_disk_recovers_from_its_replica() {
     assert_eq!(orphans, 3);
     // A call of the present life has nothing to do with it.
     ours.put_open(&row(7, 1)).expect("kept");
-    let kept_of = |incarnation, after| theirs.state().kept_of(NODE, incarnation, after, ROWS_START);
+    let kept_of = |incarnation, after| theirs.state().kept_of(NODE, incarnation, after, ROW_KEY_RANGE_START);
     assert_eq!(kept_of(2, 0), None, "of an earlier life than the disk is");
     assert_eq!(kept_of(1, T0 + 60_000), None, "the disk knows as much");
     let page = kept_of(1, T0).expect("it is later");
@@ -418,7 +419,8 @@ fn node_with_an_outdated_disk_recovers_from_its_replica() {
     );
 }
 
-/// Else what another node has kept of the life before would be taken for what was, and the calls of a short one would have no record.
+/// Else what another node has kept of the life before would be taken for what was, and the calls of a short one would
+/// have no record.
 #[test]
 fn clock_set_back_does_not_make_the_disk_look_outdated() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -438,9 +440,9 @@ fn clock_set_back_does_not_make_the_disk_look_outdated() {
 }
 
 /// Opens a feed whose sink collects rows.
-fn feeder(outbox: &Arc<Outbox>) -> (crate::feed::Feeder, super::feeds::Collector) {
+fn feeder(outbox: &Arc<Outbox>) -> (crate::feed::SinkFeeder, super::feeds::Collector) {
     let sink = super::feeds::Collector::default();
-    let feeder = crate::feed::Feeder::open(Arc::clone(outbox), super::feeds::options(), Box::new(sink.clone()));
+    let feeder = crate::feed::SinkFeeder::open(Arc::clone(outbox), super::feeds::options(), Box::new(sink.clone()));
     (feeder.expect("opens"), sink)
 }
 
@@ -469,7 +471,7 @@ fn a_sink_backlog_stays_replicated_and_the_successor_delivers_it_without_exporti
         let copy = copy(&theirs, NODE).expect("a replica");
         let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
 
-        theirs.state().take_over(&copy, page, &crate::removed_nodes::OpenRows::default()).expect("moved");
+        theirs.state().take_over(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default()).expect("moved");
         while successors_feed.deliver().expect("delivers") {}
         let ids = (20..=40).map(|call| format!("{}-1", row(call, 1).call));
         assert_eq!(successors_sink.ids(), ids.collect::<Vec<_>>());
@@ -500,7 +502,7 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
     let [ours, theirs] = dirs.each_ref().map(|dir| Arc::new(among_others(dir.path(), &MemoryFolder::default())));
     ours.state().sink_backlog_limit = 100;
     theirs.state().lag.stop(false);
-    let [mut consumer, mut successor] = [&ours, &theirs].map(|outbox| crate::Consumer::new(Arc::clone(outbox)));
+    let [mut consumer, mut successor] = [&ours, &theirs].map(|outbox| crate::EventConsumer::new(Arc::clone(outbox)));
     consumer.open(0).expect("opens");
     successor.open(0).expect("opens");
     let mut copying = Copying::begin(&ours, &theirs, 1);
@@ -517,7 +519,7 @@ fn successor_derives_events_from_exported_rows_that_were_not_committed() {
     let copy = copy(&theirs, NODE).expect("a replica");
     let (page, _) = theirs.state().page_of(NODE, b"r", b"r").expect("reads");
 
-    theirs.state().take_over(&copy, page, &crate::removed_nodes::OpenRows::default()).expect("moved");
+    theirs.state().take_over(&copy, page, &crate::removed_nodes::RemovedNodeOpenRowKeys::default()).expect("moved");
     let ids: Vec<_> = successor.read(10).expect("reads").iter().map(|row| row["id"].clone()).collect();
     assert_eq!(ids, [2, 3, 4].map(|call| format!("{}-1", row(call, 1).call)));
     consumer.close().expect("closes");
@@ -547,7 +549,7 @@ fn successor_rebuilds_exactly_the_files_that_had_no_mirror() {
             Copying::begin(&ours, &theirs, 2);
         }
         theirs.rebuild_files(NODE, &copy(&theirs, NODE).expect("a replica")).expect("written");
-        let (folder, series) = mirror::Mirrors::new(dirs[1].path()).rebuilt().expect("lists").remove(0);
+        let (folder, series) = mirror::CsvMirrors::new(dirs[1].path()).rebuilt().expect("lists").remove(0);
         assert_eq!((&*series, &mirror::list(&folder).expect("lists")[..]), ("lon-1~1", &ids[1..]));
         for (_, name) in ids[1..].iter().filter_map(|id| id.split_once('/')) {
             assert!(std::fs::read(folder.join(name)).ok() == std::fs::read(ours.folder().join(name)).ok());

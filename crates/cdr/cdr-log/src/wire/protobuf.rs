@@ -1,17 +1,19 @@
 //! The messages about CDRs as those of `cdrs.proto`.
 
-use super::{Message, ReplicaRowPage, ReplicaVersion, ReplicationBatch, WireFormat};
+use super::{InterNodeMessage, ReplicaRowPage, ReplicaVersion, ReplicationBatch, WireFormat};
 use crate::cluster::TakeoverClaims;
-use crate::op::Op;
+use crate::op::KeyValueOp;
 use bytes::Bytes;
 use proto::cdr_log_message::Content;
-use proto::{Body as _, CallIds, CdrLogChange, CdrLogMessage, Convert, RecallRows, RecalledRows, ReplicaPosition};
+use proto::{
+    CallIds, CdrLogChange, CdrLogMessage, FrameBody as _, RecallRows, RecalledRows, ReplicaPosition, WireConvert,
+};
 
 proto::convert!(ReplicaVersion, ReplicaMark);
 proto::convert!(ReplicaRowPage, ReplicaPage);
 proto::convert!(ReplicationBatch, CdrLogBatch);
 
-impl Convert<CdrLogChange> for Op {
+impl WireConvert<CdrLogChange> for KeyValueOp {
     fn into_wire(self) -> CdrLogChange {
         match self {
             Self::Put(key, value) => CdrLogChange { key: key.into(), value: Some(value.into()), end: None },
@@ -30,7 +32,7 @@ impl Convert<CdrLogChange> for Op {
     }
 }
 
-impl WireFormat for Message {
+impl WireFormat for InterNodeMessage {
     fn into_protobuf(self) -> Bytes {
         let content = match self {
             Self::Part(part) => Content::Batch(part.into_wire()),
@@ -47,11 +49,11 @@ impl WireFormat for Message {
 
     fn from_protobuf(body: &[u8]) -> Option<Self> {
         Some(match CdrLogMessage::from_body(body)?.content? {
-            Content::Batch(batch) => Self::Part(Convert::from_wire(batch)?),
-            Content::Release(mark) => Self::LetGo(Convert::from_wire(mark)?),
+            Content::Batch(batch) => Self::Part(WireConvert::from_wire(batch)?),
+            Content::Release(mark) => Self::LetGo(WireConvert::from_wire(mark)?),
             Content::Position(node) => Self::ReplicaPosition { node },
             Content::FormerPosition(node) => Self::FormerReplicaPosition { node },
-            Content::Claims(CallIds { calls }) => Self::Where { calls: Convert::from_wire(calls)? },
+            Content::Claims(CallIds { calls }) => Self::Where { calls: WireConvert::from_wire(calls)? },
             Content::Recall(RecallRows { incarnation, after, from }) => {
                 Self::Mine { incarnation, after, from: from.into() }
             }
@@ -65,7 +67,7 @@ impl WireFormat for Option<ReplicaVersion> {
     }
 
     fn from_protobuf(body: &[u8]) -> Option<Self> {
-        Convert::from_wire(ReplicaPosition::from_body(body)?.mark)
+        WireConvert::from_wire(ReplicaPosition::from_body(body)?.mark)
     }
 }
 
@@ -75,7 +77,7 @@ impl WireFormat for Option<ReplicaRowPage> {
     }
 
     fn from_protobuf(body: &[u8]) -> Option<Self> {
-        Convert::from_wire(RecalledRows::from_body(body)?.page)
+        WireConvert::from_wire(RecalledRows::from_body(body)?.page)
     }
 }
 
@@ -92,9 +94,9 @@ impl WireFormat for TakeoverClaims {
     fn from_protobuf(body: &[u8]) -> Option<Self> {
         let claims = proto::TakeoverClaims::from_body(body)?;
         Some(Self {
-            taken: Convert::from_wire(claims.taken)?,
-            undecided: Convert::from_wire(claims.undecided)?,
-            merge: Convert::from_wire(claims.merge)?,
+            taken: WireConvert::from_wire(claims.taken)?,
+            undecided: WireConvert::from_wire(claims.undecided)?,
+            merge: WireConvert::from_wire(claims.merge)?,
         })
     }
 }
@@ -103,21 +105,21 @@ impl WireFormat for TakeoverClaims {
 mod tests {
     use super::super::{decode, encode, readable};
     use super::*;
-    use proto::Encoding;
+    use proto::BodyEncoding;
 
     fn check<T: WireFormat>(released: &[u8]) {
-        let protobuf = encode(decode::<T>(released).unwrap(), Encoding::Protobuf);
-        assert_eq!(encode(decode::<T>(&protobuf).unwrap(), Encoding::Legacy), released);
+        let protobuf = encode(decode::<T>(released).unwrap(), BodyEncoding::Protobuf);
+        assert_eq!(encode(decode::<T>(&protobuf).unwrap(), BodyEncoding::Legacy), released);
     }
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        check::<Message>(&[1, 0, 1, 2, 3, 1, 4, 5, 4, 0, 1, 6, 1, 7, 0, 1, 6, 0, 1, 1, 8, 2, 1, 8, 1, 9]);
-        check::<Message>(&[1, 1, 1, 2, 3, 1]);
-        check::<Message>(&[1, 2, 7]);
-        check::<Message>(&[1, 3, 1, 1, 2, 3]);
-        check::<Message>(&[1, 4, 1, 2, 1, b'o']);
-        check::<Message>(&[1, 5, 7]);
+        check::<InterNodeMessage>(&[1, 0, 1, 2, 3, 1, 4, 5, 4, 0, 1, 6, 1, 7, 0, 1, 6, 0, 1, 1, 8, 2, 1, 8, 1, 9]);
+        check::<InterNodeMessage>(&[1, 1, 1, 2, 3, 1]);
+        check::<InterNodeMessage>(&[1, 2, 7]);
+        check::<InterNodeMessage>(&[1, 3, 1, 1, 2, 3]);
+        check::<InterNodeMessage>(&[1, 4, 1, 2, 1, b'o']);
+        check::<InterNodeMessage>(&[1, 5, 7]);
         check::<Option<ReplicaVersion>>(&[1, 0]);
         check::<Option<ReplicaVersion>>(&[1, 1, 0, 0, 0, 0]);
         check::<Option<ReplicaRowPage>>(&[1, 0]);
@@ -127,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_repeated_message_is_readable_by_a_downgraded_node() {
-        let sent = Message::ReplicaPosition { node: 7 }.encode(Encoding::Protobuf);
-        assert_eq!(*readable(&sent, Encoding::Legacy), [1, 2, 7]);
+        let sent = InterNodeMessage::ReplicaPosition { node: 7 }.encode(BodyEncoding::Protobuf);
+        assert_eq!(*readable(&sent, BodyEncoding::Legacy), [1, 2, 7]);
     }
 }

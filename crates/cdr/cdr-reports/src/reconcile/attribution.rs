@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most groups of one kind and deck. The last takes all calls that are left.
-const MAX_GROUPS: usize = 20;
+const MAX_DISCREPANCY_GROUPS: usize = 20;
 /// The most combinations of party and prefix, which bounds the memory. Further calls are counted without them.
-const MAX_COMBINATIONS: usize = 100_000;
+const MAX_PARTY_PREFIX_PAIRS: usize = 100_000;
 
 /// What differing calls must have in common to share a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Symptom {
+pub struct DiscrepancyGroupKey {
     /// What differs.
     pub finding: &'static str,
     /// The cause, unless it varies from call to call.
@@ -27,7 +27,7 @@ pub struct Symptom {
 
 /// Some differing calls.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Tally {
+pub struct DiscrepancyTally {
     /// Their number.
     pub calls: u64,
     /// The sum of the file's amounts minus ours.
@@ -42,28 +42,28 @@ pub struct Tally {
 
 /// Differing calls that probably have one explanation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CallGroup {
+pub struct DiscrepancyGroup {
     /// How they differ, with the most frequent cause.
-    pub symptom: Symptom,
+    pub symptom: DiscrepancyGroupKey,
     /// Their customers or vendors.
     pub parties: BTreeSet<Arc<str>>,
     /// Their prefixes.
     pub prefixes: BTreeSet<Arc<str>>,
     /// Their sums.
-    pub tally: Tally,
+    pub tally: DiscrepancyTally,
 }
 
 /// A party and a prefix.
-type PartyPrefix = [Arc<str>; 2];
+type PartyPrefixPair = [Arc<str>; 2];
 
 /// Collects differing calls.
 #[derive(Debug, Default)]
-pub struct Attribution {
-    symptoms: BTreeMap<Symptom, BTreeMap<PartyPrefix, Tally>>,
+pub struct DiscrepancyGrouper {
+    symptoms: BTreeMap<DiscrepancyGroupKey, BTreeMap<PartyPrefixPair, DiscrepancyTally>>,
     combinations: usize,
 }
 
-impl Tally {
+impl DiscrepancyTally {
     /// One call, with the file's amount and ours.
     #[must_use]
     pub fn of(line: u32, [theirs, ours]: [Amount; 2], cause: &'static str) -> Self {
@@ -92,32 +92,33 @@ impl Tally {
         let [(least, greatest), (cheapest, dearest)] = self.ranges;
         // One call cannot tell a missing fee from another rate, but the same difference for short and long calls can.
         if self.calls > 2 && dearest / 2 > cheapest && greatest.abs_diff(least) <= least.unsigned_abs() / 20 {
-            return super::cause::Cause::ConnectFee.name();
+            return super::cause::DiscrepancyCause::ConnectFee.name();
         }
         self.causes.iter().max_by_key(|(_, calls)| *calls).map_or("", |(cause, _)| cause)
     }
 }
 
-impl Attribution {
+impl DiscrepancyGrouper {
     /// Adds a call of a party and a prefix.
-    pub fn add(&mut self, symptom: Symptom, combination: PartyPrefix, call: Tally) {
+    pub fn add(&mut self, symptom: DiscrepancyGroupKey, combination: PartyPrefixPair, call: DiscrepancyTally) {
         let known = self.symptoms.entry(symptom).or_default();
         let is_new = !known.contains_key(&combination);
         self.combinations += usize::from(is_new);
-        let is_full = is_new && self.combinations > MAX_COMBINATIONS;
-        known.entry(if is_full { PartyPrefix::default() } else { combination }).or_default().add(call);
+        let is_full = is_new && self.combinations > MAX_PARTY_PREFIX_PAIRS;
+        known.entry(if is_full { PartyPrefixPair::default() } else { combination }).or_default().add(call);
     }
 
     /// The groups, those with the most calls first.
     #[must_use]
-    pub fn groups(self) -> Vec<CallGroup> {
+    pub fn groups(self) -> Vec<DiscrepancyGroup> {
         let mut groups = Vec::new();
         for (symptom, mut left) in self.symptoms {
-            for round in 1..=MAX_GROUPS {
+            for round in 1..=MAX_DISCREPANCY_GROUPS {
                 let Some((side, name)) = most_frequent(&left) else { break };
-                let (taken, rest) = left.into_iter().partition(|(it, _)| it[side] == name || round == MAX_GROUPS);
+                let (taken, rest) =
+                    left.into_iter().partition(|(it, _)| it[side] == name || round == MAX_DISCREPANCY_GROUPS);
                 left = rest;
-                groups.push(CallGroup::of(symptom.clone(), taken));
+                groups.push(DiscrepancyGroup::of(symptom.clone(), taken));
             }
         }
         groups.sort_by_key(|group| std::cmp::Reverse(group.tally.calls));
@@ -126,7 +127,7 @@ impl Attribution {
 }
 
 /// The party (0) or prefix (1) that the most combinations have.
-fn most_frequent(combinations: &BTreeMap<PartyPrefix, Tally>) -> Option<(usize, Arc<str>)> {
+fn most_frequent(combinations: &BTreeMap<PartyPrefixPair, DiscrepancyTally>) -> Option<(usize, Arc<str>)> {
     let mut counts = BTreeMap::<(usize, &Arc<str>), usize>::new();
     for key in combinations.keys().flat_map(|combination| combination.iter().enumerate()) {
         *counts.entry(key).or_default() += usize::from(!key.1.is_empty());
@@ -134,11 +135,11 @@ fn most_frequent(combinations: &BTreeMap<PartyPrefix, Tally>) -> Option<(usize, 
     counts.into_iter().max_by_key(|(_, count)| *count).map(|((side, name), _)| (side, Arc::clone(name)))
 }
 
-impl CallGroup {
-    fn of(symptom: Symptom, combinations: BTreeMap<PartyPrefix, Tally>) -> Self {
+impl DiscrepancyGroup {
+    fn of(symptom: DiscrepancyGroupKey, combinations: BTreeMap<PartyPrefixPair, DiscrepancyTally>) -> Self {
         let [parties, prefixes] =
             [0, 1].map(|side| combinations.keys().map(|it| it[side].clone()).filter(|it| !it.is_empty()).collect());
-        let mut group = Self { symptom, parties, prefixes, tally: Tally::default() };
+        let mut group = Self { symptom, parties, prefixes, tally: DiscrepancyTally::default() };
         combinations.into_values().for_each(|tally| group.tally.add(tally));
         if group.symptom.cause.is_empty() {
             group.tally.likely_cause().clone_into(&mut group.symptom.cause);

@@ -1,27 +1,27 @@
 //! Pairs the partner's calls with ours by called number and time, after correcting the partner's clock.
 
-use crate::reconcile::MAX_OFFSET_MS;
-use crate::reconcile::cause::Precision;
+use crate::reconcile::MAX_CLOCK_OFFSET_MS;
+use crate::reconcile::cause::PartnerFilePrecision;
 use crate::reconcile::our_calls::OurCall;
-use importer::{CallList, PartnerCall};
+use importer::{PartnerCall, PartnerCallList};
 use primitives::clock::Wall;
 use std::collections::BTreeSet;
 
 /// The last digits of a number, which are the same in national and international format.
-const KEY_DIGITS: usize = 7;
+const NUMBER_MATCH_SUFFIX_DIGITS: usize = 7;
 /// How far the times of one call may differ after the clock is corrected, in milliseconds.
-const TIME_TOLERANCE_MS: u64 = 5_000;
+const MATCH_TIME_TOLERANCE_MS: u64 = 5_000;
 /// The longest time from a call's start to its answer, in milliseconds.
 const MAX_SETUP_MS: u64 = 300_000;
 /// The most of our calls that are considered for one of the partner's.
-const MAX_NEARBY: usize = 1_000;
+const MAX_MATCH_CANDIDATES_PER_CALL: usize = 1_000;
 /// The number of calls from which the clock offset is estimated.
-const OFFSET_SAMPLE_CALLS: usize = 300;
+const CLOCK_OFFSET_SAMPLE_CALLS: usize = 300;
 const HOUR_MS: i64 = 3_600_000;
 
 /// What one of the partner's calls corresponds to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Match {
+pub(crate) enum PartnerCallMatch {
     /// Our call with this index.
     Ours(usize),
     /// An earlier line of the file.
@@ -37,23 +37,26 @@ struct MatchRule {
     duration: bool,
 }
 
-const EXACT: MatchRule = MatchRule { answered: true, caller: true, duration: true };
-const SAME_DURATION: MatchRule = MatchRule { caller: false, ..EXACT };
-const SAME_CALLER: MatchRule = MatchRule { duration: false, ..EXACT };
-const ANSWERED: MatchRule = MatchRule { caller: false, ..SAME_CALLER };
-const ANY: MatchRule = MatchRule { answered: false, ..ANSWERED };
+const EXACT_MATCH_RULE: MatchRule = MatchRule { answered: true, caller: true, duration: true };
+const SAME_DURATION_MATCH_RULE: MatchRule = MatchRule { caller: false, ..EXACT_MATCH_RULE };
+const SAME_CALLER_MATCH_RULE: MatchRule = MatchRule { duration: false, ..EXACT_MATCH_RULE };
+const ANSWERED_MATCH_RULE: MatchRule = MatchRule { caller: false, ..SAME_CALLER_MATCH_RULE };
+const LOOSEST_MATCH_RULE: MatchRule = MatchRule { answered: false, ..ANSWERED_MATCH_RULE };
 
-pub(crate) struct Matcher<'c> {
-    theirs: &'c CallList,
+pub(crate) struct PartnerCallMatcher<'c> {
+    theirs: &'c PartnerCallList,
     ours: &'c [OurCall],
-    precision: Precision,
+    precision: PartnerFilePrecision,
     tolerance_ms: u64,
     /// Our unpaired calls: the key of a number, the end of the call's span, and its index.
     unpaired: BTreeSet<(u32, Wall, usize)>,
 }
 
 pub(crate) fn number_key(digits: &str) -> u32 {
-    digits.get(digits.len().saturating_sub(KEY_DIGITS)..).and_then(|last| last.parse().ok()).unwrap_or(0)
+    digits
+        .get(digits.len().saturating_sub(NUMBER_MATCH_SUFFIX_DIGITS)..)
+        .and_then(|last| last.parse().ok())
+        .unwrap_or(0)
 }
 
 /// Whether two numbers are equal apart from a country code, trunk prefix or tech prefix.
@@ -67,10 +70,10 @@ pub(crate) const fn corrected(time: Wall, offset_ms: i64) -> Wall {
     Wall(time.0.saturating_add_signed(-offset_ms))
 }
 
-impl<'c> Matcher<'c> {
-    pub(crate) fn new(theirs: &'c CallList, ours: &'c [OurCall], precision: Precision) -> Self {
+impl<'c> PartnerCallMatcher<'c> {
+    pub(crate) fn new(theirs: &'c PartnerCallList, ours: &'c [OurCall], precision: PartnerFilePrecision) -> Self {
         let lacks_seconds = theirs.calls.iter().all(|call| call.time.0.is_multiple_of(60_000));
-        let tolerance_ms = TIME_TOLERANCE_MS + if lacks_seconds { 60_000 } else { 0 };
+        let tolerance_ms = MATCH_TIME_TOLERANCE_MS + if lacks_seconds { 60_000 } else { 0 };
         let mut matcher = Self { theirs, ours, precision, tolerance_ms, unpaired: BTreeSet::new() };
         matcher.unpaired = (0..ours.len()).flat_map(|index| matcher.entries(index)).collect();
         matcher
@@ -84,7 +87,8 @@ impl<'c> Matcher<'c> {
     /// Our unpaired calls to the same number whose span ends in a range.
     fn nearby(&self, their: &PartnerCall, from: u64, to: u64) -> impl Iterator<Item = usize> {
         let key = number_key(&their.called);
-        let entries = self.unpaired.range((key, Wall(from), 0)..=(key, Wall(to), usize::MAX)).take(MAX_NEARBY);
+        let entries =
+            self.unpaired.range((key, Wall(from), 0)..=(key, Wall(to), usize::MAX)).take(MAX_MATCH_CANDIDATES_PER_CALL);
         let is_same = move |index: &usize| self.ours[*index].numbers.iter().any(|it| is_same_number(it, &their.called));
         entries.map(|(.., index)| *index).filter(is_same)
     }
@@ -109,17 +113,20 @@ impl<'c> Matcher<'c> {
     /// if it pairs clearly more calls than no correction does.
     pub(crate) fn offset_ms(&self) -> i64 {
         let calls = &self.theirs.calls;
-        let sample = || calls.iter().step_by(calls.len().div_ceil(OFFSET_SAMPLE_CALLS).max(1));
+        let sample = || calls.iter().step_by(calls.len().div_ceil(CLOCK_OFFSET_SAMPLE_CALLS).max(1));
         let score = |offset_ms: i64| -> usize {
-            let rules_met =
-                |their| [EXACT, ANSWERED].into_iter().filter_map(move |it| self.closest(their, offset_ms, it));
+            let rules_met = |their| {
+                [EXACT_MATCH_RULE, ANSWERED_MATCH_RULE]
+                    .into_iter()
+                    .filter_map(move |it| self.closest(their, offset_ms, it))
+            };
             sample().flat_map(rules_met).count()
         };
         // The differences to the start and to the end of our spans; of all calls, and of those with the same duration.
         let mut differences: [Vec<i64>; 4] = Default::default();
         for their in sample() {
             let time = their.time.0;
-            for index in self.nearby(their, time.saturating_sub(MAX_OFFSET_MS), time + MAX_OFFSET_MS) {
+            for index in self.nearby(their, time.saturating_sub(MAX_CLOCK_OFFSET_MS), time + MAX_CLOCK_OFFSET_MS) {
                 let our = &self.ours[index];
                 let (from, to) = our.span(self.theirs.has_end_times);
                 let lists = if self.precision.durations_agree(their, our) { 4 } else { 2 };
@@ -137,35 +144,35 @@ impl<'c> Matcher<'c> {
     }
 
     /// The match of each of the partner's calls. Strict rules come first, so that a loose one cannot take their calls.
-    pub(crate) fn pair(mut self, offset_ms: i64) -> Vec<Match> {
+    pub(crate) fn pair(mut self, offset_ms: i64) -> Vec<PartnerCallMatch> {
         let calls = &self.theirs.calls;
-        let mut matches = vec![Match::None; calls.len()];
+        let mut matches = vec![PartnerCallMatch::None; calls.len()];
         let identity = |at: usize| (calls[at].time, &calls[at].called, &calls[at].caller, calls[at].duration_ms);
         let mut order: Vec<usize> = (0..calls.len()).collect();
         order.sort_by_key(|at| identity(*at));
-        self.apply(&order, &mut matches, offset_ms, EXACT);
-        self.apply(&order, &mut matches, offset_ms, SAME_DURATION);
+        self.apply(&order, &mut matches, offset_ms, EXACT_MATCH_RULE);
+        self.apply(&order, &mut matches, offset_ms, SAME_DURATION_MATCH_RULE);
         for pair in order.windows(2) {
-            if matches[pair[1]] == Match::None && identity(pair[0]) == identity(pair[1]) {
-                matches[pair[1]] = Match::Duplicate;
+            if matches[pair[1]] == PartnerCallMatch::None && identity(pair[0]) == identity(pair[1]) {
+                matches[pair[1]] = PartnerCallMatch::Duplicate;
             }
         }
-        for rule in [SAME_CALLER, ANSWERED, ANY] {
+        for rule in [SAME_CALLER_MATCH_RULE, ANSWERED_MATCH_RULE, LOOSEST_MATCH_RULE] {
             self.apply(&order, &mut matches, offset_ms, rule);
         }
         // Local times are ambiguous when summer time ends, and a wrong time zone may be right for part of the file.
         for shift in [-HOUR_MS, HOUR_MS] {
-            self.apply(&order, &mut matches, offset_ms + shift, EXACT);
+            self.apply(&order, &mut matches, offset_ms + shift, EXACT_MATCH_RULE);
         }
         matches
     }
 
-    fn apply(&mut self, order: &[usize], matches: &mut [Match], offset_ms: i64, rule: MatchRule) {
+    fn apply(&mut self, order: &[usize], matches: &mut [PartnerCallMatch], offset_ms: i64, rule: MatchRule) {
         for &at in order {
-            if matches[at] == Match::None
+            if matches[at] == PartnerCallMatch::None
                 && let Some(index) = self.closest(&self.theirs.calls[at], offset_ms, rule)
             {
-                matches[at] = Match::Ours(index);
+                matches[at] = PartnerCallMatch::Ours(index);
                 for entry in self.entries(index) {
                     self.unpaired.remove(&entry);
                 }

@@ -1,7 +1,7 @@
 //! Our CDRs as one partner should have them.
 
 use super::MAX_CALL_MS;
-use cdr::{Amount, Cdr, Charge, Column, Error, Filter, Outcome, Store};
+use cdr::{Amount, Cdr, Charge, Column, Error, Filter, OutcomeFilter, Store};
 use primitives::clock::Wall;
 use rating::ChargeRole;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::ops::Range;
 
 /// The partner whose file is compared.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Party {
+pub enum ReconciliationPartner {
     /// A customer's account.
     Payer(String),
     /// A vendor's account, with all its trunks.
@@ -52,7 +52,7 @@ pub struct OurCall {
     pub(crate) increments: (u64, u64),
 }
 
-impl Party {
+impl ReconciliationPartner {
     /// Visits the partner's calls that ended in a range. A charge that continues through several rows is one call.
     pub(crate) fn scan(
         &self,
@@ -61,7 +61,7 @@ impl Party {
         only_answered: bool,
         mut visit: impl FnMut(OurCall) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let outcome = only_answered.then_some(Outcome::Answered);
+        let outcome = only_answered.then_some(OutcomeFilter::Answered);
         // A call that ends in the range may have earlier rows, and one that seems to may have later ones.
         let (since, until) =
             (Wall(ended.start.0.saturating_sub(MAX_CALL_MS)), Wall(ended.end.0.saturating_add(MAX_CALL_MS)));
@@ -74,7 +74,7 @@ impl Party {
         let mut finish = |call: OurCall| if ended.contains(&call.ended) { visit(call) } else { Ok(()) };
         // A correction may end before or after its row, so they are collected first.
         let mut corrections = BTreeMap::<String, Vec<Cdr>>::new();
-        cdr::scan(store, Filter { outcome: Some(Outcome::Answered), ..filter.clone() }, |row| {
+        cdr::scan(store, Filter { outcome: Some(OutcomeFilter::Answered), ..filter.clone() }, |row| {
             if row.is_correction() {
                 corrections.entry(row.get(Column::Corrects).to_owned()).or_default().push(row.clone());
             }

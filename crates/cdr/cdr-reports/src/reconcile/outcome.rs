@@ -1,19 +1,19 @@
 //! The result of a reconciliation. Their total minus our total always equals the dispute plus the rounding.
 
-use crate::reconcile::cause::Cause;
+use crate::reconcile::cause::DiscrepancyCause;
 use crate::reconcile::our_calls::OurCall;
 use cdr::{Amount, Error};
-use importer::{CallList, PartnerCall};
+use importer::{PartnerCall, PartnerCallList};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The most differences that are listed. The subtotals count all.
-pub const MAX_DIFFERENCES: usize = 100_000;
+pub const MAX_LISTED_DISCREPANCIES: usize = 100_000;
 
 /// How a call differs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Finding {
+pub enum DiscrepancyKind {
     /// Only the partner has the call as answered in the period.
     OnlyTheirs,
     /// Only we have the call.
@@ -24,7 +24,7 @@ pub enum Finding {
     Price,
 }
 
-impl Finding {
+impl DiscrepancyKind {
     /// The name in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -39,11 +39,11 @@ impl Finding {
 
 /// One call on which the two sides disagree.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Difference {
+pub struct CallDiscrepancy {
     /// How it differs.
-    pub finding: Finding,
+    pub finding: DiscrepancyKind,
     /// The likely cause, if one is known.
-    pub cause: Option<Cause>,
+    pub cause: Option<DiscrepancyCause>,
     /// The partner's CDR.
     pub theirs: Option<PartnerCall>,
     /// Our CDR.
@@ -84,13 +84,14 @@ pub struct Reconciliation {
     /// The calls that agree, and the sum of their rounding differences.
     pub matched: Subtotal,
     /// The calls that differ, with their amounts minus ours.
-    pub subtotals: BTreeMap<(Finding, Option<Cause>), Subtotal>,
-    /// The first [`MAX_DIFFERENCES`] differences: those in the file in its order, then the calls that it lacks.
-    pub differences: Vec<Difference>,
+    pub subtotals: BTreeMap<(DiscrepancyKind, Option<DiscrepancyCause>), Subtotal>,
+    /// The first [`MAX_LISTED_DISCREPANCIES`] differences: those in the file in its order, then the calls that it
+    /// lacks.
+    pub differences: Vec<CallDiscrepancy>,
 }
 
 impl Reconciliation {
-    pub(crate) fn new(list: &CallList, period: Range<Wall>, offset_ms: i64) -> Self {
+    pub(crate) fn new(list: &PartnerCallList, period: Range<Wall>, offset_ms: i64) -> Self {
         Self {
             period,
             offset_ms,
@@ -110,17 +111,17 @@ impl Reconciliation {
     }
 
     /// Adds a call that only the partner counts. `our` is our CDR of it that does not count.
-    pub(crate) fn add_theirs(&mut self, their: &PartnerCall, our: Option<&OurCall>, cause: Option<Cause>) {
+    pub(crate) fn add_theirs(&mut self, their: &PartnerCall, our: Option<&OurCall>, cause: Option<DiscrepancyCause>) {
         let amount = their.amount.map(Amount).or(our.map(|our| our.amount)).unwrap_or_default();
         self.theirs.add(amount);
         let (theirs, ours) = (Some(their.clone()), our.cloned());
-        self.add(Difference { finding: Finding::OnlyTheirs, cause, theirs, ours, amount });
+        self.add(CallDiscrepancy { finding: DiscrepancyKind::OnlyTheirs, cause, theirs, ours, amount });
     }
 
-    pub(crate) fn add_ours(&mut self, our: OurCall, cause: Option<Cause>) -> Result<(), Error> {
+    pub(crate) fn add_ours(&mut self, our: OurCall, cause: Option<DiscrepancyCause>) -> Result<(), Error> {
         self.count_ours(&our)?;
         let amount = Amount(0) - our.amount;
-        self.add(Difference { finding: Finding::OnlyOurs, cause, theirs: None, ours: Some(our), amount });
+        self.add(CallDiscrepancy { finding: DiscrepancyKind::OnlyOurs, cause, theirs: None, ours: Some(our), amount });
         Ok(())
     }
 
@@ -130,7 +131,7 @@ impl Reconciliation {
         their: &PartnerCall,
         our: &OurCall,
         their_amount: Amount,
-        verdict: Option<(Finding, Option<Cause>)>,
+        verdict: Option<(DiscrepancyKind, Option<DiscrepancyCause>)>,
     ) -> Result<(), Error> {
         self.count_ours(our)?;
         self.theirs.add(their_amount);
@@ -138,7 +139,13 @@ impl Reconciliation {
         match verdict {
             None => self.matched.add(amount),
             Some((finding, cause)) => {
-                self.add(Difference { finding, cause, theirs: Some(their.clone()), ours: Some(our.clone()), amount });
+                self.add(CallDiscrepancy {
+                    finding,
+                    cause,
+                    theirs: Some(their.clone()),
+                    ours: Some(our.clone()),
+                    amount,
+                });
             }
         }
         Ok(())
@@ -159,9 +166,9 @@ impl Reconciliation {
         Ok(())
     }
 
-    fn add(&mut self, difference: Difference) {
+    fn add(&mut self, difference: CallDiscrepancy) {
         self.subtotals.entry((difference.finding, difference.cause)).or_default().add(difference.amount);
-        if self.differences.len() < MAX_DIFFERENCES {
+        if self.differences.len() < MAX_LISTED_DISCREPANCIES {
             self.differences.push(difference);
         }
     }

@@ -1,8 +1,8 @@
 //! Partners' files, from their bytes to the findings.
 
-use crate::reconcile::{Party, Reconciliation, reconcile};
+use crate::reconcile::{Reconciliation, ReconciliationPartner, reconcile};
 use cdr::{Amount, Cdr, Column, MemoryStore, Sink as _};
-use importer::{CallList, Calls, ImportOptions, ReadOptions, date};
+use importer::{Calls, ImportOptions, PartnerCallList, ReadOptions, date};
 use primitives::clock::Wall;
 use std::path::Path;
 
@@ -37,7 +37,7 @@ fn store(durations: &[u64]) -> MemoryStore {
     store
 }
 
-fn read(bytes: &[u8], options: &[(&str, &str)]) -> Result<CallList, String> {
+fn read(bytes: &[u8], options: &[(&str, &str)]) -> Result<PartnerCallList, String> {
     let mut profile = ImportOptions::default();
     options.iter().for_each(|(option, value)| profile.set(option, value).unwrap());
     let mut reader = Calls::new(Path::new("cdrs.csv")).with(ReadOptions { profile, ..ReadOptions::default() });
@@ -50,12 +50,14 @@ type Options = &'static [(&'static str, &'static str)];
 const UTC: Options = &[("timezone", "UTC")];
 
 fn compare(durations: &[u64], file: &[u8], options: &[(&str, &str)]) -> Reconciliation {
-    reconcile(&store(durations), &Party::Carrier("alpha".into()), &read(file, options).unwrap(), None).unwrap()
+    reconcile(&store(durations), &ReconciliationPartner::Carrier("alpha".into()), &read(file, options).unwrap(), None)
+        .unwrap()
 }
 
 fn findings(result: &Reconciliation) -> Vec<String> {
     assert_eq!(result.theirs.amount - result.ours.amount, result.disputed() + result.matched.amount);
-    let cause = |cause: Option<crate::reconcile::Cause>| cause.map_or("-", crate::reconcile::Cause::name);
+    let cause =
+        |cause: Option<crate::reconcile::DiscrepancyCause>| cause.map_or("-", crate::reconcile::DiscrepancyCause::name);
     result.differences.iter().map(|it| format!("{} {} {}", it.finding.name(), cause(it.cause), it.amount)).collect()
 }
 
@@ -153,14 +155,15 @@ fn calls_across_the_edges_of_a_period_belong_to_the_one_in_which_they_end() {
     let time = |text: &str| -> Wall { date(text).unwrap() };
     let period = Some(time("2026-03-02T10:00:30Z")..time("2026-03-02T10:03:00Z"));
     let list = read(file.as_bytes(), &[]).unwrap();
-    let result = reconcile(&store(&[40, 20, 100]), &Party::Payer("acme".into()), &list, period).unwrap();
+    let result =
+        reconcile(&store(&[40, 20, 100]), &ReconciliationPartner::Payer("acme".into()), &list, period).unwrap();
     assert_eq!(findings(&result), ["only_theirs period_edge 0.200000", "only_ours period_edge -0.080000"]);
 }
 
 #[test]
 fn amounts_in_another_currency_are_not_compared() {
     let list = read(b"start,called,duration,Cost (USD)\n2026-03-02T10:00:00Z,447700900100,20,0.02", &[]).unwrap();
-    let error = reconcile(&store(&[20]), &Party::Carrier("alpha".into()), &list, None).unwrap_err();
+    let error = reconcile(&store(&[20]), &ReconciliationPartner::Carrier("alpha".into()), &list, None).unwrap_err();
     assert!(error.to_string().contains("is in EUR, but the file"), "{error}");
 }
 
@@ -171,10 +174,10 @@ fn a_masked_call_is_reported_as_masked() {
     let mut masked = MemoryStore::default();
     masked.write(&[row.with(&[(Column::CalledOut, "+447700900100")]).masked()]).unwrap();
     let theirs = read(b"answer,called,duration\n2026-03-02T10:00:09Z,+447700900100,30\n", &[]).unwrap();
-    let result = reconcile(&masked, &Party::Carrier("alpha".to_owned()), &theirs, None).unwrap();
+    let result = reconcile(&masked, &ReconciliationPartner::Carrier("alpha".to_owned()), &theirs, None).unwrap();
     assert_eq!(
         result.differences.iter().map(|it| it.cause).collect::<Vec<_>>(),
-        [None, Some(crate::reconcile::Cause::Masked)]
+        [None, Some(crate::reconcile::DiscrepancyCause::Masked)]
     );
 }
 
@@ -207,7 +210,8 @@ fn inbound_call_that_a_menu_forwards_is_one_call_to_the_did_and_one_to_the_targe
     for (first, rest) in [("{}", r#"{"earlier_ms":10000}"#), ("null", "null")] {
         let mut store = MemoryStore::default();
         store.write(&[row(1, first), row(2, rest).with(&forwarded)]).unwrap();
-        let result = reconcile(&store, &Party::Vendor("telco".into()), &read(file, UTC).unwrap(), None).unwrap();
+        let result =
+            reconcile(&store, &ReconciliationPartner::Vendor("telco".into()), &read(file, UTC).unwrap(), None).unwrap();
         assert_eq!((findings(&result), result.ours.amount), (Vec::new(), Amount(520_000)));
     }
 }

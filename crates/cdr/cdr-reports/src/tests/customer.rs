@@ -1,7 +1,7 @@
 //! A customer's known calls and load, and the figures that come back.
 
-use crate::incoming::Grouping;
-use crate::{Range, RangeInput, channels, incoming};
+use crate::incoming::IncomingCallsGrouping;
+use crate::{TimeRange, TimeRangeInput, channels, incoming};
 use cdr::Column::{self, *};
 use cdr::{Cdr, MemoryStore, Period, Sink as _};
 use jiff::Timestamp;
@@ -24,8 +24,8 @@ fn store(rows: Vec<Cdr>) -> MemoryStore {
     store
 }
 
-fn day() -> Range {
-    RangeInput::default().resolve("UTC", Wall(0)).unwrap()
+fn day() -> TimeRange {
+    TimeRangeInput::default().resolve("UTC", Wall(0)).unwrap()
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn each_incoming_call_counts_once_and_is_missed_unless_a_party_answers() {
     ]);
     let counts = |did: bool| -> Vec<String> {
         let (rows, total) =
-            incoming::report(&store, "acme", &day(), Grouping { did, user: !did, period: None }).unwrap();
+            incoming::report(&store, "acme", &day(), IncomingCallsGrouping { did, user: !did, period: None }).unwrap();
         assert_eq!((total.answered, total.missed, total.talk_ms), (2, 3, 480_000));
         rows.into_iter()
             .map(|row| format!("{} {} {}", row.did.or(row.user).unwrap(), row.answered, row.missed))
@@ -73,6 +73,7 @@ fn a_known_load_gives_its_peak_busy_hour_and_channels() {
 
 #[test]
 fn channels_follow_the_erlang_b_table_for_one_percent() {
-    let needed = |erlangs| channels::ChannelRow { erlangs, ..channels::ChannelRow::default() }.channels_needed();
+    let needed =
+        |erlangs| channels::ChannelUsageRow { erlangs, ..channels::ChannelUsageRow::default() }.channels_needed();
     assert_eq!([0.0, 4.46, 4.47, 20.3, 20.4, 84.0, 84.1].map(needed), [0, 10, 11, 30, 31, 100, 101]);
 }

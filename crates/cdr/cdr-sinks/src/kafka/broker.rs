@@ -22,22 +22,22 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-const MAX_RESPONSE_BYTES: usize = 100 << 20;
+const MAX_KAFKA_RESPONSE_BYTES: usize = 100 << 20;
 /// The value of `acks` that waits for all in-sync replicas.
 const ACKS_ALL: i16 = -1;
-const REPLICATION_TIMEOUT_MS: i32 = 25_000;
+const KAFKA_REPLICATION_TIMEOUT_MS: i32 = 25_000;
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+trait BrokerIoStream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> BrokerIoStream for T {}
 
-pub(super) struct Broker {
-    messenger: Messenger<BufStream<Box<dyn Stream>>>,
+pub(super) struct KafkaBrokerConnection {
+    messenger: Messenger<BufStream<Box<dyn BrokerIoStream>>>,
     /// The broker reads no request before this time.
     pub(super) throttled_until: Instant,
 }
 
-impl Broker {
+impl KafkaBrokerConnection {
     /// Connects to `HOST:PORT`, and signs in.
     pub(super) async fn connect(
         address: &str,
@@ -46,13 +46,13 @@ impl Broker {
     ) -> Result<Self, Error> {
         let tcp = TcpStream::connect(address).await.map_err(|error| unavailable(format_args!("{address}: {error}")))?;
         tcp.set_nodelay(true).map_err(unavailable)?;
-        let mut stream: Box<dyn Stream> = Box::new(tcp);
+        let mut stream: Box<dyn BrokerIoStream> = Box::new(tcp);
         if let Some(tls) = tls {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
             let name = ServerName::try_from(host.to_owned()).map_err(unavailable)?;
             stream = Box::new(tls.connect(name, stream).await.map_err(unavailable)?);
         }
-        let mut messenger = Messenger::new(BufStream::new(stream), MAX_RESPONSE_BYTES, "tandem".into());
+        let mut messenger = Messenger::new(BufStream::new(stream), MAX_KAFKA_RESPONSE_BYTES, "tandem".into());
         messenger.sync_versions().await.map_err(unavailable)?;
         if let Some(sasl) = sasl {
             messenger.do_sasl(sasl.clone()).await.map_err(unavailable)?;
@@ -88,7 +88,7 @@ impl Broker {
         let request = ProduceRequest {
             topic_data: vec![ProduceRequestTopicData { name: String_(topic.to_owned()), partition_data }],
             acks: Int16(ACKS_ALL),
-            timeout_ms: Int32(REPLICATION_TIMEOUT_MS),
+            timeout_ms: Int32(KAFKA_REPLICATION_TIMEOUT_MS),
             transactional_id: NullableString(None),
         };
         let response = self.messenger.request(request).await.map_err(unavailable)?;

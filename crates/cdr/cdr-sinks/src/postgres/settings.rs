@@ -1,6 +1,6 @@
 //! Translates a libpq connection URL into the settings of the client, which knows only some of libpq's options.
 
-use crate::tls::Tls;
+use crate::tls::TlsSettings;
 use crate::url::{self, UrlOptions};
 use std::error::Error as _;
 use std::net::IpAddr;
@@ -9,12 +9,12 @@ use std::time::Duration;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
-const URL_FORMAT_HINT: &str =
+const POSTGRES_HOST_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const POSTGRES_TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+const POSTGRES_URL_FORMAT_HINT: &str =
     "`url` must be postgres://USER:PASSWORD@HOST:PORT/DATABASE; percent-encode a password's symbols";
 /// Options that the client lacks, with the values that it satisfies anyway.
-const SATISFIED_OPTIONS: [(&str, &[&str]); 5] = [
+const IGNORABLE_LIBPQ_OPTIONS: [(&str, &[&str]); 5] = [
     ("client_encoding", &["UTF8", "UTF-8", "auto"]),
     ("gssencmode", &["disable", "prefer"]),
     ("ssl_min_protocol_version", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
@@ -23,7 +23,7 @@ const SATISFIED_OPTIONS: [(&str, &[&str]); 5] = [
 ];
 
 /// Parses a URL, or libpq's `NAME=VALUE` form with the client's own options.
-pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, Tls), String> {
+pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, TlsSettings), String> {
     let (text, tls) = if text.starts_with("postgres") {
         let (base, mut options) = url::split(text)?;
         let tls = translate(&mut options, ca)?;
@@ -31,16 +31,16 @@ pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, Tls), Stri
     } else {
         (
             text.replace("sslmode=verify-full", "sslmode=require"),
-            Tls::new(&mut UrlOptions::default(), ca, "verify-full")?,
+            TlsSettings::new(&mut UrlOptions::default(), ca, "verify-full")?,
         )
     };
     // The cause names an option, but never a value.
     let mut config = text.parse::<Config>().map_err(|error| match error.source() {
-        Some(cause) if text.starts_with("postgres") => format!("{cause}; {URL_FORMAT_HINT}"),
-        _ => URL_FORMAT_HINT.to_owned(),
+        Some(cause) if text.starts_with("postgres") => format!("{cause}; {POSTGRES_URL_FORMAT_HINT}"),
+        _ => POSTGRES_URL_FORMAT_HINT.to_owned(),
     })?;
     if config.get_hosts().is_empty() {
-        return Err(URL_FORMAT_HINT.to_owned());
+        return Err(POSTGRES_URL_FORMAT_HINT.to_owned());
     }
     if config.get_ssl_mode() == SslMode::Prefer {
         let is_plain = !tls.is_configured && config.get_hosts().iter().all(is_local);
@@ -50,17 +50,17 @@ pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, Tls), Stri
         config.application_name("tandem");
     }
     if config.get_connect_timeout().is_none() {
-        config.connect_timeout(CONNECT_TIMEOUT);
+        config.connect_timeout(POSTGRES_HOST_CONNECT_TIMEOUT);
     }
     if config.get_keepalives_idle() == Config::new().get_keepalives_idle() {
-        config.keepalives_idle(TCP_KEEPALIVE);
+        config.keepalives_idle(POSTGRES_TCP_KEEPALIVE);
     }
     Ok((config, tls))
 }
 
 /// Leaves the options that the client knows, under its names.
-fn translate(options: &mut UrlOptions, ca: Option<&Path>) -> Result<Tls, String> {
-    for (name, values) in SATISFIED_OPTIONS {
+fn translate(options: &mut UrlOptions, ca: Option<&Path>) -> Result<TlsSettings, String> {
+    for (name, values) in IGNORABLE_LIBPQ_OPTIONS {
         if options.take(name).is_some_and(|value| !values.iter().any(|known| known.eq_ignore_ascii_case(&value))) {
             return Err(format!("`{name}` can only be {}", values.join(" or ")));
         }
@@ -86,7 +86,7 @@ fn translate(options: &mut UrlOptions, ca: Option<&Path>) -> Result<Tls, String>
         other => other,
     };
     options.set_default("sslmode", own);
-    Tls::new(options, ca, &mode)
+    TlsSettings::new(options, ca, &mode)
 }
 
 fn is_local(host: &Host) -> bool {
@@ -108,7 +108,7 @@ mod tests {
         let (config, _) = parse(url, None).unwrap();
         assert_eq!((config.get_password(), config.get_hosts().len()), (Some(&b"a?b"[..]), 2));
         assert_eq!(config.get_target_session_attrs(), TargetSessionAttrs::ReadWrite);
-        assert_eq!((config.get_keepalives_retries(), config.get_keepalives_idle()), (Some(3), TCP_KEEPALIVE));
+        assert_eq!((config.get_keepalives_retries(), config.get_keepalives_idle()), (Some(3), POSTGRES_TCP_KEEPALIVE));
         assert_eq!((config.get_application_name(), config.get_options()), (Some("billing"), Some("-c search_path=x")));
         assert_eq!(config.get_connect_timeout(), Some(&Duration::from_secs(9)));
     }

@@ -1,15 +1,16 @@
-//! Creates and migrates the PostgreSQL tables. Columns are only ever added, so nodes of several releases can share them.
+//! Creates and migrates the PostgreSQL tables. Columns are only ever added, so nodes of several releases can share
+//! them.
 
 use super::error::failed;
 use crate::batch::unavailable;
-use crate::schema::{DIMENSIONS, MEASURES, list};
+use crate::schema::{TOTALS_KEY_COLUMNS, TOTALS_SUM_COLUMNS, list};
 use cdr::{Column, ColumnKind, Error};
 use tokio_postgres::{Client, Transaction};
 
 /// Serialises the migrations of several nodes. The key is "tandem" in ASCII.
 const MIGRATION_LOCK_SQL: &str = "SELECT pg_advisory_xact_lock(x'74616e64656d'::bigint)";
 /// The number of columns from `id` to `attempt`, by which Tandem recognises its own table.
-const FIRST_COLUMNS: usize = 3;
+const TABLE_SIGNATURE_COLUMN_COUNT: usize = 3;
 
 /// The SQL type of a column. `numeric` and `json` keep the value exactly as written.
 pub(super) const fn type_of(column: Column) -> &'static str {
@@ -28,7 +29,9 @@ pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<()
     let transaction = client.transaction().await.map_err(failed)?;
     transaction.batch_execute(MIGRATION_LOCK_SQL).await.map_err(failed)?;
     let existing = columns(&transaction, "cdr").await?;
-    if !existing.is_empty() && !cdr::COLUMNS[..FIRST_COLUMNS].iter().all(|name| existing.iter().any(|it| it == name)) {
+    if !existing.is_empty()
+        && !cdr::COLUMNS[..TABLE_SIGNATURE_COLUMN_COUNT].iter().all(|name| existing.iter().any(|it| it == name))
+    {
         return Err(unavailable("the database has a table `cdr` that is not Tandem's; use another database or schema"));
     }
     // Invoices need the terms of charges, so a table that answers searches must get their columns.
@@ -45,9 +48,9 @@ pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<()
     let rows: Vec<_> = rows.chain([("search_keys", "integer[]")]).collect();
     ensure(&transaction, "cdr", &rows, "id").await?;
     let mut totals = vec![("quarter", "timestamptz")];
-    totals.extend(DIMENSIONS.map(|(_, name)| (name, "text COLLATE \"C\"")));
+    totals.extend(TOTALS_KEY_COLUMNS.map(|(_, name)| (name, "text COLLATE \"C\"")));
     let key = list(totals.iter().map(|(name, _)| name));
-    totals.extend(MEASURES.iter().map(|name| (*name, "bigint NOT NULL DEFAULT 0")));
+    totals.extend(TOTALS_SUM_COLUMNS.iter().map(|name| (*name, "bigint NOT NULL DEFAULT 0")));
     ensure(&transaction, "cdr_totals", &totals, &key).await?;
     ensure(&transaction, "cdr_progress", &[("node", "text"), ("complete_until", "timestamptz")], "node").await?;
     let search = is_searched.then_some(("cdr_search_keys", "USING gin (search_keys)"));

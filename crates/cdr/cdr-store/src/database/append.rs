@@ -1,11 +1,11 @@
 //! Appends rows to their days, and seals full tails into segments.
 
 use super::Database;
-use crate::day::{BLOCK_ROWS, DayState, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment};
+use crate::day::{BLOCK_ROWS, DAY_STATE_KEY, DayState, SEGMENT_BLOCKS, SEGMENT_ROWS, SegmentInfo};
 use crate::day::{bucket_key, day_of, id_key, key, posting};
-use crate::engine::Batch;
+use crate::engine::DayWriteBatch;
 use crate::error::{Result, damaged, failed};
-use crate::term::Term;
+use crate::term::IndexTerm;
 use crate::{block, rollup};
 use cdr::{Cdr, Column};
 use kv_store::Change;
@@ -49,7 +49,7 @@ impl Database {
 
     fn append_to(&self, day: u64, mut rows: &[&Cdr]) -> Result<()> {
         while !rows.is_empty() {
-            let (mut state, mut batch) = (self.state(day), Batch::default());
+            let (mut state, mut batch) = (self.state(day), DayWriteBatch::default());
             let room = SEGMENT_ROWS.saturating_sub(usize::try_from(state.rows - state.sealed).unwrap_or(usize::MAX));
             let (taken, rest) = rows.split_at(room.min(rows.len()));
             // Rows that complete a segment are not written to the tail first. Sealing needs a day that exists.
@@ -79,7 +79,7 @@ impl Database {
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed || !new.is_empty()) else {
             return Ok(());
         };
-        let (mut state, mut batch, mut tail) = (day.state, Batch::default(), Vec::new());
+        let (mut state, mut batch, mut tail) = (day.state, DayWriteBatch::default(), Vec::new());
         day.tail_batches(0, |key, rows| {
             batch.push(Change::Delete(key.to_vec()));
             tail.extend(rows);
@@ -91,7 +91,7 @@ impl Database {
         let (earliest, latest) = times.iter().min().zip(times.iter().max()).ok_or_else(damaged)?;
         let mut rows: Vec<(u16, Cdr)> = (0..).zip(tail).collect();
         rows.sort_by(|(_, one), (_, other)| one.customer().cmp(other.customer()));
-        let (mut postings, mut blocks) = (Postings::default(), 0);
+        let (mut postings, mut blocks) = (SegmentIndexEntries::default(), 0);
         for rows in rows.chunks(BLOCK_ROWS) {
             let block = state.segments * SEGMENT_BLOCKS + blocks;
             batch.push(Change::Put(key(b'b', block), block::encode(rows)?));
@@ -100,7 +100,7 @@ impl Database {
         }
         postings.write(state.index, &mut batch);
         rollup::add(&day, &rows, &mut batch)?;
-        let segment = Segment { first: state.sealed, blocks, earliest: *earliest, latest: *latest };
+        let segment = SegmentInfo { first: state.sealed, blocks, earliest: *earliest, latest: *latest };
         batch.push(Change::Put(key(b's', state.segments), serde_json::to_vec(&segment).map_err(failed)?));
         (state.sealed, state.segments) = (state.rows, state.segments + 1);
         self.commit(number, state, batch)
@@ -112,8 +112,8 @@ impl Database {
     }
 
     /// Writes a batch together with the day's new state. The caller holds the write lock.
-    pub(super) fn commit(&self, day: u64, state: DayState, mut batch: Batch) -> Result<()> {
-        batch.push(Change::Put(STATE_KEY.into(), serde_json::to_vec(&state).map_err(failed)?));
+    pub(super) fn commit(&self, day: u64, state: DayState, mut batch: DayWriteBatch) -> Result<()> {
+        batch.push(Change::Put(DAY_STATE_KEY.into(), serde_json::to_vec(&state).map_err(failed)?));
         // Another node must never copy a row whose number a crash could assign again.
         self.db.write(day, batch, true)?;
         self.days.write().insert(day, state);
@@ -122,7 +122,7 @@ impl Database {
 }
 
 /// Counts new rows in their day's state, and stores their IDs.
-fn count(state: &mut DayState, batch: &mut Batch, rows: &[&Cdr]) {
+fn count(state: &mut DayState, batch: &mut DayWriteBatch, rows: &[&Cdr]) {
     if state.rows == 0 || state.latest.is_some() {
         state.latest = state.latest.max(rows.iter().map(|row| row.ended()).max());
     }
@@ -135,18 +135,18 @@ fn count(state: &mut DayState, batch: &mut Batch, rows: &[&Cdr]) {
 
 /// The index entries of one segment, by bucket.
 #[derive(Default)]
-pub(super) struct Postings(Vec<(u16, [u8; 5])>);
+pub(super) struct SegmentIndexEntries(Vec<(u16, [u8; 5])>);
 
-impl Postings {
+impl SegmentIndexEntries {
     pub(super) fn add(&mut self, block: u32, rows: &[(u16, Cdr)]) {
         let mut terms = Vec::new();
-        rows.iter().for_each(|(_, row)| Term::of_row(row, &mut terms));
+        rows.iter().for_each(|(_, row)| IndexTerm::of_row(row, &mut terms));
         terms.sort_unstable();
         terms.dedup();
         self.0.extend(terms.into_iter().map(|term| (term.bucket, posting(term, block))));
     }
 
-    pub(super) fn write(mut self, index: u8, batch: &mut Batch) {
+    pub(super) fn write(mut self, index: u8, batch: &mut DayWriteBatch) {
         self.0.sort_unstable();
         for bucket in self.0.chunk_by(|one, other| one.0 == other.0) {
             let postings: Vec<u8> = bucket.iter().flat_map(|(_, posting)| *posting).collect();

@@ -1,11 +1,11 @@
 //! Deletes, masks and compacts old days, and applies erasures. Only one thread calls the functions that change days.
 
 use super::Database;
-use super::append::Postings;
+use super::append::SegmentIndexEntries;
 use crate::day::{DayState, key};
-use crate::engine::Batch;
+use crate::engine::DayWriteBatch;
 use crate::error::Result;
-use crate::privacy::{Erasure, Erasures};
+use crate::privacy::{NumberErasure, NumberErasures};
 use crate::{block, summary};
 use cdr::{Cdr, Error};
 use kv_store::Change;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// How long an erasure keeps its own entry at least, so that other numbers stay in traces and in the sinks' backlogs.
 const ERASURE_RETENTION_MS: u64 = 90 * DAY_MS;
 /// The most erased numbers with an entry of their own.
-const MAX_ERASURES: usize = 100_000;
+const MAX_ERASED_NUMBERS: usize = 100_000;
 
 impl Database {
     /// Deletes a day, unless it has changed from `state`.
@@ -43,7 +43,7 @@ impl Database {
         if segments > summarised + summarised / 10
             && let Some(day) = self.day(number)?
         {
-            let mut batch = Batch::default();
+            let mut batch = DayWriteBatch::default();
             summary::write(&day, &mut batch)?;
             let _writing = self.writing.lock();
             self.commit(number, DayState { summarised: day.state.segments, ..self.state(number) }, batch)?;
@@ -56,7 +56,7 @@ impl Database {
         self.db.compact(day);
         let _writing = self.writing.lock();
         let state = self.state(day);
-        self.commit(day, DayState { compacted: state.rows, ..state }, Batch::default())
+        self.commit(day, DayState { compacted: state.rows, ..state }, DayWriteBatch::default())
     }
 
     /// Masks the numbers in a day's rows, including the rows that arrive later.
@@ -66,7 +66,7 @@ impl Database {
     }
 
     /// The remembered erasures.
-    pub(crate) fn erasures(&self) -> Arc<Erasures> {
+    pub(crate) fn erasures(&self) -> Arc<NumberErasures> {
         Arc::clone(&self.erasures.read().0)
     }
 
@@ -75,27 +75,27 @@ impl Database {
         self.erasures.read().1.iter().count()
     }
 
-    /// Records a new erasure. If there is no room for it, the oldest become one erasure of all numbers up to their time.
-    /// That fails unless their calls are older than `first_day`.
-    pub(crate) fn erase(&self, erasure: Erasure, now: Wall, first_day: u64) -> Result<()> {
+    /// Records a new erasure. If there is no room for it, the oldest become one erasure of all numbers up to their
+    /// time. That fails unless their calls are older than `first_day`.
+    pub(crate) fn erase(&self, erasure: NumberErasure, now: Wall, first_day: u64) -> Result<()> {
         let mut times = self.erasures().times_except(&erasure);
-        let Some(excess) = times.len().checked_sub(MAX_ERASURES) else { return self.merge_erasures(&[erasure]) };
+        let Some(excess) = times.len().checked_sub(MAX_ERASED_NUMBERS) else { return self.merge_erasures(&[erasure]) };
         let horizon = *times.select_nth_unstable(excess).1;
         if horizon.0 + ERASURE_RETENTION_MS > now.0 || horizon.0 / DAY_MS + 1 >= first_day {
             return Err(Error::Invalid(format!(
-                "at most {MAX_ERASURES} numbers can be erased within `cdr_keep_days`, or 90 days if that is longer; \
+                "at most {MAX_ERASED_NUMBERS} numbers can be erased within `cdr_keep_days`, or 90 days if that is longer; \
                  shorten the period, or wait until the oldest erasure has left it"
             )));
         }
-        self.merge_erasures(&[Erasure::of_all(horizon), erasure])
+        self.merge_erasures(&[NumberErasure::of_all(horizon), erasure])
     }
 
     /// Records erasures that a node has accepted. Searches and new rows reflect them at once, and
     /// [`Self::apply_erasures`] changes the files. None expires, because CSV files and backups still have the numbers.
-    pub(crate) fn merge_erasures(&self, erasures: &[Erasure]) -> Result<()> {
+    pub(crate) fn merge_erasures(&self, erasures: &[NumberErasure]) -> Result<()> {
         let _writing = self.writing.lock();
         let (all, pending) = self.erasures.read().clone();
-        let new: Vec<Erasure> = erasures.iter().copied().filter(|it| !all.contains(it)).collect();
+        let new: Vec<NumberErasure> = erasures.iter().copied().filter(|it| !all.contains(it)).collect();
         if new.is_empty() {
             return Ok(());
         }
@@ -103,7 +103,7 @@ impl Database {
         self.save_erasures(all.iter().chain(new).collect(), pending)
     }
 
-    fn save_erasures(&self, all: Vec<Erasure>, pending: Vec<Erasure>) -> Result<()> {
+    fn save_erasures(&self, all: Vec<NumberErasure>, pending: Vec<NumberErasure>) -> Result<()> {
         self.set("erasures", &(&all, &pending))?;
         *self.erasures.write() = (Arc::new(all.into_iter().collect()), Arc::new(pending.into_iter().collect()));
         Ok(())
@@ -126,7 +126,7 @@ impl Database {
         self.save_erasures(all.iter().collect(), pending.iter().filter(|it| !applied.contains(it)).collect())
     }
 
-    fn has_erased_rows(&self, day: u64, erasures: &Erasures) -> Result<bool> {
+    fn has_erased_rows(&self, day: u64, erasures: &NumberErasures) -> Result<bool> {
         let Some(day) = self.day(day)? else { return Ok(false) };
         for erasure in erasures.iter() {
             for block in day.candidates(&[erasure.term])?.into_iter().flat_map(|(_, blocks)| blocks) {
@@ -147,10 +147,11 @@ impl Database {
     /// one segment at a time. After a crash it starts again, so `change` must be idempotent.
     fn rewrite(&self, number: u64, masks: bool, change: impl Fn(&Cdr) -> Option<Cdr>) -> Result<()> {
         let old = self.state(number).index;
-        let clear =
-            |batch: &mut Batch, index: u8| batch.push(Change::DeleteRange(vec![b'p', index]..vec![b'p', index + 1]));
+        let clear = |batch: &mut DayWriteBatch, index: u8| {
+            batch.push(Change::DeleteRange(vec![b'p', index]..vec![b'p', index + 1]))
+        };
         for segment in 0.. {
-            let (_writing, mut batch) = (self.writing.lock(), Batch::default());
+            let (_writing, mut batch) = (self.writing.lock(), DayWriteBatch::default());
             if segment == 0 {
                 clear(&mut batch, old ^ 1);
             }
@@ -159,7 +160,7 @@ impl Database {
                 self.seal(number)?;
             }
             let Some(day) = self.day(number)? else { break };
-            let (mut state, mut postings) = (day.state, Postings::default());
+            let (mut state, mut postings) = (day.state, SegmentIndexEntries::default());
             for block in if segment < state.segments { day.whole_segment(segment)?.1 } else { Vec::new() } {
                 let (mut rows, mut is_changed) = (day.block(block)?, false);
                 for (_, row) in &mut rows {

@@ -1,16 +1,16 @@
 //! The history as the record of which calls have been charged.
 
-use super::{History, Node, REQUEST_TIMEOUT, unexpected};
+use super::{History, LocalHistoryNode, PEER_REQUEST_TIMEOUT, unexpected};
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::{Result, failed};
-use crate::wire::{CallIds, Reply, Request};
+use crate::wire::{CallIdsInTimeRange, PeerReply, Request};
 use cdr::{CallIndex, Cdr, Column, Store};
 use primitives::clock::{DAY_MS, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The setting with the time since which a holder's history has received every node's rows.
-pub(super) const KEPT_SINCE_KEY: &str = "kept_since";
+pub(super) const COMPLETE_SINCE_KEY: &str = "kept_since";
 
 impl CallIndex for History {
     fn rows_of_calls(&self, rows: &[Cdr]) -> Result<Vec<Cdr>> {
@@ -18,12 +18,15 @@ impl CallIndex for History {
         let ids = BTreeSet::from_iter(rows.iter().map(|row| row.get(Column::CallId).to_owned()));
         let first = rows.iter().map(started).min().unwrap_or_default();
         // Another node may have carried a call for any time after its last observation.
-        let calls =
-            CallIds { ids: Vec::from_iter(ids), first: Wall(first.0.saturating_sub(DAY_MS)), last: Wall(u64::MAX) };
+        let calls = CallIdsInTimeRange {
+            ids: Vec::from_iter(ids),
+            first: Wall(first.0.saturating_sub(DAY_MS)),
+            last: Wall(u64::MAX),
+        };
         let (request, mut found) = (Request::Calls(calls), BTreeMap::new());
         // The holders come last, because another node deletes its rows once they have them.
         for member in self.0.stores().iter().rev() {
-            let Reply::Page(rows, _) = self.0.ask(member.id, &request, REQUEST_TIMEOUT)? else {
+            let PeerReply::Page(rows, _) = self.0.ask(member.id, &request, PEER_REQUEST_TIMEOUT)? else {
                 return Err(unexpected());
             };
             found.extend(rows.decode()?.into_iter().map(|row| (row.id().to_owned(), row)));
@@ -43,14 +46,14 @@ fn started(row: &Cdr) -> Wall {
     row.time(Column::Started).unwrap_or_else(|| row.ended())
 }
 
-impl Node {
-    /// Updates [`KEPT_SINCE_KEY`] on a holder that has caught up. A new one continues the history `of_others`.
+impl LocalHistoryNode {
+    /// Updates [`COMPLETE_SINCE_KEY`] on a holder that has caught up. A new one continues the history `of_others`.
     pub(super) fn note_kept_since(&self, database: &Database, of_others: Option<Wall>) -> Result<()> {
-        let (saved, now) = (database.setting::<Option<Wall>>(KEPT_SINCE_KEY)?.flatten(), self.cluster.now());
+        let (saved, now) = (database.setting::<Option<Wall>>(COMPLETE_SINCE_KEY)?.flatten(), self.cluster.now());
         let is_fed_by_all = self.stores().len() == self.cluster.members().len();
         let since = is_fed_by_all.then(|| saved.max(of_others).unwrap_or(now));
         if since != saved {
-            database.set(KEPT_SINCE_KEY, &since)?;
+            database.set(COMPLETE_SINCE_KEY, &since)?;
         }
         self.progress.lock().kept_since = since.or(Some(now));
         Ok(())

@@ -1,13 +1,13 @@
 //! A history's background work: loading CSV files, copying rows between nodes, and retention.
 
-use super::call_index::KEPT_SINCE_KEY;
-use super::{History, Node, REQUEST_TIMEOUT, unexpected};
-use crate::cluster::{Member, REPLICATION_FACTOR, by_priority};
+use super::call_index::COMPLETE_SINCE_KEY;
+use super::{History, LocalHistoryNode, PEER_REQUEST_TIMEOUT, unexpected};
+use crate::cluster::{ClusterMember, REPLICATION_FACTOR, by_priority};
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
 use crate::files::CsvFiles;
-use crate::wire::{DayCopy, Reply, Request, Status};
+use crate::wire::{DayCopy, NodeHistoryStatus, PeerReply, Request};
 use cdr::Sink as _;
 use cdr::{CallIndex, Cdr};
 use primitives::clock::Wall;
@@ -16,20 +16,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The pause between two rounds of copying, and between two checks for retention.
-const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failure.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const MAINTENANCE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for a node's status. It is short, because a holder that has just started waits for it.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const PEER_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// For how long after a start queries wait for the holders' first round, instead of failing.
-const STARTUP_GRACE: Duration = Duration::from_secs(8);
+const QUERY_STARTUP_GRACE: Duration = Duration::from_secs(8);
 /// The setting with the last saved `complete_until` of a holder that has caught up; `null` on any other node.
 const COMPLETE_UNTIL_KEY: &str = "complete_until";
 /// How far [`COMPLETE_UNTIL_KEY`] may lag, so that an idle node seldom writes.
-const SAVE_INTERVAL_MS: u64 = 60_000;
+const COMPLETE_UNTIL_SAVE_INTERVAL_MS: u64 = 60_000;
 
 /// Does one round of a background job, and returns the pause until the next.
-type Job = Box<dyn FnMut() -> Duration + Send>;
+type MaintenanceJob = Box<dyn FnMut() -> Duration + Send>;
 
 impl History {
     /// The background jobs by name. The caller repeats each on its own thread, after the pause that it returns.
@@ -40,8 +40,8 @@ impl History {
         &self,
         files: CsvFiles,
         fed_until: impl Fn() -> Option<Wall> + Send + 'static,
-    ) -> [(&'static str, Job); 2] {
-        self.0.progress.lock().starting_until = Some(Instant::now() + STARTUP_GRACE);
+    ) -> [(&'static str, MaintenanceJob); 2] {
+        self.0.progress.lock().starting_until = Some(Instant::now() + QUERY_STARTUP_GRACE);
         [
             ("history_load", self.job("load CDR files", move |history| history.load(&files))),
             ("history_copy", self.job("copy CDRs between nodes", move |history| history.synchronise(fed_until()))),
@@ -50,28 +50,28 @@ impl History {
 
     /// The job that expires, masks and compacts past days, and applies erasures. It is run like the [`Self::jobs`].
     #[must_use]
-    pub fn retention_job(&self) -> Job {
+    pub fn retention_job(&self) -> MaintenanceJob {
         self.job("apply retention", Self::retain)
     }
 
     /// The only job of a node that has the history switched off, which still serves and sends copies of CDRs.
     #[must_use]
-    pub fn erasure_job(&self) -> Job {
-        self.0.progress.lock().starting_until = Some(Instant::now() + STARTUP_GRACE);
+    pub fn erasure_job(&self) -> MaintenanceJob {
+        self.0.progress.lock().starting_until = Some(Instant::now() + QUERY_STARTUP_GRACE);
         let node = Arc::clone(&self.0);
         Box::new(move || {
             node.borrow_erasures();
-            RETRY_INTERVAL
+            MAINTENANCE_RETRY_INTERVAL
         })
     }
 
-    fn job(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> Job {
+    fn job(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> MaintenanceJob {
         let history = self.clone();
         Box::new(move || {
-            let Err(error) = work(&history) else { return ROUND_INTERVAL };
+            let Err(error) = work(&history) else { return MAINTENANCE_INTERVAL };
             metrics::counter!("tandem_history_failures_total").increment(1);
             tracing::warn!(%error, "history: failed to {task}; retrying");
-            RETRY_INTERVAL
+            MAINTENANCE_RETRY_INTERVAL
         })
     }
 
@@ -83,7 +83,7 @@ impl History {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             let database = self.0.database()?;
             if !crate::files::has_loaded_files(&self.0.options.folder) {
-                database.set(KEPT_SINCE_KEY, &None::<Wall>)?;
+                database.set(COMPLETE_SINCE_KEY, &None::<Wall>)?;
             }
             files.load(&self.0.options.folder, |rows| {
                 begin();
@@ -120,7 +120,8 @@ impl History {
         Ok(())
     }
 
-    /// One round of copying: a holder fetches the rows that it lacks, and another node gives up those it has handed over.
+    /// One round of copying: a holder fetches the rows that it lacks, and another node gives up those it has handed
+    /// over.
     pub(crate) fn synchronise(&self, fed_until: Option<Wall>) -> Result<()> {
         let (node, database) = (&*self.0, self.0.database().inspect_err(|_| self.0.borrow_erasures())?);
         {
@@ -129,7 +130,7 @@ impl History {
             progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
         }
         node.update_census(&database)?;
-        let holders: Vec<Member> = node.stores().into_iter().take(REPLICATION_FACTOR).collect();
+        let holders: Vec<ClusterMember> = node.stores().into_iter().take(REPLICATION_FACTOR).collect();
         let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
         let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
         let rows: u64 = database.days().values().map(|state| state.rows).sum();
@@ -167,7 +168,7 @@ const fn float(value: u64) -> f64 {
     value as f64
 }
 
-impl Node {
+impl LocalHistoryNode {
     /// Whether a day has had no new row since the last check, and so is not being loaded or copied.
     fn is_settled(&self, day: u64, rows: u64) -> bool {
         self.progress.lock().rows_seen.insert(day, rows) == Some(rows)
@@ -176,11 +177,14 @@ impl Node {
     /// Keeps [`History::redaction`] up to date without a database.
     fn borrow_erasures(&self) {
         let known = Arc::clone(self.progress.lock().borrowed_erasures.get_or_insert_default());
-        let is_asked = |member: &Member| member.has_history && !member.is_down && member.id != self.cluster.me();
+        let is_asked = |member: &ClusterMember| member.has_history && !member.is_down && member.id != self.cluster.me();
         for member in by_priority(self.cluster.members()).into_iter().filter(is_asked) {
-            let Ok(Reply::Status(status)) = self.ask(member.id, &Request::Status, STATUS_TIMEOUT) else { continue };
+            let Ok(PeerReply::Status(status)) = self.ask(member.id, &Request::Status, PEER_STATUS_TIMEOUT) else {
+                continue;
+            };
             if status.erasures != known.checksum() {
-                let Ok(Reply::Erasures(theirs)) = self.ask(member.id, &Request::Erasures, REQUEST_TIMEOUT) else {
+                let Ok(PeerReply::Erasures(theirs)) = self.ask(member.id, &Request::Erasures, PEER_REQUEST_TIMEOUT)
+                else {
                     continue;
                 };
                 self.progress.lock().borrowed_erasures = Some(Arc::new(known.iter().chain(theirs).collect()));
@@ -191,11 +195,11 @@ impl Node {
     }
 
     /// Gets another node's status and takes over its erasures; `None` if it does not answer or has no history.
-    fn meet(&self, database: &Database, member: &Member) -> Result<Option<Status>> {
-        let reply = (!member.is_down).then(|| self.ask(member.id, &Request::Status, STATUS_TIMEOUT));
-        let Some(Ok(Reply::Status(status))) = reply else { return Ok(None) };
+    fn meet(&self, database: &Database, member: &ClusterMember) -> Result<Option<NodeHistoryStatus>> {
+        let reply = (!member.is_down).then(|| self.ask(member.id, &Request::Status, PEER_STATUS_TIMEOUT));
+        let Some(Ok(PeerReply::Status(status))) = reply else { return Ok(None) };
         if status.erasures != database.erasures().checksum()
-            && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, REQUEST_TIMEOUT)?
+            && let PeerReply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, PEER_REQUEST_TIMEOUT)?
         {
             database.merge_erasures(&erasures)?;
         }
@@ -206,7 +210,7 @@ impl Node {
         Ok(Some(status))
     }
 
-    fn catch_up(&self, database: &Database, holders: &[Member]) -> Result<()> {
+    fn catch_up(&self, database: &Database, holders: &[ClusterMember]) -> Result<()> {
         let (me, mut members) = (self.cluster.me(), self.cluster.members());
         // Rows delivered before the previous round are in some node's database by now, so this round gets them.
         let mut complete_until = {
@@ -251,7 +255,7 @@ impl Node {
         }
         let known = self.progress.lock().complete_until;
         let complete_until = complete_until.max(of_others).max(known).max(saved.unwrap_or_default());
-        if saved.is_none_or(|saved| saved.0 + SAVE_INTERVAL_MS < complete_until.0) {
+        if saved.is_none_or(|saved| saved.0 + COMPLETE_UNTIL_SAVE_INTERVAL_MS < complete_until.0) {
             database.set(COMPLETE_UNTIL_KEY, &complete_until)?;
         }
         let mut progress = self.progress.lock();
@@ -264,8 +268,8 @@ impl Node {
         // A node has fewer rows than were copied from it if its disk was restored from an image.
         let mut copied = Some(database.copied(theirs.day, theirs.copy)?).filter(|it| *it <= theirs.rows).unwrap_or(0);
         while copied < theirs.rows {
-            let reply = self.ask(node, &Request::Read(DayCopy { rows: copied, ..theirs }), REQUEST_TIMEOUT)?;
-            let Reply::Rows(rows, next) = reply else { return Err(unexpected()) };
+            let reply = self.ask(node, &Request::Read(DayCopy { rows: copied, ..theirs }), PEER_REQUEST_TIMEOUT)?;
+            let PeerReply::Rows(rows, next) = reply else { return Err(unexpected()) };
             if next <= copied {
                 return Err(unexpected());
             }
@@ -277,14 +281,14 @@ impl Node {
     }
 
     /// Deletes the days that this node stored in place of a holder, or as a former holder, once both holders have them.
-    fn hand_over(&self, database: &Database, holders: &[Member]) -> Result<()> {
+    fn hand_over(&self, database: &Database, holders: &[ClusterMember]) -> Result<()> {
         {
             let mut progress = self.progress.lock();
             (progress.is_ready, progress.complete_until) = (false, Wall::default());
         }
         if database.setting::<Option<Wall>>(COMPLETE_UNTIL_KEY)?.flatten().is_some() {
             database.set(COMPLETE_UNTIL_KEY, &None::<Wall>)?;
-            database.set(KEPT_SINCE_KEY, &None::<Wall>)?;
+            database.set(COMPLETE_SINCE_KEY, &None::<Wall>)?;
         }
         // A node that was switched off may have been switched on, and so have become a holder.
         let switched_off = self.progress.lock().switched_off.clone();
@@ -300,8 +304,8 @@ impl Node {
         let days = database.days();
         let copies = days.iter().map(|(day, state)| DayCopy { day: *day, copy: state.copy, rows: state.rows });
         let request = Request::HasCopied(copies.collect());
-        let has_copied = |it: &Member| {
-            !it.is_down && matches!(self.ask(it.id, &request, REQUEST_TIMEOUT), Ok(Reply::HasCopied(true)))
+        let has_copied = |it: &ClusterMember| {
+            !it.is_down && matches!(self.ask(it.id, &request, PEER_REQUEST_TIMEOUT), Ok(PeerReply::HasCopied(true)))
         };
         if !days.is_empty()
             && holders.len() == REPLICATION_FACTOR

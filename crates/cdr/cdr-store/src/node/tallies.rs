@@ -6,20 +6,20 @@
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
-use crate::wire::Tally;
+use crate::wire::DayCopyRowTally;
 use cdr::TotalsQuery;
 use primitives::clock::{DAY_MS, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A count reads rows, so it is repeated only after this multiple of its duration.
-const PAUSE_FACTOR: u64 = 50;
+const ROW_RECOUNT_PAUSE_FACTOR: u64 = 50;
 
 /// The last known tally of each copy, by the copy's ID.
 #[derive(Clone, Default)]
-pub(super) struct Tallies(BTreeMap<u64, (Tally, TallyStatus)>);
+pub(super) struct DayCopyRowTallies(BTreeMap<u64, (DayCopyRowTally, RowLossCheckStatus)>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum TallyStatus {
+enum RowLossCheckStatus {
     Unchecked,
     Present,
     /// It is counted again when the day has `day_rows`, and `not_before` has passed.
@@ -29,8 +29,8 @@ enum TallyStatus {
     },
 }
 
-impl Tallies {
-    pub(super) fn list(&self) -> Vec<Tally> {
+impl DayCopyRowTallies {
+    pub(super) fn list(&self) -> Vec<DayCopyRowTally> {
         self.0.values().map(|(tally, _)| *tally).collect()
     }
 
@@ -39,10 +39,10 @@ impl Tallies {
         self.retain_days(|day| is_recent(day, complete_until) || incomplete_days.contains(&day));
     }
 
-    pub(super) fn merge(&mut self, tallies: impl IntoIterator<Item = Tally>) {
+    pub(super) fn merge(&mut self, tallies: impl IntoIterator<Item = DayCopyRowTally>) {
         for tally in tallies {
             if self.0.get(&tally.copy).is_none_or(|(known, _)| known.rows < tally.rows) {
-                self.0.insert(tally.copy, (tally, TallyStatus::Unchecked));
+                self.0.insert(tally.copy, (tally, RowLossCheckStatus::Unchecked));
             }
         }
     }
@@ -64,21 +64,21 @@ impl Tallies {
             let (day, began) = (day_of(tally.latest), now());
             let rows = days.get(&day).map_or(0, |state| state.rows);
             let is_due = match *verdict {
-                TallyStatus::Unchecked => true,
-                TallyStatus::Present => false,
-                TallyStatus::Lost { day_rows, not_before } => rows >= day_rows && began >= not_before,
+                RowLossCheckStatus::Unchecked => true,
+                RowLossCheckStatus::Present => false,
+                RowLossCheckStatus::Lost { day_rows, not_before } => rows >= day_rows && began >= not_before,
             };
             if is_due {
                 let (since, until) = (Wall(day * DAY_MS), Wall(tally.latest.0 + 1));
                 let groups = database.totals(&TotalsQuery { since, until, ..TotalsQuery::default() })?.groups;
                 let found: u64 = groups.iter().map(|group| group.measures.attempts).sum();
-                let not_before = Wall(began.0 + now().0.saturating_sub(began.0) * PAUSE_FACTOR);
+                let not_before = Wall(began.0 + now().0.saturating_sub(began.0) * ROW_RECOUNT_PAUSE_FACTOR);
                 *verdict = match tally.rows.saturating_sub(found) {
-                    0 => TallyStatus::Present,
-                    missing => TallyStatus::Lost { day_rows: rows + missing, not_before },
+                    0 => RowLossCheckStatus::Present,
+                    missing => RowLossCheckStatus::Lost { day_rows: rows + missing, not_before },
                 };
             }
-            lost.extend((*verdict != TallyStatus::Present).then_some(day));
+            lost.extend((*verdict != RowLossCheckStatus::Present).then_some(day));
         }
         Ok(lost)
     }

@@ -1,7 +1,7 @@
 //! Several nodes' histories, connected in memory.
 
 use super::{START_MS, after_hours, everything, rows};
-use crate::{Cluster, CsvFiles, Expiry, History, Member, Options};
+use crate::{ClusterAccess, ClusterMember, CsvFiles, History, Options, RetentionCutoffs};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -12,16 +12,16 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 #[derive(Clone, Default)]
-struct Network(Arc<Mutex<BTreeMap<u64, (Member, History)>>>);
+struct Network(Arc<Mutex<BTreeMap<u64, (ClusterMember, History)>>>);
 
 struct View(u64, Network, Option<u32>);
 
-impl Cluster for View {
+impl ClusterAccess for View {
     fn me(&self) -> u64 {
         self.0
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<ClusterMember> {
         self.1.0.lock().values().map(|(member, _)| member.clone()).collect()
     }
 
@@ -29,9 +29,9 @@ impl Cluster for View {
         after_hours(100)
     }
 
-    fn expiry(&self) -> Expiry {
+    fn expiry(&self) -> RetentionCutoffs {
         let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * primitives::clock::DAY_MS));
-        Expiry { rows, numbers: Wall(0), is_agreed: true }
+        RetentionCutoffs { rows, numbers: Wall(0), is_agreed: true }
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
@@ -70,7 +70,7 @@ impl Lab {
     fn join(&self, id: u64, site: &str, is_on: bool) {
         let folder = self.folder.path().join(id.to_string());
         let options = Options { folder, memory: None, is_on };
-        let member = Member { id, site: site.to_owned(), has_history: true, is_down: false };
+        let member = ClusterMember { id, site: site.to_owned(), has_history: true, is_down: false };
         self.network
             .0
             .lock()
@@ -81,7 +81,7 @@ impl Lab {
         self.network.0.lock()[&id].1.clone()
     }
 
-    fn change(&self, id: u64, change: impl FnOnce(&mut Member)) {
+    fn change(&self, id: u64, change: impl FnOnce(&mut ClusterMember)) {
         change(&mut self.network.0.lock().get_mut(&id).unwrap().0);
     }
 
@@ -258,9 +258,9 @@ fn every_node_redacts_other_copies_of_erased_masked_and_expired_rows() {
     assert_eq!(redaction.apply(&rows[0]).unwrap().get(Column::CallerIn), "erased");
     let header = format!("From: <sip:{number}@pbx.example>");
     assert!(redaction.is_mentioned(&header, Wall(0)) && !redaction.is_mentioned(&header, Wall(u64::MAX)));
-    let masking = crate::Redaction { first_unmasked_day: u64::MAX, ..Default::default() };
+    let masking = crate::RedactionRules { first_unmasked_day: u64::MAX, ..Default::default() };
     assert_eq!(masking.apply(&rows[0]), Some(rows[0].masked()));
-    let expired = crate::Redaction { first_day: u64::MAX, ..masking }.apply(&rows[0]).unwrap();
+    let expired = crate::RedactionRules { first_day: u64::MAX, ..masking }.apply(&rows[0]).unwrap();
     assert_eq!([Column::CallerIn, Column::CalledIn].map(|column| expired.get(column)), ["erased"; 2]);
 }
 
@@ -270,7 +270,7 @@ fn rows_count_as_copied_only_when_the_new_holder_has_them() {
     lab.node(1).write(&rows(20, 30)).unwrap();
     lab.settle(30);
     let extent = lab.node(2).extent().unwrap();
-    let copied = |id| crate::Extent::copied(lab.node(id).answer(extent.request()));
+    let copied = |id| crate::NodeRowCounts::copied(lab.node(id).answer(extent.request()));
     assert_eq!((extent.rows(), copied(1), copied(3)), (20, Some(20), Some(0)));
     lab.network.0.lock().remove(&1);
     lab.settle(30);

@@ -4,8 +4,10 @@ use super::{START_MS, after_hours, all_pages, everything, row, rows, time};
 use crate::block;
 use crate::database::Database;
 use crate::day::day_of;
-use crate::privacy::Erasure;
-use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
+use crate::privacy::NumberErasure;
+use cdr::{
+    Cdr, Column, Dimension, Filter, MemoryStore, OutcomeFilter, Period, Search, Sink, SortOrder, Store, TotalsQuery,
+};
 use primitives::clock::Wall;
 use tempfile::TempDir;
 
@@ -45,7 +47,7 @@ fn decoding_skips_only_rows_that_lack_a_needed_value() {
         [("acme", "acme"), ("acme", ""), ("", "acme"), ("ac", "acme"), ("acme-2", "acme"), ("b", "b"), ("b", "")];
     let row = |(caller, payer)| Cdr::default().with(&[(Column::IngressAccount, caller), (Column::Payer, payer)]);
     let encoded = block::encode(&(10..).zip(accounts.map(row)).collect::<Vec<_>>()).unwrap();
-    let needed = block::RequiredValue { columns: &[Column::Payer], value: "acme" };
+    let needed = block::RequiredColumnValue { columns: &[Column::Payer], value: "acme" };
     let offsets: Vec<u16> = block::decode(&encoded, &[needed]).unwrap().into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(offsets, [10, 12, 13, 14]);
 }
@@ -61,7 +63,7 @@ fn every_filter_gives_the_pages_of_the_reference_store() {
         Filter { since: Some(rows[200].ended()), until: Some(rows[700].ended()), ..any() },
         Filter { number: of(Column::CallerIn), ..any() },
         Filter { number: text(&format!("0{}", &rows[357].get(Column::CalledIn)[6..])), ..any() },
-        Filter { prefix: text("+2"), outcome: Some(Outcome::Failed), ..any() },
+        Filter { prefix: text("+2"), outcome: Some(OutcomeFilter::Failed), ..any() },
         Filter { prefix: of(Column::Prefix), ..any() },
         Filter { payer: text("shop"), ..any() },
         Filter { vendor: text("vendor-3"), sip_code: Some(503), ..any() },
@@ -72,7 +74,7 @@ fn every_filter_gives_the_pages_of_the_reference_store() {
         Filter { call_id: of(Column::CallId), ..any() },
         Filter { call_id: of(Column::EgressCallId), ..any() },
     ] {
-        for order in [Order::Newest, Order::Oldest] {
+        for order in [SortOrder::Newest, SortOrder::Oldest] {
             let whole = Search { filter: filter.clone(), order, ..everything() };
             let expected = reference.search(&whole).unwrap().rows;
             assert!(!expected.is_empty(), "{filter:?}");
@@ -149,7 +151,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     let rows = rows(400, 40);
     let (_folder, database, reference) = filled(&rows, 150);
     let (caller, called) = (rows[7].get(Column::CallerIn), rows[357].get(Column::CalledIn));
-    let erasures = [caller, called].map(|number| Erasure::new(number, after_hours(50)).unwrap());
+    let erasures = [caller, called].map(|number| NumberErasure::new(number, after_hours(50)).unwrap());
     database.merge_erasures(&erasures).unwrap();
     assert_eq!(database.search(&number(caller)).unwrap().rows, [], "before the files are rewritten");
     database.apply_erasures().unwrap();
@@ -176,7 +178,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     assert!(!format!("{:?}", database.search(&everything())).contains(rows[57].get(Column::CalledIn)));
     let shop = Search { filter: Filter { payer: Some("shop".to_owned()), ..Filter::default() }, ..everything() };
     assert_eq!(database.search(&shop).unwrap().rows.len(), 8, "the rebuilt index is complete");
-    assert!(Erasure::new("112", Wall(START_MS)).is_err());
+    assert!(NumberErasure::new("112", Wall(START_MS)).is_err());
 }
 
 #[test]
@@ -184,10 +186,10 @@ fn full_list_of_erasures_refuses_or_widens_but_never_forgets() {
     let folder = tempfile::tempdir().unwrap();
     let database = Database::in_memory(&kv_store::MemoryStore::default(), folder.path()).unwrap();
     let number = |index: u64| (440_000_000_000 + index).to_string();
-    let erasure = |index, at| Erasure::new(&number(index), at).unwrap();
+    let erasure = |index, at| NumberErasure::new(&number(index), at).unwrap();
     database.merge_erasures(&Vec::from_iter((0..100_000).map(|index| erasure(index, Wall(START_MS + index))))).unwrap();
     let is_erased = |index, started| {
-        let redaction = crate::Redaction { erasures: database.erasures(), ..Default::default() };
+        let redaction = crate::RedactionRules { erasures: database.erasures(), ..Default::default() };
         redaction.is_mentioned(&number(index), Wall(started))
     };
     let (soon, late) = (after_hours(24 * 89), after_hours(24 * 500));

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Fact, Measures};
+use crate::{Measures, TotalsContribution};
 
 /// A call at a cent per second, bought at half of that. The DID's owner pays a cent too, converted at 2.
 fn seen(seconds: i64, reason: &str) -> Cdr {
@@ -36,7 +36,7 @@ fn merged(observations: &[&Cdr]) -> Vec<Cdr> {
 
 fn totals(rows: &[Cdr]) -> ([u64; 3], [Amount; 3]) {
     let mut sum = Measures::default();
-    rows.iter().flat_map(Fact::of).for_each(|fact| sum += fact.measures);
+    rows.iter().flat_map(TotalsContribution::of).for_each(|fact| sum += fact.measures);
     ([sum.attempts, sum.calls, sum.answered], [sum.revenue, sum.cost, sum.owed])
 }
 

@@ -1,18 +1,18 @@
 //! Executes the state machines' effects and publishes their state.
 
-use super::{ControlLoop, PUBLISH_INTERVAL, TaskResult};
+use super::{ControlLoop, ControlTaskResult, STATUS_PUBLISH_INTERVAL};
 use crate::bootstrap;
 use crate::connections::LocalIdentity;
 use crate::core::JoinPhase;
-use crate::handover::{self, Handover};
-use crate::leader::{self, Duty};
+use crate::handover::{self, ShardHandover};
+use crate::leader::{self, LeaderDuty};
 use crate::lease;
 use crate::liveness::{self, PeerState};
 use crate::proto::{
     Content, ControlReply, Hearing, Heartbeat, Opinion, PROTOCOL_VERSION, Probe, ProbeAnswer, Release, ReleasedShard,
     Renew, control_reply, control_request,
 };
-use placement::{ClusterChange, NodeId, Outcome};
+use placement::{ClusterChange, ClusterChangeOutcome, NodeId};
 use primitives::clock::Instant;
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl ControlLoop {
             any = true;
             self.on_lease(effect);
         }
-        let effect = self.core.status.handover().write().as_mut().and_then(Handover::poll_effect);
+        let effect = self.core.status.handover().write().as_mut().and_then(ShardHandover::poll_effect);
         if let Some(effect) = effect {
             any = true;
             self.on_handover(effect);
@@ -68,7 +68,7 @@ impl ControlLoop {
             }
             liveness::Effect::Changed { node, state, incarnation } => {
                 tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "cluster: the liveness state of another node changed");
-                let opinion = leader::Input::Opinion { observer: self.me, about: node, state };
+                let opinion = leader::LeaderDutyInput::Opinion { observer: self.me, about: node, state };
                 self.duties.handle_input(now, opinion);
                 if state == PeerState::Dead && self.leader == Some(node) {
                     self.replace_leader();
@@ -86,7 +86,7 @@ impl ControlLoop {
             for address in &member.sip {
                 answered = answered || core.options.sip_probe.answers(address).await;
             }
-            TaskResult::SipProbed { about, answered }
+            ControlTaskResult::SipProbed { about, answered }
         });
     }
 
@@ -108,7 +108,7 @@ impl ControlLoop {
             }
             lease::Effect::Start => {
                 let core = Arc::clone(&self.core);
-                self.work.spawn(async move { TaskResult::Start(bootstrap::start(&core).await) });
+                self.work.spawn(async move { ControlTaskResult::Start(bootstrap::start(&core).await) });
             }
             lease::Effect::Begun(incarnation) => {
                 tracing::info!(node = self.me, incarnation, "cluster: this node is an active member");
@@ -151,24 +151,24 @@ impl ControlLoop {
         }
     }
 
-    fn on_duty(&mut self, ticket: u64, duty: Duty) {
+    fn on_duty(&mut self, ticket: u64, duty: LeaderDuty) {
         tracing::debug!(?duty, "cluster: starting one of the Raft leader's tasks");
-        if let Duty::TransferLead(_) = duty {
-            self.holder.handle_input(self.core.now(), lease::Input::Waived);
+        if let LeaderDuty::TransferLead(_) = duty {
+            self.holder.handle_input(self.core.now(), lease::LeaseRenewalInput::Waived);
         }
         let (core, tables) = (Arc::clone(&self.core), self.core.tables.clone());
         self.work.spawn(async move {
             let made = match duty {
-                Duty::Fence { node, incarnation } => {
+                LeaderDuty::Fence { node, incarnation } => {
                     let name = core.name(node);
                     tracing::warn!(node, %name, incarnation, "cluster: fencing a node because its lease has expired; other nodes take over its shards and calls");
                     changed(&tables, ClusterChange::Fence { node, incarnation, ends_drain: false }).await
                 }
-                Duty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,
-                Duty::AddLearner { node, address } => succeeded(tables.add_learner(node, address).await),
-                Duty::DropLearner(node) => succeeded(tables.remove_learner(node).await),
-                Duty::SetVoters(voters) => succeeded(tables.set_voters(voters).await),
-                Duty::TransferLead(node) => {
+                LeaderDuty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,
+                LeaderDuty::AddLearner { node, address } => succeeded(tables.add_learner(node, address).await),
+                LeaderDuty::DropLearner(node) => succeeded(tables.remove_learner(node).await),
+                LeaderDuty::SetVoters(voters) => succeeded(tables.set_voters(voters).await),
+                LeaderDuty::TransferLead(node) => {
                     tracing::info!(
                         node,
                         name = core.name(node),
@@ -177,7 +177,7 @@ impl ControlLoop {
                     tables.hand_over_to(node).await
                 }
             };
-            TaskResult::Duty { ticket, made }
+            ControlTaskResult::Duty { ticket, made }
         });
     }
 
@@ -188,7 +188,7 @@ impl ControlLoop {
         let until = if remaining.is_zero() { Instant::ORIGIN } else { now + remaining };
         self.core.status.set_lease_until(until);
         if self.changed || now >= self.publish_at {
-            self.publish_at = now + PUBLISH_INTERVAL;
+            self.publish_at = now + STATUS_PUBLISH_INTERVAL;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
             metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
             let is_diverged = self.diverged || !self.core.tables.is_whole();
@@ -204,8 +204,8 @@ impl ControlLoop {
 
 async fn changed(tables: &raft_store::Handle, change: ClusterChange) -> bool {
     match tables.change_cluster_as_leader(change).await {
-        Ok(Outcome::Done { .. }) => true,
-        Ok(Outcome::Stale(stale)) => {
+        Ok(ClusterChangeOutcome::Done { .. }) => true,
+        Ok(ClusterChangeOutcome::Stale(stale)) => {
             tracing::debug!(%stale, "cluster: skipped a change by the Raft leader, because the cluster state has changed since it was planned");
             false
         }
@@ -213,6 +213,6 @@ async fn changed(tables: &raft_store::Handle, change: ClusterChange) -> bool {
     }
 }
 
-fn succeeded(done: Result<(), raft_store::Error>) -> bool {
+fn succeeded(done: Result<(), raft_store::TableStoreError>) -> bool {
     done.inspect_err(|error| tracing::warn!(%error, "cluster: the Raft leader failed to change the cluster's members, shards or voters")).is_ok()
 }

@@ -1,7 +1,7 @@
 //! The Raft leader's own lease, and the changes of leadership that the mesh starts.
 
 use super::ControlLoop;
-use crate::lease::{Input, LeaseResponse};
+use crate::lease::{LeaseRenewalInput, LeaseResponse};
 use crate::liveness::PeerState;
 use crate::proto::{Extension, control_request};
 use crate::timing::{LEADER_LEASE, MAX_LEASE};
@@ -12,9 +12,9 @@ use std::time::Duration;
 
 /// The round trip to a quorum above which the leader extends its lease. Raft sends a heartbeat only after the response
 /// to the last one, so [`LEADER_LEASE`] has to outlast two round trips.
-const LEASE_EXTENSION_RTT: Duration = Duration::from_millis(200);
+const LEASE_EXTENSION_RTT_THRESHOLD: Duration = Duration::from_millis(200);
 /// The first protocol version with [`Extension`].
-const EXTENSION_PROTOCOL: u32 = 20;
+const LEASE_EXTENSION_MIN_PROTOCOL: u32 = 20;
 
 impl ControlLoop {
     /// Renews the lease of this node while it is the Raft leader. The rules are the same as for other nodes, but the
@@ -24,11 +24,11 @@ impl ControlLoop {
         self.deferred_renewal = self.is_raft_late.then_some(incarnation);
         let now = self.core.now();
         let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };
-        let promised = self.extended_at().filter(|_| age < raft_store::NO_VOTE_PERIOD);
+        let promised = self.extended_at().filter(|_| age < raft_store::NO_VOTE_AFTER_HEARTBEAT_PERIOD);
         let extension = promised.map_or(Duration::ZERO, |at| (at + MAX_LEASE).since(now));
         let lease = LEADER_LEASE.saturating_sub(age).max(extension);
         if let LeaseResponse::Granted { version } = self.duties.renew(now, self.me, incarnation, MAX_LEASE) {
-            self.holder.handle_input(now, Input::Granted { stamp: now, incarnation, version, lease });
+            self.holder.handle_input(now, LeaseRenewalInput::Granted { stamp: now, incarnation, version, lease });
         }
     }
 
@@ -50,12 +50,14 @@ impl ControlLoop {
         let near = self.liveness.figures(now).filter(|(node, figures)| {
             voters.contains(node)
                 && figures.state == PeerState::Up
-                && figures.rtt.is_none_or(|rtt| rtt <= LEASE_EXTENSION_RTT)
+                && figures.rtt.is_none_or(|rtt| rtt <= LEASE_EXTENSION_RTT_THRESHOLD)
         });
         if self.leads.is_none() || near.count() >= voters.len() / 2 {
             return;
         }
-        for node in self.successors().into_iter().filter(|node| self.protocol_with(*node) >= EXTENSION_PROTOCOL) {
+        for node in
+            self.successors().into_iter().filter(|node| self.protocol_with(*node) >= LEASE_EXTENSION_MIN_PROTOCOL)
+        {
             self.send(node, control_request::Frame::Extend(Extension { sent_us: now.as_micros() }));
         }
     }

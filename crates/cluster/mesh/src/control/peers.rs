@@ -3,7 +3,7 @@
 use super::ControlLoop;
 use crate::liveness::{PeerState, PeerStats};
 use crate::proto::PROTOCOL_VERSION;
-use crate::routes::{DirectLink, FORWARDING_PROTOCOL};
+use crate::routes::{DirectLink, FORWARDING_MIN_PROTOCOL};
 use crate::status::Peer;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -15,7 +15,7 @@ impl ControlLoop {
     pub(super) fn reaches(&self, now: Instant) -> Vec<NodeId> {
         let links = self.core.links.load();
         let up = self.liveness.figures(now).filter(|(_, figures)| figures.state == PeerState::Up).map(|(node, _)| node);
-        up.filter(|node| links.get(node).is_some_and(|link| link.protocol() >= FORWARDING_PROTOCOL)).collect()
+        up.filter(|node| links.get(node).is_some_and(|link| link.protocol() >= FORWARDING_MIN_PROTOCOL)).collect()
     }
 
     /// The protocol version negotiated on the direct link to a node; 0 while the link is down.

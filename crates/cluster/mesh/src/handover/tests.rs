@@ -1,20 +1,20 @@
-use super::{Effect, Handover, Input};
+use super::{Effect, ShardHandover, ShardHandoverInput};
 use crate::testing::{at, founded, make, member};
-use crate::timing::SafetyDelays;
-use placement::{Cluster, ClusterChange, Move, NodeId};
+use crate::timing::ShardTakeoverDelays;
+use placement::{Cluster, ClusterChange, NodeId, ShardMove};
 
 const SHARD: u16 = 7;
 
 fn give(cluster: &mut Cluster, owner: NodeId) {
-    let step = Move { shard: SHARD, epoch: cluster.shard(SHARD).epoch, owner: Some(owner), backup: None };
+    let step = ShardMove { shard: SHARD, epoch: cluster.shard(SHARD).epoch, owner: Some(owner), backup: None };
     make(cluster, &ClusterChange::Place(vec![step]));
 }
 
-fn see(handover: &mut Handover, ms: u64, cluster: &Cluster) {
-    handover.handle_input(at(ms), Input::Cluster(cluster));
+fn see(handover: &mut ShardHandover, ms: u64, cluster: &Cluster) {
+    handover.handle_input(at(ms), ShardHandoverInput::Cluster(cluster));
 }
 
-fn releases(handover: &mut Handover) -> Vec<(NodeId, Vec<(u16, u32)>)> {
+fn releases(handover: &mut ShardHandover) -> Vec<(NodeId, Vec<(u16, u32)>)> {
     let effects = std::iter::from_fn(|| handover.poll_effect());
     effects
         .filter_map(|effect| match effect {
@@ -24,13 +24,13 @@ fn releases(handover: &mut Handover) -> Vec<(NodeId, Vec<(u16, u32)>)> {
         .collect()
 }
 
-fn acts(handover: &Handover, ms: u64) -> bool {
+fn acts(handover: &ShardHandover, ms: u64) -> bool {
     handover.acts_for(SHARD, at(ms), true)
 }
 
 #[test]
 fn founder_serves_its_shards_at_once_but_only_with_a_lease() {
-    let mut handover = Handover::new(1, SafetyDelays::default());
+    let mut handover = ShardHandover::new(1, ShardTakeoverDelays::default());
     assert!(!acts(&handover, 0));
     see(&mut handover, 0, &founded(&["a"]));
     assert!(acts(&handover, 0) && !handover.acts_for(SHARD, at(0), false));
@@ -40,7 +40,8 @@ fn founder_serves_its_shards_at_once_but_only_with_a_lease() {
 #[test]
 fn new_owner_serves_a_shard_once_the_former_owner_releases_it() {
     let mut cluster = founded(&["a", "b"]);
-    let (mut former, mut new) = (Handover::new(1, SafetyDelays::default()), Handover::new(2, SafetyDelays::default()));
+    let (mut former, mut new) =
+        (ShardHandover::new(1, ShardTakeoverDelays::default()), ShardHandover::new(2, ShardTakeoverDelays::default()));
     see(&mut former, 0, &cluster);
     see(&mut new, 0, &cluster);
     give(&mut cluster, 2);
@@ -50,19 +51,19 @@ fn new_owner_serves_a_shard_once_the_former_owner_releases_it() {
     assert!(!acts(&former, 150));
     assert_eq!(releases(&mut former), [(2, vec![(SHARD, 2)])]);
     // A release for another epoch or from another node has no effect.
-    new.handle_input(at(160), Input::Released { from: 1, shards: &[(SHARD, 1)] });
-    new.handle_input(at(160), Input::Released { from: 3, shards: &[(SHARD, 2), (5000, 2)] });
+    new.handle_input(at(160), ShardHandoverInput::Released { from: 1, shards: &[(SHARD, 1)] });
+    new.handle_input(at(160), ShardHandoverInput::Released { from: 3, shards: &[(SHARD, 2), (5000, 2)] });
     assert!(!acts(&new, 160));
-    new.handle_input(at(170), Input::Released { from: 1, shards: &[(SHARD, 2)] });
+    new.handle_input(at(170), ShardHandoverInput::Released { from: 1, shards: &[(SHARD, 2)] });
     assert!(acts(&new, 170));
 }
 
 #[test]
 fn a_release_may_overtake_the_change() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, SafetyDelays::default());
+    let mut new = ShardHandover::new(2, ShardTakeoverDelays::default());
     see(&mut new, 0, &cluster);
-    new.handle_input(at(90), Input::Released { from: 1, shards: &[(SHARD, 2)] });
+    new.handle_input(at(90), ShardHandoverInput::Released { from: 1, shards: &[(SHARD, 2)] });
     give(&mut cluster, 2);
     see(&mut new, 100, &cluster);
     assert!(acts(&new, 100));
@@ -71,7 +72,7 @@ fn a_release_may_overtake_the_change() {
 #[test]
 fn without_a_release_the_new_owner_waits_until_the_lease_cannot_have_lasted() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, SafetyDelays::default());
+    let mut new = ShardHandover::new(2, ShardTakeoverDelays::default());
     see(&mut new, 0, &cluster);
     give(&mut cluster, 2);
     see(&mut new, 100, &cluster);
@@ -82,7 +83,7 @@ fn without_a_release_the_new_owner_waits_until_the_lease_cannot_have_lasted() {
 #[test]
 fn a_fenced_owner_is_not_waited_for() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, SafetyDelays::default());
+    let mut new = ShardHandover::new(2, ShardTakeoverDelays::default());
     see(&mut new, 0, &cluster);
     make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     give(&mut cluster, 2);
@@ -93,7 +94,7 @@ fn a_fenced_owner_is_not_waited_for() {
 #[test]
 fn an_owner_that_came_back_meanwhile_is_waited_for() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, SafetyDelays::default());
+    let mut new = ShardHandover::new(2, ShardTakeoverDelays::default());
     see(&mut new, 0, &cluster);
     make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     make(&mut cluster, &ClusterChange::Start(member(1, "a")));
@@ -107,7 +108,7 @@ fn an_owner_that_came_back_meanwhile_is_waited_for() {
 fn waiting_owner_releases_a_shard_only_after_its_own_wait() {
     let mut cluster = founded(&["a", "b", "c"]);
     let (mut second, mut third) =
-        (Handover::new(2, SafetyDelays::default()), Handover::new(3, SafetyDelays::default()));
+        (ShardHandover::new(2, ShardTakeoverDelays::default()), ShardHandover::new(3, ShardTakeoverDelays::default()));
     see(&mut second, 0, &cluster);
     see(&mut third, 0, &cluster);
     give(&mut cluster, 2);
@@ -126,7 +127,7 @@ fn waiting_owner_releases_a_shard_only_after_its_own_wait() {
 #[test]
 fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     let mut cluster = founded(&["a", "b", "c"]);
-    let mut third = Handover::new(3, SafetyDelays::default());
+    let mut third = ShardHandover::new(3, ShardTakeoverDelays::default());
     see(&mut third, 0, &cluster);
     give(&mut cluster, 2);
     see(&mut third, 100, &cluster);
@@ -134,7 +135,7 @@ fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     give(&mut cluster, 3);
     see(&mut third, 200, &cluster);
     assert!(!acts(&third, 1299) && acts(&third, 1300));
-    let mut late = Handover::new(3, SafetyDelays::default());
+    let mut late = ShardHandover::new(3, ShardTakeoverDelays::default());
     see(&mut late, 0, &founded(&["a", "b", "c"]));
     see(&mut late, 200, &cluster);
     assert!(!acts(&late, 1399) && acts(&late, 1400), "the same if both are seen at once");
@@ -144,7 +145,7 @@ fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
 fn a_new_process_waits_where_others_may_not_know_of_its_ownership() {
     let mut cluster = founded(&["a", "b"]);
     give(&mut cluster, 2);
-    let mut reborn = Handover::new(2, SafetyDelays::default());
+    let mut reborn = ShardHandover::new(2, ShardTakeoverDelays::default());
     see(&mut reborn, 0, &cluster);
     assert!(!acts(&reborn, 1199) && acts(&reborn, 1200));
 }

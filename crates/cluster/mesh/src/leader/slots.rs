@@ -6,22 +6,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The delay before the leader retries a failed fencing, shard move or Raft membership change.
-const RETRY_DELAY: Duration = Duration::from_millis(300);
+const LEADER_DUTY_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// If an action of the leader, such as moving shards, has no result after this time, it counts as failed.
-const DUTY_TIMEOUT: Duration = Duration::from_secs(10);
+const LEADER_DUTY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a completed change to appear in the cluster state.
-const APPLY_TIMEOUT: Duration = Duration::from_millis(1000);
+const CLUSTER_CHANGE_APPLY_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// A kind of action by the leader. Only one action of each kind runs at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum DutySlot {
+pub(super) enum LeaderDutyKind {
     Fence(NodeId),
     Place,
     Raft,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum DutyStage {
+enum LeaderDutyStage {
     /// The action is waiting for its result.
     Open { ticket: u64, since: Instant, version: u64 },
     /// The action was completed on this version of the cluster state, which does not reflect it yet.
@@ -31,55 +31,57 @@ enum DutyStage {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct DutySlots {
-    stages: BTreeMap<DutySlot, DutyStage>,
-    rests: BTreeMap<DutySlot, Instant>,
+pub(super) struct RunningLeaderDuties {
+    stages: BTreeMap<LeaderDutyKind, LeaderDutyStage>,
+    rests: BTreeMap<LeaderDutyKind, Instant>,
     last_ticket: u64,
 }
 
-impl DutySlots {
+impl RunningLeaderDuties {
     /// Whether the leader may start another action of the kind `slot`, given this version of the cluster state. Pass 0
     /// if the version is irrelevant.
-    pub(super) fn is_free(&self, now: Instant, slot: DutySlot, version: u64) -> bool {
+    pub(super) fn is_free(&self, now: Instant, slot: LeaderDutyKind, version: u64) -> bool {
         let rested = self.rests.get(&slot).is_none_or(|until| now >= *until);
         rested
             && match self.stages.get(&slot) {
                 None => true,
-                Some(DutyStage::Open { .. }) => false,
-                Some(DutyStage::Made { version: then, since }) => {
-                    version == 0 || version > *then || now.since(*since) >= APPLY_TIMEOUT
+                Some(LeaderDutyStage::Open { .. }) => false,
+                Some(LeaderDutyStage::Made { version: then, since }) => {
+                    version == 0 || version > *then || now.since(*since) >= CLUSTER_CHANGE_APPLY_TIMEOUT
                 }
-                Some(DutyStage::Failed(until)) => now >= *until,
+                Some(LeaderDutyStage::Failed(until)) => now >= *until,
             }
     }
 
     /// Whether a fencing is in progress.
     pub(super) fn fencing(&self) -> bool {
-        self.stages.iter().any(|(slot, stage)| matches!((slot, stage), (DutySlot::Fence(_), DutyStage::Open { .. })))
+        self.stages
+            .iter()
+            .any(|(slot, stage)| matches!((slot, stage), (LeaderDutyKind::Fence(_), LeaderDutyStage::Open { .. })))
     }
 
-    pub(super) fn begin(&mut self, now: Instant, slot: DutySlot, version: u64) -> u64 {
+    pub(super) fn begin(&mut self, now: Instant, slot: LeaderDutyKind, version: u64) -> u64 {
         self.last_ticket += 1;
-        self.stages.insert(slot, DutyStage::Open { ticket: self.last_ticket, since: now, version });
+        self.stages.insert(slot, LeaderDutyStage::Open { ticket: self.last_ticket, since: now, version });
         self.last_ticket
     }
 
     /// Blocks duties of this kind until `until`.
-    pub(super) fn rest(&mut self, slot: DutySlot, until: Instant) {
+    pub(super) fn rest(&mut self, slot: LeaderDutyKind, until: Instant) {
         self.rests.insert(slot, until);
     }
 
     pub(super) fn done(&mut self, now: Instant, ticket: u64, made: bool) {
         for stage in self.stages.values_mut() {
             match *stage {
-                DutyStage::Open { ticket: open, version, .. } if open == ticket => {
+                LeaderDutyStage::Open { ticket: open, version, .. } if open == ticket => {
                     *stage = if made {
-                        DutyStage::Made { version, since: now }
+                        LeaderDutyStage::Made { version, since: now }
                     } else {
-                        DutyStage::Failed(now + RETRY_DELAY)
+                        LeaderDutyStage::Failed(now + LEADER_DUTY_RETRY_DELAY)
                     };
                 }
-                DutyStage::Open { .. } | DutyStage::Made { .. } | DutyStage::Failed(_) => {}
+                LeaderDutyStage::Open { .. } | LeaderDutyStage::Made { .. } | LeaderDutyStage::Failed(_) => {}
             }
         }
     }
@@ -94,9 +96,9 @@ impl DutySlots {
     /// Drops duties that timed out or finished long ago.
     pub(super) fn expire(&mut self, now: Instant) {
         self.stages.retain(|_, stage| match *stage {
-            DutyStage::Open { since, .. } => now.since(since) < DUTY_TIMEOUT,
-            DutyStage::Made { since, .. } => now.since(since) < DUTY_TIMEOUT,
-            DutyStage::Failed(until) => now < until,
+            LeaderDutyStage::Open { since, .. } => now.since(since) < LEADER_DUTY_TIMEOUT,
+            LeaderDutyStage::Made { since, .. } => now.since(since) < LEADER_DUTY_TIMEOUT,
+            LeaderDutyStage::Failed(until) => now < until,
         });
     }
 }

@@ -1,6 +1,6 @@
 //! The leader's side of leases: which node holds one until when, and when a node may be fenced.
 
-use crate::timing::{MAX_LEASE, SafetyDelays};
+use crate::timing::{MAX_LEASE, ShardTakeoverDelays};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ pub enum LeaseResponse {
         version: u64,
     },
     /// The lease is refused.
-    Refused(DenialReason),
+    Refused(LeaseDenialReason),
 }
 
 /// Why a lease is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum DenialReason {
+pub enum LeaseDenialReason {
     /// This node is not the leader.
     NotLeading,
     /// The node is not a member.
@@ -36,14 +36,14 @@ pub enum DenialReason {
 ///
 /// Use it only while Raft confirms the leadership: a leader that was deposed without knowing must not grant.
 #[derive(Debug, Default)]
-pub struct Grantor {
+pub struct LeaseGrantor {
     leading_since: Option<Instant>,
     term: u64,
     /// The previous Raft leader, if its last lease was one that it granted itself. Such a lease expired before this
     /// node was elected, so there is no need to wait for it.
     former: Option<NodeId>,
-    granted: BTreeMap<NodeId, Grants>,
-    waits: SafetyDelays,
+    granted: BTreeMap<NodeId, NodeLeaseGrants>,
+    waits: ShardTakeoverDelays,
     /// The nodes that this leader has started to declare failed (fence), each with its incarnation (membership period).
     /// They get no more leases, because the decision may already be in the Raft log even if it was not confirmed.
     being_fenced: BTreeMap<NodeId, u64>,
@@ -51,16 +51,16 @@ pub struct Grantor {
 
 /// The leases granted to one node.
 #[derive(Clone, Copy, Debug)]
-struct Grants {
+struct NodeLeaseGrants {
     last_at: Instant,
     /// When all have expired, with their margins. An earlier lease can outlast a later one.
     free_at: Instant,
 }
 
-impl Grantor {
+impl LeaseGrantor {
     /// Creates a grantor with these safety delays.
     #[must_use]
-    pub fn new(waits: SafetyDelays) -> Self {
+    pub fn new(waits: ShardTakeoverDelays) -> Self {
         Self { waits, ..Self::default() }
     }
 
@@ -72,8 +72,8 @@ impl Grantor {
     ///
     /// `former` is the previous leader, if no other node can have granted anything since and any lease that others
     /// granted it has expired. The lease that it granted itself ended before any node voted for this one
-    /// ([`LEADER_LEASE`](crate::timing::LEADER_LEASE)). On a repeated call in the same term, `former` applies only if this
-    /// node has not granted it a lease since.
+    /// ([`LEADER_LEASE`](crate::timing::LEADER_LEASE)). On a repeated call in the same term, `former` applies only if
+    /// this node has not granted it a lease since.
     pub fn lead(&mut self, now: Instant, term: u64, former: Option<NodeId>) {
         let former = former.filter(|_| self.term != term || self.former == former);
         if self.term != term {
@@ -98,15 +98,15 @@ impl Grantor {
         lease: Duration,
     ) -> LeaseResponse {
         let denial = match cluster.member(node) {
-            _ if self.leading_since.is_none() => DenialReason::NotLeading,
-            None => DenialReason::Unknown,
-            Some(member) if member.incarnation != incarnation => DenialReason::Incarnation,
-            Some(member) if member.liveness == Liveness::Fenced => DenialReason::Fenced,
-            Some(_) if self.is_being_fenced(node, incarnation) => DenialReason::Fenced,
+            _ if self.leading_since.is_none() => LeaseDenialReason::NotLeading,
+            None => LeaseDenialReason::Unknown,
+            Some(member) if member.incarnation != incarnation => LeaseDenialReason::Incarnation,
+            Some(member) if member.liveness == Liveness::Fenced => LeaseDenialReason::Fenced,
+            Some(_) if self.is_being_fenced(node, incarnation) => LeaseDenialReason::Fenced,
             Some(_) => {
                 let free_at = now + self.waits.fence.mul_f64(lease.min(MAX_LEASE).div_duration_f64(MAX_LEASE));
                 let free_at = self.granted.get(&node).map_or(free_at, |earlier| earlier.free_at.max(free_at));
-                self.granted.insert(node, Grants { last_at: now, free_at });
+                self.granted.insert(node, NodeLeaseGrants { last_at: now, free_at });
                 self.former = self.former.filter(|former| *former != node);
                 return LeaseResponse::Granted { version: cluster.version };
             }

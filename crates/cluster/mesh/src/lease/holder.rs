@@ -1,23 +1,23 @@
 //! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
 
 use crate::delays::DelayEstimator;
-use crate::timing::{MAX_LEASE, RENEW_INTERVAL, next_tick};
+use crate::timing::{LEASE_RENEW_INTERVAL, MAX_LEASE, next_tick};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The delay before a failed attempt to rejoin the cluster is retried.
-const START_RETRY_DELAY: Duration = Duration::from_millis(300);
+const REJOIN_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
-const START_TIMEOUT: Duration = Duration::from_secs(5);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most lease grants that can wait for this node to catch up. A grant takes effect only once this node has applied
 /// the version of the cluster state that the leader had. This many covers all renewals within one lease period.
-const MAX_PENDING_GRANTS: usize = 8;
+const MAX_PENDING_LEASE_GRANTS: usize = 8;
 
 /// An input to the state machine that holds this node's lease.
 #[derive(Debug)]
-pub enum Input<'a> {
+pub enum LeaseRenewalInput<'a> {
     /// The current leader, as far as this node knows.
     Leader(Option<NodeId>),
     /// The cluster as this node sees it now.
@@ -65,7 +65,7 @@ pub enum Effect {
     Start,
     /// This node has rejoined the cluster with this incarnation number, which it must use from now on.
     Begun(u64),
-    /// The lease was gained or lost. Between these effects, [`LeaseHolder::holds`] is more accurate.
+    /// The lease was gained or lost. Between these effects, [`LeaseRenewalMachine::holds`] is more accurate.
     Held(bool),
     /// This node is no longer a member and must stop.
     Expelled,
@@ -84,7 +84,7 @@ enum IncarnationState {
 
 /// The state machine that obtains and renews this node's lease.
 #[derive(Debug)]
-pub struct LeaseHolder {
+pub struct LeaseRenewalMachine {
     me: NodeId,
     incarnation: IncarnationState,
     /// The number of proposals to rejoin the cluster that have no result yet.
@@ -104,7 +104,7 @@ pub struct LeaseHolder {
     effects: VecDeque<Effect>,
 }
 
-impl LeaseHolder {
+impl LeaseRenewalMachine {
     /// Creates the lease holder. A node that joined or founded the cluster in this process passes its incarnation
     /// (membership period); any other must first rejoin to get one.
     #[must_use]
@@ -158,19 +158,19 @@ impl LeaseHolder {
     }
 
     /// Processes an input.
-    pub fn handle_input(&mut self, now: Instant, input: Input<'_>) {
+    pub fn handle_input(&mut self, now: Instant, input: LeaseRenewalInput<'_>) {
         match input {
-            Input::Leader(leader) => {
+            LeaseRenewalInput::Leader(leader) => {
                 if leader != self.leader {
                     self.renew_at = now;
                 }
                 self.leader = leader;
             }
-            Input::Cluster(cluster) => self.on_cluster(now, cluster),
-            Input::Granted { stamp, incarnation, version, lease } => {
+            LeaseRenewalInput::Cluster(cluster) => self.on_cluster(now, cluster),
+            LeaseRenewalInput::Granted { stamp, incarnation, version, lease } => {
                 self.on_grant(now, stamp, incarnation, version, lease)
             }
-            Input::Started(incarnation) => {
+            LeaseRenewalInput::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
                 // The result of an older start may arrive last, when its incarnation is already over.
                 if matches!(self.incarnation, IncarnationState::Starting { .. }) && incarnation >= self.known {
@@ -179,17 +179,17 @@ impl LeaseHolder {
                     self.effects.push_back(Effect::Begun(incarnation));
                 }
             }
-            Input::StartFailed => {
+            LeaseRenewalInput::StartFailed => {
                 self.asked = self.asked.saturating_sub(1);
                 if let IncarnationState::Starting { due } = &mut self.incarnation
                     && self.asked == 0
                 {
-                    *due = now + START_RETRY_DELAY;
+                    *due = now + REJOIN_RETRY_DELAY;
                 }
             }
-            Input::Refused => self.expel(),
-            Input::Waived => self.drop_lease(),
-            Input::Disowned => {
+            LeaseRenewalInput::Refused => self.expel(),
+            LeaseRenewalInput::Waived => self.drop_lease(),
+            LeaseRenewalInput::Disowned => {
                 if matches!(self.incarnation, IncarnationState::Running { shown: true, .. }) && !self.holds(now) {
                     self.incarnation = IncarnationState::Starting { due: now };
                     self.drop_lease();
@@ -203,13 +203,13 @@ impl LeaseHolder {
     pub fn handle_timeout(&mut self, now: Instant) {
         match &mut self.incarnation {
             IncarnationState::Starting { due } if now >= *due => {
-                *due = now + START_TIMEOUT;
+                *due = now + REJOIN_TIMEOUT;
                 self.asked += 1;
                 self.effects.push_back(Effect::Start);
             }
             IncarnationState::Running { incarnation, .. } => {
                 if let Some(to) = self.leader.filter(|_| now >= self.renew_at) {
-                    self.renew_at = next_tick(now, RENEW_INTERVAL);
+                    self.renew_at = next_tick(now, LEASE_RENEW_INTERVAL);
                     self.effects.push_back(Effect::Renew { to, stamp: now, incarnation: *incarnation });
                 }
             }
@@ -252,7 +252,7 @@ impl LeaseHolder {
                 // The newer incarnation may stem from another start of ours whose result is in flight. Starting again
                 // would supersede it, and so on indefinitely.
                 let is_ours = self.asked > 0 && member.liveness != Liveness::Fenced;
-                self.incarnation = IncarnationState::Starting { due: if is_ours { now + START_TIMEOUT } else { now } };
+                self.incarnation = IncarnationState::Starting { due: if is_ours { now + REJOIN_TIMEOUT } else { now } };
                 self.drop_lease();
             }
             Some(_) => {
@@ -268,7 +268,7 @@ impl LeaseHolder {
         {
             return;
         }
-        if self.waiting.len() == MAX_PENDING_GRANTS {
+        if self.waiting.len() == MAX_PENDING_LEASE_GRANTS {
             self.waiting.pop_front();
         }
         self.waiting.push_back((version, stamp, lease.min(MAX_LEASE)));
@@ -280,7 +280,7 @@ impl LeaseHolder {
         for &(_, stamp, lease) in self.waiting.iter().filter(|(version, ..)| *version <= self.version) {
             self.until = self.until.max(stamp + lease);
             // Counting from when the renewal was due includes those that were sent late or never granted.
-            let due = self.renewed.map_or(stamp, |renewed| stamp.min(renewed + RENEW_INTERVAL));
+            let due = self.renewed.map_or(stamp, |renewed| stamp.min(renewed + LEASE_RENEW_INTERVAL));
             self.delays.record(now, now.since(due));
             self.renewed = self.renewed.max(Some(stamp));
         }

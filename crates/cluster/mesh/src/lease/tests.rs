@@ -1,23 +1,23 @@
-use super::{DenialReason, Effect, Grantor, Input, LeaseHolder, LeaseResponse};
+use super::{Effect, LeaseDenialReason, LeaseGrantor, LeaseRenewalInput, LeaseRenewalMachine, LeaseResponse};
 use crate::testing::{at, founded, make, member};
 use crate::timing::{MAX_LEASE, MIN_LEASE};
 use placement::{Cluster, ClusterChange, Member};
 
-fn effects(holder: &mut LeaseHolder) -> Vec<Effect> {
+fn effects(holder: &mut LeaseRenewalMachine) -> Vec<Effect> {
     std::iter::from_fn(|| holder.poll_effect()).collect()
 }
 
 /// A node 2 that joined, with the leader 1 and this view.
-fn joined(cluster: &Cluster) -> LeaseHolder {
-    let mut holder = LeaseHolder::new(2, Some(1), at(0));
-    holder.handle_input(at(0), Input::Cluster(cluster));
-    holder.handle_input(at(0), Input::Leader(Some(1)));
+fn joined(cluster: &Cluster) -> LeaseRenewalMachine {
+    let mut holder = LeaseRenewalMachine::new(2, Some(1), at(0));
+    holder.handle_input(at(0), LeaseRenewalInput::Cluster(cluster));
+    holder.handle_input(at(0), LeaseRenewalInput::Leader(Some(1)));
     assert_eq!(effects(&mut holder), [Effect::Renew { to: 1, stamp: at(0), incarnation: 1 }]);
     holder
 }
 
-fn granted(stamp: u64, version: u64) -> Input<'static> {
-    Input::Granted { stamp: at(stamp), incarnation: 1, version, lease: MAX_LEASE }
+fn granted(stamp: u64, version: u64) -> LeaseRenewalInput<'static> {
+    LeaseRenewalInput::Granted { stamp: at(stamp), incarnation: 1, version, lease: MAX_LEASE }
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_grant_for_a_newer_cluster_counts_once_we_see_it() {
     holder.handle_input(at(50), granted(0, cluster.version + 1));
     assert!(!holder.holds(at(50)), "it may have lost shards that it does not know of");
     make(&mut cluster, &ClusterChange::Drain { node: 1, draining: true });
-    holder.handle_input(at(60), Input::Cluster(&cluster));
+    holder.handle_input(at(60), LeaseRenewalInput::Cluster(&cluster));
     assert!(holder.holds(at(60)));
 }
 
@@ -71,18 +71,18 @@ fn fenced_node_rejoins() {
     holder.handle_input(at(10), granted(0, cluster.version));
     effects(&mut holder);
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
-    holder.handle_input(at(20), Input::Cluster(&cluster));
+    holder.handle_input(at(20), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Start, Effect::Held(false)]);
     assert!(!holder.holds(at(20)));
-    holder.handle_input(at(30), Input::StartFailed);
+    holder.handle_input(at(30), LeaseRenewalInput::StartFailed);
     assert_eq!(effects(&mut holder), []);
     holder.handle_timeout(at(330));
     assert_eq!(effects(&mut holder), [Effect::Start]);
-    holder.handle_input(at(400), Input::Started(2));
+    holder.handle_input(at(400), LeaseRenewalInput::Started(2));
     let renewal = Effect::Renew { to: 1, stamp: at(400), incarnation: 2 };
     assert_eq!(effects(&mut holder), [Effect::Begun(2), renewal]);
     // Our view still shows the former life; a grant for it is none for this one.
-    holder.handle_input(at(410), Input::Cluster(&cluster));
+    holder.handle_input(at(410), LeaseRenewalInput::Cluster(&cluster));
     holder.handle_input(at(420), granted(400, cluster.version));
     assert!(!holder.holds(at(420)) && holder.incarnation() == 2);
 }
@@ -92,13 +92,13 @@ fn superseded_incarnation_rejoins_and_removed_node_stops() {
     let mut cluster = founded(&["a", "b"]);
     let mut holder = joined(&cluster);
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
-    holder.handle_input(at(20), Input::Cluster(&cluster));
+    holder.handle_input(at(20), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Start]);
-    holder.handle_input(at(30), Input::Started(2));
-    holder.handle_input(at(30), Input::Cluster(&cluster));
+    holder.handle_input(at(30), LeaseRenewalInput::Started(2));
+    holder.handle_input(at(30), LeaseRenewalInput::Cluster(&cluster));
     effects(&mut holder);
     make(&mut cluster, &ClusterChange::Remove(2));
-    holder.handle_input(at(40), Input::Cluster(&cluster));
+    holder.handle_input(at(40), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Expelled]);
     assert_eq!(holder.poll_timeout(), None);
 }
@@ -106,56 +106,56 @@ fn superseded_incarnation_rejoins_and_removed_node_stops() {
 #[test]
 fn new_process_requests_a_start_and_retries_on_timeout() {
     let cluster = founded(&["a"]);
-    let mut holder = LeaseHolder::new(1, None, at(0));
-    holder.handle_input(at(0), Input::Cluster(&cluster));
+    let mut holder = LeaseRenewalMachine::new(1, None, at(0));
+    holder.handle_input(at(0), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Start]);
     holder.handle_timeout(at(4999));
     assert_eq!(effects(&mut holder), []);
     holder.handle_timeout(at(5000));
     assert_eq!(effects(&mut holder), [Effect::Start]);
-    holder.handle_input(at(5001), Input::Refused);
+    holder.handle_input(at(5001), LeaseRenewalInput::Refused);
     assert_eq!(effects(&mut holder), [Effect::Expelled]);
 }
 
 #[test]
 fn of_two_starts_that_are_answered_late_the_last_one_counts() {
     let mut cluster = founded(&["a", "b"]);
-    let mut holder = LeaseHolder::new(2, None, at(0));
-    holder.handle_input(at(0), Input::Cluster(&cluster));
+    let mut holder = LeaseRenewalMachine::new(2, None, at(0));
+    holder.handle_input(at(0), LeaseRenewalInput::Cluster(&cluster));
     holder.handle_timeout(at(5000));
     assert_eq!(effects(&mut holder), [Effect::Start, Effect::Start]);
     // A process that starts does not know how often its node has done so before.
     let start = ClusterChange::Start(Member { incarnation: 0, ..member(2, "b") });
     make(&mut cluster, &start);
     make(&mut cluster, &start);
-    holder.handle_input(at(5100), Input::Started(2));
-    holder.handle_input(at(5100), Input::Cluster(&cluster));
+    holder.handle_input(at(5100), LeaseRenewalInput::Started(2));
+    holder.handle_input(at(5100), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Begun(2)], "a third start would overtake the second");
-    holder.handle_input(at(5200), Input::Started(3));
-    holder.handle_input(at(5200), Input::Cluster(&cluster));
+    holder.handle_input(at(5200), LeaseRenewalInput::Started(3));
+    holder.handle_input(at(5200), LeaseRenewalInput::Cluster(&cluster));
     assert_eq!((effects(&mut holder), holder.incarnation()), (vec![Effect::Begun(3)], 3));
 }
 
 #[test]
 fn a_late_start_reply_does_not_restore_an_old_incarnation() {
     let mut cluster = founded(&["a", "b"]);
-    let mut holder = LeaseHolder::new(2, None, at(0));
-    holder.handle_input(at(0), Input::Cluster(&cluster));
+    let mut holder = LeaseRenewalMachine::new(2, None, at(0));
+    holder.handle_input(at(0), LeaseRenewalInput::Cluster(&cluster));
     holder.handle_timeout(at(5000));
     effects(&mut holder);
     let start = ClusterChange::Start(Member { incarnation: 0, ..member(2, "b") });
     make(&mut cluster, &start);
     make(&mut cluster, &start);
-    let mut late = LeaseHolder::new(2, None, at(0));
-    late.handle_input(at(5100), Input::Cluster(&cluster));
+    let mut late = LeaseRenewalMachine::new(2, None, at(0));
+    late.handle_input(at(5100), LeaseRenewalInput::Cluster(&cluster));
     effects(&mut late);
-    holder.handle_input(at(5100), Input::Started(3));
+    holder.handle_input(at(5100), LeaseRenewalInput::Started(3));
     assert_eq!((effects(&mut holder), holder.incarnation()), (vec![Effect::Begun(3)], 3));
     for (holder, incarnation) in [(&mut holder, 3), (&mut late, 0)] {
-        holder.handle_input(at(5200), Input::Started(2));
+        holder.handle_input(at(5200), LeaseRenewalInput::Started(2));
         assert_eq!((effects(holder), holder.incarnation()), (Vec::new(), incarnation));
     }
-    late.handle_input(at(5300), Input::Started(3));
+    late.handle_input(at(5300), LeaseRenewalInput::Started(3));
     assert_eq!((effects(&mut late), late.incarnation()), (vec![Effect::Begun(3)], 3));
 }
 
@@ -165,24 +165,24 @@ fn an_unknown_node_without_a_lease_rejoins_and_learns_why() {
     let mut holder = joined(&cluster);
     holder.handle_input(at(10), granted(0, cluster.version));
     effects(&mut holder);
-    holder.handle_input(at(500), Input::Disowned);
+    holder.handle_input(at(500), LeaseRenewalInput::Disowned);
     assert!(holder.holds(at(500)), "the view of the other is old");
     effects(&mut holder);
-    holder.handle_input(at(5_000), Input::Disowned);
+    holder.handle_input(at(5_000), LeaseRenewalInput::Disowned);
     assert_eq!(effects(&mut holder), [Effect::Start, Effect::Held(false)]);
-    holder.handle_input(at(5_100), Input::Refused);
+    holder.handle_input(at(5_100), LeaseRenewalInput::Refused);
     assert_eq!(effects(&mut holder), [Effect::Expelled]);
     // One that has just joined is not known everywhere.
-    let mut young = LeaseHolder::new(2, Some(1), at(0));
-    young.handle_input(at(0), Input::Disowned);
+    let mut young = LeaseRenewalMachine::new(2, Some(1), at(0));
+    young.handle_input(at(0), LeaseRenewalInput::Disowned);
     assert_eq!(effects(&mut young), []);
 }
 
 #[test]
 fn a_fence_waits_until_the_lease_and_its_margin_are_over() {
     let cluster = founded(&["a", "b"]);
-    let mut grantor = Grantor::default();
-    assert_eq!(grantor.renew(at(0), &cluster, 2, 1, MAX_LEASE), LeaseResponse::Refused(DenialReason::NotLeading));
+    let mut grantor = LeaseGrantor::default();
+    assert_eq!(grantor.renew(at(0), &cluster, 2, 1, MAX_LEASE), LeaseResponse::Refused(LeaseDenialReason::NotLeading));
     assert!(!grantor.may_fence(2, at(9000)));
     grantor.lead(at(0), 1, None);
     assert!(!grantor.may_fence(2, at(1199)) && grantor.may_fence(2, at(1200)), "what the former leader granted");
@@ -197,9 +197,9 @@ fn a_fence_waits_until_the_lease_and_its_margin_are_over() {
 #[test]
 fn unknown_node_or_one_being_fenced_gets_no_lease() {
     let mut cluster = founded(&["a", "b"]);
-    let mut grantor = Grantor::default();
+    let mut grantor = LeaseGrantor::default();
     grantor.lead(at(0), 1, None);
-    let ask = |grantor: &mut Grantor, cluster: &Cluster, node, incarnation| match grantor.renew(
+    let ask = |grantor: &mut LeaseGrantor, cluster: &Cluster, node, incarnation| match grantor.renew(
         at(10),
         cluster,
         node,
@@ -209,17 +209,21 @@ fn unknown_node_or_one_being_fenced_gets_no_lease() {
         LeaseResponse::Granted { .. } => None,
         LeaseResponse::Refused(denial) => Some(denial),
     };
-    assert_eq!(ask(&mut grantor, &cluster, 9, 1), Some(DenialReason::Unknown));
-    assert_eq!(ask(&mut grantor, &cluster, 2, 2), Some(DenialReason::Incarnation));
+    assert_eq!(ask(&mut grantor, &cluster, 9, 1), Some(LeaseDenialReason::Unknown));
+    assert_eq!(ask(&mut grantor, &cluster, 2, 2), Some(LeaseDenialReason::Incarnation));
     grantor.begin_fence(2, 1);
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced), "the fence may be in the log already");
+    assert_eq!(
+        ask(&mut grantor, &cluster, 2, 1),
+        Some(LeaseDenialReason::Fenced),
+        "the fence may be in the log already"
+    );
     grantor.resign();
     grantor.lead(at(5), 1, None);
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced), "in the same term it still may");
+    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(LeaseDenialReason::Fenced), "in the same term it still may");
     grantor.lead(at(5), 2, None);
     assert_eq!(ask(&mut grantor, &cluster, 2, 1), None, "in the next it is not");
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced));
+    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(LeaseDenialReason::Fenced));
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
     assert_eq!(ask(&mut grantor, &cluster, 2, 2), None);
 }
@@ -227,7 +231,7 @@ fn unknown_node_or_one_being_fenced_gets_no_lease() {
 #[test]
 fn the_lease_that_a_former_leader_gave_itself_is_over_when_another_leads() {
     let cluster = founded(&["a", "b", "c"]);
-    let mut grantor = Grantor::default();
+    let mut grantor = LeaseGrantor::default();
     grantor.lead(at(5000), 2, Some(1));
     assert!(grantor.may_fence(1, at(5000)));
     assert!(!grantor.may_fence(3, at(6199)), "what it granted to others may last");
@@ -240,7 +244,7 @@ fn the_lease_that_a_former_leader_gave_itself_is_over_when_another_leads() {
 #[test]
 fn leader_resuming_its_term_honours_its_grant_to_the_former_leader() {
     let cluster = founded(&["a", "b", "c"]);
-    let mut grantor = Grantor::default();
+    let mut grantor = LeaseGrantor::default();
     for ms in [5000, 5100] {
         grantor.lead(at(ms), 2, Some(1));
         assert!(grantor.may_fence(1, at(ms)), "it has granted nothing yet");
@@ -256,7 +260,7 @@ fn leader_resuming_its_term_honours_its_grant_to_the_former_leader() {
 #[test]
 fn a_short_lease_never_shortens_the_wait_for_an_earlier_one() {
     let cluster = founded(&["a", "b"]);
-    let mut grantor = Grantor::default();
+    let mut grantor = LeaseGrantor::default();
     grantor.lead(at(0), 1, None);
     for (ms, lease, free) in
         [(100, MIN_LEASE, 1200), (5000, MAX_LEASE, 6200), (5200, MIN_LEASE, 6200), (6000, MIN_LEASE, 6540)]

@@ -5,15 +5,15 @@
 
 use crate::authorisation::check_protocol;
 use crate::backoff::RECONNECT_BACKOFF;
-use crate::connections::{Client, Connection, TrafficClass};
-use crate::core::{Core, count_refused};
-use crate::event::Event;
-use crate::link::{Link, Session};
+use crate::connections::{GrpcClient, OutboundConnection, TrafficClass};
+use crate::core::{SharedState, count_refused};
+use crate::event::ControlLoopEvent;
+use crate::link::{LinkSession, PeerLink};
 use crate::proto::{
     ControlReply, ControlRequest, HelloRequest, Identity, PROTOCOL_VERSION, ParcelReply, ParcelRequest, control_reply,
     control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, CONTROL_LIMIT, MESSAGE_LIMIT};
+use crate::queue::{self, CONTROL_QUEUE_LIMIT, MESSAGE_QUEUE_LIMIT};
 use placement::NodeId;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use std::time::Duration;
 use tonic::{Code, Status, Streaming};
 
 /// The timeout for the hello and for opening a stream.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+const LINK_OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the link up until stopped.
-pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
+pub(crate) async fn run(core: Arc<SharedState>, link: Arc<PeerLink>) -> String {
     let mut backoff = RECONNECT_BACKOFF.with_jitter(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
     loop {
@@ -50,12 +50,12 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
 }
 
 /// Runs one session of the link and returns why it ended.
-async fn session(core: &Arc<Core>, link: &Link) -> String {
+async fn session(core: &Arc<SharedState>, link: &PeerLink) -> String {
     let opened = match open(core, link).await {
         Ok(opened) => opened,
         Err(why) => return why,
     };
-    let OpenSession { session, control, messages, peer } = opened;
+    let OpenedLinkSession { session, control, messages, peer } = opened;
     // The failure that ended the previous session may have left the bulk connection stalled.
     core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
@@ -69,7 +69,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
 }
 
 /// Opens the bulk connection, so that its handshake does not count against the timeout of the first request.
-async fn connect_bulk(core: &Core, node: NodeId) -> Infallible {
+async fn connect_bulk(core: &SharedState, node: NodeId) -> Infallible {
     if let Ok(connection) = core.connections.to(node, "", TrafficClass::Bulk) {
         // After a failure, the first request dials again.
         let _ = greet(core, node, &connection, &mut connection.client.clone()).await;
@@ -81,43 +81,48 @@ fn explain(ended: Result<(), Status>) -> String {
     ended.map_or_else(|status| status.message().to_owned(), |()| "closed by the other node".to_owned())
 }
 
-struct OpenSession {
-    session: Arc<Session>,
+struct OpenedLinkSession {
+    session: Arc<LinkSession>,
     control: Streaming<ControlReply>,
     messages: Streaming<ParcelReply>,
     /// The other node's incarnation, which identifies its current period of membership.
     peer: u64,
 }
 
-async fn open(core: &Arc<Core>, link: &Link) -> Result<OpenSession, String> {
+async fn open(core: &Arc<SharedState>, link: &PeerLink) -> Result<OpenedLinkSession, String> {
     let connection = core.connections.to(link.node, "", TrafficClass::Urgent).map_err(|error| error.to_string())?;
     let mut client = connection.client.clone();
     let peer = greet(core, link.node, &connection, &mut client).await?;
-    let (control, outgoing) = queue::queue(CONTROL_LIMIT);
+    let (control, outgoing) = queue::queue(CONTROL_QUEUE_LIMIT);
     let opening = control_request::Frame::Opening(core.connections.identity());
     let _fits = control.push(ControlRequest { frame: Some(opening) }, 0);
     let asked = client.control(outgoing);
     let asked = async { asked.await.inspect_err(|status| notice_disowned(core, status)) };
     let control_in = in_time(&connection, asked).await?;
-    let (messages, outgoing) = queue::queue(MESSAGE_LIMIT);
+    let (messages, outgoing) = queue::queue(MESSAGE_QUEUE_LIMIT);
     let opening = parcel_request::Frame::Opening(core.connections.identity());
     let _fits = messages.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
     let messages_in = in_time(&connection, client.parcels(outgoing)).await?;
     let protocol = peer.protocol.min(PROTOCOL_VERSION);
-    let session = Arc::new(Session::new(control, messages, protocol));
-    Ok(OpenSession { session, control: control_in, messages: messages_in, peer: peer.incarnation })
+    let session = Arc::new(LinkSession::new(control, messages, protocol));
+    Ok(OpenedLinkSession { session, control: control_in, messages: messages_in, peer: peer.incarnation })
 }
 
 /// Reports to the control loop that a peer does not recognise this node. A node that was removed while stalled gets no
 /// log entry about its removal, so it learns of it this way.
-fn notice_disowned(core: &Core, status: &Status) {
+fn notice_disowned(core: &SharedState, status: &Status) {
     if status.code() == Code::NotFound {
-        core.event(Event::Disowned);
+        core.event(ControlLoopEvent::Disowned);
     }
 }
 
 /// Verifies that the node at the address is the expected one.
-async fn greet(core: &Core, node: NodeId, connection: &Connection, client: &mut Client) -> Result<Identity, String> {
+async fn greet(
+    core: &SharedState,
+    node: NodeId,
+    connection: &OutboundConnection,
+    client: &mut GrpcClient,
+) -> Result<Identity, String> {
     let (from, mesh, member) = (Some(core.connections.identity()), core.options.mesh.clone(), core.name(node));
     let request = HelloRequest { from, mesh, member };
     let peer = in_time(connection, client.hello(request)).await?.from.unwrap_or_default();
@@ -133,10 +138,10 @@ async fn greet(core: &Core, node: NodeId, connection: &Connection, client: &mut 
 }
 
 async fn in_time<T>(
-    connection: &Connection,
+    connection: &OutboundConnection,
     asked: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(OPEN_TIMEOUT, asked).await {
+    match tokio::time::timeout(LINK_OPEN_TIMEOUT, asked).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(connection.explain(&status)),
         Err(_) => Err("it does not answer".to_owned()),
@@ -144,7 +149,7 @@ async fn in_time<T>(
 }
 
 async fn read_control(
-    core: &Core,
+    core: &SharedState,
     node: NodeId,
     mut incarnation: u64,
     mut control: Streaming<ControlReply>,
@@ -152,14 +157,14 @@ async fn read_control(
     while let Some(reply) = control.message().await? {
         match reply.frame {
             Some(control_reply::Frame::Opening(peer)) => incarnation = peer.incarnation,
-            Some(frame) => core.event(Event::Answered { node, incarnation, frame }),
+            Some(frame) => core.event(ControlLoopEvent::Answered { node, incarnation, frame }),
             None => count_refused("unknown_frame"),
         }
     }
     Ok(())
 }
 
-async fn read_messages(session: &Session, mut messages: Streaming<ParcelReply>) -> Result<(), Status> {
+async fn read_messages(session: &LinkSession, mut messages: Streaming<ParcelReply>) -> Result<(), Status> {
     while let Some(reply) = messages.message().await? {
         match reply.frame {
             Some(parcel_reply::Frame::Answer(answer)) => session.answered(answer),

@@ -2,8 +2,8 @@
 
 use crate::delays::DelayEstimator;
 use crate::timing::{
-    CROSS_SITE_TIMING, FIRST_CONTACT_TIMEOUT, HeartbeatTiming, NO_OBSERVER_DELAY, OBSERVER_REPORT_TTL,
-    PROBES_PER_TIMEOUT, SAME_SITE_TIMING, SLOW_HEARTBEAT_INTERVAL,
+    CROSS_SITE_TIMING, FIRST_CONTACT_TIMEOUT, HeartbeatTiming, OBSERVER_REPORT_TTL, PROBES_PER_FAILURE_TIMEOUT,
+    SAME_SITE_TIMING, SLOW_HEARTBEAT_INTERVAL, UNCONFIRMED_DEATH_EXTRA_DELAY,
 };
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -51,10 +51,11 @@ pub struct PeerStats {
 
 /// How closely this node monitors a peer that is up. Any other peer gets a heartbeat in every interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum MonitoringLevel {
+pub(super) enum PeerMonitoringLevel {
     /// A heartbeat in every interval.
     Full,
-    /// The peer sends one in every interval. This node sends one every [`SLOW_HEARTBEAT_INTERVAL`], and when the peer's are late.
+    /// The peer sends one in every interval. This node sends one every [`SLOW_HEARTBEAT_INTERVAL`], and when the peer's
+    /// are late.
     Listening,
     /// A heartbeat every [`SLOW_HEARTBEAT_INTERVAL`]. The timeouts start when it is sent.
     Slow,
@@ -62,7 +63,7 @@ pub(super) enum MonitoringLevel {
 
 /// The reports of third nodes (observers) on whether they can reach a silent peer.
 #[derive(Debug)]
-struct ObserverReports {
+struct SilentPeerReports {
     ask_at: Instant,
     /// The third nodes that were last asked about the silent peer.
     asked: Vec<NodeId>,
@@ -74,19 +75,19 @@ struct ObserverReports {
 }
 
 #[derive(Debug)]
-pub(super) struct Peer {
+pub(super) struct PeerLiveness {
     near: bool,
     incarnation: u64,
     state: PeerState,
     heard_at: Instant,
     /// Whether the peer has responded since this process started or last had a long stall.
     met: bool,
-    /// When the next heartbeat is due with [`MonitoringLevel::Full`].
+    /// When the next heartbeat is due with [`PeerMonitoringLevel::Full`].
     beat_at: Instant,
-    watch: MonitoringLevel,
+    watch: PeerMonitoringLevel,
     /// The start of the timeouts; `None` between two slow heartbeats.
     awaited_since: Option<Instant>,
-    /// Whether the last heartbeat arrived with [`MonitoringLevel::Slow`], and so says little about the present.
+    /// Whether the last heartbeat arrived with [`PeerMonitoringLevel::Slow`], and so says little about the present.
     is_stale: bool,
     rtt: Option<Duration>,
     delays: DelayEstimator,
@@ -95,10 +96,10 @@ pub(super) struct Peer {
     flaps: u32,
     died_at: Instant,
     round: u32,
-    inquiry: Option<ObserverReports>,
+    inquiry: Option<SilentPeerReports>,
 }
 
-impl Peer {
+impl PeerLiveness {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             near: false,
@@ -107,7 +108,7 @@ impl Peer {
             heard_at: now,
             met: false,
             beat_at: now,
-            watch: MonitoringLevel::Full,
+            watch: PeerMonitoringLevel::Full,
             awaited_since: Some(now),
             is_stale: false,
             rtt: None,
@@ -164,7 +165,7 @@ impl Peer {
 
     /// The silence after which third nodes are asked, early enough for two rounds of probes.
     fn late_after(&self) -> Duration {
-        self.dead_after() * (PROBES_PER_TIMEOUT - 2) / PROBES_PER_TIMEOUT
+        self.dead_after() * (PROBES_PER_FAILURE_TIMEOUT - 2) / PROBES_PER_FAILURE_TIMEOUT
     }
 
     pub(super) fn on_member(&mut self, now: Instant, near: bool, incarnation: u64) {
@@ -199,7 +200,7 @@ impl Peer {
             (smoothed, rtt) => rtt.or(smoothed),
         };
         (self.heard_at, self.inquiry) = (now, None);
-        self.is_stale = self.watch == MonitoringLevel::Slow && self.state == PeerState::Up;
+        self.is_stale = self.watch == PeerMonitoringLevel::Slow && self.state == PeerState::Up;
         self.awaited_since = (!self.is_stale).then_some(now);
         if self.state == PeerState::Dead {
             self.proof = if gap > self.pace().beat * 3 { 1 } else { self.proof + 1 };
@@ -220,7 +221,7 @@ impl Peer {
         self.awaited_since = Some(now);
     }
 
-    pub(super) const fn set_watch(&mut self, watch: MonitoringLevel) {
+    pub(super) const fn set_watch(&mut self, watch: PeerMonitoringLevel) {
         self.watch = watch;
     }
 
@@ -231,12 +232,12 @@ impl Peer {
         let [slow, full] = [SLOW_HEARTBEAT_INTERVAL, self.pace().beat]
             .map(|period| crate::timing::next_tick(Instant::from_micros(sent_at), period));
         match self.watch {
-            MonitoringLevel::Slow if self.awaited_since.is_none() => slow,
-            MonitoringLevel::Listening if self.state == PeerState::Up => {
+            PeerMonitoringLevel::Slow if self.awaited_since.is_none() => slow,
+            PeerMonitoringLevel::Listening if self.state == PeerState::Up => {
                 slow.min(self.beat_at.max(self.heard_at + self.pace().beat * 3 / 2))
             }
-            MonitoringLevel::Full => full.min(self.beat_at),
-            MonitoringLevel::Listening | MonitoringLevel::Slow => self.beat_at,
+            PeerMonitoringLevel::Full => full.min(self.beat_at),
+            PeerMonitoringLevel::Listening | PeerMonitoringLevel::Slow => self.beat_at,
         }
     }
 
@@ -259,7 +260,7 @@ impl Peer {
         if !self.needs_observers(now) || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
             return None;
         }
-        let fresh = || ObserverReports {
+        let fresh = || SilentPeerReports {
             ask_at: now,
             asked: Vec::new(),
             answers: BTreeMap::new(),
@@ -267,7 +268,7 @@ impl Peer {
             vetoed: false,
         };
         // The rounds slow down, or the answers of a distant observer would always be outdated.
-        let interval = self.overdue(now).clamp(self.dead_after(), CROSS_SITE_TIMING.dead) / PROBES_PER_TIMEOUT;
+        let interval = self.overdue(now).clamp(self.dead_after(), CROSS_SITE_TIMING.dead) / PROBES_PER_FAILURE_TIMEOUT;
         self.inquiry.get_or_insert_with(fresh).ask_at = now + interval;
         self.round = self.round.wrapping_add(1);
         Some(self.round)
@@ -331,7 +332,7 @@ impl Peer {
     fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
         let Some(inquiry) = &self.inquiry else { return false };
         let unreachable = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < OBSERVER_REPORT_TTL);
-        let alone = inquiry.asked.is_empty() && silent >= self.timeout() + NO_OBSERVER_DELAY;
+        let alone = inquiry.asked.is_empty() && silent >= self.timeout() + UNCONFIRMED_DEATH_EXTRA_DELAY;
         !self.is_vetoed(now) && (unreachable || alone)
     }
 
@@ -341,7 +342,8 @@ impl Peer {
             .awaited_since
             .map(|since| [self.late_after(), self.pace().suspect, self.timeout()].map(|mark| since + mark));
         let ahead = marks.into_iter().flatten().filter(|at| self.state != PeerState::Dead && *at > now);
-        // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
+        // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a
+        // stall.
         let beat_at = self.next_beat().max(now);
         ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(beat_at, Instant::min)
     }

@@ -1,14 +1,14 @@
-use super::{Effect, Input, Liveness, PeerState};
+use super::{Effect, FailureDetector, FailureDetectorInput, PeerState};
 use crate::testing::{at, founded, make, member};
 use placement::{ClusterChange, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
-fn heard(from: NodeId) -> Input {
-    Input::Heard { from, incarnation: 1, rtt: None }
+fn heard(from: NodeId) -> FailureDetectorInput {
+    FailureDetectorInput::Heard { from, incarnation: 1, rtt: None }
 }
 
-fn effects(liveness: &mut Liveness) -> Vec<Effect> {
+fn effects(liveness: &mut FailureDetector) -> Vec<Effect> {
     std::iter::from_fn(|| liveness.poll_effect()).filter(|effect| !matches!(effect, Effect::Beat { .. })).collect()
 }
 
@@ -17,9 +17,9 @@ fn changed(node: NodeId, state: PeerState) -> Effect {
 }
 
 /// Node 1 of these sites, which received a heartbeat from all others at time 0.
-fn node(sites: &[&str]) -> Liveness {
-    let mut liveness = Liveness::new(1, at(0));
-    liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(sites))));
+fn node(sites: &[&str]) -> FailureDetector {
+    let mut liveness = FailureDetector::new(1, at(0));
+    liveness.handle_input(at(0), FailureDetectorInput::Cluster(Arc::new(founded(sites))));
     for peer in 2..=sites.len() as u64 {
         assert_eq!(liveness.state(peer), Some(PeerState::Suspect), "never heard");
         liveness.handle_input(at(0), heard(peer));
@@ -29,7 +29,7 @@ fn node(sites: &[&str]) -> Liveness {
 }
 
 /// Advances time in 10 ms steps, as the driver does, with heartbeats from these peers throughout.
-fn pass(liveness: &mut Liveness, from: u64, to: u64, beating: &[NodeId]) -> Vec<(u64, Effect)> {
+fn pass(liveness: &mut FailureDetector, from: u64, to: u64, beating: &[NodeId]) -> Vec<(u64, Effect)> {
     let mut seen = Vec::new();
     for ms in (from..=to).step_by(10) {
         liveness.handle_timeout(at(ms));
@@ -51,8 +51,8 @@ fn probes(seen: &[(u64, Effect)]) -> Vec<(u64, NodeId, u32)> {
 
 #[test]
 fn heartbeats_go_out_faster_within_a_site() {
-    let mut liveness = Liveness::new(1, at(0));
-    liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(&["a", "a", "b"]))));
+    let mut liveness = FailureDetector::new(1, at(0));
+    liveness.handle_input(at(0), FailureDetectorInput::Cluster(Arc::new(founded(&["a", "a", "b"]))));
     let mut beats = [0; 4];
     for ms in (0..1000).step_by(10) {
         liveness.handle_timeout(at(ms));
@@ -66,7 +66,7 @@ fn heartbeats_go_out_faster_within_a_site() {
 }
 
 /// Node 1 of one site, in which node 2 is the leader, and nodes 2 to 4 are the voters.
-fn non_voter(members: usize) -> Liveness {
+fn non_voter(members: usize) -> FailureDetector {
     let mut liveness = node(&vec!["a"; members]);
     liveness.set_leader(Some(2));
     liveness.set_voters([2, 3, 4].into());
@@ -74,7 +74,7 @@ fn non_voter(members: usize) -> Liveness {
 }
 
 /// Advances time while the voters send heartbeats, and all peers except `silent` echo ours. Returns all effects.
-fn echoing(liveness: &mut Liveness, from: u64, to: u64, silent: NodeId) -> Vec<(u64, Effect)> {
+fn echoing(liveness: &mut FailureDetector, from: u64, to: u64, silent: NodeId) -> Vec<(u64, Effect)> {
     let mut seen = Vec::new();
     for ms in (from..to).step_by(10) {
         for voter in (2..=4).filter(|voter| ms % 100 == 0 && *voter != silent) {
@@ -86,7 +86,10 @@ fn echoing(liveness: &mut Liveness, from: u64, to: u64, silent: NodeId) -> Vec<(
             if let Effect::Beat { to } = effect
                 && to != silent
             {
-                liveness.handle_input(at(ms), Input::Heard { from: to, incarnation: 1, rtt: Some(Duration::ZERO) });
+                liveness.handle_input(
+                    at(ms),
+                    FailureDetectorInput::Heard { from: to, incarnation: 1, rtt: Some(Duration::ZERO) },
+                );
             }
         }
     }
@@ -94,7 +97,7 @@ fn echoing(liveness: &mut Liveness, from: u64, to: u64, silent: NodeId) -> Vec<(
 }
 
 /// The heartbeats that the leader, another voter and a non-voter get in three seconds.
-fn beats(mut liveness: Liveness) -> [usize; 3] {
+fn beats(mut liveness: FailureDetector) -> [usize; 3] {
     echoing(&mut liveness, 10, 3000, 0);
     let seen = echoing(&mut liveness, 3000, 6000, 0);
     assert!(seen.iter().all(|(_, effect)| matches!(effect, Effect::Beat { .. })), "{seen:?}");
@@ -139,8 +142,9 @@ fn a_voter_that_misses_a_node_makes_a_non_voter_check_at_once() {
 fn a_slow_heartbeat_is_no_evidence_for_other_nodes() {
     let mut liveness = non_voter(8);
     echoing(&mut liveness, 10, 3400, 0);
-    let opinion = |liveness: &Liveness| liveness.figures(at(3400)).find(|(node, _)| *node == 5).unwrap().1.opinion;
-    let asked = |round| Input::Asked { from: 2, about: 5, round };
+    let opinion =
+        |liveness: &FailureDetector| liveness.figures(at(3400)).find(|(node, _)| *node == 5).unwrap().1.opinion;
+    let asked = |round| FailureDetectorInput::Asked { from: 2, about: 5, round };
     liveness.handle_input(at(3400), asked(1));
     assert_eq!(opinion(&liveness), PeerState::Suspect);
     assert!(echoing(&mut liveness, 3400, 3410, 0).iter().all(|(_, effect)| matches!(effect, Effect::Beat { .. })));
@@ -164,7 +168,7 @@ fn another_site_s_node_is_dead_after_a_second_if_an_observer_agrees() {
     assert!(seen.contains(&(600, changed(2, PeerState::Suspect))));
     assert_eq!(probes(&seen), [(600, 3, 1), (800, 3, 2)]);
     assert!(seen.contains(&(600, Effect::ProbeSip { about: 2 })));
-    liveness.handle_input(at(990), Input::Answered { via: 3, about: 2, round: 2, heard: false });
+    liveness.handle_input(at(990), FailureDetectorInput::Answered { via: 3, about: 2, round: 2, heard: false });
     assert_eq!(pass(&mut liveness, 1000, 1000, &[3]).last(), Some(&(1000, changed(2, PeerState::Dead))));
 }
 
@@ -176,7 +180,7 @@ fn peer_that_one_observer_reaches_is_not_declared_dead() {
         let begin = 10 + round * 100;
         let now = pass(&mut liveness, begin, begin + 90, &[3, 4]);
         for (_, via, round) in probes(&now) {
-            let answer = Input::Answered { via, about: 2, round, heard: via == 4 };
+            let answer = FailureDetectorInput::Answered { via, about: 2, round, heard: via == 4 };
             liveness.handle_input(at(begin + 95), answer);
         }
         seen.extend(now);
@@ -191,9 +195,9 @@ fn peer_whose_sip_address_responds_is_not_declared_dead() {
     for round in 0..50 {
         let begin = 10 + round * 100;
         for (ms, via, round) in probes(&pass(&mut liveness, begin, begin + 90, &[3])) {
-            liveness.handle_input(at(ms), Input::Answered { via, about: 2, round, heard: false });
+            liveness.handle_input(at(ms), FailureDetectorInput::Answered { via, about: 2, round, heard: false });
         }
-        liveness.handle_input(at(begin + 95), Input::SipProbed { about: 2, answered: begin < 3000 });
+        liveness.handle_input(at(begin + 95), FailureDetectorInput::SipProbed { about: 2, answered: begin < 3000 });
         let dead = liveness.state(2) == Some(PeerState::Dead);
         assert_eq!(dead, begin > 3400, "at {begin}");
     }
@@ -204,7 +208,7 @@ fn stale_or_unsolicited_probe_replies_are_ignored() {
     let mut liveness = node(&["a", "b", "c"]);
     pass(&mut liveness, 10, 990, &[3]);
     for (via, round) in [(3, 99), (3, u32::MAX - 5), (2, 2), (7, 2)] {
-        liveness.handle_input(at(990), Input::Answered { via, about: 2, round, heard: false });
+        liveness.handle_input(at(990), FailureDetectorInput::Answered { via, about: 2, round, heard: false });
     }
     let seen = pass(&mut liveness, 1000, 1500, &[3]);
     assert!(!seen.iter().any(|(_, effect)| *effect == changed(2, PeerState::Dead)), "{seen:?}");
@@ -238,8 +242,8 @@ fn a_local_pause_declares_no_peer_dead() {
 
 #[test]
 fn a_clock_that_jumps_back_causes_no_false_or_missed_failure() {
-    let mut liveness = Liveness::new(1, at(3_600_000));
-    liveness.handle_input(at(3_600_000), Input::Cluster(Arc::new(founded(&["a", "a"]))));
+    let mut liveness = FailureDetector::new(1, at(3_600_000));
+    liveness.handle_input(at(3_600_000), FailureDetectorInput::Cluster(Arc::new(founded(&["a", "a"]))));
     liveness.handle_input(at(3_600_000), heard(2));
     effects(&mut liveness);
     let seen = pass(&mut liveness, 0, 3200, &[]);
@@ -248,8 +252,8 @@ fn a_clock_that_jumps_back_causes_no_false_or_missed_failure() {
 
 #[test]
 fn first_heartbeat_of_a_peer_has_a_longer_timeout() {
-    let mut liveness = Liveness::new(1, at(0));
-    liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(&["a", "a"]))));
+    let mut liveness = FailureDetector::new(1, at(0));
+    liveness.handle_input(at(0), FailureDetectorInput::Cluster(Arc::new(founded(&["a", "a"]))));
     let seen = pass(&mut liveness, 0, 3100, &[]);
     assert_eq!(seen, [(0, changed(2, PeerState::Suspect)), (3000, changed(2, PeerState::Dead))]);
 }
@@ -282,11 +286,11 @@ fn new_incarnation_is_up_at_once_and_a_former_one_is_ignored() {
     pass(&mut liveness, 10, 600, &[]);
     assert_eq!(liveness.state(2), Some(PeerState::Dead));
     make(&mut cluster, &ClusterChange::Start(member(2, "a")));
-    liveness.handle_input(at(610), Input::Cluster(Arc::new(cluster)));
+    liveness.handle_input(at(610), FailureDetectorInput::Cluster(Arc::new(cluster)));
     assert_eq!(liveness.state(2), Some(PeerState::Suspect));
     liveness.handle_input(at(620), heard(2));
     assert_eq!((liveness.state(2), liveness.totals().strays), (Some(PeerState::Suspect), 1));
-    liveness.handle_input(at(630), Input::Heard { from: 2, incarnation: 2, rtt: None });
+    liveness.handle_input(at(630), FailureDetectorInput::Heard { from: 2, incarnation: 2, rtt: None });
     assert_eq!(liveness.state(2), Some(PeerState::Up));
     liveness.handle_input(at(640), heard(9));
     assert_eq!(liveness.totals().strays, 2);
@@ -297,7 +301,7 @@ fn a_probe_reply_reports_whether_the_peer_is_reachable() {
     let mut liveness = node(&["a", "b", "c"]);
     pass(&mut liveness, 10, 700, &[3]);
     for about in [2, 3, 9] {
-        liveness.handle_input(at(700), Input::Asked { from: 3, about, round: 5 });
+        liveness.handle_input(at(700), FailureDetectorInput::Asked { from: 3, about, round: 5 });
     }
     let answers: Vec<Effect> =
         effects(&mut liveness).into_iter().filter(|effect| matches!(effect, Effect::Answer { .. })).collect();

@@ -2,15 +2,15 @@
 
 use super::client::send;
 use super::codec::RawCodec;
-use super::{REJECTED_CODE, SENDER_METADATA_KEY};
+use super::{RPC_REJECTED_STATUS_CODE, SENDER_METADATA_KEY};
 use crate::RpcResult;
 use crate::authorisation::{RequestKind, admit, admit_tool, certificate, refused};
-use crate::core::{Core, count_refused};
-use crate::forward::{self, Hop};
-use crate::link::Envelope;
+use crate::core::{SharedState, count_refused};
+use crate::forward::{self, ForwardingDecision};
+use crate::link::MessageRouting;
 use crate::message::MAX_BODY_BYTES;
 use crate::proto::{Forwarding, Sender};
-use ::proto::Method;
+use ::proto::GrpcMethod;
 use bytes::Bytes;
 use prost::Message as _;
 use std::convert::Infallible;
@@ -24,17 +24,17 @@ use tonic::{Request, Response, Status};
 
 /// The longest reason for a rejection. It travels in a header, percent-encoded with up to 12 bytes per character, and a
 /// client accepts 16 kB of headers.
-const REASON_CHARS: usize = 1_000;
+const MAX_RPC_REJECTION_CHARS: usize = 1_000;
 
 /// All gRPC services of a node.
 #[derive(Clone)]
-pub(crate) struct Router<M> {
-    pub(crate) core: Arc<Core>,
+pub(crate) struct GrpcRouter<M> {
+    pub(crate) core: Arc<SharedState>,
     /// The service of `mesh.proto`, which also rejects unknown methods.
     pub(crate) mesh: M,
 }
 
-impl<M> tower::Service<http::Request<Body>> for Router<M>
+impl<M> tower::Service<http::Request<Body>> for GrpcRouter<M>
 where
     M: tower::Service<
             http::Request<Body>,
@@ -52,7 +52,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let Some(&method) = Method::ALL.iter().find(|method| method.path() == request.uri().path()) else {
+        let Some(&method) = GrpcMethod::ALL.iter().find(|method| method.path() == request.uri().path()) else {
             return tower::Service::call(&mut self.mesh, request);
         };
         let handler = MethodHandler { core: Arc::clone(&self.core), method };
@@ -64,8 +64,8 @@ where
 }
 
 struct MethodHandler {
-    core: Arc<Core>,
-    method: Method,
+    core: Arc<SharedState>,
+    method: GrpcMethod,
 }
 
 impl UnaryService<Bytes> for MethodHandler {
@@ -77,7 +77,7 @@ impl UnaryService<Bytes> for MethodHandler {
     }
 }
 
-async fn serve(core: Arc<Core>, method: Method, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
+async fn serve(core: Arc<SharedState>, method: GrpcMethod, request: Request<Bytes>) -> Result<Response<Bytes>, Status> {
     let onward = check(&core, method, &request)?;
     let body = request.into_inner();
     let result = match onward {
@@ -90,13 +90,17 @@ async fn serve(core: Arc<Core>, method: Method, request: Request<Bytes>) -> Resu
             pending.await.map_err(|error| Status::unavailable(error.to_string()))?
         }
     };
-    result
-        .map(Response::new)
-        .map_err(|why| Status::new(REJECTED_CODE, why.chars().take(REASON_CHARS).collect::<String>()))
+    result.map(Response::new).map_err(|why| {
+        Status::new(RPC_REJECTED_STATUS_CODE, why.chars().take(MAX_RPC_REJECTION_CHARS).collect::<String>())
+    })
 }
 
 /// Checks a node's request like a message on its stream. Returns the route if the request is for another node.
-fn check(core: &Core, method: Method, request: &Request<Bytes>) -> Result<Option<(Envelope, Forwarding)>, Status> {
+fn check(
+    core: &SharedState,
+    method: GrpcMethod,
+    request: &Request<Bytes>,
+) -> Result<Option<(MessageRouting, Forwarding)>, Status> {
     let (cluster, certificate) = (core.tables.cluster(), certificate(request));
     let Some(sender) = request.metadata().get_bin(SENDER_METADATA_KEY) else {
         admit_tool(&cluster, certificate.as_deref(), method).inspect_err(|_| count_refused("admission"))?;
@@ -110,10 +114,10 @@ fn check(core: &Core, method: Method, request: &Request<Bytes>) -> Result<Option
     if !core.inbound.is_current(from.node, from.incarnation) {
         return Err(refusal("admission"));
     }
-    let envelope = Envelope { generation: route_generation, forwarding };
+    let envelope = MessageRouting { generation: route_generation, forwarding };
     Ok(match forward::next_hop(core, &from, envelope).map_err(refusal)? {
-        Hop::Deliver { .. } => None,
-        Hop::Forward(ends) => Some((envelope, ends)),
+        ForwardingDecision::Deliver { .. } => None,
+        ForwardingDecision::Forward(ends) => Some((envelope, ends)),
     })
 }
 
@@ -123,7 +127,7 @@ fn refusal(reason: &'static str) -> Status {
 }
 
 /// Passes a request to this node's receiver, whose tasks stay off the mesh's runtime.
-pub(crate) async fn deliver(core: &Core, method: Method, request: Bytes) -> RpcResult {
+pub(crate) async fn deliver(core: &SharedState, method: GrpcMethod, request: Bytes) -> RpcResult {
     let (reply, result) = oneshot::channel();
     {
         let _entered = core.receiver_runtime.as_ref().map(tokio::runtime::Handle::enter);

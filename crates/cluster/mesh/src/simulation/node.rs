@@ -1,18 +1,18 @@
 //! One simulated node: its state machines, and a driver that executes their effects.
 
-use super::Message;
-use crate::handover::{self, Handover};
-use crate::leader::{self, Duties, Duty};
-use crate::lease::{self, LeaseHolder, LeaseResponse};
-use crate::liveness::{self, Liveness};
-use crate::timing::SafetyDelays;
+use super::SimulatedMessage;
+use crate::handover::{self, ShardHandover};
+use crate::leader::{self, LeaderDuty, LeaderDutyMachine};
+use crate::lease::{self, LeaseRenewalMachine, LeaseResponse};
+use crate::liveness::{self, FailureDetector};
+use crate::timing::ShardTakeoverDelays;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Status {
+pub(super) enum SimulatedNodeStatus {
     Running,
     Paused,
     Dead,
@@ -20,28 +20,28 @@ pub(super) enum Status {
 
 /// An action of a node that the simulation executes.
 #[derive(Debug)]
-pub(super) enum NodeAction {
-    Send(NodeId, Message),
+pub(super) enum SimulatedNodeAction {
+    Send(NodeId, SimulatedMessage),
     ProbeSip(NodeId),
     Start,
-    Duty(u64, Duty),
+    Duty(u64, LeaderDuty),
 }
 
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct SimulatedNode {
     pub(super) id: NodeId,
     pub(super) site: &'static str,
-    pub(super) status: Status,
+    pub(super) status: SimulatedNodeStatus,
     /// The offset of the node's clock from the global time, in microseconds.
     offset: u64,
     /// Increases with every restart.
     pub(super) process: u32,
     pub(super) applied: usize,
     pub(super) view: Arc<Cluster>,
-    pub(super) liveness: Liveness,
-    pub(super) holder: LeaseHolder,
-    pub(super) duties: Duties,
-    pub(super) handover: Handover,
+    pub(super) liveness: FailureDetector,
+    pub(super) holder: LeaseRenewalMachine,
+    pub(super) duties: LeaderDutyMachine,
+    pub(super) handover: ShardHandover,
     /// The term in which the node considers itself the leader.
     pub(super) leads: Option<u64>,
     /// When a quorum last confirmed its leadership, in global time.
@@ -49,25 +49,25 @@ pub(super) struct Node {
     /// The latest global time at which its lease may end, computed independently of the node.
     pub(super) lease_truth: u64,
     pub(super) expelled: bool,
-    pub(super) backlog: Vec<(NodeId, Message)>,
+    pub(super) backlog: Vec<(NodeId, SimulatedMessage)>,
     pub(super) wake_at: u64,
 }
 
-impl Node {
+impl SimulatedNode {
     pub(super) fn new(id: NodeId, site: &'static str, offset: u64, now: u64, incarnation: Option<u64>) -> Self {
         let mono = Instant::from_micros(now + offset);
         Self {
             id,
             site,
-            status: Status::Running,
+            status: SimulatedNodeStatus::Running,
             offset,
             process: 0,
             applied: 0,
             view: Arc::new(Cluster::default()),
-            liveness: Liveness::new(id, mono),
-            holder: LeaseHolder::new(id, incarnation, mono),
-            duties: Duties::new(id, SafetyDelays::default()),
-            handover: Handover::new(id, SafetyDelays::default()),
+            liveness: FailureDetector::new(id, mono),
+            holder: LeaseRenewalMachine::new(id, incarnation, mono),
+            duties: LeaderDutyMachine::new(id, ShardTakeoverDelays::default()),
+            handover: ShardHandover::new(id, ShardTakeoverDelays::default()),
             leads: None,
             confirmed: 0,
             lease_truth: 0,
@@ -89,21 +89,21 @@ impl Node {
     }
 
     pub(super) fn leased(&self, now: u64) -> bool {
-        self.status == Status::Running && self.holder.holds(self.mono(now))
+        self.status == SimulatedNodeStatus::Running && self.holder.holds(self.mono(now))
     }
 
     pub(super) fn acts_for(&self, shard: u16, now: u64) -> bool {
-        self.status == Status::Running && self.handover.acts_for(shard, self.mono(now), self.leased(now))
+        self.status == SimulatedNodeStatus::Running && self.handover.acts_for(shard, self.mono(now), self.leased(now))
     }
 
     /// Applies a newer view of the cluster.
     pub(super) fn see(&mut self, now: u64, index: usize, cluster: &Arc<Cluster>) {
         let mono = self.mono(now);
         (self.applied, self.view) = (index, Arc::clone(cluster));
-        self.handover.handle_input(mono, handover::Input::Cluster(cluster));
-        self.liveness.handle_input(mono, liveness::Input::Cluster(Arc::clone(cluster)));
-        self.duties.handle_input(mono, leader::Input::Cluster(Arc::clone(cluster)));
-        self.holder.handle_input(mono, lease::Input::Cluster(cluster));
+        self.handover.handle_input(mono, handover::ShardHandoverInput::Cluster(cluster));
+        self.liveness.handle_input(mono, liveness::FailureDetectorInput::Cluster(Arc::clone(cluster)));
+        self.duties.handle_input(mono, leader::LeaderDutyInput::Cluster(Arc::clone(cluster)));
+        self.holder.handle_input(mono, lease::LeaseRenewalInput::Cluster(cluster));
     }
 
     pub(super) fn wake(&mut self, now: u64) {
@@ -114,89 +114,110 @@ impl Node {
         self.handover.handle_timeout(mono);
     }
 
-    pub(super) fn take(&mut self, now: u64, from: NodeId, message: Message) -> Option<NodeAction> {
+    pub(super) fn take(&mut self, now: u64, from: NodeId, message: SimulatedMessage) -> Option<SimulatedNodeAction> {
         let mono = self.mono(now);
         match message {
-            Message::Beat { sent, incarnation, reaches } => {
+            SimulatedMessage::Beat { sent, incarnation, reaches } => {
                 self.liveness.note_reach(mono, from, &reaches);
-                self.liveness.handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: None });
-                return Some(NodeAction::Send(from, Message::Echo { sent, incarnation: self.holder.incarnation() }));
-            }
-            Message::Echo { sent, incarnation } => {
                 self.liveness
-                    .handle_input(mono, liveness::Input::Heard { from, incarnation, rtt: Some(mono.since(sent)) });
+                    .handle_input(mono, liveness::FailureDetectorInput::Heard { from, incarnation, rtt: None });
+                return Some(SimulatedNodeAction::Send(
+                    from,
+                    SimulatedMessage::Echo { sent, incarnation: self.holder.incarnation() },
+                ));
             }
-            Message::Ask { about, round } => {
-                self.liveness.handle_input(mono, liveness::Input::Asked { from, about, round });
+            SimulatedMessage::Echo { sent, incarnation } => {
+                self.liveness.handle_input(
+                    mono,
+                    liveness::FailureDetectorInput::Heard { from, incarnation, rtt: Some(mono.since(sent)) },
+                );
             }
-            Message::ProbeReply { about, round, heard } => {
+            SimulatedMessage::Ask { about, round } => {
+                self.liveness.handle_input(mono, liveness::FailureDetectorInput::Asked { from, about, round });
+            }
+            SimulatedMessage::ProbeReply { about, round, heard } => {
                 if !heard {
                     let state = liveness::PeerState::Suspect;
-                    self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state });
+                    self.duties.handle_input(mono, leader::LeaderDutyInput::Opinion { observer: from, about, state });
                 }
-                self.liveness.handle_input(mono, liveness::Input::Answered { via: from, about, round, heard });
+                self.liveness
+                    .handle_input(mono, liveness::FailureDetectorInput::Answered { via: from, about, round, heard });
             }
-            Message::SipAnswered { about } => {
-                self.liveness.handle_input(mono, liveness::Input::SipProbed { about, answered: true });
+            SimulatedMessage::SipAnswered { about } => {
+                self.liveness.handle_input(mono, liveness::FailureDetectorInput::SipProbed { about, answered: true });
             }
-            Message::Renew { stamp, incarnation, lease } => return self.grant(now, from, stamp, incarnation, lease),
-            Message::Grant { stamp, incarnation, version, lease, sent } => {
+            SimulatedMessage::Renew { stamp, incarnation, lease } => {
+                return self.grant(now, from, stamp, incarnation, lease);
+            }
+            SimulatedMessage::Grant { stamp, incarnation, version, lease, sent } => {
                 self.lease_truth = self.lease_truth.max(sent + micros(lease));
-                self.holder.handle_input(mono, lease::Input::Granted { stamp, incarnation, version, lease });
+                self.holder
+                    .handle_input(mono, lease::LeaseRenewalInput::Granted { stamp, incarnation, version, lease });
             }
-            Message::Opinions(opinions) => {
+            SimulatedMessage::Opinions(opinions) => {
                 for (about, state) in opinions {
-                    self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state });
+                    self.duties.handle_input(mono, leader::LeaderDutyInput::Opinion { observer: from, about, state });
                 }
             }
-            Message::Release(shards) => {
-                self.handover.handle_input(mono, handover::Input::Released { from, shards: &shards });
+            SimulatedMessage::Release(shards) => {
+                self.handover.handle_input(mono, handover::ShardHandoverInput::Released { from, shards: &shards });
             }
-            Message::Started(incarnation) => {
-                let input = incarnation.map_or(lease::Input::StartFailed, lease::Input::Started);
+            SimulatedMessage::Started(incarnation) => {
+                let input =
+                    incarnation.map_or(lease::LeaseRenewalInput::StartFailed, lease::LeaseRenewalInput::Started);
                 self.holder.handle_input(mono, input);
             }
-            Message::Done { ticket, made } => self.duties.handle_input(mono, leader::Input::Done { ticket, made }),
-            Message::Leads(term) => {
+            SimulatedMessage::Done { ticket, made } => {
+                self.duties.handle_input(mono, leader::LeaderDutyInput::Done { ticket, made })
+            }
+            SimulatedMessage::Leads(term) => {
                 self.leads = term;
                 self.duties.handle_input(
                     mono,
-                    leader::Input::Leads(term.map(|term| leader::LeaderTerm { term, former: None })),
+                    leader::LeaderDutyInput::Leads(term.map(|term| leader::LeaderTerm { term, former: None })),
                 );
             }
-            Message::Leader(leader, voters) => {
+            SimulatedMessage::Leader(leader, voters) => {
                 self.liveness.set_voters(voters);
                 self.liveness.set_leader(Some(leader));
-                self.holder.handle_input(mono, lease::Input::Leader(Some(leader)));
+                self.holder.handle_input(mono, lease::LeaseRenewalInput::Leader(Some(leader)));
             }
-            Message::Applied(_) => {}
+            SimulatedMessage::Applied(_) => {}
         }
         None
     }
 
     /// Grants a lease only if a quorum confirmed the leadership so recently that no other leader can have been elected.
-    fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64, lease: Duration) -> Option<NodeAction> {
+    fn grant(
+        &mut self,
+        now: u64,
+        to: NodeId,
+        stamp: Instant,
+        incarnation: u64,
+        lease: Duration,
+    ) -> Option<SimulatedNodeAction> {
         if self.leads.is_none() || now > self.confirmed + 500_000 {
             return None;
         }
         match self.duties.renew(self.mono(now), to, incarnation, lease) {
             // `sent` is filled in by the world, which knows the sender's clock.
-            LeaseResponse::Granted { version } => {
-                Some(NodeAction::Send(to, Message::Grant { stamp, incarnation, version, lease, sent: 0 }))
-            }
+            LeaseResponse::Granted { version } => Some(SimulatedNodeAction::Send(
+                to,
+                SimulatedMessage::Grant { stamp, incarnation, version, lease, sent: 0 },
+            )),
             LeaseResponse::Refused(_) => None,
         }
     }
 
     /// Collects the pending effects of all state machines.
-    pub(super) fn actions(&mut self, now: u64) -> Vec<NodeAction> {
+    pub(super) fn actions(&mut self, now: u64) -> Vec<SimulatedNodeAction> {
         let mut actions = Vec::new();
         while let Some(effect) = self.liveness.poll_effect() {
             match effect {
                 liveness::Effect::Beat { to } => {
-                    actions.push(NodeAction::Send(
+                    actions.push(SimulatedNodeAction::Send(
                         to,
-                        Message::Beat {
+                        SimulatedMessage::Beat {
                             sent: self.mono(now),
                             incarnation: self.holder.incarnation(),
                             reaches: Vec::from_iter(self.liveness.live()),
@@ -204,14 +225,14 @@ impl Node {
                     ));
                 }
                 liveness::Effect::Probe { via, about, round } => {
-                    actions.push(NodeAction::Send(via, Message::Ask { about, round }));
+                    actions.push(SimulatedNodeAction::Send(via, SimulatedMessage::Ask { about, round }));
                 }
-                liveness::Effect::ProbeSip { about } => actions.push(NodeAction::ProbeSip(about)),
+                liveness::Effect::ProbeSip { about } => actions.push(SimulatedNodeAction::ProbeSip(about)),
                 liveness::Effect::Answer { to, about, round, heard } => {
-                    actions.push(NodeAction::Send(to, Message::ProbeReply { about, round, heard }));
+                    actions.push(SimulatedNodeAction::Send(to, SimulatedMessage::ProbeReply { about, round, heard }));
                 }
                 liveness::Effect::Changed { node, state, .. } => {
-                    let input = leader::Input::Opinion { observer: self.id, about: node, state };
+                    let input = leader::LeaderDutyInput::Opinion { observer: self.id, about: node, state };
                     self.duties.handle_input(self.mono(now), input);
                 }
             }
@@ -219,10 +240,12 @@ impl Node {
         while let Some(effect) = self.holder.poll_effect() {
             match effect {
                 lease::Effect::Renew { to, stamp, incarnation } => {
-                    actions
-                        .push(NodeAction::Send(to, Message::Renew { stamp, incarnation, lease: self.holder.wanted() }));
+                    actions.push(SimulatedNodeAction::Send(
+                        to,
+                        SimulatedMessage::Renew { stamp, incarnation, lease: self.holder.wanted() },
+                    ));
                 }
-                lease::Effect::Start => actions.push(NodeAction::Start),
+                lease::Effect::Start => actions.push(SimulatedNodeAction::Start),
                 lease::Effect::Begun(_) | lease::Effect::Held(_) => {}
                 lease::Effect::Expelled => self.expelled = true,
             }
@@ -230,13 +253,13 @@ impl Node {
         while let Some(effect) = self.handover.poll_effect() {
             match effect {
                 handover::Effect::Release { to, shards } => {
-                    actions.push(NodeAction::Send(to, Message::Release(shards)))
+                    actions.push(SimulatedNodeAction::Send(to, SimulatedMessage::Release(shards)))
                 }
                 handover::Effect::Changed => {}
             }
         }
         while let Some(leader::Effect { ticket, duty }) = self.duties.poll_effect() {
-            actions.push(NodeAction::Duty(ticket, duty));
+            actions.push(SimulatedNodeAction::Duty(ticket, duty));
         }
         actions
     }

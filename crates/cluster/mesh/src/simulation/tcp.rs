@@ -1,17 +1,17 @@
 //! Links with a steady latency, on which a lost message is retransmitted and holds up those behind it.
 
-use super::{Message, SeededRng};
+use super::{SeededRng, SimulatedMessage};
 use placement::NodeId;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
-pub(super) struct Tcp {
+pub(super) struct SimulatedTcp {
     rtt_us: u64,
     /// The last arrival by sender, recipient, and whether the recipient has opened the connection.
     arrivals: BTreeMap<(NodeId, NodeId, bool), u64>,
 }
 
-impl Tcp {
+impl SimulatedTcp {
     pub(super) const fn new(rtt_ms: u64) -> Self {
         Self { rtt_us: rtt_ms * 1000, arrivals: BTreeMap::new() }
     }
@@ -27,8 +27,11 @@ impl Tcp {
     }
 
     /// When a message that arrives at `at` is delivered.
-    pub(super) fn in_order(&mut self, from: NodeId, to: NodeId, message: &Message, at: u64) -> u64 {
-        let is_reply = matches!(message, Message::Echo { .. } | Message::Grant { .. } | Message::ProbeReply { .. });
+    pub(super) fn in_order(&mut self, from: NodeId, to: NodeId, message: &SimulatedMessage, at: u64) -> u64 {
+        let is_reply = matches!(
+            message,
+            SimulatedMessage::Echo { .. } | SimulatedMessage::Grant { .. } | SimulatedMessage::ProbeReply { .. }
+        );
         let last = self.arrivals.entry((from, to, is_reply)).or_default();
         *last = at.max(*last);
         *last

@@ -1,6 +1,6 @@
-use super::node::Status;
-use super::tcp::Tcp;
-use super::world::World;
+use super::node::SimulatedNodeStatus;
+use super::tcp::SimulatedTcp;
+use super::world::SimulationWorld;
 use crate::liveness::PeerState;
 use placement::{ClusterChange, Liveness, NodeId, balance};
 
@@ -18,7 +18,7 @@ fn seeds() -> std::ops::Range<u64> {
 const LARGE_CLUSTER: [&str; 9] = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
 
 /// How many incarnations were fenced. The leader repeats a fence whose result was lost, which changes nothing.
-fn fences(world: &World) -> usize {
+fn fences(world: &SimulationWorld) -> usize {
     let fenced = world.made.iter().filter_map(|(_, change)| {
         let ClusterChange::Fence { node, incarnation, .. } = change else { return None };
         Some((node, incarnation))
@@ -26,12 +26,12 @@ fn fences(world: &World) -> usize {
     fenced.collect::<std::collections::BTreeSet<_>>().len()
 }
 
-fn all_served(world: &World) -> bool {
+fn all_served(world: &SimulationWorld) -> bool {
     world.served() == 1024
 }
 
-fn calm(seed: u64, sites: &[&'static str]) -> World {
-    let mut world = World::new(seed, sites, true);
+fn calm(seed: u64, sites: &[&'static str]) -> SimulationWorld {
+    let mut world = SimulationWorld::new(seed, sites, true);
     world.run(4000);
     assert!(all_served(&world), "only {} shards are served", world.served());
     world
@@ -48,7 +48,7 @@ fn a_quiet_cluster_serves_every_shard_and_moves_nothing() {
 
 #[test]
 fn shards_of_one_node_are_rebalanced_and_served_without_fencing() {
-    let mut world = World::new(3, &["a", "b", "c", "a", "b"], false);
+    let mut world = SimulationWorld::new(3, &["a", "b", "c", "a", "b"], false);
     world.run(4000);
     let spread = world.run_until(20_000, |world| balance(world.oracle.newest()).is_empty());
     assert!(spread.is_some(), "not balanced after 20 s");
@@ -85,7 +85,8 @@ fn a_large_cluster_suspects_a_killed_non_voter_everywhere_before_its_shards_move
             5
         );
         world.kill(9);
-        let is_suspected = |world: &World| (1..=8).all(|id| world.nodes[&id].liveness.state(9) != Some(PeerState::Up));
+        let is_suspected =
+            |world: &SimulationWorld| (1..=8).all(|id| world.nodes[&id].liveness.state(9) != Some(PeerState::Up));
         let suspected = world.run_until(1400, is_suspected).expect("all nodes suspect it");
         assert!(world.run_until(2500 - suspected, all_served).is_some(), "seed {seed}");
         assert_eq!(fences(&world), 1);
@@ -199,9 +200,9 @@ fn a_restarted_node_takes_up_its_shards_in_a_new_incarnation() {
 }
 
 /// Three sites with a round trip of 20 ms, which have shortened their timeouts.
-fn nearby_sites(seed: u64) -> World {
-    let mut world = World::new(seed, &["a", "b", "c"], true);
-    (world.tcp, world.edges) = (Some(Tcp::new(20)), true);
+fn nearby_sites(seed: u64) -> SimulationWorld {
+    let mut world = SimulationWorld::new(seed, &["a", "b", "c"], true);
+    (world.tcp, world.edges) = (Some(SimulatedTcp::new(20)), true);
     world.run(15_000 + seed * 37 % 200);
     world
 }
@@ -234,16 +235,16 @@ fn half_an_hour_of_three_percent_loss_fences_no_node() {
 }
 
 /// Something goes wrong.
-fn fault(world: &mut World) {
+fn fault(world: &mut SimulationWorld) {
     let ids = world.ids();
     let (one, other) = (*world.rng.pick(&ids), *world.rng.pick(&ids));
     let (from, to) = (world.nodes[&one].site, world.nodes[&other].site);
     let status = world.nodes[&one].status;
     match (world.rng.between(0, 12), status) {
-        (0 | 1, Status::Running) => world.kill(one),
-        (0..=3, Status::Dead) => world.restart(one),
-        (2..=4, Status::Running) => world.pause(one),
-        (0..=5, Status::Paused) => world.resume(one),
+        (0 | 1, SimulatedNodeStatus::Running) => world.kill(one),
+        (0..=3, SimulatedNodeStatus::Dead) => world.restart(one),
+        (2..=4, SimulatedNodeStatus::Running) => world.pause(one),
+        (0..=5, SimulatedNodeStatus::Paused) => world.resume(one),
         (6, _) => {
             let (left, right) = (world.in_site(from), world.in_site(to));
             world.link(&left, &right, false);
@@ -263,21 +264,21 @@ fn fault(world: &mut World) {
     }
 }
 
-fn heal(world: &mut World) {
+fn heal(world: &mut SimulationWorld) {
     (world.loss_percent, world.edges) = (0, false);
     world.cut.clear();
     for id in world.ids() {
         match world.nodes[&id].status {
-            Status::Paused => world.resume(id),
-            Status::Dead => world.restart(id),
-            Status::Running => {}
+            SimulatedNodeStatus::Paused => world.resume(id),
+            SimulatedNodeStatus::Dead => world.restart(id),
+            SimulatedNodeStatus::Running => {}
         }
     }
 }
 
 fn chaos(seed: u64, sites: &[&'static str]) {
     let balanced = !seed.is_multiple_of(4);
-    let mut world = World::new(seed, sites, balanced);
+    let mut world = SimulationWorld::new(seed, sites, balanced);
     // Half of the runs start with short leases.
     world.run(if seed.is_multiple_of(2) { 3000 } else { 13_000 });
     for _ in 0..14 {

@@ -1,54 +1,54 @@
 //! The simulated environment: time, the network, the log, fault injection and invariant checks.
 
-use super::node::{Node, NodeAction, Status};
-use super::oracle::{Client, Oracle, Proposal};
-use super::tcp::Tcp;
-use super::{Message, SeededRng};
-use crate::leader::{self, Duty};
+use super::node::{SimulatedNode, SimulatedNodeAction, SimulatedNodeStatus};
+use super::oracle::{SimulatedProposal, SimulatedProposer, SimulatedRaft};
+use super::tcp::SimulatedTcp;
+use super::{SeededRng, SimulatedMessage};
+use crate::leader::{self, LeaderDuty};
 use crate::testing::{balanced, founded, member};
-use placement::{ClusterChange, Member, NodeId, Outcome, SHARD_COUNT};
+use placement::{ClusterChange, ClusterChangeOutcome, Member, NodeId, SHARD_COUNT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const TICK_US: u64 = 20_000;
+const SIMULATION_TICK_US: u64 = 20_000;
 
 #[derive(Debug)]
-enum Event {
+enum SimulationEvent {
     Wake(NodeId),
-    Deliver { to: NodeId, process: u32, from: NodeId, message: Message },
+    Deliver { to: NodeId, process: u32, from: NodeId, message: SimulatedMessage },
     Decide(u64),
     Tick,
 }
 
 #[derive(Debug)]
-pub(super) struct World {
+pub(super) struct SimulationWorld {
     pub(super) now: u64,
     pub(super) rng: SeededRng,
-    events: BTreeMap<(u64, u64), Event>,
+    events: BTreeMap<(u64, u64), SimulationEvent>,
     sequence: u64,
-    pub(super) nodes: BTreeMap<NodeId, Node>,
-    pub(super) oracle: Oracle,
+    pub(super) nodes: BTreeMap<NodeId, SimulatedNode>,
+    pub(super) oracle: SimulatedRaft,
     /// The broken links, as (from, to).
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
     /// Whether SIP addresses stay reachable across broken links.
     pub(super) edges: bool,
     pub(super) loss_percent: u64,
     /// Replaces the links that drop and reorder messages.
-    pub(super) tcp: Option<Tcp>,
+    pub(super) tcp: Option<SimulatedTcp>,
     /// Changes that were made, for the tests to read.
     pub(super) made: Vec<(u64, ClusterChange)>,
 }
 
-impl World {
+impl SimulationWorld {
     /// Creates a cluster of nodes 1, 2, … in these sites, optionally with balanced shards.
     pub(super) fn new(seed: u64, sites: &[&'static str], spread: bool) -> Self {
         let mut rng = SeededRng(seed);
         let cluster = if spread { balanced(sites) } else { founded(sites) };
-        let nodes: BTreeMap<NodeId, Node> = (1..)
+        let nodes: BTreeMap<NodeId, SimulatedNode> = (1..)
             .zip(sites)
-            .map(|(id, site)| (id, Node::new(id, site, rng.between(0, 1_000_000_000_000), 0, Some(1))))
+            .map(|(id, site)| (id, SimulatedNode::new(id, site, rng.between(0, 1_000_000_000_000), 0, Some(1))))
             .collect();
-        let oracle = Oracle {
+        let oracle = SimulatedRaft {
             states: vec![Arc::new(cluster)],
             voters: nodes.keys().copied().take(if sites.len() >= 5 { 5 } else { 3 }).collect(),
             learners: nodes.keys().copied().skip(if sites.len() >= 5 { 5 } else { 3 }).collect(),
@@ -73,7 +73,7 @@ impl World {
         for id in world.ids() {
             world.with(id, |node, now, oracle| node.see(now, 0, oracle.newest()));
         }
-        world.after(TICK_US, Event::Tick);
+        world.after(SIMULATION_TICK_US, SimulationEvent::Tick);
         world
     }
 
@@ -108,13 +108,13 @@ impl World {
     }
 
     pub(super) fn pause(&mut self, id: NodeId) {
-        self.node(id).status = Status::Paused;
+        self.node(id).status = SimulatedNodeStatus::Paused;
     }
 
     /// Resumes a paused node. Its links may have been lost meanwhile, and its timers and queued messages are processed
     /// in random order.
     pub(super) fn resume(&mut self, id: NodeId) {
-        self.node(id).status = Status::Running;
+        self.node(id).status = SimulatedNodeStatus::Running;
         let mut backlog = std::mem::take(&mut self.node(id).backlog);
         let wake_first = self.rng.percent(50);
         let lost = self.rng.percent(50);
@@ -132,7 +132,7 @@ impl World {
     pub(super) fn kill(&mut self, id: NodeId) {
         // A restarted process does not keep its previous leadership.
         self.oracle.leader = self.oracle.leader.filter(|leader| *leader != id);
-        self.node(id).status = Status::Dead;
+        self.node(id).status = SimulatedNodeStatus::Dead;
         self.node(id).process += 1;
     }
 
@@ -168,44 +168,44 @@ impl World {
     /// Applies an operator's change, if there is a leader.
     pub(super) fn change(&mut self, change: ClusterChange) {
         if let Some(leader) = self.oracle.leader {
-            self.propose(Client::Duty(leader, u32::MAX, 0), change);
+            self.propose(SimulatedProposer::Duty(leader, u32::MAX, 0), change);
         }
     }
 
-    fn node(&mut self, id: NodeId) -> &mut Node {
+    fn node(&mut self, id: NodeId) -> &mut SimulatedNode {
         self.nodes.get_mut(&id).expect("a node of this world")
     }
 
-    fn after(&mut self, micros: u64, event: Event) {
+    fn after(&mut self, micros: u64, event: SimulationEvent) {
         self.sequence += 1;
         self.events.insert((self.now + micros, self.sequence), event);
     }
 
-    fn happen(&mut self, event: Event) {
+    fn happen(&mut self, event: SimulationEvent) {
         match event {
-            Event::Wake(id) => {
-                if self.nodes[&id].status == Status::Running && self.nodes[&id].wake_at == self.now {
+            SimulationEvent::Wake(id) => {
+                if self.nodes[&id].status == SimulatedNodeStatus::Running && self.nodes[&id].wake_at == self.now {
                     self.with(id, |node, now, _| node.wake(now));
                 }
             }
-            Event::Deliver { to, process, from, message } => {
+            SimulationEvent::Deliver { to, process, from, message } => {
                 let node = self.node(to);
                 match node.status {
                     _ if node.process != process => {}
-                    Status::Running => self.deliver(to, from, message),
-                    Status::Paused if node.backlog.len() < 500 || message.is_local() => {
+                    SimulatedNodeStatus::Running => self.deliver(to, from, message),
+                    SimulatedNodeStatus::Paused if node.backlog.len() < 500 || message.is_local() => {
                         node.backlog.push((from, message))
                     }
-                    Status::Paused | Status::Dead => {}
+                    SimulatedNodeStatus::Paused | SimulatedNodeStatus::Dead => {}
                 }
             }
-            Event::Decide(number) => self.decide(number),
-            Event::Tick => self.tick(),
+            SimulationEvent::Decide(number) => self.decide(number),
+            SimulationEvent::Tick => self.tick(),
         }
     }
 
-    fn deliver(&mut self, to: NodeId, from: NodeId, message: Message) {
-        if let Message::Applied(index) = message {
+    fn deliver(&mut self, to: NodeId, from: NodeId, message: SimulatedMessage) {
+        if let SimulatedMessage::Applied(index) = message {
             return self.with(to, |node, now, oracle| {
                 if index > node.applied {
                     node.see(now, index, &oracle.states[index]);
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// Runs an action on a node, executes its effects and checks the invariants.
-    fn with(&mut self, id: NodeId, happening: impl FnOnce(&mut Node, u64, &Oracle)) {
+    fn with(&mut self, id: NodeId, happening: impl FnOnce(&mut SimulatedNode, u64, &SimulatedRaft)) {
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node of this world");
         happening(node, now, &self.oracle);
@@ -233,64 +233,67 @@ impl World {
         let next = self.nodes[&id].next_wake().map_or(u64::MAX, |at| at.max(now + 1));
         if next != self.nodes[&id].wake_at && next != u64::MAX {
             self.node(id).wake_at = next;
-            self.after(next - now, Event::Wake(id));
+            self.after(next - now, SimulationEvent::Wake(id));
         }
         self.look(id);
     }
 
-    fn perform(&mut self, by: NodeId, action: NodeAction) {
+    fn perform(&mut self, by: NodeId, action: SimulatedNodeAction) {
         match action {
-            NodeAction::Send(to, message) => self.send(by, to, message),
-            NodeAction::ProbeSip(about) => {
+            SimulatedNodeAction::Send(to, message) => self.send(by, to, message),
+            SimulatedNodeAction::ProbeSip(about) => {
                 let is_lost = self.tcp.is_some() && self.rng.percent(2 * self.loss_percent);
-                if self.edges && !is_lost && self.nodes.get(&about).is_some_and(|node| node.status == Status::Running) {
+                if self.edges
+                    && !is_lost
+                    && self.nodes.get(&about).is_some_and(|node| node.status == SimulatedNodeStatus::Running)
+                {
                     let delay = self.rng.between(20_000, 90_000);
-                    self.post(by, about, Message::SipAnswered { about }, delay);
+                    self.post(by, about, SimulatedMessage::SipAnswered { about }, delay);
                 }
             }
-            NodeAction::Start => {
+            SimulatedNodeAction::Start => {
                 let node = &self.nodes[&by];
                 let incarnation = node.view.member(by).map_or(0, |member| member.incarnation);
                 let member = Member { incarnation, ..member(by, node.site) };
-                let client = Client::Starting(by, node.process);
+                let client = SimulatedProposer::Starting(by, node.process);
                 match self.oracle.leader {
                     Some(leader) if self.reach(by, leader) => self.propose(client, ClusterChange::Start(member)),
                     Some(_) | None => self.answer(client, None),
                 }
             }
-            NodeAction::Duty(ticket, duty) => self.on_duty(by, ticket, duty),
+            SimulatedNodeAction::Duty(ticket, duty) => self.on_duty(by, ticket, duty),
         }
     }
 
-    fn on_duty(&mut self, by: NodeId, ticket: u64, duty: Duty) {
-        let client = Client::Duty(by, self.nodes[&by].process, ticket);
+    fn on_duty(&mut self, by: NodeId, ticket: u64, duty: LeaderDuty) {
+        let client = SimulatedProposer::Duty(by, self.nodes[&by].process, ticket);
         if self.oracle.leader != Some(by) || self.nodes[&by].leads != Some(self.oracle.term) {
             return self.answer(client, None);
         }
         match duty {
-            Duty::Fence { node, incarnation } => {
+            LeaderDuty::Fence { node, incarnation } => {
                 self.propose(client, ClusterChange::Fence { node, incarnation, ends_drain: false })
             }
-            Duty::Place(moves) => self.propose(client, ClusterChange::Place(moves)),
-            Duty::AddLearner { node, .. } => {
+            LeaderDuty::Place(moves) => self.propose(client, ClusterChange::Place(moves)),
+            LeaderDuty::AddLearner { node, .. } => {
                 self.oracle.learners.insert(node);
                 self.answer(client, Some(0));
             }
-            Duty::DropLearner(node) => {
+            LeaderDuty::DropLearner(node) => {
                 self.oracle.learners.remove(&node);
                 self.answer(client, Some(0));
             }
-            Duty::SetVoters(voters) => {
+            LeaderDuty::SetVoters(voters) => {
                 let all: BTreeSet<NodeId> = self.oracle.voters.union(&self.oracle.learners).copied().collect();
                 assert!(voters.is_subset(&all), "a voter that never learned");
                 self.oracle.learners = all.difference(&voters).copied().collect();
                 self.oracle.voters = voters;
                 self.answer(client, Some(0));
             }
-            Duty::TransferLead(successor) => {
+            LeaderDuty::TransferLead(successor) => {
                 assert!(self.oracle.voters.contains(&successor), "it gives its lead to one that does not vote");
                 // The node no longer confirms its leadership, whatever the outcome.
-                self.deliver(by, by, Message::Leads(None));
+                self.deliver(by, by, SimulatedMessage::Leads(None));
                 if self.reach(by, successor) && self.quorate(successor) {
                     self.elected(successor);
                 }
@@ -298,13 +301,13 @@ impl World {
         }
     }
 
-    fn post(&mut self, to: NodeId, from: NodeId, message: Message, delay: u64) {
+    fn post(&mut self, to: NodeId, from: NodeId, message: SimulatedMessage, delay: u64) {
         let process = self.nodes[&to].process;
-        self.after(delay, Event::Deliver { to, process, from, message });
+        self.after(delay, SimulationEvent::Deliver { to, process, from, message });
     }
 
-    fn send(&mut self, from: NodeId, to: NodeId, mut message: Message) {
-        if let Message::Grant { stamp, sent, .. } = &mut message {
+    fn send(&mut self, from: NodeId, to: NodeId, mut message: SimulatedMessage) {
+        if let SimulatedMessage::Grant { stamp, sent, .. } = &mut message {
             *sent = self.nodes[&to].true_time(*stamp);
         }
         if let Some(tcp) = self.tcp.as_mut().filter(|_| from != to && !self.cut.contains(&(from, to))) {
@@ -327,7 +330,7 @@ impl World {
 
     /// Whether two nodes reach each other in both directions.
     fn reach(&self, one: NodeId, other: NodeId) -> bool {
-        let running = |id: NodeId| self.nodes[&id].status == Status::Running;
+        let running = |id: NodeId| self.nodes[&id].status == SimulatedNodeStatus::Running;
         let open = !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one));
         running(one) && running(other) && (open || one == other)
     }
@@ -337,12 +340,12 @@ impl World {
         with * 2 > self.oracle.voters.len()
     }
 
-    fn propose(&mut self, client: Client, change: ClusterChange) {
+    fn propose(&mut self, client: SimulatedProposer, change: ClusterChange) {
         self.sequence += 1;
         let number = self.sequence;
-        self.oracle.open.push((number, Proposal { client, change, stuck: false }));
+        self.oracle.open.push((number, SimulatedProposal { client, change, stuck: false }));
         let delay = self.rng.between(1_000, 90_000);
-        self.after(delay, Event::Decide(number));
+        self.after(delay, SimulationEvent::Decide(number));
     }
 
     /// Commits a proposal if its leader still has a quorum. Otherwise no result is reported, and the next leader may or
@@ -357,7 +360,7 @@ impl World {
         self.commit(&proposal, Some(leader));
     }
 
-    fn commit(&mut self, proposal: &Proposal, leader: Option<NodeId>) {
+    fn commit(&mut self, proposal: &SimulatedProposal, leader: Option<NodeId>) {
         if let ClusterChange::Fence { node, incarnation, .. } = proposal.change {
             let struck = &self.nodes[&node];
             let holds = struck.leased(self.now) && struck.holder.incarnation() == incarnation;
@@ -366,16 +369,16 @@ impl World {
         let outcome = self.oracle.commit(&proposal.change);
         let index = self.oracle.states.len() - 1;
         let made = match outcome {
-            Outcome::Done { incarnation, .. } => {
+            ClusterChangeOutcome::Done { incarnation, .. } => {
                 self.made.push((self.now, proposal.change.clone()));
                 Some(incarnation)
             }
-            Outcome::Stale(_) => None,
+            ClusterChangeOutcome::Stale(_) => None,
         };
         for id in self.ids() {
             let delay = if leader == Some(id) { self.rng.between(1, 20_000) } else { self.rng.between(1_000, 90_000) };
             if leader.is_some_and(|leader| self.reach(leader, id)) {
-                self.post(id, id, Message::Applied(index), delay);
+                self.post(id, id, SimulatedMessage::Applied(index), delay);
             }
         }
         // Occasionally the result is lost.
@@ -383,34 +386,41 @@ impl World {
         self.answer(proposal.client, reported);
     }
 
-    fn answer(&mut self, client: Client, made: Option<u64>) {
+    fn answer(&mut self, client: SimulatedProposer, made: Option<u64>) {
         let delay = self.rng.between(1_000, 60_000);
         let (to, process, message) = match client {
-            Client::Starting(node, process) => (node, process, Message::Started(made)),
-            Client::Duty(node, process, ticket) => (node, process, Message::Done { ticket, made: made.is_some() }),
+            SimulatedProposer::Starting(node, process) => (node, process, SimulatedMessage::Started(made)),
+            SimulatedProposer::Duty(node, process, ticket) => {
+                (node, process, SimulatedMessage::Done { ticket, made: made.is_some() })
+            }
         };
-        self.after(delay, Event::Deliver { to, process, from: to, message });
+        self.after(delay, SimulationEvent::Deliver { to, process, from: to, message });
     }
 
     /// Runs every 20 ms: elections, leadership confirmations, log replication and the nodes' periodic reports.
     fn tick(&mut self) {
-        self.after(TICK_US, Event::Tick);
+        self.after(SIMULATION_TICK_US, SimulationEvent::Tick);
         self.elect();
         let newest = self.oracle.states.len() - 1;
-        for id in self.ids().into_iter().filter(|id| self.nodes[id].status == Status::Running).collect::<Vec<_>>() {
+        for id in self
+            .ids()
+            .into_iter()
+            .filter(|id| self.nodes[id].status == SimulatedNodeStatus::Running)
+            .collect::<Vec<_>>()
+        {
             let stale = self.nodes[&id].leads.is_some() && self.now > self.nodes[&id].confirmed + 500_000;
             if stale || self.nodes[&id].leads.is_some_and(|term| term != self.oracle.term && self.rng.percent(20)) {
-                self.deliver(id, id, Message::Leads(None));
+                self.deliver(id, id, SimulatedMessage::Leads(None));
             }
             let Some(leader) = self.oracle.leader.filter(|leader| self.reach(id, *leader)) else { continue };
-            self.deliver(id, leader, Message::Leader(leader, self.oracle.voters.clone()));
+            self.deliver(id, leader, SimulatedMessage::Leader(leader, self.oracle.voters.clone()));
             if self.nodes[&id].applied < newest && self.quorate(leader) && self.rng.percent(20) {
-                self.deliver(id, id, Message::Applied(newest));
+                self.deliver(id, id, SimulatedMessage::Applied(newest));
             }
             if self.rng.percent(10) {
                 let mono = self.nodes[&id].mono(self.now);
                 let opinions = self.nodes[&id].liveness.figures(mono).map(|(node, figures)| (node, figures.opinion));
-                let opinions = Message::Opinions(opinions.collect());
+                let opinions = SimulatedMessage::Opinions(opinions.collect());
                 self.send(id, leader, opinions);
             }
         }
@@ -457,14 +467,14 @@ impl World {
     /// Makes a node the leader once it has applied all entries.
     fn lead(&mut self, id: NodeId) {
         let newest = self.oracle.states.len() - 1;
-        self.deliver(id, id, Message::Applied(newest));
+        self.deliver(id, id, SimulatedMessage::Applied(newest));
         let raft_members: BTreeMap<NodeId, leader::RaftMember> = self.raft_members();
         self.with(id, |node, now, _| {
             let mono = node.mono(now);
-            node.duties.handle_input(mono, leader::Input::Raft(raft_members));
+            node.duties.handle_input(mono, leader::LeaderDutyInput::Raft(raft_members));
         });
         let term = self.oracle.term;
-        self.deliver(id, id, Message::Leads(Some(term)));
+        self.deliver(id, id, SimulatedMessage::Leads(Some(term)));
     }
 
     fn raft_members(&self) -> BTreeMap<NodeId, leader::RaftMember> {

@@ -5,7 +5,7 @@ use crate::lab::{Lab, Node, message};
 use bytes::Bytes;
 use mesh::{Error, MessageKind};
 use placement::NodeId;
-use proto::Method;
+use proto::GrpcMethod;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ async fn each_link_can_be_bypassed_in_both_directions() {
             assert!(matches!(refused, Err(Error::Refused(node)) if node == id), "{refused:?}");
             assert_eq!(received(to), [(from.handle.me(), "BYE".into())], "it names the sender, not the forwarder");
             assert!(from.handle.has_rpcs(id));
-            for method in [Method::HangUp, Method::StoreRecording] {
+            for method in [GrpcMethod::HangUp, GrpcMethod::StoreRecording] {
                 assert_eq!(
                     from.handle.call(id, method, "abc".into(), REQUEST_TIMEOUT).await.expect("a reply"),
                     Ok("cba".into())
@@ -60,7 +60,7 @@ async fn each_link_can_be_bypassed_in_both_directions() {
                     Err("empty".into())
                 );
             }
-            from.handle.call(id, Method::ReadRecording, "abc".into(), REQUEST_TIMEOUT).await.expect_err("no reply");
+            from.handle.call(id, GrpcMethod::ReadRecording, "abc".into(), REQUEST_TIMEOUT).await.expect_err("no reply");
             assert_eq!([to, third].map(|node| node.inbox.stalled.lock().expect("whole").len()), [1, 0]);
             assert!(from.leased() && from.handle.incarnation() == 1);
         }

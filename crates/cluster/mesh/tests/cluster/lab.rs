@@ -2,15 +2,17 @@
 
 use crate::network::{SimulatedNetwork, Socket};
 use bytes::Bytes;
-use mesh::{Clock, Error, Handle, Mesh, MessageKind, NodeMessage, Options, Receiver, Reply, RpcReply};
+use mesh::{
+    Clock, Error, Handle, Mesh, MessageKind, NodeMessage, NodeMessageHandler, Options, ReplySender, RpcReplySender,
+};
 use placement::NodeId;
-use proto::Method;
+use proto::GrpcMethod;
 use ractor::{Actor, ActorRef};
 use raft_store::Storage;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use supervise::{Child, StatusRequest, Strategy, Supervisor, SupervisorSpec};
+use supervise::{ChildSpec, RestartStrategy, StatusRequest, Supervisor, SupervisorSpec};
 
 /// The timeout for any step, in virtual time.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,12 +39,12 @@ pub(crate) struct Node {
 #[derive(Default)]
 pub(crate) struct Inbox {
     pub(crate) received: Mutex<Vec<(NodeId, NodeMessage)>>,
-    pub(crate) kept: Mutex<Vec<Reply>>,
-    pub(crate) stalled: Mutex<Vec<RpcReply>>,
+    pub(crate) kept: Mutex<Vec<ReplySender>>,
+    pub(crate) stalled: Mutex<Vec<RpcReplySender>>,
 }
 
-impl Receiver for Inbox {
-    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
+impl NodeMessageHandler for Inbox {
+    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<ReplySender>) {
         match reply {
             None => self.received.lock().expect("whole").push((from, message)),
             Some(reply) if message.kind == MessageKind::Checkpoint => self.kept.lock().expect("whole").push(reply),
@@ -51,8 +53,8 @@ impl Receiver for Inbox {
         }
     }
 
-    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
-        if method == Method::ReadRecording {
+    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender) {
+        if method == GrpcMethod::ReadRecording {
             return self.stalled.lock().expect("whole").push(reply);
         }
         let _ = reply.send(if request.is_empty() {
@@ -89,16 +91,16 @@ impl Lab {
         let handle = service.handle();
         let keeper = tables.clone();
         let children = vec![
-            Child::new("tables", move |up| {
+            ChildSpec::new("tables", move |up| {
                 let keeper = keeper.clone();
                 async move { keeper.spawn(up).await }
             }),
-            Child::new("mesh", move |up| {
+            ChildSpec::new("mesh", move |up| {
                 let service = service.clone();
                 async move { service.spawn(up).await }
             }),
         ];
-        let plan = SupervisorSpec { name: "node", strategy: Strategy::RestForOne, children };
+        let plan = SupervisorSpec { name: "node", strategy: RestartStrategy::RestForOne, children };
         let (root, _) = Actor::spawn(None, Supervisor, plan).await.expect("starts");
         Node { handle, tables, inbox, socket, clock, address, root }
     }

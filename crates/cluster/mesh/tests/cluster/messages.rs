@@ -3,7 +3,7 @@
 use crate::lab::{Lab, message};
 use bytes::Bytes;
 use mesh::{Error, MAX_BODY_BYTES, MessageKind, NodeMessage};
-use proto::Method;
+use proto::GrpcMethod;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -78,16 +78,16 @@ async fn a_stalled_and_full_bulk_connection_does_not_delay_call_control() {
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon"]).await;
     let call = |method, timeout| nodes[0].handle.call(2, method, "abc".into(), timeout);
-    assert_eq!(call(Method::StoreRecording, REQUEST_TIMEOUT).await.expect("a reply"), Ok("cba".into()));
+    assert_eq!(call(GrpcMethod::StoreRecording, REQUEST_TIMEOUT).await.expect("a reply"), Ok("cba".into()));
     nodes[0].socket.stall_newest();
     for _ in 0..200 {
-        call(Method::StoreRecording, Duration::from_millis(1)).await.expect_err("it is stalled");
+        call(GrpcMethod::StoreRecording, Duration::from_millis(1)).await.expect_err("it is stalled");
     }
-    assert!(matches!(call(Method::StoreRecording, REQUEST_TIMEOUT).await, Err(Error::Full(2))));
+    assert!(matches!(call(GrpcMethod::StoreRecording, REQUEST_TIMEOUT).await, Err(Error::Full(2))));
     let at_once = Duration::from_millis(10);
-    assert_eq!(call(Method::HangUp, at_once).await.expect("a reply"), Ok("cba".into()));
+    assert_eq!(call(GrpcMethod::HangUp, at_once).await.expect("a reply"), Ok("cba".into()));
     nodes[0].handle.ask(2, message(MessageKind::Trunk, "abc"), at_once).await.expect("an answer");
     // The keep-alive closes the connection.
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(call(Method::StoreRecording, REQUEST_TIMEOUT).await.expect("a new connection"), Ok("cba".into()));
+    assert_eq!(call(GrpcMethod::StoreRecording, REQUEST_TIMEOUT).await.expect("a new connection"), Ok("cba".into()));
 }

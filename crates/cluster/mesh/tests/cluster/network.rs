@@ -1,6 +1,6 @@
 //! Connections in memory, and a gate a node: with its gate closed nothing goes in or out of it, and nothing is lost.
 
-use mesh::net::{Listener, Net, NetFuture, Stream};
+use mesh::net::{IoStream, Listener, NetFuture, SocketFactory};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -63,12 +63,12 @@ impl Socket {
         self.dialled.lock().expect("whole").last().expect("a connection").send_replace(false);
     }
 
-    fn gated(&self, stream: DuplexStream) -> Box<dyn Stream> {
+    fn gated(&self, stream: DuplexStream) -> Box<dyn IoStream> {
         Box::new(Gated { stream: Box::new(stream), gate: self.gate.subscribe(), waiting: None })
     }
 }
 
-impl Net for Socket {
+impl SocketFactory for Socket {
     fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>> {
         let (to, from) = mpsc::channel(16);
         let mut listeners = self.wire.listeners.lock().expect("whole");
@@ -83,7 +83,7 @@ impl Net for Socket {
         Box::pin(std::future::ready(listening))
     }
 
-    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>> {
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
         Box::pin(async move {
             let mut gate = self.gate.subscribe();
             gate.wait_for(|open| *open).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
@@ -96,7 +96,7 @@ impl Net for Socket {
             let stream = Box::new(Gated { stream: self.gated(near), gate, waiting: None });
             let (own, gate) = watch::channel(true);
             self.dialled.lock().expect("whole").push(own);
-            Ok(Box::new(Gated { stream, gate, waiting: None }) as Box<dyn Stream>)
+            Ok(Box::new(Gated { stream, gate, waiting: None }) as Box<dyn IoStream>)
         })
     }
 }
@@ -108,7 +108,7 @@ struct Listening {
 }
 
 impl Listener for Listening {
-    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn IoStream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = self.from.recv().await.ok_or(io::ErrorKind::NotConnected)?;
             Ok((self.socket.gated(stream), from))
@@ -121,7 +121,7 @@ impl Listener for Listening {
 }
 
 struct Gated {
-    stream: Box<dyn Stream>,
+    stream: Box<dyn IoStream>,
     gate: watch::Receiver<bool>,
     waiting: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }

@@ -1,14 +1,14 @@
 //! Mutual TLS between real nodes: the right certificates form a cluster, any other is refused with its reason.
 
 use crate::lab::{Lab, Node};
-use mesh::certs::{Subject, make};
+use mesh::certs::{CertificateSubject, make};
 use mesh::{Certificates, Error, Mesh, Options, TlsFiles};
 use raft_store::Storage;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) fn subjects(names: &[&str]) -> Vec<Subject> {
-    names.iter().map(|name| Subject { name: (*name).to_owned(), hosts: Vec::new() }).collect()
+pub(crate) fn subjects(names: &[&str]) -> Vec<CertificateSubject> {
+    names.iter().map(|name| CertificateSubject { name: (*name).to_owned(), hosts: Vec::new() }).collect()
 }
 
 fn certificates(ca: PathBuf, own: &Path, name: &str) -> Option<Certificates> {
@@ -87,7 +87,7 @@ fn tls_is_required_beyond_loopback() {
     let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     rt.block_on(async {
         let open = Options {
-            net: Arc::new(mesh::net::Tcp::default()),
+            net: Arc::new(mesh::net::SystemTcp::default()),
             ..Options::new("a", "b", "10.0.0.1:7060".parse().expect("an address"))
         };
         assert!(matches!(Mesh::new(open).err(), Some(Error::Bare(address)) if address == "10.0.0.1:7060"));

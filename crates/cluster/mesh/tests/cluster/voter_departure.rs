@@ -1,7 +1,7 @@
 //! Two nodes of which only one votes, and that one goes.
 
 use crate::lab::{Lab, Node};
-use mesh::RescueError;
+use mesh::QuorumRescueError;
 use placement::{ClusterChange, SHARD_COUNT};
 use raft_store::{MemoryStore, Storage};
 
@@ -62,7 +62,7 @@ async fn a_node_without_a_quorum_continues_alone_on_request() {
     let left = &nodes[2];
     left.sees("three voters", |node| node.tables.voters().len() == 3).await;
     let both = ["fra-1", "lon-2"].map(str::to_owned);
-    assert_eq!(left.handle.rescue(&both).await, Err(RescueError::Needless));
+    assert_eq!(left.handle.rescue(&both).await, Err(QuorumRescueError::Needless));
     nodes[0].socket.close();
     nodes[1].socket.close();
     left.sees("that it is alone", |node| !node.leased() && !node.handle.is_up(1) && !node.handle.is_up(2)).await;

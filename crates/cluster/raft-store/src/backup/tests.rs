@@ -1,6 +1,6 @@
 //! A written backup can be read, and an incomplete one cannot.
 
-use super::{Backup, BackupReader, LedgerBackup, MAX_LINE_BYTES, write};
+use super::{Backup, BackupReader, LedgerBackup, MAX_BACKUP_LINE_BYTES, write};
 use crate::Keyring;
 use ledger::Payment;
 use ledger::credit::Money;
@@ -114,13 +114,13 @@ fn a_ledger_that_is_too_long_for_a_line_takes_several_and_is_read_whole() {
     let long = |at: usize| Payment { reference: format!("SEPA {at}"), correction: reason.clone(), ..payment.clone() };
     let ledger = LedgerBackup { payments: (0..9_000).map(long).collect(), ..statement() };
     let file = written_with(ledger.clone());
-    assert!(file.split(|byte| *byte == b'\n').all(|line| line.len() < MAX_LINE_BYTES));
+    assert!(file.split(|byte| *byte == b'\n').all(|line| line.len() < MAX_BACKUP_LINE_BYTES));
     let backup = read(&file, 1 << 20).expect("whole");
     assert_eq!((backup.head.tandem_backup, backup.rows), (2, 7));
     assert!(backup.head.ledger == ledger, "nothing is missing and nothing is there twice");
     assert_eq!(read(&written(), 64).expect("whole").head.tandem_backup, 1, "a short one is read by earlier versions");
     let changes = ledger.changes_from("c-1", 9, |_| Money::ZERO);
-    assert!(changes.iter().all(|change| side_state::SideCommand::check_size(change).is_ok()), "each is taken");
+    assert!(changes.iter().all(|change| side_state::NonRevisionCommand::check_size(change).is_ok()), "each is taken");
 }
 
 /// Backups from an earlier release have no ledger.
@@ -173,7 +173,7 @@ fn other_files_are_distinguished() {
     let error = read(&[later.as_slice(), b"\n"].concat(), 64).expect_err("later");
     assert_eq!(error, "line 1: is of format 4, and this version reads up to 3");
     let mut endless = BackupReader::default();
-    for _ in 0..=MAX_LINE_BYTES >> 20 {
+    for _ in 0..=MAX_BACKUP_LINE_BYTES >> 20 {
         endless.feed(&vec![b'x'; 1 << 20]);
     }
     assert!(endless.has_failed(), "a line without an end fills no memory");

@@ -1,9 +1,9 @@
 //! Converts the leader's replies to and from `LeaderReply` in `leader.proto`.
 
-use crate::outcome::{Outcome, Reply};
-use crate::raft::{Message, NO_OUTCOME};
-use crate::{ApplyOutcome, EditReply, Error};
-use placement::RejectReason;
+use crate::outcome::{ReplyFromLeader, RequestOutcome};
+use crate::raft::{RpcMessage, UNKNOWN_OUTCOME_ERROR};
+use crate::{DocumentApplyOutcome, EditReply, TableStoreError};
+use placement::ChangeRejectReason;
 use proto::cluster_outcome::Result as ClusterResult;
 use proto::leader_error::Reason;
 use proto::leader_reply::Outcome as Wire;
@@ -20,10 +20,10 @@ proto::enumerations! {
     }
 }
 
-impl Message for Result<Reply, Error> {
+impl RpcMessage for Result<ReplyFromLeader, TableStoreError> {
     type Wire = proto::LeaderReply;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let (index, outcome) = match self.clone() {
             Ok(reply) => (reply.index, write_outcome(reply.outcome)?),
             Err(error) => (0, Wire::Error(proto::LeaderError { reason: Some(write_error(error)?) })),
@@ -33,40 +33,42 @@ impl Message for Result<Reply, Error> {
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "all others are those of side commands")]
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
-        let outcome = match wire.outcome.ok_or(NO_OUTCOME)? {
-            Wire::Error(error) => return read_error(error.reason.ok_or(NO_OUTCOME)?).map(Err),
-            Wire::Done(_) => Outcome::Nothing,
+        let outcome = match wire.outcome.ok_or(UNKNOWN_OUTCOME_ERROR)? {
+            Wire::Error(error) => return read_error(error.reason.ok_or(UNKNOWN_OUTCOME_ERROR)?).map(Err),
+            Wire::Done(_) => RequestOutcome::Nothing,
             Wire::Revision(proto::AppliedRevision { revision, lines }) => {
-                Outcome::Revision(ApplyOutcome { revision, lines })
+                RequestOutcome::Revision(DocumentApplyOutcome { revision, lines })
             }
             Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed }) => {
                 let rows = rows.into_iter().map(read_row).collect::<Result<_, _>>()?;
-                Outcome::Edited(Box::new(EditReply { revision, rows, lines, losses, is_replayed }))
+                RequestOutcome::Edited(Box::new(EditReply { revision, rows, lines, losses, is_replayed }))
             }
-            Wire::Cluster(outcome) => Outcome::Cluster(read_cluster(outcome.node, outcome.result.ok_or(NO_OUTCOME)?)),
+            Wire::Cluster(outcome) => {
+                RequestOutcome::Cluster(read_cluster(outcome.node, outcome.result.ok_or(UNKNOWN_OUTCOME_ERROR)?))
+            }
             other => SideOutcome::from_wire(other)?.into(),
         };
-        Ok(Ok(Reply { index: wire.index, outcome }))
+        Ok(Ok(ReplyFromLeader { index: wire.index, outcome }))
     }
 }
 
-fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
+fn write_outcome(outcome: RequestOutcome) -> Result<Wire, TableStoreError> {
     Ok(match outcome {
-        Outcome::Nothing => Wire::Done(Empty {}),
-        Outcome::Revision(ApplyOutcome { revision, lines }) => {
+        RequestOutcome::Nothing => Wire::Done(Empty {}),
+        RequestOutcome::Revision(DocumentApplyOutcome { revision, lines }) => {
             Wire::Revision(proto::AppliedRevision { revision, lines })
         }
-        Outcome::Edited(reply) => {
+        RequestOutcome::Edited(reply) => {
             let EditReply { revision, rows, lines, losses, is_replayed } = *reply;
             let rows = rows.into_iter().map(write_row).collect::<Result<_, _>>()?;
             Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed })
         }
-        Outcome::Cluster(outcome) => Wire::Cluster(write_cluster(outcome)),
-        Outcome::Side(outcome) => outcome.into_wire()?,
+        RequestOutcome::Cluster(outcome) => Wire::Cluster(write_cluster(outcome)),
+        RequestOutcome::Side(outcome) => outcome.into_wire()?,
     })
 }
 
-fn write_row(row: Option<JsonRow>) -> Result<EditedRow, Error> {
+fn write_row(row: Option<JsonRow>) -> Result<EditedRow, TableStoreError> {
     let Some(JsonRow { key, row, etag }) = row else { return Ok(EditedRow::default()) };
     Ok(EditedRow { key: json_fields::write(&key)?, row: json_fields::write(&row)?, etag })
 }
@@ -78,40 +80,40 @@ fn read_row(EditedRow { key, row, etag }: EditedRow) -> Result<Option<JsonRow>, 
     Ok(Some(JsonRow { key: json_fields::read(&key)?, row: json_fields::read(&row)?, etag }))
 }
 
-fn write_cluster(outcome: placement::Outcome) -> proto::ClusterOutcome {
+fn write_cluster(outcome: placement::ClusterChangeOutcome) -> proto::ClusterOutcome {
     let (node, result) = match outcome {
-        placement::Outcome::Done { node, incarnation } => (node, ClusterResult::Done(incarnation)),
-        placement::Outcome::Stale(stale) => match stale {
-            RejectReason::Founded => (0, ClusterResult::AlreadyFounded(Empty {})),
-            RejectReason::Unfounded => (0, ClusterResult::NotFounded(Empty {})),
-            RejectReason::NameTaken(name) => (0, ClusterResult::NameTaken(name)),
-            RejectReason::Unknown(node) => (node, ClusterResult::UnknownNode(Empty {})),
-            RejectReason::Incarnation(node) => (node, ClusterResult::Restarted(Empty {})),
-            RejectReason::Fenced(node) => (node, ClusterResult::Fenced(Empty {})),
-            RejectReason::Owns(node, shards) => (node, ClusterResult::OwnsShards(shards as u64)),
-            RejectReason::Full(members) => (0, ClusterResult::Full(members as u64)),
-            RejectReason::Malformed(what) => (0, ClusterResult::Malformed(what)),
-            RejectReason::Steps(moves) => (0, ClusterResult::TooManyMoves(moves as u64)),
-            RejectReason::Moved => (0, ClusterResult::StaleMoves(Empty {})),
+        placement::ClusterChangeOutcome::Done { node, incarnation } => (node, ClusterResult::Done(incarnation)),
+        placement::ClusterChangeOutcome::Stale(stale) => match stale {
+            ChangeRejectReason::Founded => (0, ClusterResult::AlreadyFounded(Empty {})),
+            ChangeRejectReason::Unfounded => (0, ClusterResult::NotFounded(Empty {})),
+            ChangeRejectReason::NameTaken(name) => (0, ClusterResult::NameTaken(name)),
+            ChangeRejectReason::Unknown(node) => (node, ClusterResult::UnknownNode(Empty {})),
+            ChangeRejectReason::Incarnation(node) => (node, ClusterResult::Restarted(Empty {})),
+            ChangeRejectReason::Fenced(node) => (node, ClusterResult::Fenced(Empty {})),
+            ChangeRejectReason::Owns(node, shards) => (node, ClusterResult::OwnsShards(shards as u64)),
+            ChangeRejectReason::Full(members) => (0, ClusterResult::Full(members as u64)),
+            ChangeRejectReason::Malformed(what) => (0, ClusterResult::Malformed(what)),
+            ChangeRejectReason::Steps(moves) => (0, ClusterResult::TooManyMoves(moves as u64)),
+            ChangeRejectReason::Moved => (0, ClusterResult::StaleMoves(Empty {})),
         },
     };
     proto::ClusterOutcome { node, result: Some(result) }
 }
 
-fn read_cluster(node: placement::NodeId, result: ClusterResult) -> placement::Outcome {
-    placement::Outcome::Stale(match result {
-        ClusterResult::Done(incarnation) => return placement::Outcome::Done { node, incarnation },
-        ClusterResult::AlreadyFounded(_) => RejectReason::Founded,
-        ClusterResult::NotFounded(_) => RejectReason::Unfounded,
-        ClusterResult::NameTaken(name) => RejectReason::NameTaken(name),
-        ClusterResult::UnknownNode(_) => RejectReason::Unknown(node),
-        ClusterResult::Restarted(_) => RejectReason::Incarnation(node),
-        ClusterResult::Fenced(_) => RejectReason::Fenced(node),
-        ClusterResult::OwnsShards(shards) => RejectReason::Owns(node, read_count(shards)),
-        ClusterResult::Full(members) => RejectReason::Full(read_count(members)),
-        ClusterResult::Malformed(what) => RejectReason::Malformed(what),
-        ClusterResult::TooManyMoves(moves) => RejectReason::Steps(read_count(moves)),
-        ClusterResult::StaleMoves(_) => RejectReason::Moved,
+fn read_cluster(node: placement::NodeId, result: ClusterResult) -> placement::ClusterChangeOutcome {
+    placement::ClusterChangeOutcome::Stale(match result {
+        ClusterResult::Done(incarnation) => return placement::ClusterChangeOutcome::Done { node, incarnation },
+        ClusterResult::AlreadyFounded(_) => ChangeRejectReason::Founded,
+        ClusterResult::NotFounded(_) => ChangeRejectReason::Unfounded,
+        ClusterResult::NameTaken(name) => ChangeRejectReason::NameTaken(name),
+        ClusterResult::UnknownNode(_) => ChangeRejectReason::Unknown(node),
+        ClusterResult::Restarted(_) => ChangeRejectReason::Incarnation(node),
+        ClusterResult::Fenced(_) => ChangeRejectReason::Fenced(node),
+        ClusterResult::OwnsShards(shards) => ChangeRejectReason::Owns(node, read_count(shards)),
+        ClusterResult::Full(members) => ChangeRejectReason::Full(read_count(members)),
+        ClusterResult::Malformed(what) => ChangeRejectReason::Malformed(what),
+        ClusterResult::TooManyMoves(moves) => ChangeRejectReason::Steps(read_count(moves)),
+        ClusterResult::StaleMoves(_) => ChangeRejectReason::Moved,
     })
 }
 
@@ -120,43 +122,51 @@ fn read_count(count: u64) -> usize {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "`Error::for_wire` has replaced the other variants")]
-fn write_error(error: Error) -> Result<Reason, Error> {
+fn write_error(error: TableStoreError) -> Result<Reason, TableStoreError> {
     Ok(match error {
-        Error::Refused(errors) => {
+        TableStoreError::Refused(errors) => {
             let errors = errors.into_iter().map(write_invalid).collect::<Result<_, _>>()?;
             Reason::Invalid(proto::ValidationErrors { errors })
         }
-        Error::Edit(refusals) => {
+        TableStoreError::Edit(refusals) => {
             Reason::Refused(proto::EditRefusals { refusals: refusals.into_iter().map(write_refusal).collect() })
         }
-        Error::Moved { expected, found } => Reason::Moved(proto::RevisionMoved { expected, found }),
-        Error::NoRevision { asked, oldest, newest } => Reason::NoRevision(proto::NoRevision { asked, oldest, newest }),
-        Error::Busy => Reason::Busy(Empty {}),
-        Error::Pending => Reason::Pending(Empty {}),
-        Error::NoQuorum(what) => Reason::NoQuorum(what),
-        Error::Write(what) => Reason::Write(what),
-        Error::Membership(what) => Reason::Membership(what),
-        Error::Fault(what) => Reason::Fault(what),
+        TableStoreError::Moved { expected, found } => Reason::Moved(proto::RevisionMoved { expected, found }),
+        TableStoreError::NoRevision { asked, oldest, newest } => {
+            Reason::NoRevision(proto::NoRevision { asked, oldest, newest })
+        }
+        TableStoreError::Busy => Reason::Busy(Empty {}),
+        TableStoreError::Pending => Reason::Pending(Empty {}),
+        TableStoreError::NoQuorum(what) => Reason::NoQuorum(what),
+        TableStoreError::Write(what) => Reason::Write(what),
+        TableStoreError::Membership(what) => Reason::Membership(what),
+        TableStoreError::Fault(what) => Reason::Fault(what),
         other => Reason::Fault(other.to_string()),
     })
 }
 
-fn read_error(reason: Reason) -> Result<Error, String> {
+fn read_error(reason: Reason) -> Result<TableStoreError, String> {
     Ok(match reason {
-        Reason::Invalid(list) => Error::Refused(list.errors.into_iter().map(read_invalid).collect::<Result<_, _>>()?),
-        Reason::Refused(list) => Error::Edit(list.refusals.into_iter().map(read_refusal).collect::<Result<_, _>>()?),
-        Reason::Moved(proto::RevisionMoved { expected, found }) => Error::Moved { expected, found },
-        Reason::NoRevision(proto::NoRevision { asked, oldest, newest }) => Error::NoRevision { asked, oldest, newest },
-        Reason::Busy(_) => Error::Busy,
-        Reason::Pending(_) => Error::Pending,
-        Reason::NoQuorum(what) => Error::NoQuorum(what),
-        Reason::Write(what) => Error::Write(what),
-        Reason::Membership(what) => Error::Membership(what),
-        Reason::Fault(what) => Error::Fault(what),
+        Reason::Invalid(list) => {
+            TableStoreError::Refused(list.errors.into_iter().map(read_invalid).collect::<Result<_, _>>()?)
+        }
+        Reason::Refused(list) => {
+            TableStoreError::Edit(list.refusals.into_iter().map(read_refusal).collect::<Result<_, _>>()?)
+        }
+        Reason::Moved(proto::RevisionMoved { expected, found }) => TableStoreError::Moved { expected, found },
+        Reason::NoRevision(proto::NoRevision { asked, oldest, newest }) => {
+            TableStoreError::NoRevision { asked, oldest, newest }
+        }
+        Reason::Busy(_) => TableStoreError::Busy,
+        Reason::Pending(_) => TableStoreError::Pending,
+        Reason::NoQuorum(what) => TableStoreError::NoQuorum(what),
+        Reason::Write(what) => TableStoreError::Write(what),
+        Reason::Membership(what) => TableStoreError::Membership(what),
+        Reason::Fault(what) => TableStoreError::Fault(what),
     })
 }
 
-fn write_invalid(error: schema::Error) -> Result<ValidationError, Error> {
+fn write_invalid(error: schema::Error) -> Result<ValidationError, TableStoreError> {
     let at = |SourceLine { file, line }| ValidationError {
         file: file.display().to_string(),
         line,

@@ -1,25 +1,25 @@
 //! Converts requests to and from `LeaderRequest` in `leader.proto`.
 
-use super::Envelope;
+use super::LeaderRequestFrame;
 use crate::command::RequestId;
 use crate::leader_op::LeaderOp;
-use crate::raft::Message;
-use crate::{Authorship, EditRequest, Error, Rebase};
+use crate::raft::RpcMessage;
+use crate::{Authorship, EditRequest, ImportRebaseConditions, TableStoreError};
 use bytes::Bytes;
 use proto::leader_request::Operation;
 use proto::{ChangeAuthor, EditPermits, Empty, ImportRebase, LeaderRequestId, edit_rows, row_edit};
 use schema::document::PortableDocument;
-use schema::resource::{Audience, Edit, EditAction, EditPermissions, Edits};
+use schema::resource::{Audience, EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{Change, Document, SourceLine};
 use side_state::{AnySideCommand, json_fields};
 use std::path::Path;
 
-const UNKNOWN_OPERATION: &str = "its operation is unknown to this release";
+const UNKNOWN_OPERATION_ERROR: &str = "its operation is unknown to this release";
 
-impl Message for Envelope {
+impl RpcMessage for LeaderRequestFrame {
     type Wire = proto::LeaderRequest;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let (id, operation) = match *self {
             Self::Whole { id, ref ask } => (id, write_ask(ask)?),
             Self::Part { id, number, of, ref data } => {
@@ -33,7 +33,7 @@ impl Message for Envelope {
     #[allow(clippy::wildcard_enum_match_arm, reason = "all others are side commands")]
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
         let id = read_id(wire.id)?;
-        let ask = match wire.operation.ok_or(UNKNOWN_OPERATION)? {
+        let ask = match wire.operation.ok_or(UNKNOWN_OPERATION_ERROR)? {
             Operation::Part(proto::LeaderRequestPart { number, of, data }) => {
                 return Ok(Self::Part { id, number, of, data });
             }
@@ -96,7 +96,7 @@ impl Message for Envelope {
     }
 }
 
-fn write_ask(ask: &LeaderOp) -> Result<Operation, Error> {
+fn write_ask(ask: &LeaderOp) -> Result<Operation, TableStoreError> {
     Ok(match ask {
         LeaderOp::ReadIndex => Operation::ReadIndex(Empty {}),
         LeaderOp::Propose { change, by, expect, rebase } => Operation::Propose(proto::ProposeRows {
@@ -161,15 +161,15 @@ fn read_author(by: Option<ChangeAuthor>) -> Authorship {
     Authorship { who, token, comment }
 }
 
-const fn write_permits(EditPermissions { losses, moves, foreign }: EditPermissions) -> EditPermits {
+const fn write_permits(RiskyEditOptIns { losses, moves, foreign }: RiskyEditOptIns) -> EditPermits {
     EditPermits { losses, moves, foreign }
 }
 
-const fn read_permits(EditPermits { losses, moves, foreign }: EditPermits) -> EditPermissions {
-    EditPermissions { losses, moves, foreign }
+const fn read_permits(EditPermits { losses, moves, foreign }: EditPermits) -> RiskyEditOptIns {
+    RiskyEditOptIns { losses, moves, foreign }
 }
 
-fn write_rebase(rebase: &Rebase) -> Result<ImportRebase, Error> {
+fn write_rebase(rebase: &ImportRebaseConditions) -> Result<ImportRebase, TableStoreError> {
     Ok(ImportRebase {
         depends_on: json_fields::write_all(&rebase.depends_on)?,
         sources: json_fields::write_all(&rebase.sources)?,
@@ -177,15 +177,15 @@ fn write_rebase(rebase: &Rebase) -> Result<ImportRebase, Error> {
     })
 }
 
-fn read_rebase(rebase: ImportRebase) -> Result<Rebase, String> {
-    Ok(Rebase {
+fn read_rebase(rebase: ImportRebase) -> Result<ImportRebaseConditions, String> {
+    Ok(ImportRebaseConditions {
         depends_on: json_fields::read_all(rebase.depends_on)?,
         sources: json_fields::read_all(rebase.sources)?,
         permits: rebase.permits.map(read_permits),
     })
 }
 
-fn write_document(document: &Document) -> Result<proto::SourceDocument, Error> {
+fn write_document(document: &Document) -> Result<proto::SourceDocument, TableStoreError> {
     let PortableDocument { rows, marks, kinds, decks_kept } = document.into();
     let rows = rows.into_iter().map(|(row, SourceLine { file, line })| {
         Ok(proto::SourceRow { row: json_fields::write(&row)?, file: file.display().to_string(), line })
@@ -195,8 +195,8 @@ fn write_document(document: &Document) -> Result<proto::SourceDocument, Error> {
         Ok(proto::SourceFields { key: json_fields::write(&key)?, fields })
     });
     Ok(proto::SourceDocument {
-        rows: rows.collect::<Result<_, Error>>()?,
-        fields: fields.collect::<Result<_, Error>>()?,
+        rows: rows.collect::<Result<_, TableStoreError>>()?,
+        fields: fields.collect::<Result<_, TableStoreError>>()?,
         tables: kinds,
         decks_kept: decks_kept.iter().map(ToString::to_string).collect(),
     })
@@ -217,7 +217,7 @@ fn read_document(wire: proto::SourceDocument) -> Result<Document, String> {
     }))
 }
 
-fn write_edits(EditRequest { edits, dry_run, by }: &EditRequest) -> Result<proto::EditRows, Error> {
+fn write_edits(EditRequest { edits, dry_run, by }: &EditRequest) -> Result<proto::EditRows, TableStoreError> {
     Ok(proto::EditRows {
         edits: edits.edits.iter().map(write_edit).collect::<Result<_, _>>()?,
         audience: Some(match &edits.audience {
@@ -232,7 +232,7 @@ fn write_edits(EditRequest { edits, dry_run, by }: &EditRequest) -> Result<proto
 }
 
 fn read_edits(wire: proto::EditRows) -> Result<EditRequest, String> {
-    let edits = Edits {
+    let edits = RowEdits {
         edits: wire.edits.into_iter().map(read_edit).collect::<Result<_, _>>()?,
         audience: match wire.audience.ok_or("its audience is unknown to this release")? {
             edit_rows::Audience::Provider(_) => Audience::Provider,
@@ -244,7 +244,7 @@ fn read_edits(wire: proto::EditRows) -> Result<EditRequest, String> {
     Ok(EditRequest { edits, dry_run: wire.dry_run, by: read_author(wire.by) })
 }
 
-fn write_edit(edit: &Edit) -> Result<proto::RowEdit, Error> {
+fn write_edit(edit: &RowEdit) -> Result<proto::RowEdit, TableStoreError> {
     let (target, action) = match &edit.action {
         EditAction::Create { kind, parent, row } => {
             let row =
@@ -265,8 +265,8 @@ fn write_edit(edit: &Edit) -> Result<proto::RowEdit, Error> {
     Ok(proto::RowEdit { target, if_match: edit.if_match.clone(), action: Some(action) })
 }
 
-fn read_edit(proto::RowEdit { target, if_match, action }: proto::RowEdit) -> Result<Edit, String> {
-    let action = match action.ok_or(UNKNOWN_OPERATION)? {
+fn read_edit(proto::RowEdit { target, if_match, action }: proto::RowEdit) -> Result<RowEdit, String> {
+    let action = match action.ok_or(UNKNOWN_OPERATION_ERROR)? {
         row_edit::Action::Create(proto::CreateRow { parent, row }) => EditAction::Create {
             kind: json_fields::read(&target)?,
             parent: parent.map(Into::into),
@@ -280,5 +280,5 @@ fn read_edit(proto::RowEdit { target, if_match, action }: proto::RowEdit) -> Res
             EditAction::Delete { key: json_fields::read(&target)?, cascade }
         }
     };
-    Ok(Edit { action, if_match })
+    Ok(RowEdit { action, if_match })
 }

@@ -1,9 +1,9 @@
 //! The JSON of released nodes, and its equivalence with `leader.proto`.
 
 use super::*;
-use crate::outcome::Reply;
+use crate::outcome::ReplyFromLeader;
 use crate::raft::assert_compatible;
-use crate::{Authorship, RaftCall};
+use crate::{Authorship, RpcKind};
 use schema::{Change, Document};
 
 const ID: RequestId = RequestId { process: 1, number: 2 };
@@ -20,17 +20,20 @@ fn expand(json: &str) -> String {
 }
 
 fn check_ask(ask: &str, body: &str) {
-    assert_compatible::<Envelope>(&expand(&format!(r#"{{"Whole":{{"id":ID,"ask":{ask}}}}}"#)), body);
+    assert_compatible::<LeaderRequestFrame>(&expand(&format!(r#"{{"Whole":{{"id":ID,"ask":{ask}}}}}"#)), body);
 }
 
 fn check_outcome(outcome: &str) {
-    assert_compatible::<Result<Reply, Error>>(&expand(&format!(r#"{{"Ok":{{"index":7,"done":{outcome}}}}}"#)), "");
+    assert_compatible::<Result<ReplyFromLeader, TableStoreError>>(
+        &expand(&format!(r#"{{"Ok":{{"index":7,"done":{outcome}}}}}"#)),
+        "",
+    );
 }
 
 #[test]
 fn released_requests_are_unchanged() {
-    assert_compatible::<Envelope>(&expand(r#"{"Part":{"id":ID,"number":3,"of":4}}"#), "part");
-    assert_compatible::<Envelope>(&expand(r#"{"Again":{"id":ID}}"#), "");
+    assert_compatible::<LeaderRequestFrame>(&expand(r#"{"Part":{"id":ID,"number":3,"of":4}}"#), "part");
+    assert_compatible::<LeaderRequestFrame>(&expand(r#"{"Again":{"id":ID}}"#), "");
     check_ask(r#"{"Stage":{IMPORT,"piece":5}}"#, "rows");
     for ask in [
         r#""ReadIndex""#,
@@ -77,8 +80,8 @@ fn rows_and_their_source_lines_survive_protobuf() {
         LeaderOp::Propose { change, by: Authorship::default(), expect: None, rebase: None },
         LeaderOp::Apply { document, prune: false, by: Authorship::default(), expect: None },
     ] {
-        let json = serde_json::to_string(&Envelope::Whole { id: ID, ask: Box::new(ask) }).unwrap();
-        assert_compatible::<Envelope>(&json, "");
+        let json = serde_json::to_string(&LeaderRequestFrame::Whole { id: ID, ask: Box::new(ask) }).unwrap();
+        assert_compatible::<LeaderRequestFrame>(&json, "");
     }
 }
 
@@ -108,13 +111,14 @@ fn released_replies_are_unchanged() {
         {"Edit":[{"code":"InUse",WHAT,"row":"r","field":"f","edit":0}]}
         {"Refused":[{"Written":{PLACE,WHAT}},{"Cell":{PLACE,"column":2,"header":"h",WHAT}},{"Row":{"key":KEY,WHAT}}]}"#;
     for error in errors.split_whitespace() {
-        assert_compatible::<Result<Reply, Error>>(&expand(&format!(r#"{{"Err":{error}}}"#)), "");
+        assert_compatible::<Result<ReplyFromLeader, TableStoreError>>(&expand(&format!(r#"{{"Err":{error}}}"#)), "");
     }
 }
 
 #[test]
 fn leader_gets_protobuf_from_protocol_16() {
-    let again = |protocol| write_message(&Envelope::Again { id: ID }, RaftCall::Forward.encoding(protocol)).unwrap();
+    let again =
+        |protocol| write_message(&LeaderRequestFrame::Again { id: ID }, RpcKind::Forward.encoding(protocol)).unwrap();
     assert_eq!(again(15), "\x01\0\0\0\x29{\"Again\":{\"id\":{\"process\":1,\"number\":2}}}");
     assert_eq!(*again(16), [2, 0x0a, 11, 0x09, 1, 0, 0, 0, 0, 0, 0, 0, 0x10, 2, 0x1a, 0]);
 }
@@ -123,18 +127,20 @@ fn leader_gets_protobuf_from_protocol_16() {
 fn edit_for_an_unknown_audience_is_rejected() {
     let operation = Some(proto::leader_request::Operation::Edit(proto::EditRows::default()));
     let request = proto::LeaderRequest { id: Some(proto::LeaderRequestId::default()), operation };
-    assert!(read(proto::Body::to_body(&request)).unwrap_err().to_string().contains("audience"));
+    assert!(read(proto::FrameBody::to_body(&request)).unwrap_err().to_string().contains("audience"));
 }
 
 #[test]
 fn long_request_is_reassembled_in_both_encodings() {
-    let ask = LeaderOp::Stage { import: ID, piece: 0, body: vec![7; 2 * MAX_PART_BYTES].into() };
-    for encoding in [Encoding::Legacy, Encoding::Protobuf] {
+    let ask = LeaderOp::Stage { import: ID, piece: 0, body: vec![7; 2 * MAX_REQUEST_PART_BYTES].into() };
+    for encoding in [BodyEncoding::Legacy, BodyEncoding::Protobuf] {
         let Ok(EncodedRequest::Parts(messages)) = EncodedRequest::write(ID, &ask, encoding) else { panic!("one part") };
         let parts = RequestAssembler::default();
         let whole = messages.into_iter().find_map(|message| {
-            assert_eq!(Encoding::of(&message), encoding);
-            let Ok(Envelope::Part { id, number, of, data }) = read_message(message) else { panic!("no part") };
+            assert_eq!(BodyEncoding::of(&message), encoding);
+            let Ok(LeaderRequestFrame::Part { id, number, of, data }) = read_message(message) else {
+                panic!("no part")
+            };
             parts.take(id, number, of, &data).unwrap()
         });
         assert_eq!(read(whole.unwrap()).unwrap().1.body(), ask.body());

@@ -2,10 +2,10 @@
 
 use super::Handle;
 use crate::leader_op::LeaderOp;
-use crate::shared::{Message, Request};
-use crate::{Error, Identity, Leadership, RaftCall, TablesDigest, client, identity, leader};
+use crate::shared::{ActorMessage, Request};
+use crate::{DataDirIdentity, LeadershipStatus, RpcKind, TableStoreError, TablesDigest, client, identity, leader};
 use bytes::Bytes;
-use placement::{Cluster, ClusterChange, Member, NodeId, Outcome, RejectReason};
+use placement::{ChangeRejectReason, Cluster, ClusterChange, ClusterChangeOutcome, Member, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,14 +32,16 @@ impl Handle {
     }
 
     /// Changes the cluster state, from any node. Retries automatically and never applies a change twice.
-    /// Undraining a fenced node returns [`RejectReason::Fenced`], and takes effect when that node rejoins.
+    /// Undraining a fenced node returns [`ChangeRejectReason::Fenced`], and takes effect when that node rejoins.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`], [`Error::Busy`], [`Error::Write`].
-    pub async fn change_cluster(&self, change: ClusterChange) -> Result<Outcome, Error> {
+    /// [`TableStoreError::NoQuorum`], [`TableStoreError::Busy`], [`TableStoreError::Write`].
+    pub async fn change_cluster(&self, change: ClusterChange) -> Result<ClusterChangeOutcome, TableStoreError> {
         let outcome = self.ask(LeaderOp::Cluster(change.clone())).await?.of_cluster()?;
-        let (&ClusterChange::Drain { node, draining: false }, Outcome::Stale(RejectReason::Fenced(_))) =
-            (&change, &outcome)
+        let (
+            &ClusterChange::Drain { node, draining: false },
+            ClusterChangeOutcome::Stale(ChangeRejectReason::Fenced(_)),
+        ) = (&change, &outcome)
         else {
             return Ok(outcome);
         };
@@ -56,8 +58,11 @@ impl Handle {
     /// error.
     ///
     /// # Errors
-    /// As [`Handle::change_cluster`]; [`Error::NoQuorum`] if this node is not the leader.
-    pub async fn change_cluster_as_leader(&self, change: ClusterChange) -> Result<Outcome, Error> {
+    /// As [`Handle::change_cluster`]; [`TableStoreError::NoQuorum`] if this node is not the leader.
+    pub async fn change_cluster_as_leader(
+        &self,
+        change: ClusterChange,
+    ) -> Result<ClusterChangeOutcome, TableStoreError> {
         let (id, ask) = (self.shared.next_id(), Arc::new(LeaderOp::Cluster(change)));
         leader::serve(&self.shared, id, ask, None).await?.outcome.of_cluster()
     }
@@ -65,13 +70,13 @@ impl Handle {
     /// Handles a message from another node and returns the reply.
     ///
     /// # Errors
-    /// [`Error::Message`], [`Error::NotFounded`], [`Error::Stopped`].
-    pub async fn serve(&self, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
-        if call == RaftCall::Forward {
+    /// [`TableStoreError::Message`], [`TableStoreError::NotFounded`], [`TableStoreError::Stopped`].
+    pub async fn serve(&self, from: NodeId, call: RpcKind, body: Bytes) -> Result<Bytes, TableStoreError> {
+        if call == RpcKind::Forward {
             return client::serve(&self.shared, from, body).await;
         }
         let taken = self.shared.running()?.take(from, call, body).await;
-        if let Err(Error::Diverged(why)) = &taken {
+        if let Err(TableStoreError::Diverged(why)) = &taken {
             self.renew(why);
         }
         taken
@@ -102,7 +107,7 @@ impl Handle {
             return;
         }
         let actor = self.shared.actor.load_full();
-        let sent = actor.is_some_and(|actor| actor.send_message(Message(Request::Renew(why.to_owned()))).is_ok());
+        let sent = actor.is_some_and(|actor| actor.send_message(ActorMessage(Request::Renew(why.to_owned()))).is_ok());
         if !sent {
             // The divergence is detected again once the actor is running to repair it.
             self.shared.core.replica.set_whole(true);
@@ -111,7 +116,7 @@ impl Handle {
 
     /// This node's Raft status.
     #[must_use]
-    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+    pub fn leadership(&self) -> watch::Receiver<LeadershipStatus> {
         self.shared.core.leadership.subscribe()
     }
 
@@ -125,8 +130,8 @@ impl Handle {
     }
 
     /// How long ago this node, as Raft leader, sent the last message that a quorum acknowledged; `None` if it is not
-    /// the leader. For [`NO_VOTE_PERIOD`](crate::NO_VOTE_PERIOD) after that message, no other leader can be elected unless this node
-    /// transfers leadership.
+    /// the leader. For [`NO_VOTE_PERIOD`](crate::NO_VOTE_AFTER_HEARTBEAT_PERIOD) after that message, no other leader
+    /// can be elected unless this node transfers leadership.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
         self.shared.running().ok()?.quorum_age()
@@ -140,7 +145,8 @@ impl Handle {
         }
     }
 
-    /// Whether another node has acted as this node's leader within [`NO_VOTE_PERIOD`](crate::NO_VOTE_PERIOD).
+    /// Whether another node has acted as this node's leader within
+    /// [`NO_VOTE_PERIOD`](crate::NO_VOTE_AFTER_HEARTBEAT_PERIOD).
     #[must_use]
     pub fn was_just_led(&self) -> bool {
         self.shared.running().is_ok_and(|running| running.was_just_led())
@@ -157,8 +163,8 @@ impl Handle {
     /// identifies this period of its membership.
     ///
     /// # Errors
-    /// [`Error::Identity`] if the directory already belongs to a cluster; [`Error::Write`].
-    pub async fn found(&self, me: Member) -> Result<(NodeId, u64), Error> {
+    /// [`TableStoreError::Identity`] if the directory already belongs to a cluster; [`TableStoreError::Write`].
+    pub async fn found(&self, me: Member) -> Result<(NodeId, u64), TableStoreError> {
         let founded = identity::found(&self.shared, &me).await?;
         self.shared.run().await?;
         Ok(founded)
@@ -168,21 +174,21 @@ impl Handle {
     /// node ID and incarnation.
     ///
     /// # Errors
-    /// [`Error::NotFounded`], [`Error::Identity`], [`Error::Membership`] if the cluster rejects the node,
-    /// [`Error::NoQuorum`].
-    pub async fn start(&self, me: Member) -> Result<(NodeId, u64), Error> {
+    /// [`TableStoreError::NotFounded`], [`TableStoreError::Identity`], [`TableStoreError::Membership`] if the cluster
+    /// rejects the node, [`TableStoreError::NoQuorum`].
+    pub async fn start(&self, me: Member) -> Result<(NodeId, u64), TableStoreError> {
         let identity = identity::check(&self.shared, &me)?;
         if !self.is_whole() {
-            return Err(Error::Behind);
+            return Err(TableStoreError::Behind);
         }
         // The request names the preceding incarnation, so that only one of several pending starts takes effect.
         let incarnation = self.cluster().member(identity.node).map_or(0, |known| known.incarnation);
         let me = Member { id: identity.node, incarnation, ..me };
         match self.change_cluster(ClusterChange::Start(me)).await? {
-            Outcome::Done { node, incarnation } => Ok((node, incarnation)),
+            ClusterChangeOutcome::Done { node, incarnation } => Ok((node, incarnation)),
             // This node's tables are behind; it can retry once they have caught up.
-            Outcome::Stale(RejectReason::Incarnation(_)) => Err(Error::Behind),
-            Outcome::Stale(stale) => Err(Error::Membership(stale.to_string())),
+            ClusterChangeOutcome::Stale(ChangeRejectReason::Incarnation(_)) => Err(TableStoreError::Behind),
+            ClusterChangeOutcome::Stale(stale) => Err(TableStoreError::Membership(stale.to_string())),
         }
     }
 
@@ -190,51 +196,51 @@ impl Handle {
     /// those voters had are lost; local uncommitted entries are kept. Returns the new identity.
     ///
     /// # Errors
-    /// [`Error::Diverged`] if the node has no data, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`],
-    /// [`Error::Stopped`].
-    pub async fn rescue(&self) -> Result<Identity, Error> {
+    /// [`TableStoreError::Diverged`] if the node has no data, [`TableStoreError::NotFounded`],
+    /// [`TableStoreError::Membership`], [`TableStoreError::Write`], [`TableStoreError::Stopped`].
+    pub async fn rescue(&self) -> Result<DataDirIdentity, TableStoreError> {
         let (to, answer) = oneshot::channel();
-        let actor = self.shared.actor.load_full().ok_or(Error::Stopped)?;
-        actor.send_message(Message(Request::Rescue(to))).map_err(|_| Error::Stopped)?;
-        answer.await.map_err(|_| Error::Stopped)?
+        let actor = self.shared.actor.load_full().ok_or(TableStoreError::Stopped)?;
+        actor.send_message(ActorMessage(Request::Rescue(to))).map_err(|_| TableStoreError::Stopped)?;
+        answer.await.map_err(|_| TableStoreError::Stopped)?
     }
 
     /// Joins a cluster that has admitted this node with [`ClusterChange::Join`], and waits for the leader as a learner.
     ///
     /// # Errors
-    /// [`Error::Identity`] if the directory belongs to another node; [`Error::Write`].
-    pub async fn join_as(&self, identity: Identity) -> Result<(), Error> {
+    /// [`TableStoreError::Identity`] if the directory belongs to another node; [`TableStoreError::Write`].
+    pub async fn join_as(&self, identity: DataDirIdentity) -> Result<(), TableStoreError> {
         identity::join_as(&self.shared, identity).await?;
         self.shared.run().await
     }
 
     /// The identity of the data directory; `None` before creating or joining a cluster.
     #[must_use]
-    pub fn identity(&self) -> Option<Identity> {
+    pub fn identity(&self) -> Option<DataDirIdentity> {
         self.shared.identity.lock().clone()
     }
 
     /// Adds a Raft learner, from any node. Returns once that is committed.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`], [`Error::Membership`].
-    pub async fn add_learner(&self, node: NodeId, address: String) -> Result<(), Error> {
+    /// [`TableStoreError::NoQuorum`], [`TableStoreError::Membership`].
+    pub async fn add_learner(&self, node: NodeId, address: String) -> Result<(), TableStoreError> {
         self.ask(LeaderOp::AddLearner { node, address }).await.map(drop)
     }
 
     /// Sets the voters to exactly these nodes; other voters become learners. Each must already be a learner or voter.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`], [`Error::Membership`].
-    pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), Error> {
+    /// [`TableStoreError::NoQuorum`], [`TableStoreError::Membership`].
+    pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), TableStoreError> {
         self.ask(LeaderOp::SetVoters(voters)).await.map(drop)
     }
 
     /// Removes a learner. The node must not be a voter.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`], [`Error::Membership`].
-    pub async fn remove_learner(&self, node: NodeId) -> Result<(), Error> {
+    /// [`TableStoreError::NoQuorum`], [`TableStoreError::Membership`].
+    pub async fn remove_learner(&self, node: NodeId) -> Result<(), TableStoreError> {
         self.ask(LeaderOp::RemoveLearner(node)).await.map(drop)
     }
 
@@ -259,8 +265,8 @@ impl Handle {
     /// Waits until this node's view includes every change acknowledged on any node before this call.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`].
-    pub async fn read_index(&self) -> Result<(), Error> {
+    /// [`TableStoreError::NoQuorum`].
+    pub async fn read_index(&self) -> Result<(), TableStoreError> {
         // Customers' reads cause this too, so it must not take a slot of the provider's changes.
         client::ask(&self.shared, LeaderOp::ReadIndex, None).await.map(drop)
     }

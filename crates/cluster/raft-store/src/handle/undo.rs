@@ -4,9 +4,9 @@ use super::Handle;
 use crate::Authorship;
 use crate::Revision;
 use crate::blocking::blocking;
-use crate::proposal::{ApplyOutcome, Proposal};
+use crate::proposal::{DocumentApplyOutcome, Proposal};
 use crate::replica::Replica;
-use crate::{Error, Rebase, limits, lost_updates};
+use crate::{ImportRebaseConditions, TableStoreError, limits, lost_updates};
 use routing::View;
 use schema::Change;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ impl Handle {
     /// The tables of `view` after a rollback to `revision`, or with `only` after undoing that revision alone. Blocks.
     ///
     /// # Errors
-    /// [`Error::NoRevision`] or [`Error::Entangled`].
-    pub fn reverted(&self, view: &View, revision: Revision, only: bool) -> Result<schema::Tables, Error> {
+    /// [`TableStoreError::NoRevision`] or [`TableStoreError::Entangled`].
+    pub fn reverted(&self, view: &View, revision: Revision, only: bool) -> Result<schema::Tables, TableStoreError> {
         let replica = &self.shared.core.replica;
         if !only {
             return replica.tables_at(view.tables(), view.revision, revision);
         }
         let mut tables = view.tables().clone();
-        tables.apply(&back(replica, view, revision)?).map_err(Error::Refused)?;
+        tables.apply(&back(replica, view, revision)?).map_err(TableStoreError::Refused)?;
         Ok(tables)
     }
 
@@ -30,43 +30,45 @@ impl Handle {
     /// the tables must be at that revision.
     ///
     /// # Errors
-    /// [`Error::NoRevision`], [`Error::Entangled`] if the revision cannot be undone alone, or as [`Handle::propose`].
+    /// [`TableStoreError::NoRevision`], [`TableStoreError::Entangled`] if the revision cannot be undone alone, or as
+    /// [`Handle::propose`].
     pub async fn undo(
         &self,
         revision: Revision,
         expect: Option<Revision>,
         by: Authorship,
         dry_run: bool,
-    ) -> Result<ApplyOutcome, Error> {
+    ) -> Result<DocumentApplyOutcome, TableStoreError> {
         let (view, replica) = (self.view(), Arc::clone(&self.shared.core.replica));
         let seen = view.revision;
         if let Some(expected) = expect.filter(|expected| *expected != seen) {
-            return Err(Error::Moved { expected, found: seen });
+            return Err(TableStoreError::Moved { expected, found: seen });
         }
         let look = move || {
             let change = back(&replica, &view, revision)?;
             // The leader validates too, but never sees a dry run.
-            view.tables().clone().apply(&change).map_err(Error::Refused)?;
+            view.tables().clone().apply(&change).map_err(TableStoreError::Refused)?;
             Ok((change.lines(view.tables()), change))
         };
         let (lines, change) = blocking(&self.shared.core.replica, look).await?;
         if dry_run || change.is_empty() {
-            return Ok(ApplyOutcome { revision: seen, lines });
+            return Ok(DocumentApplyOutcome { revision: seen, lines });
         }
         // The rows must still be as they were checked. Customers may keep changing others.
-        let rebase = expect.is_none().then(Rebase::default);
+        let rebase = expect.is_none().then(ImportRebaseConditions::default);
         match self.propose_rebased(Proposal { change, by, expect: Some(seen) }, rebase).await {
-            Err(Error::Edit(refusals)) => {
-                Err(Error::Entangled { revision, why: refusals.into_iter().map(|refusal| refusal.what).collect() })
-            }
-            made => made.map(|revision| ApplyOutcome { revision, lines }),
+            Err(TableStoreError::Edit(refusals)) => Err(TableStoreError::Entangled {
+                revision,
+                why: refusals.into_iter().map(|refusal| refusal.what).collect(),
+            }),
+            made => made.map(|revision| DocumentApplyOutcome { revision, lines }),
         }
     }
 }
 
 /// Builds the change that reverts one revision. Fails if any row of that revision has been changed again since.
-fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Error> {
-    let alone = |why: String| Error::Entangled { revision, why };
+fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, TableStoreError> {
+    let alone = |why: String| TableStoreError::Entangled { revision, why };
     let Change { mut put, mut delete } = replica.inverse(revision, view.revision)?;
     // Skip rows that have already been reverted.
     let now = view.tables();
@@ -77,7 +79,7 @@ fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Er
     if !found.is_empty() {
         return Err(alone(format!("its rows have changed since:\n{}", found.join("\n"))));
     }
-    let change = now.with_profiles(change).map_err(Error::Refused)?;
+    let change = now.with_profiles(change).map_err(TableStoreError::Refused)?;
     if limits::length(&change) > limits::MAX_ENTRY_BYTES {
         return Err(alone("it has changed too many rows".to_owned()));
     }

@@ -1,7 +1,7 @@
 //! The stored form of log entries.
 
 use super::Entry;
-use crate::Error;
+use crate::TableStoreError;
 use crate::command::Command;
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -33,9 +33,9 @@ pub(super) fn fill(entries: &mut [Entry], mut bodies: Bytes) -> Result<(), Strin
 }
 
 /// Encodes one entry for the log.
-pub(super) fn write_entry(entry: &Entry) -> Result<Bytes, Error> {
+pub(super) fn write_entry(entry: &Entry) -> Result<Bytes, TableStoreError> {
     frame::encode(entry, &bodies(std::slice::from_ref(entry)))
-        .map_err(|what| Error::Fault(format!("failed to encode a log entry: {what}")))
+        .map_err(|what| TableStoreError::Fault(format!("failed to encode a log entry: {what}")))
 }
 
 /// Decodes an entry encoded by [`write_entry`].
@@ -49,8 +49,8 @@ pub(super) fn read_entry(bytes: &[u8]) -> Result<Entry, String> {
 mod tests {
     use super::*;
     use crate::Storage;
-    use crate::chunk::ChunkAssembler;
-    use crate::store::{Engine, Family};
+    use crate::chunk::ImportChunkAssembler;
+    use crate::store::{ColumnFamilyId, KeyValueEngine};
     use schema::Change;
     use std::fs;
     use std::path::Path;
@@ -65,7 +65,7 @@ mod tests {
             let file = file.expect("readable");
             fs::copy(file.path(), db.join(file.file_name())).expect("copied");
         }
-        let engine = Engine::open(&Storage::Disk(dir.path().to_path_buf())).expect("opens");
+        let engine = KeyValueEngine::open(&Storage::Disk(dir.path().to_path_buf())).expect("opens");
         let mut commands = Vec::new();
         let mut take = |bytes: &[u8]| {
             if let EntryPayload::Normal(command) = read_entry(bytes).expect("an entry").payload {
@@ -73,7 +73,7 @@ mod tests {
             }
         };
         engine
-            .scan(Family::Log, &[], |_, bytes| {
+            .scan(ColumnFamilyId::Log, &[], |_, bytes| {
                 take(bytes);
                 Ok(true)
             })
@@ -91,7 +91,7 @@ mod tests {
                 .iter()
                 .find_map(|command| if let Command::Stage { body, .. } = command { Some(body) } else { None });
             assert_eq!((changes, commits), (3, 1), "{release}");
-            let mut joiner = ChunkAssembler::default();
+            let mut joiner = ImportChunkAssembler::default();
             let piece = joiner.take(staged.expect("a piece")).expect("readable").expect("whole");
             let piece: Change = serde_json::from_slice(&piece).expect("rows");
             assert_eq!(piece.put.len(), 40, "{release}");

@@ -6,19 +6,19 @@
 #[cfg(test)]
 mod tests;
 
-use super::inbox::Inbox;
-use super::log::{self, Log, WriterThread};
+use super::inbox::PeerMessageReceiver;
+use super::log::{self, Log, LogWriterThread};
 use super::machine::{self, StateMachine};
 use super::network::Network;
-use super::timeouts::ELECTION_MS;
+use super::timeouts::ELECTION_TIMEOUT_RANGE_MS;
 use super::{EntryId, Members, Raft, Types, Vote};
-use crate::Error;
+use crate::TableStoreError;
 use crate::command::Command;
-use crate::outcome::Outcome;
+use crate::outcome::RequestOutcome;
 use crate::raft_types::HEARTBEAT_INTERVAL;
 use crate::replica::{self, Replica};
-use crate::store::Batch;
-use crate::{Leadership, RaftCall, Transport};
+use crate::store::KeyValueBatch;
+use crate::{LeadershipStatus, RpcKind, Transport};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -34,24 +34,24 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// The number of Raft log entries between compactions. `RETAINED_ENTRIES` is how many are kept for lagging nodes.
-const COMPACTION_ENTRIES: u64 = 5000;
+const LOG_ENTRIES_PER_COMPACTION: u64 = 5000;
 const RETAINED_ENTRIES: u64 = 1000;
 /// The growth of the Raft log, in bytes, that triggers an early compaction, as after an import. The next constant is
 /// the number of entries that such a compaction keeps.
 const EARLY_COMPACTION_BYTES: usize = 64 << 20;
-const EARLY_RETAINED_ENTRIES: u64 = 64;
+const EARLY_COMPACTION_RETAINED_ENTRIES: u64 = 64;
 /// A write pending this long means that the disk has stalled.
 const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a leadership transfer.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A running Raft instance.
 pub(crate) struct RaftInstance {
     pub(crate) me: NodeId,
     raft: Raft,
     log: Log,
-    inbox: Inbox,
-    writing: Mutex<Option<WriterThread>>,
+    inbox: PeerMessageReceiver,
+    writing: Mutex<Option<LogWriterThread>>,
     watching: JoinHandle<()>,
     /// The log entry that started a change of voters (joint consensus), if that change was still incomplete at the last
     /// check.
@@ -65,12 +65,12 @@ pub(crate) struct RaftInstance {
 pub(crate) struct RaftContext {
     pub(crate) replica: Arc<Replica>,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) leadership: watch::Sender<LeadershipStatus>,
 }
 
 impl RaftContext {
     /// Starts Raft for a node that is, or is to be, a member.
-    pub(crate) fn start(&self, me: NodeId) -> BoxFuture<'_, Result<RaftInstance, Error>> {
+    pub(crate) fn start(&self, me: NodeId) -> BoxFuture<'_, Result<RaftInstance, TableStoreError>> {
         Box::pin(async move {
             let replica = Arc::clone(&self.replica);
             let (log, writing) = Log::open(Arc::clone(&replica.engine))?;
@@ -80,7 +80,7 @@ impl RaftContext {
             let network = Network { me, replica: Arc::clone(&replica), transport: Arc::clone(&self.transport) };
             let machine = StateMachine(Arc::clone(&replica));
             let raft = Raft::new(me, config, network.clone(), log.clone(), machine).await;
-            let raft = raft.map_err(|fatal| Error::Write(fatal.to_string()))?;
+            let raft = raft.map_err(|fatal| TableStoreError::Write(fatal.to_string()))?;
             let (watched, leadership) = (raft.clone(), self.leadership.clone());
             let watching = supervise::spawn(async move {
                 while supervise::catch_panic("raft_status", watch_metrics(&watched, &network, &leadership))
@@ -97,7 +97,7 @@ impl RaftContext {
                 // reports it.
                 let _ = raft.trigger().elect(false).await;
             }
-            let inbox = Inbox::new(replica, log.clone());
+            let inbox = PeerMessageReceiver::new(replica, log.clone());
             let writing = Mutex::new(Some(writing));
             let (halved, given_away) = (Mutex::default(), AtomicU64::new(0));
             Ok(RaftInstance { me, raft, log, inbox, writing, watching, halved, given_away })
@@ -105,43 +105,50 @@ impl RaftContext {
     }
 
     /// Applies the rest of the local log, whether committed or not.
-    pub(crate) fn apply_rest(&self) -> BoxFuture<'_, Result<(), Error>> {
+    pub(crate) fn apply_rest(&self) -> BoxFuture<'_, Result<(), TableStoreError>> {
         Box::pin(async move {
             let (mut log, writing) = Log::open(Arc::clone(&self.replica.engine))?;
             let next = self.replica.summary().applied.map_or(0, |id| id.index + 1);
-            let entries = log.try_get_log_entries(next..).await.map_err(|error| Error::Write(error.to_string()))?;
+            let entries =
+                log.try_get_log_entries(next..).await.map_err(|error| TableStoreError::Write(error.to_string()))?;
             let loads = entries.into_iter().map(machine::load).collect();
             let replica = Arc::clone(&self.replica);
             let job = move || {
                 drop(writing);
                 replica.apply(loads).map(drop)
             };
-            machine::on_blocking(&self.replica, job).await.map_err(|error| Error::Write(error.to_string()))
+            machine::on_blocking(&self.replica, job).await.map_err(|error| TableStoreError::Write(error.to_string()))
         })
     }
 
     /// Writes the initial state that makes this node the leader of a single-node cluster.
-    pub(crate) fn founding(&self, batch: &mut Batch, cluster: &Cluster, me: NodeId, mesh: &str) -> Result<(), Error> {
+    pub(crate) fn founding(
+        &self,
+        batch: &mut KeyValueBatch,
+        cluster: &Cluster,
+        me: NodeId,
+        mesh: &str,
+    ) -> Result<(), TableStoreError> {
         let vote = Vote::new(1, me);
         let id = EntryId::new(vote.leader_id, 1);
         let node = BTreeMap::from([(me, BasicNode::new(mesh))]);
         let membership = Membership::new(vec![BTreeSet::from([me])], node);
-        let membership = membership.map_err(|error| Error::Fault(error.to_string()))?;
+        let membership = membership.map_err(|error| TableStoreError::Fault(error.to_string()))?;
         replica::founding(batch, cluster, id, &Members::new(Some(id), membership))?;
         log::founding(batch, id, &vote)
     }
 }
 
-fn config() -> Result<Config, Error> {
+fn config() -> Result<Config, TableStoreError> {
     let config = Config {
         cluster_name: "tandem".into(),
         heartbeat_interval: HEARTBEAT_INTERVAL.as_millis() as u64,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
+        election_timeout_min: ELECTION_TIMEOUT_RANGE_MS.0,
+        election_timeout_max: ELECTION_TIMEOUT_RANGE_MS.1,
         install_snapshot_timeout: 120_000,
         max_payload_entries: 256,
-        replication_lag_threshold: COMPACTION_ENTRIES,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(COMPACTION_ENTRIES),
+        replication_lag_threshold: LOG_ENTRIES_PER_COMPACTION,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(LOG_ENTRIES_PER_COMPACTION),
         max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
         purge_batch_size: RETAINED_ENTRIES / 4,
         enable_pre_vote: Some(true),
@@ -151,7 +158,7 @@ fn config() -> Result<Config, Error> {
         enable_leader_restore: Some(false),
         ..Config::default()
     };
-    config.validate().map_err(|error| Error::Fault(error.to_string()))
+    config.validate().map_err(|error| TableStoreError::Fault(error.to_string()))
 }
 
 impl RaftInstance {
@@ -194,9 +201,9 @@ impl RaftInstance {
         });
     }
 
-    /// Writes an entry and returns its index and outcome. [`Error::NoQuorum`] means that this node is not, or no
-    /// longer, the leader, and the outcome is unknown.
-    pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<(u64, Outcome), Error>> {
+    /// Writes an entry and returns its index and outcome. [`TableStoreError::NoQuorum`] means that this node is not, or
+    /// no longer, the leader, and the outcome is unknown.
+    pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<(u64, RequestOutcome), TableStoreError>> {
         Box::pin(async move {
             let written = self.raft.client_write(command).await.map_err(|error| self.blame(write_failure(error)))?;
             Ok((written.log_id.index, written.data?))
@@ -205,17 +212,17 @@ impl RaftInstance {
 
     /// Replaces a Raft error with a disk error if a disk write has failed. Raft itself reports only that it has
     /// stopped, not why.
-    fn blame(&self, error: Error) -> Error {
-        if let Error::NoQuorum(what) = &error
+    fn blame(&self, error: TableStoreError) -> TableStoreError {
+        if let TableStoreError::NoQuorum(what) = &error
             && self.log.is_failed()
         {
-            return Error::Write(what.clone());
+            return TableStoreError::Write(what.clone());
         }
         error
     }
 
     /// Returns when this node is known to lead and has applied everything that earlier leaders have committed.
-    pub(crate) fn barrier(&self) -> BoxFuture<'_, Result<(), Error>> {
+    pub(crate) fn barrier(&self) -> BoxFuture<'_, Result<(), TableStoreError>> {
         Box::pin(async move {
             let leased = self.raft.get_read_linearizer(ReadPolicy::LeaseRead).await;
             let linearizer = match leased {
@@ -232,7 +239,7 @@ impl RaftInstance {
     }
 
     /// The index that a linearisable read must wait for.
-    pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<u64, Error>> {
+    pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<u64, TableStoreError>> {
         Box::pin(async move {
             let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(read_failure)?;
             Ok(read.0.index())
@@ -265,14 +272,14 @@ impl RaftInstance {
         self.inbox.was_just_led()
     }
 
-    pub(crate) fn add_learner(&self, node: NodeId, address: String) -> BoxFuture<'_, Result<u64, Error>> {
+    pub(crate) fn add_learner(&self, node: NodeId, address: String) -> BoxFuture<'_, Result<u64, TableStoreError>> {
         Box::pin(async move {
             let added = self.raft.add_learner(node, BasicNode::new(address), false).await;
             Ok(added.map_err(write_failure)?.log_id.index)
         })
     }
 
-    pub(crate) fn set_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<u64, Error>> {
+    pub(crate) fn set_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<u64, TableStoreError>> {
         Box::pin(async move {
             if self.voters() == voters {
                 return self.read_index().await;
@@ -282,7 +289,7 @@ impl RaftInstance {
         })
     }
 
-    pub(crate) fn remove_learner(&self, node: NodeId) -> BoxFuture<'_, Result<u64, Error>> {
+    pub(crate) fn remove_learner(&self, node: NodeId) -> BoxFuture<'_, Result<u64, TableStoreError>> {
         Box::pin(async move {
             let gone = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
             Ok(self.raft.change_membership(gone, true).await.map_err(write_failure)?.log_id.index)
@@ -306,12 +313,17 @@ impl RaftInstance {
         metrics_of(&self.raft).running_state.err().map(|fatal| fatal.to_string())
     }
 
-    pub(crate) fn take(&self, from: NodeId, call: RaftCall, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+    pub(crate) fn take(
+        &self,
+        from: NodeId,
+        call: RpcKind,
+        body: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, TableStoreError>> {
         Box::pin(async move { self.inbox.take(&self.raft, from, call, body).await })
     }
 
     /// Compacts the log if a few large entries have made it grow.
-    pub(crate) fn compact(&self) -> BoxFuture<'_, Result<(), Error>> {
+    pub(crate) fn compact(&self) -> BoxFuture<'_, Result<(), TableStoreError>> {
         Box::pin(async move {
             if self.log.grown() < EARLY_COMPACTION_BYTES {
                 return Ok(());
@@ -322,7 +334,7 @@ impl RaftInstance {
             if cut < applied {
                 self.raft.trigger().snapshot().await.map_err(fatal_failure)?;
             }
-            let upto = cut.saturating_sub(EARLY_RETAINED_ENTRIES);
+            let upto = cut.saturating_sub(EARLY_COMPACTION_RETAINED_ENTRIES);
             self.raft.trigger().purge_log(upto).await.map_err(fatal_failure)
         })
     }
@@ -346,7 +358,7 @@ impl RaftInstance {
             if self.raft.trigger().transfer_leader(target).await.is_err() {
                 return false;
             }
-            let wait = self.raft.wait(Some(TRANSFER_TIMEOUT));
+            let wait = self.raft.wait(Some(LEADERSHIP_TRANSFER_TIMEOUT));
             let other = wait.metrics(|now| now.current_leader.is_some_and(|leader| leader != self.me), "another leads");
             let is_taken = other.await.is_ok();
             if !is_taken {
@@ -384,7 +396,7 @@ fn metrics_of(raft: &Raft) -> RaftMetrics<Types> {
 }
 
 /// Publishes Raft's status to subscribers and metrics.
-async fn watch_metrics(raft: &Raft, network: &Network, leadership: &watch::Sender<Leadership>) {
+async fn watch_metrics(raft: &Raft, network: &Network, leadership: &watch::Sender<LeadershipStatus>) {
     let mut metrics = raft.metrics();
     loop {
         let now = metrics.borrow_and_update().clone();
@@ -404,12 +416,12 @@ async fn watch_metrics(raft: &Raft, network: &Network, leadership: &watch::Sende
     }
 }
 
-fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> Leadership {
+fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> LeadershipStatus {
     let members = &metrics.membership_config;
     let leader = metrics.current_leader.filter(|_| metrics.running_state.is_ok());
     let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
     let matched = metrics.replication.iter().flatten();
-    Leadership {
+    LeadershipStatus {
         leader: leader.map(|leader| (leader, network.address_of(leader, members))),
         term: metrics.current_term,
         me: leader == Some(network.me),
@@ -420,27 +432,31 @@ fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> Leadership {
     }
 }
 
-fn write_failure(error: RaftError<Types, ClientWriteError<Types>>) -> Error {
+fn write_failure(error: RaftError<Types, ClientWriteError<Types>>) -> TableStoreError {
     match error {
         RaftError::Fatal(fatal) => fatal_failure(fatal),
         RaftError::APIError(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_)) => {
-            Error::NoQuorum("the node is no longer the leader".into())
+            TableStoreError::NoQuorum("the node is no longer the leader".into())
         }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => Error::Membership(error.to_string()),
-        RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => Error::Membership(error.to_string()),
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
+            TableStoreError::Membership(error.to_string())
+        }
+        RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => {
+            TableStoreError::Membership(error.to_string())
+        }
     }
 }
 
-fn read_failure(error: RaftError<Types, LinearizableReadError<Types>>) -> Error {
+fn read_failure(error: RaftError<Types, LinearizableReadError<Types>>) -> TableStoreError {
     match error {
         RaftError::Fatal(fatal) => fatal_failure(fatal),
-        RaftError::APIError(_) => Error::NoQuorum("no majority confirms the leader".into()),
+        RaftError::APIError(_) => TableStoreError::NoQuorum("no majority confirms the leader".into()),
     }
 }
 
-fn fatal_failure(fatal: Fatal<Types>) -> Error {
+fn fatal_failure(fatal: Fatal<Types>) -> TableStoreError {
     match fatal {
-        Fatal::StorageError(error) => Error::Write(error.to_string()),
-        Fatal::Panicked | Fatal::Stopped => Error::NoQuorum(fatal.to_string()),
+        Fatal::StorageError(error) => TableStoreError::Write(error.to_string()),
+        Fatal::Panicked | Fatal::Stopped => TableStoreError::NoQuorum(fatal.to_string()),
     }
 }

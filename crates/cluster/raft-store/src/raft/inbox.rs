@@ -2,19 +2,19 @@
 
 use super::log::Log;
 use super::machine::{SnapshotSource, on_blocking};
-use super::messages::{self, Ballot, SnapshotChunk, SnapshotProgress};
-use super::timeouts::{ELECTION_MS, NO_VOTE_PERIOD};
+use super::messages::{self, SnapshotChunk, SnapshotChunkReply, VoteOrPreVote};
+use super::timeouts::{ELECTION_TIMEOUT_RANGE_MS, NO_VOTE_AFTER_HEARTBEAT_PERIOD};
 use super::{Entry, EntryId, Raft, Types};
-use crate::Error;
-use crate::RaftCall;
-use crate::replica::spool::{Spool, SpoolFile};
+use crate::RpcKind;
+use crate::TableStoreError;
+use crate::replica::spool::{OpenSnapshotTempFile, SnapshotTempFile};
 use crate::replica::{ReceivedSnapshot, Replica, remove};
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, Snapshot};
 use parking_lot::Mutex;
 use placement::NodeId;
-use proto::Encoding;
+use proto::BodyEncoding;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,12 +22,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// After this long without a leader, a node that would otherwise abstain votes and stands for election.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(8);
+const LEADERLESS_ABSTAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// How much later than this node the other voters may have received the leader's last message.
-const DELIVERY_SKEW: Duration = Duration::from_millis(20);
+const LEADER_MESSAGE_DELIVERY_SKEW: Duration = Duration::from_millis(20);
 
 /// Receives Raft messages, and buffers an incoming snapshot until it is complete.
-pub(super) struct Inbox {
+pub(super) struct PeerMessageReceiver {
     replica: Arc<Replica>,
     log: Log,
     began: Instant,
@@ -47,17 +47,17 @@ struct IncomingSnapshot {
 }
 
 enum SnapshotSink {
-    File(Spool, SpoolFile),
+    File(SnapshotTempFile, OpenSnapshotTempFile),
     Bytes(Vec<u8>),
 }
 
 /// The result of receiving a snapshot chunk.
-enum ChunkOutcome {
+enum SnapshotChunkOutcome {
     Next(u64),
     Whole(ReceivedSnapshot),
 }
 
-impl Inbox {
+impl PeerMessageReceiver {
     pub(super) fn new(replica: Arc<Replica>, log: Log) -> Self {
         let now = Instant::now();
         Self {
@@ -73,7 +73,7 @@ impl Inbox {
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
     /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
-        if self.led.lock().elapsed() >= LEADERLESS_TIMEOUT && raft.voter_ids().nth(1).is_some() {
+        if self.led.lock().elapsed() >= LEADERLESS_ABSTAIN_TIMEOUT && raft.voter_ids().nth(1).is_some() {
             self.allow_election(raft, true);
         }
     }
@@ -86,9 +86,10 @@ impl Inbox {
     /// See [`crate::Handle::campaign`].
     pub(super) async fn campaign(&self, raft: &Raft) {
         let led = *self.led.lock();
-        tokio::time::sleep_until(led + NO_VOTE_PERIOD + DELIVERY_SKEW).await;
+        tokio::time::sleep_until(led + NO_VOTE_AFTER_HEARTBEAT_PERIOD + LEADER_MESSAGE_DELIVERY_SKEW).await;
         // Later, Raft may have started an election itself, which another would disturb.
-        let is_first = led.elapsed() < NO_VOTE_PERIOD + Duration::from_millis(ELECTION_MS.0);
+        let is_first =
+            led.elapsed() < NO_VOTE_AFTER_HEARTBEAT_PERIOD + Duration::from_millis(ELECTION_TIMEOUT_RANGE_MS.0);
         if is_first && !self.was_just_led() && self.may_stand.load(Ordering::Relaxed) {
             // If Raft has failed, the next request reports it.
             let _ = raft.trigger().elect(true).await;
@@ -97,14 +98,20 @@ impl Inbox {
 
     /// See [`crate::Handle::was_just_led`].
     pub(super) fn was_just_led(&self) -> bool {
-        self.led.lock().elapsed() < NO_VOTE_PERIOD
+        self.led.lock().elapsed() < NO_VOTE_AFTER_HEARTBEAT_PERIOD
     }
 
-    pub(super) async fn take(&self, raft: &Raft, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
-        let garbled = |what| Error::Message { from, what };
-        let encoding = Encoding::of(&body);
+    pub(super) async fn take(
+        &self,
+        raft: &Raft,
+        from: NodeId,
+        call: RpcKind,
+        body: Bytes,
+    ) -> Result<Bytes, TableStoreError> {
+        let garbled = |what| TableStoreError::Message { from, what };
+        let encoding = BodyEncoding::of(&body);
         match call {
-            RaftCall::Append => {
+            RpcKind::Append => {
                 let request: AppendEntriesRequest<Types> = messages::read(body).map_err(garbled)?;
                 self.check_history(&request)?;
                 *self.led.lock() = Instant::now();
@@ -126,12 +133,12 @@ impl Inbox {
                 }
                 messages::write(&answer(response)?, encoding)
             }
-            RaftCall::Vote if !self.may_vote() => Err(Error::Behind),
-            RaftCall::Vote => match messages::read(body).map_err(garbled)? {
-                Ballot::Vote(request) => messages::write(&answer(raft.vote(request).await)?, encoding),
-                Ballot::PreVote(request) => messages::write(&answer(raft.pre_vote(request).await)?, encoding),
+            RpcKind::Vote if !self.may_vote() => Err(TableStoreError::Behind),
+            RpcKind::Vote => match messages::read(body).map_err(garbled)? {
+                VoteOrPreVote::Vote(request) => messages::write(&answer(raft.vote(request).await)?, encoding),
+                VoteOrPreVote::PreVote(request) => messages::write(&answer(raft.pre_vote(request).await)?, encoding),
             },
-            RaftCall::Snapshot => {
+            RpcKind::Snapshot => {
                 self.allow_election(raft, false);
                 let piece: SnapshotChunk = messages::read(body).map_err(garbled)?;
                 if let Some(end) = piece.meta.last_log_id {
@@ -139,12 +146,12 @@ impl Inbox {
                 }
                 messages::write(&self.snapshot(raft, from, piece).await?, encoding)
             }
-            RaftCall::Transfer => {
+            RpcKind::Transfer => {
                 *self.led.lock() = Instant::now();
                 let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
                 messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }
-            RaftCall::Forward => Err(garbled("it is not a Raft message".into())),
+            RpcKind::Forward => Err(garbled("it is not a Raft message".into())),
         }
     }
 
@@ -157,7 +164,7 @@ impl Inbox {
         entries: &[Entry],
         last: Option<EntryId>,
         committed: EntryId,
-    ) -> Result<(), Error> {
+    ) -> Result<(), TableStoreError> {
         let me = *raft.node_id();
         let is_alone = |entry: &Entry| match &entry.payload {
             EntryPayload::Membership(members) => members.voter_ids().eq([me]),
@@ -166,21 +173,22 @@ impl Inbox {
         if !raft.voter_ids().eq([me]) && !entries.iter().any(is_alone) {
             return Ok(());
         }
-        self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
+        self.log.await_entries(last, committed).await.map_err(|error| TableStoreError::Write(error.to_string()))
     }
 
-    /// Whether this node may vote in a Raft election now. A node that has just started must wait for [`NO_VOTE_PERIOD`],
-    /// because before its restart it may have acknowledged a leader that relies on no other being elected in that time.
-    /// A node that discarded its log to resynchronise must wait too, because it has forgotten what it acknowledged. It
-    /// votes eventually, since it cannot resynchronise without a leader.
+    /// Whether this node may vote in a Raft election now. A node that has just started must wait for
+    /// [`NO_VOTE_AFTER_HEARTBEAT_PERIOD`], because before its restart it may have acknowledged a leader that relies on
+    /// no other being elected in that time. A node that discarded its log to resynchronise must wait too, because it
+    /// has forgotten what it acknowledged. It votes eventually, since it cannot resynchronise without a leader.
     fn may_vote(&self) -> bool {
-        let timeout = if self.replica.is_whole() { NO_VOTE_PERIOD } else { LEADERLESS_TIMEOUT };
-        self.began.elapsed() >= NO_VOTE_PERIOD && self.led.lock().elapsed() >= timeout.saturating_sub(NO_VOTE_PERIOD)
+        let timeout = if self.replica.is_whole() { NO_VOTE_AFTER_HEARTBEAT_PERIOD } else { LEADERLESS_ABSTAIN_TIMEOUT };
+        self.began.elapsed() >= NO_VOTE_AFTER_HEARTBEAT_PERIOD
+            && self.led.lock().elapsed() >= timeout.saturating_sub(NO_VOTE_AFTER_HEARTBEAT_PERIOD)
     }
 
     /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
     /// node would stay diverged after it or its cluster was restored to an earlier state.
-    fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), Error> {
+    fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), TableStoreError> {
         let (last, vote) = self.log.end();
         if !self.replica.is_whole() || vote.is_some_and(|vote| request.vote < vote) {
             return Ok(());
@@ -194,7 +202,7 @@ impl Inbox {
             });
             if let Some(other) = other {
                 let what = format!("this node applied entry {applied}, but the leader's log has {other} at that index");
-                return Err(Error::Diverged(what));
+                return Err(TableStoreError::Diverged(what));
             }
         }
         // A heartbeat names the last entry that this node is known to have.
@@ -202,28 +210,34 @@ impl Inbox {
         // A snapshot is applied just before the log is reset to start after it.
         let last = last.map_or(0, |last| last.index).max(applied.map_or(0, |applied| applied.index));
         match known.filter(|known| known.index > last) {
-            Some(known) => {
-                Err(Error::Diverged(format!("it acknowledged entry {}, but its log ends at {last}", known.index)))
-            }
+            Some(known) => Err(TableStoreError::Diverged(format!(
+                "it acknowledged entry {}, but its log ends at {last}",
+                known.index
+            ))),
             None => Ok(()),
         }
     }
 
-    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: SnapshotChunk) -> Result<SnapshotProgress, Error> {
+    async fn snapshot(
+        &self,
+        raft: &Raft,
+        from: NodeId,
+        piece: SnapshotChunk,
+    ) -> Result<SnapshotChunkReply, TableStoreError> {
         let (incoming, replica) = (Arc::clone(&self.incoming), Arc::clone(&self.replica));
         let SnapshotChunk { vote, meta, number, offset, length, crc, data } = piece;
         let job = move || {
             let mut incoming = incoming.lock();
             let taken = take_piece(&mut incoming, &replica, (from, number), offset, &data, (length, crc));
-            taken.map_err(|source| Error::file(replica.engine.dir(), source))
+            taken.map_err(|source| TableStoreError::file(replica.engine.dir(), source))
         };
-        let taken = on_blocking(&self.replica, job).await.map_err(|error| Error::Write(error.to_string()))?;
+        let taken = on_blocking(&self.replica, job).await.map_err(|error| TableStoreError::Write(error.to_string()))?;
         Ok(match taken {
-            ChunkOutcome::Next(at) => SnapshotProgress::From(at),
-            ChunkOutcome::Whole(received) => {
+            SnapshotChunkOutcome::Next(at) => SnapshotChunkReply::From(at),
+            SnapshotChunkOutcome::Whole(received) => {
                 let snapshot = Snapshot { meta, snapshot: SnapshotSource::Received(received) };
                 let response = raft.install_full_snapshot(vote, snapshot).await;
-                SnapshotProgress::Done(response.map_err(|fatal| Error::Write(fatal.to_string()))?)
+                SnapshotChunkReply::Done(response.map_err(|fatal| TableStoreError::Write(fatal.to_string()))?)
             }
         })
     }
@@ -243,7 +257,7 @@ fn take_piece(
     offset: u64,
     bytes: &[u8],
     (length, crc): (u64, u32),
-) -> io::Result<ChunkOutcome> {
+) -> io::Result<SnapshotChunkOutcome> {
     if offset == 0 || slot.as_ref().is_none_or(|incoming| (incoming.from, incoming.number) != sending) {
         if let Some(given_up) = slot.take() {
             given_up.to.discard();
@@ -251,7 +265,7 @@ fn take_piece(
         *slot = Some(IncomingSnapshot::begin(replica, sending)?);
     }
     let Some(incoming) = slot.as_mut().filter(|incoming| incoming.at == offset) else {
-        return Ok(ChunkOutcome::Next(slot.as_ref().map_or(0, |incoming| incoming.at)));
+        return Ok(SnapshotChunkOutcome::Next(slot.as_ref().map_or(0, |incoming| incoming.at)));
     };
     match &mut incoming.to {
         SnapshotSink::File(_, file) => file.write_all(bytes)?,
@@ -260,15 +274,15 @@ fn take_piece(
     incoming.crc.update(bytes);
     incoming.at += bytes.len() as u64;
     if incoming.at < length {
-        return Ok(ChunkOutcome::Next(incoming.at));
+        return Ok(SnapshotChunkOutcome::Next(incoming.at));
     }
-    let Some(whole) = slot.take() else { return Ok(ChunkOutcome::Next(0)) };
+    let Some(whole) = slot.take() else { return Ok(SnapshotChunkOutcome::Next(0)) };
     if whole.at != length || whole.crc.finalize() != crc {
         tracing::warn!(from = sending.0, "tables: received a corrupt Raft snapshot; requesting it again");
         whole.to.discard();
-        return Ok(ChunkOutcome::Next(0));
+        return Ok(SnapshotChunkOutcome::Next(0));
     }
-    Ok(ChunkOutcome::Whole(match whole.to {
+    Ok(SnapshotChunkOutcome::Whole(match whole.to {
         SnapshotSink::File(spool, _) => ReceivedSnapshot::File(spool),
         SnapshotSink::Bytes(bytes) => ReceivedSnapshot::Bytes(bytes),
     }))
@@ -281,7 +295,7 @@ impl IncomingSnapshot {
             Some(dir) => {
                 std::fs::create_dir_all(&dir)?;
                 let path = dir.join(format!("from-{from}-{number}"));
-                let (spool, file) = Spool::create(path, replica.engine.keys().current().is_some())?;
+                let (spool, file) = SnapshotTempFile::create(path, replica.engine.keys().current().is_some())?;
                 SnapshotSink::File(spool, file)
             }
         };
@@ -298,31 +312,31 @@ impl SnapshotSink {
     }
 }
 
-fn answer<T, E: std::fmt::Display>(result: Result<T, E>) -> Result<T, Error> {
-    result.map_err(|fatal| Error::Write(fatal.to_string()))
+fn answer<T, E: std::fmt::Display>(result: Result<T, E>) -> Result<T, TableStoreError> {
+    result.map_err(|fatal| TableStoreError::Write(fatal.to_string()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Engine;
+    use crate::store::KeyValueEngine;
     use crate::{Options, Storage};
 
     #[test]
     fn snapshots_that_break_off_or_come_in_damaged_leave_no_files() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
+        let engine = KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("a store");
         let replica = Replica::open(Arc::new(engine), &Options::new(folder.path())).expect("an empty one");
         let dir = replica.engine.snapshot_dir().expect("it is on a disk");
         let files = || std::fs::read_dir(&dir).expect("a folder").count();
         let mut slot = None;
         for number in 1..=3 {
             let taken = take_piece(&mut slot, &replica, (2, number), 0, b"begun", (10, 0)).expect("there is room");
-            assert!(matches!(taken, ChunkOutcome::Next(5)));
+            assert!(matches!(taken, SnapshotChunkOutcome::Next(5)));
         }
         assert_eq!(files(), 1);
         let taken = take_piece(&mut slot, &replica, (2, 3), 5, b"wrong", (10, 0)).expect("there is room");
-        assert!(matches!(taken, ChunkOutcome::Next(0)));
+        assert!(matches!(taken, SnapshotChunkOutcome::Next(0)));
         assert_eq!(files(), 0);
     }
 

@@ -2,10 +2,10 @@
 //! readable, and replication and the state machine read recent ones.
 
 use super::codec::{read_entry, write_entry};
-use super::writer::{self, WriteCompletion, WriteJob};
+use super::writer::{self, LogWriteJob, WriteCompletion};
 use super::{Entry, EntryId, Types, Vote};
-use crate::Error;
-use crate::store::{self, Batch, Engine, Family};
+use crate::TableStoreError;
+use crate::store::{self, ColumnFamilyId, KeyValueBatch, KeyValueEngine};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
@@ -20,27 +20,27 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 const VOTE_KEY: &[u8] = b"vote";
-const PURGED_KEY: &[u8] = b"purged";
-const AWAITED_KEY: &[u8] = b"awaited";
+const LAST_PURGED_ENTRY_KEY: &[u8] = b"purged";
+const CATCH_UP_TARGET_ENTRY_KEY: &[u8] = b"awaited";
 
 /// Bytes of entries kept in memory, besides those that are not written yet.
-const CACHED_BYTES: usize = 32 << 20;
+const LOG_CACHE_BYTES: usize = 32 << 20;
 /// The same in entries. Only a lagging node needs older ones, and a small entry takes several times its size in memory.
-const CACHED_ENTRIES: usize = 256;
+const LOG_CACHE_ENTRIES: usize = 256;
 /// Maximum bytes per replication batch of several entries.
-const MAX_BATCH_BYTES: usize = 192 << 10;
+const MAX_REPLICATION_BATCH_BYTES: usize = 192 << 10;
 
 /// The Raft log. Clones share state.
 #[derive(Clone)]
 pub(super) struct Log {
-    engine: Arc<Engine>,
-    tail: Arc<Mutex<Tail>>,
+    engine: Arc<KeyValueEngine>,
+    tail: Arc<Mutex<CachedLogTail>>,
     /// The writer thread's queue; `None` for in-memory storage, which never blocks.
-    jobs: Option<mpsc::Sender<WriteJob>>,
+    jobs: Option<mpsc::Sender<LogWriteJob>>,
 }
 
 #[derive(Default)]
-struct Tail {
+struct CachedLogTail {
     vote: Option<Vote>,
     purged: Option<EntryId>,
     last: Option<EntryId>,
@@ -57,25 +57,25 @@ struct Tail {
 
 /// The log's writer thread, joined on drop. A thread still writing at process exit would hit RocksDB during its
 /// teardown.
-pub(super) struct WriterThread(Option<(mpsc::Sender<WriteJob>, JoinHandle<()>)>);
+pub(super) struct LogWriterThread(Option<(mpsc::Sender<LogWriteJob>, JoinHandle<()>)>);
 
 impl Log {
     /// Loads the log state and starts the writer thread.
-    pub(super) fn open(engine: Arc<Engine>) -> Result<(Self, WriterThread), Error> {
-        let purged: Option<EntryId> = store::read(&engine, Family::Meta, PURGED_KEY)?;
-        let last = match engine.last(Family::Log)? {
+    pub(super) fn open(engine: Arc<KeyValueEngine>) -> Result<(Self, LogWriterThread), TableStoreError> {
+        let purged: Option<EntryId> = store::read(&engine, ColumnFamilyId::Meta, LAST_PURGED_ENTRY_KEY)?;
+        let last = match engine.last(ColumnFamilyId::Log)? {
             Some((_, value)) => Some(read_entry(&value).map_err(|what| broken(&engine, &what))?.log_id),
             None => purged,
         };
-        let vote = store::read(&engine, Family::Meta, VOTE_KEY)?;
-        let awaited = store::read(&engine, Family::Meta, AWAITED_KEY)?;
-        let tail = Arc::new(Mutex::new(Tail { vote, purged, last, awaited, ..Tail::default() }));
+        let vote = store::read(&engine, ColumnFamilyId::Meta, VOTE_KEY)?;
+        let awaited = store::read(&engine, ColumnFamilyId::Meta, CATCH_UP_TARGET_ENTRY_KEY)?;
+        let tail = Arc::new(Mutex::new(CachedLogTail { vote, purged, last, awaited, ..CachedLogTail::default() }));
         if !engine.blocks() {
-            return Ok((Self { engine, tail, jobs: None }, WriterThread(None)));
+            return Ok((Self { engine, tail, jobs: None }, LogWriterThread(None)));
         }
         let thread = writer::start(Arc::downgrade(&engine));
-        let (jobs, thread) = thread.map_err(|source| Error::file(engine.dir(), source))?;
-        Ok((Self { engine, tail, jobs: Some(jobs.clone()) }, WriterThread(Some((jobs, thread)))))
+        let (jobs, thread) = thread.map_err(|source| TableStoreError::file(engine.dir(), source))?;
+        Ok((Self { engine, tail, jobs: Some(jobs.clone()) }, LogWriterThread(Some((jobs, thread)))))
     }
 
     /// Whether writes go through the writer thread.
@@ -108,8 +108,12 @@ impl Log {
         if last < self.tail.lock().awaited {
             return Ok(());
         }
-        let mut batch = Batch::default();
-        batch.put(Family::Meta, AWAITED_KEY, store::encode(&committed).map_err(io::Error::other)?);
+        let mut batch = KeyValueBatch::default();
+        batch.put(
+            ColumnFamilyId::Meta,
+            CATCH_UP_TARGET_ENTRY_KEY,
+            store::encode(&committed).map_err(io::Error::other)?,
+        );
         self.write(batch, true).await?;
         self.tail.lock().awaited = Some(committed);
         Ok(())
@@ -131,7 +135,10 @@ impl Log {
         };
         let done = WriteCompletion::Flushed(IOFlushed::noop(), Box::new(hang));
         let jobs = self.jobs.as_ref().expect("a disk has a thread");
-        assert!(jobs.try_send(WriteJob { batch: Batch::default(), sync: false, done }).is_ok(), "there is room");
+        assert!(
+            jobs.try_send(LogWriteJob { batch: KeyValueBatch::default(), sync: false, done }).is_ok(),
+            "there is room"
+        );
         release
     }
 
@@ -141,10 +148,10 @@ impl Log {
     }
 
     /// Writes a batch in submission order and waits for completion.
-    async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
+    async fn write(&self, batch: KeyValueBatch, sync: bool) -> io::Result<()> {
         let Some(jobs) = &self.jobs else { return self.engine.write(batch, sync).map_err(io::Error::other) };
         let (notify, written) = oneshot::channel();
-        jobs.send(WriteJob { batch, sync, done: WriteCompletion::Notify(notify) }).await.map_err(|_| stopped())?;
+        jobs.send(LogWriteJob { batch, sync, done: WriteCompletion::Notify(notify) }).await.map_err(|_| stopped())?;
         written.await.map_err(|_| stopped())?
     }
 
@@ -156,7 +163,7 @@ impl Log {
         let engine = Arc::clone(&self.engine);
         let read = move || {
             let (mut entries, mut size) = (Vec::new(), 0);
-            engine.scan(Family::Log, &start.to_be_bytes(), |key, value| {
+            engine.scan(ColumnFamilyId::Log, &start.to_be_bytes(), |key, value| {
                 size += value.len();
                 if key >= end.to_be_bytes().as_slice() || (size > bytes && !entries.is_empty()) {
                     return Ok(false);
@@ -164,7 +171,7 @@ impl Log {
                 entries.push(read_entry(value).map_err(|what| broken(&engine, &what))?);
                 Ok(true)
             })?;
-            Ok::<_, Error>(entries)
+            Ok::<_, TableStoreError>(entries)
         };
         if !self.engine.blocks() {
             return read().map_err(io::Error::other);
@@ -190,22 +197,22 @@ impl Log {
     }
 }
 
-impl WriterThread {
+impl LogWriterThread {
     /// Stops the log's writer thread after all queued writes. Blocks.
     pub(super) fn stop(mut self) {
         let Some((jobs, thread)) = self.0.take() else { return };
         // The thread may have ended already.
-        let _ = jobs.blocking_send(WriteJob::stop());
+        let _ = jobs.blocking_send(LogWriteJob::stop());
         join(thread);
     }
 }
 
 /// Stops and joins the writer thread on drop, because a node that aborts or fails to start has no orderly shutdown.
 /// Pending writes take only milliseconds.
-impl Drop for WriterThread {
+impl Drop for LogWriterThread {
     fn drop(&mut self) {
         if let Some((jobs, thread)) = self.0.take()
-            && (jobs.try_send(WriteJob::stop()).is_ok() || jobs.is_closed())
+            && (jobs.try_send(LogWriteJob::stop()).is_ok() || jobs.is_closed())
         {
             join(thread);
         }
@@ -218,7 +225,7 @@ fn join(thread: JoinHandle<()>) {
     }
 }
 
-impl Tail {
+impl CachedLogTail {
     fn push(&mut self, entry: Entry, size: usize) {
         self.last = Some(entry.log_id);
         self.bytes += size;
@@ -231,7 +238,7 @@ impl Tail {
     /// Evicts old log entries from the in-memory cache if they are already on disk.
     fn trim(&mut self) {
         let unwritten = self.unwritten.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX);
-        while (self.bytes > CACHED_BYTES || self.entries.len() > CACHED_ENTRIES)
+        while (self.bytes > LOG_CACHE_BYTES || self.entries.len() > LOG_CACHE_ENTRIES)
             && let Some(first) = self.entries.first_entry()
             && *first.key() < unwritten
         {
@@ -264,7 +271,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, MAX_BATCH_BYTES).await
+        self.read(start, end, MAX_REPLICATION_BATCH_BYTES).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -285,8 +292,8 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let mut batch = Batch::default();
-        batch.put(Family::Meta, VOTE_KEY, store::encode(vote).map_err(io::Error::other)?);
+        let mut batch = KeyValueBatch::default();
+        batch.put(ColumnFamilyId::Meta, VOTE_KEY, store::encode(vote).map_err(io::Error::other)?);
         self.write(batch, true).await?;
         self.tail.lock().vote = Some(*vote);
         Ok(())
@@ -297,7 +304,7 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         {
             let mut tail = self.tail.lock();
             let mut first = None;
@@ -305,7 +312,7 @@ impl RaftLogStorage<Types> for Log {
                 let bytes = write_entry(&entry).map_err(io::Error::other)?;
                 first = first.or(Some(entry.log_id.index));
                 tail.push(entry, bytes.len());
-                batch.put(Family::Log, key(tail.last.map_or(0, |id| id.index)), bytes.into());
+                batch.put(ColumnFamilyId::Log, key(tail.last.map_or(0, |id| id.index)), bytes.into());
             }
             if self.jobs.is_some() {
                 tail.unwritten.push_back((first.unwrap_or(u64::MAX), Instant::now()));
@@ -320,7 +327,7 @@ impl RaftLogStorage<Types> for Log {
         let noted = Box::new(move || {
             tail.lock().unwritten.pop_front();
         });
-        let job = WriteJob { batch, sync: true, done: WriteCompletion::Flushed(callback, noted) };
+        let job = LogWriteJob { batch, sync: true, done: WriteCompletion::Flushed(callback, noted) };
         jobs.send(job).await.map_err(|_| stopped())
     }
 
@@ -331,14 +338,14 @@ impl RaftLogStorage<Types> for Log {
             tail.keep(..next);
             tail.last = last_log_id.or(tail.purged);
         }
-        let mut batch = Batch::default();
-        batch.delete_range(Family::Log, key(next), key(u64::MAX));
+        let mut batch = KeyValueBatch::default();
+        batch.delete_range(ColumnFamilyId::Log, key(next), key(u64::MAX));
         self.write(batch, true).await
     }
 
     async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
-        let mut batch = Batch::default();
-        batch.delete_range(Family::Log, key(0), key(log_id.index + 1));
+        let mut batch = KeyValueBatch::default();
+        batch.delete_range(ColumnFamilyId::Log, key(0), key(log_id.index + 1));
         put_purged(&mut batch, log_id).map_err(io::Error::other)?;
         {
             let mut tail = self.tail.lock();
@@ -354,22 +361,22 @@ impl RaftLogStorage<Types> for Log {
 }
 
 /// Initialises a log that starts after `id`, with the matching vote.
-pub(super) fn founding(batch: &mut Batch, id: EntryId, vote: &Vote) -> Result<(), Error> {
+pub(super) fn founding(batch: &mut KeyValueBatch, id: EntryId, vote: &Vote) -> Result<(), TableStoreError> {
     put_purged(batch, id)?;
-    batch.put(Family::Meta, VOTE_KEY, store::encode(vote)?);
+    batch.put(ColumnFamilyId::Meta, VOTE_KEY, store::encode(vote)?);
     // Entries of the previous cluster are no longer expected.
-    batch.delete(Family::Meta, AWAITED_KEY);
+    batch.delete(ColumnFamilyId::Meta, CATCH_UP_TARGET_ENTRY_KEY);
     Ok(())
 }
 
 /// Deletes the log but keeps the vote.
-pub(crate) fn forgetting(batch: &mut Batch) {
-    batch.delete_all(Family::Log);
-    batch.delete(Family::Meta, PURGED_KEY);
+pub(crate) fn forgetting(batch: &mut KeyValueBatch) {
+    batch.delete_all(ColumnFamilyId::Log);
+    batch.delete(ColumnFamilyId::Meta, LAST_PURGED_ENTRY_KEY);
 }
 
-fn put_purged(batch: &mut Batch, id: EntryId) -> Result<(), Error> {
-    batch.put(Family::Meta, PURGED_KEY, store::encode(&id)?);
+fn put_purged(batch: &mut KeyValueBatch, id: EntryId) -> Result<(), TableStoreError> {
+    batch.put(ColumnFamilyId::Meta, LAST_PURGED_ENTRY_KEY, store::encode(&id)?);
     Ok(())
 }
 
@@ -377,7 +384,7 @@ fn key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
 
-fn broken(engine: &Engine, what: &str) -> Error {
+fn broken(engine: &KeyValueEngine, what: &str) -> TableStoreError {
     engine.broken(format!("unreadable Raft log entry: {what}"))
 }
 
@@ -392,7 +399,7 @@ mod tests {
 
     #[test]
     fn only_the_newest_and_the_unwritten_entries_stay_in_memory() {
-        let (mut tail, leader) = (Tail::default(), Vote::new(1, 1).leader_id);
+        let (mut tail, leader) = (CachedLogTail::default(), Vote::new(1, 1).leader_id);
         let entry = |index| Entry { log_id: EntryId::new(leader, index), payload: openraft::EntryPayload::Blank };
         (1..=1_000).for_each(|index| tail.push(entry(index), 10));
         tail.unwritten.push_back((101, Instant::now()));
@@ -400,14 +407,14 @@ mod tests {
         assert_eq!((tail.entries.len(), tail.bytes), (900, 9_000));
         tail.unwritten.clear();
         tail.trim();
-        assert_eq!((tail.entries.len(), tail.entries.keys().last()), (CACHED_ENTRIES, Some(&1_000)));
+        assert_eq!((tail.entries.len(), tail.entries.keys().last()), (LOG_CACHE_ENTRIES, Some(&1_000)));
     }
 
     #[test]
     fn the_thread_ends_with_its_owner_though_the_log_is_still_used() {
         for is_stopped in [true, false] {
             let folder = tempfile::tempdir().expect("a folder");
-            let engine = Arc::new(Engine::open(&Storage::Disk(folder.path().to_owned())).expect("opens"));
+            let engine = Arc::new(KeyValueEngine::open(&Storage::Disk(folder.path().to_owned())).expect("opens"));
             let (log, writing) = Log::open(engine).expect("opens");
             let jobs = log.jobs.clone().expect("a disk has a thread");
             assert!(!jobs.is_closed());

@@ -1,10 +1,10 @@
 //! Raft's state machine: passes committed log entries to this node's replica of the tables, on a thread that may block.
 
 use super::{Entry, EntryId, Members, Types};
-use crate::Error;
+use crate::TableStoreError;
 use crate::blocking::{blocking, blocking_urgent};
 use crate::outcome::RequestResult;
-use crate::priority::LowPriority;
+use crate::priority::LowThreadPriorityGuard;
 use crate::replica::{LogPayload, ReceivedSnapshot, Replica};
 use futures_util::{Stream, StreamExt};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
@@ -42,7 +42,7 @@ impl StateMachine {
         let replica = Arc::clone(&self.0);
         let is_urgent = entries.iter().any(|(_, load)| load.is_urgent());
         let job = move || {
-            let _low = (!is_urgent && replica.engine.blocks()).then(LowPriority::begin);
+            let _low = (!is_urgent && replica.engine.blocks()).then(LowThreadPriorityGuard::begin);
             replica.apply(entries)
         };
         blocking_urgent(&self.0, job).await.map_err(io::Error::other)
@@ -52,7 +52,7 @@ impl StateMachine {
 /// [`blocking`] with the error type of openraft's storage traits.
 pub(super) async fn on_blocking<T: Send + 'static>(
     replica: &Replica,
-    job: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    job: impl FnOnce() -> Result<T, TableStoreError> + Send + 'static,
 ) -> io::Result<T> {
     blocking(replica, job).await.map_err(io::Error::other)
 }

@@ -1,7 +1,7 @@
 //! Raft's messages and their conversion to and from `raft.proto`.
 
 use super::{EntryId, Types, Vote, codec};
-use crate::Error;
+use crate::TableStoreError;
 use bytes::Bytes;
 use openraft::SnapshotMeta;
 use openraft::alias::SnapshotMetaOf;
@@ -10,13 +10,13 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::legacy::frame;
-use proto::{Body, Encoding, RaftLogId, RaftVote, append_reply, snapshot_reply, transfer_leader_reply};
+use proto::{BodyEncoding, FrameBody, RaftLogId, RaftVote, append_reply, snapshot_reply, transfer_leader_reply};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// A vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Ballot {
+pub(super) enum VoteOrPreVote {
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
 }
@@ -38,7 +38,7 @@ pub(super) struct SnapshotChunk {
 
 /// The answer to a [`SnapshotChunk`].
 #[derive(Serialize, Deserialize)]
-pub(super) enum SnapshotProgress {
+pub(super) enum SnapshotChunkReply {
     /// Continue sending from this offset.
     From(u64),
     /// The snapshot is installed, or the receiver knows a newer leader.
@@ -46,10 +46,10 @@ pub(super) enum SnapshotProgress {
 }
 
 /// A request or a reply. Its serde form is what older nodes read, and must not change.
-pub(crate) trait Message: Serialize + DeserializeOwned {
-    type Wire: Body;
+pub(crate) trait RpcMessage: Serialize + DeserializeOwned {
+    type Wire: FrameBody;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error>;
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError>;
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String>;
 
@@ -64,16 +64,16 @@ pub(crate) trait Message: Serialize + DeserializeOwned {
     }
 }
 
-pub(crate) fn write(message: &impl Message, encoding: Encoding) -> Result<Bytes, Error> {
+pub(crate) fn write(message: &impl RpcMessage, encoding: BodyEncoding) -> Result<Bytes, TableStoreError> {
     match encoding {
-        Encoding::Legacy => frame::encode(message, &message.bodies())
-            .map_err(|what| Error::Fault(format!("failed to encode a message: {what}"))),
-        Encoding::Protobuf => Ok(message.to_wire()?.to_body()),
+        BodyEncoding::Legacy => frame::encode(message, &message.bodies())
+            .map_err(|what| TableStoreError::Fault(format!("failed to encode a message: {what}"))),
+        BodyEncoding::Protobuf => Ok(message.to_wire()?.to_body()),
     }
 }
 
-pub(crate) fn read<T: Message>(body: Bytes) -> Result<T, String> {
-    if Encoding::of(&body) == Encoding::Protobuf {
+pub(crate) fn read<T: RpcMessage>(body: Bytes) -> Result<T, String> {
+    if BodyEncoding::of(&body) == BodyEncoding::Protobuf {
         return T::from_wire(T::Wire::from_body(&body).ok_or("it is not valid protobuf")?);
     }
     let (mut message, bodies) = frame::decode::<T>(body)?;
@@ -81,7 +81,7 @@ pub(crate) fn read<T: Message>(body: Bytes) -> Result<T, String> {
     Ok(message)
 }
 
-pub(crate) const NO_OUTCOME: &str = "its outcome is unknown to this release";
+pub(crate) const UNKNOWN_OUTCOME_ERROR: &str = "its outcome is unknown to this release";
 
 fn write_vote(vote: Vote) -> RaftVote {
     RaftVote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
@@ -100,10 +100,10 @@ fn read_id(id: RaftLogId) -> EntryId {
     EntryId::new(Vote::new(id.term, id.node).leader_id, id.index)
 }
 
-impl Message for AppendEntriesRequest<Types> {
+impl RpcMessage for AppendEntriesRequest<Types> {
     type Wire = proto::AppendRequest;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         Ok(proto::AppendRequest {
             vote: Some(write_vote(self.vote)),
             previous: self.prev_log_id.map(write_id),
@@ -130,10 +130,10 @@ impl Message for AppendEntriesRequest<Types> {
     }
 }
 
-impl Message for AppendEntriesResponse<Types> {
+impl RpcMessage for AppendEntriesResponse<Types> {
     type Wire = proto::AppendReply;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let outcome = match self {
             Self::Success => append_reply::Outcome::Success(proto::RaftAccepted {}),
             Self::PartialSuccess(id) => {
@@ -146,7 +146,7 @@ impl Message for AppendEntriesResponse<Types> {
     }
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
-        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+        Ok(match wire.outcome.ok_or(UNKNOWN_OUTCOME_ERROR)? {
             append_reply::Outcome::Success(_) => Self::Success,
             append_reply::Outcome::Partial(partial) => Self::PartialSuccess(partial.matched.map(read_id)),
             append_reply::Outcome::Conflict(_) => Self::Conflict,
@@ -155,10 +155,10 @@ impl Message for AppendEntriesResponse<Types> {
     }
 }
 
-impl Message for Ballot {
+impl RpcMessage for VoteOrPreVote {
     type Wire = proto::VoteRequest;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let (Self::Vote(request) | Self::PreVote(request)) = self;
         Ok(proto::VoteRequest {
             vote: Some(write_vote(request.vote)),
@@ -176,10 +176,10 @@ impl Message for Ballot {
     }
 }
 
-impl Message for VoteResponse<Types> {
+impl RpcMessage for VoteResponse<Types> {
     type Wire = proto::VoteReply;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let (vote, last) = (Some(write_vote(self.vote)), self.last_log_id.map(write_id));
         Ok(proto::VoteReply { vote, last, granted: self.vote_granted })
     }
@@ -189,12 +189,12 @@ impl Message for VoteResponse<Types> {
     }
 }
 
-impl Message for SnapshotChunk {
+impl RpcMessage for SnapshotChunk {
     type Wire = proto::SnapshotRequest;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let members = serde_json::to_vec(&self.meta.last_membership)
-            .map_err(|error| Error::Fault(format!("failed to encode the members: {error}")))?;
+            .map_err(|error| TableStoreError::Fault(format!("failed to encode the members: {error}")))?;
         let (vote, last) = (Some(write_vote(self.vote)), self.meta.last_log_id.map(write_id));
         let (&Self { number, offset, length, crc, .. }, data) = (self, self.data.clone());
         Ok(proto::SnapshotRequest { vote, last, members: members.into(), number, offset, length, crc, data })
@@ -217,10 +217,10 @@ impl Message for SnapshotChunk {
     }
 }
 
-impl Message for SnapshotProgress {
+impl RpcMessage for SnapshotChunkReply {
     type Wire = proto::SnapshotReply;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let outcome = match self {
             Self::From(offset) => snapshot_reply::Outcome::Next(*offset),
             Self::Done(response) => snapshot_reply::Outcome::Done(write_vote(response.vote)),
@@ -229,17 +229,17 @@ impl Message for SnapshotProgress {
     }
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
-        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+        Ok(match wire.outcome.ok_or(UNKNOWN_OUTCOME_ERROR)? {
             snapshot_reply::Outcome::Next(offset) => Self::From(offset),
             snapshot_reply::Outcome::Done(vote) => Self::Done(SnapshotResponse::new(read_vote(Some(vote))?)),
         })
     }
 }
 
-impl Message for TransferLeaderRequest<Types> {
+impl RpcMessage for TransferLeaderRequest<Types> {
     type Wire = proto::TransferLeaderRequest;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let (vote, last) = (Some(write_vote(*self.from_leader())), self.last_log_id().copied().map(write_id));
         Ok(proto::TransferLeaderRequest { vote, to: *self.to_node_id(), last })
     }
@@ -249,10 +249,10 @@ impl Message for TransferLeaderRequest<Types> {
     }
 }
 
-impl Message for TransferLeaderResponse<Types> {
+impl RpcMessage for TransferLeaderResponse<Types> {
     type Wire = proto::TransferLeaderReply;
 
-    fn to_wire(&self) -> Result<Self::Wire, Error> {
+    fn to_wire(&self) -> Result<Self::Wire, TableStoreError> {
         let outcome = match *self {
             Ok(()) => transfer_leader_reply::Outcome::Accepted(proto::RaftAccepted {}),
             Err(TransferLeaderError::VoteChanged { expected, actual }) => {
@@ -268,7 +268,7 @@ impl Message for TransferLeaderResponse<Types> {
     }
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
-        Ok(match wire.outcome.ok_or(NO_OUTCOME)? {
+        Ok(match wire.outcome.ok_or(UNKNOWN_OUTCOME_ERROR)? {
             transfer_leader_reply::Outcome::Accepted(_) => Ok(()),
             transfer_leader_reply::Outcome::VoteChanged(proto::RaftVoteChanged { expected, actual }) => {
                 Err(TransferLeaderError::VoteChanged { expected: read_vote(expected)?, actual: read_vote(actual)? })
@@ -282,13 +282,13 @@ impl Message for TransferLeaderResponse<Types> {
 
 /// Asserts that a message of older nodes is still read and written, and loses nothing in protobuf.
 #[cfg(test)]
-pub(crate) fn assert_compatible<T: Message>(json: &str, body: &str) {
+pub(crate) fn assert_compatible<T: RpcMessage>(json: &str, body: &str) {
     let length = u32::try_from(json.len()).expect("a short header").to_be_bytes();
     let released = Bytes::from([&[1], &length[..], json.as_bytes(), body.as_bytes()].concat());
     let recode = |bytes, encoding| {
         write(&read::<T>(bytes).unwrap_or_else(|why| panic!("{json}: {why}")), encoding).expect("it can be encoded")
     };
-    assert_eq!(recode(recode(released.clone(), Encoding::Protobuf), Encoding::Legacy), released);
+    assert_eq!(recode(recode(released.clone(), BodyEncoding::Protobuf), BodyEncoding::Legacy), released);
 }
 
 #[cfg(test)]
@@ -297,10 +297,10 @@ mod tests {
     use crate::raft_types::{Entry, Members};
     use openraft::EntryPayload;
 
-    fn check<T: Message>(message: T) {
-        let json = write(&message, Encoding::Legacy).unwrap();
-        let protobuf = write(&read::<T>(json.clone()).unwrap(), Encoding::Protobuf).unwrap();
-        assert_eq!(write(&read::<T>(protobuf).unwrap(), Encoding::Legacy).unwrap(), json);
+    fn check<T: RpcMessage>(message: T) {
+        let json = write(&message, BodyEncoding::Legacy).unwrap();
+        let protobuf = write(&read::<T>(json.clone()).unwrap(), BodyEncoding::Protobuf).unwrap();
+        assert_eq!(write(&read::<T>(protobuf).unwrap(), BodyEncoding::Legacy).unwrap(), json);
     }
 
     #[test]
@@ -327,8 +327,8 @@ mod tests {
             check(AppendEntriesResponse::<Types>::PartialSuccess(last_log_id));
             check(AppendEntriesResponse::<Types>::Conflict);
             check(AppendEntriesResponse::<Types>::HigherVote(vote));
-            check(Ballot::Vote(VoteRequest { vote, last_log_id, leadership_transfer: true }));
-            check(Ballot::PreVote(VoteRequest { vote, last_log_id, leadership_transfer: false }));
+            check(VoteOrPreVote::Vote(VoteRequest { vote, last_log_id, leadership_transfer: true }));
+            check(VoteOrPreVote::PreVote(VoteRequest { vote, last_log_id, leadership_transfer: false }));
             check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
             let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
             check(SnapshotChunk { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
@@ -340,8 +340,8 @@ mod tests {
                 expected: Some(id(9)),
                 actual: last_log_id,
             }));
-            check(SnapshotProgress::From(0));
-            check(SnapshotProgress::Done(SnapshotResponse::new(vote)));
+            check(SnapshotChunkReply::From(0));
+            check(SnapshotChunkReply::Done(SnapshotResponse::new(vote)));
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Raft's messages to one other node, through the [`Transport`].
 
 use super::machine::{SnapshotSource, on_blocking};
-use super::messages::{self, Ballot, Message, SnapshotChunk, SnapshotProgress};
+use super::messages::{self, RpcMessage, SnapshotChunk, SnapshotChunkReply, VoteOrPreVote};
 use super::{EntryId, Types, Vote};
 use crate::replica::{OutgoingSnapshot, ReceivedSnapshot, Replica, remove};
-use crate::{RaftCall, Transport};
+use crate::{RpcKind, Transport};
 use bytes::Bytes;
 use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -23,15 +23,15 @@ use std::time::Duration;
 /// Minimum RPC timeout: a round trip between distant sites plus a sync.
 const MIN_RPC_TIMEOUT: Duration = Duration::from_millis(600);
 /// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
+const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time added to a Raft message's timeout for each of its bytes, assuming a link of 1 Mbit/s. Without it, a large
 /// log entry could time out on every attempt and block all later ones.
-const TIMEOUT_PER_BYTE: Duration = Duration::from_micros(8);
+const RPC_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(8);
 /// Snapshot chunk size in bytes.
 const SNAPSHOT_CHUNK_BYTES: usize = 768 << 10;
 /// How many times a snapshot chunk is retried before the transfer is abandoned.
-const MAX_CHUNK_RETRIES: u32 = 20;
+const MAX_SNAPSHOT_CHUNK_RETRIES: u32 = 20;
 
 /// The state shared by this node's Raft connections to all other nodes.
 #[derive(Clone)]
@@ -42,7 +42,7 @@ pub(super) struct Network {
 }
 
 /// The Raft connection to one other node.
-pub(super) struct Link {
+pub(super) struct PeerConnection {
     network: Network,
     to: NodeId,
     /// The node's address when it joined Raft.
@@ -50,14 +50,14 @@ pub(super) struct Link {
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Link;
+    type Network = PeerConnection;
 
-    async fn new_client(&mut self, target: NodeId, node: &BasicNode) -> Link {
-        Link { network: self.clone(), to: target, address: node.addr.clone() }
+    async fn new_client(&mut self, target: NodeId, node: &BasicNode) -> PeerConnection {
+        PeerConnection { network: self.clone(), to: target, address: node.addr.clone() }
     }
 }
 
-impl Link {
+impl PeerConnection {
     /// The node's current address, which may change when it restarts.
     fn address(&self) -> String {
         let cluster = self.network.replica.publisher.cluster();
@@ -65,45 +65,45 @@ impl Link {
         known.unwrap_or_else(|| self.address.clone())
     }
 
-    async fn call<T: Message>(
+    async fn call<T: RpcMessage>(
         &self,
-        call: RaftCall,
-        message: impl Message,
+        call: RpcKind,
+        message: impl RpcMessage,
         timeout: Duration,
-    ) -> Result<T, ExchangeError> {
+    ) -> Result<T, PeerRpcError> {
         let encoding = call.encoding(self.network.transport.protocol(self.to));
-        let body = messages::write(&message, encoding).map_err(|error| ExchangeError::Malformed(error.to_string()))?;
-        messages::read(self.exchange(call, body, timeout).await?).map_err(ExchangeError::Malformed)
+        let body = messages::write(&message, encoding).map_err(|error| PeerRpcError::Malformed(error.to_string()))?;
+        messages::read(self.exchange(call, body, timeout).await?).map_err(PeerRpcError::Malformed)
     }
 
-    async fn exchange(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<Bytes, ExchangeError> {
-        let timeout = timeout + TIMEOUT_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
+    async fn exchange(&self, call: RpcKind, body: Bytes, timeout: Duration) -> Result<Bytes, PeerRpcError> {
+        let timeout = timeout + RPC_TIMEOUT_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
         let answer = self.network.transport.call(self.to, &self.address(), call, body, timeout);
         let answer = tokio::time::timeout(timeout, answer).await;
-        let bytes = answer.map_err(|_| ExchangeError::Unreachable(format!("node {} does not answer", self.to)))?;
-        bytes.map_err(|unreachable| ExchangeError::Unreachable(unreachable.0))
+        let bytes = answer.map_err(|_| PeerRpcError::Unreachable(format!("node {} does not answer", self.to)))?;
+        bytes.map_err(|unreachable| PeerRpcError::Unreachable(unreachable.0))
     }
 
     async fn send_snapshot(
         &self,
         vote: Vote,
         taken: &mut OutgoingSnapshot,
-    ) -> Result<SnapshotResponse<Types>, ExchangeError> {
-        static NEXT_TRANSFER_ID: AtomicU64 = AtomicU64::new(1);
-        let number = NEXT_TRANSFER_ID.fetch_add(1, Ordering::Relaxed);
+    ) -> Result<SnapshotResponse<Types>, PeerRpcError> {
+        static NEXT_SNAPSHOT_TRANSFER_ID: AtomicU64 = AtomicU64::new(1);
+        let number = NEXT_SNAPSHOT_TRANSFER_ID.fetch_add(1, Ordering::Relaxed);
         let last_log_id: Option<EntryId> = taken.applied;
         let meta = SnapshotMeta { last_log_id, last_membership: taken.members.clone() };
         let (mut offset, mut failures) = (0, 0);
         loop {
-            let bytes = read_piece(taken, offset).map_err(|error| ExchangeError::Malformed(error.to_string()))?;
+            let bytes = read_piece(taken, offset).map_err(|error| PeerRpcError::Malformed(error.to_string()))?;
             let last = offset + bytes.len() as u64 == taken.length;
             let (length, crc) = (taken.length, taken.crc);
             let piece = SnapshotChunk { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
-            let timeout = if last { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
-            match self.call(RaftCall::Snapshot, piece, timeout).await {
-                Ok(SnapshotProgress::Done(response)) => return Ok(response),
-                Ok(SnapshotProgress::From(next)) => (offset, failures) = (next.min(taken.length), 0),
-                Err(fault) if failures >= MAX_CHUNK_RETRIES => return Err(fault),
+            let timeout = if last { SNAPSHOT_INSTALL_TIMEOUT } else { SNAPSHOT_CHUNK_TIMEOUT };
+            match self.call(RpcKind::Snapshot, piece, timeout).await {
+                Ok(SnapshotChunkReply::Done(response)) => return Ok(response),
+                Ok(SnapshotChunkReply::From(next)) => (offset, failures) = (next.min(taken.length), 0),
+                Err(fault) if failures >= MAX_SNAPSHOT_CHUNK_RETRIES => return Err(fault),
                 Err(_) => {
                     failures += 1;
                     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -131,30 +131,30 @@ fn read_piece(taken: &mut OutgoingSnapshot, offset: u64) -> std::io::Result<Vec<
 }
 
 /// Why an RPC failed.
-enum ExchangeError {
+enum PeerRpcError {
     Unreachable(String),
     Malformed(String),
 }
 
-impl From<ExchangeError> for RPCError<Types> {
-    fn from(fault: ExchangeError) -> Self {
+impl From<PeerRpcError> for RPCError<Types> {
+    fn from(fault: PeerRpcError) -> Self {
         match fault {
-            ExchangeError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
-            ExchangeError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
+            PeerRpcError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
+            PeerRpcError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
         }
     }
 }
 
-impl From<ExchangeError> for StreamingError<Types> {
-    fn from(fault: ExchangeError) -> Self {
+impl From<PeerRpcError> for StreamingError<Types> {
+    fn from(fault: PeerRpcError) -> Self {
         match fault {
-            ExchangeError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
-            ExchangeError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
+            PeerRpcError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
+            PeerRpcError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
         }
     }
 }
 
-impl RaftNetworkV2<Types> for Link {
+impl RaftNetworkV2<Types> for PeerConnection {
     type SnapshotData = SnapshotSource;
 
     async fn append_entries(
@@ -162,7 +162,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftCall::Append, rpc, option.hard_ttl().max(MIN_RPC_TIMEOUT)).await?)
+        Ok(self.call(RpcKind::Append, rpc, option.hard_ttl().max(MIN_RPC_TIMEOUT)).await?)
     }
 
     async fn vote(
@@ -170,7 +170,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftCall::Vote, Ballot::Vote(rpc), option.hard_ttl()).await?)
+        Ok(self.call(RpcKind::Vote, VoteOrPreVote::Vote(rpc), option.hard_ttl()).await?)
     }
 
     async fn pre_vote(
@@ -178,7 +178,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftCall::Vote, Ballot::PreVote(rpc), option.hard_ttl()).await?)
+        Ok(self.call(RpcKind::Vote, VoteOrPreVote::PreVote(rpc), option.hard_ttl()).await?)
     }
 
     async fn full_snapshot(
@@ -210,7 +210,7 @@ impl RaftNetworkV2<Types> for Link {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftCall::Transfer, rpc, option.hard_ttl()).await?)
+        Ok(self.call(RpcKind::Transfer, rpc, option.hard_ttl()).await?)
     }
 
     fn backoff(&self) -> Option<Backoff> {

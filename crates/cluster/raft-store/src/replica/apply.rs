@@ -1,17 +1,17 @@
 //! Applies log entries to the state.
 
-use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, ReplicaState, imports};
-use crate::Error;
+use super::{APPLIED_KEY, CLUSTER_STATE_KEY, MEMBERS_KEY, Replica, ReplicaState, imports};
 use crate::Revision;
-use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RowLocation};
+use crate::TableStoreError;
+use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RevisionRowsLocation};
 use crate::delta::{self, ComputedDiff};
 use crate::history::RevisionInfo;
-use crate::outcome::{Outcome, RequestResult};
+use crate::outcome::{RequestOutcome, RequestResult};
 use crate::raft_types::{EntryId, Members};
-use crate::store::{self, Batch, Family};
+use crate::store::{self, ColumnFamilyId, KeyValueBatch};
 use placement::ClusterChange;
-use routing::{RebuildScope, View};
-use side_state::{SideCommand as _, SideEffects, SideTransaction};
+use routing::{IndexRebuildScope, View};
+use side_state::{NonRevisionCommand as _, SideEffects, SideTransaction};
 use std::sync::Arc;
 
 /// The payload of a log entry.
@@ -40,10 +40,10 @@ impl LogPayload {
 
 /// The side effects of one batch of entries.
 #[derive(Default)]
-struct Effects {
-    batch: Batch,
+struct ApplySideEffects {
+    batch: KeyValueBatch,
     /// The rows touched, for updating the view's indexes.
-    touched: RebuildScope,
+    touched: IndexRebuildScope,
     made: Vec<RevisionInfo>,
     cluster: bool,
     members: bool,
@@ -52,10 +52,10 @@ struct Effects {
 
 impl Replica {
     /// Applies entries in order and returns one result each. On return, they are written and published.
-    pub(crate) fn apply(&self, entries: Vec<(EntryId, LogPayload)>) -> Result<Vec<RequestResult>, Error> {
+    pub(crate) fn apply(&self, entries: Vec<(EntryId, LogPayload)>) -> Result<Vec<RequestResult>, TableStoreError> {
         let mut guard = self.state();
         let state = &mut *guard;
-        let mut effects = Effects::default();
+        let mut effects = ApplySideEffects::default();
         let mut answers = Vec::with_capacity(entries.len());
         for (id, load) in entries {
             if load.reads_the_store() {
@@ -68,11 +68,11 @@ impl Replica {
             state.applied = Some(id);
             let revision = state.revision;
             answers.push(match load {
-                LogPayload::Blank => Ok(Outcome::Nothing),
+                LogPayload::Blank => Ok(RequestOutcome::Nothing),
                 LogPayload::Members(members) => {
                     state.members = members;
                     effects.members = true;
-                    Ok(Outcome::Nothing)
+                    Ok(RequestOutcome::Nothing)
                 }
                 LogPayload::Command(command) => self.command(state, &mut effects, command)?,
             });
@@ -88,20 +88,20 @@ impl Replica {
 
     /// Writes the effects of applied Raft entries to the store without syncing. No sync is needed, because the entries
     /// themselves are already synced earlier in the same write-ahead log and can be applied again after a crash.
-    fn write(&self, state: &mut ReplicaState, effects: &mut Effects) -> Result<(), Error> {
+    fn write(&self, state: &mut ReplicaState, effects: &mut ApplySideEffects) -> Result<(), TableStoreError> {
         let batch = &mut effects.batch;
         for (key, value) in effects.side.writes.drain(..) {
             match value {
-                Some(value) => batch.put(Family::Cluster, key, value),
-                None => batch.delete(Family::Cluster, key),
+                Some(value) => batch.put(ColumnFamilyId::Cluster, key, value),
+                None => batch.delete(ColumnFamilyId::Cluster, key),
             }
         }
-        batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
+        batch.put(ColumnFamilyId::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
         if effects.cluster {
-            batch.put(Family::Cluster, CLUSTER_KEY, store::encode(&state.cluster)?);
+            batch.put(ColumnFamilyId::Cluster, CLUSTER_STATE_KEY, store::encode(&state.cluster)?);
         }
         if effects.members {
-            batch.put(Family::Cluster, MEMBERS_KEY, store::encode(&state.members)?);
+            batch.put(ColumnFamilyId::Cluster, MEMBERS_KEY, store::encode(&state.members)?);
         }
         let oldest = (state.revision + 1).saturating_sub(self.kept);
         if state.first < oldest {
@@ -111,7 +111,7 @@ impl Replica {
         self.engine.write(std::mem::take(batch), false)
     }
 
-    fn publish(&self, state: &ReplicaState, effects: Effects) {
+    fn publish(&self, state: &ReplicaState, effects: ApplySideEffects) {
         if !effects.made.is_empty() {
             let before = self.publisher.view();
             let view = View::rebuild(&before, &state.tables, &effects.touched, state.revision);
@@ -148,28 +148,29 @@ impl Replica {
     fn command(
         &self,
         state: &mut ReplicaState,
-        effects: &mut Effects,
+        effects: &mut ApplySideEffects,
         command: Command,
-    ) -> Result<RequestResult, Error> {
+    ) -> Result<RequestResult, TableStoreError> {
         match command {
             Command::Change(ChangeEntry { side: Some(command), .. }) => {
                 Ok(Ok(command.apply(&mut self.side_transaction(state, &mut effects.side))?.into()))
             }
             Command::Change(ChangeEntry { base, revisions, side: None }) => {
-                let rows = |RevisionEntry { id, info, change }: RevisionEntry| (id, info, RowLocation::Here(change));
+                let rows =
+                    |RevisionEntry { id, info, change }: RevisionEntry| (id, info, RevisionRowsLocation::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }
             Command::Cluster { id, change } => cluster(state, effects, id, &change),
             Command::Stage { import, piece, body, .. } => {
                 let taken = state.imports.stage(&mut effects.batch, import, piece, &body);
-                Ok(if taken { Ok(Outcome::Nothing) } else { Err(Error::Busy) })
+                Ok(if taken { Ok(RequestOutcome::Nothing) } else { Err(TableStoreError::Busy) })
             }
             Command::CommitStaged { id, import, pieces, base, info } => {
-                commit(self, state, effects, base, vec![(id, info, RowLocation::Staged { import, pieces })])
+                commit(self, state, effects, base, vec![(id, info, RevisionRowsLocation::Staged { import, pieces })])
             }
             Command::Discard { import } => {
                 state.imports.close(&mut effects.batch, import);
-                Ok(Ok(Outcome::Nothing))
+                Ok(Ok(RequestOutcome::Nothing))
             }
         }
     }
@@ -181,42 +182,42 @@ impl Replica {
 fn commit(
     replica: &Replica,
     state: &mut ReplicaState,
-    effects: &mut Effects,
+    effects: &mut ApplySideEffects,
     base: Revision,
-    revisions: Vec<(RequestId, RevisionInfo, RowLocation)>,
-) -> Result<RequestResult, Error> {
+    revisions: Vec<(RequestId, RevisionInfo, RevisionRowsLocation)>,
+) -> Result<RequestResult, TableStoreError> {
     if state.revision != base || revisions.iter().any(|(id, ..)| state.answers.get(*id).is_some()) {
-        return Ok(Err(Error::Moved { expected: base, found: state.revision }));
+        return Ok(Err(TableStoreError::Moved { expected: base, found: state.revision }));
     }
     for (id, info, rows) in revisions {
-        if let RowLocation::Staged { import, pieces } = &rows {
+        if let RevisionRowsLocation::Staged { import, pieces } = &rows {
             let there = state.imports.pieces(*import);
             if there != *pieces {
-                return Ok(Err(Error::Fault(format!("only {there} of {pieces} chunks are present"))));
+                return Ok(Err(TableStoreError::Fault(format!("only {there} of {pieces} chunks are present"))));
             }
         }
         make(replica, state, effects, id, info, rows)?;
     }
-    Ok(Ok(Outcome::revision(state.revision)))
+    Ok(Ok(RequestOutcome::revision(state.revision)))
 }
 
 fn make(
     replica: &Replica,
     state: &mut ReplicaState,
-    effects: &mut Effects,
+    effects: &mut ApplySideEffects,
     id: RequestId,
     mut info: RevisionInfo,
-    rows: RowLocation,
-) -> Result<(), Error> {
+    rows: RevisionRowsLocation,
+) -> Result<(), TableStoreError> {
     let engine = &*replica.engine;
     let earlier = state.tables.clone();
     let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
     (state.rows, state.sum) = match rows {
-        RowLocation::Here(change) => {
+        RevisionRowsLocation::Here(change) => {
             let delta = delta::make(&mut state.tables, &change);
             store::put_revision(engine, batch, &mut info, before, &delta, touched)?
         }
-        RowLocation::Staged { import, pieces } => {
+        RevisionRowsLocation::Staged { import, pieces } => {
             let heads = imports::heads(engine, import, pieces)?;
             let after = imports::filled(engine, import, pieces, &state.tables, &heads)?;
             let held =
@@ -229,21 +230,21 @@ fn make(
     state.revision = info.revision;
     let deleted_by = (info.deleted > 0).then_some(info.token.as_str());
     replica.side_transaction(state, &mut effects.side).after_revision(&earlier, info.revision, info.at, deleted_by)?;
-    state.answers.put(batch, id, &Outcome::revision(info.revision))?;
+    state.answers.put(batch, id, &RequestOutcome::revision(info.revision))?;
     effects.made.push(info);
     Ok(())
 }
 
 fn cluster(
     state: &mut ReplicaState,
-    effects: &mut Effects,
+    effects: &mut ApplySideEffects,
     id: RequestId,
     change: &ClusterChange,
-) -> Result<RequestResult, Error> {
+) -> Result<RequestResult, TableStoreError> {
     if let Some(outcome) = state.answers.get(id) {
         return Ok(Ok(outcome));
     }
-    let outcome = Outcome::Cluster(Arc::make_mut(&mut state.cluster).apply(change));
+    let outcome = RequestOutcome::Cluster(Arc::make_mut(&mut state.cluster).apply(change));
     state.answers.put(&mut effects.batch, id, &outcome)?;
     effects.cluster = true;
     Ok(Ok(outcome))

@@ -1,11 +1,11 @@
 //! Open imports, whose chunks are staged until committed or discarded.
 
-use crate::Error;
-use crate::chunk::ChunkAssembler;
+use crate::TableStoreError;
+use crate::chunk::ImportChunkAssembler;
 use crate::command::RequestId;
 use crate::priority::give_way;
 use crate::rate_block;
-use crate::store::{Batch, Engine, Family};
+use crate::store::{ColumnFamilyId, KeyValueBatch, KeyValueEngine};
 use schema::{Change, Row, RowKey, Tables};
 use schema::{Deck, PlanHead};
 use serde::Deserialize;
@@ -18,7 +18,7 @@ const MAX_OPEN_IMPORTS: usize = 8;
 
 /// The open imports.
 #[derive(Debug, Default)]
-pub(crate) struct Imports {
+pub(crate) struct OpenImports {
     open: BTreeMap<RequestId, OpenImport>,
 }
 
@@ -36,10 +36,10 @@ impl OpenImport {
     }
 }
 
-impl Imports {
-    pub(super) fn load(engine: &Engine) -> Result<Self, Error> {
+impl OpenImports {
+    pub(super) fn load(engine: &KeyValueEngine) -> Result<Self, TableStoreError> {
         let mut imports = Self::default();
-        engine.scan(Family::Staged, &[], |key, _| {
+        engine.scan(ColumnFamilyId::Staged, &[], |key, _| {
             let (import, piece) =
                 of_key(key).ok_or_else(|| engine.broken(format!("an import chunk has the invalid key {key:02x?}")))?;
             imports.open.entry(import).or_default().numbers.insert(piece);
@@ -59,19 +59,19 @@ impl Imports {
     }
 
     /// Stages a chunk. A duplicate is not counted again.
-    pub(super) fn stage(&mut self, batch: &mut Batch, import: RequestId, piece: u32, body: &[u8]) -> bool {
+    pub(super) fn stage(&mut self, batch: &mut KeyValueBatch, import: RequestId, piece: u32, body: &[u8]) -> bool {
         if !self.open.contains_key(&import) && self.open.len() >= MAX_OPEN_IMPORTS {
             return false;
         }
         self.open.entry(import).or_default().numbers.insert(piece);
-        batch.put(Family::Staged, key(import, piece), body.to_vec());
+        batch.put(ColumnFamilyId::Staged, key(import, piece), body.to_vec());
         true
     }
 
     /// Deletes an import and its chunks.
-    pub(super) fn close(&mut self, batch: &mut Batch, import: RequestId) {
+    pub(super) fn close(&mut self, batch: &mut KeyValueBatch, import: RequestId) {
         if self.open.remove(&import).is_some() {
-            batch.delete_range(Family::Staged, key(import, 0), key(import, u32::MAX));
+            batch.delete_range(ColumnFamilyId::Staged, key(import, 0), key(import, u32::MAX));
         }
     }
 }
@@ -79,9 +79,9 @@ impl Imports {
 /// Extracts the changes that must be applied before the rest of an import: its deletions, then the rows of routing
 /// plans and rate decks themselves (without their routes and rates). Reads the import's first `pieces` chunks, which
 /// must all be stored.
-pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
+pub(crate) fn heads(engine: &KeyValueEngine, import: RequestId, pieces: u32) -> Result<Change, TableStoreError> {
     let mut heads = Change::default();
-    each::<ChunkHeaderRows>(engine, import, pieces, may_have_heads, |piece, _| {
+    each::<ChunkPlanAndDeckRows>(engine, import, pieces, may_have_heads, |piece, _| {
         heads.delete.extend(piece.delete);
         heads
             .put
@@ -94,12 +94,12 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
 /// Returns the tables that result from an import. `heads` holds the import's deletions and its plan and deck rows,
 /// which are applied first. The other rows are read chunk by chunk, and never all held at once.
 pub(crate) fn filled(
-    engine: &Engine,
+    engine: &KeyValueEngine,
     import: RequestId,
     pieces: u32,
     before: &Tables,
     heads: &Change,
-) -> Result<Tables, Error> {
+) -> Result<Tables, TableStoreError> {
     let mut tables = before.clone();
     tables.apply_unchecked(heads);
     each::<Change>(
@@ -125,17 +125,18 @@ fn may_have_heads(json: &[u8]) -> bool {
     !json.ends_with(br#","delete":[]}"#) || has(br#""Deck""#) || has(br#""Plan""#)
 }
 
-/// Passes those of an import's first `pieces` chunks whose JSON `is_wanted` to `take`, in order, with their rate blocks.
+/// Passes those of an import's first `pieces` chunks whose JSON `is_wanted` to `take`, in order, with their rate
+/// blocks.
 fn each<P: DeserializeOwned>(
-    engine: &Engine,
+    engine: &KeyValueEngine,
     import: RequestId,
     pieces: u32,
     is_wanted: fn(&[u8]) -> bool,
     mut take: impl FnMut(P, &[u8]) -> Result<(), String>,
-) -> Result<(), Error> {
+) -> Result<(), TableStoreError> {
     let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
-    let mut joiner = ChunkAssembler::default();
-    engine.scan(Family::Staged, &key(import, 0), |key, value| {
+    let mut joiner = ImportChunkAssembler::default();
+    engine.scan(ColumnFamilyId::Staged, &key(import, 0), |key, value| {
         if of_key(key).is_none_or(|(of, piece)| of != import || piece >= pieces) {
             return Ok(false);
         }
@@ -153,15 +154,15 @@ fn each<P: DeserializeOwned>(
 
 /// A chunk of which only plan and deck header rows are parsed.
 #[derive(Deserialize)]
-struct ChunkHeaderRows {
-    put: Vec<HeaderRow>,
+struct ChunkPlanAndDeckRows {
+    put: Vec<PlanOrDeckRow>,
     delete: Vec<RowKey>,
 }
 
 /// A [`Row`] that is parsed only if it is a plan or deck header.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct HeaderRow {
+struct PlanOrDeckRow {
     deck: Option<Arc<Deck>>,
     plan: Option<Arc<PlanHead>>,
 }
@@ -187,15 +188,15 @@ mod tests {
 
     #[test]
     fn duplicate_chunk_counts_once_within_a_batch_and_after_a_restart() {
-        let engine = Engine::open(&Storage::Memory).expect("memory");
-        let (mut imports, mut batch) = (Imports::default(), Batch::default());
+        let engine = KeyValueEngine::open(&Storage::Memory).expect("memory");
+        let (mut imports, mut batch) = (OpenImports::default(), KeyValueBatch::default());
         let import = RequestId { process: 7, number: 1 };
         for piece in [0, 1, 1, 0] {
             assert!(imports.stage(&mut batch, import, piece, b"{\"put\":[],\"delete\":[]}"));
         }
         assert_eq!(imports.list(), [(import, 2)]);
         engine.write(batch, true).expect("memory");
-        assert_eq!(Imports::load(&engine).expect("it reads").list(), [(import, 2)]);
+        assert_eq!(OpenImports::load(&engine).expect("it reads").list(), [(import, 2)]);
         assert!(heads(&engine, import, 2).expect("it reads").is_empty());
     }
 }

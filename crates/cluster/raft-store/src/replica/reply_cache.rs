@@ -1,11 +1,11 @@
 //! A cache of replies, so that a request retried across an election is not executed twice.
 
-use crate::Error;
 use crate::Revision;
+use crate::TableStoreError;
 use crate::command::RequestId;
-use crate::outcome::Outcome;
-use crate::store::{self, Batch, Engine, Family};
-use placement::Outcome as ClusterOutcome;
+use crate::outcome::RequestOutcome;
+use crate::store::{self, ColumnFamilyId, KeyValueBatch, KeyValueEngine};
+use placement::ClusterChangeOutcome as ClusterOutcome;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
@@ -15,13 +15,13 @@ use std::hash::Hash;
 /// rate, a reply is kept several times as long as its request can be retried.
 const MAX_CACHED_REPLIES: usize = 10_000;
 /// The key prefix of cached replies.
-const REPLY_PREFIX: u8 = b'q';
+const CACHED_REPLY_KEY_PREFIX: u8 = b'q';
 /// Number of idempotency keys kept: a day at two changes per second, or half an hour at a hundred.
 const MAX_IDEMPOTENCY_KEYS: usize = 200_000;
 /// The key prefix of idempotency keys.
 const IDEMPOTENCY_PREFIX: u8 = b'k';
 
-/// The stored form of an [`Outcome`]. A revision's diff is omitted, since the history has it.
+/// The stored form of an [`RequestOutcome`]. A revision's diff is omitted, since the history has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum StoredOutcome {
     Revision(Revision),
@@ -39,22 +39,22 @@ pub(crate) struct ReplyCache {
 }
 
 impl ReplyCache {
-    pub(super) fn load(engine: &Engine) -> Result<Self, Error> {
+    pub(super) fn load(engine: &KeyValueEngine) -> Result<Self, TableStoreError> {
         Ok(Self {
-            internal: RecentReplies::load(engine, REPLY_PREFIX)?,
+            internal: RecentReplies::load(engine, CACHED_REPLY_KEY_PREFIX)?,
             keyed: RecentReplies::load(engine, IDEMPOTENCY_PREFIX)?,
         })
     }
 
     /// The cached reply to a request, if any.
-    pub(crate) fn get(&self, id: RequestId) -> Option<Outcome> {
+    pub(crate) fn get(&self, id: RequestId) -> Option<RequestOutcome> {
         if id.is_keyed() {
             let known = self.keyed.given.get(&id.process).filter(|(request, _)| *request == id.number);
-            return known.map(|(_, revision)| Outcome::revision(*revision));
+            return known.map(|(_, revision)| RequestOutcome::revision(*revision));
         }
         self.internal.given.get(&id).map(|stored| match stored {
-            StoredOutcome::Revision(revision) => Outcome::revision(*revision),
-            StoredOutcome::Cluster(outcome) => Outcome::Cluster(outcome.clone()),
+            StoredOutcome::Revision(revision) => RequestOutcome::revision(*revision),
+            StoredOutcome::Cluster(outcome) => RequestOutcome::Cluster(outcome.clone()),
         })
     }
 
@@ -63,9 +63,14 @@ impl ReplyCache {
         id.is_keyed() && self.keyed.given.get(&id.process).is_some_and(|(request, _)| *request != id.number)
     }
 
-    pub(super) fn put(&mut self, batch: &mut Batch, id: RequestId, outcome: &Outcome) -> Result<(), Error> {
+    pub(super) fn put(
+        &mut self,
+        batch: &mut KeyValueBatch,
+        id: RequestId,
+        outcome: &RequestOutcome,
+    ) -> Result<(), TableStoreError> {
         let stored = match outcome {
-            Outcome::Revision(applied) if id.is_keyed() => {
+            RequestOutcome::Revision(applied) if id.is_keyed() => {
                 return self.keyed.put(
                     batch,
                     (IDEMPOTENCY_PREFIX, MAX_IDEMPOTENCY_KEYS),
@@ -73,14 +78,14 @@ impl ReplyCache {
                     (id.number, applied.revision),
                 );
             }
-            Outcome::Revision(applied) => StoredOutcome::Revision(applied.revision),
-            Outcome::Cluster(outcome) => StoredOutcome::Cluster(outcome.clone()),
+            RequestOutcome::Revision(applied) => StoredOutcome::Revision(applied.revision),
+            RequestOutcome::Cluster(outcome) => StoredOutcome::Cluster(outcome.clone()),
             // Such a request is safe to repeat. An edit is stored as its revision.
-            Outcome::Nothing | Outcome::Edited(_) | Outcome::Side(_) => {
+            RequestOutcome::Nothing | RequestOutcome::Edited(_) | RequestOutcome::Side(_) => {
                 return Ok(());
             }
         };
-        self.internal.put(batch, (REPLY_PREFIX, MAX_CACHED_REPLIES), id, stored)
+        self.internal.put(batch, (CACHED_REPLY_KEY_PREFIX, MAX_CACHED_REPLIES), id, stored)
     }
 }
 
@@ -100,9 +105,9 @@ impl<K, V> Default for RecentReplies<K, V> {
 }
 
 impl<K: Copy + Eq + Hash + Serialize + DeserializeOwned, V: Serialize + DeserializeOwned> RecentReplies<K, V> {
-    fn load(engine: &Engine, prefix: u8) -> Result<Self, Error> {
+    fn load(engine: &KeyValueEngine, prefix: u8) -> Result<Self, TableStoreError> {
         let mut recent = Self::default();
-        engine.scan(Family::Cluster, &[prefix], |key, value| {
+        engine.scan(ColumnFamilyId::Cluster, &[prefix], |key, value| {
             let Some(number) = key.strip_prefix(&[prefix]) else { return Ok(false) };
             let (id, stored): (K, V) =
                 serde_json::from_slice(value).map_err(|error| engine.broken(format!("an answer: {error}")))?;
@@ -117,13 +122,19 @@ impl<K: Copy + Eq + Hash + Serialize + DeserializeOwned, V: Serialize + Deserial
         Ok(recent)
     }
 
-    fn put(&mut self, batch: &mut Batch, (prefix, most): (u8, usize), id: K, stored: V) -> Result<(), Error> {
+    fn put(
+        &mut self,
+        batch: &mut KeyValueBatch,
+        (prefix, most): (u8, usize),
+        id: K,
+        stored: V,
+    ) -> Result<(), TableStoreError> {
         let key = |number: u64| [&[prefix][..], &number.to_be_bytes()].concat();
-        batch.put(Family::Cluster, key(self.first + self.queue.len() as u64), store::encode(&(id, &stored))?);
+        batch.put(ColumnFamilyId::Cluster, key(self.first + self.queue.len() as u64), store::encode(&(id, &stored))?);
         self.queue.push_back(id);
         self.given.insert(id, stored);
         while self.queue.len() > most {
-            batch.delete(Family::Cluster, key(self.first));
+            batch.delete(ColumnFamilyId::Cluster, key(self.first));
             self.first += 1;
             if let Some(old) = self.queue.pop_front() {
                 self.given.remove(&old);

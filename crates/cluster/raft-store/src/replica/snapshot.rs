@@ -4,25 +4,30 @@
 //! A record consists of the column family, the key and value lengths, the key and the value. Node-local data (log,
 //! vote, identity) is excluded.
 
-use super::spool::Spool;
+use super::spool::SnapshotTempFile;
 use super::{APPLIED_KEY, MEMBERS_KEY, Replica};
-use crate::Error;
+use crate::TableStoreError;
 use crate::raft_types::{EntryId, Members};
-use crate::store::{Batch, Family, HEAD_KEY};
+use crate::store::{ColumnFamilyId, HEAD_REVISION_KEY, KeyValueBatch};
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 /// The column families that a snapshot includes.
-const SNAPSHOT_FAMILIES: [Family; 5] =
-    [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
+const SNAPSHOT_FAMILIES: [ColumnFamilyId; 5] = [
+    ColumnFamilyId::Rows,
+    ColumnFamilyId::History,
+    ColumnFamilyId::Changes,
+    ColumnFamilyId::Cluster,
+    ColumnFamilyId::Staged,
+];
 /// The maximum length of a valid record in a snapshot, in bytes.
-const MAX_RECORD_BYTES: u32 = 1 << 30;
+const MAX_SNAPSHOT_RECORD_BYTES: u32 = 1 << 30;
 
 /// A completely received snapshot.
 #[derive(Debug)]
 pub(crate) enum ReceivedSnapshot {
     /// The snapshot is in a file, which is removed once the snapshot is installed.
-    File(Spool),
+    File(SnapshotTempFile),
     /// In memory.
     Bytes(Vec<u8>),
 }
@@ -41,7 +46,7 @@ pub(crate) struct OutgoingSnapshot {
 
 impl Replica {
     /// Takes a snapshot: into a file under `dir`, or in memory. Blocks.
-    pub(crate) fn take_snapshot(&self, name: &str) -> Result<OutgoingSnapshot, Error> {
+    pub(crate) fn take_snapshot(&self, name: &str) -> Result<OutgoingSnapshot, TableStoreError> {
         let Some(dir) = self.engine.snapshot_dir() else {
             let mut summed = ChecksumWriter::new(Vec::new());
             let (applied, members) = self.dump(&mut summed)?;
@@ -49,9 +54,10 @@ impl Replica {
             return Ok(OutgoingSnapshot { body: ReceivedSnapshot::Bytes(summed.to), length, crc, applied, members });
         };
         let path = dir.join(name);
-        let refused = |source| Error::file(&path, source);
+        let refused = |source| TableStoreError::file(&path, source);
         std::fs::create_dir_all(&dir).map_err(refused)?;
-        let (spool, file) = Spool::create(path.clone(), self.engine.keys().current().is_some()).map_err(refused)?;
+        let (spool, file) =
+            SnapshotTempFile::create(path.clone(), self.engine.keys().current().is_some()).map_err(refused)?;
         let mut summed = ChecksumWriter::new(BufWriter::new(file));
         let (applied, members) = self.dump(&mut summed)?;
         summed.to.flush().map_err(refused)?;
@@ -59,36 +65,36 @@ impl Replica {
         Ok(OutgoingSnapshot { body: ReceivedSnapshot::File(spool), length, crc, applied, members })
     }
 
-    fn dump(&self, to: &mut ChecksumWriter<impl Write>) -> Result<(Option<EntryId>, Members), Error> {
+    fn dump(&self, to: &mut ChecksumWriter<impl Write>) -> Result<(Option<EntryId>, Members), TableStoreError> {
         let engine = &self.engine;
         let (mut applied, mut members) = (None, Members::default());
         let read = |error: serde_json::Error| engine.broken(format!("unreadable last applied entry: {error}"));
         let mut families = SNAPSHOT_FAMILIES.to_vec();
-        families.push(Family::Meta);
+        families.push(ColumnFamilyId::Meta);
         // Hold the state lock, so that the snapshot never sees part of a multi-batch revision.
         engine.dump(&families, self.state(), |family, key, value| {
-            if family == Family::Meta && key != HEAD_KEY {
+            if family == ColumnFamilyId::Meta && key != HEAD_REVISION_KEY {
                 return Ok(());
             }
-            if family == Family::Cluster && key == APPLIED_KEY {
+            if family == ColumnFamilyId::Cluster && key == APPLIED_KEY {
                 applied = serde_json::from_slice(value).map_err(read)?;
             }
-            if family == Family::Cluster && key == MEMBERS_KEY {
+            if family == ColumnFamilyId::Cluster && key == MEMBERS_KEY {
                 members = serde_json::from_slice(value).map_err(read)?;
             }
-            record(to, family, key, value).map_err(|source| Error::file(engine.dir(), source))
+            record(to, family, key, value).map_err(|source| TableStoreError::file(engine.dir(), source))
         })?;
         Ok((applied, members))
     }
 
     /// Replaces the state with a snapshot in one batch, so a crash leaves either the old or the new state. Blocks.
-    pub(crate) fn install_snapshot(&self, received: ReceivedSnapshot) -> Result<(), Error> {
-        let mut batch = Batch::default();
+    pub(crate) fn install_snapshot(&self, received: ReceivedSnapshot) -> Result<(), TableStoreError> {
+        let mut batch = KeyValueBatch::default();
         SNAPSHOT_FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
         match &received {
             ReceivedSnapshot::Bytes(bytes) => self.read_records(&mut bytes.as_slice(), &mut batch)?,
             ReceivedSnapshot::File(spool) => {
-                let file = spool.open(0).map_err(|source| Error::file(&spool.path, source))?;
+                let file = spool.open(0).map_err(|source| TableStoreError::file(&spool.path, source))?;
                 self.read_records(&mut BufReader::with_capacity(1 << 20, file), &mut batch)?;
             }
         }
@@ -100,7 +106,7 @@ impl Replica {
         Ok(())
     }
 
-    fn read_records(&self, from: &mut impl Read, batch: &mut Batch) -> Result<(), Error> {
+    fn read_records(&self, from: &mut impl Read, batch: &mut KeyValueBatch) -> Result<(), TableStoreError> {
         let broken = |what: String| self.engine.broken(format!("a snapshot: {what}"));
         let mut head = [0; 9];
         loop {
@@ -111,9 +117,9 @@ impl Replica {
                 Err(error) => return Err(broken(error.to_string())),
             }
             let length = |at: usize| u32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-            let family = Family::of_code(head[0]).ok_or_else(|| broken(format!("family {}", head[0])))?;
+            let family = ColumnFamilyId::of_code(head[0]).ok_or_else(|| broken(format!("family {}", head[0])))?;
             let mut part = |length: u32| {
-                let mut bytes = vec![0; length.min(MAX_RECORD_BYTES) as usize];
+                let mut bytes = vec![0; length.min(MAX_SNAPSHOT_RECORD_BYTES) as usize];
                 from.read_exact(&mut bytes).map(|()| bytes).map_err(|error| broken(error.to_string()))
             };
             let (key, value) = (part(length(1))?, part(length(5))?);
@@ -129,7 +135,12 @@ pub(crate) fn remove(path: &Path) {
     }
 }
 
-fn record(to: &mut ChecksumWriter<impl Write>, family: Family, key: &[u8], value: &[u8]) -> std::io::Result<()> {
+fn record(
+    to: &mut ChecksumWriter<impl Write>,
+    family: ColumnFamilyId,
+    key: &[u8],
+    value: &[u8],
+) -> std::io::Result<()> {
     let length = |part: &[u8]| u32::try_from(part.len()).map(u32::to_be_bytes).map_err(std::io::Error::other);
     to.write_all(&[family as u8])?;
     to.write_all(&length(key)?)?;
@@ -170,7 +181,7 @@ mod tests {
     use crate::command::{Command, RequestId};
     use crate::history::RevisionInfo;
     use crate::replica::LogPayload;
-    use crate::store::Engine;
+    use crate::store::KeyValueEngine;
     use crate::{Options, Storage};
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -214,7 +225,7 @@ mod tests {
     fn a_snapshot_never_shows_a_revision_that_is_being_written() {
         let folder = tempfile::tempdir().expect("a folder");
         let options = Options::new(folder.path());
-        let engine = Arc::new(Engine::open(&Storage::Disk(folder.path().into())).expect("a store"));
+        let engine = Arc::new(KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("a store"));
         let replica = Replica::open(engine, &options).expect("an empty one");
         let leader = openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 };
         let done = AtomicBool::new(false);
@@ -230,7 +241,7 @@ mod tests {
             let mut taken = 0;
             while !done.load(Ordering::SeqCst) || taken == 0 {
                 let snapshot = replica.take_snapshot("to-2").expect("it is taken");
-                let empty = Arc::new(Engine::open(&Storage::Memory).expect("memory"));
+                let empty = Arc::new(KeyValueEngine::open(&Storage::Memory).expect("memory"));
                 let other = Replica::open(empty, &options).expect("an empty one");
                 other.install_snapshot(snapshot.body).expect("it is whole");
                 let (revision, state) = (other.publisher.view().revision, other.state());

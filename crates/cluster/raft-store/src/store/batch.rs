@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A column family. Its number appears in snapshots and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-pub(crate) enum Family {
+pub(crate) enum ColumnFamilyId {
     /// The rows of the tables, keyed by [`schema::RowKey::to_bytes`].
     Rows = 0,
     /// The history: one [`crate::RevisionInfo`] per revision number.
@@ -26,7 +26,7 @@ pub(crate) enum Family {
     Staged = 6,
 }
 
-impl Family {
+impl ColumnFamilyId {
     pub(crate) const ALL: [Self; 7] =
         [Self::Rows, Self::History, Self::Changes, Self::Meta, Self::Log, Self::Cluster, Self::Staged];
 
@@ -48,36 +48,36 @@ impl Family {
 }
 
 /// The size of a write batch, in bytes, above which RocksDB is told to flush its memtables to disk immediately.
-pub(super) const FLUSH_THRESHOLD_BYTES: usize = 8 << 20;
+pub(super) const MEMTABLE_FLUSH_THRESHOLD_BYTES: usize = 8 << 20;
 
 /// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.
-const OP_OVERHEAD_BYTES: usize = 16;
+const BATCH_OP_OVERHEAD_BYTES: usize = 16;
 
 /// An atomic, ordered batch of writes.
 #[derive(Clone, Default)]
-pub(crate) struct Batch {
-    pub(super) ops: Vec<(Family, Change)>,
+pub(crate) struct KeyValueBatch {
+    pub(super) ops: Vec<(ColumnFamilyId, Change)>,
     pub(super) size: usize,
 }
 
-impl Batch {
-    pub(crate) fn put(&mut self, family: Family, key: impl Into<Vec<u8>>, value: Vec<u8>) {
+impl KeyValueBatch {
+    pub(crate) fn put(&mut self, family: ColumnFamilyId, key: impl Into<Vec<u8>>, value: Vec<u8>) {
         let key = key.into();
         self.size += key.len() + value.len();
         self.ops.push((family, Change::Put(key, value)));
     }
 
-    pub(crate) fn delete(&mut self, family: Family, key: impl Into<Vec<u8>>) {
+    pub(crate) fn delete(&mut self, family: ColumnFamilyId, key: impl Into<Vec<u8>>) {
         let key = key.into();
         self.size += key.len();
         self.ops.push((family, Change::Delete(key)));
     }
 
-    pub(crate) fn delete_range(&mut self, family: Family, from: impl Into<Vec<u8>>, to: impl Into<Vec<u8>>) {
+    pub(crate) fn delete_range(&mut self, family: ColumnFamilyId, from: impl Into<Vec<u8>>, to: impl Into<Vec<u8>>) {
         self.ops.push((family, Change::DeleteRange(from.into()..to.into())));
     }
 
-    pub(crate) fn delete_all(&mut self, family: Family) {
+    pub(crate) fn delete_all(&mut self, family: ColumnFamilyId) {
         self.ops.push((family, Change::DeleteRange(keys_from(&[]))));
     }
 
@@ -101,15 +101,15 @@ impl Batch {
 }
 
 /// A column family's handle. All families are opened with the store, so it always exists.
-pub(super) fn handle(db: &RocksDb, family: Family) -> Arc<BoundColumnFamily<'_>> {
+pub(super) fn handle(db: &RocksDb, family: ColumnFamilyId) -> Arc<BoundColumnFamily<'_>> {
     db.cf_handle(family.name()).expect("a column family that was opened with the store")
 }
 
-pub(super) fn rocks_batch(db: &RocksDb, batch: Batch) -> WriteBatch {
+pub(super) fn rocks_batch(db: &RocksDb, batch: KeyValueBatch) -> WriteBatch {
     let mut written = WriteBatch::default();
-    if batch.size > FLUSH_THRESHOLD_BYTES {
+    if batch.size > MEMTABLE_FLUSH_THRESHOLD_BYTES {
         // Reserve capacity with a dummy put, to avoid copying on every doubling.
-        written.put(b"", vec![0; batch.size + batch.ops.len() * OP_OVERHEAD_BYTES]);
+        written.put(b"", vec![0; batch.size + batch.ops.len() * BATCH_OP_OVERHEAD_BYTES]);
         written.clear();
     }
     let changes = batch.into_changes().inspect(|_| give_way());

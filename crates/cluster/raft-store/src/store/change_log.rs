@@ -4,15 +4,15 @@
 //! The chunks of a large change are written ahead of its revision. Those of an uncommitted revision are read only to
 //! roll it back, and are cleared when the revision is redone after a crash.
 
-use super::batch::{Batch, Family};
-use super::engine::Engine;
-use crate::Error;
+use super::batch::{ColumnFamilyId, KeyValueBatch};
+use super::engine::KeyValueEngine;
 use crate::Revision;
+use crate::TableStoreError;
 use schema::Change;
 
 /// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
-const MAX_CHUNK_ROWS: usize = 1024;
-const MAX_CHUNK_BYTES: usize = 1 << 20;
+const MAX_HISTORY_CHUNK_ROWS: usize = 1024;
+const MAX_HISTORY_CHUNK_BYTES: usize = 1 << 20;
 
 /// Whether a stored change makes its revision or undoes it. This is part of its storage key.
 #[derive(Clone, Copy)]
@@ -24,8 +24,8 @@ pub(super) enum ChangeDirection {
 }
 
 /// Writes a revision's change, or its inverse, to the store row by row.
-pub(super) struct ChangeWriter<'e> {
-    engine: &'e Engine,
+pub(super) struct ChangeHistoryWriter<'e> {
+    engine: &'e KeyValueEngine,
     revision: Revision,
     way: ChangeDirection,
     /// The number of the next chunk.
@@ -36,31 +36,31 @@ pub(super) struct ChangeWriter<'e> {
     /// Number of rows and keys in the next chunk.
     rows: usize,
     /// Chunks not yet written.
-    pieces: Batch,
+    pieces: KeyValueBatch,
     is_ahead: bool,
 }
 
-impl<'e> ChangeWriter<'e> {
-    pub(super) fn new(engine: &'e Engine, revision: Revision, way: ChangeDirection) -> Self {
+impl<'e> ChangeHistoryWriter<'e> {
+    pub(super) fn new(engine: &'e KeyValueEngine, revision: Revision, way: ChangeDirection) -> Self {
         let (put, delete, pieces) = Default::default();
         Self { engine, revision, way, number: 0, put, delete, rows: 0, pieces, is_ahead: false }
     }
 
     /// Adds a JSON-encoded row.
-    pub(super) fn put(&mut self, row: &[u8]) -> Result<(), Error> {
+    pub(super) fn put(&mut self, row: &[u8]) -> Result<(), TableStoreError> {
         push(&mut self.put, row);
         self.counted()
     }
 
     /// Adds a JSON-encoded row key.
-    pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), Error> {
+    pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), TableStoreError> {
         push(&mut self.delete, key);
         self.counted()
     }
 
     /// Returns a write batch with the chunks of the change that are not on disk yet, to be written with the revision's
     /// commit. If some chunks were already written separately, writes the rest that way too and returns an empty batch.
-    pub(super) fn finish(mut self) -> Result<Batch, Error> {
+    pub(super) fn finish(mut self) -> Result<KeyValueBatch, TableStoreError> {
         self.end_piece()?;
         if self.is_ahead {
             self.engine.write_apart(std::mem::take(&mut self.pieces))?;
@@ -70,9 +70,9 @@ impl<'e> ChangeWriter<'e> {
 
     /// Deletes any history chunks that are stored under this revision number from an earlier write, which a crash
     /// interrupted.
-    fn forget_others(&self) -> Result<(), Error> {
+    fn forget_others(&self) -> Result<(), TableStoreError> {
         let (start, mut others) = (start(self.revision, self.way), false);
-        self.engine.scan(Family::Changes, &start, |key, _| {
+        self.engine.scan(ColumnFamilyId::Changes, &start, |key, _| {
             others = key.starts_with(&start);
             Ok(false)
         })?;
@@ -80,18 +80,18 @@ impl<'e> ChangeWriter<'e> {
             // Avoid a needless range tombstone, above which the chunks would have to be ingested.
             return Ok(());
         }
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         forget(&mut batch, self.revision, self.way);
         self.engine.write(batch, false)
     }
 
-    fn counted(&mut self) -> Result<(), Error> {
+    fn counted(&mut self) -> Result<(), TableStoreError> {
         self.rows += 1;
-        let full = self.rows >= MAX_CHUNK_ROWS || self.put.len() + self.delete.len() >= MAX_CHUNK_BYTES;
+        let full = self.rows >= MAX_HISTORY_CHUNK_ROWS || self.put.len() + self.delete.len() >= MAX_HISTORY_CHUNK_BYTES;
         if full { self.end_piece() } else { Ok(()) }
     }
 
-    fn end_piece(&mut self) -> Result<(), Error> {
+    fn end_piece(&mut self) -> Result<(), TableStoreError> {
         if self.rows == 0 {
             return Ok(());
         }
@@ -104,7 +104,7 @@ impl<'e> ChangeWriter<'e> {
         }
         let (put, delete) = (&mut self.put, &mut self.delete);
         let piece = [b"{\"put\":[", put.as_slice(), b"],\"delete\":[", delete, b"]}"].concat();
-        self.pieces.put(Family::Changes, key(self.revision, self.way, self.number), piece);
+        self.pieces.put(ColumnFamilyId::Changes, key(self.revision, self.way, self.number), piece);
         put.clear();
         delete.clear();
         (self.number, self.rows) = (self.number + 1, 0);
@@ -120,27 +120,31 @@ fn push(list: &mut Vec<u8>, item: &[u8]) {
 }
 
 /// Deletes the stored chunks of a revision's change or of its inverse, as `way` selects.
-pub(super) fn forget(batch: &mut Batch, revision: Revision, way: ChangeDirection) {
+pub(super) fn forget(batch: &mut KeyValueBatch, revision: Revision, way: ChangeDirection) {
     let mut end = start(revision, way);
     end.extend_from_slice(&[0xff; 5]);
-    batch.delete_range(Family::Changes, start(revision, way), end);
+    batch.delete_range(ColumnFamilyId::Changes, start(revision, way), end);
 }
 
 /// Reads one chunk, if it exists.
 pub(super) fn piece(
-    engine: &Engine,
+    engine: &KeyValueEngine,
     revision: Revision,
     way: ChangeDirection,
     number: u32,
-) -> Result<Option<Change>, Error> {
-    let stored = engine.get(Family::Changes, &key(revision, way, number))?;
+) -> Result<Option<Change>, TableStoreError> {
+    let stored = engine.get(ColumnFamilyId::Changes, &key(revision, way, number))?;
     stored.map(|bytes| of_bytes(engine, revision, &bytes)).transpose()
 }
 
-pub(super) fn read(engine: &Engine, revision: Revision, way: ChangeDirection) -> Result<Change, Error> {
+pub(super) fn read(
+    engine: &KeyValueEngine,
+    revision: Revision,
+    way: ChangeDirection,
+) -> Result<Change, TableStoreError> {
     let start = start(revision, way);
     let mut change = Change::default();
-    engine.scan(Family::Changes, &start, |key, value| {
+    engine.scan(ColumnFamilyId::Changes, &start, |key, value| {
         if !key.starts_with(&start) {
             return Ok(false);
         }
@@ -155,7 +159,7 @@ pub(super) fn read(engine: &Engine, revision: Revision, way: ChangeDirection) ->
     Ok(change)
 }
 
-fn of_bytes(engine: &Engine, revision: Revision, bytes: &[u8]) -> Result<Change, Error> {
+fn of_bytes(engine: &KeyValueEngine, revision: Revision, bytes: &[u8]) -> Result<Change, TableStoreError> {
     serde_json::from_slice(bytes).map_err(|error| engine.broken(format!("the change of revision {revision}: {error}")))
 }
 
@@ -188,16 +192,16 @@ mod tests {
     }
 
     /// Adds the chunks to the revision's batch. If there are many, they are already in the store on return.
-    fn write(engine: &Engine, batch: &mut Batch, way: ChangeDirection, change: &Change) {
-        let mut writer = ChangeWriter::new(engine, 5, way);
+    fn write(engine: &KeyValueEngine, batch: &mut KeyValueBatch, way: ChangeDirection, change: &Change) {
+        let mut writer = ChangeHistoryWriter::new(engine, 5, way);
         change.put.iter().for_each(|row| writer.put(&encode(row).expect("JSON")).expect("memory"));
         batch.append(writer.finish().expect("memory"));
     }
 
     /// Writes a change as the store does, and returns how much went into the revision's batch, which a crash would
     /// lose.
-    fn put(engine: &Engine, change: &Change, crashes: bool) -> usize {
-        let mut batch = Batch::default();
+    fn put(engine: &KeyValueEngine, change: &Change, crashes: bool) -> usize {
+        let mut batch = KeyValueBatch::default();
         write(engine, &mut batch, ChangeDirection::There, change);
         let size = batch.size();
         if !crashes {
@@ -208,7 +212,7 @@ mod tests {
 
     #[test]
     fn large_change_is_mostly_written_ahead_and_reads_back_whole() {
-        let engine = Engine::open(&Storage::Memory).expect("memory");
+        let engine = KeyValueEngine::open(&Storage::Memory).expect("memory");
         let change = ported(1_000_000_000, 8_000);
         assert!(put(&engine, &change, false) <= engine.batch_bytes);
         assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
@@ -216,9 +220,9 @@ mod tests {
 
     #[test]
     fn chunks_left_by_a_crash_are_not_part_of_the_next_change() {
-        let engine = Engine::open(&Storage::Memory).expect("memory");
+        let engine = KeyValueEngine::open(&Storage::Memory).expect("memory");
         let back = ported(3_000_000_000, 10);
-        let mut other_way = Batch::default();
+        let mut other_way = KeyValueBatch::default();
         write(&engine, &mut other_way, ChangeDirection::Back, &back);
         engine.write(other_way, false).expect("memory");
         put(&engine, &ported(1_000_000_000, 12_000), true);

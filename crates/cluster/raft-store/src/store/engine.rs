@@ -1,11 +1,11 @@
 //! The tables' database. It adds to [`kv_store`] a lock on the directory, a check of the write-ahead log, and the
 //! [encryption of secrets](super::encryption) on disk. After a failed write, it rejects writes until reopened.
 
-use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, handle, rocks_batch};
+use super::batch::{ColumnFamilyId, KeyValueBatch, MEMTABLE_FLUSH_THRESHOLD_BYTES, handle, rocks_batch};
 use super::folder::LockedDir;
-use super::wal::WriteMarker;
+use super::wal::WalWriteMarker;
 use crate::priority::give_way;
-use crate::{Error, Keyring, Storage};
+use crate::{Keyring, Storage, TableStoreError};
 use kv_store::{Change, Cursor, Database, KeyValue, MemoryStore, RocksDb, keys_from};
 use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use rocksdb::{
@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 type KeyUpdate = (Vec<u8>, Option<Vec<u8>>);
 
 /// A scan callback, which returns whether to continue.
-type ScanCallback<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
+type ScanCallback<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, TableStoreError>;
 
 /// An open store, with exclusive use of its directory.
-pub(crate) struct Engine {
+pub(crate) struct KeyValueEngine {
     dir: PathBuf,
     /// The simulated disk, if the store is not in `dir`.
     memory: Option<MemoryStore>,
@@ -31,28 +31,28 @@ pub(crate) struct Engine {
     folder: Mutex<Option<LockedDir>>,
     /// The marker appended to the last write, for checking the write-ahead log. It is locked during each write, which
     /// costs nothing because RocksDB serialises writes anyway.
-    marker: Mutex<WriteMarker>,
+    marker: Mutex<WalWriteMarker>,
     failed: AtomicBool,
     keys: Keyring,
     /// See [`crate::Options::batch_bytes`].
     pub(super) batch_bytes: usize,
 }
 
-impl std::fmt::Debug for Engine {
+impl std::fmt::Debug for KeyValueEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Engine").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 
-impl Engine {
+impl KeyValueEngine {
     /// Opens a store without encryption, in which a few thousand rows make a large revision.
     #[cfg(test)]
-    pub(crate) fn open(storage: &Storage) -> Result<Self, Error> {
+    pub(crate) fn open(storage: &Storage) -> Result<Self, TableStoreError> {
         Self::open_with(storage, Keyring::EMPTY, 64 << 10)
     }
 
     /// Opens the store, creating it if needed, and converts it to the current key.
-    pub(crate) fn open_with(storage: &Storage, keys: Keyring, batch_bytes: usize) -> Result<Self, Error> {
+    pub(crate) fn open_with(storage: &Storage, keys: Keyring, batch_bytes: usize) -> Result<Self, TableStoreError> {
         let (dir, memory) = match storage {
             Storage::Disk(dir) => (dir.clone(), None),
             Storage::Memory => (PathBuf::from("memory"), Some(MemoryStore::default())),
@@ -75,12 +75,12 @@ impl Engine {
     }
 
     /// Rewrites all files of these column families and drops the write-ahead log, so that no overwritten value remains.
-    pub(super) fn rewrite_files(&self, families: &[Family]) -> Result<(), Error> {
+    pub(super) fn rewrite_files(&self, families: &[ColumnFamilyId]) -> Result<(), TableStoreError> {
         let Database::Disk(db) = &*self.db()? else { return Ok(()) };
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        for family in Family::ALL {
-            db.flush_cf(&handle(db, family)).map_err(|error| Error::Write(error.into_string()))?;
+        for family in ColumnFamilyId::ALL {
+            db.flush_cf(&handle(db, family)).map_err(|error| TableStoreError::Write(error.into_string()))?;
         }
         for family in families {
             db.compact_range_cf_opt(&handle(db, *family), None::<&[u8]>, None::<&[u8]>, &options);
@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// Closes and reopens the store, keeping the directory lock.
-    pub(crate) fn reopen(&self) -> Result<(), Error> {
+    pub(crate) fn reopen(&self) -> Result<(), TableStoreError> {
         let (mut db, mut folder) = (self.db.write(), self.folder.lock());
         self.failed.store(true, Ordering::SeqCst);
         *db = None;
@@ -111,7 +111,7 @@ impl Engine {
         } else {
             let locked = folder.take().map_or_else(|| LockedDir::lock(&self.dir), Ok)?;
             let opened = folder.insert(locked).open_db()?;
-            *self.marker.lock() = WriteMarker::new(&opened);
+            *self.marker.lock() = WalWriteMarker::new(&opened);
             *db = Some(Database::Disk(opened));
         }
         self.failed.store(false, Ordering::SeqCst);
@@ -128,7 +128,7 @@ impl Engine {
         }
     }
 
-    fn db(&self) -> Result<MappedRwLockReadGuard<'_, Database>, Error> {
+    fn db(&self) -> Result<MappedRwLockReadGuard<'_, Database>, TableStoreError> {
         RwLockReadGuard::try_map(self.db.read(), Option::as_ref).map_err(|_| closed())
     }
 
@@ -138,11 +138,11 @@ impl Engine {
     }
 
     /// Writes a batch. With `sync` it is durable on return; otherwise after the next synced batch.
-    pub(crate) fn write(&self, batch: Batch, sync: bool) -> Result<(), Error> {
+    pub(crate) fn write(&self, batch: KeyValueBatch, sync: bool) -> Result<(), TableStoreError> {
         match &*self.db()? {
             Database::Memory(memory) => memory.write(batch.into_changes(), sync),
             Database::Disk(db) => {
-                let large = batch.size > FLUSH_THRESHOLD_BYTES;
+                let large = batch.size > MEMTABLE_FLUSH_THRESHOLD_BYTES;
                 let mut options = WriteOptions::default();
                 options.set_sync(sync);
                 let mut written = rocks_batch(db, batch.encrypted(&self.keys));
@@ -153,7 +153,7 @@ impl Engine {
                 mark.put(db, &mut written);
                 db.write_opt(written, &options).map_err(|error| {
                     self.failed.store(true, Ordering::SeqCst);
-                    Error::Write(error.into_string())
+                    TableStoreError::Write(error.into_string())
                 })?;
                 if sync {
                     mark.note_synced();
@@ -170,13 +170,13 @@ impl Engine {
     /// Writes a large batch non-atomically, bypassing the WAL and memtables: each column family is ingested as an SST
     /// file. The data is durable on return, though earlier unsynced writes may not be. Range deletions are written
     /// first, unsynced. Keys must be unique.
-    pub(super) fn write_apart(&self, batch: Batch) -> Result<(), Error> {
+    pub(super) fn write_apart(&self, batch: KeyValueBatch) -> Result<(), TableStoreError> {
         if let Some(memory) = &self.memory {
             memory.ingest(batch.into_changes());
             return Ok(());
         }
-        let mut ranges = Batch::default();
-        let mut files: [Vec<KeyUpdate>; Family::ALL.len()] = Default::default();
+        let mut ranges = KeyValueBatch::default();
+        let mut files: [Vec<KeyUpdate>; ColumnFamilyId::ALL.len()] = Default::default();
         for (family, change) in batch.encrypted(&self.keys).ops {
             match change {
                 Change::Put(key, value) => files[family as usize].push((key, Some(value))),
@@ -188,14 +188,16 @@ impl Engine {
             self.write(ranges, false)?;
         }
         if let Database::Disk(db) = &*self.db()? {
-            for (family, content) in Family::ALL.into_iter().zip(files).filter(|(_, content)| !content.is_empty()) {
+            for (family, content) in
+                ColumnFamilyId::ALL.into_iter().zip(files).filter(|(_, content)| !content.is_empty())
+            {
                 self.ingest(db, family, content)?;
             }
         }
         Ok(())
     }
 
-    fn ingest(&self, db: &RocksDb, family: Family, mut content: Vec<KeyUpdate>) -> Result<(), Error> {
+    fn ingest(&self, db: &RocksDb, family: ColumnFamilyId, mut content: Vec<KeyUpdate>) -> Result<(), TableStoreError> {
         if self.is_failed() {
             return Err(closed());
         }
@@ -221,11 +223,11 @@ impl Engine {
         let made = std::fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()));
         made.and_then(|()| write().map_err(rocksdb::Error::into_string)).map_err(|what| {
             self.failed.store(true, Ordering::SeqCst);
-            Error::Write(what)
+            TableStoreError::Write(what)
         })
     }
 
-    pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn get(&self, family: ColumnFamilyId, key: &[u8]) -> Result<Option<Vec<u8>>, TableStoreError> {
         let value = self.db()?.get(family.name(), key, &ReadOptions::default());
         let value = value.map_err(|error| self.broken(error.to_string()))?;
         value.map(|value| Ok(self.decrypt(key, &value)?.unwrap_or(value))).transpose()
@@ -234,15 +236,15 @@ impl Engine {
     /// Scans a consistent view of the keys from `from` until `take` returns `false`.
     pub(crate) fn scan(
         &self,
-        family: Family,
+        family: ColumnFamilyId,
         from: &[u8],
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
-    ) -> Result<(), Error> {
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, TableStoreError>,
+    ) -> Result<(), TableStoreError> {
         self.walk(self.db()?.scan(family.name(), keys_from(from), sequential()), &mut take)
     }
 
     /// The last key of a family.
-    pub(crate) fn last(&self, family: Family) -> Result<Option<KeyValue>, Error> {
+    pub(crate) fn last(&self, family: ColumnFamilyId) -> Result<Option<KeyValue>, TableStoreError> {
         let last = self.db()?.last(family.name()).map_err(|error| self.broken(error.to_string()))?;
         let Some((key, value)) = last else { return Ok(None) };
         let value = self.decrypt(&key, &value)?.unwrap_or(value);
@@ -253,10 +255,10 @@ impl Engine {
     /// writers until the snapshot is taken.
     pub(crate) fn dump(
         &self,
-        families: &[Family],
+        families: &[ColumnFamilyId],
         at_rest: impl Sized,
-        mut take: impl FnMut(Family, &[u8], &[u8]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        mut take: impl FnMut(ColumnFamilyId, &[u8], &[u8]) -> Result<(), TableStoreError>,
+    ) -> Result<(), TableStoreError> {
         let db = self.db()?;
         let snapshots: Vec<_> = families.iter().filter_map(|it| Some((*it, db.snapshot(it.name())?))).collect();
         drop(at_rest);
@@ -266,7 +268,7 @@ impl Engine {
         })
     }
 
-    fn walk(&self, mut cursor: Cursor<'_>, take: ScanCallback<'_>) -> Result<(), Error> {
+    fn walk(&self, mut cursor: Cursor<'_>, take: ScanCallback<'_>) -> Result<(), TableStoreError> {
         while let Some((key, value)) = cursor.advance().map_err(|error| self.broken(error.to_string()))? {
             give_way();
             if !take(key, self.decrypt(key, value)?.as_deref().unwrap_or(value))? {
@@ -276,8 +278,8 @@ impl Engine {
         Ok(())
     }
 
-    pub(crate) fn broken(&self, what: impl Into<String>) -> Error {
-        Error::Broken { dir: self.dir.clone(), what: what.into() }
+    pub(crate) fn broken(&self, what: impl Into<String>) -> TableStoreError {
+        TableStoreError::Broken { dir: self.dir.clone(), what: what.into() }
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -285,8 +287,8 @@ impl Engine {
     }
 }
 
-fn closed() -> Error {
-    Error::Write("the store is closed after a failed write".into())
+fn closed() -> TableStoreError {
+    TableStoreError::Write("the store is closed after a failed write".into())
 }
 
 fn sequential() -> ReadOptions {
@@ -300,7 +302,7 @@ fn sequential() -> ReadOptions {
 fn start_flush(db: &RocksDb) {
     let mut options = FlushOptions::default();
     options.set_wait(false);
-    for family in Family::ALL {
+    for family in ColumnFamilyId::ALL {
         if let Err(error) = db.flush_cf_opt(&handle(db, family), &options) {
             tracing::warn!(%error, "tables: RocksDB failed to flush a large change; it is not lost, but stays in the write-ahead log");
         }
@@ -314,31 +316,31 @@ mod tests {
     #[test]
     fn a_large_batch_writes_what_was_put_and_no_more() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
+        let engine = KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("a store");
         let Database::Disk(db) = &*engine.db().expect("it is open") else { panic!("it is on disk") };
         let value = vec![7; 1 << 20];
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         for key in 0..10u8 {
-            batch.put(Family::Rows, [key], value.clone());
+            batch.put(ColumnFamilyId::Rows, [key], value.clone());
         }
-        assert!(batch.size() > FLUSH_THRESHOLD_BYTES);
+        assert!(batch.size() > MEMTABLE_FLUSH_THRESHOLD_BYTES);
         let written = rocks_batch(db, batch);
         assert_eq!(written.len(), 10);
         db.write(written).expect("a write");
-        assert_eq!(db.get_cf(&handle(db, Family::Rows), [9]).expect("a read"), Some(value));
+        assert_eq!(db.get_cf(&handle(db, ColumnFamilyId::Rows), [9]).expect("a read"), Some(value));
     }
 
     #[test]
     fn overwritten_state_stays_in_one_file() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
+        let engine = KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("a store");
         let Database::Disk(db) = &*engine.db().expect("it is open") else { panic!("it is on disk") };
-        let family = &handle(db, Family::Cluster);
+        let family = &handle(db, ColumnFamilyId::Cluster);
         for value in 0..3 {
             db.put_cf(family, b"key", [value]).expect("a write");
             db.flush_cf(family).expect("a flush");
         }
-        let is_ours = |file: &rocksdb::LiveFile| file.column_family_name == Family::Cluster.name();
+        let is_ours = |file: &rocksdb::LiveFile| file.column_family_name == ColumnFamilyId::Cluster.name();
         let began = std::time::Instant::now();
         while db.live_files().expect("a list").into_iter().filter(is_ours).count() != 1 {
             assert!(began.elapsed().as_secs() < 60, "the files are not merged");
@@ -346,15 +348,15 @@ mod tests {
         }
     }
 
-    fn engines(folder: &Path) -> [Engine; 2] {
-        [Storage::Disk(folder.into()), Storage::Memory].map(|storage| Engine::open(&storage).expect("a store"))
+    fn engines(folder: &Path) -> [KeyValueEngine; 2] {
+        [Storage::Disk(folder.into()), Storage::Memory].map(|storage| KeyValueEngine::open(&storage).expect("a store"))
     }
 
-    fn put(batch: &mut Batch, family: Family, keys: impl IntoIterator<Item = u16>, value: &str) {
+    fn put(batch: &mut KeyValueBatch, family: ColumnFamilyId, keys: impl IntoIterator<Item = u16>, value: &str) {
         keys.into_iter().for_each(|key| batch.put(family, key.to_be_bytes(), value.into()));
     }
 
-    fn content(engine: &Engine, family: Family) -> Vec<(u16, String)> {
+    fn content(engine: &KeyValueEngine, family: ColumnFamilyId) -> Vec<(u16, String)> {
         let mut found = Vec::new();
         let take = |key: &[u8], value: &[u8]| {
             let key = u16::from_be_bytes(key.try_into().expect("two bytes"));
@@ -369,22 +371,22 @@ mod tests {
     fn ingested_batch_overrides_earlier_writes_but_not_later_ones() {
         let folder = tempfile::tempdir().expect("a folder");
         for engine in engines(folder.path()) {
-            let mut early = Batch::default();
-            put(&mut early, Family::Rows, 0..1000, "early");
-            put(&mut early, Family::Changes, [7], "early");
+            let mut early = KeyValueBatch::default();
+            put(&mut early, ColumnFamilyId::Rows, 0..1000, "early");
+            put(&mut early, ColumnFamilyId::Changes, [7], "early");
             engine.write(early, false).expect("a write");
-            let mut apart = Batch::default();
-            apart.delete_range(Family::Rows, 650u16.to_be_bytes(), 900u16.to_be_bytes());
+            let mut apart = KeyValueBatch::default();
+            apart.delete_range(ColumnFamilyId::Rows, 650u16.to_be_bytes(), 900u16.to_be_bytes());
             // The keys are deliberately unordered.
-            put(&mut apart, Family::Rows, (500..700).rev(), "apart");
-            put(&mut apart, Family::Changes, [9, 8], "apart");
-            apart.delete(Family::Rows, 3u16.to_be_bytes());
+            put(&mut apart, ColumnFamilyId::Rows, (500..700).rev(), "apart");
+            put(&mut apart, ColumnFamilyId::Changes, [9, 8], "apart");
+            apart.delete(ColumnFamilyId::Rows, 3u16.to_be_bytes());
             engine.write_apart(apart).expect("a write");
             let left = engine.snapshot_dir().map_or(0, |dir| std::fs::read_dir(dir).expect("a folder").count());
             assert_eq!(left, 0, "its files are the database's now");
-            let mut late = Batch::default();
-            put(&mut late, Family::Rows, [501], "late");
-            late.delete(Family::Rows, 502u16.to_be_bytes());
+            let mut late = KeyValueBatch::default();
+            put(&mut late, ColumnFamilyId::Rows, [501], "late");
+            late.delete(ColumnFamilyId::Rows, 502u16.to_be_bytes());
             engine.write(late, true).expect("a write");
             let value = |key: u16| match key {
                 3 | 502 | 700..900 => None,
@@ -394,8 +396,8 @@ mod tests {
             };
             let expected: Vec<_> = (0..1000).filter_map(value).collect();
             for _ in 0..2 {
-                assert_eq!(content(&engine, Family::Rows), expected);
-                let changes: Vec<u16> = content(&engine, Family::Changes).iter().map(|(key, _)| *key).collect();
+                assert_eq!(content(&engine, ColumnFamilyId::Rows), expected);
+                let changes: Vec<u16> = content(&engine, ColumnFamilyId::Changes).iter().map(|(key, _)| *key).collect();
                 assert_eq!(changes, [7, 8, 9]);
                 engine.reopen().expect("it opens again");
             }
@@ -406,21 +408,21 @@ mod tests {
     fn earlier_snapshot_does_not_see_an_ingested_batch() {
         let folder = tempfile::tempdir().expect("a folder");
         for engine in engines(folder.path()) {
-            let mut early = Batch::default();
-            put(&mut early, Family::Rows, 0..10, "early");
+            let mut early = KeyValueBatch::default();
+            put(&mut early, ColumnFamilyId::Rows, 0..10, "early");
             engine.write(early, true).expect("a write");
             let mut seen = 0;
-            let look = |family: Family, _: &[u8], _: &[u8]| {
+            let look = |family: ColumnFamilyId, _: &[u8], _: &[u8]| {
                 if engine.blocks() && seen == 0 {
-                    let mut apart = Batch::default();
-                    put(&mut apart, Family::Changes, 5..20, "apart");
+                    let mut apart = KeyValueBatch::default();
+                    put(&mut apart, ColumnFamilyId::Changes, 5..20, "apart");
                     engine.write_apart(apart).expect("a write");
                 }
                 seen += 1;
-                assert!(family == Family::Rows, "there were no others");
+                assert!(family == ColumnFamilyId::Rows, "there were no others");
                 Ok(())
             };
-            engine.dump(&[Family::Rows, Family::Changes], (), look).expect("it reads");
+            engine.dump(&[ColumnFamilyId::Rows, ColumnFamilyId::Changes], (), look).expect("it reads");
             assert_eq!(seen, 10);
         }
     }
@@ -429,8 +431,8 @@ mod tests {
     fn a_file_that_cannot_be_written_is_an_error_and_leaves_no_row() {
         let folder = tempfile::tempdir().expect("a folder");
         let [engine, _] = engines(folder.path());
-        let mut early = Batch::default();
-        put(&mut early, Family::Rows, 0..10, "early");
+        let mut early = KeyValueBatch::default();
+        put(&mut early, ColumnFamilyId::Rows, 0..10, "early");
         engine.write(early, true).expect("a write");
         let dir = folder.path().join("snapshot");
         for is_folder in [true, false] {
@@ -439,57 +441,58 @@ mod tests {
             } else {
                 std::fs::write(&dir, "").expect("a file where the folder would be");
             }
-            let mut apart = Batch::default();
-            put(&mut apart, Family::Rows, 5..20, "apart");
+            let mut apart = KeyValueBatch::default();
+            put(&mut apart, ColumnFamilyId::Rows, 5..20, "apart");
             let error = engine.write_apart(apart.clone()).expect_err("it cannot be");
-            assert!(matches!(error, Error::Write(_)), "{error}");
+            assert!(matches!(error, TableStoreError::Write(_)), "{error}");
             assert!(engine.is_failed(), "nothing is written before it is opened again");
             assert!(engine.write(apart, true).is_err());
             if !is_folder {
                 std::fs::remove_file(&dir).expect("it goes");
             }
             engine.reopen().expect("it opens again");
-            assert_eq!(content(&engine, Family::Rows).len(), 10);
+            assert_eq!(content(&engine, ColumnFamilyId::Rows).len(), 10);
         }
     }
 
-    fn put_row(engine: &Engine, key: &str, sync: bool) {
-        let mut batch = Batch::default();
-        batch.put(Family::Rows, key, b"1".to_vec());
+    fn put_row(engine: &KeyValueEngine, key: &str, sync: bool) {
+        let mut batch = KeyValueBatch::default();
+        batch.put(ColumnFamilyId::Rows, key, b"1".to_vec());
         engine.write(batch, sync).expect("memory");
     }
 
     #[test]
     fn crash_loses_exactly_the_unsynced_writes() {
         let memory = MemoryStore::default();
-        let engine = Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
+        let engine = KeyValueEngine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         put_row(&engine, "early", false);
         put_row(&engine, "synced", true);
         put_row(&engine, "late", false);
         drop(engine);
-        let engine = Engine::open(&Storage::MemoryStore(memory)).expect("opens again");
-        let there = |key: &str| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some();
+        let engine = KeyValueEngine::open(&Storage::MemoryStore(memory)).expect("opens again");
+        let there = |key: &str| engine.get(ColumnFamilyId::Rows, key.as_bytes()).expect("memory").is_some();
         assert_eq!(["early", "synced", "late"].map(there), [true, true, false]);
-        assert!(engine.get(Family::Meta, b"format").expect("memory").is_some());
+        assert!(engine.get(ColumnFamilyId::Meta, b"format").expect("memory").is_some());
     }
 
     #[test]
     fn ingested_batch_survives_a_crash_but_earlier_unsynced_writes_do_not() {
         let memory = MemoryStore::default();
-        let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
+        let open = || KeyValueEngine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         let engine = open();
         put_row(&engine, "early", false);
-        let mut apart = Batch::default();
-        apart.put(Family::Rows, "apart", b"1".to_vec());
+        let mut apart = KeyValueBatch::default();
+        apart.put(ColumnFamilyId::Rows, "apart", b"1".to_vec());
         engine.write_apart(apart).expect("memory");
         drop(engine);
-        let there = |engine: &Engine| {
-            ["early", "apart", "late"].map(|key| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some())
+        let there = |engine: &KeyValueEngine| {
+            ["early", "apart", "late"]
+                .map(|key| engine.get(ColumnFamilyId::Rows, key.as_bytes()).expect("memory").is_some())
         };
         let engine = open();
         assert_eq!(there(&engine), [false, true, false]);
-        let mut late = Batch::default();
-        late.delete(Family::Rows, "apart");
+        let mut late = KeyValueBatch::default();
+        late.delete(ColumnFamilyId::Rows, "apart");
         engine.write(late, false).expect("memory");
         put_row(&engine, "late", true);
         drop(engine);

@@ -1,11 +1,11 @@
 //! Loads and verifies the whole store: every key must match its row, every route and rate must have its plan or deck,
 //! and the row count must match the last revision.
 
-use super::batch::Family;
-use super::engine::Engine;
-use super::{HEAD_KEY, Head, revision};
-use crate::Error;
+use super::batch::ColumnFamilyId;
+use super::engine::KeyValueEngine;
+use super::{HEAD_REVISION_KEY, HeadRevision, revision};
 use crate::Revision;
+use crate::TableStoreError;
 use crate::history::RevisionInfo;
 use crate::tables_digest::RowsDigest;
 use schema::{Kind, Row, RowKey, Tables};
@@ -21,10 +21,10 @@ pub(crate) struct LoadedStore {
     pub(crate) history: VecDeque<RevisionInfo>,
 }
 
-pub(crate) fn load(engine: &Engine) -> Result<LoadedStore, Error> {
+pub(crate) fn load(engine: &KeyValueEngine) -> Result<LoadedStore, TableStoreError> {
     revision::undo(engine)?;
-    let stored = engine.get(Family::Meta, HEAD_KEY)?;
-    let head: Head = stored
+    let stored = engine.get(ColumnFamilyId::Meta, HEAD_REVISION_KEY)?;
+    let head: HeadRevision = stored
         .and_then(|bytes| serde_json::from_slice(&bytes).ok())
         .ok_or_else(|| engine.broken("its head record is unreadable"))?;
     let (tables, found, sum) = rows(engine, head.sum())?;
@@ -52,9 +52,9 @@ pub(crate) fn count(tables: &Tables) -> u64 {
 /// Reads all rows from disk. Returns the tables, the number of rows read, and the tables' digest, which is computed
 /// only if it is not `known`. The caller can use the count to detect rows whose plan or deck is missing, which would
 /// otherwise be dropped silently.
-fn rows(engine: &Engine, known: Option<RowsDigest>) -> Result<(Tables, u64, RowsDigest), Error> {
+fn rows(engine: &KeyValueEngine, known: Option<RowsDigest>) -> Result<(Tables, u64, RowsDigest), TableStoreError> {
     let (mut tables, mut found, mut sum) = (Tables::default(), 0, RowsDigest::default());
-    engine.scan(Family::Rows, &[], |key, value| {
+    engine.scan(ColumnFamilyId::Rows, &[], |key, value| {
         let named =
             RowKey::of_bytes(key).ok_or_else(|| engine.broken(format!("a row has the invalid key {key:02x?}")))?;
         let row: Row = serde_json::from_slice(value).map_err(|error| engine.broken(format!("{named}: {error}")))?;
@@ -74,9 +74,9 @@ fn rows(engine: &Engine, known: Option<RowsDigest>) -> Result<(Tables, u64, Rows
     Ok((tables, found, known.unwrap_or(sum)))
 }
 
-fn history(engine: &Engine) -> Result<VecDeque<RevisionInfo>, Error> {
+fn history(engine: &KeyValueEngine) -> Result<VecDeque<RevisionInfo>, TableStoreError> {
     let mut history = VecDeque::<RevisionInfo>::new();
-    engine.scan(Family::History, &[], |key, value| {
+    engine.scan(ColumnFamilyId::History, &[], |key, value| {
         let info: RevisionInfo =
             serde_json::from_slice(value).map_err(|error| engine.broken(format!("the history: {error}")))?;
         let follows = history.back().is_none_or(|last| last.revision + 1 == info.revision);

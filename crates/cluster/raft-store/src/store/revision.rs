@@ -3,30 +3,30 @@
 //! The order is: the inverse change, a pending marker, the rows, and finally one batch that commits the revision. If
 //! the store is opened in between, the rows are rolled back unseen, and the log reapplies the revision.
 
-use super::batch::{Batch, Family};
-use super::change_log::{self, ChangeDirection, ChangeWriter};
-use super::engine::Engine;
-use super::{PENDING_KEY, delete_row, encode, encode_into, put_head, read};
-use crate::Error;
+use super::batch::{ColumnFamilyId, KeyValueBatch};
+use super::change_log::{self, ChangeDirection, ChangeHistoryWriter};
+use super::engine::KeyValueEngine;
+use super::{PENDING_REVISION_KEY, delete_row, encode, encode_into, put_head, read};
 use crate::Revision;
-use crate::delta::{Difference, RowCounts};
+use crate::TableStoreError;
+use crate::delta::{ChangedRowCounts, TablesDiff};
 use crate::history::RevisionInfo;
 use crate::tables_digest::RowsDigest;
-use routing::RebuildScope;
+use routing::IndexRebuildScope;
 use schema::RowDiff;
 
 /// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
 /// revision are written directly; the rest are added to `batch`, which commits the revision.
 pub(crate) fn put_revision(
-    engine: &Engine,
-    batch: &mut Batch,
+    engine: &KeyValueEngine,
+    batch: &mut KeyValueBatch,
     info: &mut RevisionInfo,
     (rows, mut sum): (u64, RowsDigest),
-    difference: &dyn Difference,
-    touched: &mut RebuildScope,
-) -> Result<(u64, RowsDigest), Error> {
+    difference: &dyn TablesDiff,
+    touched: &mut IndexRebuildScope,
+) -> Result<(u64, RowsDigest), TableStoreError> {
     let json = &mut Vec::new();
-    let mut back = ChangeWriter::new(engine, info.revision, ChangeDirection::Back);
+    let mut back = ChangeHistoryWriter::new(engine, info.revision, ChangeDirection::Back);
     difference.back(&mut |step| match step {
         RowDiff::Added(row) | RowDiff::Changed(row) => {
             sum.take(row);
@@ -34,12 +34,12 @@ pub(crate) fn put_revision(
         }
         RowDiff::Gone(key, _) => back.delete(encode_into(json, key)?),
     })?;
-    let mut counts = RowCounts::default();
-    let mut there = ChangeWriter::new(engine, info.revision, ChangeDirection::There);
+    let mut counts = ChangedRowCounts::default();
+    let mut there = ChangeHistoryWriter::new(engine, info.revision, ChangeDirection::There);
     let back = Some(back.finish()?);
     // Earlier writes in the batch must not land after this revision's rows.
     let may_go = batch.is_empty();
-    let mut ahead = RevisionBuffer { engine, revision: info.revision, may_go, back, rows: Batch::default() };
+    let mut ahead = RevisionBuffer { engine, revision: info.revision, may_go, back, rows: KeyValueBatch::default() };
     difference.there(&mut |step| {
         counts.add(step);
         match step {
@@ -48,7 +48,7 @@ pub(crate) fn put_revision(
                 touched.add(&key);
                 sum.add(row);
                 there.put(value)?;
-                ahead.rows.put(Family::Rows, key.to_bytes(), value.to_vec());
+                ahead.rows.put(ColumnFamilyId::Rows, key.to_bytes(), value.to_vec());
             }
             RowDiff::Gone(key, _) => {
                 touched.add(key);
@@ -68,23 +68,23 @@ pub(crate) fn put_revision(
 
 /// Buffers a revision's rows, and writes them ahead of the commit if there are many.
 struct RevisionBuffer<'e> {
-    engine: &'e Engine,
+    engine: &'e KeyValueEngine,
     revision: Revision,
     /// Whether rows may be written ahead of the batch that commits the revision.
     may_go: bool,
     /// The undo data of the revision that is not written yet. It is held here until just before the revision's first
     /// row is written.
-    back: Option<Batch>,
-    rows: Batch,
+    back: Option<KeyValueBatch>,
+    rows: KeyValueBatch,
 }
 
 impl RevisionBuffer<'_> {
-    fn write_much(&mut self) -> Result<(), Error> {
+    fn write_much(&mut self) -> Result<(), TableStoreError> {
         if !self.may_go || self.rows.size() < self.engine.batch_bytes {
             return Ok(());
         }
         if let Some(mut back) = self.back.take() {
-            back.put(Family::Meta, PENDING_KEY, encode(&self.revision)?);
+            back.put(ColumnFamilyId::Meta, PENDING_REVISION_KEY, encode(&self.revision)?);
             // Rows are durable as soon as they are written, so this must be synced first.
             self.engine.write(back, true)?;
         }
@@ -95,9 +95,9 @@ impl RevisionBuffer<'_> {
     }
 
     /// Adds the remaining writes to the revision's batch.
-    fn finish(self, batch: &mut Batch) -> Result<(), Error> {
+    fn finish(self, batch: &mut KeyValueBatch) -> Result<(), TableStoreError> {
         let Some(back) = self.back else {
-            batch.delete(Family::Meta, PENDING_KEY);
+            batch.delete(ColumnFamilyId::Meta, PENDING_REVISION_KEY);
             return self.engine.write_apart(self.rows);
         };
         batch.append(back);
@@ -107,19 +107,19 @@ impl RevisionBuffer<'_> {
 }
 
 /// Rolls back the rows of a partially written revision.
-pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
-    let Some(revision) = read::<Revision>(engine, Family::Meta, PENDING_KEY)? else { return Ok(()) };
+pub(super) fn undo(engine: &KeyValueEngine) -> Result<(), TableStoreError> {
+    let Some(revision) = read::<Revision>(engine, ColumnFamilyId::Meta, PENDING_REVISION_KEY)? else { return Ok(()) };
     tracing::info!(
         revision,
         "tables: rolling back a revision that was only partly written to disk; it will be reapplied from the Raft log"
     );
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     let mut number = 0;
     while let Some(piece) = change_log::piece(engine, revision, ChangeDirection::Back, number)? {
         number += 1;
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
         for row in &piece.put {
-            batch.put(Family::Rows, row.key().to_bytes(), encode(row)?);
+            batch.put(ColumnFamilyId::Rows, row.key().to_bytes(), encode(row)?);
         }
         if batch.size() >= engine.batch_bytes {
             // Rollback is idempotent, so a crash here is harmless.
@@ -132,7 +132,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     [ChangeDirection::There, ChangeDirection::Back]
         .into_iter()
         .for_each(|way| change_log::forget(&mut batch, revision, way));
-    batch.delete(Family::Meta, PENDING_KEY);
+    batch.delete(ColumnFamilyId::Meta, PENDING_REVISION_KEY);
     engine.write(batch, true)
 }
 

@@ -7,7 +7,7 @@
 //!
 //! This module knows RocksDB's record framing (`db/log_format.h`), and of the contents only the mark.
 
-use super::batch::{Family, handle};
+use super::batch::{ColumnFamilyId, handle};
 use crc::{CRC_32_ISCSI, Crc, Table};
 use kv_store::RocksDb;
 use rocksdb::WriteBatch;
@@ -15,23 +15,23 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The key in [`Family::Meta`] of the marker that each write carries for checking the write-ahead log.
-const MARKER_KEY: &[u8] = b"mark";
-/// The size of a write's marker (`WriteMarker`): three 8-byte numbers.
-const MARKER_BYTES: usize = 24;
+/// The key in [`ColumnFamilyId::Meta`] of the marker that each write carries for checking the write-ahead log.
+const WAL_MARKER_KEY: &[u8] = b"mark";
+/// The size of a write's marker (`WalWriteMarker`): three 8-byte numbers.
+const WAL_MARKER_BYTES: usize = 24;
 /// The WAL block size. No fragment crosses a block boundary.
-const BLOCK_BYTES: usize = 32 << 10;
+const WAL_BLOCK_BYTES: usize = 32 << 10;
 /// Size of a fragment header: checksum, length and type.
-const FRAGMENT_HEADER_BYTES: usize = 7;
+const WAL_FRAGMENT_HEADER_BYTES: usize = 7;
 /// RocksDB's mask for stored checksums.
-const CRC_MASK: u32 = 0xa282_ead8;
+const WAL_CRC_MASK: u32 = 0xa282_ead8;
 
 /// CRC-32C, 16 bytes at a time, since startup waits while up to 64 MB of WAL is checked.
 static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
 /// The marker appended to every write, with which holes in the write-ahead log are found after a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct WriteMarker {
+pub(super) struct WalWriteMarker {
     /// A number that identifies the time the database was opened. It increases with each opening.
     generation: u64,
     number: u64,
@@ -39,7 +39,7 @@ pub(super) struct WriteMarker {
     synced: u64,
 }
 
-impl WriteMarker {
+impl WalWriteMarker {
     /// Creates the initial write marker for a database that was just opened. Its previous write-ahead log has been
     /// flushed to SST files by then.
     pub(super) fn new(db: &RocksDb) -> Self {
@@ -50,7 +50,7 @@ impl WriteMarker {
     pub(super) fn put(&mut self, db: &RocksDb, batch: &mut WriteBatch) {
         self.number += 1;
         let numbers = [self.generation, self.number, self.synced].map(u64::to_be_bytes);
-        batch.put_cf(&handle(db, Family::Meta), MARKER_KEY, numbers.concat());
+        batch.put_cf(&handle(db, ColumnFamilyId::Meta), WAL_MARKER_KEY, numbers.concat());
     }
 
     /// Records that all writes so far are durable.
@@ -61,8 +61,10 @@ impl WriteMarker {
     /// Parses the mark at the end of a write batch. RocksDB encodes a type, a one-byte column family, and
     /// length-prefixed key and value.
     fn of(changes: &[u8]) -> Option<Self> {
-        let (rest, value) = changes.split_last_chunk::<MARKER_BYTES>()?;
-        rest.strip_suffix(&[MARKER_BYTES as u8])?.strip_suffix(MARKER_KEY)?.strip_suffix(&[MARKER_KEY.len() as u8])?;
+        let (rest, value) = changes.split_last_chunk::<WAL_MARKER_BYTES>()?;
+        rest.strip_suffix(&[WAL_MARKER_BYTES as u8])?
+            .strip_suffix(WAL_MARKER_KEY)?
+            .strip_suffix(&[WAL_MARKER_KEY.len() as u8])?;
         let (numbers, _) = value.as_chunks::<8>();
         let [generation, number, synced] = <[[u8; 8]; 3]>::try_from(numbers).ok()?.map(u64::from_be_bytes);
         Some(Self { generation, number, synced })
@@ -73,7 +75,7 @@ impl WriteMarker {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WalItem {
     /// A whole record that ends at this byte, with its mark if it has one.
-    Record(usize, Option<WriteMarker>),
+    Record(usize, Option<WalWriteMarker>),
     /// Unreadable data.
     Damage,
     /// A record type that this version does not know.
@@ -81,9 +83,9 @@ enum WalItem {
 }
 
 /// The point at which to truncate the log.
-struct TruncationPoint {
+struct WalTruncationPoint {
     /// The last intact write; number 0 means none.
-    last: WriteMarker,
+    last: WalWriteMarker,
     file: usize,
     byte: usize,
     /// Whether the data after the last intact write is something other than the next write in sequence.
@@ -99,7 +101,7 @@ struct TruncationPoint {
 /// A file cannot be read or truncated.
 pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
     let files = files(database)?;
-    let mut end = TruncationPoint { last: WriteMarker::default(), file: 0, byte: 0, is_broken: false };
+    let mut end = WalTruncationPoint { last: WalWriteMarker::default(), file: 0, byte: 0, is_broken: false };
     for (file, path) in files.iter().enumerate() {
         let mut is_first = true;
         for found in read(&fs::read(path)?) {
@@ -112,7 +114,7 @@ pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
                     // it must belong to a later opening, which already found the end of the log.
                     let begins = is_first && (!end.is_broken || mark.number == 1);
                     if begins || is_next && !end.is_broken {
-                        (end, is_first) = (TruncationPoint { last: mark, file, byte, is_broken: false }, false);
+                        (end, is_first) = (WalTruncationPoint { last: mark, file, byte, is_broken: false }, false);
                         continue;
                     }
                     end.is_broken = true;
@@ -137,7 +139,7 @@ pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-impl TruncationPoint {
+impl WalTruncationPoint {
     fn cut(&self, files: &[PathBuf]) -> io::Result<()> {
         let mut lost = 0;
         for (path, keeps) in files[self.file..].iter().zip([self.byte].into_iter().chain(std::iter::repeat(0))) {
@@ -170,10 +172,10 @@ fn files(database: &Path) -> io::Result<Vec<PathBuf>> {
 fn read(bytes: &[u8]) -> Vec<WalItem> {
     let (mut found, mut begun, mut at) = (Vec::new(), None::<Vec<u8>>, 0);
     while at < bytes.len() {
-        let block = &bytes[at..bytes.len().min(at - at % BLOCK_BYTES + BLOCK_BYTES)];
-        if block.len() < FRAGMENT_HEADER_BYTES {
+        let block = &bytes[at..bytes.len().min(at - at % WAL_BLOCK_BYTES + WAL_BLOCK_BYTES)];
+        if block.len() < WAL_FRAGMENT_HEADER_BYTES {
             // A block remainder too short for a header is zero padding. Anywhere else, the file ends within a header.
-            if (at + block.len()).is_multiple_of(BLOCK_BYTES) {
+            if (at + block.len()).is_multiple_of(WAL_BLOCK_BYTES) {
                 at += block.len();
                 continue;
             }
@@ -185,20 +187,20 @@ fn read(bytes: &[u8]) -> Vec<WalItem> {
             found.push(WalItem::Damage);
             continue;
         };
-        at += FRAGMENT_HEADER_BYTES + content.len();
+        at += WAL_FRAGMENT_HEADER_BYTES + content.len();
         let is_first = matches!(kind, 1 | 2);
         if is_first != begun.is_none() {
             found.push(WalItem::Damage);
         }
         match (kind, begun.take()) {
-            (1, _) => found.push(WalItem::Record(at, WriteMarker::of(content))),
+            (1, _) => found.push(WalItem::Record(at, WalWriteMarker::of(content))),
             (2, _) => begun = Some(content.to_vec()),
             (3 | 4, Some(mut record)) => {
                 record.extend_from_slice(content);
                 if kind == 3 {
                     begun = Some(record);
                 } else {
-                    found.push(WalItem::Record(at, WriteMarker::of(&record)));
+                    found.push(WalItem::Record(at, WalWriteMarker::of(&record)));
                 }
             }
             // The rest of a record whose first fragment is lost.
@@ -219,14 +221,14 @@ fn piece(block: &[u8]) -> Option<(u8, &[u8])> {
     // The checksum covers the type too. Zeros are not a fragment, even though their length is valid.
     let kind = *rest.first().filter(|kind| **kind != 0)?;
     let summed = rest.get(..=usize::from(u16::from_le_bytes(*length)))?;
-    let masked = CASTAGNOLI.checksum(summed).rotate_right(15).wrapping_add(CRC_MASK);
+    let masked = CASTAGNOLI.checksum(summed).rotate_right(15).wrapping_add(WAL_CRC_MASK);
     (masked == u32::from_le_bytes(*sum)).then(|| (kind, &summed[1..]))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::store::{Batch, Engine, Family};
-    use crate::{Error, Storage};
+    use crate::store::{ColumnFamilyId, KeyValueBatch, KeyValueEngine};
+    use crate::{Storage, TableStoreError};
     use std::fs;
     use std::path::Path;
     use std::time::{Duration, Instant};
@@ -249,10 +251,10 @@ mod tests {
         }
     }
 
-    fn writes(dir: &Path) -> Result<usize, Error> {
-        let engine = Engine::open(&Storage::Disk(dir.into()))?;
+    fn writes(dir: &Path) -> Result<usize, TableStoreError> {
+        let engine = KeyValueEngine::open(&Storage::Disk(dir.into()))?;
         let mut found = Vec::new();
-        engine.scan(Family::Staged, &[], |key, _| {
+        engine.scan(ColumnFamilyId::Staged, &[], |key, _| {
             found.extend_from_slice(key);
             Ok(true)
         })?;
@@ -264,12 +266,12 @@ mod tests {
     fn an_unwritten_page_loses_only_unsynced_writes() {
         let folder = tempfile::tempdir().expect("a folder");
         let dir = folder.path().join("whole");
-        let engine = Engine::open(&Storage::Disk(dir.clone())).expect("opens");
+        let engine = KeyValueEngine::open(&Storage::Disk(dir.clone())).expect("opens");
         // Where each write ends.
         let mut ends = Vec::new();
         for number in 0..TOTAL_WRITES {
-            let mut batch = Batch::default();
-            batch.put(Family::Staged, [number as u8], vec![7; 3_000 + 7_001 * (number % 4)]);
+            let mut batch = KeyValueBatch::default();
+            batch.put(ColumnFamilyId::Staged, [number as u8], vec![7; 3_000 + 7_001 * (number % 4)]);
             engine.write(batch, number < SYNCED_WRITES).expect("a write");
             ends.push(fs::metadata(log(&dir)).expect("there").len() as usize);
         }
@@ -284,7 +286,9 @@ mod tests {
             let left = ends.iter().filter(|end| **end <= at).count();
             match writes(&damaged) {
                 Ok(found) => assert!(found == left && left >= SYNCED_WRITES, "{found} of {left} before byte {at}"),
-                Err(error) => assert!(left < SYNCED_WRITES && matches!(error, Error::Broken { .. }), "{left}: {error}"),
+                Err(error) => {
+                    assert!(left < SYNCED_WRITES && matches!(error, TableStoreError::Broken { .. }), "{left}: {error}")
+                }
             }
         }
         drop(engine);
@@ -295,10 +299,10 @@ mod tests {
     fn a_log_whose_first_files_are_gone_is_whole() {
         let folder = tempfile::tempdir().expect("a folder");
         let storage = Storage::Disk(folder.path().into());
-        let open = || Engine::open(&storage).expect("opens");
-        let write = |engine: &Engine, number: u8, length| {
-            let mut batch = Batch::default();
-            batch.put(Family::Staged, [number], vec![7; length]);
+        let open = || KeyValueEngine::open(&storage).expect("opens");
+        let write = |engine: &KeyValueEngine, number: u8, length| {
+            let mut batch = KeyValueBatch::default();
+            batch.put(ColumnFamilyId::Staged, [number], vec![7; length]);
             engine.write(batch, true).expect("a write");
         };
         let files = || super::files(&folder.path().join("db")).expect("a folder");
@@ -323,11 +327,11 @@ mod tests {
     #[test]
     fn a_log_is_read_as_rocksdb_writes_it() {
         let folder = tempfile::tempdir().expect("a folder");
-        let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("opens");
+        let engine = KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("opens");
         // Try all lengths that end near a block boundary, where a fragment header does not fit.
         for length in (32_600..32_800).step_by(3) {
-            let mut batch = Batch::default();
-            batch.put(Family::Staged, [1], vec![7; length]);
+            let mut batch = KeyValueBatch::default();
+            batch.put(ColumnFamilyId::Staged, [1], vec![7; length]);
             engine.write(batch, false).expect("a write");
         }
         let found = super::read(&fs::read(log(folder.path())).expect("readable"));

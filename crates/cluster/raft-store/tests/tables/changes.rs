@@ -1,14 +1,14 @@
 //! The effects of a change, including after a restart.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, document};
-use raft_store::{ApplyOptions, Authorship, Error, Options, Proposal};
+use raft_store::{Authorship, DocumentApplyOptions, Options, Proposal, TableStoreError};
 
 #[tokio::test]
 async fn a_restart_keeps_every_row_and_the_whole_history() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     let by = Authorship { who: "ops".into(), token: String::new(), comment: "first".into() };
-    let apply = ApplyOptions { by: by.clone(), ..ApplyOptions::default() };
+    let apply = DocumentApplyOptions { by: by.clone(), ..DocumentApplyOptions::default() };
     let applied = fixture.handle.apply(document(EVERY_KIND), apply).await.unwrap();
     assert_eq!(applied.revision, 1);
     fixture.apply(&account("other")).await.unwrap();
@@ -27,7 +27,7 @@ async fn a_restart_keeps_every_row_and_the_whole_history() {
 async fn a_dry_run_reports_the_difference_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
-    let dry = ApplyOptions { dry_run: true, ..ApplyOptions::default() };
+    let dry = DocumentApplyOptions { dry_run: true, ..DocumentApplyOptions::default() };
     let applied = fixture.handle.apply(document(EVERY_KIND), dry).await.unwrap();
     assert_eq!(applied.revision, 0);
     assert!(applied.lines.iter().any(|line| line.starts_with("+ trunk alpha")), "{:?}", applied.lines);
@@ -80,7 +80,7 @@ async fn pruning_deletes_what_is_not_listed_in_the_tables_that_are_named() {
     // A name that begins with the name of the plan that goes must not go along.
     let plan = "[[plan]]\nname = \"retail2\"\n[[plan.route]]\nprefix = \"1\"\ntrunks = [\"alpha\"]\n";
     let error = fixture.prune(plan).await.unwrap_err();
-    assert!(matches!(error, Error::Refused(_)), "beta and alice use the plan: {error}");
+    assert!(matches!(error, TableStoreError::Refused(_)), "beta and alice use the plan: {error}");
     fixture.apply("[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n").await.unwrap();
     fixture
         .apply("[[trunk]]\nname = \"beta\"\n[trunk.egress]\ngateways = [{ address = \"192.0.2.2:5060\" }]\n")
@@ -107,7 +107,7 @@ async fn only_the_newest_revisions_are_kept() {
     assert_eq!(revisions(&fixture), [4, 5, 6]);
     let by = Authorship::default();
     let error = fixture.handle.rollback(2, by.clone(), false).await.unwrap_err();
-    assert!(matches!(error, Error::NoRevision { asked: 2, oldest: 3, newest: 6 }), "{error}");
+    assert!(matches!(error, TableStoreError::NoRevision { asked: 2, oldest: 3, newest: 6 }), "{error}");
     fixture.handle.rollback(3, by, false).await.unwrap();
     assert_eq!(fixture.rows().accounts().len(), 3);
 }
@@ -121,7 +121,7 @@ async fn past_revisions_can_be_read() {
     fixture.apply(&account("third")).await.unwrap();
     assert_eq!(fixture.handle.show(2).await.unwrap(), ["+ account other"]);
     assert!(fixture.handle.show(0).await.unwrap().is_empty());
-    assert!(matches!(fixture.handle.show(4).await, Err(Error::NoRevision { .. })));
+    assert!(matches!(fixture.handle.show(4).await, Err(TableStoreError::NoRevision { .. })));
 }
 
 #[tokio::test]
@@ -130,10 +130,10 @@ async fn a_proposal_for_another_revision_is_refused() {
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(EVERY_KIND).await.unwrap();
     let error = fixture.handle.propose(Proposal { expect: Some(0), ..Proposal::default() }).await.unwrap_err();
-    assert!(matches!(error, Error::Moved { expected: 0, found: 1 }));
-    let late = ApplyOptions { expect: Some(7), ..ApplyOptions::default() };
+    assert!(matches!(error, TableStoreError::Moved { expected: 0, found: 1 }));
+    let late = DocumentApplyOptions { expect: Some(7), ..DocumentApplyOptions::default() };
     let error = fixture.handle.apply(document(""), late).await.unwrap_err();
-    assert!(matches!(error, Error::Moved { expected: 7, found: 1 }));
+    assert!(matches!(error, TableStoreError::Moved { expected: 7, found: 1 }));
 }
 
 #[tokio::test]

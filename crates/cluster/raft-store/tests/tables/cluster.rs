@@ -4,8 +4,8 @@
 
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, until};
-use placement::{ClusterChange, Outcome};
-use raft_store::{ApplyOptions, Authorship, Error, NO_VOTE_PERIOD, RaftCall};
+use placement::{ClusterChange, ClusterChangeOutcome};
+use raft_store::{Authorship, DocumentApplyOptions, NO_VOTE_AFTER_HEARTBEAT_PERIOD, RpcKind, TableStoreError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,14 +28,17 @@ async fn every_node_reports_errors_in_the_authors_terms() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     let bob = "[[user]]\nname = \"bob\"\naccount = \"nobody\"\npassword = \"x\"\n";
-    let error =
-        follower.handle.apply(crate::fixture::document(bob), raft_store::ApplyOptions::default()).await.unwrap_err();
+    let error = follower
+        .handle
+        .apply(crate::fixture::document(bob), raft_store::DocumentApplyOptions::default())
+        .await
+        .unwrap_err();
     assert!(error.to_string().starts_with("tables.toml:3: "), "{error}");
     let error = follower.handle.rollback(9, Authorship::default(), false).await.unwrap_err();
-    assert!(matches!(error, Error::NoRevision { asked: 9, .. }), "{error}");
+    assert!(matches!(error, TableStoreError::NoRevision { asked: 9, .. }), "{error}");
     let late = raft_store::Proposal { expect: Some(4), ..raft_store::Proposal::default() };
     let error = follower.handle.propose(late).await.unwrap_err();
-    assert!(matches!(error, Error::Moved { expected: 4, found: 0 }), "{error}");
+    assert!(matches!(error, TableStoreError::Moved { expected: 4, found: 0 }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,7 +72,7 @@ async fn a_minority_refuses_changes_in_time_and_serves_what_it_has() {
     for id in [leader, other] {
         let began = Instant::now();
         let error = fleet.node(id).add(&format!("lost{id}")).await.unwrap_err();
-        assert!(matches!(error, Error::NoQuorum { .. }), "{error}");
+        assert!(matches!(error, TableStoreError::NoQuorum { .. }), "{error}");
         assert!(error.to_string().contains("Calls continue with the current tables"), "{error}");
         assert!(began.elapsed() < Duration::from_secs(9), "{:?}", began.elapsed());
         assert!(fleet.node(id).has("before"));
@@ -86,15 +89,15 @@ async fn retried_request_is_executed_once() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     for (round, lost) in [1, 3].into_iter().enumerate() {
-        fleet.net.lose_answers(follower.id, RaftCall::Forward, lost);
+        fleet.net.lose_answers(follower.id, RpcKind::Forward, lost);
         let revision = follower.add(&format!("a{round}")).await.unwrap();
         assert_eq!(revision, round as u64 + 1, "made once");
     }
     // Not idempotent by itself: the second of the same name would be refused.
-    fleet.net.lose_answers(follower.id, RaftCall::Forward, 2);
+    fleet.net.lose_answers(follower.id, RpcKind::Forward, 2);
     let joining = raft_store::member("n9", "a", "node-9:1");
     let outcome = follower.handle.change_cluster(ClusterChange::Join(joining)).await.unwrap();
-    assert!(matches!(outcome, Outcome::Done { node: 4, incarnation: 1 }), "{outcome:?}");
+    assert!(matches!(outcome, ClusterChangeOutcome::Done { node: 4, incarnation: 1 }), "{outcome:?}");
     assert_eq!(follower.handle.cluster().members().len(), 4);
     assert_eq!(*follower.handle.cluster_watch().borrow(), follower.handle.cluster().version);
 }
@@ -111,7 +114,7 @@ async fn changes_go_on_through_changing_leaders_and_each_is_made_once() {
                 for number in 0..40 {
                     let name = format!("w{worker}x{number}");
                     let text = crate::fixture::document(&crate::fixture::account(&name));
-                    if handle.apply(text, raft_store::ApplyOptions::default()).await.is_ok() {
+                    if handle.apply(text, raft_store::DocumentApplyOptions::default()).await.is_ok() {
                         made.push(name);
                     }
                 }
@@ -148,7 +151,7 @@ async fn a_planned_stop_of_the_leader_costs_no_election() {
     fleet.agree().await;
     let leader = fleet.leader().await.id;
     // Nodes that have just started refuse to vote, also for the leader's successor.
-    tokio::time::sleep(NO_VOTE_PERIOD).await;
+    tokio::time::sleep(NO_VOTE_AFTER_HEARTBEAT_PERIOD).await;
     let began = Instant::now();
     fleet.stop(leader).await;
     let other = fleet.up().next().unwrap();
@@ -184,10 +187,13 @@ async fn all_nodes_stop_at_once_and_go_on_from_their_folders() {
 async fn a_large_change_travels_in_parts_and_is_one_revision() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
-    fleet.net.lose_answers(follower.id, RaftCall::Forward, 1);
+    fleet.net.lose_answers(follower.id, RpcKind::Forward, 1);
     let text: String = (0..12_000).map(|number| crate::fixture::account(&format!("a{number}"))).collect();
-    let applied =
-        follower.handle.apply(crate::fixture::document(&text), raft_store::ApplyOptions::default()).await.unwrap();
+    let applied = follower
+        .handle
+        .apply(crate::fixture::document(&text), raft_store::DocumentApplyOptions::default())
+        .await
+        .unwrap();
     assert_eq!((applied.revision, applied.lines.len()), (1, 10_001));
     assert_eq!(applied.lines.last().map(String::as_str), Some("and 2000 more"));
     assert_eq!(fleet.agree().await.accounts().len(), 12_000);
@@ -209,8 +215,8 @@ async fn a_change_is_seen_everywhere_within_a_second_between_far_sites() {
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
 }
 
-/// Both ask Raft for its metrics, while Raft writes them after each question whether it leads. The runtime is judged from outside:
-/// if its threads wait for each other, no clock of its own runs any more.
+/// Both ask Raft for its metrics, while Raft writes them after each question whether it leads. The runtime is judged
+/// from outside: if its threads wait for each other, no clock of its own runs any more.
 #[test]
 fn quorum_check_never_deadlocks_the_leader() {
     const QUORUM_CHECKS: usize = 200_000;
@@ -250,7 +256,7 @@ async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
     // In no order, as people have them: hardly to be packed.
     (0..NUMBERS).for_each(|at| numbers += &format!("\"{}\",", 10_u64.pow(13) + at * 7_368_787 % 10_u64.pow(13)));
     let screen = document(&format!("[[screen]]\nname = \"spam\"\nblock_caller = [{numbers}]\n"));
-    let applied = asker.handle.apply(screen, ApplyOptions::default()).await.unwrap();
+    let applied = asker.handle.apply(screen, DocumentApplyOptions::default()).await.unwrap();
     assert_eq!((applied.revision, &applied.lines[..]), (1, &["+ screen spam".to_owned()][..]));
     assert_eq!(asker.add("next").await.unwrap(), 2);
     until("all have both", || fleet.up().all(|node| node.handle.revision() == 2)).await;
@@ -268,7 +274,8 @@ async fn large_entry_replicates_over_a_slow_link() {
     let screen = document(&format!("[[screen]]\nname = \"spam\"\nblock_caller = [{numbers}]\n"));
     let leader = fleet.leader().await;
     let applied =
-        tokio::time::timeout(Duration::from_secs(20), leader.handle.apply(screen, ApplyOptions::default())).await;
+        tokio::time::timeout(Duration::from_secs(20), leader.handle.apply(screen, DocumentApplyOptions::default()))
+            .await;
     assert_eq!(applied.expect("a quorum has it in time").unwrap().revision, 1);
     until("all have it", || fleet.up().all(|node| node.handle.revision() == 1)).await;
 }
@@ -280,7 +287,7 @@ async fn oversized_comment_is_rejected_and_the_next_change_succeeds() {
         let by = Authorship { who: "portal".into(), token: String::new(), comment: "+ line\n".repeat(800_000) };
         let error = node
             .handle
-            .apply(document(&account("a")), ApplyOptions { by, ..ApplyOptions::default() })
+            .apply(document(&account("a")), DocumentApplyOptions { by, ..DocumentApplyOptions::default() })
             .await
             .unwrap_err();
         assert!(error.to_string().starts_with("`comment` has 5600000 bytes"), "{error}");
@@ -299,7 +306,7 @@ async fn the_last_node_keeps_all_data_once_the_others_are_declared_lost() {
             fleet.stop(number).await;
         }
         let node = fleet.node(left);
-        assert!(matches!(node.add("vain").await, Err(Error::NoQuorum { .. })));
+        assert!(matches!(node.add("vain").await, Err(TableStoreError::NoQuorum { .. })));
         let identity = node.handle.rescue().await.unwrap();
         assert!(identity.node == left && identity.cluster != old);
         let cluster = node.handle.cluster();

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, ScratchDir};
-use raft_store::{Error, Options};
+use raft_store::{Options, TableStoreError};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -238,7 +238,7 @@ async fn meets_the_end_of_the_disk() {
     let before = fixture.rows();
     let big: String = (1..30_000).map(nth).collect();
     let error = fixture.apply(&big).await.unwrap_err();
-    assert!(matches!(error, Error::Write(_)), "{error}");
+    assert!(matches!(error, TableStoreError::Write(_)), "{error}");
     assert_eq!((fixture.handle.revision(), &fixture.rows()), (1, &before));
     limit_files("unlimited");
     assert_eq!(fixture.apply(&big).await.unwrap().revision, 2);
@@ -267,7 +267,7 @@ async fn meets_a_disk_that_takes_nothing() {
     limit_files("0");
     for _ in 0..3 {
         let error = fixture.apply(&nth(1)).await.unwrap_err();
-        assert!(matches!(error, Error::Write(_) | Error::Database { .. }), "{error}");
+        assert!(matches!(error, TableStoreError::Write(_) | TableStoreError::Database { .. }), "{error}");
         assert_eq!((fixture.handle.revision(), &fixture.rows()), (1, &before), "what is published was written");
     }
     limit_files("unlimited");

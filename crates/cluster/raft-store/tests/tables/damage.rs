@@ -1,7 +1,7 @@
 //! Folders that are not what they should be.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, open};
-use raft_store::{Error, Options};
+use raft_store::{Options, TableStoreError};
 use rocksdb::{DB, Options as Rocks};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ async fn filled(dir: &Path) -> schema::Tables {
     rows
 }
 
-fn refused(dir: &Path) -> Error {
+fn refused(dir: &Path) -> TableStoreError {
     open(&Options::new(dir)).map(|_| ()).expect_err("it must not open")
 }
 
@@ -62,7 +62,7 @@ async fn a_flipped_byte_in_a_table_file_is_found_or_does_no_harm() {
             match open(&Options::new(&copied)) {
                 Ok((_, handle)) => assert_eq!(handle.view().tables(), &rows, "{} at {at}", file.display()),
                 Err(error) => {
-                    assert!(matches!(error, Error::Broken { .. }), "{error}");
+                    assert!(matches!(error, TableStoreError::Broken { .. }), "{error}");
                     found += 1;
                 }
             }
@@ -89,7 +89,7 @@ async fn a_log_damaged_in_the_middle_is_refused_and_a_torn_end_is_a_change_that_
     let (mut bytes, path) = log_file(damaged.path());
     bytes[200] ^= 1;
     fs::write(path, bytes).unwrap();
-    assert!(matches!(refused(damaged.path()), Error::Broken { .. }));
+    assert!(matches!(refused(damaged.path()), TableStoreError::Broken { .. }));
 
     // The end of what was applied is torn: the log in front of it has it still.
     let (bytes, path) = log_file(torn.path());
@@ -126,7 +126,11 @@ async fn a_missing_file_is_refused() {
         copy(dir.path(), &copied);
         fs::remove_file(copied.join("db").join(name.file_name().unwrap())).unwrap();
         let error = refused(&copied);
-        assert!(matches!(error, Error::Broken { .. } | Error::Database { .. }), "{}: {error}", name.display());
+        assert!(
+            matches!(error, TableStoreError::Broken { .. } | TableStoreError::Database { .. }),
+            "{}: {error}",
+            name.display()
+        );
     }
 }
 
@@ -147,7 +151,10 @@ async fn rows_that_do_not_fit_their_store_are_refused() {
         copy(dir.path(), &copied);
         with_db(&copied, act);
         let error = refused(&copied);
-        assert!(matches!(error, Error::Broken { .. }) && error.to_string().contains(message), "{message}: {error}");
+        assert!(
+            matches!(error, TableStoreError::Broken { .. }) && error.to_string().contains(message),
+            "{message}: {error}"
+        );
     }
 }
 
@@ -156,7 +163,7 @@ async fn a_newer_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path()).await;
     with_db(dir.path(), |db| db.put_cf(db.cf_handle("meta").unwrap(), b"format", b"4").unwrap());
-    assert!(matches!(refused(dir.path()), Error::Newer { found: 4, known: 3, .. }));
+    assert!(matches!(refused(dir.path()), TableStoreError::Newer { found: 4, known: 3, .. }));
 }
 
 #[tokio::test]
@@ -184,17 +191,17 @@ async fn a_folder_from_before_raft_is_migrated_in_place() {
 fn a_folder_of_something_else_is_refused_and_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("letter.txt"), "dear").unwrap();
-    assert!(matches!(refused(dir.path()), Error::Foreign { found, .. } if found == "letter.txt"));
+    assert!(matches!(refused(dir.path()), TableStoreError::Foreign { found, .. } if found == "letter.txt"));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     let error = refused(&dir.path().join("letter.txt"));
-    assert!(matches!(error, Error::File { .. }), "{error}");
+    assert!(matches!(error, TableStoreError::File { .. }), "{error}");
 }
 
 #[test]
 fn a_folder_is_opened_once() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(&Options::new(dir.path())).unwrap();
-    assert!(matches!(open(&Options::new(dir.path())), Err(Error::Locked { .. })));
+    assert!(matches!(open(&Options::new(dir.path())), Err(TableStoreError::Locked { .. })));
     drop(first);
     open(&Options::new(dir.path())).unwrap();
 }

@@ -1,7 +1,7 @@
 //! The conversion of a store between plain text and keys.
 
 use crate::fixture::{EVERY_KIND, Fixture, open};
-use raft_store::{Error, Keyring, Options};
+use raft_store::{Keyring, Options, TableStoreError};
 
 const KEY_A: &str = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE=";
 const KEY_B: &str = "YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI=";
@@ -27,7 +27,10 @@ async fn rows_and_history_survive_each_change_of_key_and_a_missing_key_changes_n
         fixture.close().await;
         if let Some(lacking) = lacking {
             let error = open(&with(&[lacking])).map(drop).unwrap_err();
-            assert!(matches!(error, Error::Database { .. }) && error.to_string().contains("key_file"), "{error}");
+            assert!(
+                matches!(error, TableStoreError::Database { .. }) && error.to_string().contains("key_file"),
+                "{error}"
+            );
         }
     }
 }

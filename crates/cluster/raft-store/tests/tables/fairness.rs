@@ -2,9 +2,9 @@
 
 use crate::fixture::{Fixture, account, document};
 use futures_util::future::join_all;
-use raft_store::{ApplyOptions, Authorship, EditRequest, Handle, Options};
+use raft_store::{Authorship, DocumentApplyOptions, EditRequest, Handle, Options};
 use schema::RowKey;
-use schema::resource::{Audience, Edit, EditAction, Edits};
+use schema::resource::{Audience, EditAction, RowEdit, RowEdits};
 use std::cell::Cell;
 
 async fn two_customers(options: Options) -> Fixture {
@@ -18,8 +18,8 @@ async fn two_customers(options: Options) -> Fixture {
 /// Returns the revision.
 async fn change_password(tables: &Handle, name: &str, number: u64) -> u64 {
     let patch = serde_json::json!({ "password": format!("password number {number}") });
-    let edit = Edit { action: EditAction::Patch(RowKey::User(name.into()), patch), if_match: None };
-    let edits = Edits { edits: vec![edit], audience: Audience::Customer(name.into()), ..Edits::default() };
+    let edit = RowEdit { action: EditAction::Patch(RowKey::User(name.into()), patch), if_match: None };
+    let edits = RowEdits { edits: vec![edit], audience: Audience::Customer(name.into()), ..RowEdits::default() };
     tables.edit(EditRequest { edits, ..EditRequest::default() }, None).await.unwrap().revision
 }
 
@@ -46,7 +46,7 @@ async fn exported_file_is_applied_and_undone_amid_a_stream_of_changes() {
         }
     };
     let provider = async {
-        let apply = ApplyOptions { since: vec![tables.digest(1).unwrap()], ..ApplyOptions::default() };
+        let apply = DocumentApplyOptions { since: vec![tables.digest(1).unwrap()], ..DocumentApplyOptions::default() };
         let applied = tables.apply(document(&account("new")), apply).await.unwrap();
         assert!(applied.lines.len() == 1 && tables.view().account("new").is_some(), "{applied:?}");
         tables.undo(applied.revision, None, Authorship::default(), false).await.unwrap();

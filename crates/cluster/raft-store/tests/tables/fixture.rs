@@ -1,7 +1,10 @@
 //! A running service and the shortest way to ask it for things.
 
 use ractor::{Actor, ActorRef};
-use raft_store::{ApplyOptions, ApplyOutcome, Error, Handle, Message, Options, StandaloneTransport, Tables};
+use raft_store::{
+    ActorMessage, DocumentApplyOptions, DocumentApplyOutcome, Handle, Options, StandaloneTransport, TableStoreError,
+    Tables,
+};
 use schema::{Document, Kind, Row, Tables as Rows};
 use std::path::Path;
 use std::sync::Arc;
@@ -222,23 +225,23 @@ pub(crate) fn altered(row: &Row) -> Option<Row> {
 /// The tables service on one directory.
 pub(crate) struct Fixture {
     pub(crate) handle: Handle,
-    actor: ActorRef<Message>,
+    actor: ActorRef<ActorMessage>,
     task: tokio::task::JoinHandle<()>,
 }
 
 impl Fixture {
-    pub(crate) async fn open(dir: &Path) -> Result<Self, Error> {
+    pub(crate) async fn open(dir: &Path) -> Result<Self, TableStoreError> {
         Self::with(Options::new(dir)).await
     }
 
-    pub(crate) async fn with(options: Options) -> Result<Self, Error> {
+    pub(crate) async fn with(options: Options) -> Result<Self, TableStoreError> {
         let (service, handle) = open(&options)?;
         let (actor, task) = Actor::spawn(None, service, ()).await.expect("the actor starts");
         // The log is applied once the node leads. An interrupted large change is redone first, which may take longer
         // than the request timeout.
         let began = Instant::now();
         while let Err(error) = handle.read_index().await {
-            if !matches!(error, Error::NoQuorum { .. }) || began.elapsed() > REOPEN_TIMEOUT {
+            if !matches!(error, TableStoreError::NoQuorum { .. }) || began.elapsed() > REOPEN_TIMEOUT {
                 return Err(error);
             }
         }
@@ -256,12 +259,12 @@ impl Fixture {
         Self::open(dir).await.expect("it opens again")
     }
 
-    pub(crate) async fn apply(&self, text: &str) -> Result<ApplyOutcome, Error> {
-        self.handle.apply(document(text), ApplyOptions::default()).await
+    pub(crate) async fn apply(&self, text: &str) -> Result<DocumentApplyOutcome, TableStoreError> {
+        self.handle.apply(document(text), DocumentApplyOptions::default()).await
     }
 
-    pub(crate) async fn prune(&self, text: &str) -> Result<ApplyOutcome, Error> {
-        self.handle.apply(document(text), ApplyOptions { prune: true, ..ApplyOptions::default() }).await
+    pub(crate) async fn prune(&self, text: &str) -> Result<DocumentApplyOutcome, TableStoreError> {
+        self.handle.apply(document(text), DocumentApplyOptions { prune: true, ..DocumentApplyOptions::default() }).await
     }
 
     pub(crate) fn rows(&self) -> Rows {
@@ -270,7 +273,7 @@ impl Fixture {
 }
 
 /// Opens the tables of a node that stands alone.
-pub(crate) fn open(options: &Options) -> Result<(Tables, Handle), Error> {
+pub(crate) fn open(options: &Options) -> Result<(Tables, Handle), TableStoreError> {
     Tables::open(options, Arc::new(StandaloneTransport))
 }
 

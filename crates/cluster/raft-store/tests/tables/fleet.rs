@@ -3,11 +3,11 @@
 use crate::fixture::{account, document};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use placement::{ClusterChange, Member, NodeId, Outcome, PROTOCOL_VERSION};
+use placement::{ClusterChange, ClusterChangeOutcome, Member, NodeId, PROTOCOL_VERSION};
 use ractor::{Actor, ActorRef};
 use raft_store::{
-    ApplyOptions, Error, Handle, Identity, Message, Options, RaftCall, ReplyFuture, Revision, Storage, Tables,
-    Transport, UnreachableError, member,
+    ActorMessage, DataDirIdentity, DocumentApplyOptions, Handle, Options, ReplyFuture, Revision, RpcKind, Storage,
+    TableStoreError, Tables, Transport, UnreachableError, member,
 };
 use schema::Tables as Rows;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -29,7 +29,7 @@ struct Wires {
     /// How long a byte takes.
     byte: Mutex<Duration>,
     /// Answers to these calls of these nodes get lost, so many times.
-    lost: Mutex<HashMap<(NodeId, RaftCall), u32>>,
+    lost: Mutex<HashMap<(NodeId, RpcKind), u32>>,
     /// Bytes of entries that were sent.
     entries: AtomicUsize,
 }
@@ -49,7 +49,7 @@ impl Transport for Plug {
         if to == 2 { 13 } else { PROTOCOL_VERSION }
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture {
+    fn call(&self, to: NodeId, address: &str, call: RpcKind, body: Bytes, timeout: Duration) -> ReplyFuture {
         let (net, me, address) = (self.net.clone(), *self.me.lock(), address.to_owned());
         Box::pin(async move {
             let away = || UnreachableError(format!("node {to} at {address} is away"));
@@ -62,7 +62,7 @@ impl Transport for Plug {
                 return Err(away());
             }
             tokio::time::sleep(half + net.travel(&body)).await;
-            if call == RaftCall::Append {
+            if call == RpcKind::Append {
                 net.0.entries.fetch_add(body.len(), Ordering::Relaxed);
             }
             let answer = handle.serve(me, call, body).await.map_err(|error| UnreachableError(error.to_string()));
@@ -78,7 +78,7 @@ impl Net {
         self.0.cut.lock().contains(&(from, to))
     }
 
-    fn loses(&self, from: NodeId, call: RaftCall) -> bool {
+    fn loses(&self, from: NodeId, call: RpcKind) -> bool {
         let mut lost = self.0.lost.lock();
         let Some(left) = lost.get_mut(&(from, call)).filter(|left| **left > 0) else { return false };
         *left -= 1;
@@ -86,7 +86,7 @@ impl Net {
     }
 
     /// The next answers to these calls of this node get lost.
-    pub(crate) fn lose_answers(&self, from: NodeId, call: RaftCall, times: u32) {
+    pub(crate) fn lose_answers(&self, from: NodeId, call: RpcKind, times: u32) {
         self.0.lost.lock().insert((from, call), times);
     }
 
@@ -125,7 +125,7 @@ impl Net {
 pub(crate) struct Node {
     pub(crate) handle: Handle,
     pub(crate) id: NodeId,
-    actor: ActorRef<Message>,
+    actor: ActorRef<ActorMessage>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -228,13 +228,14 @@ impl Fleet {
             self.nodes.push(Some(node));
             return 1;
         }
-        let Outcome::Done { node: id, .. } = self.any().handle.change_cluster(ClusterChange::Join(me)).await.unwrap()
+        let ClusterChangeOutcome::Done { node: id, .. } =
+            self.any().handle.change_cluster(ClusterChange::Join(me)).await.unwrap()
         else {
             panic!("it may join")
         };
         let node = self.spawn(number).await;
         let cluster = self.any().handle.cluster().id.clone();
-        node.handle.join_as(Identity { cluster, node: id, name: format!("n{number}") }).await.unwrap();
+        node.handle.join_as(DataDirIdentity { cluster, node: id, name: format!("n{number}") }).await.unwrap();
         self.any().handle.add_learner(id, address(number)).await.unwrap();
         self.nodes.push(Some(node));
         id
@@ -326,8 +327,8 @@ impl Fleet {
 }
 
 impl Node {
-    pub(crate) async fn add(&self, name: &str) -> Result<Revision, Error> {
-        Ok(self.handle.apply(document(&account(name)), ApplyOptions::default()).await?.revision)
+    pub(crate) async fn add(&self, name: &str) -> Result<Revision, TableStoreError> {
+        Ok(self.handle.apply(document(&account(name)), DocumentApplyOptions::default()).await?.revision)
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -3,7 +3,7 @@
 use crate::damage::copy;
 use crate::fleet::{Fleet, Node, until};
 use placement::NodeId;
-use raft_store::Error;
+use raft_store::TableStoreError;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -163,5 +163,5 @@ async fn node_that_discarded_its_tables_does_not_found_an_empty_cluster() {
     let node = fleet.node(left);
     node.handle.renew("a test says so");
     let error = node.handle.rescue().await.unwrap_err();
-    assert!(matches!(error, Error::Diverged(_)), "{error}");
+    assert!(matches!(error, TableStoreError::Diverged(_)), "{error}");
 }

@@ -3,7 +3,8 @@
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, size_of, until};
 use raft_store::{
-    ApplyOptions, Authorship, COMPRESSION_PROTOCOL, Error, ImportOptions, ImportProgress, Proposal, RaftCall, Rebase,
+    Authorship, CHUNK_COMPRESSION_MIN_PROTOCOL, DocumentApplyOptions, ImportOptions, ImportProgress,
+    ImportRebaseConditions, Proposal, RpcKind, TableStoreError,
 };
 use schema::resource::EditErrorCode;
 use schema::{Row, RowKey};
@@ -74,7 +75,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     let info = fleet.node(3).handle.history()[1].clone();
     assert_eq!((info.added, info.changed, info.deleted), (0, 4_000, 26_000));
     let error = fleet.node(3).handle.import(rates(10, "0.0300"), import, |_| ()).await.unwrap_err();
-    assert!(matches!(error, Error::Moved { expected: 1, found: 2 }), "{error}");
+    assert!(matches!(error, TableStoreError::Moved { expected: 1, found: 2 }), "{error}");
 
     fleet.node(3).handle.rollback(1, Authorship::default(), false).await.unwrap();
     fleet.agree().await;
@@ -88,7 +89,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chunks_are_compressed_if_every_member_supports_it() {
     let mut sent = Vec::new();
-    for protocol in [COMPRESSION_PROTOCOL - 1, COMPRESSION_PROTOCOL] {
+    for protocol in [CHUNK_COMPRESSION_MIN_PROTOCOL - 1, CHUNK_COMPRESSION_MIN_PROTOCOL] {
         let fleet = Fleet::speaking(protocol, 2).await;
         let import = || ImportOptions { by: by(), ..ImportOptions::default() };
         let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
@@ -120,12 +121,12 @@ async fn the_summary_of_a_large_change_always_fits_into_a_message() {
     let (net, id) = (fleet.net.clone(), asker.id);
     let last = move |progress: ImportProgress| {
         if progress.committing {
-            net.lose_answers(id, RaftCall::Forward, 1);
+            net.lose_answers(id, RpcKind::Forward, 1);
         }
     };
     let revision = asker.handle.import(rates(RATES, "0.0200"), ImportOptions::default(), last).await.unwrap();
     assert_eq!(revision, 2);
-    fleet.net.lose_answers(id, RaftCall::Forward, 1);
+    fleet.net.lose_answers(id, RpcKind::Forward, 1);
     let applied = asker.handle.rollback(1, Authorship::default(), false).await.unwrap();
     assert_eq!((applied.revision, applied.lines.len()), (3, 10_001));
     let last = applied.lines.last().map(String::as_str);
@@ -142,7 +143,7 @@ async fn invalid_import_is_rejected_whole_and_leaves_nothing_behind() {
     let rows: Vec<Row> = document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
     for _ in 0..12 {
         let error = fleet.node(2).handle.import(std::iter::once(rows.clone()), ImportOptions::default(), |_| ()).await;
-        assert!(matches!(error, Err(Error::Refused(_))), "{error:?}");
+        assert!(matches!(error, Err(TableStoreError::Refused(_))), "{error:?}");
     }
     assert_eq!(fleet.node(1).handle.revision(), 0);
     // More would be open than may be if those had stayed.
@@ -217,24 +218,24 @@ async fn rows_of_every_kind_may_be_imported_in_any_order() {
 async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let fleet = Fleet::new(3, true).await;
     let tables = &fleet.follower().await.handle;
-    let apply = async |text: &str| tables.apply(document(text), ApplyOptions::default()).await.unwrap().revision;
+    let apply =
+        async |text: &str| tables.apply(document(text), DocumentApplyOptions::default()).await.unwrap().revision;
     let key = || vec![RowKey::Deck("buy".into())];
-    let rebase = || Some(Rebase { depends_on: key(), ..Rebase::default() });
+    let rebase = || Some(ImportRebaseConditions { depends_on: key(), ..ImportRebaseConditions::default() });
     let import = async |seen, replace| {
         let import =
             ImportOptions { replace, by: by(), expect: Some(seen), rebase: rebase(), ..ImportOptions::default() };
         tables.import(rates(3, "0.01"), import, |_| ()).await
     };
     let rate = |prefix: &str| format!("{DECK}rate = [{{ prefix = \"{prefix}\", rate = \"0.5\" }}]\n");
-    let is_conflict =
-        |result: Result<u64, Error>| matches!(result, Err(Error::Edit(why)) if why[0].code == EditErrorCode::Stale);
+    let is_conflict = |result: Result<u64, TableStoreError>| matches!(result, Err(TableStoreError::Edit(why)) if why[0].code == EditErrorCode::Stale);
 
     let seen = apply(DECK).await;
     apply(&(account("other") + &rate("49"))).await;
     assert!(is_conflict(import(seen, key()).await), "a replacement would delete the new rate");
     let derived = ImportOptions {
         expect: Some(seen),
-        rebase: Some(Rebase { sources: key(), ..Rebase::default() }),
+        rebase: Some(ImportRebaseConditions { sources: key(), ..ImportRebaseConditions::default() }),
         ..ImportOptions::default()
     };
     assert!(is_conflict(tables.import(rates(3, "0.01"), derived, |_| ()).await), "its source has a new rate");
@@ -258,11 +259,14 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let seen = apply(&user("other")).await;
     apply(&user("another")).await;
     let did = document("[[number]]\nnumber = \"+442079460000\"\naccount = \"other\"\nto = \"user:u\"\n");
-    let owned = Rebase { permits: Some(schema::resource::EditPermissions::default()), ..Rebase::default() };
+    let owned = ImportRebaseConditions {
+        permits: Some(schema::resource::RiskyEditOptIns::default()),
+        ..ImportRebaseConditions::default()
+    };
     let options = ImportOptions { expect: Some(seen), rebase: Some(owned), ..ImportOptions::default() };
     let refused = tables.import(std::iter::once(did.rows().cloned().collect()), options, |_| ()).await;
     assert!(
-        matches!(&refused, Err(Error::Edit(why)) if why[0].code == EditErrorCode::Foreign),
+        matches!(&refused, Err(TableStoreError::Edit(why)) if why[0].code == EditErrorCode::Foreign),
         "the DID would ring another account's user: {refused:?}"
     );
     fleet.agree().await;
@@ -272,9 +276,13 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
 async fn import_deletes_single_rows_and_is_validated_against_the_latest_tables() {
     let fleet = Fleet::new(3, true).await;
     let tables = &fleet.follower().await.handle;
-    let apply = async |text: &str| tables.apply(document(text), ApplyOptions::default()).await.unwrap().revision;
-    let since =
-        |seen| ImportOptions { expect: Some(seen), rebase: Some(Rebase::default()), ..ImportOptions::default() };
+    let apply =
+        async |text: &str| tables.apply(document(text), DocumentApplyOptions::default()).await.unwrap().revision;
+    let since = |seen| ImportOptions {
+        expect: Some(seen),
+        rebase: Some(ImportRebaseConditions::default()),
+        ..ImportOptions::default()
+    };
     let owner = "[[account]]\nname = 'a'\ncurrency = 'EUR'\ndomain = 'a.example'\n";
     apply(&format!("{DECK}{owner}")).await;
     let seen = tables.import(rates(2, "0.01"), ImportOptions::default(), |_| ()).await.unwrap();

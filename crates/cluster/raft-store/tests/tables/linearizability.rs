@@ -6,7 +6,7 @@ use schema::{Change, Row};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
-use testkit::linearisability::{HistoryEvent, RegisterOp, is_linear};
+use testkit::linearisability::{LinearisabilityEvent, LinearisabilityOp, is_linear};
 
 /// Where the times of a history are counted from.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -20,21 +20,21 @@ fn account(value: u64) -> Row {
     crate::fixture::document(&text).rows().next().unwrap().clone()
 }
 
-async fn write(handle: &Handle, value: u64) -> HistoryEvent {
+async fn write(handle: &Handle, value: u64) -> LinearisabilityEvent {
     let began = now();
     let change = Change { put: vec![account(value)], delete: vec![] };
     let made = handle.propose(Proposal { change, ..Proposal::default() }).await;
-    HistoryEvent { op: RegisterOp::Write(value), began, ended: made.is_ok().then(now) }
+    LinearisabilityEvent { op: LinearisabilityOp::Write(value), began, ended: made.is_ok().then(now) }
 }
 
-async fn read(handle: &Handle) -> Option<HistoryEvent> {
+async fn read(handle: &Handle) -> Option<LinearisabilityEvent> {
     let began = now();
     handle.read_index().await.ok()?;
     let view = handle.view();
     let value = view.account("x").map_or(0, |found| {
         (0..1000).find(|value| matches!(account(*value), Row::Account(row) if row.balance == found.balance)).unwrap()
     });
-    Some(HistoryEvent { op: RegisterOp::Read(value), began, ended: Some(now()) })
+    Some(LinearisabilityEvent { op: LinearisabilityOp::Read(value), began, ended: Some(now()) })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,7 +71,7 @@ async fn writes_and_reads_on_all_nodes_are_those_of_one_register() {
     ops.sort_by_key(|op| op.began);
     let reads: HashSet<u64> = ops
         .iter()
-        .filter_map(|event| if let RegisterOp::Read(value) = event.op { Some(value) } else { None })
+        .filter_map(|event| if let LinearisabilityOp::Read(value) = event.op { Some(value) } else { None })
         .collect();
     assert!(reads.len() > 5, "the readers see several values: {reads:?}");
     assert!(is_linear(&ops), "{ops:#?}");

@@ -1,13 +1,13 @@
 //! Documents that were written from older tables.
 
 use crate::fixture::{Fixture, account, document};
-use raft_store::{ApplyOptions, Authorship, Error};
+use raft_store::{Authorship, DocumentApplyOptions, TableStoreError};
 
-fn by(who: &str, since: Vec<u64>) -> ApplyOptions {
-    ApplyOptions {
+fn by(who: &str, since: Vec<u64>) -> DocumentApplyOptions {
+    DocumentApplyOptions {
         by: Authorship { who: who.to_owned(), token: String::new(), comment: String::new() },
         since,
-        ..ApplyOptions::default()
+        ..DocumentApplyOptions::default()
     }
 }
 
@@ -25,7 +25,7 @@ async fn stale_document_does_not_silently_revert_later_changes() {
     let fixture = Fixture::open(dir.path()).await.unwrap();
     let tables = &fixture.handle;
     let first = format!("{}{}", account("mine"), account("theirs"));
-    tables.apply(document(&first), ApplyOptions::default()).await.unwrap();
+    tables.apply(document(&first), DocumentApplyOptions::default()).await.unwrap();
     let exported = tables.digest(1).expect("it is known");
     let theirs = first.replacen("EUR", "USD", 2).replacen("USD", "EUR", 1);
     tables.apply(document(&theirs), by("ann", Vec::new())).await.unwrap();
@@ -33,12 +33,12 @@ async fn stale_document_does_not_silently_revert_later_changes() {
     let mine = account("mine").replace("EUR", "GBP");
     tables.apply(document(&mine), by("bob", vec![exported])).await.unwrap();
     let error = tables.apply(document(&first), by("bob", vec![exported])).await.unwrap_err();
-    let Error::Overtaken(rows) = &error else { panic!("{error}") };
+    let TableStoreError::Overtaken(rows) = &error else { panic!("{error}") };
     assert_eq!(rows, &["account mine: revision 3 by bob", "account theirs: revision 2 by ann"]);
     // A fresh export, or an explicit overwrite, is not rejected.
     let now = tables.digest(3).expect("it is known");
     for since in [vec![now], Vec::new(), vec![12_345]] {
-        let dry = ApplyOptions { dry_run: true, ..by("bob", since) };
+        let dry = DocumentApplyOptions { dry_run: true, ..by("bob", since) };
         assert_eq!(tables.apply(document(&first), dry).await.unwrap().lines.len(), 2);
     }
     fixture.close().await;
@@ -50,14 +50,14 @@ async fn pruning_deletes_no_row_added_since_the_export() {
     let fixture = Fixture::open(dir.path()).await.unwrap();
     let tables = &fixture.handle;
     let old = account("old");
-    tables.apply(document(&old), ApplyOptions::default()).await.unwrap();
+    tables.apply(document(&old), DocumentApplyOptions::default()).await.unwrap();
     let exported = tables.digest(1).expect("it is known");
     tables.apply(document(&account("new")), by("ann", Vec::new())).await.unwrap();
     tables.apply(document(&plan("\"a\"")), by("ann", Vec::new())).await.unwrap();
     for text in [old.as_str(), "plan = []\n"] {
-        let prune = ApplyOptions { prune: true, ..by("bob", vec![exported]) };
+        let prune = DocumentApplyOptions { prune: true, ..by("bob", vec![exported]) };
         let error = tables.apply(document(text), prune).await.unwrap_err();
-        assert!(matches!(error, Error::Overtaken(_)), "{error}");
+        assert!(matches!(error, TableStoreError::Overtaken(_)), "{error}");
     }
     assert_eq!(tables.revision(), 3);
     fixture.close().await;

@@ -2,8 +2,11 @@
 
 use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, Node, until};
-use placement::{ClusterChange, Member, NodeId, Outcome};
-use raft_store::{ApplyOptions, Error, Identity, NO_VOTE_PERIOD, Options, RaftCall, Storage, member};
+use placement::{ClusterChange, ClusterChangeOutcome, Member, NodeId};
+use raft_store::{
+    DataDirIdentity, DocumentApplyOptions, NO_VOTE_AFTER_HEARTBEAT_PERIOD, Options, RpcKind, Storage, TableStoreError,
+    member,
+};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -26,12 +29,12 @@ async fn a_fresh_node_gets_a_snapshot_while_writes_go_on() {
         let mut fleet = Fleet::new(1, disk).await;
         let many: String = (0..2000).map(|number| account(&format!("many{number}"))).collect();
         let document = crate::fixture::document(&many);
-        fleet.node(1).handle.apply(document, raft_store::ApplyOptions::default()).await.unwrap();
+        fleet.node(1).handle.apply(document, raft_store::DocumentApplyOptions::default()).await.unwrap();
         let handle = fleet.node(1).handle.clone();
         let writer = tokio::spawn(async move {
             for number in 0..100 {
                 let text = crate::fixture::document(&account(&format!("w{number}")));
-                handle.apply(text, raft_store::ApplyOptions::default()).await.unwrap();
+                handle.apply(text, raft_store::DocumentApplyOptions::default()).await.unwrap();
             }
         });
         let id = fleet.add().await;
@@ -84,7 +87,7 @@ async fn voters_are_exchanged_without_a_stop() {
     fleet.net.part(&[1, 2, 3], &[fourth, fifth]);
     fleet.node(fifth).add("two-of-three").await.unwrap();
     let error = fleet.node(fourth).handle.set_voters([77].into()).await.unwrap_err();
-    assert!(matches!(error, Error::Membership(_)), "{error}");
+    assert!(matches!(error, TableStoreError::Membership(_)), "{error}");
 }
 
 /// Between the two steps the former voters must agree as well: with the next of them the cluster would stop for good.
@@ -103,7 +106,7 @@ async fn a_change_of_voters_whose_leader_dies_half_way_is_completed_by_the_next(
     })
     .await;
     // The leader takes the second step once it has seen the first.
-    fleet.net.lose_answers(dead, RaftCall::Append, u32::MAX);
+    fleet.net.lose_answers(dead, RpcKind::Append, u32::MAX);
     let (leader, wanted) = (fleet.node(dead).handle.clone(), voters.clone());
     let change = tokio::spawn(async move { leader.set_voters(wanted).await });
     until("the first step is everywhere", || rest.iter().all(|node| node.handle.is_changing_voters())).await;
@@ -122,12 +125,12 @@ async fn a_folder_belongs_to_one_node_of_one_cluster() {
     let fleet = Fleet::new(1, true).await;
     let node = fleet.node(1);
     let error = node.handle.found(member("n1", "a", "x:1")).await.unwrap_err();
-    assert!(matches!(error, Error::Identity { .. }), "{error}");
-    let other = Identity { cluster: "other".into(), node: 2, name: "n1".into() };
+    assert!(matches!(error, TableStoreError::Identity { .. }), "{error}");
+    let other = DataDirIdentity { cluster: "other".into(), node: 2, name: "n1".into() };
     let error = node.handle.join_as(other).await.unwrap_err();
-    assert!(matches!(error, Error::Identity { .. }), "{error}");
+    assert!(matches!(error, TableStoreError::Identity { .. }), "{error}");
     let error = node.handle.start(member("n2", "a", "x:1")).await.unwrap_err();
-    assert!(matches!(error, Error::Identity { .. }), "{error}");
+    assert!(matches!(error, TableStoreError::Identity { .. }), "{error}");
     assert_eq!(node.handle.start(member("n1", "a", "x:1")).await.unwrap(), (1, 2));
     assert_eq!(&*node.handle.cluster().member(1).unwrap().mesh, "x:1");
 }
@@ -137,7 +140,7 @@ async fn a_node_without_a_cluster_reports_it() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::meshed(Storage::Disk(dir.path().into()));
     let error = Fixture::with(options).await.err().unwrap();
-    assert!(matches!(error, Error::NotFounded), "{error}");
+    assert!(matches!(error, TableStoreError::NotFounded), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,7 +157,7 @@ async fn figure_a_node_alone_takes_changes_within_a_second_of_its_start() {
     println!("writable {took:?} after the start");
     assert!(took < Duration::from_secs(1), "{took:?}");
     let outcome = fixture.handle.change_cluster(placement::ClusterChange::Remove(7)).await.unwrap();
-    assert!(matches!(outcome, Outcome::Stale(_)));
+    assert!(matches!(outcome, ClusterChangeOutcome::Stale(_)));
 }
 
 /// A member that does not know a column would store the row without it, and stay so after its own upgrade.
@@ -168,17 +171,17 @@ async fn new_column_and_member_of_an_older_release_exclude_each_other() {
     let former = 3;
     let older = Fleet::speaking(former, 2).await;
     for node in older.up() {
-        let error = node.handle.apply(line("SHA-256"), ApplyOptions::default()).await.unwrap_err().to_string();
+        let error = node.handle.apply(line("SHA-256"), DocumentApplyOptions::default()).await.unwrap_err().to_string();
         assert!(error.contains("`digest` is not supported by the older release on n1, n2"), "{error}");
     }
-    assert_eq!(older.node(2).handle.apply(line("MD5"), ApplyOptions::default()).await.unwrap().revision, 1);
+    assert_eq!(older.node(2).handle.apply(line("MD5"), DocumentApplyOptions::default()).await.unwrap().revision, 1);
 
     let fleet = Fleet::new(2, false).await;
-    fleet.node(2).handle.apply(line("SHA-256"), ApplyOptions::default()).await.unwrap();
+    fleet.node(2).handle.apply(line("SHA-256"), DocumentApplyOptions::default()).await.unwrap();
     let joiner = Member { protocol: former, ..member("n3", "a", "node-3:1") };
     let refused = fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner.clone())).await.unwrap_err();
     assert!(refused.to_string().contains("`digest` is not supported by the older release on n3"), "{refused}");
-    fleet.node(2).handle.apply(line("MD5"), ApplyOptions::default()).await.unwrap();
+    fleet.node(2).handle.apply(line("MD5"), DocumentApplyOptions::default()).await.unwrap();
     fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner)).await.unwrap();
 }
 
@@ -188,10 +191,10 @@ async fn a_node_that_has_just_started_grants_no_vote() {
     let mut fleet = Fleet::new(1, true).await;
     // The request is unreadable, but only a node that may vote tries to read it.
     let may_vote = async |fleet: &Fleet| {
-        let reported = fleet.node(1).handle.serve(2, RaftCall::Vote, bytes::Bytes::new()).await;
+        let reported = fleet.node(1).handle.serve(2, RpcKind::Vote, bytes::Bytes::new()).await;
         let error = reported.expect_err("there is no such question");
-        assert!(matches!(error, Error::Behind | Error::Message { .. }), "{error}");
-        matches!(error, Error::Message { .. })
+        assert!(matches!(error, TableStoreError::Behind | TableStoreError::Message { .. }), "{error}");
+        matches!(error, TableStoreError::Message { .. })
     };
     loop {
         fleet.stop(1).await;
@@ -199,11 +202,11 @@ async fn a_node_that_has_just_started_grants_no_vote() {
         fleet.start(1).await;
         let votes = may_vote(&fleet).await;
         // On a busy machine it may be asked too late.
-        if began.elapsed() < NO_VOTE_PERIOD {
+        if began.elapsed() < NO_VOTE_AFTER_HEARTBEAT_PERIOD {
             assert!(!votes);
             break;
         }
     }
-    tokio::time::sleep(NO_VOTE_PERIOD).await;
+    tokio::time::sleep(NO_VOTE_AFTER_HEARTBEAT_PERIOD).await;
     assert!(may_vote(&fleet).await, "it votes again");
 }

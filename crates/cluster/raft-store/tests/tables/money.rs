@@ -3,8 +3,8 @@
 use crate::fixture::{Fixture, document};
 use crate::fleet::{Fleet, Node, until};
 use ledger::credit::{AccountBook, Money};
-use ledger::{CdrPosting, Change, ChangeOutcome, Charge, Payment};
-use raft_store::{ApplyOptions, Error, RaftCall};
+use ledger::{CdrPosting, Change, ChangeOutcome, DailyCallCharge, Payment};
+use raft_store::{DocumentApplyOptions, RpcKind, TableStoreError};
 
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250.00\"\n";
 
@@ -26,7 +26,7 @@ fn balance(node: &Node) -> String {
 }
 
 async fn apply(node: &Node, text: &str) {
-    node.handle.apply(document(text), ApplyOptions::default()).await.expect("applied");
+    node.handle.apply(document(text), DocumentApplyOptions::default()).await.expect("applied");
     node.handle.open_accounts().await.expect("opened");
 }
 
@@ -35,7 +35,7 @@ async fn a_payment_counts_once_over_lost_answers_and_restarts() {
     let mut fleet = Fleet::new(3, true).await;
     apply(fleet.node(1), ACME).await;
     let follower = fleet.follower().await;
-    fleet.net.lose_answers(follower.id, RaftCall::Forward, 2);
+    fleet.net.lose_answers(follower.id, RpcKind::Forward, 2);
     let paid = follower.handle.pay(payment("SEPA 1", 100)).await.expect("booked");
     assert_eq!(paid, ChangeOutcome::Done, "a repeated payment is posted only once");
     assert_eq!(balance(follower), "350.000000", "who asked sees it at once");
@@ -64,7 +64,7 @@ async fn a_payment_counts_once_over_lost_answers_and_restarts() {
 async fn a_node_that_comes_later_has_the_ledger_and_all_can_compare_it() {
     let mut fleet = Fleet::new(1, false).await;
     apply(fleet.node(1), ACME).await;
-    let charge = Charge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(1) };
+    let charge = DailyCallCharge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(1) };
     let booking = |after, until| CdrPosting {
         node: 1,
         outbox: 9,
@@ -95,7 +95,8 @@ async fn backup_omits_the_balances_of_accounts_that_never_prepaid() {
     let fleet = Fleet::new(1, false).await;
     let handle = &fleet.node(1).handle;
     apply(fleet.node(1), &ACME.replace("balance = \"250.00\"\n", "")).await;
-    let charges = vec![Charge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(7) }];
+    let charges =
+        vec![DailyCallCharge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(7) }];
     let booking =
         CdrPosting { node: 1, outbox: 9, after: None, until: 1, charges, usage: Vec::new(), settled: Vec::new() };
     assert_eq!(handle.submit(Change::Book(booking)).await.expect("booked"), ChangeOutcome::Done);
@@ -118,10 +119,10 @@ async fn any_number_of_accounts_is_opened_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_is_not_written_while_a_member_does_not_support_it() {
     let fleet = Fleet::speaking(5, 2).await;
-    fleet.node(1).handle.apply(document(ACME), ApplyOptions::default()).await.expect("applied");
+    fleet.node(1).handle.apply(document(ACME), DocumentApplyOptions::default()).await.expect("applied");
     for node in fleet.up() {
         let refused = node.handle.pay(payment("SEPA 1", 1)).await.expect_err("it waits for both");
-        assert!(matches!(&refused, Error::Older(why) if why.contains("n1, n2")), "{refused}");
+        assert!(matches!(&refused, TableStoreError::Older(why) if why.contains("n1, n2")), "{refused}");
     }
     assert!(fleet.up().all(|node| node.handle.books().book("acme").is_none()));
 }

@@ -1,7 +1,7 @@
 //! A rejected change has no effect at all.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, open};
-use raft_store::{Error, Options, Proposal};
+use raft_store::{Options, Proposal, TableStoreError};
 use schema::{Change, Row, RowKey};
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn a_row_that_others_need_is_not_deleted() {
     let extra: Vec<Row> = fixture.rows().rows().filter(|row| matches!(row, Row::Account(_))).collect();
     let change = Change { put: extra, delete: vec![RowKey::Trunk("alpha".into())] };
     let error = fixture.handle.propose(Proposal { change, ..Proposal::default() }).await.unwrap_err();
-    assert!(matches!(&error, Error::Refused(errors) if !errors.is_empty()), "{error}");
+    assert!(matches!(&error, TableStoreError::Refused(errors) if !errors.is_empty()), "{error}");
     assert!(fixture.handle.view().trunk("alpha").is_some());
     assert_eq!(fixture.handle.revision(), 1);
 }
@@ -45,7 +45,7 @@ async fn a_full_queue_refuses_at_once() {
         fixture.apply(&texts[4])
     );
     let results = [a, b, c, d, e];
-    assert_eq!(results.iter().filter(|result| matches!(result, Err(Error::Busy))).count(), 3);
+    assert_eq!(results.iter().filter(|result| matches!(result, Err(TableStoreError::Busy))).count(), 3);
     assert_eq!(fixture.rows().accounts().len(), 2);
     fixture.apply(&texts[4]).await.expect("the queue is free again");
 }
@@ -55,7 +55,7 @@ async fn without_its_actor_nothing_changes_and_all_can_read() {
     let dir = tempfile::tempdir().unwrap();
     let (service, handle) = open(&Options::new(dir.path())).unwrap();
     let error = handle.propose(Proposal::default()).await.unwrap_err();
-    assert!(matches!(error, Error::Stopped));
+    assert!(matches!(error, TableStoreError::Stopped));
     assert_eq!(handle.revision(), 0);
     drop(service);
 }

@@ -1,7 +1,7 @@
 //! Back to an earlier state, for every kind of row and every kind of change.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, altered, document};
-use raft_store::{ApplyOptions, Authorship, Error, Proposal};
+use raft_store::{Authorship, DocumentApplyOptions, Proposal, TableStoreError};
 use schema::{Change, Kind, Row, RowKey, Tables};
 
 async fn propose(fixture: &Fixture, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
@@ -70,7 +70,7 @@ async fn a_rollback_of_tables_that_have_moved_on_is_refused() {
     for dry_run in [true, false] {
         let error = fixture.handle.rollback_from(Some(seen), 1, Authorship::default(), dry_run).await.unwrap_err();
         assert!(
-            matches!(error, raft_store::Error::Moved { expected, found } if (expected, found) == (seen, now)),
+            matches!(error, raft_store::TableStoreError::Moved { expected, found } if (expected, found) == (seen, now)),
             "{error}"
         );
     }
@@ -94,7 +94,7 @@ async fn undoing_one_revision_keeps_later_ones() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     let tables = &fixture.handle;
-    let apply = |text: String| tables.apply(document(&text), ApplyOptions::default());
+    let apply = |text: String| tables.apply(document(&text), DocumentApplyOptions::default());
     apply(format!("{}{}", account("a"), account("b"))).await.unwrap();
     apply(account("a").replace("EUR", "USD")).await.unwrap();
     apply(account("c")).await.unwrap();
@@ -108,12 +108,12 @@ async fn undoing_one_revision_keeps_later_ones() {
     // The account was changed since it was made.
     let error = undo(1, false).await.unwrap_err();
     assert!(
-        matches!(&error, Error::Entangled { revision: 1, why } if why.contains("account a: revision 4")),
+        matches!(&error, TableStoreError::Entangled { revision: 1, why } if why.contains("account a: revision 4")),
         "{error}"
     );
-    assert!(matches!(undo(9, true).await, Err(Error::NoRevision { asked: 9, .. })));
+    assert!(matches!(undo(9, true).await, Err(TableStoreError::NoRevision { asked: 9, .. })));
     let moved = tables.undo(3, Some(3), Authorship::default(), false).await;
-    assert!(matches!(moved, Err(Error::Moved { expected: 3, found: 4 })), "{moved:?}");
+    assert!(matches!(moved, Err(TableStoreError::Moved { expected: 3, found: 4 })), "{moved:?}");
     undo(3, false).await.unwrap();
     assert!(!tables.view().tables().accounts().contains_key("c"));
     fixture.close().await;

@@ -21,7 +21,7 @@ async fn figure_small_changes_on_three_nodes_with_disks() {
                     let text = format!(
                         "[[account]]\nname = \"a{asker}\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"{turn}.00\"\n"
                     );
-                    handle.apply(crate::fixture::document(&text), raft_store::ApplyOptions::default()).await.unwrap();
+                    handle.apply(crate::fixture::document(&text), raft_store::DocumentApplyOptions::default()).await.unwrap();
                     made.fetch_add(1, Ordering::Relaxed);
                 }
             })

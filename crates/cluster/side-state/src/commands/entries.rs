@@ -2,7 +2,7 @@
 
 use super::money;
 use crate::size::portions;
-use crate::{Error, SideHandle, SideTransaction, StoredRecords};
+use crate::{SideHandle, SideTransaction, StoredRecords, TableStoreError};
 use ledger::credit::{Calendar, Day};
 use ledger::{Change, EntryPosition, FeeRenewal, LedgerEntry, Payment, Subscriptions};
 use primitives::clock::Wall;
@@ -10,19 +10,19 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 /// The most bytes of renewals in one Raft log entry.
-const RENEWAL_BATCH_BYTES: usize = 256 << 10;
+const FEE_RENEWAL_BATCH_BYTES: usize = 256 << 10;
 
-const ENTRY_PREFIX: &[u8] = b"$e";
+const LEDGER_ENTRY_KEY_PREFIX: &[u8] = b"$e";
 
 /// Adds an entry to the batch, replacing one with the same account, day and ID.
-pub(crate) fn put(tx: &mut SideTransaction<'_>, entry: &LedgerEntry) -> Result<(), Error> {
+pub(crate) fn put(tx: &mut SideTransaction<'_>, entry: &LedgerEntry) -> Result<(), TableStoreError> {
     let key = [&first_key(&entry.account, entry.day)[..], entry.id.as_bytes()].concat();
     tx.set(key, Some(entry))
 }
 
 /// The lowest key of an account's entries of a day. Account names never contain NUL.
 fn first_key(account: &str, day: Day) -> Vec<u8> {
-    [ENTRY_PREFIX, account.as_bytes(), b"\0", &u32::try_from(day.0).unwrap_or(0).to_be_bytes()[..]].concat()
+    [LEDGER_ENTRY_KEY_PREFIX, account.as_bytes(), b"\0", &u32::try_from(day.0).unwrap_or(0).to_be_bytes()[..]].concat()
 }
 
 /// Sorts entries, newest first, and keeps `limit` of them.
@@ -37,9 +37,9 @@ pub(crate) fn stored_entries(
     from: Option<(&str, Day)>,
     selects: impl Fn(&LedgerEntry) -> bool,
     limit: usize,
-) -> Result<Vec<LedgerEntry>, Error> {
-    let start = from.map_or_else(|| ENTRY_PREFIX.to_vec(), |(account, day)| first_key(account, day));
-    let prefix = &start[..from.map_or(ENTRY_PREFIX.len(), |_| start.len() - size_of::<u32>())];
+) -> Result<Vec<LedgerEntry>, TableStoreError> {
+    let start = from.map_or_else(|| LEDGER_ENTRY_KEY_PREFIX.to_vec(), |(account, day)| first_key(account, day));
+    let prefix = &start[..from.map_or(LEDGER_ENTRY_KEY_PREFIX.len(), |_| start.len() - size_of::<u32>())];
     let mut entries = Vec::new();
     records.visit(prefix, &start, |_, entry| {
         if selects(&entry) {
@@ -58,9 +58,9 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::submit`].
-    pub async fn post_fees(&self, wanted: &Subscriptions, now: Wall) -> Result<(), Error> {
+    pub async fn post_fees(&self, wanted: &Subscriptions, now: Wall) -> Result<(), TableStoreError> {
         let due: Vec<FeeRenewal> = self.ledger().renewals(wanted, now).collect();
-        for renewals in portions(due, RENEWAL_BATCH_BYTES) {
+        for renewals in portions(due, FEE_RENEWAL_BATCH_BYTES) {
             self.submit(Change::Renew(renewals)).await?;
         }
         Ok(())
@@ -77,7 +77,7 @@ impl SideHandle {
         days: Range<Day>,
         after: Option<EntryPosition>,
         limit: usize,
-    ) -> Result<Vec<LedgerEntry>, Error> {
+    ) -> Result<Vec<LedgerEntry>, TableStoreError> {
         let zone = self
             .0
             .view()

@@ -1,8 +1,8 @@
 //! The messaging state, stored next to the rows.
 
 use crate::transaction::record_key;
-use crate::{Error, SideCommand, SideHandle, SideTransaction, StoredRecords, all_support};
-use messaging::{Change, Notice, Outcome, RecordKey, Store};
+use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use messaging::{Change, ChangeOutcome, PhoneUpdateNotice, Store, StoreRecordKey};
 use parking_lot::RwLockReadGuard;
 use placement::Cluster;
 use tokio::sync::broadcast;
@@ -10,20 +10,20 @@ use tokio::sync::broadcast;
 /// The key prefix of the messaging state. Texts are confidential.
 pub(crate) const MESSAGING_PREFIX: &[u8] = b"$x";
 
-pub(crate) fn load(records: &dyn StoredRecords) -> Result<Store, Error> {
+pub(crate) fn load(records: &dyn StoredRecords) -> Result<Store, TableStoreError> {
     let mut loaded = Store::default();
     records.read_all(MESSAGING_PREFIX)?.into_iter().for_each(|(_, record)| loaded.insert(record));
     Ok(loaded)
 }
 
-impl SideCommand for Change {
-    type Outcome = Outcome;
+impl NonRevisionCommand for Change {
+    type Outcome = ChangeOutcome;
 
-    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {
         all_support(cluster, messaging::MIN_PROTOCOL, "text messages cannot be stored")
     }
 
-    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, Error> {
+    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, TableStoreError> {
         tx.effects.wakes_readers = true;
         let applied = tx.state.messaging.write().apply(self, tx.tables, tx.state.ledger.read().books());
         let applied = match applied {
@@ -35,24 +35,24 @@ impl SideCommand for Change {
         }
         tx.write_messaging(applied.key.as_slice())?;
         applied.notice.into_iter().for_each(|notice| tx.announce(notice));
-        Ok(Outcome::Done)
+        Ok(ChangeOutcome::Done)
     }
 }
 
 impl SideTransaction<'_> {
     /// Has the phones of a user updated. Call it once the change can be read.
-    pub(crate) fn announce(&self, notice: Notice) {
+    pub(crate) fn announce(&self, notice: PhoneUpdateNotice) {
         // A node that is starting has no reader yet, and checks all users later.
         let _ = self.state.notices.send(notice);
     }
 
     /// Deletes the texts of users that the tables no longer have.
-    pub(crate) fn prune_messaging(&mut self) -> Result<(), Error> {
+    pub(crate) fn prune_messaging(&mut self) -> Result<(), TableStoreError> {
         let keys = self.state.messaging.write().prune(self.tables);
         self.write_messaging(&keys)
     }
 
-    fn write_messaging(&mut self, keys: &[RecordKey]) -> Result<(), Error> {
+    fn write_messaging(&mut self, keys: &[StoreRecordKey]) -> Result<(), TableStoreError> {
         for key in keys {
             self.set(record_key(MESSAGING_PREFIX, key), self.state.messaging.read().record(key))?;
         }
@@ -68,7 +68,7 @@ impl SideHandle {
 
     /// Reports each user that gets a text or whose mailbox changes, as this node applies the change.
     #[must_use]
-    pub fn notices(&self) -> broadcast::Receiver<Notice> {
+    pub fn notices(&self) -> broadcast::Receiver<PhoneUpdateNotice> {
         self.state().notices.subscribe()
     }
 }

@@ -4,9 +4,9 @@
 //! be numerous and are looked up by reference.
 
 use crate::size::{MAX_ENTRY_BYTES, length};
-use crate::{Error, SideCommand, SideHandle, SideTransaction, StoredRecords, all_support};
-use ledger::credit::{BalanceOperation, Books};
-use ledger::{ApplyContext, Change, ChangeOutcome, Ledger, Payment, RecordCounter, StorageKey, StorageWrites};
+use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use ledger::credit::{AccountBooks, BalanceOperation};
+use ledger::{ApplyContext, BillingRecordCounter, Change, ChangeOutcome, Ledger, Payment, StorageKey, StorageWrites};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use placement::Cluster;
 use schema::{Name, Tables};
@@ -14,39 +14,39 @@ use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 /// The first protocol version that supports the ledger.
-const LEDGER_PROTOCOL: u32 = 6;
+const LEDGER_MIN_PROTOCOL: u32 = 6;
 /// The first protocol version that supports monthly fees, bundles and invoices.
-const FEES_PROTOCOL: u32 = 10;
+const FEES_MIN_PROTOCOL: u32 = 10;
 /// The first protocol version that supports complete restores.
-const RECOVERY_PROTOCOL: u32 = 15;
+const FULL_RESTORE_MIN_PROTOCOL: u32 = 15;
 /// A ledger change's size is measured only if it has more items than this. Each item is under 8 KB, so a change with
 /// fewer cannot be too large.
-const MAX_UNMEASURED_ITEMS: usize = MAX_ENTRY_BYTES >> 13;
+const LEDGER_SIZE_CHECK_THRESHOLD: usize = MAX_ENTRY_BYTES >> 13;
 /// The most accounts whose opening balances are entered into the ledger by one Raft log entry.
-const OPENING_BATCH_ACCOUNTS: usize = 2_000;
+const OPENING_BALANCES_PER_BATCH: usize = 2_000;
 /// The key prefix of the ledger's data. It sorts before all other keys.
 const LEDGER_PREFIX: &[u8] = b"$";
 /// Key prefixes of the ledger parts that are held in memory.
-const IN_MEMORY_PREFIXES: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
+const IN_MEMORY_LEDGER_KEY_PREFIXES: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
 const PAYMENT_PREFIX: &[u8] = b"$p";
 
-pub(crate) fn load(records: &dyn StoredRecords) -> Result<Ledger, Error> {
+pub(crate) fn load(records: &dyn StoredRecords) -> Result<Ledger, TableStoreError> {
     let mut ledger = Ledger::default();
-    for part in IN_MEMORY_PREFIXES {
+    for part in IN_MEMORY_LEDGER_KEY_PREFIXES {
         records.visit(part, part, |_, value| ledger.insert(value))?;
     }
     Ok(ledger)
 }
 
-impl SideCommand for Change {
+impl NonRevisionCommand for Change {
     type Outcome = ChangeOutcome;
 
-    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {
         if matches!(self, Self::Renew(_) | Self::RestorePlans { .. }) {
-            return all_support(cluster, FEES_PROTOCOL, "monthly fees are not posted");
+            return all_support(cluster, FEES_MIN_PROTOCOL, "monthly fees are not posted");
         }
         if matches!(self, Self::Bill { .. } | Self::RestoreBilling(_)) {
-            return all_support(cluster, FEES_PROTOCOL, "invoices and re-ratings cannot be posted");
+            return all_support(cluster, FEES_MIN_PROTOCOL, "invoices and re-ratings cannot be posted");
         }
         if matches!(self, Self::Recover(_)) {
             return all_can_recover(cluster);
@@ -54,7 +54,7 @@ impl SideCommand for Change {
         all_keep_the_ledger(cluster)
     }
 
-    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, Error> {
+    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, TableStoreError> {
         let payments: &[Payment] = match self {
             Self::Pay(payment) => std::slice::from_ref(payment),
             Self::Restore(payments) => payments,
@@ -88,7 +88,7 @@ impl SideCommand for Change {
         Ok(outcome)
     }
 
-    fn check_size(&self) -> Result<(), Error> {
+    fn check_size(&self) -> Result<(), TableStoreError> {
         let parts = match self {
             Self::Enter(entries) => entries.len(),
             Self::Restore(payments) => payments.len(),
@@ -98,11 +98,13 @@ impl SideCommand for Change {
             Self::RestorePlans { .. } | Self::Bill { .. } | Self::RestoreBilling(_) | Self::Recover(_) => usize::MAX,
             Self::Pay(_) | Self::Warned { .. } => 1,
         };
-        let bytes = if parts > MAX_UNMEASURED_ITEMS { length(self) } else { 0 };
+        let bytes = if parts > LEDGER_SIZE_CHECK_THRESHOLD { length(self) } else { 0 };
         if bytes <= MAX_ENTRY_BYTES {
             return Ok(());
         }
-        Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}; split it")))
+        Err(TableStoreError::Fault(format!(
+            "a ledger change has {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}; split it"
+        )))
     }
 
     fn reads_records(&self) -> bool {
@@ -116,7 +118,7 @@ impl SideTransaction<'_> {
         &mut self,
         amount: ledger::credit::Money,
         entry: ledger::LedgerEntry,
-    ) -> Result<(), Error> {
+    ) -> Result<(), TableStoreError> {
         let mut ledger = self.state.ledger.write();
         let writes = ledger.post_entry(amount, entry, ApplyContext { tables: self.tables, cluster: self.cluster });
         write(&ledger, &writes.keys, self)?;
@@ -130,7 +132,7 @@ pub(crate) fn stored_payments(
     account: Option<&str>,
     after: Option<&Payment>,
     limit: usize,
-) -> Result<Vec<Payment>, Error> {
+) -> Result<Vec<Payment>, TableStoreError> {
     let from =
         account.map_or_else(|| PAYMENT_PREFIX.to_vec(), |account| [PAYMENT_PREFIX, account.as_bytes(), b"\0"].concat());
     let newest = |payments: &mut Vec<Payment>| {
@@ -151,7 +153,7 @@ pub(crate) fn stored_payments(
     Ok(payments)
 }
 
-fn write(ledger: &Ledger, changed: &BTreeSet<StorageKey>, tx: &mut SideTransaction<'_>) -> Result<(), Error> {
+fn write(ledger: &Ledger, changed: &BTreeSet<StorageKey>, tx: &mut SideTransaction<'_>) -> Result<(), TableStoreError> {
     for key in changed {
         tx.set(bytes_of(key), ledger.kept(key))?;
     }
@@ -166,8 +168,10 @@ fn key_of(account: &str, reference: &str) -> Vec<u8> {
 fn bytes_of(key: &StorageKey) -> Vec<u8> {
     match key {
         StorageKey::Book(account) => [LEDGER_PREFIX, b"b", account.as_bytes()].concat(),
-        StorageKey::Counter(RecordCounter::Account(account)) => [LEDGER_PREFIX, b"ca", account.as_bytes()].concat(),
-        StorageKey::Counter(RecordCounter::Series(series)) => [LEDGER_PREFIX, b"cs", series.as_bytes()].concat(),
+        StorageKey::Counter(BillingRecordCounter::Account(account)) => {
+            [LEDGER_PREFIX, b"ca", account.as_bytes()].concat()
+        }
+        StorageKey::Counter(BillingRecordCounter::Series(series)) => [LEDGER_PREFIX, b"cs", series.as_bytes()].concat(),
         StorageKey::PostingOffset(outbox) => [LEDGER_PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
         StorageKey::Plan(account) => [LEDGER_PREFIX, b"f", account.as_bytes()].concat(),
         StorageKey::Settled => [LEDGER_PREFIX, b"s"].concat(),
@@ -182,7 +186,7 @@ impl SideHandle {
     }
 
     /// The account balances; see [`SideHandle::ledger`].
-    pub fn books(&self) -> MappedRwLockReadGuard<'_, Books> {
+    pub fn books(&self) -> MappedRwLockReadGuard<'_, AccountBooks> {
         RwLockReadGuard::map(self.ledger(), Ledger::books)
     }
 
@@ -201,8 +205,8 @@ impl SideHandle {
     /// Checks that all members support the ledger, which is required to change it.
     ///
     /// # Errors
-    /// [`Error::Older`] names the members that run an older release.
-    pub fn keeps_ledger(&self) -> Result<(), Error> {
+    /// [`TableStoreError::Older`] names the members that run an older release.
+    pub fn keeps_ledger(&self) -> Result<(), TableStoreError> {
         all_keep_the_ledger(&self.0.cluster())
     }
 
@@ -210,13 +214,13 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::submit`].
-    pub async fn open_accounts(&self) -> Result<(), Error> {
+    pub async fn open_accounts(&self) -> Result<(), TableStoreError> {
         loop {
             let view = self.0.view();
             let open = |account: Name| BalanceOperation::Open { account };
             let entries: Vec<BalanceOperation> =
-                self.ledger().unopened(view.tables()).take(OPENING_BATCH_ACCOUNTS).map(open).collect();
-            let is_last = entries.len() < OPENING_BATCH_ACCOUNTS;
+                self.ledger().unopened(view.tables()).take(OPENING_BALANCES_PER_BATCH).map(open).collect();
+            let is_last = entries.len() < OPENING_BALANCES_PER_BATCH;
             if !entries.is_empty() {
                 self.money(entries).await?;
             }
@@ -230,7 +234,7 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::submit`].
-    pub async fn money(&self, entries: Vec<BalanceOperation>) -> Result<(), Error> {
+    pub async fn money(&self, entries: Vec<BalanceOperation>) -> Result<(), TableStoreError> {
         self.submit(Change::Enter(entries)).await.map(drop)
     }
 
@@ -238,7 +242,7 @@ impl SideHandle {
     ///
     /// # Errors
     /// As [`SideHandle::submit`].
-    pub async fn pay(&self, payment: Payment) -> Result<ChangeOutcome, Error> {
+    pub async fn pay(&self, payment: Payment) -> Result<ChangeOutcome, TableStoreError> {
         let payment = Payment { request: self.0.random_id(), ..payment };
         let outcome = self.submit(Change::Pay(payment.clone())).await?;
         // A retry after a lost reply finds its own payment.
@@ -250,12 +254,13 @@ impl SideHandle {
     ///
     /// # Errors
     /// Fails if the payments cannot be read.
-    pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
+    pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, TableStoreError> {
         let account = account.map(str::to_owned);
         self.read(move |records| stored_payments(records, account.as_deref(), None, limit)).await
     }
 
-    /// Like [`SideHandle::payments`], continuing after the account's payment with this reference; `None` if it has none.
+    /// Like [`SideHandle::payments`], continuing after the account's payment with this reference; `None` if it has
+    /// none.
     ///
     /// # Errors
     /// The payments cannot be read.
@@ -264,7 +269,7 @@ impl SideHandle {
         account: &str,
         reference: &str,
         limit: usize,
-    ) -> Result<Option<Vec<Payment>>, Error> {
+    ) -> Result<Option<Vec<Payment>>, TableStoreError> {
         let (key, account) = (key_of(account, reference), account.to_owned());
         self.read(move |records| {
             let last: Option<Payment> = records.read(&key)?;
@@ -275,13 +280,13 @@ impl SideHandle {
 }
 
 /// Returns an error while any member runs a release that restores only tables and balances.
-pub(crate) fn all_can_recover(cluster: &Cluster) -> Result<(), Error> {
-    all_support(cluster, RECOVERY_PROTOCOL, "the backup of another cluster cannot be restored")
+pub(crate) fn all_can_recover(cluster: &Cluster) -> Result<(), TableStoreError> {
+    all_support(cluster, FULL_RESTORE_MIN_PROTOCOL, "the backup of another cluster cannot be restored")
 }
 
 /// Returns an error while any member runs a release without the ledger, and so would permanently miss a change to it.
-fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
-    all_support(cluster, LEDGER_PROTOCOL, "accounts are not charged")
+fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), TableStoreError> {
+    all_support(cluster, LEDGER_MIN_PROTOCOL, "accounts are not charged")
 }
 
 /// Warnings about the account balances that a change of the tables would abandon, or relabel with another currency.

@@ -2,30 +2,30 @@
 //! revive or reveal one.
 
 use crate::transaction::record_key;
-use crate::{Error, SideCommand, SideHandle, SideTransaction, StoredRecords, all_support};
-use access::tokens::{ChangeStamp, TokenChange, TokenOutcome, Tokens};
+use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use access::tokens::{ChangeStamp, TokenChange, TokenChangeOutcome, Tokens};
 use parking_lot::RwLockReadGuard;
 use placement::{Cluster, Member};
 
 /// The first protocol version that supports run-time API tokens.
-const TOKENS_PROTOCOL: u32 = 9;
+const API_TOKENS_MIN_PROTOCOL: u32 = 9;
 /// The key prefix, followed by a token's name.
-const TOKEN_PREFIX: &[u8] = b"$t";
+const API_TOKEN_KEY_PREFIX: &[u8] = b"$t";
 
-pub(crate) fn load(records: &dyn StoredRecords) -> Result<Tokens, Error> {
+pub(crate) fn load(records: &dyn StoredRecords) -> Result<Tokens, TableStoreError> {
     let mut tokens = Tokens::default();
-    records.visit(TOKEN_PREFIX, TOKEN_PREFIX, |_, token| tokens.insert(token))?;
+    records.visit(API_TOKEN_KEY_PREFIX, API_TOKEN_KEY_PREFIX, |_, token| tokens.insert(token))?;
     Ok(tokens)
 }
 
-impl SideCommand for TokenChange {
-    type Outcome = TokenOutcome;
+impl NonRevisionCommand for TokenChange {
+    type Outcome = TokenChangeOutcome;
 
-    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
-        all_support(cluster, TOKENS_PROTOCOL, "API tokens cannot be changed")
+    fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {
+        all_support(cluster, API_TOKENS_MIN_PROTOCOL, "API tokens cannot be changed")
     }
 
-    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, Error> {
+    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, TableStoreError> {
         let mut tokens = tx.state.tokens.write();
         let (outcome, changed) = tokens.apply(self, |account| tx.tables.accounts().contains_key(account));
         write(&tokens, &changed, tx)?;
@@ -35,16 +35,16 @@ impl SideCommand for TokenChange {
 
 impl SideTransaction<'_> {
     /// Revokes the tokens of the accounts that a revision has just deleted.
-    pub(crate) fn revoke_orphans(&mut self, stamp: &ChangeStamp) -> Result<(), Error> {
+    pub(crate) fn revoke_orphans(&mut self, stamp: &ChangeStamp) -> Result<(), TableStoreError> {
         let mut tokens = self.state.tokens.write();
         let changed = tokens.revoke_orphans(stamp, |account| self.tables.accounts().contains_key(account));
         write(&tokens, &changed, self)
     }
 }
 
-fn write(tokens: &Tokens, changed: &[String], tx: &mut SideTransaction<'_>) -> Result<(), Error> {
+fn write(tokens: &Tokens, changed: &[String], tx: &mut SideTransaction<'_>) -> Result<(), TableStoreError> {
     for name in changed {
-        tx.set(record_key(TOKEN_PREFIX, name), tokens.get(name))?;
+        tx.set(record_key(API_TOKEN_KEY_PREFIX, name), tokens.get(name))?;
         let Some(token) = tokens.get(name) else { continue };
         match &token.revoked {
             Some(revoked) => tracing::info!(name, by = revoked.by, "tokens: revoked an API token"),
@@ -63,9 +63,9 @@ impl SideHandle {
 
 /// Rejects a joining node whose release ignores API tokens, if any tokens exist, because no token could be revoked
 /// while it is a member.
-pub(crate) fn check_joining(tokens: &Tokens, node: &Member) -> Result<(), Error> {
+pub(crate) fn check_joining(tokens: &Tokens, node: &Member) -> Result<(), TableStoreError> {
     match tokens.after(None).find(|token| token.revoked.is_none()) {
-        Some(token) if node.protocol < TOKENS_PROTOCOL => Err(Error::Membership(format!(
+        Some(token) if node.protocol < API_TOKENS_MIN_PROTOCOL => Err(TableStoreError::Membership(format!(
             "node {} runs a release without run-time API tokens, but the token `{}` exists; upgrade the node, or revoke \
              all tokens",
             node.name, token.name

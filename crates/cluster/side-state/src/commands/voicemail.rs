@@ -1,9 +1,9 @@
 //! The index of voicemail, stored next to the rows. A mailbox begins and ends in the log entry that changes its user.
 
 use crate::transaction::record_key;
-use crate::{Error, SideCommand, SideHandle, SideTransaction, StoredRecords};
+use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError};
 use mail_queue::Content;
-use mailboxes::{Change, Index, Mailbox, Operation};
+use mailboxes::{Change, Mailbox, Operation, VoicemailIndex};
 use parking_lot::RwLockReadGuard;
 use placement::Cluster;
 use primitives::clock::Wall;
@@ -13,22 +13,22 @@ use std::sync::Arc;
 /// The key prefix, followed by a user's name.
 const MAILBOX_PREFIX: &[u8] = b"$v";
 /// The unsent mails of an account at which its messages are no longer mailed.
-const MAX_ACCOUNT_MAILS: usize = 1000;
+const MAX_UNSENT_MAILS_PER_ACCOUNT: usize = 1000;
 
-pub(crate) fn load(records: &dyn StoredRecords, revision: u64) -> Result<Index, Error> {
-    Ok(Index { revision, mailboxes: records.read_all(MAILBOX_PREFIX)?.into_iter().collect() })
+pub(crate) fn load(records: &dyn StoredRecords, revision: u64) -> Result<VoicemailIndex, TableStoreError> {
+    Ok(VoicemailIndex { revision, mailboxes: records.read_all(MAILBOX_PREFIX)?.into_iter().collect() })
 }
 
-impl SideCommand for Change {
+impl NonRevisionCommand for Change {
     type Outcome = ();
 
     /// No mailbox exists while a member would ignore it.
-    fn check_members(&self, _: &Cluster) -> Result<(), Error> {
+    fn check_members(&self, _: &Cluster) -> Result<(), TableStoreError> {
         Ok(())
     }
 
     /// Applies a change of a mailbox. The same entry queues the mail of a new message, so no failure separates the two.
-    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, Error> {
+    fn apply(&self, tx: &mut SideTransaction<'_>) -> Result<Self::Outcome, TableStoreError> {
         let Self { user, since, operation } = self;
         let Some(mut mailbox) = tx.mailbox(user).filter(|it| it.since == *since) else {
             return Ok(());
@@ -49,7 +49,12 @@ impl SideCommand for Change {
 
 impl SideTransaction<'_> {
     /// Creates and deletes the mailboxes of the users that a revision has changed. Another account gets an empty one.
-    pub(crate) fn follow_mailbox_owners(&mut self, before: &Tables, revision: u64, at: Wall) -> Result<(), Error> {
+    pub(crate) fn follow_mailbox_owners(
+        &mut self,
+        before: &Tables,
+        revision: u64,
+        at: Wall,
+    ) -> Result<(), TableStoreError> {
         let access = |user: &Arc<User>| Some((user.account.clone(), user.voicemail.as_ref()?.pin.clone()));
         let mut changed = Vec::new();
         before.users().differences(self.tables.users(), |name, was, now| {
@@ -71,7 +76,7 @@ impl SideTransaction<'_> {
         let queue = self.state.mail.read();
         let open = || queue.mails.values().filter(|mail| mail.status.is_open());
         let has_room = open().count() < mail_queue::MAX_UNSENT / 2
-            && open().filter(|mail| mail.message.account == new.account).count() < MAX_ACCOUNT_MAILS;
+            && open().filter(|mail| mail.message.account == new.account).count() < MAX_UNSENT_MAILS_PER_ACCOUNT;
         if !has_room {
             metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         }
@@ -83,14 +88,14 @@ impl SideTransaction<'_> {
     }
 
     /// Replaces or deletes a mailbox, and withdraws the unsent mails of the messages that it loses.
-    fn put_mailbox(&mut self, user: &str, new: Option<Mailbox>) -> Result<(), Error> {
+    fn put_mailbox(&mut self, user: &str, new: Option<Mailbox>) -> Result<(), TableStoreError> {
         self.set(record_key(MAILBOX_PREFIX, user), new.as_ref())?;
         let old = match &new {
             Some(new) => self.state.voicemail.write().mailboxes.insert(user.to_owned(), new.clone()),
             None => self.state.voicemail.write().mailboxes.remove(user),
         };
         if old.as_ref().map(Mailbox::counts) != new.as_ref().map(Mailbox::counts) {
-            self.announce(messaging::Notice::Mailbox(user.into()));
+            self.announce(messaging::PhoneUpdateNotice::Mailbox(user.into()));
         }
         let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
         if new.messages.len() < old.messages.len() {
@@ -120,7 +125,7 @@ fn mail_of(tables: &Tables, user: &str, id: &str) -> Option<mail_queue::Message>
 
 impl SideHandle {
     /// Read-locks this node's copy of the mailboxes. Hold it briefly and never across an await.
-    pub fn voicemail(&self) -> RwLockReadGuard<'_, Index> {
+    pub fn voicemail(&self) -> RwLockReadGuard<'_, VoicemailIndex> {
         self.state().voicemail.read()
     }
 
@@ -136,11 +141,12 @@ impl SideHandle {
         self.voicemail().mailboxes.get(user).map(Mailbox::counts)
     }
 
-    /// Changes the mailbox that revision `since` created, from any node. On return, [`SideHandle::voicemail`] reflects it.
+    /// Changes the mailbox that revision `since` created, from any node. On return, [`SideHandle::voicemail`] reflects
+    /// it.
     ///
     /// # Errors
-    /// [`Error::NoQuorum`], [`Error::Write`]: the change may still be applied, and can be repeated.
-    pub async fn change_mailbox(&self, user: &str, since: u64, operation: Operation) -> Result<(), Error> {
+    /// [`TableStoreError::NoQuorum`], [`TableStoreError::Write`]: the change may still be applied, and can be repeated.
+    pub async fn change_mailbox(&self, user: &str, since: u64, operation: Operation) -> Result<(), TableStoreError> {
         self.submit(Change { user: user.to_owned(), since, operation }).await
     }
 }

@@ -1,29 +1,29 @@
 //! What the CDRs of another switch have beyond those of a partner: each call's customer, vendor and cost.
 
-use crate::columns::Column;
+use crate::columns::FieldSpec;
 use crate::file_errors::excerpt;
 use crate::values::{CellResult, problem};
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
 /// The most different customers and vendors in a file.
-const MAX_NAMES: usize = 100_000;
+const MAX_CDR_PARTY_NAMES: usize = 100_000;
 /// The most characters that are kept of a name.
-const MAX_NAME_CHARS: usize = 200;
+const MAX_PARTY_NAME_CHARS: usize = 200;
 
 /// The further fields.
 #[rustfmt::skip]
-pub(super) const PARTY_COLUMNS: [Column; 3] = [
-    Column::needed("account", &[
+pub(super) const CDR_PARTY_COLUMNS: [FieldSpec; 3] = [
+    FieldSpec::needed("account", &[
         "customer", "client", "customeracc", "customeraccid", "customeraccount", "accountname", "accountnumber",
         "accountcode", "username",
     ]),
-    Column::optional("vendor", &["carrier", "supplier", "provider", "trunk", "vendorid", "vendorname"]),
-    Column::optional("cost", &["vendorprice", "vendorcost", "buyprice", "buycost", "buyamount"]),
+    FieldSpec::optional("vendor", &["carrier", "supplier", "provider", "trunk", "vendorid", "vendorname"]),
+    FieldSpec::optional("cost", &["vendorprice", "vendorcost", "buyprice", "buycost", "buyamount"]),
 ];
 
 /// Further headers of a partner's fields, as YETI, ASTPP and MagnusBilling write them.
-const HEADER_ALIASES: [(&str, &[&str]); 6] = [
+const SWITCH_CDR_HEADER_ALIASES: [(&str, &[&str]); 6] = [
     ("called", &["dstprefixin", "calledstation"]),
     ("caller", &["srcprefixin"]),
     ("start", &["timestart"]),
@@ -47,17 +47,19 @@ pub struct CallParties {
     pub has_plus: [bool; 2],
 }
 
-/// A partner's fields, followed by [`PARTY_COLUMNS`]. It leaks their headers, so it is called once.
-pub(super) fn with_parties(of_partner: &[Column]) -> Vec<Column> {
-    let is_taken = |header: &&str| PARTY_COLUMNS.iter().any(|it| it.name == *header || it.spellings.contains(header));
-    let respelt = |column: &Column| {
-        let more = HEADER_ALIASES.iter().filter(|(name, _)| *name == column.name).flat_map(|(_, headers)| *headers);
+/// A partner's fields, followed by [`CDR_PARTY_COLUMNS`]. It leaks their headers, so it is called once.
+pub(super) fn with_parties(of_partner: &[FieldSpec]) -> Vec<FieldSpec> {
+    let is_taken =
+        |header: &&str| CDR_PARTY_COLUMNS.iter().any(|it| it.name == *header || it.spellings.contains(header));
+    let respelt = |column: &FieldSpec| {
+        let more =
+            SWITCH_CDR_HEADER_ALIASES.iter().filter(|(name, _)| *name == column.name).flat_map(|(_, headers)| *headers);
         let mut column = *column;
         column.spellings =
             Vec::from_iter(column.spellings.iter().chain(more).copied().filter(|it| !is_taken(it))).leak();
         column
     };
-    of_partner.iter().map(respelt).chain(PARTY_COLUMNS).collect()
+    of_partner.iter().map(respelt).chain(CDR_PARTY_COLUMNS).collect()
 }
 
 /// Stores each name once.
@@ -69,13 +71,13 @@ impl NameInterner {
         if let Some(known) = self.0.get(name) {
             return Ok(Arc::clone(known));
         }
-        if self.0.len() >= MAX_NAMES {
+        if self.0.len() >= MAX_CDR_PARTY_NAMES {
             return problem(
-                format!("the file names more than {MAX_NAMES} parties"),
+                format!("the file names more than {MAX_CDR_PARTY_NAMES} parties"),
                 "map the right column with --column",
             );
         }
-        let name = Arc::from(excerpt(name, MAX_NAME_CHARS));
+        let name = Arc::from(excerpt(name, MAX_PARTY_NAME_CHARS));
         self.0.insert(Arc::clone(&name));
         Ok(self.0.get(&name).cloned().unwrap_or(name))
     }

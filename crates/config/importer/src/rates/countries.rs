@@ -1,9 +1,9 @@
 //! Checks that the prefixes of a row are in one country, and in the one that its destination names.
 
-use super::fields::{DESTINATION, PREFIX};
-use crate::cells::Cells;
+use super::fields::{DESTINATION_NAME_FIELD, RATE_PREFIX_FIELD};
+use crate::cells::RecordCells;
 use crate::file_errors::{FileErrors, begin};
-use crate::preview::Answer;
+use crate::preview::ImportQuestionAnswer;
 use crate::spelling::words;
 use schema::country::code_of;
 use schema::import_options::{ImportOptions, PrefixStatus, quoted};
@@ -22,7 +22,7 @@ const COUNTRY_ALIASES: [(&str, &str); 7] = [
 ];
 
 /// Ranges under another calling code that carriers list under a country's name.
-const FOREIGN_RANGES: [(&str, &[&str]); 13] = [
+const COUNTRY_RANGES_UNDER_OTHER_CODES: [(&str, &[&str]); 13] = [
     ("AU", &["672"]),
     ("CY", &["90"]),
     ("FR", &["262", "508", "590", "594", "596"]),
@@ -39,10 +39,10 @@ const FOREIGN_RANGES: [(&str, &[&str]); 13] = [
 ];
 
 /// Satellite and other global networks, which may be named after any country.
-const GLOBAL_CODES: [&str; 5] = ["800", "808", "870", "881", "882"];
+const GLOBAL_NETWORK_CODES: [&str; 5] = ["800", "808", "870", "881", "882"];
 
 /// Words that tell no country from another.
-const COMMON_WORDS: [&str; 10] =
+const COUNTRY_NAME_STOP_WORDS: [&str; 10] =
     ["and", "the", "of", "island", "islands", "republic", "saint", "new", "north", "south"];
 
 static COUNTRY_NAMES: LazyLock<Vec<(Country, Vec<String>)>> = LazyLock::new(|| {
@@ -53,32 +53,32 @@ static COUNTRY_NAMES: LazyLock<Vec<(Country, Vec<String>)>> = LazyLock::new(|| {
 
 /// The state of the check.
 #[derive(Debug, Default)]
-pub(super) struct CountryCheck {
+pub(super) struct PrefixCountryCheck {
     /// The last name and the first digits that agreed, cached because most rows repeat them.
     agreed: (String, Option<Prefix>),
 }
 
-impl CountryCheck {
+impl PrefixCountryCheck {
     /// Reports a doubtful row, unless the operator has confirmed it.
     pub(super) fn row(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         codes: &[Prefix],
         profile: &ImportOptions,
         errors: &mut FileErrors,
     ) {
-        let name = cells.text(DESTINATION);
+        let name = cells.text(DESTINATION_NAME_FIELD);
         let Some((code, what)) = self.misnamed(name, codes).or_else(|| scattered(codes)) else { return };
         let subject = format!("{} +{}", begin(name), calling_code(code));
         if profile.exact_remark(&subject) != Some(PrefixStatus::Open) {
             let answer = format!("{}=open", subject.trim());
             cells.wrong(
-                PREFIX,
+                RATE_PREFIX_FIELD,
                 errors,
                 what,
                 &format!("correct the row, or confirm it with --remark{}", quoted(&answer)),
             );
-            errors.offer([Answer::new("remark", answer)]);
+            errors.offer([ImportQuestionAnswer::new("remark", answer)]);
         }
     }
 
@@ -115,9 +115,13 @@ fn other_country(name: &str, prefix: Prefix) -> Option<Country> {
     let name: Vec<String> = words(name).collect();
     let (named, _) = COUNTRY_NAMES.iter().filter(|(_, own)| name.starts_with(own)).max_by_key(|(_, own)| own.len())?;
     let of_prefix = COUNTRY_NAMES.iter().filter(|(country, _)| is_within(prefix, &[country.code()]));
-    let fits = of_prefix.flat_map(|(_, own)| own).any(|word| name.contains(word) && !COMMON_WORDS.contains(&&**word))
-        || is_within(prefix, &GLOBAL_CODES)
-        || FOREIGN_RANGES.iter().any(|(country, ranges)| *country == named.as_str() && is_within(prefix, ranges));
+    let fits = of_prefix
+        .flat_map(|(_, own)| own)
+        .any(|word| name.contains(word) && !COUNTRY_NAME_STOP_WORDS.contains(&&**word))
+        || is_within(prefix, &GLOBAL_NETWORK_CODES)
+        || COUNTRY_RANGES_UNDER_OTHER_CODES
+            .iter()
+            .any(|(country, ranges)| *country == named.as_str() && is_within(prefix, ranges));
     (!fits).then_some(*named)
 }
 
@@ -125,7 +129,7 @@ fn other_country(name: &str, prefix: Prefix) -> Option<Country> {
 fn scattered(codes: &[Prefix]) -> Option<(Prefix, String)> {
     let (first, rest) = codes.split_first()?;
     let other = rest.iter().find(|code| calling_code(**code) != calling_code(*first))?;
-    let is_whole = |code: &Prefix| code_of(*code) == Some(*code) || is_within(*code, &GLOBAL_CODES);
+    let is_whole = |code: &Prefix| code_of(*code) == Some(*code) || is_within(*code, &GLOBAL_NETWORK_CODES);
     let what = format!("{first} and {other} are in different countries, so one may lack its country code");
     (!codes.iter().all(is_whole)).then_some((*other, what))
 }

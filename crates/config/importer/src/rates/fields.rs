@@ -1,42 +1,42 @@
 //! The fields of a rate sheet, and the headers that are recognized without `--column`.
 
-use crate::columns::Column;
+use crate::columns::FieldSpec;
 
-pub(super) const PREFIX: usize = 0;
-pub(super) const RATE: usize = 1;
-pub(super) const CONNECT_FEE: usize = 2;
-pub(super) const INITIAL: usize = 3;
-pub(super) const NEXT: usize = 4;
-pub(super) const INCREMENT: usize = 5;
-pub(super) const FROM: usize = 6;
-pub(super) const TO: usize = 7;
-pub(super) const COUNTRY_CODE: usize = 8;
-pub(super) const AREA_CODE: usize = 9;
-pub(super) const AREA: usize = 10;
-pub(super) const STATUS: usize = 11;
-pub(super) const CLOSED: usize = 12;
-pub(super) const OPEN: usize = 13;
-pub(super) const DELETED: usize = 14;
-pub(super) const NPANXX: usize = 15;
-pub(super) const FROM_TIME: usize = 16;
-pub(super) const CURRENCY: usize = 17;
-pub(super) const DESTINATION: usize = 18;
-pub(super) const FIRST_RATE: usize = 19;
-pub(super) const ORIGIN: usize = 20;
-pub(super) const ORIGIN_PREFIXES: usize = 21;
-pub(super) const JURISDICTION: usize = 22;
-pub(super) const BAND: usize = 23;
-pub(super) const SURCHARGE: usize = 24;
-pub(super) const BAND_HOURS: usize = 25;
-pub(super) const GRACE: usize = 26;
-pub(super) const SHORT_CALL_SECONDS: usize = 27;
-pub(super) const SHORT_CALL_FEE: usize = 28;
-pub(super) const UNUSED: usize = 29;
+pub(super) const RATE_PREFIX_FIELD: usize = 0;
+pub(super) const RATE_FIELD: usize = 1;
+pub(super) const CONNECT_FEE_FIELD: usize = 2;
+pub(super) const INITIAL_INCREMENT_FIELD: usize = 3;
+pub(super) const NEXT_INCREMENT_FIELD: usize = 4;
+pub(super) const INCREMENT_FIELD: usize = 5;
+pub(super) const EFFECTIVE_FROM_FIELD: usize = 6;
+pub(super) const EFFECTIVE_TO_FIELD: usize = 7;
+pub(super) const COUNTRY_CODE_FIELD: usize = 8;
+pub(super) const AREA_CODE_FIELD: usize = 9;
+pub(super) const AREA_FIELD: usize = 10;
+pub(super) const RATE_STATUS_FIELD: usize = 11;
+pub(super) const PREFIX_CLOSED_FIELD: usize = 12;
+pub(super) const PREFIX_OPEN_FIELD: usize = 13;
+pub(super) const PREFIX_DELETED_FIELD: usize = 14;
+pub(super) const NPANXX_FIELD: usize = 15;
+pub(super) const EFFECTIVE_TIME_FIELD: usize = 16;
+pub(super) const RATE_CURRENCY_FIELD: usize = 17;
+pub(super) const DESTINATION_NAME_FIELD: usize = 18;
+pub(super) const FIRST_RATE_FIELD: usize = 19;
+pub(super) const ORIGIN_ZONE_FIELD: usize = 20;
+pub(super) const ORIGIN_PREFIXES_FIELD: usize = 21;
+pub(super) const JURISDICTION_FIELD: usize = 22;
+pub(super) const TIME_BAND_FIELD: usize = 23;
+pub(super) const SURCHARGE_FIELD: usize = 24;
+pub(super) const BAND_HOURS_FIELD: usize = 25;
+pub(super) const GRACE_PERIOD_FIELD: usize = 26;
+pub(super) const SHORT_CALL_SECONDS_FIELD: usize = 27;
+pub(super) const SHORT_CALL_FEE_FIELD: usize = 28;
+pub(super) const UNUSED_COLUMN_FIELD: usize = 29;
 
 /// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
 /// `spelling::plain`. A header belongs here only if it has one meaning; `proposal` handles the likely ones.
-pub(super) const COLUMNS: &[Column] = &[
-    Column::needed(
+pub(super) const RATE_SHEET_FIELDS: &[FieldSpec] = &[
+    FieldSpec::needed(
         "prefix",
         &[
             "code",
@@ -73,7 +73,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "prefix|prefixes|code|codes|digits dial|dialing|dialling|dialed|dialled|destination|dest|dst|called|e164",
         "prefix|prefixes phone|telephone|rate|code|international",
     ]),
-    Column::several(
+    FieldSpec::several(
         "rate",
         &[
             "interstate",
@@ -124,7 +124,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "permin",
         "inter|intra|interstate|intrastate|indeterminate|indet|ind|ij rate|price|cost ?permin",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "connect_fee",
         &["connectionfee", "connectcharge", "connectioncharge", "setupfee", "setupcharge", "setup", "callsetup"],
     )
@@ -133,7 +133,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "fee|cost|charge|price|rate percall",
         "flagfall",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "initial",
         &[
             "initialincrement",
@@ -154,7 +154,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "initial|init|first increment|inc|incr|interval|block|pulse|period ?billing ?seconds",
         "initblock",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "next",
         &[
             "nextincrement",
@@ -170,7 +170,7 @@ pub(super) const COLUMNS: &[Column] = &[
     .or(&[
         "next|subsequent|sub|succ|additional increment|inc|incr|interval|block|pulse|period|duration ?billing ?seconds",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "increment",
         &[
             "increments",
@@ -195,7 +195,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "billing block|step|pulse ?seconds",
         "billingblock",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "from",
         &[
             "effectivedate",
@@ -219,7 +219,7 @@ pub(super) const COLUMNS: &[Column] = &[
         "start|from|activation date ?utc|gmt",
         "valid from|since ?date ?utc|gmt",
     ]),
-    Column::optional(
+    FieldSpec::optional(
         "to",
         &[
             "enddate",
@@ -236,32 +236,32 @@ pub(super) const COLUMNS: &[Column] = &[
         ],
     )
     .or(&["end|expiry|expiration|expire date ?utc|gmt", "effective|valid until|till|to ?date ?utc|gmt"]),
-    Column::optional("country_code", &["cc", "countryprefix", "landervorwahl", "landesvorwahl"]),
-    Column::optional("area_code", &["areacodes", "ndc", "citycode", "citycodes"]),
-    Column::optional("area", &[]),
-    Column::repeated(
+    FieldSpec::optional("country_code", &["cc", "countryprefix", "landervorwahl", "landesvorwahl"]),
+    FieldSpec::optional("area_code", &["areacodes", "ndc", "citycode", "citycodes"]),
+    FieldSpec::optional("area", &[]),
+    FieldSpec::repeated(
         "status",
         &["state", "change", "comment", "comments", "remark", "remarks", "note", "notes", "bemerkung"],
     ),
-    Column::repeated("closed", &[]).or(&["blocked|barred|closed|disabled ?is"]),
-    Column::repeated("open", &[]).or(&["enabled|active ?is|rate"]),
-    Column::repeated("deleted", &[]),
-    Column::optional("npanxx", &["npanxxx"]),
-    Column::optional("from_time", &[]),
-    Column::optional(
+    FieldSpec::repeated("closed", &[]).or(&["blocked|barred|closed|disabled ?is"]),
+    FieldSpec::repeated("open", &[]).or(&["enabled|active ?is|rate"]),
+    FieldSpec::repeated("deleted", &[]),
+    FieldSpec::optional("npanxx", &["npanxxx"]),
+    FieldSpec::optional("from_time", &[]),
+    FieldSpec::optional(
         "currency",
         &["currencycode", "curr", "ccy", "wahrung", "waehrung", "devise", "moneda", "moeda", "valuta"],
     ),
-    Column::optional("destination", &[]),
-    Column::optional("first_rate", &[]),
-    Column::optional("origin", &["originzone", "origingroup", "originset"]),
-    Column::optional("origin_prefixes", &[]).or(&["origin|origination|originating|caller prefix|prefixes"]),
-    Column::optional("jurisdiction", &[]),
-    Column::optional("band", &["timeband"]),
-    Column::optional("surcharge", &[]),
-    Column::optional("band_hours", &[]),
-    Column::optional("grace_seconds", &[]).or(&["grace ?time|period|duration ?seconds"]),
-    Column::optional("short_call_seconds", &[]).or(&["short call|duration seconds|threshold|duration ?seconds"]),
-    Column::optional("short_call_fee", &[]).or(&["short call|duration fee|surcharge|charge|penalty ?call|percall"]),
-    Column::repeated("unused", &[]),
+    FieldSpec::optional("destination", &[]),
+    FieldSpec::optional("first_rate", &[]),
+    FieldSpec::optional("origin", &["originzone", "origingroup", "originset"]),
+    FieldSpec::optional("origin_prefixes", &[]).or(&["origin|origination|originating|caller prefix|prefixes"]),
+    FieldSpec::optional("jurisdiction", &[]),
+    FieldSpec::optional("band", &["timeband"]),
+    FieldSpec::optional("surcharge", &[]),
+    FieldSpec::optional("band_hours", &[]),
+    FieldSpec::optional("grace_seconds", &[]).or(&["grace ?time|period|duration ?seconds"]),
+    FieldSpec::optional("short_call_seconds", &[]).or(&["short call|duration seconds|threshold|duration ?seconds"]),
+    FieldSpec::optional("short_call_fee", &[]).or(&["short call|duration fee|surcharge|charge|penalty ?call|percall"]),
+    FieldSpec::repeated("unused", &[]),
 ];

@@ -4,31 +4,33 @@ mod checks;
 mod row;
 mod short_calls;
 
-use super::countries::CountryCheck;
+use super::countries::PrefixCountryCheck;
 use super::fields::{
-    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, DELETED, DESTINATION, FIRST_RATE, GRACE, INCREMENT,
-    INITIAL, NEXT, NPANXX, OPEN, PREFIX, RATE, SHORT_CALL_FEE, STATUS,
+    self, AREA_CODE_FIELD, AREA_FIELD, CONNECT_FEE_FIELD, COUNTRY_CODE_FIELD, DESTINATION_NAME_FIELD, FIRST_RATE_FIELD,
+    GRACE_PERIOD_FIELD, INCREMENT_FIELD, INITIAL_INCREMENT_FIELD, NEXT_INCREMENT_FIELD, NPANXX_FIELD,
+    PREFIX_CLOSED_FIELD, PREFIX_DELETED_FIELD, PREFIX_OPEN_FIELD, RATE_FIELD, RATE_PREFIX_FIELD, RATE_STATUS_FIELD,
+    SHORT_CALL_FEE_FIELD,
 };
 use super::header::names_destinations;
 use super::layouts::KnownLayout;
-use super::notes::{EffectiveDates, NoteReview, effective_date};
+use super::notes::{EffectiveDates, SheetNoteReview, effective_date};
 use super::prefixes::PrefixReader;
 use super::prices::{PriceColumn, price_columns};
 use super::qualifiers::{self, QualifierReader};
 use super::remark::{StatusColumns, known};
-use super::review::{ColumnReview, ContentKind};
+use super::review::{ColumnContentKind, UnmappedColumnReview};
 use super::stored_options::{self, IgnoredNotes};
-use super::{CurrencyMention, DeletionPolicy, MissingColumns, RateList, RateOptions, Removal};
+use super::{AbsentRateColumns, CurrencyMention, DeletedPrefixPolicy, RateList, RateOptions, RateRemoval};
 use crate::DateOrder;
-use crate::cells::Cells;
-use crate::columns::{Column, Layout};
+use crate::cells::RecordCells;
+use crate::columns::{ColumnLayout, FieldSpec};
 use crate::currency;
 use crate::dates::{CellDateTime, DateParser};
 use crate::file_errors::FileErrors;
-use crate::list::{DuplicateTracker, Report};
+use crate::list::{DuplicateTracker, InterpretationReport};
 use crate::money::PriceUnit;
-use crate::preview::{Answer, Preview};
-use crate::sheet::{ImportFormat, Note};
+use crate::preview::{FilePreview, ImportQuestionAnswer};
+use crate::sheet::{ImportFormat, SheetNote};
 use crate::spelling::plain;
 use crate::survey::ColumnSurvey;
 use checks::check_setup_charge;
@@ -36,27 +38,27 @@ use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use schema::Price;
-use schema::import_options::{DecimalSign, DuplicatePolicy, ImportOptions, PrefixStatus};
-use schema::qualifier::Qualifier;
+use schema::import_options::{DecimalSign, DuplicateRatePolicy, ImportOptions, PrefixStatus};
+use schema::qualifier::RateQualifier;
 use schema::time::show_short;
 
 /// The state of a rate sheet that is being read.
 #[derive(Debug)]
-pub(super) struct RateFormat {
+pub(super) struct RateSheetFormat {
     list: RateList,
     profile: ImportOptions,
     known_layout: Option<&'static KnownLayout>,
-    countries: CountryCheck,
+    countries: PrefixCountryCheck,
     prefixes: PrefixReader,
     remarks: StatusColumns,
-    review: ColumnReview,
-    notes: NoteReview,
+    review: UnmappedColumnReview,
+    notes: SheetNoteReview,
     ignored_notes: IgnoredNotes,
     pub(super) qualifiers: QualifierReader,
     prices: Vec<PriceColumn>,
     /// Whether the file distinguishes rates by any qualifier.
     is_qualified: bool,
-    seen: FxHashMap<Qualifier, DuplicateTracker>,
+    seen: FxHashMap<RateQualifier, DuplicateTracker>,
     /// The number of prefixes read so far, including duplicates.
     count: usize,
     dates: DateParser,
@@ -81,7 +83,7 @@ pub(super) struct RateFormat {
     unpriced: PrefixCount,
     /// Rows whose destination name could not be stored.
     nameless: PrefixCount,
-    deleted: (DeletionPolicy, PrefixCount),
+    deleted: (DeletedPrefixPolicy, PrefixCount),
 }
 
 /// A count of prefixes, and the first line with one.
@@ -126,10 +128,10 @@ struct TotalsRowDetector {
 }
 
 impl TotalsRowDetector {
-    fn add(&mut self, cells: &Cells<'_>, rate: Decimal) {
+    fn add(&mut self, cells: &RecordCells<'_>, rate: Decimal) {
         // Two short prefixes may add up to a third by chance, but their rates are very unlikely to as well.
-        let enough = if cells.layout.place(DESTINATION).is_some() { 2 } else { 3 };
-        let prefix = cells.text(PREFIX).parse::<u64>().map_or(0, u128::from);
+        let enough = if cells.layout.place(DESTINATION_NAME_FIELD).is_some() { 2 } else { 3 };
+        let prefix = cells.text(RATE_PREFIX_FIELD).parse::<u64>().map_or(0, u128::from);
         self.line = (self.rows >= enough && prefix > 0 && (prefix, rate) == (self.prefixes, self.rates))
             .then_some(cells.line());
         (self.rows, self.prefixes, self.rates) =
@@ -163,8 +165,8 @@ enum RateStatus {
     Absent,
 }
 
-impl ImportFormat for RateFormat {
-    const COLUMNS: &'static [Column] = fields::COLUMNS;
+impl ImportFormat for RateSheetFormat {
+    const COLUMNS: &'static [FieldSpec] = fields::RATE_SHEET_FIELDS;
 
     const MAX_ROWS: usize = 10_000_000;
 
@@ -177,50 +179,50 @@ impl ImportFormat for RateFormat {
     }
 
     /// A signature or an address may reach into the columns of the prefix and the rate.
-    fn is_text(cells: &Cells<'_>) -> bool {
+    fn is_text(cells: &RecordCells<'_>) -> bool {
         let is_text =
             |text: &str| text.is_empty() || text.starts_with(char::is_alphabetic) && text.contains([' ', ':']);
-        [PREFIX, COUNTRY_CODE, RATE].into_iter().all(|column| is_text(cells.text(column)))
-            && [PREFIX, RATE].into_iter().any(|column| cells.text(column).contains(':'))
-            && (cells.text(RATE).is_empty() || crate::money::money(cells.text(RATE), None).is_err())
+        [RATE_PREFIX_FIELD, COUNTRY_CODE_FIELD, RATE_FIELD].into_iter().all(|column| is_text(cells.text(column)))
+            && [RATE_PREFIX_FIELD, RATE_FIELD].into_iter().any(|column| cells.text(column).contains(':'))
+            && (cells.text(RATE_FIELD).is_empty() || crate::money::money(cells.text(RATE_FIELD), None).is_err())
     }
 
-    fn settle(layout: &mut Layout) {
-        let adopt = |layout: &mut Layout, column: usize, header: &str| {
+    fn settle(layout: &mut ColumnLayout) {
+        let adopt = |layout: &mut ColumnLayout, column: usize, header: &str| {
             let found = layout.unmapped.iter().copied().find(|place| plain(&layout.headers[*place]) == header);
             if let Some(place) = found.filter(|_| layout.place(column).is_none()) {
                 layout.adopt(column, place);
             }
         };
-        let is = |layout: &Layout, column: usize, header: &str| {
+        let is = |layout: &ColumnLayout, column: usize, header: &str| {
             layout.header(column).is_some_and(|own| plain(own) == header)
         };
         // These headers have a clear meaning only next to each other.
-        if layout.place(PREFIX).is_none() {
-            adopt(layout, NPANXX, "npa");
+        if layout.place(RATE_PREFIX_FIELD).is_none() {
+            adopt(layout, NPANXX_FIELD, "npa");
         }
-        if is(layout, NPANXX, "npa") || is(layout, PREFIX, "npa") {
-            adopt(layout, AREA_CODE, "nxx");
+        if is(layout, NPANXX_FIELD, "npa") || is(layout, RATE_PREFIX_FIELD, "npa") {
+            adopt(layout, AREA_CODE_FIELD, "nxx");
         }
-        adopt(layout, RATE, "rates");
-        adopt(layout, RATE, "nextrate");
-        adopt(layout, RATE, "nextprice");
+        adopt(layout, RATE_FIELD, "rates");
+        adopt(layout, RATE_FIELD, "nextrate");
+        adopt(layout, RATE_FIELD, "nextprice");
         for (next, first) in [("pricen", "price1"), ("nextrate", "initialrate"), ("nextprice", "firstprice")] {
-            if is(layout, RATE, next) {
-                adopt(layout, FIRST_RATE, first);
+            if is(layout, RATE_FIELD, next) {
+                adopt(layout, FIRST_RATE_FIELD, first);
             }
         }
-        for code in [NPANXX, AREA_CODE, COUNTRY_CODE] {
-            if layout.place(PREFIX).is_none() {
-                layout.rename(code, PREFIX);
+        for code in [NPANXX_FIELD, AREA_CODE_FIELD, COUNTRY_CODE_FIELD] {
+            if layout.place(RATE_PREFIX_FIELD).is_none() {
+                layout.rename(code, RATE_PREFIX_FIELD);
             }
         }
         // Next to an initial increment, `increment` is the subsequent one.
-        if layout.place(INITIAL).is_some() && layout.place(NEXT).is_none() {
-            layout.rename(INCREMENT, NEXT);
+        if layout.place(INITIAL_INCREMENT_FIELD).is_some() && layout.place(NEXT_INCREMENT_FIELD).is_none() {
+            layout.rename(INCREMENT_FIELD, NEXT_INCREMENT_FIELD);
         }
-        if let Some(place) = names_destinations(layout).filter(|_| layout.place(DESTINATION).is_none()) {
-            layout.adopt(DESTINATION, place);
+        if let Some(place) = names_destinations(layout).filter(|_| layout.place(DESTINATION_NAME_FIELD).is_none()) {
+            layout.adopt(DESTINATION_NAME_FIELD, place);
         }
     }
 
@@ -236,16 +238,20 @@ impl ImportFormat for RateFormat {
         self.ignored_notes.amend(profile);
     }
 
-    fn propose(preview: &mut Preview, survey: &ColumnSurvey) {
+    fn propose(preview: &mut FilePreview, survey: &ColumnSurvey) {
         super::proposal::propose(preview, survey);
     }
 
     fn given(&self) -> Vec<usize> {
-        self.profile.prefix.map(|_| PREFIX).into_iter().collect()
+        self.profile.prefix.map(|_| RATE_PREFIX_FIELD).into_iter().collect()
     }
 
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
-        for (column, other) in [(INCREMENT, INITIAL), (INCREMENT, NEXT), (NPANXX, PREFIX)] {
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
+        for (column, other) in [
+            (INCREMENT_FIELD, INITIAL_INCREMENT_FIELD),
+            (INCREMENT_FIELD, NEXT_INCREMENT_FIELD),
+            (NPANXX_FIELD, RATE_PREFIX_FIELD),
+        ] {
             if let (Some(place), Some(_)) = (layout.place(column), layout.place(other)) {
                 let what = format!("the file also has a column for `{}`", Self::COLUMNS[other].name);
                 let hint = format!("skip one of them, for example with {}", layout.ignore_option(place));
@@ -254,7 +260,7 @@ impl ImportFormat for RateFormat {
                 errors.offer(both.map(|place| layout.ignore_answer(place)));
             }
         }
-        if let Some(place) = layout.place(PREFIX).filter(|_| self.profile.prefix.is_some()) {
+        if let Some(place) = layout.place(RATE_PREFIX_FIELD).filter(|_| self.profile.prefix.is_some()) {
             let hint = format!(
                 "if these are callers, use {}; else remove --prefix",
                 layout.map_option(place, "origin_prefixes")
@@ -273,37 +279,42 @@ impl ImportFormat for RateFormat {
         self.check_units(layout, errors);
         self.check_dates(layout, errors);
         self.prefixes = PrefixReader::of(layout, &self.profile);
-        (self.remarks, self.review) = (StatusColumns::of(layout, self.known_layout), ColumnReview::of(layout));
+        (self.remarks, self.review) = (StatusColumns::of(layout, self.known_layout), UnmappedColumnReview::of(layout));
         // An area column holds either codes or names.
-        for (column, kind) in [(DESTINATION, ContentKind::Name), (AREA, ContentKind::Identifier)] {
+        for (column, kind) in
+            [(DESTINATION_NAME_FIELD, ColumnContentKind::Name), (AREA_FIELD, ColumnContentKind::Identifier)]
+        {
             if let Some(place) = layout.place(column).filter(|_| !layout.is_explicit(column)) {
                 self.review.watch(place, kind, Self::COLUMNS[column].name);
             }
         }
         self.list.given_increments = self.profile.prefix_increments.iter().map(|(prefix, _)| *prefix).collect();
-        self.list.silent = MissingColumns {
-            destination: layout.place(DESTINATION).is_none(),
-            connect_fee: layout.place(CONNECT_FEE).is_none(),
-            grace: layout.place(GRACE).is_none(),
-            short_call_fee: layout.place(SHORT_CALL_FEE).is_none(),
-            steps: layout.lacks(&[INITIAL, NEXT, INCREMENT]).len() == 3 && self.profile.increment.is_none(),
+        self.list.silent = AbsentRateColumns {
+            destination: layout.place(DESTINATION_NAME_FIELD).is_none(),
+            connect_fee: layout.place(CONNECT_FEE_FIELD).is_none(),
+            grace: layout.place(GRACE_PERIOD_FIELD).is_none(),
+            short_call_fee: layout.place(SHORT_CALL_FEE_FIELD).is_none(),
+            steps: layout.lacks(&[INITIAL_INCREMENT_FIELD, NEXT_INCREMENT_FIELD, INCREMENT_FIELD]).len() == 3
+                && self.profile.increment.is_none(),
         };
     }
 
     /// Whether a line is a rate row rather than a heading or note. `Cuba,53,,,Blocked` is one: it blocks a whole
     /// country and needs no price.
-    fn is_row(cells: &Cells<'_>) -> bool {
+    fn is_row(cells: &RecordCells<'_>) -> bool {
         let is_filled = |column: usize| !cells.text(column).is_empty();
-        let has_status = || is_filled(STATUS) && known(cells.text(STATUS)) != Some(PrefixStatus::Open);
-        cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit())
-            && ([RATE, CLOSED, OPEN, DELETED].into_iter().any(is_filled) || has_status())
+        let has_status =
+            || is_filled(RATE_STATUS_FIELD) && known(cells.text(RATE_STATUS_FIELD)) != Some(PrefixStatus::Open);
+        cells.text(COUNTRY_CODE_FIELD).contains(|sign: char| sign.is_ascii_digit())
+            && ([RATE_FIELD, PREFIX_CLOSED_FIELD, PREFIX_OPEN_FIELD, PREFIX_DELETED_FIELD].into_iter().any(is_filled)
+                || has_status())
     }
 
-    fn pass(&mut self, cells: &Cells<'_>) {
+    fn pass(&mut self, cells: &RecordCells<'_>) {
         self.prefixes.heading(cells);
     }
 
-    fn note(&mut self, note: &Note<'_>, errors: &mut FileErrors) {
+    fn note(&mut self, note: &SheetNote<'_>, errors: &mut FileErrors) {
         // A note below the first row comes too late to date the rows.
         if self.count == 0 && self.list.begin.is_none() {
             self.list.begin = effective_date(note, &self.profile, errors);
@@ -312,8 +323,8 @@ impl ImportFormat for RateFormat {
         self.notes.review(note, &self.profile, errors);
     }
 
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
-        let name = cells.text(DESTINATION);
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
+        let name = cells.text(DESTINATION_NAME_FIELD);
         self.review.row(cells, name, errors);
         let codes = self.prefixes.read(cells, name, errors);
         let known = codes.as_deref().unwrap_or_default();
@@ -346,7 +357,7 @@ impl ImportFormat for RateFormat {
         self.count
     }
 
-    fn finish(&mut self, report: Report, errors: &mut FileErrors) {
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors) {
         self.put_held(errors);
         self.prefixes.finish(errors);
         self.finish_notes(errors);
@@ -355,7 +366,7 @@ impl ImportFormat for RateFormat {
         {
             let what = "the row has no effective date, but other rows begin in the future";
             errors.line(line, what.into(), "give the date of such rows with --from DATE".into());
-            errors.offer([Answer::input("from", "", "DATE")]);
+            errors.offer([ImportQuestionAnswer::input("from", "", "DATE")]);
         }
         if let Some(label) = self.profile.from_note.as_ref().filter(|_| self.blanks.has_undated_row)
             && self.list.begin.is_none()
@@ -363,7 +374,7 @@ impl ImportFormat for RateFormat {
         {
             let what = format!("no title above the rows gives an effective date after {label:?}");
             errors.line(1, what, "give it with --from DATE".into());
-            errors.offer([Answer::input("from", "", "DATE")]);
+            errors.offer([ImportQuestionAnswer::input("from", "", "DATE")]);
         }
         if let Some(line) = self.sums.line {
             errors.line(
@@ -372,7 +383,7 @@ impl ImportFormat for RateFormat {
                 "remove it, or label it `Total`".into(),
             );
         }
-        let Report { columns, mut notes, mut warnings } = report;
+        let InterpretationReport { columns, mut notes, mut warnings } = report;
         if let Some(KnownLayout { name, source, caution, .. }) = self.known_layout {
             notes.insert(0, format!("read with the layout of {name}. Source: {source}"));
             warnings.extend(caution.clone());
@@ -384,37 +395,38 @@ impl ImportFormat for RateFormat {
         notes.extend(self.closed.note("blocked prefixes"));
         let (deleted, tally) = self.deleted;
         notes.extend(tally.note(match deleted {
-            DeletionPolicy::Removed => "deleted prefixes that fall back to a shorter prefix",
-            DeletionPolicy::Closed => {
+            DeletedPrefixPolicy::Removed => "deleted prefixes that fall back to a shorter prefix",
+            DeletedPrefixPolicy::Closed => {
                 "deleted prefixes among them (with `--deleted removed` they fall back to a shorter prefix)"
             }
         }));
         self.list.zones = std::mem::take(&mut self.qualifiers.zones);
         let zones = self.list.zones.len();
         notes.extend((zones > 0).then(|| format!("origin zones made from the file's caller prefixes: {zones}")));
-        self.list.report = Report { columns, notes, warnings };
+        self.list.report = InterpretationReport { columns, notes, warnings };
     }
 }
 
 /// Whether a line has only a prefix, and so continues the destination above. In a file without destination names such a
 /// line is a row that lacks its price.
-fn is_code_alone(cells: &Cells<'_>) -> bool {
-    let codes = [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
-    cells.layout.place(DESTINATION).is_some() && cells.record.written().count() == codes
+fn is_code_alone(cells: &RecordCells<'_>) -> bool {
+    let codes =
+        [RATE_PREFIX_FIELD, COUNTRY_CODE_FIELD].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
+    cells.layout.place(DESTINATION_NAME_FIELD).is_some() && cells.record.written().count() == codes
 }
 
-impl RateFormat {
+impl RateSheetFormat {
     pub(super) fn new(options: RateOptions) -> Self {
         let RateOptions { deck, from, replace, dates, decimal, deleted, now } = options;
         Self {
             list: RateList { now, begin: from, ..RateList::new(deck, replace) },
             profile: ImportOptions::default(),
             known_layout: None,
-            countries: CountryCheck::default(),
+            countries: PrefixCountryCheck::default(),
             prefixes: PrefixReader::default(),
             remarks: StatusColumns::default(),
-            review: ColumnReview::default(),
-            notes: NoteReview::default(),
+            review: UnmappedColumnReview::default(),
+            notes: SheetNoteReview::default(),
             ignored_notes: IgnoredNotes::default(),
             qualifiers: QualifierReader::default(),
             prices: Vec::new(),
@@ -488,7 +500,7 @@ impl RateFormat {
                     .map(|order| date.and_then(|date| date.begin(order, None)).map_or_else(String::new, show_short));
                 let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
                 errors.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
-                errors.offer(Answer::each("dates", &["day-first", "month-first"]));
+                errors.offer(ImportQuestionAnswer::each("dates", &["day-first", "month-first"]));
                 // Only US carriers price by jurisdiction.
                 if first.price.qualifier.jurisdiction().is_some() {
                     errors.propose(1);
@@ -512,7 +524,7 @@ impl RateFormat {
             return errors.line(line, what, "correct the dates".into());
         }
         let qualifier = self.is_qualified.then_some(price.qualifier);
-        let removal = Removal { prefix: price.prefix, qualifier, since: price.from };
+        let removal = RateRemoval { prefix: price.prefix, qualifier, since: price.from };
         if draft.status == RateStatus::Absent {
             if !price.qualifier.is_surcharge() {
                 self.unpriced.count(line);
@@ -522,7 +534,7 @@ impl RateFormat {
         if draft.status == RateStatus::Deleted {
             let (deleted, tally) = &mut self.deleted;
             tally.count(line);
-            if *deleted == DeletionPolicy::Removed {
+            if *deleted == DeletedPrefixPolicy::Removed {
                 return self.list.removed.push(removal);
             }
         }
@@ -540,7 +552,7 @@ impl RateFormat {
             let is_comparable = was == Price { rate: was.rate, destination: was.destination, ..price };
             if let Some(choice) = self.profile.duplicates.filter(|_| is_comparable) {
                 self.duplicates.count(line);
-                if (price.rate > was.rate) == (choice == DuplicatePolicy::Highest) {
+                if (price.rate > was.rate) == (choice == DuplicateRatePolicy::Highest) {
                     self.list.rates.put(&price);
                 }
                 return;
@@ -551,7 +563,10 @@ impl RateFormat {
             let option =
                 if is_comparable { ", or choose with --duplicates highest or --duplicates lowest" } else { "" };
             errors.line(line, what, format!("remove one of the lines{option}"));
-            errors.offer(Answer::each("duplicates", if is_comparable { &["highest", "lowest"] } else { &[] }));
+            errors.offer(ImportQuestionAnswer::each(
+                "duplicates",
+                if is_comparable { &["highest", "lowest"] } else { &[] },
+            ));
         }
     }
 }

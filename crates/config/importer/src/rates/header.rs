@@ -1,8 +1,8 @@
 //! Interprets a rate sheet's header beyond its field names: units, time zones, and the column with destination names.
 
-use super::fields::{CONNECT_FEE, RATE};
+use super::fields::{CONNECT_FEE_FIELD, RATE_FIELD};
 use super::vocabulary::{LOCAL_CURRENCY_WORDS, PRICE_UNITS, PricingAspect, TIME_ZONE_WORDS, UNSUPPORTED_UNITS};
-use crate::columns::Layout;
+use crate::columns::ColumnLayout;
 use crate::currency;
 use crate::money::PriceUnit;
 use crate::phrase::header_words;
@@ -12,9 +12,9 @@ use crate::spelling::{plain, words};
 pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &'static str)> {
     let words: Vec<String> = words(header).collect();
     let has = |units: &[&str]| words.iter().skip(1).any(|word| units.contains(&word.as_str()));
-    let is_money = matches!(column, RATE | CONNECT_FEE);
+    let is_money = matches!(column, RATE_FIELD | CONNECT_FEE_FIELD);
     let is_plural = header.to_lowercase().contains("e(s)");
-    if column == RATE && has(&["s", "sec", "secs", "second", "seconds", "hour"]) && !is_plural {
+    if column == RATE_FIELD && has(&["s", "sec", "secs", "second", "seconds", "hour"]) && !is_plural {
         return Some((
             "the rates are not per minute",
             "give their unit, for example with --rate-unit whole/1 for rates per second",
@@ -42,7 +42,7 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
             "give the unit with --rate-unit cents or --rate-unit whole",
         ));
     }
-    let hint = if column == RATE {
+    let hint = if column == RATE_FIELD {
         "make sure that the rates are per minute and in the deck's currency, then give --rate-unit whole or \
          --rate-unit cents; for rates per 30 seconds, --rate-unit whole/30"
     } else {
@@ -62,7 +62,7 @@ fn is_understood(column: usize, header: &str) -> bool {
     for (at, token) in tokens.iter().copied().enumerate() {
         let word = plain(token);
         is_unit |= matches!(word.as_str(), "per" | "pro" | "par" | "por" | "je" | "in" | "en" | "x");
-        let is_basis = if column == RATE {
+        let is_basis = if column == RATE_FIELD {
             matches!(word.as_str(), "min" | "mins" | "minute" | "minutes" | "minuten" | "minuto")
         } else {
             matches!(word.as_str(), "call" | "anruf" | "appel" | "llamada")
@@ -108,7 +108,7 @@ pub(super) fn zone(header: &str) -> HeaderTimeZone {
 }
 
 /// The unmapped column that names the destination of each row; the most specific one if there are several.
-pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
+pub(super) fn names_destinations(layout: &ColumnLayout) -> Option<usize> {
     const DESTINATION_HEADERS: [&str; 22] = [
         "destinationname",
         "destinations",

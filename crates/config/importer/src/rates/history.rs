@@ -4,7 +4,7 @@
 
 use super::RateList;
 use super::schedule::has_same_terms;
-use crate::list::Summary;
+use crate::list::ChangeSummary;
 use primitives::clock::Wall;
 use schema::Price;
 use schema::tables::Rates as Body;
@@ -77,7 +77,7 @@ impl RateList {
     }
 
     /// Counts the changes as the operator sees them: a rate that only stays for past calls is changed or removed.
-    pub(super) fn count_changes(&self, there: &Body, summary: &mut Summary) {
+    pub(super) fn count_changes(&self, there: &Body, summary: &mut ChangeSummary) {
         there.differences(&self.rates, |was, is| match (was, is) {
             (None, Some(is)) => {
                 let is_successor = is.from == Some(self.now) && self.changes_now(&is);

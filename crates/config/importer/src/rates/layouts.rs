@@ -4,7 +4,7 @@
 
 use crate::columns::MAX_COLUMNS;
 use crate::header_search::header_candidates;
-use crate::record::Record;
+use crate::record::CsvRecord;
 use crate::spelling::plain;
 use crate::values::flag;
 use crate::values::whole;
@@ -43,13 +43,13 @@ pub(super) struct KnownLayout {
     /// The headers of columns that affect no price.
     ignored: Vec<String>,
     #[serde(default)]
-    rules: BTreeMap<String, ColumnRule>,
+    rules: BTreeMap<String, ColumnValueRule>,
 }
 
 /// The values that a column may have. Without any, all rows must have the same one.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ColumnRule {
+pub(super) struct ColumnValueRule {
     #[serde(default)]
     open: Vec<String>,
     #[serde(default)]
@@ -79,7 +79,7 @@ impl KnownLayout {
         })
     }
 
-    fn complete(&self, line: &Record, profile: &mut ImportOptions) {
+    fn complete(&self, line: &CsvRecord, profile: &mut ImportOptions) {
         let mapped: Vec<String> = profile.columns.iter().filter_map(|(_, field)| field.clone()).collect();
         for header in line.written().take(MAX_COLUMNS) {
             if let Some(field) = by_header(&self.fields, header).filter(|field| !mapped.contains(field)) {
@@ -96,12 +96,12 @@ impl KnownLayout {
         }
     }
 
-    pub(super) fn rule(&self, header: &str) -> Option<&ColumnRule> {
+    pub(super) fn rule(&self, header: &str) -> Option<&ColumnValueRule> {
         by_header(&self.rules, header)
     }
 }
 
-impl ColumnRule {
+impl ColumnValueRule {
     /// The status that a cell gives to its row. `previous` is the last accepted cell above it.
     pub(super) fn status(&self, text: &str, previous: Option<&str>) -> Option<PrefixStatus> {
         let is = |value: &String| {

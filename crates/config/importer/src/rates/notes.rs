@@ -6,24 +6,24 @@
 use super::figures::{TextFigures, is_month};
 use super::proposal::{is_skippable, stated_increment};
 use super::vocabulary::{
-    BOILERPLATE_WORDS, CHANGE_REMARKS, COLOUR_WORDS, LOCAL_CURRENCY_WORDS, PricingAspect, SENTENCE_WORDS,
+    BOILERPLATE_WORDS, COLOUR_LEGEND_WORDS, LOCAL_CURRENCY_WORDS, PRICE_CHANGE_REMARKS, PricingAspect, SENTENCE_WORDS,
     START_DATE_WORDS,
 };
 use crate::DateOrder;
 use crate::currency;
 use crate::file_errors::{FileErrors, excerpt};
-use crate::preview::Answer;
-use crate::sheet::Note;
+use crate::preview::ImportQuestionAnswer;
+use crate::sheet::SheetNote;
 use crate::spelling::{plain, words};
 use primitives::clock::{DAY_MS, Wall};
 use schema::error::SourceLine;
 use schema::import_options::{ImportOptions, normalized, quoted};
 
 /// The most notes reported at a time. The others appear once these are resolved.
-const MAX_REPORTED_NOTES: usize = 10;
+const MAX_REPORTED_SHEET_NOTES: usize = 10;
 
 /// The most notes kept for checking at the end of the file.
-const MAX_DEFERRED_NOTES: usize = 1_000;
+const MAX_DEFERRED_SHEET_NOTES: usize = 1_000;
 
 /// A line with more words than this is a sentence.
 const MAX_TITLE_WORDS: usize = 8;
@@ -36,7 +36,7 @@ pub(super) struct PricingNote {
     /// The command-line option that makes the import ignore this note.
     pub(super) ignore: String,
     /// The same as answers.
-    pub(super) answers: Vec<Answer>,
+    pub(super) answers: Vec<ImportQuestionAnswer>,
     /// The text before the first digit, by which the note can be found in later files.
     label: String,
 }
@@ -52,7 +52,7 @@ pub(super) struct EffectiveDates {
 
 /// The state of the review of a rate sheet's notes: its titles, footnotes and other text outside the rows.
 #[derive(Debug, Default)]
-pub(super) struct NoteReview {
+pub(super) struct SheetNoteReview {
     reported: usize,
     /// Notes that concern only the effective date, which the rows may also specify. Each has its dates, and whether it
     /// mentions a start.
@@ -61,9 +61,9 @@ pub(super) struct NoteReview {
     pub(super) currencies: Vec<(&'static str, PricingNote)>,
 }
 
-impl NoteReview {
-    pub(super) fn review(&mut self, note: &Note<'_>, profile: &ImportOptions, errors: &mut FileErrors) {
-        if self.reported >= MAX_REPORTED_NOTES || profile.ignores(note.text, note.sheet) {
+impl SheetNoteReview {
+    pub(super) fn review(&mut self, note: &SheetNote<'_>, profile: &ImportOptions, errors: &mut FileErrors) {
+        if self.reported >= MAX_REPORTED_SHEET_NOTES || profile.ignores(note.text, note.sheet) {
             return;
         }
         let text = without_noise(note.text);
@@ -101,7 +101,7 @@ impl NoteReview {
         let is_immediate = figures.dates.is_empty() && (has("immediately") || has("immediate"));
         let names_start = START_DATE_WORDS.has_any(&words) && !is_immediate || has("from") && !figures.dates.is_empty();
         if names_start || !figures.dates.is_empty() {
-            if self.dated.len() == MAX_DEFERRED_NOTES {
+            if self.dated.len() == MAX_DEFERRED_SHEET_NOTES {
                 return self.report(&PricingNote::of(note), PricingAspect::Unknown, None, errors);
             }
             self.dated.push((PricingNote::of(note), names_start, figures));
@@ -128,27 +128,27 @@ impl NoteReview {
 
     fn report(&mut self, doubt: &PricingNote, concern: PricingAspect, date: Option<Wall>, errors: &mut FileErrors) {
         self.reported += 1;
-        if self.reported > MAX_REPORTED_NOTES {
+        if self.reported > MAX_REPORTED_SHEET_NOTES {
             return;
         }
         let ignore = &doubt.ignore;
         let label = Some(&*doubt.label).filter(|label| label.len() > 2 && concern == PricingAspect::StartDate);
-        let mut answers = Vec::from_iter(label.map(|label| Answer::new("from_note", label)));
+        let mut answers = Vec::from_iter(label.map(|label| ImportQuestionAnswer::new("from_note", label)));
         if concern == PricingAspect::StartDate {
-            answers.extend(date.map(|date| Answer::new("from", schema::time::show_short(date))));
+            answers.extend(date.map(|date| ImportQuestionAnswer::new("from", schema::time::show_short(date))));
             if let Some(first) = answers.first_mut() {
                 first.is_proposed = date.is_some() && START_DATE_WORDS.has_any(&words(&doubt.text).collect::<Vec<_>>());
             }
-            answers.push(Answer::input("from", "", "DATE"));
+            answers.push(ImportQuestionAnswer::input("from", "", "DATE"));
         }
         if concern == PricingAspect::TimeZone {
-            answers.push(Answer::input("timezone", "", "ZONE"));
+            answers.push(ImportQuestionAnswer::input("timezone", "", "ZONE"));
         }
         let increment = stated_increment(&doubt.text).filter(|_| concern == PricingAspect::Increment);
-        answers.extend(increment.map(|both| Answer::new("increment", both).proposed()));
+        answers.extend(increment.map(|both| ImportQuestionAnswer::new("increment", both).proposed()));
         if concern == PricingAspect::Increment {
-            answers.push(Answer::input("increment", "", "INITIAL/NEXT"));
-            answers.push(Answer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
+            answers.push(ImportQuestionAnswer::input("increment", "", "INITIAL/NEXT"));
+            answers.push(ImportQuestionAnswer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
         }
         let hint = match concern {
             PricingAspect::StartDate => {
@@ -182,13 +182,13 @@ impl NoteReview {
 }
 
 impl PricingNote {
-    fn of(note: &Note<'_>) -> Self {
+    fn of(note: &SheetNote<'_>) -> Self {
         let start: String = note.text.chars().take_while(|sign| !sign.is_control()).take(40).collect();
         let mut ignore = format!("--ignore-note{}", quoted(&start));
-        let mut answers = vec![Answer::new("ignore_note", start.clone())];
+        let mut answers = vec![ImportQuestionAnswer::new("ignore_note", start.clone())];
         if let Some(sheet) = note.sheet.filter(|sheet| *sheet != note.text) {
             ignore += &format!(" (or all of them with --ignore-note{})", quoted(sheet));
-            answers.push(Answer::new("ignore_note", sheet));
+            answers.push(ImportQuestionAnswer::new("ignore_note", sheet));
         }
         let is_label = |token: &&str| !token.contains(|sign: char| sign.is_ascii_digit()) && !is_month(&plain(token));
         let label = start.split_whitespace().take_while(is_label).collect::<Vec<_>>().join(" ");
@@ -198,7 +198,7 @@ impl PricingNote {
 }
 
 /// Reads the effective date from the note that `--from-note` names; `None` for other notes.
-pub(super) fn effective_date(note: &Note<'_>, profile: &ImportOptions, errors: &mut FileErrors) -> Option<Wall> {
+pub(super) fn effective_date(note: &SheetNote<'_>, profile: &ImportOptions, errors: &mut FileErrors) -> Option<Wall> {
     let text = normalized(note.text);
     let (_, rest) = text.split_once(profile.from_note.as_deref()?)?;
     let dates = TextFigures::of_note(rest, &words(rest).collect::<Vec<_>>()).dates;
@@ -217,9 +217,9 @@ pub(super) fn effective_date(note: &Note<'_>, profile: &ImportOptions, errors: &
         }
         ([Some(_)], _) if is_plain => (
             "choose with --dates day-first or --dates month-first",
-            Answer::each("dates", &["day-first", "month-first"]),
+            ImportQuestionAnswer::each("dates", &["day-first", "month-first"]),
         ),
-        _ => ("give it with --from DATE", vec![Answer::input("from", "", "DATE")]),
+        _ => ("give it with --from DATE", vec![ImportQuestionAnswer::input("from", "", "DATE")]),
     };
     let what = format!("the note {:?} does not name one unambiguous day", excerpt(note.text, 160));
     errors.at(note.place.clone(), what, hint.into());
@@ -294,15 +294,15 @@ fn phrases(text: &str, words: &[String]) -> Option<PricingAspect> {
         .then_some(PricingAspect::TimeZone)
 }
 
-/// Whether a line explains a colour or a mark, which the rows do not show: `Red: premium`, `Piros = tiltott`. A mark for
-/// a changed price needs no attention.
+/// Whether a line explains a colour or a mark, which the rows do not show: `Red: premium`, `Piros = tiltott`. A mark
+/// for a changed price needs no attention.
 fn is_legend(text: &str) -> bool {
     let text = text.trim_matches(['=', ' ']);
     let Some((mark, meaning)) = text.split_once('=').or_else(|| text.split_once(':')) else { return false };
     let [mark, meaning] = [mark, meaning].map(|part| words(part).collect::<Vec<_>>());
     let is_known_label = BOILERPLATE_WORDS.has_any(&mark) || PricingAspect::of(&mark).next().is_some();
-    let is_harmless = meaning.is_empty() || CHANGE_REMARKS.has_any(&meaning);
-    (COLOUR_WORDS.has_any(&mark) || text.contains('=') && !is_known_label) && !is_harmless
+    let is_harmless = meaning.is_empty() || PRICE_CHANGE_REMARKS.has_any(&meaning);
+    (COLOUR_LEGEND_WORDS.has_any(&mark) || text.contains('=') && !is_known_label) && !is_harmless
 }
 
 /// Whether a line is a sentence that has other words than boilerplate, dates, currencies and proper names.

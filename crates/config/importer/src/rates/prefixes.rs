@@ -1,17 +1,17 @@
 //! The prefixes of a row, which may be spread over columns for the country, the area and the whole code.
 
-use super::fields::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
-use super::vocabulary::NETWORK_WORDS;
-use crate::cells::{Cells, ReportedError};
-use crate::columns::Layout;
+use super::fields::{AREA_CODE_FIELD, AREA_FIELD, COUNTRY_CODE_FIELD, NPANXX_FIELD, RATE_PREFIX_FIELD};
+use super::vocabulary::NETWORK_TYPE_WORDS;
+use crate::cells::{AlreadyReportedError, RecordCells};
+use crate::columns::ColumnLayout;
 use crate::file_errors::FileErrors;
 use crate::prefix_cell::{CellPrefixes, codes, codes_with};
-use crate::preview::Answer;
+use crate::preview::ImportQuestionAnswer;
 use crate::spelling::words;
 use crate::values::CellResult;
 use schema::country::{code_of, trunk_prefix_of};
 use schema::digits::Prefix;
-use schema::import_options::{DashMeaning, ImportOptions};
+use schema::import_options::{ImportOptions, PrefixDashMeaning};
 
 /// The format of the prefix column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -35,7 +35,7 @@ pub(super) struct PrefixReader {
     holds: PrefixFormat,
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
-    dash: Option<DashMeaning>,
+    dash: Option<PrefixDashMeaning>,
     /// The destination of all rows of a file without a prefix column.
     given: Option<Prefix>,
     /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
@@ -56,27 +56,33 @@ struct NanpDetector {
     /// The line and column at which to report the missing country code, and the suggested fix.
     column: (u32, usize, String),
     hint: String,
-    answers: Vec<Answer>,
+    answers: Vec<ImportQuestionAnswer>,
 }
 
 impl PrefixReader {
-    pub(super) fn of(layout: &Layout, profile: &ImportOptions) -> Self {
-        let Some(place) = layout.place(PREFIX) else { return Self { given: profile.prefix, ..Self::default() } };
+    pub(super) fn of(layout: &ColumnLayout, profile: &ImportOptions) -> Self {
+        let Some(place) = layout.place(RATE_PREFIX_FIELD) else {
+            return Self { given: profile.prefix, ..Self::default() };
+        };
         let header = words(&layout.headers[place]).collect::<String>();
-        let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
-        let holds = match layout.origin(PREFIX) {
-            origin if origin == NPANXX || header.starts_with("npa") => PrefixFormat::Exchange,
-            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE).is_none() => PrefixFormat::National,
-            AREA_CODE => PrefixFormat::Area,
-            _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => PrefixFormat::Whole,
+        let has_parts = [COUNTRY_CODE_FIELD, AREA_CODE_FIELD].iter().all(|column| layout.place(*column).is_some());
+        let holds = match layout.origin(RATE_PREFIX_FIELD) {
+            origin if origin == NPANXX_FIELD || header.starts_with("npa") => PrefixFormat::Exchange,
+            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE_FIELD).is_none() => {
+                PrefixFormat::National
+            }
+            AREA_CODE_FIELD => PrefixFormat::Area,
+            _ if has_parts || header.starts_with("full") || layout.is_explicit(RATE_PREFIX_FIELD) => {
+                PrefixFormat::Whole
+            }
             _ => PrefixFormat::Either,
         };
         let is_us = |header: &String| {
             words(header).any(|word| matches!(&*word, "lata" | "ocn" | "state" | "center" | "ratecenter"))
         };
         let nanp = (!matches!(holds, PrefixFormat::Exchange | PrefixFormat::National)
-            && !layout.is_explicit(PREFIX)
-            && layout.place(COUNTRY_CODE).is_none())
+            && !layout.is_explicit(RATE_PREFIX_FIELD)
+            && layout.place(COUNTRY_CODE_FIELD).is_none())
         .then(|| {
             let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
             NanpDetector {
@@ -96,8 +102,8 @@ impl PrefixReader {
     }
 
     /// Takes the country code for the following rows from a heading such as `France,33,,`.
-    pub(super) fn heading(&mut self, cells: &Cells<'_>) {
-        let text = cells.text(COUNTRY_CODE);
+    pub(super) fn heading(&mut self, cells: &RecordCells<'_>) {
+        let text = cells.text(COUNTRY_CODE_FIELD);
         if !text.is_empty()
             && let Ok(found) = codes(text, "")
             && let [country] = found[..]
@@ -107,11 +113,15 @@ impl PrefixReader {
     }
 
     /// The country codes of a row. A single one also applies to the rows below.
-    fn countries(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<CellPrefixes, ReportedError> {
-        if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
+    fn countries(
+        &mut self,
+        cells: &RecordCells<'_>,
+        errors: &mut FileErrors,
+    ) -> Result<CellPrefixes, AlreadyReportedError> {
+        if !cells.text(COUNTRY_CODE_FIELD).contains(|sign: char| sign.is_ascii_digit()) {
             return Ok(CellPrefixes::new());
         }
-        let found = cells.need(COUNTRY_CODE, errors, |text| codes(text, ""))?;
+        let found = cells.need(COUNTRY_CODE_FIELD, errors, |text| codes(text, ""))?;
         // With several country codes, the comma makes any appended area code an error.
         self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         Ok(found)
@@ -120,20 +130,20 @@ impl PrefixReader {
     /// The prefixes of a row. `name` is its destination.
     pub(super) fn read(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         name: &str,
         errors: &mut FileErrors,
-    ) -> Result<CellPrefixes, ReportedError> {
+    ) -> Result<CellPrefixes, AlreadyReportedError> {
         if let Some(prefix) = self.given {
             return Ok(CellPrefixes::from_elem(prefix, 1));
         }
         let countries = self.countries(cells, errors)?;
-        if cells.text(PREFIX).is_empty() && !countries.is_empty() {
+        if cells.text(RATE_PREFIX_FIELD).is_empty() && !countries.is_empty() {
             return Ok(countries);
         }
         let (holds, layout) = (self.holds, cells.layout);
         let before = if holds == PrefixFormat::Whole { "" } else { self.country.as_str() };
-        let found = cells.need(PREFIX, errors, |text| match holds {
+        let found = cells.need(RATE_PREFIX_FIELD, errors, |text| match holds {
             // No NPA begins with 1, so that is the country code.
             PrefixFormat::Exchange if text.len() < 11 && text.starts_with('1') => {
                 codes(&text.replace(['-', ' '], ""), "")
@@ -148,28 +158,29 @@ impl PrefixReader {
         let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
         if holds == PrefixFormat::Whole && !countries.is_empty() && !found.iter().all(begins) {
             let hint = "correct one of them, or map the column to `area_code` with --column";
-            cells.wrong(PREFIX, errors, "the prefix does not start with the country code of its row", hint);
-            errors.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
-            return Err(ReportedError);
+            cells.wrong(RATE_PREFIX_FIELD, errors, "the prefix does not start with the country code of its row", hint);
+            errors.offer(layout.place(RATE_PREFIX_FIELD).map(|place| layout.map_answer(place, "area_code")));
+            return Err(AlreadyReportedError);
         }
         let twice = [before, before].concat();
         if holds == PrefixFormat::Either
             && !twice.is_empty()
             && found.iter().any(|code| code.to_string().starts_with(twice.as_str()))
         {
-            let [whole, area] =
-                ["prefix", "area_code"].map(|field| layout.map_option(layout.place(PREFIX).unwrap_or(0), field));
+            let [whole, area] = ["prefix", "area_code"]
+                .map(|field| layout.map_option(layout.place(RATE_PREFIX_FIELD).unwrap_or(0), field));
             let hint = format!("if the column includes the country code, use {whole}; if not, use {area}");
-            cells.wrong(PREFIX, errors, "the code may already include the country code of its row", &hint);
+            cells.wrong(RATE_PREFIX_FIELD, errors, "the code may already include the country code of its row", &hint);
             errors.offer(
-                ["prefix", "area_code"].map(|field| layout.map_answer(layout.place(PREFIX).unwrap_or(0), field)),
+                ["prefix", "area_code"]
+                    .map(|field| layout.map_answer(layout.place(RATE_PREFIX_FIELD).unwrap_or(0), field)),
             );
-            if codes(cells.text(PREFIX), "").is_ok_and(|whole| whole == countries) {
+            if codes(cells.text(RATE_PREFIX_FIELD), "").is_ok_and(|whole| whole == countries) {
                 errors.propose(0);
             }
-            return Err(ReportedError);
+            return Err(AlreadyReportedError);
         }
-        if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
+        if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(RATE_PREFIX_FIELD), name, &found)) {
             self.nanp = None;
         }
         self.with_area(found, cells, errors)
@@ -179,15 +190,17 @@ impl PrefixReader {
     fn with_area(
         &self,
         found: CellPrefixes,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         errors: &mut FileErrors,
-    ) -> Result<CellPrefixes, ReportedError> {
+    ) -> Result<CellPrefixes, AlreadyReportedError> {
         let is_code =
             |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
         // Next to a whole code and a country code, the area code only repeats part of it.
         let is_repeated = self.holds == PrefixFormat::Whole
-            && (cells.layout.place(COUNTRY_CODE).is_some() || !cells.layout.is_explicit(PREFIX));
-        let Some(area) = [AREA_CODE, AREA].into_iter().find(|area| !is_repeated && is_code(cells.text(*area))) else {
+            && (cells.layout.place(COUNTRY_CODE_FIELD).is_some() || !cells.layout.is_explicit(RATE_PREFIX_FIELD));
+        let Some(area) =
+            [AREA_CODE_FIELD, AREA_FIELD].into_iter().find(|area| !is_repeated && is_code(cells.text(*area)))
+        else {
             return Ok(found);
         };
         if let [first] = found[..]
@@ -203,7 +216,7 @@ impl PrefixReader {
         let hint = format!("append it with {append}, or skip it with {ignore}");
         cells.wrong(area, errors, "the area code may follow the prefix of its row or be part of it already", &hint);
         errors.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
-        Err(ReportedError)
+        Err(AlreadyReportedError)
     }
 
     /// Reports a file whose codes look like NPA-NXX.
@@ -223,7 +236,7 @@ impl PrefixReader {
 }
 
 /// Parses national prefixes, with or without their trunk prefix. One that starts with `+` or `00` is international.
-fn national(text: &str, country: &str, dash: Option<DashMeaning>) -> CellResult<CellPrefixes> {
+fn national(text: &str, country: &str, dash: Option<PrefixDashMeaning>) -> CellResult<CellPrefixes> {
     if text.starts_with('+') || text.starts_with("00") {
         return codes_with(text, "", dash);
     }
@@ -240,7 +253,7 @@ impl NanpDetector {
     /// Returns whether the file can still be a US deck after this row.
     fn add(&mut self, text: &str, name: &str, codes: &[Prefix]) -> bool {
         // `+`, `00` and `011` announce a country code, and US decks do not price mobile networks separately.
-        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORK_WORDS.has(&word)) {
+        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORK_TYPE_WORDS.has(&word)) {
             return false;
         }
         for code in codes {

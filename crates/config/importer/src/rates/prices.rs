@@ -1,19 +1,19 @@
 //! The price columns of a rate sheet. With several, each has its own qualifier, and a row becomes several rates.
 
-use super::fields::{FIRST_RATE, RATE};
-use crate::columns::Layout;
+use super::fields::{FIRST_RATE_FIELD, RATE_FIELD};
+use crate::columns::ColumnLayout;
 use crate::file_errors::FileErrors;
 use crate::money::PriceUnit;
 use crate::phrase::header_words;
 use crate::spelling::plain;
 use schema::import_options::{ImportOptions, normalized};
-use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
+use schema::qualifier::{Jurisdiction, RateConditions, RateQualifier};
 
 /// A column of rates.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PriceColumn {
     pub(super) place: usize,
-    pub(super) qualifier: Qualifier,
+    pub(super) qualifier: RateQualifier,
     /// The unit that the header names.
     pub(super) unit: PriceUnit,
 }
@@ -33,17 +33,21 @@ pub(super) fn jurisdiction(text: &str) -> Option<Jurisdiction> {
 }
 
 /// Finds the price columns, and reports those whose meaning is unclear.
-pub(super) fn price_columns(layout: &Layout, profile: &ImportOptions, errors: &mut FileErrors) -> Vec<PriceColumn> {
+pub(super) fn price_columns(
+    layout: &ColumnLayout,
+    profile: &ImportOptions,
+    errors: &mut FileErrors,
+) -> Vec<PriceColumn> {
     let column = |place: usize| {
         let header = &layout.headers[place];
         let is_meant = |key: &str| key.parse() == Ok(place + 1) || normalized(key) == normalized(header);
         let given = profile.qualified.iter().find(|(key, _)| is_meant(key)).map(|(_, qualifier)| *qualifier);
         let by_word = || header_words(header).iter().find_map(|word| jurisdiction(word));
         let jurisdiction = jurisdiction(header).or_else(by_word).filter(|_| !layout.is_mapped(place));
-        let named = || Qualifier::new(Conditions { jurisdiction, ..Conditions::default() }).ok();
+        let named = || RateQualifier::new(RateConditions { jurisdiction, ..RateConditions::default() }).ok();
         PriceColumn { place, qualifier: given.or_else(named).unwrap_or_default(), unit: PriceUnit::of_header(header) }
     };
-    let columns: Vec<PriceColumn> = layout.places(RATE).map(column).collect();
+    let columns: Vec<PriceColumn> = layout.places(RATE_FIELD).map(column).collect();
     let has = |wanted| columns.iter().any(|column| column.qualifier.conditions().jurisdiction == wanted);
     // Any other set of columns leaves open which calls the remaining price is for.
     let is_usual = has(Some(Jurisdiction::Interstate)) && has(Some(Jurisdiction::Intrastate)) && !has(None);
@@ -61,7 +65,7 @@ pub(super) fn price_columns(layout: &Layout, profile: &ImportOptions, errors: &m
         }
     }
     let rates = columns.iter().filter(|column| !column.qualifier.is_surcharge()).count();
-    if let Some(place) = layout.place(FIRST_RATE).filter(|_| rates > 1) {
+    if let Some(place) = layout.place(FIRST_RATE_FIELD).filter(|_| rates > 1) {
         let what = "the file has several price columns, and this first-increment price can belong to any of them";
         let hint = "import one price column at a time, and skip the others with --ignore-column";
         errors.cell(layout.line, place, &layout.headers[place], what.into(), hint.into());

@@ -16,7 +16,7 @@ use crate::dates::DateParser;
 use crate::money::{PriceCell, is_zero, money};
 use crate::phrase::header_words;
 use crate::prefix_cell::codes;
-use crate::preview::{Answer, Preview, Question};
+use crate::preview::{FilePreview, ImportQuestionAnswer, PreviewQuestion};
 use crate::spelling::words;
 use crate::survey::ColumnSurvey;
 use crate::values::flag;
@@ -28,25 +28,25 @@ use schema::import_options::PrefixStatus;
 
 static PREFIX_HEADERS: WordList = WordList::new("prefi* code* digit* dial* numer* number* pattern e164 destination");
 static NON_RATE_HEADERS: WordList = WordList::new("sms mms message month* asr acd tax vat minimum");
-static BLOCK_HEADERS: WordList =
+static BLOCKED_FLAG_HEADERS: WordList =
     WordList::new("block* restrict* clos* suspend* banned forbidden blacklist* inactive gesperrt");
 static ACTION_HEADERS: WordList =
     WordList::new("action* aktion operation op status change* indicator flag mark command");
-static ALLOW_HEADERS: WordList = WordList::new("routable allow* available enable* supported aktiv");
+static ALLOWED_FLAG_HEADERS: WordList = WordList::new("routable allow* available enable* supported aktiv");
 static INITIAL_INCREMENT_HEADERS: WordList = WordList::new("min minim* init* first mcd");
 static INCREMENT_HEADERS: WordList = WordList::new("inc incr* int next sub* step* round* resolution");
 static AMOUNT_HEADERS: WordList =
     WordList::new("fee charge cost price amount surcharge peak offpeak weekend digits length");
 /// Headers of what the sender's own switch needs for routing and bookkeeping.
-static INTERNAL_HEADERS: WordList =
+static SENDER_INTERNAL_HEADERS: WordList =
     WordList::new("id priority precedence weight quality reliability strip prepend created updated modified");
 /// Words in conditions on the traffic as a whole, which no rate can express.
-static TRAFFIC_WORDS: WordList = WordList::new("acd asr aloc penalt* completed incomplete");
+static TRAFFIC_CONDITION_WORDS: WordList = WordList::new("acd asr aloc penalt* completed incomplete");
 
 /// The E.164 codes of global services and networks, which most A-Z sheets list beside the countries.
 const NON_GEOGRAPHIC_CODES: [&str; 9] = ["800", "808", "870", "878", "881", "882", "883", "888", "979"];
 /// The field of a column that is not imported, but is checked again in every sheet.
-const UNUSED_FIELD: &str = "unused";
+const UNUSED_FIELD_NAME: &str = "unused";
 
 /// What to do with a column.
 enum ColumnMeaning {
@@ -84,8 +84,8 @@ impl CandidateColumn<'_> {
             is_letter || is_deletion_mark(text) || known(text).is_some_and(|status| status != PrefixStatus::Open)
         };
         self.says(&ACTION_HEADERS)
-            || self.says(&BLOCK_HEADERS)
-            || self.says(&ALLOW_HEADERS)
+            || self.says(&BLOCKED_FLAG_HEADERS)
+            || self.says(&ALLOWED_FLAG_HEADERS)
             || self.concern() == Some(PricingAspect::Blocking)
             || self.values.iter().any(is_mark)
     }
@@ -154,7 +154,7 @@ impl CandidateColumn<'_> {
 struct CandidateColumns<'s>(Vec<CandidateColumn<'s>>);
 
 /// Marks or adds the likely answer to each question about a missing or unknown column.
-pub(super) fn propose(preview: &mut Preview, survey: &ColumnSurvey) {
+pub(super) fn propose(preview: &mut FilePreview, survey: &ColumnSurvey) {
     // Until the layout is settled, it is unknown which stored options apply.
     if preview.questions.iter().flat_map(|question| &question.answers).any(|answer| answer.option == "layout") {
         return;
@@ -166,9 +166,9 @@ pub(super) fn propose(preview: &mut Preview, survey: &ColumnSurvey) {
         let answer = match meaning {
             ColumnMeaning::Field(field) => {
                 column.field = Some(field);
-                Answer::new("column", format!("{}={field}", column.key))
+                ImportQuestionAnswer::new("column", format!("{}={field}", column.key))
             }
-            ColumnMeaning::Skip => Answer::new("ignore_column", column.key.clone()),
+            ColumnMeaning::Skip => ImportQuestionAnswer::new("ignore_column", column.key.clone()),
         };
         match question.answers.iter_mut().find(|known| **known == answer) {
             Some(known) => known.is_proposed = true,
@@ -204,7 +204,7 @@ impl<'s> CandidateColumns<'s> {
         if let [place] = self.places(holds)[..] { Some(place) } else { None }
     }
 
-    fn answer(&self, question: &Question) -> Option<(usize, ColumnMeaning)> {
+    fn answer(&self, question: &PreviewQuestion) -> Option<(usize, ColumnMeaning)> {
         if !question.answers.iter().any(|answer| answer.option == "column") {
             return None;
         }
@@ -233,7 +233,7 @@ impl<'s> CandidateColumns<'s> {
         if column.has_amounts() {
             return None;
         }
-        if column.says(&INTERNAL_HEADERS)
+        if column.says(&SENDER_INTERNAL_HEADERS)
             && !column.says(&AMOUNT_HEADERS)
             && column.concern().is_none()
             && !column.may_withdraw()
@@ -241,12 +241,12 @@ impl<'s> CandidateColumns<'s> {
             return Some(ColumnMeaning::Skip);
         }
         let is_flag = column.words.len() == 1 && column.all(|text| flag(text).is_some());
-        let field = if is_flag && column.says(&BLOCK_HEADERS) {
+        let field = if is_flag && column.says(&BLOCKED_FLAG_HEADERS) {
             "closed"
-        } else if is_flag && column.says(&ALLOW_HEADERS) {
+        } else if is_flag && column.says(&ALLOWED_FLAG_HEADERS) {
             "open"
         } else if column.values.iter().all(|text| is_zero(text) || flag(text) == Some(false)) {
-            UNUSED_FIELD
+            UNUSED_FIELD_NAME
         } else if column.all(is_increment) && !self.has("initial") {
             "increment"
         } else if column.has_seconds() && !column.says(&AMOUNT_HEADERS) {
@@ -256,11 +256,11 @@ impl<'s> CandidateColumns<'s> {
         } else {
             self.text(place)?
         };
-        if matches!(field, UNUSED_FIELD | "destination") && column.may_withdraw() {
+        if matches!(field, UNUSED_FIELD_NAME | "destination") && column.may_withdraw() {
             // As a status, each unknown value is asked about.
             return Some(ColumnMeaning::Field("status"));
         }
-        (matches!(field, UNUSED_FIELD | "status") || !self.has(field)).then_some(ColumnMeaning::Field(field))
+        (matches!(field, UNUSED_FIELD_NAME | "status") || !self.has(field)).then_some(ColumnMeaning::Field(field))
     }
 
     /// The field of a column of text. Of several columns of names, the most detailed one is the destination.
@@ -274,7 +274,11 @@ impl<'s> CandidateColumns<'s> {
         }
         let length = |place: &usize| self.0[*place].values.iter().map(|text| text.len()).sum::<usize>();
         let is_longest = self.places(CandidateColumn::has_names).into_iter().max_by_key(length) == Some(place);
-        column.has_names().then_some(if is_longest && !self.has("destination") { "destination" } else { UNUSED_FIELD })
+        column.has_names().then_some(if is_longest && !self.has("destination") {
+            "destination"
+        } else {
+            UNUSED_FIELD_NAME
+        })
     }
 
     /// The increment in a column of seconds.
@@ -332,5 +336,5 @@ pub(super) fn is_skippable(note: &str, concern: PricingAspect) -> bool {
     let words: Vec<String> = words(note).collect();
     let is_aside = !PRICE_HEADERS.has_any(&words) && !note.contains(|sign: char| sign.is_ascii_digit());
     concern == PricingAspect::Unknown && is_aside
-        || matches!(concern, PricingAspect::Price | PricingAspect::Increment) && TRAFFIC_WORDS.has_any(&words)
+        || matches!(concern, PricingAspect::Price | PricingAspect::Increment) && TRAFFIC_CONDITION_WORDS.has_any(&words)
 }

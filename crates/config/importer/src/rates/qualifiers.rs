@@ -1,23 +1,26 @@
 //! The qualifier of a row of a rate sheet, from its columns for origin, jurisdiction and time band.
 
-use super::fields::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
+use super::fields::{
+    BAND_HOURS_FIELD, JURISDICTION_FIELD, ORIGIN_PREFIXES_FIELD, ORIGIN_ZONE_FIELD, SURCHARGE_FIELD, TIME_BAND_FIELD,
+};
 use super::prices::jurisdiction;
-use crate::cells::{Cells, ReportedError};
-use crate::columns::Layout;
+use crate::cells::{AlreadyReportedError, RecordCells};
+use crate::columns::ColumnLayout;
 use crate::file_errors::{FileErrors, begin};
-use crate::preview::Answer;
+use crate::preview::ImportQuestionAnswer;
 use crate::values::flag;
 use crate::values::{CellResult, problem, question};
 use crate::zones::{caller_prefixes, name_of};
 use schema::digits::Prefix;
 use schema::import_options::{ImportOptions, normalized, quoted};
-use schema::qualifier::{Conditions, INVALID_ORIGIN, Qualifier};
+use schema::qualifier::{INVALID_CALLER_ORIGIN, RateConditions, RateQualifier};
 use schema::tables::Tables;
 use schema::{Name, Zone};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-const QUALIFIER_FIELDS: [usize; 6] = [ORIGIN, ORIGIN_PREFIXES, JURISDICTION, BAND, BAND_HOURS, SURCHARGE];
+const QUALIFIER_FIELDS: [usize; 6] =
+    [ORIGIN_ZONE_FIELD, ORIGIN_PREFIXES_FIELD, JURISDICTION_FIELD, TIME_BAND_FIELD, BAND_HOURS_FIELD, SURCHARGE_FIELD];
 
 /// The most combinations of cells whose qualifier is cached.
 const MAX_CACHED_QUALIFIERS: usize = 1_024;
@@ -31,11 +34,11 @@ pub(super) struct QualifierReader {
     bands_by_hours: BTreeMap<String, Name>,
     /// The zones made from the cells of `origin_prefixes`.
     pub(super) zones: BTreeMap<Name, Arc<Zone>>,
-    cache: HashMap<String, Qualifier>,
+    cache: HashMap<String, RateQualifier>,
 }
 
 /// Whether a file has any qualifier column.
-pub(super) fn has_columns(layout: &Layout) -> bool {
+pub(super) fn has_columns(layout: &ColumnLayout) -> bool {
     QUALIFIER_FIELDS.into_iter().any(|column| layout.place(column).is_some())
 }
 
@@ -46,12 +49,12 @@ pub(super) fn listed_zone_start(deck: &str) -> String {
 }
 
 /// The qualifier of a price, from those of its column and its row. The column's conditions take precedence.
-pub(super) fn combined(column: Qualifier, row: Qualifier) -> CellResult<Qualifier> {
+pub(super) fn combined(column: RateQualifier, row: RateQualifier) -> CellResult<RateQualifier> {
     if column.is_none() || row.is_none() {
         return Ok(if column.is_none() { row } else { column });
     }
     let (column, row) = (column.conditions(), row.conditions());
-    qualifier(Conditions {
+    qualifier(RateConditions {
         origin: column.origin.or(row.origin),
         jurisdiction: column.jurisdiction.or(row.jurisdiction),
         band: column.band.or(row.band),
@@ -59,8 +62,8 @@ pub(super) fn combined(column: Qualifier, row: Qualifier) -> CellResult<Qualifie
     })
 }
 
-pub(super) fn qualifier(conditions: Conditions<'_>) -> CellResult<Qualifier> {
-    Qualifier::new(conditions).or_else(|error| problem("the conditions of the rate are not valid", error))
+pub(super) fn qualifier(conditions: RateConditions<'_>) -> CellResult<RateQualifier> {
+    RateQualifier::new(conditions).or_else(|error| problem("the conditions of the rate are not valid", error))
 }
 
 /// Whether a cell says that the row has no such condition.
@@ -70,7 +73,7 @@ fn is_unrestricted(text: &str) -> bool {
 
 impl QualifierReader {
     pub(super) fn know(&mut self, tables: &Tables) {
-        self.known_zones = tables.zones().keys().cloned().chain([INVALID_ORIGIN.into()]).collect();
+        self.known_zones = tables.zones().keys().cloned().chain([INVALID_CALLER_ORIGIN.into()]).collect();
         self.known_bands = tables.bands().keys().cloned().collect();
         self.bands_by_hours =
             tables.bands().values().map(|band| (normalized(band.hours.as_str()), band.name.clone())).collect();
@@ -79,58 +82,62 @@ impl QualifierReader {
     /// The qualifier of a row of a sheet for `deck`. `country` is the calling code that all its prefixes share.
     pub(super) fn read(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         (deck, profile): (&str, &ImportOptions),
         country: Option<Prefix>,
         errors: &mut FileErrors,
-    ) -> Result<Qualifier, ReportedError> {
+    ) -> Result<RateQualifier, AlreadyReportedError> {
         let texts = QUALIFIER_FIELDS.map(|column| cells.text(column));
         if texts.iter().all(|text| text.is_empty()) {
-            return Ok(Qualifier::NONE);
+            return Ok(RateQualifier::NONE);
         }
         // The countries that share the codes 1 and 7 are not local to each other.
-        let is_local = cells.text(ORIGIN_PREFIXES).eq_ignore_ascii_case("local");
+        let is_local = cells.text(ORIGIN_PREFIXES_FIELD).eq_ignore_ascii_case("local");
         let local = country.filter(|code| is_local && code.len() > 1).map(|code| code.to_string());
         let key = texts.join("\n") + "\n" + local.as_deref().unwrap_or_default();
         if let Some(known) = self.cache.get(&key) {
             return Ok(*known);
         }
         let layout = cells.layout;
-        let listed = cells.get(ORIGIN_PREFIXES, errors, |text| match &local {
+        let listed = cells.get(ORIGIN_PREFIXES_FIELD, errors, |text| match &local {
             Some(code) => self.listed_zone(deck, code),
             None if text.starts_with(char::is_alphabetic) && !is_unrestricted(text) => {
-                self.named(ORIGIN_PREFIXES, text, (deck, profile), layout)
+                self.named(ORIGIN_PREFIXES_FIELD, text, (deck, profile), layout)
             }
             None => self.listed_zone(deck, text),
         })?;
         // Next to the caller prefixes, the label only describes them.
         let origin = match listed.flatten() {
             Some(zone) => Some(zone),
-            None => cells.get(ORIGIN, errors, |text| self.named(ORIGIN, text, (deck, profile), layout))?.flatten(),
+            None => cells
+                .get(ORIGIN_ZONE_FIELD, errors, |text| self.named(ORIGIN_ZONE_FIELD, text, (deck, profile), layout))?
+                .flatten(),
         };
-        let band = cells.get(BAND, errors, |text| self.named(BAND, text, (deck, profile), layout))?.flatten();
+        let band = cells
+            .get(TIME_BAND_FIELD, errors, |text| self.named(TIME_BAND_FIELD, text, (deck, profile), layout))?
+            .flatten();
         // Next to a label, the hours only describe it.
-        let band = match cells.text(BAND) {
-            "" => cells.get(BAND_HOURS, errors, |text| match self.bands_by_hours.get(&normalized(text)) {
+        let band = match cells.text(TIME_BAND_FIELD) {
+            "" => cells.get(BAND_HOURS_FIELD, errors, |text| match self.bands_by_hours.get(&normalized(text)) {
                 Some(name) => Ok(name.clone()),
                 None => problem(format!("no band has the hours {:?}", begin(text)), "first apply a [[band]] with them"),
             })?,
             _ => band,
         };
-        let jurisdiction = cells.get(JURISDICTION, errors, |text| match jurisdiction(text) {
-            None if !is_unrestricted(text) => unclear(layout, JURISDICTION, text, "a jurisdiction", &[]),
+        let jurisdiction = cells.get(JURISDICTION_FIELD, errors, |text| match jurisdiction(text) {
+            None if !is_unrestricted(text) => unclear(layout, JURISDICTION_FIELD, text, "a jurisdiction", &[]),
             found => Ok(found),
         })?;
         // A number may be an amount.
-        let surcharge = cells.get(SURCHARGE, errors, |text| match flag(text) {
+        let surcharge = cells.get(SURCHARGE_FIELD, errors, |text| match flag(text) {
             Some(is_set) if !is_set || text.contains(char::is_alphabetic) => Ok(is_set),
-            Some(_) | None => unclear(layout, SURCHARGE, text, "yes or no", &["rate:surcharge", "connect_fee"]),
+            Some(_) | None => unclear(layout, SURCHARGE_FIELD, text, "yes or no", &["rate:surcharge", "connect_fee"]),
         })?;
         let (origin, band, jurisdiction) = (origin.as_deref(), band.as_deref(), jurisdiction.flatten());
-        let found = qualifier(Conditions { origin, jurisdiction, band, surcharge: surcharge.unwrap_or_default() });
+        let found = qualifier(RateConditions { origin, jurisdiction, band, surcharge: surcharge.unwrap_or_default() });
         let found = found.map_err(|error| {
             errors.line(cells.line(), error.what, error.hint);
-            ReportedError
+            AlreadyReportedError
         })?;
         if self.cache.len() < MAX_CACHED_QUALIFIERS {
             self.cache.insert(key, found);
@@ -144,10 +151,10 @@ impl QualifierReader {
         column: usize,
         label: &str,
         (deck, profile): (&str, &ImportOptions),
-        layout: &Layout,
+        layout: &ColumnLayout,
     ) -> CellResult<Option<Name>> {
         let (option, input, given, known) = match column {
-            ORIGIN | ORIGIN_PREFIXES => ("origin", "ZONE", &profile.origins, &self.known_zones),
+            ORIGIN_ZONE_FIELD | ORIGIN_PREFIXES_FIELD => ("origin", "ZONE", &profile.origins, &self.known_zones),
             _ => ("band", "BAND", &profile.bands, &self.known_bands),
         };
         if let Some((_, name)) = given.iter().rev().find(|(known, _)| *known == normalized(label)) {
@@ -161,12 +168,14 @@ impl QualifierReader {
             return Ok(None);
         }
         let place = layout.place(column).unwrap_or(0);
-        let mut answers =
-            vec![Answer::input(option, format!("{label}="), input), Answer::new(option, format!("{label}=any"))];
+        let mut answers = vec![
+            ImportQuestionAnswer::input(option, format!("{label}="), input),
+            ImportQuestionAnswer::new(option, format!("{label}=any")),
+        ];
         let value = quoted(&format!("{}={input}", begin(label)));
         let mut hint = format!("name one with --{option}{value}, or `any` if the rate is for all other calls");
-        if column == ORIGIN {
-            answers.push(Answer::new(option, format!("{label}={INVALID_ORIGIN}")));
+        if column == ORIGIN_ZONE_FIELD {
+            answers.push(ImportQuestionAnswer::new(option, format!("{label}={INVALID_CALLER_ORIGIN}")));
             answers.push(layout.map_answer(place, "origin_prefixes"));
             hint += ", or `invalid` for a missing or invalid caller ID; `tandem import zones` reads a list of origins";
         }
@@ -192,7 +201,7 @@ impl QualifierReader {
 }
 
 /// The error for a cell that suggests that its column holds something else.
-fn unclear<T>(layout: &Layout, column: usize, text: &str, wanted: &str, likely: &[&str]) -> CellResult<T> {
+fn unclear<T>(layout: &ColumnLayout, column: usize, text: &str, wanted: &str, likely: &[&str]) -> CellResult<T> {
     let place = layout.place(column).unwrap_or(0);
     let (map, ignore) = (layout.map_option(place, "FIELD"), layout.ignore_option(place));
     let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };

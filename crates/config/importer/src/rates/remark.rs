@@ -1,19 +1,19 @@
 //! The status of a row, from its remarks and flags and from a word in place of its price.
 
-use super::fields::{CLOSED, DELETED, OPEN, STATUS};
-use super::layouts::{ColumnRule, KnownLayout};
+use super::fields::{PREFIX_CLOSED_FIELD, PREFIX_DELETED_FIELD, PREFIX_OPEN_FIELD, RATE_STATUS_FIELD};
+use super::layouts::{ColumnValueRule, KnownLayout};
 use super::review::{describes, is_change};
-use super::vocabulary::{self, CHANGE_REMARKS, FILLER_WORDS, PricingAspect};
-use crate::cells::{Cells, ReportedError, is_nothing, is_struck};
+use super::vocabulary::{self, PRICE_CHANGE_REMARKS, PricingAspect, REMARK_FILLER_WORDS};
+use crate::cells::{AlreadyReportedError, RecordCells, is_nothing, is_struck};
 use crate::file_errors::{FileErrors, excerpt};
 use crate::money::{PriceCell, money};
-use crate::preview::Answer;
+use crate::preview::ImportQuestionAnswer;
 use crate::spelling::words;
 use crate::values::flag;
 use schema::import_options::{EMPTY_CELL_MARKER, ImportOptions, PrefixStatus, quoted};
 
 /// The most unknown remarks reported per column. The others appear once these are resolved.
-const MAX_REPORTED_REMARKS: usize = 10;
+const MAX_REPORTED_UNKNOWN_REMARKS: usize = 10;
 
 /// The columns that give the status of a row.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ struct StatusColumn {
     place: usize,
     holds: StatusColumnKind,
     /// The values that a known layout allows.
-    rule: Option<&'static ColumnRule>,
+    rule: Option<&'static ColumnValueRule>,
     /// A cache of the last remark whose meaning did not depend on its row.
     last: Option<(String, PrefixStatus)>,
     reported: Vec<String>,
@@ -44,16 +44,17 @@ enum StatusColumnKind {
 }
 
 impl StatusColumns {
-    pub(super) fn of(layout: &crate::columns::Layout, known: Option<&'static KnownLayout>) -> Self {
-        let remarks = layout.places(STATUS).map(|place| match &*words(&layout.headers[place]).collect::<String>() {
-            "change" => (place, StatusColumnKind::Changes),
-            "state" => (place, StatusColumnKind::States),
-            _ => (place, StatusColumnKind::Remarks),
-        });
+    pub(super) fn of(layout: &crate::columns::ColumnLayout, known: Option<&'static KnownLayout>) -> Self {
+        let remarks =
+            layout.places(RATE_STATUS_FIELD).map(|place| match &*words(&layout.headers[place]).collect::<String>() {
+                "change" => (place, StatusColumnKind::Changes),
+                "state" => (place, StatusColumnKind::States),
+                _ => (place, StatusColumnKind::Remarks),
+            });
         let flags = [
-            (CLOSED, PrefixStatus::Closed, PrefixStatus::Open),
-            (DELETED, PrefixStatus::Deleted, PrefixStatus::Open),
-            (OPEN, PrefixStatus::Open, PrefixStatus::Closed),
+            (PREFIX_CLOSED_FIELD, PrefixStatus::Closed, PrefixStatus::Open),
+            (PREFIX_DELETED_FIELD, PrefixStatus::Deleted, PrefixStatus::Open),
+            (PREFIX_OPEN_FIELD, PrefixStatus::Open, PrefixStatus::Closed),
         ];
         let flags = flags.into_iter().flat_map(|(field, yes, no)| {
             layout.places(field).map(move |place| (place, StatusColumnKind::Flags(yes, no)))
@@ -71,11 +72,11 @@ impl StatusColumns {
     /// in North America; `price` is the cell of its rate.
     pub(super) fn status(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         (name, is_nanp, price): (&str, bool, &str),
         profile: &ImportOptions,
         errors: &mut FileErrors,
-    ) -> Result<PrefixStatus, ReportedError> {
+    ) -> Result<PrefixStatus, AlreadyReportedError> {
         let is_priced = price.contains(|sign: char| sign.is_ascii_digit());
         let of_price = if is_priced { None } else { profile.remark(price).or_else(|| known(price)) };
         let (mut status, mut unknown) = (of_price.unwrap_or(PrefixStatus::Open), Vec::new());
@@ -97,7 +98,7 @@ impl StatusColumns {
             return Ok(status);
         }
         unknown.into_iter().for_each(|at| self.columns[at].report(cells, errors));
-        Err(ReportedError)
+        Err(AlreadyReportedError)
     }
 }
 
@@ -134,9 +135,9 @@ impl StatusColumn {
         }
     }
 
-    fn report(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) {
+    fn report(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) {
         let (layout, text) = (cells.layout, cells.record.field(self.place).unwrap_or_default());
-        if self.reported.len() >= MAX_REPORTED_REMARKS || self.reported.iter().any(|known| known == text) {
+        if self.reported.len() >= MAX_REPORTED_UNKNOWN_REMARKS || self.reported.iter().any(|known| known == text) {
             return;
         }
         self.reported.push(text.to_owned());
@@ -163,7 +164,8 @@ impl StatusColumn {
         };
         errors.cell(cells.line(), self.place, &layout.headers[self.place], what, hint);
         let remark = if text.is_empty() { EMPTY_CELL_MARKER } else { text };
-        let meanings = ["open", "closed", "deleted"].map(|word| Answer::new("remark", format!("{remark}={word}")));
+        let meanings =
+            ["open", "closed", "deleted"].map(|word| ImportQuestionAnswer::new("remark", format!("{remark}={word}")));
         errors.offer(meanings.into_iter().chain([layout.ignore_answer(self.place)]));
     }
 }
@@ -192,10 +194,12 @@ pub(super) fn known(text: &str) -> Option<PrefixStatus> {
     let meaning = |word: &String| match () {
         () if vocabulary::CLOSED_REMARKS.has(word) => Some(PrefixStatus::Closed),
         () if vocabulary::DELETED_REMARKS.has(word) => Some(PrefixStatus::Deleted),
-        () => (vocabulary::OPEN_REMARKS.has(word) || CHANGE_REMARKS.has(word)).then_some(PrefixStatus::Open),
+        () => {
+            (vocabulary::NON_BLOCKING_REMARKS.has(word) || PRICE_CHANGE_REMARKS.has(word)).then_some(PrefixStatus::Open)
+        }
     };
     let meanings: Vec<PrefixStatus> =
-        words.iter().filter(|word| !FILLER_WORDS.has(word)).map(meaning).collect::<Option<_>>()?;
+        words.iter().filter(|word| !REMARK_FILLER_WORDS.has(word)).map(meaning).collect::<Option<_>>()?;
     let gravest = meanings.iter().copied().max()?;
     // `Block removed` and `new block` contradict themselves or mean something else.
     meanings.iter().all(|meaning| *meaning == gravest).then_some(gravest)

@@ -1,15 +1,15 @@
 //! Reviews the unmapped columns of a rate sheet. Each stops the import unless its header and all its cells are plainly
 //! descriptive.
 
-use super::fields::{ORIGIN, ORIGIN_PREFIXES, UNUSED};
+use super::fields::{ORIGIN_PREFIXES_FIELD, ORIGIN_ZONE_FIELD, UNUSED_COLUMN_FIELD};
 use super::figures::{COMMON_INCREMENT_SECONDS, TextFigures, is_month};
 use super::vocabulary::{
-    ADJUSTMENT_HEADERS, CATEGORY_HEADERS, CHANGE_REMARKS, DATE_HEADERS, DESTINATION_WORDS, FILLER_WORDS,
-    IDENTIFIER_HEADERS, NAME_HEADERS, NETWORK_WORDS, OLD_PRICE_WORDS, PRICE_HEADERS, PricingAspect, SENTENCE_WORDS,
-    STRONG_PRICING_WORDS,
+    CATEGORY_HEADERS, DATE_HEADERS, DESTINATION_NAME_HEADERS, DESTINATION_WORDS, IDENTIFIER_HEADERS,
+    NETWORK_TYPE_WORDS, OLD_PRICE_WORDS, PRICE_ADJUSTMENT_HEADERS, PRICE_CHANGE_REMARKS, PRICE_HEADERS, PricingAspect,
+    REMARK_FILLER_WORDS, SENTENCE_WORDS, STRONG_PRICING_WORDS,
 };
-use crate::cells::{Cells, is_nothing, is_struck};
-use crate::columns::Layout;
+use crate::cells::{RecordCells, is_nothing, is_struck};
+use crate::columns::ColumnLayout;
 use crate::currency;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::is_zero;
@@ -20,7 +20,7 @@ use crate::values::whole;
 
 /// The kind of content that a column's header indicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ContentKind {
+pub(super) enum ColumnContentKind {
     /// Labels that may be numbers: `ID`, `LATA`, `MCC`.
     Identifier,
     /// Names of places and operators.
@@ -39,41 +39,49 @@ pub(super) enum ContentKind {
 
 /// The state of the check that a rate sheet's unmapped columns do not affect pricing.
 #[derive(Debug, Default)]
-pub(super) struct ColumnReview {
+pub(super) struct UnmappedColumnReview {
     columns: Vec<UnmappedColumn>,
 }
 
 #[derive(Debug)]
 struct UnmappedColumn {
     place: usize,
-    kind: ContentKind,
+    kind: ColumnContentKind,
     /// The field that the column is read as, if any.
     field: Option<&'static str>,
     /// The last accepted value, cached because most rows repeat it.
     last: String,
 }
 
-impl ColumnReview {
-    pub(super) fn of(layout: &Layout) -> Self {
+impl UnmappedColumnReview {
+    pub(super) fn of(layout: &ColumnLayout) -> Self {
         let watched = |&place: &usize| {
             Some(UnmappedColumn {
                 place,
-                kind: ContentKind::of(&layout.headers[place])?,
+                kind: ColumnContentKind::of(&layout.headers[place])?,
                 field: None,
                 last: String::new(),
             })
         };
-        let unused = |place| UnmappedColumn { place, kind: ContentKind::Unused, field: None, last: String::new() };
-        Self { columns: layout.unmapped.iter().filter_map(watched).chain(layout.places(UNUSED).map(unused)).collect() }
+        let unused =
+            |place| UnmappedColumn { place, kind: ColumnContentKind::Unused, field: None, last: String::new() };
+        Self {
+            columns: layout
+                .unmapped
+                .iter()
+                .filter_map(watched)
+                .chain(layout.places(UNUSED_COLUMN_FIELD).map(unused))
+                .collect(),
+        }
     }
 
     /// Adds a column of names to those checked for pricing terms, although it is imported as `field`.
-    pub(super) fn watch(&mut self, place: usize, kind: ContentKind, field: &'static str) {
+    pub(super) fn watch(&mut self, place: usize, kind: ColumnContentKind, field: &'static str) {
         self.columns.push(UnmappedColumn { place, kind, field: Some(field), last: String::new() });
     }
 
     /// Reports each column once, at its first doubtful cell. `name` is the row's destination.
-    pub(super) fn row(&mut self, cells: &Cells<'_>, name: &str, errors: &mut FileErrors) {
+    pub(super) fn row(&mut self, cells: &RecordCells<'_>, name: &str, errors: &mut FileErrors) {
         self.columns.retain_mut(|column| {
             let text = cells.record.field(column.place).unwrap_or_default();
             if text.is_empty() || text == column.last {
@@ -92,14 +100,16 @@ impl ColumnReview {
 
 impl UnmappedColumn {
     /// Whether a doubtful cell is an extra charge of zero, or a name that repeats what an origin column says.
-    fn is_harmless(&self, layout: &Layout, text: &str, concern: PricingAspect) -> bool {
+    fn is_harmless(&self, layout: &ColumnLayout, text: &str, concern: PricingAspect) -> bool {
         match self.field {
-            Some(_) => concern == PricingAspect::Origin && layout.lacks(&[ORIGIN, ORIGIN_PREFIXES]).len() < 2,
-            None => is_zero(text) && ADJUSTMENT_HEADERS.has_any(&header_words(&layout.headers[self.place])),
+            Some(_) => {
+                concern == PricingAspect::Origin && layout.lacks(&[ORIGIN_ZONE_FIELD, ORIGIN_PREFIXES_FIELD]).len() < 2
+            }
+            None => is_zero(text) && PRICE_ADJUSTMENT_HEADERS.has_any(&header_words(&layout.headers[self.place])),
         }
     }
 
-    fn report(&self, cells: &Cells<'_>, text: &str, concern: PricingAspect, errors: &mut FileErrors) {
+    fn report(&self, cells: &RecordCells<'_>, text: &str, concern: PricingAspect, errors: &mut FileErrors) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
         let is_amount = text.starts_with("0.") || text.starts_with("0,");
@@ -146,7 +156,7 @@ impl UnmappedColumn {
     }
 }
 
-impl ContentKind {
+impl ColumnContentKind {
     /// Classifies a header. `None` for a column of previous prices, which needs no review.
     fn of(header: &str) -> Option<Self> {
         let words = header_words(header);
@@ -161,7 +171,9 @@ impl ContentKind {
         }
         // Accept numbers only under an unambiguous header: `Zone` is a label, but `Zone Factor` is not.
         let is_label = |word: &String| {
-            [&IDENTIFIER_HEADERS, &NAME_HEADERS, &CATEGORY_HEADERS, &FILLER_WORDS].iter().any(|list| list.has(word))
+            [&IDENTIFIER_HEADERS, &DESTINATION_NAME_HEADERS, &CATEGORY_HEADERS, &REMARK_FILLER_WORDS]
+                .iter()
+                .any(|list| list.has(word))
                 || word == "number"
                 || word.parse::<u8>().is_ok()
         };
@@ -178,7 +190,7 @@ impl ContentKind {
             () if has(&["active", "flag"]) => Self::Other(PricingAspect::Blocking),
             () if is_identifier || matches!(header, "#" | "№" | "N°" | "S/N") => Self::Identifier,
             () if CATEGORY_HEADERS.has_any(&words) => Self::Category,
-            () if NAME_HEADERS.has_any(&words) || IDENTIFIER_HEADERS.has_any(&words) => Self::Name,
+            () if DESTINATION_NAME_HEADERS.has_any(&words) || IDENTIFIER_HEADERS.has_any(&words) => Self::Name,
             () => Self::Unknown,
         })
     }
@@ -239,23 +251,24 @@ pub(super) fn is_deletion_mark(text: &str) -> bool {
 pub(super) fn is_change(words: &[String]) -> bool {
     let rest = match words {
         [not, change, rest @ ..] if matches!(&**not, "no" | "not") && change.starts_with("change") => rest,
-        _ if CHANGE_REMARKS.has_any(words) => words,
+        _ if PRICE_CHANGE_REMARKS.has_any(words) => words,
         _ => return false,
     };
-    rest.iter().all(|word| CHANGE_REMARKS.has(word) || FILLER_WORDS.has(word))
+    rest.iter().all(|word| PRICE_CHANGE_REMARKS.has(word) || REMARK_FILLER_WORDS.has(word))
 }
 
 /// Whether free text only describes a destination: it names a kind of network or place or repeats part of `name`, and
 /// its other words are proper names.
 pub(super) fn describes(text: &str, name: &str) -> bool {
     let (all, name): (Vec<String>, Vec<String>) = (words(text).collect(), words(name).collect());
-    let is_place =
-        |word: &String| NETWORK_WORDS.has(word) || DESTINATION_WORDS.has(word) || word.len() > 1 && name.contains(word);
+    let is_place = |word: &String| {
+        NETWORK_TYPE_WORDS.has(word) || DESTINATION_WORDS.has(word) || word.len() > 1 && name.contains(word)
+    };
     let is_harmless = |token: &str| {
         let word = plain(token);
         // A participle is a status, even with a capital: `Mobile Paused`.
         let is_proper_name = token.starts_with(char::is_uppercase) && !word.ends_with("ed") && !word.ends_with("ing");
-        word.is_empty() || is_place(&word) || FILLER_WORDS.has(&word) || is_proper_name
+        word.is_empty() || is_place(&word) || REMARK_FILLER_WORDS.has(&word) || is_proper_name
     };
     all.iter().any(is_place)
         && !is_struck(text)

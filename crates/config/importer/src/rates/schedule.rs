@@ -1,23 +1,23 @@
 //! Merges a rate sheet with the deck's existing rates: decides which of them stay, end or are superseded.
 
 use super::qualifiers::listed_zone_start;
-use super::{RateList, Removal};
+use super::{RateList, RateRemoval};
 use primitives::clock::Wall;
-use schema::Breakout;
+use schema::DestinationName;
 use schema::Price;
-use schema::qualifier::Qualifier;
+use schema::qualifier::RateQualifier;
 use schema::tables::{Rates as Body, Tables};
 use schema::time::show_short;
 
 /// The most rates listed in one warning.
-const MAX_LISTED_RATES: usize = 3;
+const MAX_RATES_PER_WARNING: usize = 3;
 
 /// A time later than any date.
 pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
 
 /// Whether two rates have the same prices and end time.
 pub(super) fn has_same_terms(one: &Price, other: &Price) -> bool {
-    let terms = |price: &Price| Price { from: None, destination: Breakout::NONE, ..*price };
+    let terms = |price: &Price| Price { from: None, destination: DestinationName::NONE, ..*price };
     terms(one) == terms(other)
 }
 
@@ -29,7 +29,7 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
         let from = price.from.map_or_else(String::new, |from| format!(" from {}", show_short(from)));
         format!("{}{qualifier} {rate}{from}", price.prefix)
     };
-    let named: Vec<String> = prices.by_ref().take(MAX_LISTED_RATES).map(describe).collect();
+    let named: Vec<String> = prices.by_ref().take(MAX_RATES_PER_WARNING).map(describe).collect();
     let rest = prices.count();
     let more = if rest > 0 { ", …" } else { "" };
     (!named.is_empty()).then(|| format!("{what}: {} ({}{more})", named.len() + rest, named.join(", ")))
@@ -38,7 +38,7 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
 impl RateList {
     /// Copies the fields that the file has no column for from the deck's existing rates.
     pub(super) fn fill_silent(&mut self, there: &Body) {
-        let super::MissingColumns { connect_fee, steps, grace, short_call_fee, destination } = self.silent;
+        let super::AbsentRateColumns { connect_fee, steps, grace, short_call_fee, destination } = self.silent;
         if there.is_empty() && !steps {
             return;
         }
@@ -128,14 +128,14 @@ impl RateList {
                     && old.is_some_and(|old| old.prefixes.iter().any(|one| zone.prefixes.binary_search(one).is_ok()))
             };
             let removal =
-                |was: Price| Removal { prefix: was.prefix, qualifier: Some(was.qualifier), since: price.from };
+                |was: Price| RateRemoval { prefix: was.prefix, qualifier: Some(was.qualifier), since: price.from };
             self.removed.extend(there.of_prefix(price.prefix).filter(is_redefined).map(removal));
         }
     }
 
     /// Ends every rate of the prefixes that the file deletes, so that no older one becomes active again.
     fn end_removed(&mut self, listed: &Body, there: &Body) {
-        for Removal { prefix, qualifier, since } in std::mem::take(&mut self.removed) {
+        for RateRemoval { prefix, qualifier, since } in std::mem::take(&mut self.removed) {
             let end = since.unwrap_or(self.now);
             if self.replace && end <= self.now {
                 continue;
@@ -153,8 +153,9 @@ impl RateList {
         }
     }
 
-    /// Ends the deck's qualified rates of each prefix that the file blocks or gives one new price for all calls, because
-    /// they would take precedence. Surcharges stay. Warns about both the ended and the remaining qualified rates.
+    /// Ends the deck's qualified rates of each prefix that the file blocks or gives one new price for all calls,
+    /// because they would take precedence. Surcharges stay. Warns about both the ended and the remaining qualified
+    /// rates.
     fn end_qualified(&mut self, listed: &Body, there: &Body) {
         let (mut ended, mut kept) = (Body::default(), Body::default());
         for general in listed.iter().filter(|price| price.qualifier.is_none()) {
@@ -229,8 +230,8 @@ impl RateList {
         self.report.warnings.extend(warning);
     }
 
-    /// Ends the deck's rates when those of a replacing list begin. A prefix that the list drops ends when the list takes
-    /// effect.
+    /// Ends the deck's rates when those of a replacing list begin. A prefix that the list drops ends when the list
+    /// takes effect.
     fn keep_until_begun(&mut self, listed: &Body, there: &Body) {
         // Past dates do not count: a full list dates its unchanged rows by their last change.
         let first_change = || self.listed().iter().filter_map(|price| price.from).filter(|from| *from > self.now).min();
@@ -245,8 +246,9 @@ impl RateList {
                 dropped.push(was.prefix);
             }
             // A block for all calls does not wait for the rest of the list.
-            let block =
-                || self.listed().versions(&Price { qualifier: Qualifier::NONE, ..was }).next().filter(|new| new.closed);
+            let block = || {
+                self.listed().versions(&Price { qualifier: RateQualifier::NONE, ..was }).next().filter(|new| new.closed)
+            };
             let begin =
                 new.unwrap_or_else(|| block().map_or(list_begin, |new| new.from).unwrap_or_default().max(self.now));
             if was.from.unwrap_or_default() < begin && self.rates.same(&was).is_none() {
@@ -255,8 +257,9 @@ impl RateList {
         }
         if !dropped.is_empty() {
             let when = list_begin.map_or_else(|| "now".to_owned(), |begin| format!("on {}", show_short(begin)));
-            let named = dropped.iter().take(MAX_LISTED_RATES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let more = if dropped.len() > MAX_LISTED_RATES { ", …" } else { "" };
+            let named =
+                dropped.iter().take(MAX_RATES_PER_WARNING).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let more = if dropped.len() > MAX_RATES_PER_WARNING { ", …" } else { "" };
             let what = format!("prefixes that are not in the file and end {when}");
             self.report.warnings.push(format!("{what}: {} ({named}{more})", dropped.len()));
         }

@@ -1,37 +1,40 @@
 //! Checks that the stored options of a deck still describe the columns and notes that they were given for.
 
-use super::fields::{CONNECT_FEE, COUNTRY_CODE, FIRST_RATE, FROM, FROM_TIME, PREFIX, RATE, SHORT_CALL_FEE, TO};
+use super::fields::{
+    CONNECT_FEE_FIELD, COUNTRY_CODE_FIELD, EFFECTIVE_FROM_FIELD, EFFECTIVE_TIME_FIELD, EFFECTIVE_TO_FIELD,
+    FIRST_RATE_FIELD, RATE_FIELD, RATE_PREFIX_FIELD, SHORT_CALL_FEE_FIELD,
+};
 use super::figures::TextFigures;
-use crate::columns::Layout;
+use crate::columns::ColumnLayout;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::PriceUnit;
-use crate::preview::Answer;
-use crate::sheet::Note;
+use crate::preview::ImportQuestionAnswer;
+use crate::sheet::SheetNote;
 use schema::import_options::{ImportOptions, normalized, quoted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options that say how to read the cells of some fields.
 const FIELD_FORMAT_OPTIONS: [(&str, &[usize]); 6] = [
-    ("rate_unit", &[RATE, FIRST_RATE]),
-    ("fee_unit", &[CONNECT_FEE, SHORT_CALL_FEE]),
-    ("timezone", &[FROM, FROM_TIME, TO]),
-    ("dates", &[FROM, TO]),
-    ("country_prefix", &[PREFIX, COUNTRY_CODE]),
-    ("dash", &[PREFIX]),
+    ("rate_unit", &[RATE_FIELD, FIRST_RATE_FIELD]),
+    ("fee_unit", &[CONNECT_FEE_FIELD, SHORT_CALL_FEE_FIELD]),
+    ("timezone", &[EFFECTIVE_FROM_FIELD, EFFECTIVE_TIME_FIELD, EFFECTIVE_TO_FIELD]),
+    ("dates", &[EFFECTIVE_FROM_FIELD, EFFECTIVE_TO_FIELD]),
+    ("country_prefix", &[RATE_PREFIX_FIELD, COUNTRY_CODE_FIELD]),
+    ("dash", &[RATE_PREFIX_FIELD]),
 ];
 
 /// The options with which the operator may have restated an ignored note.
-const NOTE_OPTIONS: [&str; 5] = ["rate_unit", "fee_unit", "increment", "prefix_increment", "timezone"];
+const OPTIONS_RESTATING_NOTES: [&str; 5] = ["rate_unit", "fee_unit", "increment", "prefix_increment", "timezone"];
 
 /// The most notes that are stored in place of one text of `ignore_note`.
-const MAX_PINNED_NOTES: usize = 32;
+const MAX_STORED_IGNORED_NOTES: usize = 32;
 
 fn flag(option: &str) -> String {
     format!("--{}", option.replace('_', "-"))
 }
 
 /// Asks again for each stored option whose column is new, is renamed, or names another unit.
-pub(super) fn check_columns(layout: &Layout, profile: &ImportOptions, errors: &mut FileErrors) {
+pub(super) fn check_columns(layout: &ColumnLayout, profile: &ImportOptions, errors: &mut FileErrors) {
     for (option, fields) in FIELD_FORMAT_OPTIONS {
         let Some(value) = profile.recalled(option).next() else { continue };
         let is_unit = option.ends_with("_unit");
@@ -46,8 +49,12 @@ pub(super) fn check_columns(layout: &Layout, profile: &ImportOptions, errors: &m
         let hint = format!("give {} again, or read the file without stored options with --layout new", flag(option));
         errors.cell(layout.line, place, &layout.headers[place], what, hint);
         let others = ["whole", "cents"].into_iter().filter(|unit| is_unit && *unit != value);
-        errors
-            .offer(others.chain([value]).map(|value| Answer::new(option, value)).chain([Answer::new("layout", "new")]));
+        errors.offer(
+            others
+                .chain([value])
+                .map(|value| ImportQuestionAnswer::new(option, value))
+                .chain([ImportQuestionAnswer::new("layout", "new")]),
+        );
     }
 }
 
@@ -56,12 +63,12 @@ pub(super) fn check_columns(layout: &Layout, profile: &ImportOptions, errors: &m
 pub(super) struct IgnoredNotes(BTreeMap<String, BTreeSet<String>>);
 
 impl IgnoredNotes {
-    pub(super) fn add(&mut self, note: &Note<'_>, profile: &ImportOptions) {
+    pub(super) fn add(&mut self, note: &SheetNote<'_>, profile: &ImportOptions) {
         for text in profile.ignoring(note.text, note.sheet) {
             let pinned = self.0.entry(text.clone()).or_default();
             let is_whole_sheet = note.sheet.is_some_and(|sheet| normalized(sheet) == *text);
             if !is_whole_sheet
-                && pinned.len() < MAX_PINNED_NOTES
+                && pinned.len() < MAX_STORED_IGNORED_NOTES
                 && TextFigures::numeric(note.text).concerns().next().is_some()
             {
                 pinned.insert(note.text.split_whitespace().collect::<Vec<_>>().join(" "));
@@ -72,7 +79,7 @@ impl IgnoredNotes {
     /// Stops the import if a note is gone that a stored option may have restated.
     pub(super) fn finish(&self, profile: &ImportOptions, errors: &mut FileErrors) {
         let gone = profile.recalled("ignore_note").find(|text| !self.0.contains_key(&normalized(text)));
-        let option = NOTE_OPTIONS.into_iter().find(|option| profile.recalled(option).next().is_some());
+        let option = OPTIONS_RESTATING_NOTES.into_iter().find(|option| profile.recalled(option).next().is_some());
         if let Some((note, option)) =
             gone.zip(option).filter(|_| profile.layout.is_none() && !profile.is_for_any_layout)
         {
@@ -84,11 +91,12 @@ impl IgnoredNotes {
             let hint = "give the option again, confirm the stored options with --layout changed, or read the file \
                         without them with --layout new";
             errors.line(1, what, hint.into());
-            errors.offer(Answer::each("layout", &["changed", "new"]));
+            errors.offer(ImportQuestionAnswer::each("layout", &["changed", "new"]));
         }
     }
 
-    /// Stores notes with figures in full, so that they are reviewed again when a figure changes, and drops unused texts.
+    /// Stores notes with figures in full, so that they are reviewed again when a figure changes, and drops unused
+    /// texts.
     pub(super) fn amend(&self, profile: &mut ImportOptions) {
         profile.restate_notes(|text| match self.0.get(&normalized(text)) {
             None => Vec::new(),

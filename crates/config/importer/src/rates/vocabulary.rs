@@ -144,7 +144,7 @@ pub(super) static OLD_PRICE_WORDS: WordList =
     WordList::new("old previous prev prior former current existing alter bisheriger ancien anterior");
 
 /// Words in the headers of additions and deductions, which have no effect while they are zero.
-pub(super) static ADJUSTMENT_HEADERS: WordList =
+pub(super) static PRICE_ADJUSTMENT_HEADERS: WordList =
     WordList::new("surcharge fee discount penalty included addition minimum min");
 
 /// Words in the headers of identifier columns, whose cells may be numbers.
@@ -153,7 +153,7 @@ pub(super) static IDENTIFIER_HEADERS: WordList = WordList::new(
      spid clli mcc* mnc plmn tadig zone",
 );
 /// Headers of place and operator names.
-pub(super) static NAME_HEADERS: WordList = WordList::new(
+pub(super) static DESTINATION_NAME_HEADERS: WordList = WordList::new(
     "destin* dest country* countries nation territory continent* region* subregion province* county city* cities \
      town capital area* location* locality place breakout* name network* operator* carrier* provider* vendor \
      supplier company customer account manager contact language website center centre land lander* ziel* kontinent \
@@ -175,7 +175,7 @@ pub(super) static STRONG_PRICING_WORDS: WordList = WordList::new(
 );
 
 /// Words for types of network.
-pub(super) static NETWORK_WORDS: WordList = WordList::new(
+pub(super) static NETWORK_TYPE_WORDS: WordList = WordList::new(
     "mobil* movil* cell cellular fixed fix landline* festnetz fixe fijo fisso geographic* nongeographic proper \
      premium special satellite tollfree freephone",
 );
@@ -187,12 +187,12 @@ pub(super) static DESTINATION_WORDS: WordList = WordList::new(
 );
 
 /// Words in remarks that only report a price change, which the price column already shows.
-pub(super) static CHANGE_REMARKS: WordList = WordList::new(
+pub(super) static PRICE_CHANGE_REMARKS: WordList = WordList::new(
     "increase increased decrease decreased reduced reduction unchanged nochange same new added addition change \
      changed updated modified neu erhohung senkung unverandert hausse baisse inchange nouveau nuevo aumento",
 );
 /// Other remarks that do not block a prefix.
-pub(super) static OPEN_REMARKS: WordList = WordList::new(
+pub(super) static NON_BLOCKING_REMARKS: WordList = WordList::new(
     "open active current enabled available ok live existing add up checked verified confirmed aktiv offen actif \
      activo attivo",
 );
@@ -200,11 +200,11 @@ pub(super) static CLOSED_REMARKS: WordList = WordList::new("closed blocked block
 pub(super) static DELETED_REMARKS: WordList =
     WordList::new("delete deleted remove removed removal discontinue discontinued withdrawn");
 /// Words that add nothing to a remark.
-pub(super) static FILLER_WORDS: WordList =
+pub(super) static REMARK_FILLER_WORDS: WordList =
     WordList::new("code codes prefix destination breakout route rate price is has been the all and of a");
 
 /// Words that begin the legend of coloured rows. Orange is left out, because it is also a carrier.
-pub(super) static COLOUR_WORDS: WordList =
+pub(super) static COLOUR_LEGEND_WORDS: WordList =
     WordList::new("legend* leyenda colour* color colored highlight* red yellow green blue grey gray");
 
 /// Words that make a line a sentence rather than a title.

@@ -1,10 +1,10 @@
 //! What an import format must provide to read a file.
 
-use crate::cells::Cells;
-use crate::columns::{Column, Layout};
+use crate::cells::RecordCells;
+use crate::columns::{ColumnLayout, FieldSpec};
 use crate::file_errors::FileErrors;
-use crate::list::Report;
-use crate::preview::Preview;
+use crate::list::InterpretationReport;
+use crate::preview::FilePreview;
 use crate::survey::ColumnSurvey;
 use schema::SourceLine;
 use schema::import_options::ImportOptions;
@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 /// An import format: turns the records of one kind of file into rows.
 pub(crate) trait ImportFormat {
-    /// The fields of the import format. [`Cells`] refers to them by index.
-    const COLUMNS: &'static [Column];
+    /// The fields of the import format. [`RecordCells`] refers to them by index.
+    const COLUMNS: &'static [FieldSpec];
 
     /// The most rows per file, after ranges are expanded.
     const MAX_ROWS: usize;
@@ -33,7 +33,7 @@ pub(crate) trait ImportFormat {
     const CAN_SKIP_LINES: bool = false;
 
     /// The fields of this file, for a format in which they depend on its options.
-    fn columns(&self) -> &'static [Column] {
+    fn columns(&self) -> &'static [FieldSpec] {
         Self::COLUMNS
     }
 
@@ -41,17 +41,17 @@ pub(crate) trait ImportFormat {
     fn recognise(&mut self, _head: &[u8], _profile: &mut ImportOptions) {}
 
     /// Whether a line is a note although its required fields have digits.
-    fn is_text(_cells: &Cells<'_>) -> bool {
+    fn is_text(_cells: &RecordCells<'_>) -> bool {
         false
     }
 
     /// Whether a line is a row although its required fields have no digits.
-    fn is_row(_cells: &Cells<'_>) -> bool {
+    fn is_row(_cells: &RecordCells<'_>) -> bool {
         false
     }
 
     /// Resolves columns whose meaning depends on the other columns.
-    fn settle(_layout: &mut Layout) {}
+    fn settle(_layout: &mut ColumnLayout) {}
 
     /// Applies the operator's import profile, before the file is read.
     fn configure(&mut self, _profile: &ImportOptions) {}
@@ -60,7 +60,7 @@ pub(crate) trait ImportFormat {
     fn amend(&self, _profile: &mut ImportOptions) {}
 
     /// Proposes answers to the questions about columns.
-    fn propose(_preview: &mut Preview, _survey: &ColumnSurvey) {}
+    fn propose(_preview: &mut FilePreview, _survey: &ColumnSurvey) {}
 
     /// The required fields whose values come from import options, so that the file needs no column for them.
     fn given(&self) -> Vec<usize> {
@@ -68,10 +68,10 @@ pub(crate) trait ImportFormat {
     }
 
     /// Checks the header.
-    fn check(&mut self, layout: &Layout, errors: &mut FileErrors);
+    fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors);
 
     /// Processes one data row.
-    fn row(&mut self, cells: &Cells<'_>, errors: &mut FileErrors);
+    fn row(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors);
 
     /// The number of rows read so far, after ranges are expanded.
     fn rows(&self) -> usize;
@@ -80,17 +80,17 @@ pub(crate) trait ImportFormat {
     fn stands_in(&mut self, _file: &Arc<Path>) {}
 
     /// Handles a heading between rows, which may apply to the rows below.
-    fn pass(&mut self, _cells: &Cells<'_>) {}
+    fn pass(&mut self, _cells: &RecordCells<'_>) {}
 
     /// Handles text that is not a row.
-    fn note(&mut self, _note: &Note<'_>, _errors: &mut FileErrors) {}
+    fn note(&mut self, _note: &SheetNote<'_>, _errors: &mut FileErrors) {}
 
     /// Completes the import after the last line of the file.
-    fn finish(&mut self, report: Report, errors: &mut FileErrors);
+    fn finish(&mut self, report: InterpretationReport, errors: &mut FileErrors);
 }
 
 /// Text outside the rows: a title line, a heading, a footnote, a sheet name or a cell comment.
-pub(crate) struct Note<'n> {
+pub(crate) struct SheetNote<'n> {
     pub(crate) place: SourceLine,
     pub(crate) text: &'n str,
     /// The workbook sheet that the note is on; `None` for the imported sheet.

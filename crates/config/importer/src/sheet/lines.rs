@@ -1,10 +1,10 @@
 //! Sorts the lines below a header into rows, notes and totals.
 
-use super::{ImportFormat, Note};
-use crate::cells::Cells;
-use crate::columns::{Layout, Schema};
+use super::{ImportFormat, SheetNote};
+use crate::cells::RecordCells;
+use crate::columns::{ColumnLayout, FileSchema};
 use crate::file_errors::FileErrors;
-use crate::record::Record;
+use crate::record::CsvRecord;
 use crate::spelling::words;
 use schema::import_options::ImportOptions;
 
@@ -20,13 +20,13 @@ pub(super) fn is_left_out(profile: &ImportOptions, line: impl Fn() -> String) ->
 /// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
 pub(super) fn take<F: ImportFormat>(
     form: &mut F,
-    schema: &Schema,
-    layout: &mut Layout,
-    record: &Record,
+    schema: &FileSchema,
+    layout: &mut ColumnLayout,
+    record: &CsvRecord,
     errors: &mut FileErrors,
 ) -> bool {
     let known_errors = errors.count();
-    let is_row = !is_total(schema, &Cells { layout, record }) && take_line(form, schema, layout, record, errors);
+    let is_row = !is_total(schema, &RecordCells { layout, record }) && take_line(form, schema, layout, record, errors);
     if F::CAN_SKIP_LINES && is_row && errors.count() > known_errors {
         errors.offer_to_skip(known_errors, &record.text(b';'));
     }
@@ -35,12 +35,12 @@ pub(super) fn take<F: ImportFormat>(
 
 fn take_line<F: ImportFormat>(
     form: &mut F,
-    schema: &Schema,
-    layout: &mut Layout,
-    record: &Record,
+    schema: &FileSchema,
+    layout: &mut ColumnLayout,
+    record: &CsvRecord,
     errors: &mut FileErrors,
 ) -> bool {
-    let cells = Cells { layout, record };
+    let cells = RecordCells { layout, record };
     if is_note::<F>(&cells) || F::is_text(&cells) {
         if (0..layout.headers.len()).all(|at| record.field(at).unwrap_or_default() == layout.headers[at]) {
             return false;
@@ -53,7 +53,7 @@ fn take_line<F: ImportFormat>(
         }
         form.pass(&cells);
         let (place, text) = (errors.place(record.line), record.text(layout.separator));
-        form.note(&Note { place, text: &text, sheet: None, is_pair: false }, errors);
+        form.note(&SheetNote { place, text: &text, sheet: None, is_pair: false }, errors);
         return false;
     }
     // Lines often have too few or too many empty cells at the end.
@@ -79,7 +79,7 @@ fn take_line<F: ImportFormat>(
 }
 
 /// Words that label a line of sums.
-const TOTAL_LABELS: [&str; 16] = [
+const TOTALS_ROW_LABELS: [&str; 16] = [
     "total",
     "totals",
     "subtotal",
@@ -98,12 +98,12 @@ const TOTAL_LABELS: [&str; 16] = [
     "итого",
 ];
 
-/// Words that may accompany those of `TOTAL_LABELS` in a line of sums.
-const TOTAL_LABEL_EXTRAS: [&str; 12] =
+/// Words that may accompany those of `TOTALS_ROW_LABELS` in a line of sums.
+const TOTALS_ROW_FILLER_WORDS: [&str; 12] =
     ["grand", "sub", "of", "all", "number", "rows", "lines", "records", "codes", "prefixes", "rates", "destinations"];
 
 /// Whether a line sums up others: `Total,28283,1.2156`.
-fn is_total(schema: &Schema, cells: &Cells<'_>) -> bool {
+fn is_total(schema: &FileSchema, cells: &RecordCells<'_>) -> bool {
     let is_figure = |text: &str| !text.contains(char::is_alphabetic) && !text.starts_with('+');
     let mut texts = cells.record.written().filter(|text| !is_figure(text));
     let Some(label) = texts.next() else { return false };
@@ -113,9 +113,10 @@ fn is_total(schema: &Schema, cells: &Cells<'_>) -> bool {
 
 /// Whether a cell labels a line of sums.
 pub(crate) fn is_total_label(label: &str) -> bool {
-    let mut rest =
-        words(label).filter(|word| !TOTAL_LABEL_EXTRAS.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
-    rest.peek().is_some() && rest.all(|word| TOTAL_LABELS.contains(&&*word))
+    let mut rest = words(label)
+        .filter(|word| !TOTALS_ROW_FILLER_WORDS.contains(&&**word) && word.parse::<u64>().is_err())
+        .peekable();
+    rest.peek().is_some() && rest.all(|word| TOTALS_ROW_LABELS.contains(&&*word))
 }
 
 /// Whether text has at least seven digits outside dates and times, as `202-555-0101 (IRS)` has.
@@ -130,7 +131,7 @@ fn has_phone_number(text: &str) -> bool {
 }
 
 /// Whether a line is a heading or a note.
-fn is_note<F: ImportFormat>(cells: &Cells<'_>) -> bool {
+fn is_note<F: ImportFormat>(cells: &RecordCells<'_>) -> bool {
     let mut written = cells.record.written();
     if let (Some(only), None) = (written.next(), written.next())
         && only.chars().any(char::is_alphabetic)

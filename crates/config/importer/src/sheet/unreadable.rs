@@ -1,14 +1,19 @@
 //! Reports a file without a usable header, or with broken CSV syntax.
 
 use super::shown;
-use crate::columns::Schema;
+use crate::columns::FileSchema;
 use crate::file_errors::{FileErrors, begin};
 use crate::header_search::HeaderError;
-use crate::preview::{Answer, Preview};
-use crate::record::{CsvSyntaxError, Record};
+use crate::preview::{FilePreview, ImportQuestionAnswer};
+use crate::record::{CsvRecord, CsvSyntaxError};
 use crate::stored;
 
-pub(super) fn report_closed(closed: &HeaderError, schema: &Schema, preview: &mut Preview, errors: &mut FileErrors) {
+pub(super) fn report_closed(
+    closed: &HeaderError,
+    schema: &FileSchema,
+    preview: &mut FilePreview,
+    errors: &mut FileErrors,
+) {
     match closed {
         HeaderError::Empty => errors.fatal(1, "the file is empty", "check that it is the right file"),
         HeaderError::Unclear(line) => {
@@ -18,7 +23,7 @@ pub(super) fn report_closed(closed: &HeaderError, schema: &Schema, preview: &mut
         HeaderError::Nameless(table) => {
             let Some(first) = table.first() else { return report_closed(&HeaderError::Empty, schema, preview, errors) };
             let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
-            let numbers = Record::empty(first.len(), first.line);
+            let numbers = CsvRecord::empty(first.len(), first.line);
             let headers = stored::headers(if is_header { first } else { &numbers });
             preview.rows = shown(&table[usize::from(is_header)..]);
             let field = |at: usize| format!("{}: {}", at + 1, begin(first.field(at).unwrap_or_default()));
@@ -27,7 +32,12 @@ pub(super) fn report_closed(closed: &HeaderError, schema: &Schema, preview: &mut
             let example = schema.columns[0].name;
             let hint = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
             errors.fatal(first.line, &what, &hint);
-            errors.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
+            errors.offer(
+                headers
+                    .iter()
+                    .take(30)
+                    .map(|header| ImportQuestionAnswer::new("column", format!("{header}={example}"))),
+            );
             preview.columns = headers.into_iter().map(|header| (header, None)).collect();
         }
         HeaderError::Broken(broken, line) => report_broken(*broken, *line, errors),

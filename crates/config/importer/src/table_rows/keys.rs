@@ -1,15 +1,15 @@
 //! The columns of a file with rows of a table, derived from the table's declaration.
 
-use crate::columns::Column;
+use crate::columns::FieldSpec;
 use crate::spelling::plain;
 use schema::Kind;
-use schema::column::{Column as Declared, Section};
+use schema::column::{Column as Declared, TableDescription};
 use std::sync::LazyLock;
 
 pub(super) const IMPORTABLE_KINDS: [Kind; 5] = [Kind::Deck, Kind::Plan, Kind::Account, Kind::Trunk, Kind::Route];
 
 /// Common headers for some keys.
-const HEADER_ALIASES: [(Kind, &str, &[&str]); 11] = [
+const TABLE_KEY_HEADER_ALIASES: [(Kind, &str, &[&str]); 11] = [
     (Kind::Account, "balance", &["openingbalance"]),
     (Kind::Account, "vendor_balance", &["openingvendorbalance"]),
     (Kind::Account, "invoice.name", &["company", "companyname", "legalname"]),
@@ -23,8 +23,8 @@ const HEADER_ALIASES: [(Kind, &str, &[&str]); 11] = [
     (Kind::Route, "trunks", &["trunk"]),
 ];
 
-static TABLE_KEYS: LazyLock<[TableKeys; IMPORTABLE_KINDS.len()]> =
-    LazyLock::new(|| IMPORTABLE_KINDS.map(TableKeys::declared));
+static IMPORTABLE_TABLE_KEYS: LazyLock<[ImportableTableKeys; IMPORTABLE_KINDS.len()]> =
+    LazyLock::new(|| IMPORTABLE_KINDS.map(ImportableTableKeys::declared));
 
 /// A key that a column can hold.
 pub(super) struct ColumnKey {
@@ -36,14 +36,14 @@ pub(super) struct ColumnKey {
 }
 
 /// The keys of a table, and the importer's field for each at the same index.
-pub(super) struct TableKeys {
+pub(super) struct ImportableTableKeys {
     pub(super) keys: Vec<ColumnKey>,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<FieldSpec>,
 }
 
-impl TableKeys {
+impl ImportableTableKeys {
     pub(super) fn of(kind: Kind) -> Option<&'static Self> {
-        IMPORTABLE_KINDS.iter().position(|known| *known == kind).map(|at| &TABLE_KEYS[at])
+        IMPORTABLE_KINDS.iter().position(|known| *known == kind).map(|at| &IMPORTABLE_TABLE_KEYS[at])
     }
 
     fn declared(kind: Kind) -> Self {
@@ -57,10 +57,11 @@ impl TableKeys {
             if key.path == "name" {
                 spellings.extend([kind.to_string(), format!("{kind}name")]);
             }
-            let synonyms = HEADER_ALIASES.iter().filter(|it| (it.0, it.1) == (kind, key.path)).flat_map(|it| it.2);
+            let synonyms =
+                TABLE_KEY_HEADER_ALIASES.iter().filter(|it| (it.0, it.1) == (kind, key.path)).flat_map(|it| it.2);
             let spellings = Vec::from_iter(spellings.into_iter().map(|it| &*it.leak()).chain(synonyms.copied())).leak();
             let identifies = matches!((kind, key.path), (_, "name") | (Kind::Route, "plan" | "prefix"));
-            if identifies { Column::needed(key.path, spellings) } else { Column::optional(key.path, spellings) }
+            if identifies { FieldSpec::needed(key.path, spellings) } else { FieldSpec::optional(key.path, spellings) }
         };
         Self { columns: keys.iter().map(column).collect(), keys }
     }
@@ -73,7 +74,7 @@ impl TableKeys {
     }
 }
 
-fn add_keys(section: &'static Section, above: &str, keys: &mut Vec<ColumnKey>) {
+fn add_keys(section: &'static TableDescription, above: &str, keys: &mut Vec<ColumnKey>) {
     let item = section.short_form();
     for declared in section.columns.iter().filter(|column| Some(column.key) != item) {
         let path = &*format!("{above}{}", declared.key).leak();

@@ -1,9 +1,9 @@
 //! Turns the lines of a file into a change of the tables, through the same edits as the API's.
 
 use crate::currency;
-use crate::list::{ImportList, Report, Sample, Summary};
+use crate::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow};
 use rust_decimal::Decimal;
-use schema::resource::{Edit, EditAction, EditPermissions, Edits};
+use schema::resource::{EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{Change, Error, Kind, Row, RowKey, SourceLine, Tables};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The most errors that are reported.
-const MAX_ERRORS: usize = 100;
+const MAX_TABLE_ROW_ERRORS: usize = 100;
 /// Edits stop at an invalid row, and are repeated without it to find the next. This bounds the edits of all rounds.
-const MAX_REPEATED_EDITS: usize = 20_000;
+const MAX_RETRIED_ROW_EDITS: usize = 20_000;
 
 /// The values that a file has for one row.
 #[derive(Clone)]
@@ -30,16 +30,16 @@ pub struct ParsedRows {
     pub(super) kind: Kind,
     pub(super) file: Arc<Path>,
     pub(super) rows: BTreeMap<RowKey, ParsedRow>,
-    pub(super) report: Report,
+    pub(super) report: InterpretationReport,
 }
 
 /// The change that a file makes to the tables that it was resolved against.
 #[derive(Debug)]
-pub struct RowList {
+pub struct ResolvedTableChange {
     change: Change,
     after: Tables,
-    summary: Summary,
-    report: Report,
+    summary: ChangeSummary,
+    report: InterpretationReport,
 }
 
 impl ParsedRows {
@@ -47,12 +47,12 @@ impl ParsedRows {
     ///
     /// # Errors
     /// Returns up to a hundred invalid rows, each with its line.
-    pub fn resolve(mut self, tables: &Tables, permits: EditPermissions) -> Result<RowList, Vec<Error>> {
+    pub fn resolve(mut self, tables: &Tables, permits: RiskyEditOptIns) -> Result<ResolvedTableChange, Vec<Error>> {
         self.check_new_accounts(tables)?;
         let mut rows = Vec::from_iter(&self.rows);
         rows.sort_by_key(|(_, row)| row.line);
         let edits = rows.iter().map(|(key, row)| self.edit(tables, key, row)).collect();
-        let (mut edits, mut errors) = (Edits { edits, permits, ..Edits::default() }, Vec::new());
+        let (mut edits, mut errors) = (RowEdits { edits, permits, ..RowEdits::default() }, Vec::new());
         let added = edits.edits.iter().filter(|edit| matches!(edit.action, EditAction::Create { .. })).count();
         let edited = loop {
             let refusals = match edits.apply(tables) {
@@ -63,7 +63,7 @@ impl ParsedRows {
             let invalid = refusals
                 .first()
                 .and_then(|first| first.edit.filter(|_| refusals.iter().all(|it| it.edit == first.edit)));
-            errors.extend(refusals.into_iter().take(MAX_ERRORS).map(|refusal| {
+            errors.extend(refusals.into_iter().take(MAX_TABLE_ROW_ERRORS).map(|refusal| {
                 // A conflict may be reported for the row that was there first.
                 let named = || rows.iter().position(|(key, _)| refusal.what.contains(&format!("`{}`", key.id())));
                 let (row, line) = refusal
@@ -73,7 +73,9 @@ impl ParsedRows {
                 let parts = Vec::from_iter([row, refusal.field, Some(refusal.what)].into_iter().flatten());
                 self.error(line, parts.join(": "), refusal.hint)
             }));
-            match invalid.filter(|_| errors.len() < MAX_ERRORS && errors.len() * rows.len() < MAX_REPEATED_EDITS) {
+            match invalid
+                .filter(|_| errors.len() < MAX_TABLE_ROW_ERRORS && errors.len() * rows.len() < MAX_RETRIED_ROW_EDITS)
+            {
                 Some(at) => drop((rows.remove(at), edits.edits.remove(at))),
                 None => return Err(errors),
             }
@@ -83,8 +85,9 @@ impl ParsedRows {
         self.report.warnings.extend(edited.losses);
         let put = edited.change.put.iter().filter(|row| row.key().kind() == self.kind).count();
         let (rows, changed) = (self.rows.len(), put.saturating_sub(added));
-        let summary = Summary { rows, added, changed, same: rows.saturating_sub(put), ..Summary::default() };
-        Ok(RowList { change: edited.change, after: edited.after, summary, report: self.report })
+        let summary =
+            ChangeSummary { rows, added, changed, same: rows.saturating_sub(put), ..ChangeSummary::default() };
+        Ok(ResolvedTableChange { change: edited.change, after: edited.after, summary, report: self.report })
     }
 
     /// Refuses to make an account of a line of sums, or of a misspelt name in a list of balances.
@@ -101,7 +104,7 @@ impl ParsedRows {
                 };
                 Some(self.error(row.line, format!("{key} {what}"), hint.into()))
             })
-            .take(MAX_ERRORS),
+            .take(MAX_TABLE_ROW_ERRORS),
         );
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
@@ -110,16 +113,20 @@ impl ParsedRows {
         Error::Written { place: SourceLine { file: self.file.clone(), line }, what, hint }
     }
 
-    fn edit(&self, tables: &Tables, key: &RowKey, row: &ParsedRow) -> Edit {
+    fn edit(&self, tables: &Tables, key: &RowKey, row: &ParsedRow) -> RowEdit {
         let action = EditAction::Create { kind: self.kind, parent: key.parent().cloned(), row: row.fields.clone() };
-        let create = Edit { action, if_match: None };
+        let create = RowEdit { action, if_match: None };
         let existing = if row.fields["hours"].is_null() {
             tables.get(key).map(|_| key.clone())
         } else {
             // The tables may spell a route's hours differently.
-            Edits { edits: vec![create.clone()], ..Edits::default() }.shown(tables).pop().flatten().map(|it| it.key)
+            RowEdits { edits: vec![create.clone()], ..RowEdits::default() }
+                .shown(tables)
+                .pop()
+                .flatten()
+                .map(|it| it.key)
         };
-        existing.map_or(create, |key| Edit { action: EditAction::Patch(key, row.fields.clone()), if_match: None })
+        existing.map_or(create, |key| RowEdit { action: EditAction::Patch(key, row.fields.clone()), if_match: None })
     }
 
     /// Checks the amounts of accounts, and returns the totals of their new opening balances.
@@ -158,7 +165,7 @@ impl ParsedRows {
                 }
             }
         }
-        errors.truncate(MAX_ERRORS);
+        errors.truncate(MAX_TABLE_ROW_ERRORS);
         let totals = totals.into_iter().map(|((who, currency), total)| {
             format!("opening balances: {who} {total:.0$} {currency}", total.scale().max(2) as usize)
         });
@@ -166,7 +173,7 @@ impl ParsedRows {
     }
 }
 
-impl RowList {
+impl ResolvedTableChange {
     /// The rows that are new or differ.
     #[must_use]
     pub const fn as_change(&self) -> &Change {
@@ -190,21 +197,21 @@ impl RowList {
     }
 }
 
-impl ImportList for RowList {
+impl ImportList for ResolvedTableChange {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         self.change.put.iter().cloned()
     }
 
-    fn summary(&self, _: &Tables) -> Summary {
+    fn summary(&self, _: &Tables) -> ChangeSummary {
         self.summary
     }
 
-    fn report(&self) -> &Report {
+    fn report(&self) -> &InterpretationReport {
         &self.report
     }
 
     /// The lines of the change show the rows instead.
-    fn samples(&self) -> Vec<Sample> {
+    fn samples(&self) -> Vec<SampleRow> {
         Vec::new()
     }
 

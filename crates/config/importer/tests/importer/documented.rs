@@ -1,6 +1,6 @@
 //! The manual lists the columns that the importer knows.
 
-use importer::{DeletionPolicy, RateOptions, Rates};
+use importer::{DeletedPrefixPolicy, RateOptions, Rates};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -12,7 +12,7 @@ fn manual_lists_every_rate_sheet_column() {
         replace: false,
         dates: None,
         decimal: None,
-        deleted: DeletionPolicy::Closed,
+        deleted: DeletedPrefixPolicy::Closed,
         now: primitives::clock::Wall(0),
     };
     let mut file = Rates::new(Path::new("rates.csv"), options);

@@ -1,7 +1,7 @@
 //! CSV imports: accepted formats, errors and their messages, and the resulting table changes.
 
 use crate::tables_of;
-use importer::{DecimalSign, DeletionPolicy, ImportList, RateList, RateOptions, Rates, date};
+use importer::{DecimalSign, DeletedPrefixPolicy, ImportList, RateList, RateOptions, Rates, date};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::{Kind, Tables};
@@ -10,7 +10,7 @@ use std::path::Path;
 const DECKS: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
 
 fn options() -> RateOptions {
-    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, Wall(0));
+    let (deck, deleted, now) = ("buy".into(), DeletedPrefixPolicy::Closed, Wall(0));
     RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now }
 }
 
@@ -295,7 +295,7 @@ fn prefix_marked_as_deleted_is_blocked_or_removed() {
     let tables = tables_of(&format!("{DECKS}{}{}", rate(44), rate(447)));
     let now = date("2026-02-15").expect("a day");
     let text = "Code,Rate,Status,From\n447,,Deleted,2026-03-01\n448,0.03,Delete,2026-03-01\n";
-    let price = |deleted: DeletionPolicy, day: &str| {
+    let price = |deleted: DeletedPrefixPolicy, day: &str| {
         let mut list = rates_with(text, RateOptions { deleted, now, ..options() }).expect("a good file");
         list.complete(&tables);
         let mut after = tables.clone();
@@ -304,15 +304,15 @@ fn prefix_marked_as_deleted_is_blocked_or_removed() {
         let shown = price.map(|price| if price.closed { "closed".to_owned() } else { price.prefix.to_string() });
         (shown.expect("a price"), list.report().notes.join("; "))
     };
-    for deleted in [DeletionPolicy::Closed, DeletionPolicy::Removed] {
+    for deleted in [DeletedPrefixPolicy::Closed, DeletedPrefixPolicy::Removed] {
         assert_eq!(price(deleted, "2026-02-28").0, "447", "it holds until then");
     }
-    let (closed, note) = price(DeletionPolicy::Closed, "2026-03-01");
+    let (closed, note) = price(DeletedPrefixPolicy::Closed, "2026-03-01");
     assert!(closed == "closed" && note.contains("--deleted removed"), "{note}");
-    let (shorter, note) = price(DeletionPolicy::Removed, "2026-03-01");
+    let (shorter, note) = price(DeletedPrefixPolicy::Removed, "2026-03-01");
     assert_eq!(shorter, "44");
     assert!(note.contains("fall back to a shorter prefix: 2 (first on line 2)"), "{note}");
-    let options = RateOptions { deleted: DeletionPolicy::Removed, now, ..options() };
+    let options = RateOptions { deleted: DeletedPrefixPolicy::Removed, now, ..options() };
     let mut list = rates_with("Code,Rate,Status\n447,0.01,Deleted\n447,0.05,\n", options).expect("a good file");
     list.complete(&tables);
     assert_eq!(shown(&list), ["447 0.01 0 1/1 - 20499", "447 0.05 0 1/1 20499 -"], "its new price stands there, too");

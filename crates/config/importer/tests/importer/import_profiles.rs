@@ -2,7 +2,9 @@
 
 use crate::rate_sheets::Options;
 use crate::{read, tables_of};
-use importer::{DeletionPolicy, ImportList, ImportOptions, Preview, RateOptions, Rates, ReadOptions, Zones, date};
+use importer::{
+    DeletedPrefixPolicy, FilePreview, ImportList, ImportOptions, RateOptions, Rates, ReadOptions, Zones, date,
+};
 use schema::resource::Audience;
 use schema::{ApplyScope, Deck, Row, RowKey, Tables};
 use std::path::Path;
@@ -14,13 +16,17 @@ const QUALIFIERS: &str = "[[zone]]\nname = \"eea\"\nprefixes = [\"33\", \"49\"]\
 /// Tables into which sheets are imported on 2027-01-15, as a node does it.
 struct Carrier {
     tables: Tables,
-    preview: Preview,
+    preview: FilePreview,
     warnings: String,
 }
 
 impl Carrier {
     fn new() -> Self {
-        Self { tables: tables_of(&[DECK, QUALIFIERS].concat()), preview: Preview::default(), warnings: String::new() }
+        Self {
+            tables: tables_of(&[DECK, QUALIFIERS].concat()),
+            preview: FilePreview::default(),
+            warnings: String::new(),
+        }
     }
 
     /// Imports a sheet and stores its profile. Returns the deck's rates, or the errors.
@@ -32,7 +38,7 @@ impl Carrier {
         let head = Deck::clone(&self.tables.decks()["buy"].head);
         let stored = head.import.clone().unwrap_or_default();
         let (replace, now) = (options.contains(&("replace", "")), date("2027-01-15").expect("a day"));
-        let (deck, deleted) = (head.name.clone(), DeletionPolicy::Closed);
+        let (deck, deleted) = (head.name.clone(), DeletedPrefixPolicy::Closed);
         let rates = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted, now };
         let reading = ReadOptions { profile, stored: stored.clone(), ..ReadOptions::default() };
         let mut reader = Rates::new(Path::new("r.csv"), rates).with(reading).with_tables(&self.tables);

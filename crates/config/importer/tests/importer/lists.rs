@@ -1,8 +1,8 @@
 //! Files of served numbers, ported numbers and lines.
 
 use crate::tables_of;
-use importer::{Dno, ImportList, NumberList, NumberOptions, Numbers, Ported, PortedList, UserOptions, Users};
-use primitives::secret::{Algorithm, Ha1};
+use importer::{DidImportOptions, DidList, Dno, ImportList, Numbers, Ported, PortedList, UserImportOptions, Users};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use schema::{DEFAULT_REALM, Row, Tables};
 use std::path::Path;
 
@@ -60,7 +60,7 @@ fn network_codes_are_imported_with_one_warning_about_dids() {
 #[test]
 fn did_block_is_imported_and_outlasts_a_file_without_the_column() {
     let read = |text: &str| {
-        let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
+        let mut reader = Numbers::new(Path::new("n.csv"), DidImportOptions::default());
         reader.feed(text.as_bytes());
         reader.finish()
     };
@@ -78,7 +78,7 @@ fn did_block_is_imported_and_outlasts_a_file_without_the_column() {
 #[test]
 fn dids_are_imported() {
     let read = |text: &str| {
-        let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
+        let mut reader = Numbers::new(Path::new("n.csv"), DidImportOptions::default());
         reader.feed(text.as_bytes());
         reader.finish()
     };
@@ -96,7 +96,7 @@ fn dids_are_imported() {
     assert_eq!(row.emergency_address.as_deref(), Some("1 Road, London"));
     assert_eq!((row.ring_seconds, row.account.as_deref()), (Some(20), Some("acme")));
     assert_eq!(list.summary(&after).same, 2);
-    let mut there = NumberList::new(true);
+    let mut there = DidList::new(true);
     list.numbers().values().take(1).for_each(|number| there.add(number.clone()));
     assert_eq!((there.summary(&after).same, there.summary(&after).removed), (1, 1));
     assert_eq!(
@@ -129,11 +129,11 @@ fn file_wide_values_may_be_given_as_options() {
     let tables = tables_of(
         "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"p\"\n",
     );
-    let options = NumberOptions {
+    let options = DidImportOptions {
         account: Some("acme".into()),
         to: "user:alice".parse().ok(),
         country: "GB".parse().ok(),
-        ..NumberOptions::default()
+        ..DidImportOptions::default()
     };
     let mut reader = Numbers::new(Path::new("n.csv"), options);
     reader.feed(b"Phone Number\n020 7946 0103\n2079460104\n");
@@ -142,12 +142,12 @@ fn file_wide_values_may_be_given_as_options() {
         list.numbers().values().map(|row| format!("{} {:?} {}", row.number, row.account.as_deref(), row.to)).collect();
     assert_eq!(rows, ["+442079460103 Some(\"acme\") user:alice", "+442079460104 Some(\"acme\") user:alice"]);
     assert!(list.fits(&tables).is_ok() && list.fits(&Tables::default()).is_err());
-    let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
+    let mut reader = Numbers::new(Path::new("n.csv"), DidImportOptions::default());
     reader.feed(b"number,to,emergency_address\n+442079460103,user:alice,\"1 High Street\nLondon\"\n");
     let address =
         reader.finish().expect("a good file").numbers().values().next().and_then(|row| row.emergency_address.clone());
     assert_eq!(address.as_deref(), Some("1 High Street London"));
-    let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
+    let mut reader = Numbers::new(Path::new("n.csv"), DidImportOptions::default());
     reader.feed(b"number\n+442079460103\n");
     let messages = reader.finish().expect_err("where to?");
     assert!(messages[0].to_string().contains("--column \"HEADER=to\", or give --to for all rows"), "{messages:?}");
@@ -159,8 +159,11 @@ fn number_with_a_remark_is_an_error_and_not_a_note() {
         let text = format!("number\n2025550101\n{line}\n2025550103\n");
         let mut dno = Dno::new(Path::new("d.csv"), true, "US".parse().ok());
         dno.feed(text.as_bytes());
-        let options =
-            NumberOptions { to: "user:alice".parse().ok(), country: "US".parse().ok(), ..NumberOptions::default() };
+        let options = DidImportOptions {
+            to: "user:alice".parse().ok(),
+            country: "US".parse().ok(),
+            ..DidImportOptions::default()
+        };
         let mut numbers = Numbers::new(Path::new("n.csv"), options);
         numbers.feed(text.as_bytes());
         [dno.finish().is_err(), numbers.finish().is_err()]
@@ -172,12 +175,12 @@ fn number_with_a_remark_is_an_error_and_not_a_note() {
 
 #[test]
 fn imported_users_keep_the_fields_that_the_file_omits() {
-    let read = |text: &str, options: UserOptions| {
+    let read = |text: &str, options: UserImportOptions| {
         let mut reader = Users::new(Path::new("u.csv"), options);
         reader.feed(text.as_bytes());
         reader.finish()
     };
-    let acme = || UserOptions { account: Some("acme".into()), ..UserOptions::default() };
+    let acme = || UserImportOptions { account: Some("acme".into()), ..UserImportOptions::default() };
     let mut tables = tables_of(
         "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"old\"\nchannels = 3\n",
     );
@@ -195,11 +198,11 @@ fn imported_users_keep_the_fields_that_the_file_omits() {
     assert_eq!((&bob.ha1, bob.account.as_deref()), (&Ha1::of_password("bob", DEFAULT_REALM, "s3cret"), Some("acme")));
     let strict = tables_of("[[user]]\nname = \"alice\"\npassword = \"old\"\ndigest = \"SHA-256\"\n");
     for text in ["name,password\nalice,new\n", "name,channels\nalice,2\n"] {
-        let mut list = read(text, UserOptions::default()).expect("a good file");
+        let mut list = read(text, UserImportOptions::default()).expect("a good file");
         list.complete(&strict);
         let digests: Vec<_> =
             list.rows().map(|row| if let Row::User(user) = row { Some(user.digest) } else { None }).collect();
-        assert_eq!(digests, [Some(Algorithm::Sha256)], "a new password is no weaker than the old one");
+        assert_eq!(digests, [Some(DigestAlgorithm::Sha256)], "a new password is no weaker than the old one");
     }
     let messages = |errors: Vec<schema::Error>| errors.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(
@@ -232,7 +235,7 @@ fn import_neither_takes_a_number_from_its_customer_nor_revives_one() {
         "number = [{ number = '+442079460100', to = 'number:+4930123456', status = 'porting_in' },\n\
          { number = '+442079460101', status = 'quarantined' }, { number = '+442079460102', status = 'free' }]",
     );
-    let import = |options: NumberOptions| {
+    let import = |options: DidImportOptions| {
         let mut reader = Numbers::new(Path::new("n.csv"), options);
         reader.feed(b"number,last_number,label\n+442079460100,+442079460103,London\n");
         let mut list = reader.finish().expect("a good file");
@@ -240,9 +243,9 @@ fn import_neither_takes_a_number_from_its_customer_nor_revives_one() {
         let rows = list.numbers().values().map(|row| format!("{} {}", row.status, row.label.as_deref().unwrap_or("-")));
         rows.collect::<Vec<_>>().join(", ")
     };
-    let stock = NumberOptions { stock: true, ..NumberOptions::default() };
+    let stock = DidImportOptions { stock: true, ..DidImportOptions::default() };
     assert_eq!(import(stock), "porting_in -, quarantined -, free London, free London");
-    let assigned = NumberOptions { to: "number:+4930123457".parse().ok(), ..NumberOptions::default() };
+    let assigned = DidImportOptions { to: "number:+4930123457".parse().ok(), ..DidImportOptions::default() };
     assert_eq!(import(assigned), "porting_in London, quarantined -, active London, active London");
 }
 

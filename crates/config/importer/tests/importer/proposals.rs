@@ -1,7 +1,7 @@
 //! Sheets that need no options, sheets that need only the proposed ones, and questions that are left to the operator.
 
 use crate::rate_sheets::import;
-use importer::{DeletionPolicy, ImportOptions, RateOptions, Rates, ReadOptions, date};
+use importer::{DeletedPrefixPolicy, ImportOptions, RateOptions, Rates, ReadOptions, date};
 use std::path::Path;
 
 /// Imports a sheet with every answer that its previews propose.
@@ -10,7 +10,7 @@ fn accepted(text: &str) -> Result<String, String> {
     for _ in 0..6 {
         let (mut profile, now) = (ImportOptions::default(), date("2027-01-15").expect("a day"));
         answers.iter().for_each(|(option, value)| profile.set(option, value).expect("a valid answer"));
-        let (deck, deleted) = ("buy".into(), DeletionPolicy::Closed);
+        let (deck, deleted) = ("buy".into(), DeletedPrefixPolicy::Closed);
         let options = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
         let mut reader =
             Rates::new(Path::new("r.csv"), options).with(ReadOptions { profile, ..ReadOptions::default() });

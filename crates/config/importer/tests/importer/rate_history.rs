@@ -2,7 +2,7 @@
 
 use crate::rate_sheets::read;
 use crate::tables_of;
-use importer::{DeletionPolicy, ImportList, RateOptions, Rates, Summary};
+use importer::{ChangeSummary, DeletedPrefixPolicy, ImportList, RateOptions, Rates};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::Tables;
@@ -17,8 +17,8 @@ fn day(number: u64) -> Wall {
 }
 
 /// Imports rows of prefix, rate and date as a node does, and keeps ended rates for 100 days.
-fn import(tables: &mut Tables, today: u64, rows: &str, replace: bool) -> Option<Summary> {
-    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, day(today));
+fn import(tables: &mut Tables, today: u64, rows: &str, replace: bool) -> Option<ChangeSummary> {
+    let (deck, deleted, now) = ("buy".into(), DeletedPrefixPolicy::Closed, day(today));
     let options = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted, now };
     let mut reader = Rates::new(Path::new("r.csv"), options);
     reader.feed(format!("prefix,rate,from\n{rows}").as_bytes());
@@ -42,7 +42,7 @@ fn ended_rates_count_as_changed_or_removed_and_expire_with_their_calls() {
     for replace in [false, true] {
         let mut tables = tables_of(DECK);
         import(&mut tables, 1, "31,1,\n32,1,\n33,1,\n", false);
-        let Summary { added, changed, removed, same, .. } =
+        let ChangeSummary { added, changed, removed, same, .. } =
             import(&mut tables, 5, "31,1,\n32,2,\n34,1,\n", true).unwrap();
         assert_eq!([added, changed, removed, same], [1; 4]);
         import(&mut tables, 104, "31,2,\n32,2,\n34,1,\n", replace);
@@ -73,7 +73,8 @@ fn a_sheet_without_terms_for_short_calls_keeps_those_of_the_deck() {
     assert_eq!(terms, [(2, 6), (0, 6)]);
 }
 
-/// A rate for some of the prefixes, the days until the sheet takes effect if it is dated, and whether it is a full list.
+/// A rate for some of the prefixes, the days until the sheet takes effect if it is dated, and whether it is a full
+/// list.
 fn sheet() -> impl Strategy<Value = ([Option<u8>; 4], Option<u64>, bool)> {
     let rates = prop::array::uniform4(prop::option::weighted(0.7, 1..4u8));
     (rates.prop_filter("no rows", |rates| rates.iter().any(Option::is_some)), prop::option::of(0..6u64), any::<bool>())

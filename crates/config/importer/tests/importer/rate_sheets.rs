@@ -2,7 +2,7 @@
 //! it, and sheets that only describe their destinations pass. Then successive sheets of one carrier.
 
 use crate::tables_of;
-use importer::{DeletionPolicy, ImportList, ImportOptions, RateList, RateOptions, Rates, ReadOptions, date};
+use importer::{DeletedPrefixPolicy, ImportList, ImportOptions, RateList, RateOptions, Rates, ReadOptions, date};
 use schema::Tables;
 use std::path::Path;
 
@@ -14,13 +14,13 @@ pub(crate) type Options<'o> = &'o [(&'o str, &'o str)];
 /// Reads a file on 2027-01-15 and completes it against the tables. Errors are joined by line ends.
 pub(crate) fn read(tables: &Tables, file: &str, bytes: &[u8], options: Options<'_>) -> Result<RateList, String> {
     let (mut profile, mut sheet) = (ImportOptions::default(), None);
-    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, date("2027-01-15").expect("a day"));
+    let (deck, deleted, now) = ("buy".into(), DeletedPrefixPolicy::Closed, date("2027-01-15").expect("a day"));
     let mut rates = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
     for (option, value) in options {
         match *option {
             "from" => rates.from = profile.date(value),
             "replace" => rates.replace = true,
-            "deleted" => rates.deleted = DeletionPolicy::of_word(value).expect("a word"),
+            "deleted" => rates.deleted = DeletedPrefixPolicy::of_word(value).expect("a word"),
             "sheet" => sheet = Some((*value).to_owned()),
             _ => profile.set(option, value).map_err(|error| error.to_string())?,
         }

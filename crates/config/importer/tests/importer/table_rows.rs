@@ -1,8 +1,8 @@
 //! Files of accounts, trunks and routes give the same tables as their TOML.
 
 use crate::tables_of;
-use importer::{ImportList, RowList, TableRows};
-use schema::resource::EditPermissions;
+use importer::{ImportList, ResolvedTableChange, TableRows};
+use schema::resource::RiskyEditOptIns;
 use schema::{Kind, Tables};
 
 const FILES: [&str; 5] = [
@@ -39,10 +39,10 @@ currency = 'USD'
 vendor_balance = '-35.6'
 ";
 
-fn read(tables: &Tables, kind: Kind, text: &str) -> Result<RowList, String> {
+fn read(tables: &Tables, kind: Kind, text: &str) -> Result<ResolvedTableChange, String> {
     let mut reader = TableRows::new("f.csv".as_ref(), kind).expect("it has an import");
     reader.feed(text.as_bytes());
-    let list = reader.finish().and_then(|rows| rows.resolve(tables, EditPermissions::default()));
+    let list = reader.finish().and_then(|rows| rows.resolve(tables, RiskyEditOptIns::default()));
     list.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
 }
 

@@ -1,7 +1,8 @@
-//! Workbooks of Excel and LibreOffice, written here as those programs do: a title and two price lists, each on a sheet of its own.
+//! Workbooks of Excel and LibreOffice, written here as those programs do: a title and two price lists, each on a sheet
+//! of its own.
 
 use crate::rate_sheets::import_file;
-use importer::{DeletionPolicy, ImportList as _, RateOptions, Rates, ReadOptions, UserOptions, Users};
+use importer::{DeletedPrefixPolicy, ImportList as _, RateOptions, Rates, ReadOptions, UserImportOptions, Users};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::io::{Cursor, Write as _};
@@ -233,7 +234,7 @@ fn files(sheets: &[Sheet]) -> [(&'static str, Vec<u8>); 3] {
 
 /// Prices with their codes and destinations, or all mistakes.
 fn read(file: &str, bytes: &[u8], sheet: Option<&str>) -> Result<Vec<String>, Vec<String>> {
-    let (deck, deleted, now) = ("d".into(), DeletionPolicy::Closed, Wall(0));
+    let (deck, deleted, now) = ("d".into(), DeletedPrefixPolicy::Closed, Wall(0));
     let options = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
     let mut reader = Rates::new(Path::new(file), options)
         .with(ReadOptions { sheet: sheet.map(str::to_owned), ..ReadOptions::default() });
@@ -407,7 +408,7 @@ fn errors_are_reported_by_sheet_row_and_column() {
         assert!(messages.starts_with(&format!("{file} (Cover):1: no header was recognized")), "{messages}");
     }
     // Including errors that appear only when checked against the tables.
-    let mut reader = Users::new(Path::new("r.xlsx"), UserOptions::default());
+    let mut reader = Users::new(Path::new("r.xlsx"), UserImportOptions::default());
     reader.feed(&xlsx(&[("Phones", &[&["name", "extension"], &["alice", "101"]])]));
     let errors = reader.finish().expect("it reads").check(&Tables::default()).expect_err("no password");
     assert!(errors[0].to_string().starts_with("r.xlsx (Phones):2: alice is new"), "{}", errors[0]);

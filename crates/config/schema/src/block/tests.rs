@@ -23,8 +23,8 @@ fn price() -> impl Strategy<Value = Price> {
     let qualifier = prop_oneof![20 => Just(""), 1 => Just("origin=eea"), 1 => Just("band=peak,surcharge")];
     ("[0-9*#]{0,15}", money(), money(), steps, moment(), moment(), named, qualifier).prop_map(
         |(prefix, rate, connect_fee, (initial, next), from, to, (closed, name), qualifier)| {
-            let (prefix, destination) = (prefix.parse().expect("digits"), Breakout::named(name));
-            let qualifier: Qualifier = qualifier.parse().expect("a qualifier");
+            let (prefix, destination) = (prefix.parse().expect("digits"), DestinationName::named(name));
+            let qualifier: RateQualifier = qualifier.parse().expect("a qualifier");
             let first_rate = (closed && !qualifier.is_none()).then_some(connect_fee);
             let short_calls = if closed && initial == 60 {
                 ShortCalls { grace_seconds: 2, seconds: 6, fee: rate }
@@ -103,7 +103,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), count in 0..9u8) {
         let _ = (decode_rates(&bytes), decode_ported(&bytes));
-        for head in [[RATES_TAG, VERSION_BASE], [RATES_TAG, VERSION_NAMED], [PORTED_TAG, VERSION_BASE]] {
+        for head in [[RATE_BLOCK_TAG, BLOCK_VERSION_BASE], [RATE_BLOCK_TAG, BLOCK_VERSION_NAMED_RATES], [PORTED_BLOCK_TAG, BLOCK_VERSION_BASE]] {
             let dressed = [&head[..], &[count], &bytes[..]].concat();
             if let Ok(rates) = decode_rates(&dressed) {
                 prop_assert_eq!(decode_rates(&encode_rates(&rates)), Ok(rates));
@@ -116,16 +116,16 @@ proptest! {
 }
 
 fn plain(prefix: &str) -> Price {
-    Price { prefix: prefix.parse().expect("digits"), ..DELTA_BASELINE }
+    Price { prefix: prefix.parse().expect("digits"), ..RATE_DELTA_BASELINE }
 }
 
 #[test]
 fn another_kind_or_version_is_refused_by_name() {
     let mut bytes = encode_rates(&[plain("44")]);
-    assert_eq!(decode_ported(&bytes), Err(BlockError::Kind(b'E')));
-    assert_eq!(decode_rates(b""), Err(BlockError::Damaged("it is truncated")));
+    assert_eq!(decode_ported(&bytes), Err(BlockDecodeError::Kind(b'E')));
+    assert_eq!(decode_rates(b""), Err(BlockDecodeError::Damaged("it is truncated")));
     bytes[1] = 5;
-    assert_eq!(decode_rates(&bytes), Err(BlockError::Version(5)));
+    assert_eq!(decode_rates(&bytes), Err(BlockDecodeError::Version(5)));
     assert_eq!(
         decode_rates(&bytes).unwrap_err().to_string(),
         "the block has version 5, and this program reads up to version 4"
@@ -138,7 +138,7 @@ fn rows_that_do_not_ascend_are_refused() {
     let mut bytes = encode_rates(&[plain("44")]);
     bytes[2] = 2;
     bytes.extend([0x22, 0]);
-    assert_eq!(decode_rates(&bytes), Err(BlockError::Damaged("its rates are not sorted by prefix")));
+    assert_eq!(decode_rates(&bytes), Err(BlockDecodeError::Damaged("its rates are not sorted by prefix")));
 }
 
 /// The stored format of a version 1 block never changes.
@@ -160,7 +160,7 @@ fn version_1_encoding_is_stable() {
 
 #[test]
 fn only_rates_with_new_fields_are_written_in_the_newer_form() {
-    let closed = Price { closed: true, destination: Breakout::named("UK"), ..plain("447") };
+    let closed = Price { closed: true, destination: DestinationName::named("UK"), ..plain("447") };
     assert_eq!(
         encode_rates(&[plain("44"), closed]),
         [b'E', 2, 2, 0x02, 0x44, 0, 0x23, 0x70, 0b1100_0000, 2, b'U', b'K']

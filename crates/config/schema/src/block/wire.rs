@@ -1,6 +1,6 @@
 //! The primitives of a block: bytes, varints, digits and amounts. No input can cause a panic.
 
-use super::BlockError;
+use super::BlockDecodeError;
 use crate::digits::Prefix;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -66,31 +66,31 @@ pub(super) struct BlockReader<'b> {
     bytes: &'b [u8],
 }
 
-type BlockResult<T> = Result<T, BlockError>;
+type BlockResult<T> = Result<T, BlockDecodeError>;
 
-const TRUNCATED_ERROR: BlockError = BlockError::Damaged("it is truncated");
-const OVERFLOW_ERROR: BlockError = BlockError::Damaged("a number in it is too large");
+const TRUNCATED_BLOCK_ERROR: BlockDecodeError = BlockDecodeError::Damaged("it is truncated");
+const BLOCK_NUMBER_OVERFLOW_ERROR: BlockDecodeError = BlockDecodeError::Damaged("a number in it is too large");
 
 impl<'b> BlockReader<'b> {
     /// Reads the header and returns the reader with the row count.
     pub(super) fn begin(bytes: &'b [u8], kind: u8, version: u8, most: usize) -> BlockResult<(Self, usize)> {
         let mut reader = Self { bytes };
         match (reader.byte()?, reader.byte()?) {
-            (found, _) if found != kind => Err(BlockError::Kind(found)),
-            (_, found) if found != version => Err(BlockError::Version(found)),
+            (found, _) if found != kind => Err(BlockDecodeError::Kind(found)),
+            (_, found) if found != version => Err(BlockDecodeError::Version(found)),
             _ => match usize::try_from(reader.varint()?) {
                 Ok(rows) if rows <= most => Ok((reader, rows)),
-                Ok(_) | Err(_) => Err(BlockError::Damaged("it claims more rows than a block has")),
+                Ok(_) | Err(_) => Err(BlockDecodeError::Damaged("it claims more rows than a block has")),
             },
         }
     }
 
     pub(super) const fn end(&self) -> BlockResult<()> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(BlockError::Damaged("it has data after its last row")) }
+        if self.bytes.is_empty() { Ok(()) } else { Err(BlockDecodeError::Damaged("it has data after its last row")) }
     }
 
     pub(super) fn byte(&mut self) -> BlockResult<u8> {
-        let (first, rest) = self.bytes.split_first().ok_or(TRUNCATED_ERROR)?;
+        let (first, rest) = self.bytes.split_first().ok_or(TRUNCATED_BLOCK_ERROR)?;
         self.bytes = rest;
         Ok(*first)
     }
@@ -100,18 +100,18 @@ impl<'b> BlockReader<'b> {
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             if shift == 63 && byte > 1 {
-                return Err(OVERFLOW_ERROR);
+                return Err(BLOCK_NUMBER_OVERFLOW_ERROR);
             }
             number |= u64::from(byte & 127) << shift;
             if byte < 128 {
                 return Ok(number);
             }
         }
-        Err(OVERFLOW_ERROR)
+        Err(BLOCK_NUMBER_OVERFLOW_ERROR)
     }
 
     pub(super) fn digits(&mut self, before: Prefix) -> BlockResult<Prefix> {
-        Prefix::of_word(self.packed(before)?.word()).ok_or(BlockError::Damaged("it holds invalid digits"))
+        Prefix::of_word(self.packed(before)?.word()).ok_or(BlockDecodeError::Damaged("it holds invalid digits"))
     }
 
     /// Reads digits that the caller must validate.
@@ -119,10 +119,10 @@ impl<'b> BlockReader<'b> {
         let lengths = self.byte()?;
         let (kept, length) = (usize::from(lengths >> 4), usize::from(lengths & 15));
         if kept > length || kept > before.len() {
-            return Err(BlockError::Damaged("a prefix shares more digits than the previous one has"));
+            return Err(BlockDecodeError::Damaged("a prefix shares more digits than the previous one has"));
         }
         let mut rest: u64 = 0;
-        let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(TRUNCATED_ERROR)?;
+        let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(TRUNCATED_BLOCK_ERROR)?;
         self.bytes = bytes;
         for (at, byte) in taken.iter().enumerate() {
             rest |= u64::from(*byte) << (56 - 8 * at);
@@ -135,7 +135,7 @@ impl<'b> BlockReader<'b> {
         let form = self.byte()?;
         let (scale, negative) = (u32::from(form & 31), form & 32 != 0);
         if form > 63 || scale > Decimal::MAX_SCALE {
-            return Err(BlockError::Damaged("an amount has an unknown encoding"));
+            return Err(BlockDecodeError::Damaged("an amount has an unknown encoding"));
         }
         let coefficient = self.coefficient()?;
         let part = |shift: u32| (coefficient >> shift) as u32;
@@ -149,21 +149,21 @@ impl<'b> BlockReader<'b> {
             let byte = self.byte()?;
             number |= u128::from(byte & 127) << shift;
             if byte < 128 {
-                return if number >> 96 == 0 { Ok(number) } else { Err(OVERFLOW_ERROR) };
+                return if number >> 96 == 0 { Ok(number) } else { Err(BLOCK_NUMBER_OVERFLOW_ERROR) };
             }
         }
-        Err(OVERFLOW_ERROR)
+        Err(BLOCK_NUMBER_OVERFLOW_ERROR)
     }
 
     pub(super) fn text(&mut self) -> BlockResult<&'b str> {
-        let length = usize::try_from(self.varint()?).map_err(|_| TRUNCATED_ERROR)?;
-        let (text, rest) = self.bytes.split_at_checked(length).ok_or(TRUNCATED_ERROR)?;
+        let length = usize::try_from(self.varint()?).map_err(|_| TRUNCATED_BLOCK_ERROR)?;
+        let (text, rest) = self.bytes.split_at_checked(length).ok_or(TRUNCATED_BLOCK_ERROR)?;
         self.bytes = rest;
-        std::str::from_utf8(text).map_err(|_| BlockError::Damaged("a name is not valid UTF-8"))
+        std::str::from_utf8(text).map_err(|_| BlockDecodeError::Damaged("a name is not valid UTF-8"))
     }
 
     pub(super) fn seconds(&mut self) -> BlockResult<u32> {
-        u32::try_from(self.varint()?).map_err(|_| OVERFLOW_ERROR)
+        u32::try_from(self.varint()?).map_err(|_| BLOCK_NUMBER_OVERFLOW_ERROR)
     }
 
     /// Reads an optional time, stored as its value plus one with zero for `None`. The maximum value is not

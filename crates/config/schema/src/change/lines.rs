@@ -1,13 +1,13 @@
 //! Formats a change as human-readable lines, with secrets masked.
 
 use super::Change;
-use crate::column::output::OutputEntry;
+use crate::column::output::TomlOutputEntry;
 use crate::export::{ExportSection, sections};
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
 
 /// The most bytes shown of one value.
-const MAX_SHOWN_BYTES: usize = 4000;
+const MAX_DIFF_VALUE_BYTES: usize = 4000;
 
 impl Change {
     /// One line per row: `+ trunk acme-pbx`, `~ trunk alpha: channels 30 -> 40`, `- number +44…`. Secrets are masked.
@@ -81,7 +81,7 @@ fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
                 // Compare before shortening: long values may differ only in the part that is not shown.
                 let is_secret = was.map(|entry| &entry.masked) == now.map(|entry| &entry.masked);
                 let show =
-                    |entry: Option<&OutputEntry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
+                    |entry: Option<&TomlOutputEntry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
                 let (was, now) = (show(was), show(now));
                 lines.push(if is_secret {
                     format!("{path} (secret) changed")
@@ -96,10 +96,10 @@ fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
 
 /// Truncates a value for display, because a blocklist may have a million numbers.
 fn shortened(value: &str) -> String {
-    if value.len() <= MAX_SHOWN_BYTES {
+    if value.len() <= MAX_DIFF_VALUE_BYTES {
         return value.to_owned();
     }
-    let begin = &value[..value.floor_char_boundary(MAX_SHOWN_BYTES)];
+    let begin = &value[..value.floor_char_boundary(MAX_DIFF_VALUE_BYTES)];
     format!("{begin}… ({} bytes)", value.len())
 }
 

@@ -1,8 +1,8 @@
 //! The declaration of one field of a row: its column, its default, and how it is read and exported.
 
 use super::fields::FieldReader;
-use super::output::RowOutput;
-use super::{Column, CustomerAccess, CustomerRight, ExportPolicy, JsonType, ValueType};
+use super::output::TomlRowOutput;
+use super::{Column, ColumnExportPolicy, CustomerAccess, CustomerRight, JsonType, ValueType};
 
 /// A type that a field can have.
 pub(crate) trait FieldValue: Clone + PartialEq + Send + Sync + 'static {}
@@ -11,10 +11,10 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> FieldValue for T {}
 
 /// Returns `None` if there is no value, or after it has reported an error.
 type Reader<T> = Box<dyn Fn(&Column, &mut FieldReader<'_, '_>) -> Option<T> + Send + Sync>;
-type Writer<T> = Box<dyn Fn(&Column, &T, &mut RowOutput) + Send + Sync>;
+type Writer<T> = Box<dyn Fn(&Column, &T, &mut TomlRowOutput) + Send + Sync>;
 
 /// A field of type `T`.
-pub(crate) struct Field<T> {
+pub(crate) struct FieldDeclaration<T> {
     pub(super) column: Column,
     /// The columns of a field that has no key of its own. They replace `column` in the table's description.
     group: Option<Vec<Column>>,
@@ -25,7 +25,7 @@ pub(crate) struct Field<T> {
     write: Writer<T>,
 }
 
-impl<T: FieldValue> Field<T> {
+impl<T: FieldValue> FieldDeclaration<T> {
     pub(super) fn new(column: Column, read: Reader<T>, write: Writer<T>) -> Self {
         Self { column, group: None, default: None, is_needed: |_| false, read, write }
     }
@@ -38,7 +38,7 @@ impl<T: FieldValue> Field<T> {
 
     /// Sets the default.
     pub(crate) fn or(mut self, default: T) -> Self {
-        let mut output = RowOutput::default();
+        let mut output = TomlRowOutput::default();
         (self.write)(&self.column, &default, &mut output);
         self.column.default = output.into_json();
         self.default = Some(default);
@@ -57,10 +57,10 @@ impl<T: FieldValue> Field<T> {
     }
 
     /// The field is `None` without the key.
-    pub(crate) fn optional(self) -> Field<Option<T>> {
+    pub(crate) fn optional(self) -> FieldDeclaration<Option<T>> {
         let Self { mut column, group, is_needed, read, write, .. } = self;
         column.default = None;
-        Field {
+        FieldDeclaration {
             column,
             group,
             default: Some(None),
@@ -79,9 +79,9 @@ impl<T: FieldValue> Field<T> {
         self,
         store: fn(T, &FieldReader<'_, '_>) -> Option<U>,
         back: fn(&U) -> T,
-    ) -> Field<U> {
+    ) -> FieldDeclaration<U> {
         let Self { column, group, is_needed, read, write, .. } = self;
-        Field {
+        FieldDeclaration {
             column,
             group,
             default: None,
@@ -92,7 +92,7 @@ impl<T: FieldValue> Field<T> {
     }
 
     /// Stores a rarely set value on the heap.
-    pub(crate) fn boxed(self) -> Field<Box<T>> {
+    pub(crate) fn boxed(self) -> FieldDeclaration<Box<T>> {
         self.convert::<Box<T>>(|value, _| Some(Box::new(value)), |value| T::clone(value))
     }
 
@@ -140,13 +140,13 @@ impl<T: FieldValue> Field<T> {
 
     /// Exports have the key even at its default.
     pub(crate) fn always_exported(mut self) -> Self {
-        self.column.exported = ExportPolicy::Always;
+        self.column.exported = ColumnExportPolicy::Always;
         self
     }
 
     /// Exports never have the key.
     pub(crate) fn never_exported(mut self) -> Self {
-        self.column.exported = ExportPolicy::Never;
+        self.column.exported = ColumnExportPolicy::Never;
         self
     }
 
@@ -202,12 +202,12 @@ impl<T: FieldValue> Field<T> {
         self.default.clone()
     }
 
-    pub(crate) fn write(&self, value: &T, output: &mut RowOutput) {
+    pub(crate) fn write(&self, value: &T, output: &mut TomlRowOutput) {
         let is_set = self.default.as_ref() != Some(value);
         if is_set {
             output.uses(self.column.key, self.column.since, false);
         }
-        if is_set || self.column.exported == ExportPolicy::Always {
+        if is_set || self.column.exported == ColumnExportPolicy::Always {
             (self.write)(&self.column, value, output);
         }
     }
@@ -227,7 +227,7 @@ impl Column {
             since: 1,
             later_values: Vec::new(),
             customer: CustomerAccess::Read,
-            exported: ExportPolicy::UnlessDefault,
+            exported: ColumnExportPolicy::UnlessDefault,
             most: None,
         }
     }

@@ -1,6 +1,6 @@
 //! Reads the keys of one row by name, and rejects any key that was not requested.
 
-use super::value::{Value, ValueError, ValueResult, items, kind_of, table_to_json};
+use super::value::{SpannedTomlValue, ValueError, ValueResult, items, kind_of, table_to_json};
 use std::borrow::Cow;
 use std::ops::Range;
 use toml::Spanned;
@@ -18,7 +18,7 @@ pub(crate) const NESTED_TABLES: [(&str, &str); 7] = [
 ];
 
 /// The TOML keys of one row, each with its line number.
-pub(crate) type KeyLines = Vec<(Cow<'static, str>, u32)>;
+pub(crate) type KeyLineNumbers = Vec<(Cow<'static, str>, u32)>;
 
 /// The file that a table is read from, which collects the errors.
 pub(crate) trait ErrorReporter {
@@ -55,13 +55,17 @@ pub(crate) struct FieldReader<'t, 'i> {
     table: &'t DeTable<'i>,
     span: Range<usize>,
     asked: Vec<&'static str>,
-    marks: KeyLines,
+    marks: KeyLineNumbers,
     is_partial: bool,
 }
 
 impl<'t, 'i> FieldReader<'t, 'i> {
     /// Wraps a value that should be a table, and reports an error if it is not.
-    pub(crate) fn of_value(source: &'t dyn ErrorReporter, owner: &'static str, value: &'t Value<'i>) -> Option<Self> {
+    pub(crate) fn of_value(
+        source: &'t dyn ErrorReporter,
+        owner: &'static str,
+        value: &'t SpannedTomlValue<'i>,
+    ) -> Option<Self> {
         let Some(table) = value.get_ref().as_table() else {
             let what = format!("`{owner}` is {}, not a table", kind_of(value.get_ref()));
             let heading = NESTED_TABLES.iter().find(|(within, _)| *within == owner).map(|(_, heading)| *heading);
@@ -100,7 +104,7 @@ impl<'t, 'i> FieldReader<'t, 'i> {
     }
 
     /// Notes that the table may have this key, and returns its value.
-    pub(crate) fn ask(&mut self, key: &'static str) -> Option<&'t Value<'i>> {
+    pub(crate) fn ask(&mut self, key: &'static str) -> Option<&'t SpannedTomlValue<'i>> {
         if self.asked.last() != Some(&key) {
             self.asked.push(key);
         }
@@ -111,7 +115,7 @@ impl<'t, 'i> FieldReader<'t, 'i> {
     pub(crate) fn get<T>(
         &mut self,
         key: &'static str,
-        read: impl FnOnce(&'t Value<'i>) -> ValueResult<T>,
+        read: impl FnOnce(&'t SpannedTomlValue<'i>) -> ValueResult<T>,
     ) -> Option<T> {
         match read(self.mark(key)?) {
             Ok(read) => Some(read),
@@ -122,7 +126,7 @@ impl<'t, 'i> FieldReader<'t, 'i> {
         }
     }
 
-    fn mark(&mut self, key: &'static str) -> Option<&'t Value<'i>> {
+    fn mark(&mut self, key: &'static str) -> Option<&'t SpannedTomlValue<'i>> {
         let value = self.ask(key)?;
         let line = self.source.line(value.span().start);
         // A partial table is checked later, and if it is nested, its first line is not the row's.
@@ -246,7 +250,7 @@ impl<'t, 'i> FieldReader<'t, 'i> {
     }
 
     /// Reports the keys that no reader asked for as unknown, and returns the line numbers of the other keys.
-    pub(crate) fn finish(self) -> KeyLines {
+    pub(crate) fn finish(self) -> KeyLineNumbers {
         for (key, _) in self.table.iter().filter(|(key, _)| !self.asked.contains(&&**key.get_ref())) {
             self.source.unknown(key, &format!("`{}`", self.owner), &self.asked);
         }

@@ -1,13 +1,13 @@
 //! Normalises informally written opening hours, such as `Monday-Friday 8 - 18 Europe/Berlin`, to the one format that
 //! every node can parse.
 
-use super::value::{Value, ValueResult, parsed, text};
+use super::value::{SpannedTomlValue, ValueResult, parsed, text};
 use crate::hours::Hours;
 
 const WEEKDAY_NAMES: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// Reads opening hours: days, times and a time zone.
-pub(crate) fn hours(value: &Value<'_>) -> ValueResult<Hours> {
+pub(crate) fn hours(value: &SpannedTomlValue<'_>) -> ValueResult<Hours> {
     let written = text(value)?;
     let plain = || written.split(';').map(plain).collect::<Vec<_>>().join("; ").parse().ok();
     written.parse().ok().or_else(plain).map_or_else(|| parsed(value), Ok)

@@ -1,6 +1,6 @@
 //! The JSON form of a row, as its columns describe it.
 
-use super::{Column, JsonType, Section};
+use super::{Column, JsonType, TableDescription};
 use crate::spelling::nearest;
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ pub struct JsonFieldError {
     pub hint: String,
 }
 
-impl Section {
+impl TableDescription {
     /// The dotted paths of this section's keys that hold lists of strings.
     #[must_use]
     pub fn lists(&self) -> Vec<String> {

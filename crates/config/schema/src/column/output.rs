@@ -1,27 +1,27 @@
 //! Collects the keys of a row as TOML, the protocol versions that they need, and the rows that they name.
 
-use super::{Column, ExportPolicy, ReferenceKind};
+use super::{Column, ColumnExportPolicy, ReferenceKind};
 use std::borrow::Cow;
 use std::fmt::Write;
 
 /// The keys of a row.
 #[derive(Default)]
-pub(crate) struct RowOutput {
-    pub(crate) entries: Vec<OutputEntry>,
+pub(crate) struct TomlRowOutput {
+    pub(crate) entries: Vec<TomlOutputEntry>,
     pub(crate) additions: Vec<SchemaAddition>,
     /// The field and the text of each value that names another row.
     pub(crate) references: Vec<(Cow<'static, str>, ReferenceKind, String)>,
 }
 
 /// A key and its value as TOML.
-pub(crate) struct OutputEntry {
+pub(crate) struct TomlOutputEntry {
     pub(crate) key: &'static str,
     pub(crate) value: String,
     /// The value for display, with secrets masked.
     pub(crate) masked: String,
     pub(crate) is_exported: bool,
     /// The keys of the value, if it is a table.
-    pub(crate) nested: Option<Vec<OutputEntry>>,
+    pub(crate) nested: Option<Vec<TomlOutputEntry>>,
 }
 
 /// A table, column or value that a row uses, and that the first protocol version did not have.
@@ -33,7 +33,7 @@ pub(crate) struct SchemaAddition {
     pub(crate) is_value: bool,
 }
 
-impl RowOutput {
+impl TomlRowOutput {
     pub(crate) fn uses(&mut self, key: &'static str, since: u32, is_value: bool) {
         let addition = SchemaAddition { key, since, is_value };
         if since > 1 && !self.additions.contains(&addition) {
@@ -46,15 +46,16 @@ impl RowOutput {
         for (_, since) in column.later_values.iter().filter(|(text, _)| value.contains(text)) {
             self.uses(column.key, *since, true);
         }
-        let (masked, is_exported) = (masked.unwrap_or_else(|| value.clone()), column.exported != ExportPolicy::Never);
-        self.entries.push(OutputEntry { key: column.key, value, masked, is_exported, nested: None });
+        let (masked, is_exported) =
+            (masked.unwrap_or_else(|| value.clone()), column.exported != ColumnExportPolicy::Never);
+        self.entries.push(TomlOutputEntry { key: column.key, value, masked, is_exported, nested: None });
     }
 
     /// Adds a nested table, which consists of the entries from `start` on.
     pub(super) fn put_table(&mut self, column: &Column, start: usize) {
         let keys = self.entries.split_off(start);
         let (value, masked) = (brace(&keys, |entry| &entry.value), brace(&keys, |entry| &entry.masked));
-        self.entries.push(OutputEntry { key: column.key, value, masked, is_exported: true, nested: Some(keys) });
+        self.entries.push(TomlOutputEntry { key: column.key, value, masked, is_exported: true, nested: Some(keys) });
     }
 
     /// Adds a list, whose items are the entries from `start` on.
@@ -79,7 +80,7 @@ impl RowOutput {
     }
 }
 
-fn brace(keys: &[OutputEntry], value: fn(&OutputEntry) -> &String) -> String {
+fn brace(keys: &[TomlOutputEntry], value: fn(&TomlOutputEntry) -> &String) -> String {
     let pairs: Vec<_> = keys.iter().map(|entry| format!("{} = {}", entry.key, value(entry))).collect();
     format!("{{ {} }}", pairs.join(", "))
 }

@@ -1,12 +1,12 @@
 //! Partial rows: some keys of a declared table, kept as JSON because an absent key differs from one at its default.
 
-use super::field::Field;
-use super::output::{RowOutput, quote};
+use super::field::FieldDeclaration;
+use super::output::{TomlRowOutput, quote};
 use super::table::DeclaredTable;
-use super::{Column, CustomerAccess, JsonFieldError, JsonType, Section, ValueType};
+use super::{Column, CustomerAccess, JsonFieldError, JsonType, TableDescription, ValueType};
 use serde_json::Value;
 
-impl Section {
+impl TableDescription {
     /// The columns that `keeps` accepts, all optional and without defaults. Call it once: the result is never freed.
     pub(crate) fn partial(&self, heading: String, keeps: fn(&Column) -> bool) -> &'static Self {
         let mut columns: Vec<Column> = self.columns.iter().filter(|column| keeps(column)).cloned().collect();
@@ -29,7 +29,7 @@ impl Section {
     }
 
     /// Writes exactly the keys that `row` has. Secrets are not masked.
-    pub(crate) fn write_json(&self, row: &Value, output: &mut RowOutput) {
+    pub(crate) fn write_json(&self, row: &Value, output: &mut TomlRowOutput) {
         for column in &self.columns {
             row.get(column.key).into_iter().for_each(|value| write(column, value, output));
         }
@@ -37,14 +37,14 @@ impl Section {
 }
 
 impl Column {
-    fn table(&self) -> Option<&'static Section> {
+    fn table(&self) -> Option<&'static TableDescription> {
         self.nested().filter(|_| !self.is_list)
     }
 }
 
-/// A nested table with any of the keys of `T` that `allowed`, a [partial](Section::partial) section, has.
-pub(crate) fn partial<T: DeclaredTable>(allowed: &'static Section) -> Field<Value> {
-    Field::new(
+/// A nested table with any of the keys of `T` that `allowed`, a [partial](TableDescription::partial) section, has.
+pub(crate) fn partial<T: DeclaredTable>(allowed: &'static TableDescription) -> FieldDeclaration<Value> {
+    FieldDeclaration::new(
         Column::new(ValueType::new(JsonType::Object(allowed)), String::new()),
         Box::new(move |column, fields| {
             let mut inner = fields.table(column.key)?;
@@ -66,7 +66,7 @@ pub(crate) fn partial<T: DeclaredTable>(allowed: &'static Section) -> Field<Valu
     )
 }
 
-fn write(column: &Column, value: &Value, output: &mut RowOutput) {
+fn write(column: &Column, value: &Value, output: &mut TomlRowOutput) {
     output.uses(column.key, column.since, false);
     let Some(inner) = column.table() else { return output.put(column, inline(value), None) };
     let start = output.entries.len();

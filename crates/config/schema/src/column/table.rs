@@ -1,18 +1,18 @@
 //! The `table!` macro, and the fields that hold other declared tables.
 
-use super::field::{Field, FieldValue};
+use super::field::{FieldDeclaration, FieldValue};
 use super::fields::FieldReader;
-use super::output::RowOutput;
-use super::{Column, JsonType, Section, ValueType};
+use super::output::TomlRowOutput;
+use super::{Column, JsonType, TableDescription, ValueType};
 use std::sync::Arc;
 
 /// Declares a struct together with its columns, or with `impl NAME` the columns of an existing struct.
 ///
-/// A field is written `name: Type = FIELD`, where `FIELD` is a [`Field`] of that type. The doc comments are the
+/// A field is written `name: Type = FIELD`, where `FIELD` is a [`FieldDeclaration`] of that type. The doc comments are the
 /// descriptions in the manual, the API and the console. Fields are stored in the order of their declaration,
 /// which is part of a row's digest, so do not reorder them.
 ///
-/// - `#[section(heading = "…", since = 13)]` calls these methods of [`Section`].
+/// - `#[section(heading = "…", since = 13)]` calls these methods of [`TableDescription`].
 /// - `#[check(function)]` checks columns against each other, once the required ones have been read.
 macro_rules! table {
     (
@@ -37,27 +37,27 @@ macro_rules! table {
         impl $name:ident { $($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $declaration:expr,)+ }
     ) => {
         const _: () = {
-            use $crate::column::{Section, field::Field, fields::FieldReader, output::RowOutput, table::DeclaredTable};
+            use $crate::column::{TableDescription, field::FieldDeclaration, fields::FieldReader, output::TomlRowOutput, table::DeclaredTable};
             use std::sync::LazyLock;
 
-            struct Declarations {
-                $($field: Field<$ty>,)+
+            struct FieldDeclarations {
+                $($field: FieldDeclaration<$ty>,)+
             }
-            static DECLARED: LazyLock<Declarations> = LazyLock::new(|| Declarations {
-                $($field: Field::<$ty>::named($declaration, stringify!($field), concat!($($doc),+)),)+
+            static DECLARED_FIELDS: LazyLock<FieldDeclarations> = LazyLock::new(|| FieldDeclarations {
+                $($field: FieldDeclaration::<$ty>::named($declaration, stringify!($field), concat!($($doc),+)),)+
             });
-            static SECTION: LazyLock<Section> = LazyLock::new(|| {
-                Section::new(concat!($($about, "\n"),+), &[$(DECLARED.$field.columns()),+])
+            static TABLE_DESCRIPTION: LazyLock<TableDescription> = LazyLock::new(|| {
+                TableDescription::new(concat!($($about, "\n"),+), &[$(DECLARED_FIELDS.$field.columns()),+])
                     $($(.$option($setting))+)?
             });
 
             impl DeclaredTable for $name {
-                fn section() -> &'static Section {
-                    &SECTION
+                fn section() -> &'static TableDescription {
+                    &TABLE_DESCRIPTION
                 }
 
                 fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self> {
-                    let declared = &*DECLARED;
+                    let declared = &*DECLARED_FIELDS;
                     // Read every key before giving up, or the rest would be reported as unknown.
                     $(let $field = declared.$field.read(fields);)+
                     let row = Self { $($field: $field?,)+ };
@@ -65,8 +65,8 @@ macro_rules! table {
                     Some(row)
                 }
 
-                fn write(&self, output: &mut RowOutput) {
-                    let declared = &*DECLARED;
+                fn write(&self, output: &mut TomlRowOutput) {
+                    let declared = &*DECLARED_FIELDS;
                     $(declared.$field.write(&self.$field, output);)+
                 }
             }
@@ -77,18 +77,18 @@ pub(crate) use table;
 
 /// A type whose columns are declared with `table!`.
 pub(crate) trait DeclaredTable: FieldValue {
-    fn section() -> &'static Section;
+    fn section() -> &'static TableDescription;
 
     /// Reads the keys and reports their errors; `None` if a required one is missing or invalid.
     fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self>;
 
-    fn write(&self, output: &mut RowOutput);
+    fn write(&self, output: &mut TomlRowOutput);
 }
 
 macro_rules! declared_behind {
     ($($pointer:ident),+) => {$(
         impl<T: DeclaredTable> DeclaredTable for $pointer<T> {
-            fn section() -> &'static Section {
+            fn section() -> &'static TableDescription {
                 T::section()
             }
 
@@ -96,7 +96,7 @@ macro_rules! declared_behind {
                 T::read(fields).map(Self::new)
             }
 
-            fn write(&self, output: &mut RowOutput) {
+            fn write(&self, output: &mut TomlRowOutput) {
                 T::write(self, output);
             }
         }
@@ -104,7 +104,7 @@ macro_rules! declared_behind {
 }
 declared_behind!(Box, Arc);
 
-impl Section {
+impl TableDescription {
     pub(crate) fn new(about: &str, fields: &[&[Column]]) -> Self {
         let mut columns = fields.concat();
         // Adjacent fields may share a key. The first describes it.
@@ -139,13 +139,13 @@ impl Section {
     }
 
     /// Adds the key below which the rows of another table are written.
-    pub(crate) fn child<T>(mut self, rows: Field<T>) -> Self {
+    pub(crate) fn child<T>(mut self, rows: FieldDeclaration<T>) -> Self {
         self.columns.push(rows.column);
         self
     }
 
     /// Sorts the keys of a row for an export.
-    pub(crate) fn sort(&self, output: &mut RowOutput) {
+    pub(crate) fn sort(&self, output: &mut TomlRowOutput) {
         output.entries.sort_by_key(|entry| rank(self.export_order, entry.key));
     }
 
@@ -165,8 +165,8 @@ pub(crate) fn defaults<T: DeclaredTable>(required: &str) -> T {
 }
 
 /// A nested table.
-pub(crate) fn nested<T: DeclaredTable>() -> Field<T> {
-    Field::new(
+pub(crate) fn nested<T: DeclaredTable>() -> FieldDeclaration<T> {
+    FieldDeclaration::new(
         T::section().link("table"),
         Box::new(|column, fields| {
             let mut inner = fields.table(column.key)?;
@@ -178,7 +178,7 @@ pub(crate) fn nested<T: DeclaredTable>() -> Field<T> {
     )
 }
 
-fn write_table<T: DeclaredTable>(column: &Column, row: &T, output: &mut RowOutput) {
+fn write_table<T: DeclaredTable>(column: &Column, row: &T, output: &mut TomlRowOutput) {
     let (start, known) = (output.entries.len(), output.references.len());
     row.write(output);
     for (field, ..) in &mut output.references[known..] {
@@ -188,7 +188,7 @@ fn write_table<T: DeclaredTable>(column: &Column, row: &T, output: &mut RowOutpu
 }
 
 /// A list of nested tables, which is empty by default. `noun` names them in the manual.
-pub(crate) fn tables<T: DeclaredTable>(noun: &str) -> Field<Vec<T>> {
+pub(crate) fn tables<T: DeclaredTable>(noun: &str) -> FieldDeclaration<Vec<T>> {
     distinct_tables(noun, |_, _, _| {})
 }
 
@@ -196,9 +196,9 @@ pub(crate) fn tables<T: DeclaredTable>(noun: &str) -> Field<Vec<T>> {
 pub(crate) fn distinct_tables<T: DeclaredTable>(
     noun: &str,
     check: fn(&T, &[T], &FieldReader<'_, '_>),
-) -> Field<Vec<T>> {
+) -> FieldDeclaration<Vec<T>> {
     let short_form = T::section().short_form();
-    let field = Field::<Vec<T>>::new(
+    let field = FieldDeclaration::<Vec<T>>::new(
         Column { is_list: true, ..T::section().link(noun) },
         Box::new(move |column, fields| {
             let mut rows = Vec::new();
@@ -222,17 +222,23 @@ pub(crate) fn distinct_tables<T: DeclaredTable>(
 }
 
 /// A struct whose keys are written directly in the enclosing table.
-pub(crate) fn flattened<T: DeclaredTable>() -> Field<T> {
+pub(crate) fn flattened<T: DeclaredTable>() -> FieldDeclaration<T> {
     let columns = T::section().columns.clone();
-    Field::<T>::group(columns, Box::new(|_, fields| T::read(fields)), Box::new(|_, row, output| row.write(output)))
+    FieldDeclaration::<T>::group(
+        columns,
+        Box::new(|_, fields| T::read(fields)),
+        Box::new(|_, row, output| row.write(output)),
+    )
 }
 
 /// Several keys of one type, which are stored as pairs of a tag and a value.
-pub(crate) fn tagged<K: FieldValue, T: FieldValue>(members: Vec<(K, Field<T>)>) -> Field<Vec<(K, T)>> {
+pub(crate) fn tagged<K: FieldValue, T: FieldValue>(
+    members: Vec<(K, FieldDeclaration<T>)>,
+) -> FieldDeclaration<Vec<(K, T)>> {
     let columns = members.iter().map(|(_, field)| field.column.clone()).collect();
     let readers = Arc::new(members);
     let writers = Arc::clone(&readers);
-    Field::<Vec<(K, T)>>::group(
+    FieldDeclaration::<Vec<(K, T)>>::group(
         columns,
         Box::new(move |_, fields| {
             Some(readers.iter().filter_map(|(tag, field)| Some((tag.clone(), field.read(fields)?))).collect())
@@ -246,15 +252,15 @@ pub(crate) fn tagged<K: FieldValue, T: FieldValue>(members: Vec<(K, Field<T>)>) 
 }
 
 /// A field without a key, which the reader of the enclosing table fills in.
-pub(crate) fn implied<T: FieldValue + Default>() -> Field<T> {
-    Field::group(Vec::new(), Box::new(|_, _| Some(T::default())), Box::new(|_, _, _| {}))
+pub(crate) fn implied<T: FieldValue + Default>() -> FieldDeclaration<T> {
+    FieldDeclaration::group(Vec::new(), Box::new(|_, _| Some(T::default())), Box::new(|_, _, _| {}))
 }
 
-impl<T: DeclaredTable> Field<T> {
+impl<T: DeclaredTable> FieldDeclaration<T> {
     /// The field is `None` if all keys of its table have their defaults.
-    pub(crate) fn if_any_set(self) -> Field<Option<T>> {
+    pub(crate) fn if_any_set(self) -> FieldDeclaration<Option<T>> {
         let store = |row: T, _: &FieldReader<'_, '_>| {
-            let mut output = RowOutput::default();
+            let mut output = TomlRowOutput::default();
             row.write(&mut output);
             (!output.entries.is_empty()).then_some(row)
         };

@@ -13,7 +13,7 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 /// A value with its source span.
-pub(crate) type Value<'i> = Spanned<DeValue<'i>>;
+pub(crate) type SpannedTomlValue<'i> = Spanned<DeValue<'i>>;
 
 /// What is wrong with a value.
 pub(crate) struct ValueError {
@@ -26,7 +26,7 @@ pub(crate) struct ValueError {
 /// The result of reading a value.
 pub(crate) type ValueResult<T> = Result<T, ValueError>;
 
-pub(crate) fn problem<T>(value: &Value<'_>, what: impl Display, hint: impl Display) -> ValueResult<T> {
+pub(crate) fn problem<T>(value: &SpannedTomlValue<'_>, what: impl Display, hint: impl Display) -> ValueResult<T> {
     Err(ValueError { span: value.span(), what: what.to_string(), hint: hint.to_string() })
 }
 
@@ -44,7 +44,7 @@ pub(crate) const fn kind_of(value: &DeValue<'_>) -> &'static str {
 }
 
 /// Reads a string.
-pub(crate) fn text<'v>(value: &'v Value<'_>) -> ValueResult<&'v str> {
+pub(crate) fn text<'v>(value: &'v SpannedTomlValue<'_>) -> ValueResult<&'v str> {
     let hint = match value.get_ref() {
         DeValue::String(text) => return Ok(text),
         DeValue::Array(_) => "write one string, without brackets",
@@ -56,12 +56,12 @@ pub(crate) fn text<'v>(value: &'v Value<'_>) -> ValueResult<&'v str> {
 }
 
 /// Like [`text`], but owned.
-pub(crate) fn string(value: &Value<'_>) -> ValueResult<String> {
+pub(crate) fn string(value: &SpannedTomlValue<'_>) -> ValueResult<String> {
     text(value).map(str::to_owned)
 }
 
 /// Reads a string that is not empty and holds no control character.
-pub(crate) fn words(value: &Value<'_>) -> ValueResult<Name> {
+pub(crate) fn words(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     match check_words(text) {
         Ok(()) => Ok(text.into()),
@@ -70,7 +70,7 @@ pub(crate) fn words(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// Reads the name of a row.
-pub(crate) fn name(value: &Value<'_>) -> ValueResult<Name> {
+pub(crate) fn name(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_name(text) {
         return Ok(text.into());
@@ -88,7 +88,7 @@ pub(crate) fn name(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// A digest user name: characters that need no escaping in quotes, and no `:` (RFC 7616 §3.4).
-pub(crate) fn username(value: &Value<'_>) -> ValueResult<Name> {
+pub(crate) fn username(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b':' | b'"' | b'\\');
     if !text.is_empty() && text.len() <= 128 && text.bytes().all(plain) {
@@ -98,7 +98,7 @@ pub(crate) fn username(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// Reads a host with or without a port.
-pub(crate) fn host(value: &Value<'_>) -> ValueResult<Name> {
+pub(crate) fn host(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if let Some((host, _)) = split_host_port(text) {
         // An all-numeric host must be an IP address.
@@ -142,7 +142,7 @@ fn nonzero(port: &str) -> Option<u16> {
 }
 
 /// An HTTP or HTTPS URL with a host.
-pub(crate) fn http_url(value: &Value<'_>) -> ValueResult<Name> {
+pub(crate) fn http_url(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     const MAX_URL_BYTES: usize = 1024;
     let text = text(value)?;
     let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
@@ -159,7 +159,7 @@ pub(crate) fn http_url(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// A string parsed with `FromStr`.
-pub(crate) fn parsed<T>(value: &Value<'_>) -> ValueResult<T>
+pub(crate) fn parsed<T>(value: &SpannedTomlValue<'_>) -> ValueResult<T>
 where
     T: FromStr,
     T::Err: Display,
@@ -175,7 +175,7 @@ where
 }
 
 /// A number such as `+442071230000`.
-pub(crate) fn e164(value: &Value<'_>) -> ValueResult<crate::digits::E164> {
+pub(crate) fn e164(value: &SpannedTomlValue<'_>) -> ValueResult<crate::digits::E164> {
     if value.get_ref().is_array() {
         return problem(value, "the value is a list, but a row has only one number", "write a row for each");
     }
@@ -196,7 +196,7 @@ pub(crate) fn e164(value: &Value<'_>) -> ValueResult<crate::digits::E164> {
 }
 
 /// A prefix such as `44`.
-pub(crate) fn prefix(value: &Value<'_>) -> ValueResult<Prefix> {
+pub(crate) fn prefix(value: &SpannedTomlValue<'_>) -> ValueResult<Prefix> {
     let text = text(value)?;
     if let Some(rest) = text.strip_prefix('+') {
         return problem(value, format!("the prefix {text:?} begins with `+`"), format!("write \"{rest}\""));
@@ -207,7 +207,7 @@ pub(crate) fn prefix(value: &Value<'_>) -> ValueResult<Prefix> {
 }
 
 /// Reads a single prefix. Several prefixes need one row each.
-pub(crate) fn one_prefix(value: &Value<'_>, row: &str) -> ValueResult<Prefix> {
+pub(crate) fn one_prefix(value: &SpannedTomlValue<'_>, row: &str) -> ValueResult<Prefix> {
     if value.get_ref().is_array() {
         return problem(
             value,
@@ -219,12 +219,12 @@ pub(crate) fn one_prefix(value: &Value<'_>, row: &str) -> ValueResult<Prefix> {
 }
 
 /// Reads a tech prefix: digits that are added to or stripped from called numbers.
-pub(crate) fn tech_prefix(value: &Value<'_>) -> ValueResult<String> {
+pub(crate) fn tech_prefix(value: &SpannedTomlValue<'_>) -> ValueResult<String> {
     prefix(value).map(|prefix| prefix.to_string())
 }
 
 /// Reads one keyword of an enumeration, ignoring case.
-pub(crate) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> ValueResult<T> {
+pub(crate) fn word<T>(value: &SpannedTomlValue<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> ValueResult<T> {
     let Some(text) = value.get_ref().as_str() else {
         let hint = format!("write one in quotes: {}", known.join(", "));
         return problem(value, format!("the value is {}, not a keyword", kind_of(value.get_ref())), hint);
@@ -237,7 +237,7 @@ pub(crate) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: 
 }
 
 /// A whole number within limits.
-pub(crate) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> ValueResult<u32> {
+pub(crate) fn whole(value: &SpannedTomlValue<'_>, limits: RangeInclusive<u32>) -> ValueResult<u32> {
     let (low, high) = (*limits.start(), *limits.end());
     let hint = match (low, high) {
         (0, u32::MAX) => "write a number without quotes; 0 is no limit".to_owned(),
@@ -254,7 +254,7 @@ pub(crate) fn whole(value: &Value<'_>, limits: RangeInclusive<u32>) -> ValueResu
 }
 
 /// `true` or `false`.
-pub(crate) fn flag(value: &Value<'_>) -> ValueResult<bool> {
+pub(crate) fn flag(value: &SpannedTomlValue<'_>) -> ValueResult<bool> {
     match value.get_ref().as_bool() {
         Some(flag) => Ok(flag),
         None => problem(value, format!("it is {}, not true or false", kind_of(value.get_ref())), "write true or false"),
@@ -262,7 +262,7 @@ pub(crate) fn flag(value: &Value<'_>) -> ValueResult<bool> {
 }
 
 /// An exact amount: a string or an integer, never a float.
-pub(crate) fn money(value: &Value<'_>) -> ValueResult<Decimal> {
+pub(crate) fn money(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     let hint = "write it as a decimal in quotes, for example \"0.0100\"";
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
@@ -293,7 +293,7 @@ fn bare_money(text: &str) -> Option<String> {
 }
 
 /// A non-negative amount.
-pub(crate) fn price(value: &Value<'_>) -> ValueResult<Decimal> {
+pub(crate) fn price(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     match money(value)? {
         money if money.is_sign_negative() && !money.is_zero() => {
             problem(value, format!("{money} is below zero"), "write zero or more")
@@ -303,7 +303,7 @@ pub(crate) fn price(value: &Value<'_>) -> ValueResult<Decimal> {
 }
 
 /// An RFC 3339 time with its UTC offset, or a date as midnight UTC. Either a string or a native TOML date.
-pub(crate) fn moment(value: &Value<'_>) -> ValueResult<primitives::clock::Wall> {
+pub(crate) fn moment(value: &SpannedTomlValue<'_>) -> ValueResult<primitives::clock::Wall> {
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
         DeValue::Datetime(date) => date.to_string(),
@@ -322,7 +322,7 @@ pub(crate) fn moment(value: &Value<'_>) -> ValueResult<primitives::clock::Wall> 
 }
 
 /// The items of a list. A list of one may be written without brackets.
-pub(crate) fn items<'v, 'i>(value: &'v Value<'i>) -> ValueResult<Vec<&'v Value<'i>>> {
+pub(crate) fn items<'v, 'i>(value: &'v SpannedTomlValue<'i>) -> ValueResult<Vec<&'v SpannedTomlValue<'i>>> {
     match value.get_ref() {
         DeValue::Array(items) => Ok(items.iter().collect()),
         DeValue::String(text) if text.contains(',') => {
@@ -355,14 +355,17 @@ pub(super) fn table_to_json(table: &toml::de::DeTable<'_>) -> serde_json::Value 
 }
 
 /// A list whose items are all read the same way. Only the first invalid item is reported.
-pub(crate) fn list<T>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> ValueResult<T>) -> ValueResult<Vec<T>> {
+pub(crate) fn list<T>(
+    value: &SpannedTomlValue<'_>,
+    read: impl Fn(&SpannedTomlValue<'_>) -> ValueResult<T>,
+) -> ValueResult<Vec<T>> {
     items(value)?.into_iter().map(read).collect()
 }
 
 /// A list without duplicates.
 pub(crate) fn set<T: Eq + Hash + Display>(
-    value: &Value<'_>,
-    read: impl Fn(&Value<'_>) -> ValueResult<T>,
+    value: &SpannedTomlValue<'_>,
+    read: impl Fn(&SpannedTomlValue<'_>) -> ValueResult<T>,
 ) -> ValueResult<Vec<T>> {
     let items = list(value, read)?;
     let mut seen = FxHashSet::default();

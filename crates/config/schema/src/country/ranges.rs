@@ -3,7 +3,7 @@
 //! `ranges.py` reduces libphonenumber's regular expressions to the prefixes in `ranges.txt`, so that a call costs a
 //! binary search.
 
-use super::{Country, NANP_CODE, PLANS};
+use super::{Country, NANP_CODE, NUMBERING_PLANS};
 use crate::digits::Prefix;
 use std::sync::LazyLock;
 
@@ -43,9 +43,9 @@ fn lines(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str
     include_str!("ranges.txt").lines().filter_map(move |line| line.strip_prefix(kind)?.trim_start().split_once(' '))
 }
 
-/// Each country's line of one kind, in the order of [`PLANS`]; empty if it has none.
+/// Each country's line of one kind, in the order of [`NUMBERING_PLANS`]; empty if it has none.
 fn by_country(kind: &'static str) -> Vec<&'static str> {
-    let mut all = vec![""; PLANS.len()];
+    let mut all = vec![""; NUMBERING_PLANS.len()];
     for (letters, text) in lines(kind) {
         all[usize::from(letters.parse::<Country>().expect("a generated country").0)] = text;
     }
@@ -75,8 +75,8 @@ pub fn is_premium(number: Prefix) -> bool {
 /// their revenue as premium-rate numbers do.
 #[must_use]
 pub fn is_service_number(number: Prefix) -> bool {
-    static SERVICE_RANGES: LazyLock<PrefixRanges<u16>> = LazyLock::new(|| PrefixRanges::with_lengths("service"));
-    SERVICE_RANGES.range(number).is_some()
+    static SERVICE_NUMBER_RANGES: LazyLock<PrefixRanges<u16>> = LazyLock::new(|| PrefixRanges::with_lengths("service"));
+    SERVICE_NUMBER_RANGES.range(number).is_some()
 }
 
 impl Country {

@@ -3,7 +3,7 @@
 use super::{NumberingPlan, plan};
 
 /// The numbering plans, sorted by two-letter code.
-pub(super) static PLANS: [NumberingPlan; 245] = [
+pub(super) static NUMBERING_PLANS: [NumberingPlan; 245] = [
     plan("AC", "247", "00", "", 0x0060, 0x000),
     plan("AD", "376", "00", "", 0x0340, 0x000),
     plan("AE", "971", "00", "0", 0x1fe0, 0x100),

@@ -5,7 +5,7 @@ use prompts::Sound;
 use toml::de::DeTable;
 
 /// The largest document in which `file` keys are looked for, in bytes. Parsing takes many times that in memory.
-const MAX_EMBEDDING_BYTES: usize = 16 << 20;
+const MAX_AUDIO_EMBEDDING_DOCUMENT_BYTES: usize = 16 << 20;
 
 /// Replaces each announcement's `file` in a TOML document with an `audio` key on the same line. `read` returns the
 /// audio of a file, or why it cannot be read. A document that cannot be parsed is returned unchanged.
@@ -16,7 +16,7 @@ pub fn embed_audio(
     mut document: String,
     mut read: impl FnMut(&str) -> Result<Sound, String>,
 ) -> Result<String, (usize, String)> {
-    let is_worth_parsing = document.len() <= MAX_EMBEDDING_BYTES && document.contains("announcement");
+    let is_worth_parsing = document.len() <= MAX_AUDIO_EMBEDDING_DOCUMENT_BYTES && document.contains("announcement");
     let Some(Ok(tables)) = is_worth_parsing.then(|| DeTable::parse(&document)) else { return Ok(document) };
     let rows = tables.get_ref().get("announcement").and_then(|rows| rows.get_ref().as_array());
     let mut edits = Vec::new();

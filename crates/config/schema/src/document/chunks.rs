@@ -4,29 +4,29 @@
 //! Each line is checked first. A rate deck, a log or any other file named by mistake is rejected at the first line that
 //! cannot belong to a table, however large it is.
 
-use super::DOCUMENT_KEYS;
-use super::heading::{Heading, HeadingError, KindSet, bare};
+use super::TOP_LEVEL_TABLE_NAMES;
+use super::heading::{TableKindSet, TomlHeaderError, TomlHeaderKind, bare};
 use super::secrets::masked;
 use super::syntax_hints::{of_line, shown};
 
 /// Files of up to this many bytes are parsed whole.
-pub(super) const MAX_UNSPLIT_BYTES: usize = 1 << 20;
+pub(super) const MAX_UNSPLIT_TOML_BYTES: usize = 1 << 20;
 
 /// The target size of a chunk, in bytes.
-const CHUNK_BYTES: usize = 256 << 10;
+const TOML_CHUNK_BYTES: usize = 256 << 10;
 
 /// The most values and lines in one row. A list of a million numbers has four million.
-const MAX_ROW_PARTS: usize = 10_000_000;
+const MAX_ROW_VALUES_AND_LINES: usize = 10_000_000;
 
 /// The most keys under one header.
 const MAX_SECTION_KEYS: usize = 1_000;
 
 /// How many bytes of a line are searched for its key.
-const KEY_SEARCH_BYTES: usize = 256;
+const TOML_KEY_SEARCH_BYTES: usize = 256;
 
 /// A chunk of consecutive rows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TextChunk<'t> {
+pub(super) struct TomlChunk<'t> {
     pub(super) text: &'t str,
     /// The line of the file on which the chunk starts, counted from 1.
     pub(super) line: u32,
@@ -36,7 +36,7 @@ pub(super) struct TextChunk<'t> {
 
 /// Why the rest of a file is not read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SplitError {
+pub(super) struct TomlSplitError {
     pub(super) line: u32,
     pub(super) what: String,
     pub(super) hint: String,
@@ -44,30 +44,30 @@ pub(super) struct SplitError {
 
 /// Iterates over the chunks of a file, up to the first invalid line.
 #[derive(Debug)]
-pub(super) struct TextChunks<'t> {
+pub(super) struct TomlChunks<'t> {
     rest: &'t str,
     line: u32,
     is_whole: bool,
     /// A chunk ends at the first row boundary after this many bytes.
     size: usize,
     /// Tables written inline as `user = […]`, which can have no further rows.
-    closed: KindSet,
+    closed: TableKindSet,
 }
 
-impl<'t> TextChunks<'t> {
+impl<'t> TomlChunks<'t> {
     pub(super) const fn of(text: &'t str) -> Self {
         Self {
             rest: text,
             line: 1,
-            is_whole: text.len() <= MAX_UNSPLIT_BYTES,
-            size: CHUNK_BYTES,
-            closed: KindSet::NONE,
+            is_whole: text.len() <= MAX_UNSPLIT_TOML_BYTES,
+            size: TOML_CHUNK_BYTES,
+            closed: TableKindSet::NONE,
         }
     }
 
     /// Iterates over the rest of a large file, which starts at this line.
     pub(super) const fn from(rest: &'t str, line: u32) -> Self {
-        Self { rest, line, is_whole: false, size: CHUNK_BYTES, closed: KindSet::NONE }
+        Self { rest, line, is_whole: false, size: TOML_CHUNK_BYTES, closed: TableKindSet::NONE }
     }
 
     /// Like [`Self::from`], with one row per chunk.
@@ -95,30 +95,36 @@ impl<'t> TextChunks<'t> {
         self.rest.len()
     }
 
-    fn cut(&mut self) -> Result<TextChunk<'t>, SplitError> {
+    fn cut(&mut self) -> Result<TomlChunk<'t>, TomlSplitError> {
         let (rest, first_line) = (self.rest, self.line);
-        let mut scan = ScanState::new(first_line == 1);
+        let mut scan = TomlScanState::new(first_line == 1);
         // A chunk excludes leading and trailing blank lines and comments.
         let (mut begin, mut end, mut read, mut within) = (None, 0, 0, None);
         // The tables that have rows in this chunk.
-        let mut here = KindSet::NONE;
+        let mut here = TableKindSet::NONE;
         for line in rest.split_inclusive('\n') {
-            let broken = |(what, hint): HeadingError| SplitError { line: self.line, what, hint };
-            let heading = if scan.is_between() { Heading::of(line).map_err(broken)? } else { Heading::None };
+            let broken = |(what, hint): TomlHeaderError| TomlSplitError { line: self.line, what, hint };
+            let heading =
+                if scan.is_between() { TomlHeaderKind::of(line).map_err(broken)? } else { TomlHeaderKind::None };
             let is_full = begin.is_some_and(|(at, _)| read - at >= self.size);
             match heading {
-                Heading::Row(_) if is_full || within.is_some() => break,
+                TomlHeaderKind::Row(_) if is_full || within.is_some() => break,
                 // A rate continues the last deck, which may be in an earlier chunk.
-                Heading::Within(name) if is_full || begin.is_some() && within != Some(name) && !here.has(name) => {
+                TomlHeaderKind::Within(name)
+                    if is_full || begin.is_some() && within != Some(name) && !here.has(name) =>
+                {
                     break;
                 }
-                Heading::Below(name) if !here.has(name) && within != Some(name) => {
+                TomlHeaderKind::Below(name) if !here.has(name) && within != Some(name) => {
                     let what = format!("{} is not below its `[[{name}]]`", shown(line.trim()));
                     return Err(broken((what, "write it there, before the next `[[…]]`".into())));
                 }
-                Heading::Row(_) | Heading::Within(_) | Heading::Below(_) | Heading::None => {}
+                TomlHeaderKind::Row(_)
+                | TomlHeaderKind::Within(_)
+                | TomlHeaderKind::Below(_)
+                | TomlHeaderKind::None => {}
             }
-            if let Heading::Row(Some(name)) | Heading::Within(name) = heading
+            if let TomlHeaderKind::Row(Some(name)) | TomlHeaderKind::Within(name) = heading
                 && self.closed.has(name)
             {
                 let what = format!("{} is in the same row as another `{name}`", shown(line.trim()));
@@ -128,12 +134,12 @@ impl<'t> TextChunks<'t> {
             if !is_silent {
                 let key = scan.take(line, heading).map_err(broken)?;
                 key.into_iter().for_each(|name| self.closed.add(name));
-                if let Heading::Row(Some(name)) = heading {
+                if let TomlHeaderKind::Row(Some(name)) = heading {
                     here.add(name);
                 }
                 if begin.is_none() {
                     begin = Some((read, self.line));
-                    within = if let Heading::Within(name) = heading { Some(name) } else { None };
+                    within = if let TomlHeaderKind::Within(name) = heading { Some(name) } else { None };
                 }
                 end = read + line.len();
             } else if begin.is_some() {
@@ -144,19 +150,19 @@ impl<'t> TextChunks<'t> {
         }
         let (begin, line) = begin.unwrap_or((end, first_line));
         self.rest = &rest[read..];
-        Ok(TextChunk { text: &rest[begin..end], line, within })
+        Ok(TomlChunk { text: &rest[begin..end], line, within })
     }
 }
 
-impl<'t> Iterator for TextChunks<'t> {
-    type Item = Result<TextChunk<'t>, SplitError>;
+impl<'t> Iterator for TomlChunks<'t> {
+    type Item = Result<TomlChunk<'t>, TomlSplitError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
             return None;
         }
         if self.is_whole {
-            return Some(Ok(TextChunk { text: std::mem::take(&mut self.rest), line: 1, within: None }));
+            return Some(Ok(TomlChunk { text: std::mem::take(&mut self.rest), line: 1, within: None }));
         }
         let piece = self.cut();
         if piece.is_err() {
@@ -175,7 +181,7 @@ enum QuoteStyle {
 }
 
 /// The scanner's position within a value, and its counts since the last header or row.
-struct ScanState {
+struct TomlScanState {
     quote: Option<QuoteStyle>,
     depth: usize,
     parts: usize,
@@ -184,7 +190,7 @@ struct ScanState {
     is_top: bool,
 }
 
-impl ScanState {
+impl TomlScanState {
     const fn new(is_top: bool) -> Self {
         Self { quote: None, depth: 0, parts: 0, keys: 0, is_top }
     }
@@ -195,38 +201,38 @@ impl ScanState {
     }
 
     /// Scans a line. Returns the table's name if the line defines a whole table inline, as in `user = […]`.
-    fn take(&mut self, line: &str, heading: Heading) -> Result<Option<&'static str>, HeadingError> {
+    fn take(&mut self, line: &str, heading: TomlHeaderKind) -> Result<Option<&'static str>, TomlHeaderError> {
         let table = if self.is_between() { self.begin(line, heading)? } else { None };
-        if matches!(heading, Heading::Row(_) | Heading::Within(_)) {
+        if matches!(heading, TomlHeaderKind::Row(_) | TomlHeaderKind::Within(_)) {
             self.parts = 0;
         }
         self.pass(line.as_bytes()).map_err(|()| {
-            let begin = &line[..line.floor_char_boundary(KEY_SEARCH_BYTES)];
+            let begin = &line[..line.floor_char_boundary(TOML_KEY_SEARCH_BYTES)];
             let what = format!("{} cannot be read", shown(masked(begin).trim()));
             (what, "close each quoted string on the same line, and each list with `]`".to_owned())
         })?;
-        if self.parts > MAX_ROW_PARTS {
-            let what = format!("a row has more than {MAX_ROW_PARTS} values and lines");
+        if self.parts > MAX_ROW_VALUES_AND_LINES {
+            let what = format!("a row has more than {MAX_ROW_VALUES_AND_LINES} values and lines");
             return Err((what, "write `[[…]]` above each row".into()));
         }
         Ok(table)
     }
 
     /// Scans the start of a header or `key = value` line.
-    fn begin(&mut self, line: &str, heading: Heading) -> Result<Option<&'static str>, HeadingError> {
-        if !matches!(heading, Heading::None) {
+    fn begin(&mut self, line: &str, heading: TomlHeaderKind) -> Result<Option<&'static str>, TomlHeaderError> {
+        if !matches!(heading, TomlHeaderKind::None) {
             (self.keys, self.is_top) = (0, false);
             return Ok(None);
         }
-        let head = &line[..line.floor_char_boundary(KEY_SEARCH_BYTES)];
+        let head = &line[..line.floor_char_boundary(TOML_KEY_SEARCH_BYTES)];
         let Some(key) = head.split_once('=').map(|(key, _)| key.trim()).filter(|key| is_key(key)) else {
             return Err(of_line_alone(line));
         };
-        let table = DOCUMENT_KEYS.iter().copied().find(|name| self.is_top && *name == bare(key));
+        let table = TOP_LEVEL_TABLE_NAMES.iter().copied().find(|name| self.is_top && *name == bare(key));
         if self.is_top && table.is_none() {
             return Err((
                 format!("there is no table `{}`", shown(key)),
-                format!("the tables are {}", DOCUMENT_KEYS.join(", ")),
+                format!("the tables are {}", TOP_LEVEL_TABLE_NAMES.join(", ")),
             ));
         }
         self.keys += 1;
@@ -282,17 +288,17 @@ const fn is_of_value(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte.is_ascii_whitespace() || matches!(byte, b'.' | b'-' | b'+' | b'_' | b':')
 }
 
-fn of_line_alone(line: &str) -> HeadingError {
+fn of_line_alone(line: &str) -> TomlHeaderError {
     // The start of the line is enough for the message.
-    of_line(&line[..line.floor_char_boundary(4 * KEY_SEARCH_BYTES)])
+    of_line(&line[..line.floor_char_boundary(4 * TOML_KEY_SEARCH_BYTES)])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn broken(text: &str) -> SplitError {
-        TextChunks::of(text).find_map(Result::err).expect("it is refused")
+    fn broken(text: &str) -> TomlSplitError {
+        TomlChunks::of(text).find_map(Result::err).expect("it is refused")
     }
 
     #[test]
@@ -303,9 +309,9 @@ mod tests {
             )
         };
         let text: String = (0..20_000).map(row).collect();
-        let pieces: Vec<TextChunk<'_>> = TextChunks::of(&text).map(|piece| piece.expect("it is right")).collect();
+        let pieces: Vec<TomlChunk<'_>> = TomlChunks::of(&text).map(|piece| piece.expect("it is right")).collect();
         let begin =
-            |piece: &TextChunk<'_>| if piece.within.is_some() { "[[plan.route]]\nprefix" } else { "[[plan]]\nname" };
+            |piece: &TomlChunk<'_>| if piece.within.is_some() { "[[plan.route]]\nprefix" } else { "[[plan]]\nname" };
         assert!(pieces.len() > 3 && pieces.iter().all(|piece| piece.text.starts_with(begin(piece))));
         let lines: Vec<&str> = text.lines().collect();
         for piece in &pieces {
@@ -320,7 +326,7 @@ mod tests {
     fn long_deck_is_split_into_chunks() {
         let rates = "[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n".repeat(30_000);
         let text = format!("[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n{rates}[[ user ]]\nname = \"u\"\n");
-        let pieces: Vec<TextChunk<'_>> = TextChunks::of(&text).map(|piece| piece.expect("it is right")).collect();
+        let pieces: Vec<TomlChunk<'_>> = TomlChunks::of(&text).map(|piece| piece.expect("it is right")).collect();
         let within: Vec<_> = pieces.iter().map(|piece| piece.within).collect();
         assert_eq!((within[0], within[1], within.last()), (None, Some("deck"), Some(&None)));
         assert!(pieces.last().is_some_and(|piece| piece.text.starts_with("[[ user ]]")));
@@ -354,6 +360,6 @@ mod tests {
         let keys = "a = 1\n".repeat(300_000);
         assert!(broken(&format!("[[user]]\n{keys}")).what.contains("under one heading"));
         let lines = "\n".repeat(3 << 20);
-        assert_eq!(TextChunks::of(&lines).map(|piece| piece.expect("nothing is wrong").text.len()).sum::<usize>(), 0);
+        assert_eq!(TomlChunks::of(&lines).map(|piece| piece.expect("nothing is wrong").text.len()).sum::<usize>(), 0);
     }
 }

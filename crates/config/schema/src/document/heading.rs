@@ -1,15 +1,15 @@
 //! Classifies the TOML headers at which a large file is split: those that start a row, and those that continue one.
 
-use super::DOCUMENT_KEYS;
+use super::TOP_LEVEL_TABLE_NAMES;
 use super::syntax_hints::of_line;
 use crate::spelling::nearest;
 
 /// An error message and its suggested fix.
-pub(super) type HeadingError = (String, String);
+pub(super) type TomlHeaderError = (String, String);
 
 /// The kind of header on a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Heading {
+pub(super) enum TomlHeaderKind {
     /// `[[number]]`: starts an independent row. `None` for an unknown table, which is reported when the row is parsed.
     Row(Option<&'static str>),
     /// `[[deck.rate]]` or `[[plan.route]]`, of which there may be a million below one deck.
@@ -19,12 +19,12 @@ pub(super) enum Heading {
     None,
 }
 
-impl Heading {
+impl TomlHeaderKind {
     /// Classifies a line by its TOML header.
     ///
     /// # Errors
     /// Fails if the line starts like a header but is not valid in a tables file.
-    pub(super) fn of(line: &str) -> Result<Self, HeadingError> {
+    pub(super) fn of(line: &str) -> Result<Self, TomlHeaderError> {
         let written = line.trim_start();
         if !written.starts_with('[') {
             return Ok(Self::None);
@@ -34,7 +34,7 @@ impl Heading {
         let name = list.or_else(|| heading.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')));
         let Some(name) = name.filter(|name| !name.contains(['[', ']'])) else { return Err(of_line(written)) };
         let (table, within) = name.split_once('.').unwrap_or((name, ""));
-        let known = DOCUMENT_KEYS.iter().copied().find(|known| *known == bare(table));
+        let known = TOP_LEVEL_TABLE_NAMES.iter().copied().find(|known| *known == bare(table));
         let own = match known {
             Some("deck") => "rate",
             Some("plan") => "route",
@@ -68,11 +68,11 @@ pub(super) fn bare(part: &str) -> &str {
 
 /// A set of table kinds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct KindSet(u64);
+pub(super) struct TableKindSet(u64);
 
 const _: () = assert!(crate::Kind::WORDS.len() <= u64::BITS as usize, "each table needs a bit");
 
-impl KindSet {
+impl TableKindSet {
     pub(super) const NONE: Self = Self(0);
 
     pub(super) fn has(self, name: &str) -> bool {
@@ -85,7 +85,7 @@ impl KindSet {
 }
 
 fn bit(name: &str) -> u64 {
-    DOCUMENT_KEYS.iter().position(|known| *known == name).map_or(0, |at| 1 << at)
+    TOP_LEVEL_TABLE_NAMES.iter().position(|known| *known == name).map_or(0, |at| 1 << at)
 }
 
 #[cfg(test)]
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn every_table_has_its_own_bit() {
-        let mut kinds = KindSet::NONE;
-        for name in DOCUMENT_KEYS.iter() {
+        let mut kinds = TableKindSet::NONE;
+        for name in TOP_LEVEL_TABLE_NAMES.iter() {
             assert!(!kinds.has(name), "{name}");
             kinds.add(name);
             assert!(kinds.has(name), "{name}");
@@ -105,23 +105,23 @@ mod tests {
     #[test]
     fn headings_are_recognised_in_every_notation() {
         for (line, expected) in [
-            ("[[deck]] # a remark\n", Heading::Row(Some("deck"))),
-            ("  [[ \"deck\" . 'rate' ]]", Heading::Within("deck")),
-            ("[[plan.route]]\r\n", Heading::Within("plan")),
-            ("[trunk.ingress]", Heading::Below("trunk")),
-            ("[[screen.emergency]]", Heading::Below("screen")),
-            ("[[nubmer]]", Heading::Row(None)),
-            ("[account]", Heading::Row(Some("account"))),
-            ("name = \"[[deck]]\"", Heading::None),
+            ("[[deck]] # a remark\n", TomlHeaderKind::Row(Some("deck"))),
+            ("  [[ \"deck\" . 'rate' ]]", TomlHeaderKind::Within("deck")),
+            ("[[plan.route]]\r\n", TomlHeaderKind::Within("plan")),
+            ("[trunk.ingress]", TomlHeaderKind::Below("trunk")),
+            ("[[screen.emergency]]", TomlHeaderKind::Below("screen")),
+            ("[[nubmer]]", TomlHeaderKind::Row(None)),
+            ("[account]", TomlHeaderKind::Row(Some("account"))),
+            ("name = \"[[deck]]\"", TomlHeaderKind::None),
         ] {
-            assert_eq!(Heading::of(line), Ok(expected), "{line}");
+            assert_eq!(TomlHeaderKind::of(line), Ok(expected), "{line}");
         }
         for (line, message) in [
             ("[INFO] started", "[INFO] started is neither `[section]` nor `key = value`"),
             ("[2026-01-01 10:00] id=5", "is neither"),
             ("[[deck.rates]]", "`deck` has no key `rates`"),
         ] {
-            let (what, _) = Heading::of(line).expect_err("it is none");
+            let (what, _) = TomlHeaderKind::of(line).expect_err("it is none");
             assert!(what.contains(message), "{line}: {what}");
         }
     }

@@ -29,7 +29,7 @@ impl JsonRowError {
 
 /// Reads one row, followed by the routes or rates nested in it. `parent` is the plan of a route or the deck of a rate.
 pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<JsonRowError>> {
-    let mut lines = TomlLines::default();
+    let mut lines = TomlWithJsonPaths::default();
     let (open, close) = match kind.parent() {
         Some(above) => (format!("{above} = {{ {kind} = ["), "] }"),
         None => (format!("{kind} = ["), "]"),
@@ -68,12 +68,12 @@ fn joined(path: &str, key: &str) -> String {
 
 /// TOML text, and the JSON path of each line.
 #[derive(Default)]
-struct TomlLines {
+struct TomlWithJsonPaths {
     text: String,
     paths: Vec<String>,
 }
 
-impl TomlLines {
+impl TomlWithJsonPaths {
     fn line(&mut self, path: &str, text: &str) {
         self.text.push_str(text);
         self.text.push('\n');

@@ -1,6 +1,6 @@
 //! A document's rows with their source locations. There may be millions, so data that they share is interned.
 
-use crate::column::fields::KeyLines;
+use crate::column::fields::KeyLineNumbers;
 use crate::error::{Error, SourceLine};
 use crate::row::{Row, RowKey};
 use crate::rows::{Destination, Name};
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The most row names that are interned while a document is read.
-const MAX_INTERNED_NAMES: usize = 1_000;
+const MAX_INTERNED_ROW_NAMES: usize = 1_000;
 
 /// The most duplicate rows reported.
 const MAX_REPORTED_DUPLICATES: usize = 100;
@@ -21,20 +21,20 @@ struct LocatedRow {
     file: Arc<Path>,
     line: u32,
     /// The keys that are not on the row's first line, with their line offsets.
-    marks: Arc<KeyLines>,
+    marks: Arc<KeyLineNumbers>,
 }
 
 /// A document's rows. They can be looked up by key after [`LocatedRows::settle`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocatedRows {
     list: Vec<LocatedRow>,
-    marks: FxHashSet<Arc<KeyLines>>,
+    marks: FxHashSet<Arc<KeyLineNumbers>>,
     names: FxHashSet<Name>,
 }
 
 impl LocatedRows {
     /// Adds a row. `marks` has absolute line numbers.
-    pub(super) fn add(&mut self, mut row: Row, SourceLine { file, line }: SourceLine, mut marks: KeyLines) {
+    pub(super) fn add(&mut self, mut row: Row, SourceLine { file, line }: SourceLine, mut marks: KeyLineNumbers) {
         marks.iter_mut().for_each(|(_, at)| *at = at.wrapping_sub(line));
         let marks = self.marks.get(&marks).cloned().unwrap_or_else(|| {
             let new = Arc::new(marks);
@@ -54,7 +54,7 @@ impl LocatedRows {
     fn share(&mut self, name: &mut Name) {
         match self.names.get(name) {
             Some(known) => name.clone_from(known),
-            None if self.names.len() < MAX_INTERNED_NAMES => {
+            None if self.names.len() < MAX_INTERNED_ROW_NAMES => {
                 self.names.insert(name.clone());
             }
             None => {}
@@ -94,7 +94,7 @@ impl LocatedRows {
     }
 
     /// Every row with its location and the lines of its keys.
-    pub(super) fn places(&self) -> impl Iterator<Item = (&Row, SourceLine, KeyLines)> {
+    pub(super) fn places(&self) -> impl Iterator<Item = (&Row, SourceLine, KeyLineNumbers)> {
         self.list.iter().map(|written| {
             let marks = written.marks.iter().map(|(name, below)| (name.clone(), written.line.wrapping_add(*below)));
             (&written.row, written.place(""), marks.collect())

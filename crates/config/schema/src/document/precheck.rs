@@ -1,7 +1,7 @@
 //! Validates a large document while it streams in, so that invalid rows are found long before all have arrived.
 
-use super::chunks::{MAX_UNSPLIT_BYTES, SplitError, TextChunk, TextChunks};
-use super::shapes::ShapeCache;
+use super::chunks::{MAX_UNSPLIT_TOML_BYTES, TomlChunk, TomlChunks, TomlSplitError};
+use super::shapes::ValidRowShapeCache;
 use super::source::SourceErrors;
 use super::{Document, ParentRow};
 use crate::error::Error;
@@ -20,7 +20,7 @@ pub struct StreamingValidator {
     line: u32,
     /// The length that `rest` must reach before it is validated again.
     next: usize,
-    shapes: ShapeCache,
+    shapes: ValidRowShapeCache,
     /// The errors so far. `rows` holds the first invalid rows.
     found: SourceErrors,
     rows: Option<(String, u32)>,
@@ -42,12 +42,12 @@ impl StreamingValidator {
     /// Creates a validator. `file` is the path shown in error messages.
     #[must_use]
     pub fn of(file: &Path) -> Self {
-        let (shapes, found) = (ShapeCache::default(), SourceErrors::default());
+        let (shapes, found) = (ValidRowShapeCache::default(), SourceErrors::default());
         Self {
             file: file.into(),
             rest: String::new(),
             line: 1,
-            next: MAX_UNSPLIT_BYTES + VALIDATION_STEP_BYTES,
+            next: MAX_UNSPLIT_TOML_BYTES + VALIDATION_STEP_BYTES,
             shapes,
             found,
             rows: None,
@@ -60,7 +60,7 @@ impl StreamingValidator {
     /// Returns all errors in its rows.
     pub fn whole(file: &Path, text: &str) -> Result<(), PrecheckError> {
         let mut preview = Self::of(file);
-        if text.len() > MAX_UNSPLIT_BYTES {
+        if text.len() > MAX_UNSPLIT_TOML_BYTES {
             preview.pass(text, true)?;
         }
         preview.end()
@@ -92,7 +92,7 @@ impl StreamingValidator {
     pub fn finish(mut self) -> Result<(), PrecheckError> {
         let rest = std::mem::take(&mut self.rest);
         // A small file is not validated here.
-        if self.line > 1 || rest.len() > MAX_UNSPLIT_BYTES {
+        if self.line > 1 || rest.len() > MAX_UNSPLIT_TOML_BYTES {
             self.pass(&rest, true)?;
         }
         self.end()
@@ -108,7 +108,7 @@ impl StreamingValidator {
         while !rest.is_empty() {
             let (known, lines) = self.shapes.known(rest);
             (self.line, rest) = (self.line.saturating_add(lines), &rest[known..]);
-            let mut row = TextChunks::rows(rest, self.line);
+            let mut row = TomlChunks::rows(rest, self.line);
             if let Some(Ok(piece)) = row.next() {
                 if row.len() == 0 && !is_all {
                     return Ok(rest.len());
@@ -120,7 +120,7 @@ impl StreamingValidator {
                 }
             }
             // Parse a whole chunk: one error often repeats in other rows, and part of a row may follow the next row.
-            let mut some = TextChunks::from(rest, self.line);
+            let mut some = TomlChunks::from(rest, self.line);
             let Some(piece) = some.next() else { break };
             if piece.is_ok() && some.len() == 0 && !is_all {
                 return Ok(rest.len());
@@ -150,7 +150,7 @@ impl StreamingValidator {
     }
 
     /// The errors in a chunk's rows, independent of the preceding text.
-    fn read(&self, piece: Result<TextChunk<'_>, SplitError>) -> SourceErrors {
+    fn read(&self, piece: Result<TomlChunk<'_>, TomlSplitError>) -> SourceErrors {
         let (mut document, mut found) = (Document::default(), SourceErrors::default());
         document.last = (ParentRow::Named("above".into()), ParentRow::Named("above".into()));
         document.read_piece(&self.file, piece, &mut found);
@@ -158,7 +158,7 @@ impl StreamingValidator {
     }
 
     /// Advances past the consumed text and returns the rest.
-    const fn after<'t>(&mut self, taken: &TextChunks<'t>) -> &'t str {
+    const fn after<'t>(&mut self, taken: &TomlChunks<'t>) -> &'t str {
         self.line = taken.line();
         taken.rest()
     }
@@ -166,7 +166,7 @@ impl StreamingValidator {
 
 /// Turns a chunk into a document of its own, and returns it with its line offset. Rates and routes get a placeholder
 /// deck or plan.
-fn alone(piece: TextChunk<'_>) -> (String, u32) {
+fn alone(piece: TomlChunk<'_>) -> (String, u32) {
     let (head, lines) = match piece.within {
         Some("deck") => ("[[deck]]\nname = \"above\"\ncurrency = \"EUR\"\n", 3),
         Some(_) => ("[[plan]]\nname = \"above\"\n", 2),

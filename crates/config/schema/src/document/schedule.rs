@@ -2,7 +2,7 @@
 
 use crate::column::fields::FieldReader;
 use crate::column::output::masked_url;
-use crate::column::value::{Value, ValueResult, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
 use crate::row::{Kind, RowKey, all_columns};
 use crate::rows::{Name, RowAction, ScheduledChange};
 use serde_json::Value as Json;
@@ -31,7 +31,7 @@ impl ScheduledChange {
         }
     }
 
-    pub(crate) fn read_table(value: &Value<'_>) -> ValueResult<Name> {
+    pub(crate) fn read_table(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
         let text = text(value)?;
         let allowed: Vec<String> = Kind::all().filter(|kind| *kind != Kind::Schedule).map(Kind::plural).collect();
         if allowed.iter().any(|table| table == text) {
@@ -42,7 +42,7 @@ impl ScheduledChange {
     }
 
     /// Reads a JSON object. It must hold no secret, because schedules are shown and stored in plain text.
-    pub(crate) fn read_row(value: &Value<'_>) -> ValueResult<Name> {
+    pub(crate) fn read_row(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
         let example = r#"write it like '{"to": "trunk:acme-pbx"}'"#;
         match serde_json::from_str::<Json>(text(value)?) {
             Ok(row) if has_secret(&row) => problem(

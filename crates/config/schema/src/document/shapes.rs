@@ -9,15 +9,15 @@ use rustc_hash::FxHashSet;
 
 /// The most row shapes (rows without their names and long digit runs) that are cached. A file with more is parsed row
 /// by row.
-const MAX_CACHED_SHAPES: usize = 1 << 17;
+const MAX_CACHED_ROW_SHAPES: usize = 1 << 17;
 
 /// Digit runs up to this length are kept when rows are compared by shape, because they may be a day, an hour or a
 /// country code.
-const MAX_SHORT_RUN_DIGITS: usize = 2;
+const MAX_ROW_SHAPE_DIGIT_RUN: usize = 2;
 
 /// The hashes of row shapes known to be valid. A shape is a row's text without its names and long digit runs.
 #[derive(Debug, Default)]
-pub(super) struct ShapeCache {
+pub(super) struct ValidRowShapeCache {
     right: FxHashSet<u64>,
 }
 
@@ -28,7 +28,7 @@ struct ScannedRow {
     lines: u32,
 }
 
-impl ShapeCache {
+impl ValidRowShapeCache {
     /// The number of leading bytes and lines that are rows of known shapes. The last row is excluded because it may be
     /// unfinished.
     pub(super) fn known(&self, text: &str) -> (usize, u32) {
@@ -45,7 +45,7 @@ impl ShapeCache {
     pub(super) fn learn(&mut self, text: &str, bytes: usize) {
         // The lengths differ if a string within the row contains `[[`.
         if let Some(row) = ScannedRow::first(text.as_bytes()).filter(|row| row.bytes == bytes)
-            && self.right.len() < MAX_CACHED_SHAPES
+            && self.right.len() < MAX_CACHED_ROW_SHAPES
         {
             self.right.insert(row.shape);
         }
@@ -99,7 +99,7 @@ fn with_line(shape: u64, line: &[u8]) -> u64 {
         let run = line[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
         for (place, digit) in line[at..at + run].iter().enumerate() {
             // Keep a leading 0: a price may have one, but a number never does.
-            let is_bare = run <= MAX_SHORT_RUN_DIGITS || place == 0 && *digit == b'0';
+            let is_bare = run <= MAX_ROW_SHAPE_DIGIT_RUN || place == 0 && *digit == b'0';
             shape = with(shape, if is_bare { *digit } else { b'9' });
         }
         at += run;
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn unvalidated_parts_do_not_change_the_shape() {
-        let mut shapes = ShapeCache::default();
+        let mut shapes = ValidRowShapeCache::default();
         let text = [ROW, "[[user]]\nname = \"a.b1\"\nha1 = \"00ff\"\n", ROW].concat();
         assert_eq!(shapes.known(&text), (0, 0));
         shapes.learn(&text, ROW.len());
@@ -136,7 +136,7 @@ mod tests {
         ] {
             assert!(!is_like(from, to), "{to}");
         }
-        let mut none = ShapeCache::default();
+        let mut none = ValidRowShapeCache::default();
         none.learn(&text, ROW.len() - 1);
         assert_eq!(none.known(&text), (0, 0), "it was another row");
     }

@@ -12,7 +12,7 @@ use toml::Spanned;
 use toml::de::DeString;
 
 /// The most errors reported per file. A file of the wrong kind has one on every line.
-const MAX_ERRORS: usize = 100;
+const MAX_ERRORS_PER_FILE: usize = 100;
 
 /// The errors found in a file.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl SourceErrors {
 
     /// Whether so many errors were found that the rest of the file need not be read.
     pub(super) const fn is_full(&self) -> bool {
-        self.errors.len() >= MAX_ERRORS
+        self.errors.len() >= MAX_ERRORS_PER_FILE
     }
 
     /// Appends errors found later in the file.

@@ -10,7 +10,7 @@ use toml::de::Error;
 const MAX_PARSER_ERRORS: usize = 100;
 
 /// The most characters quoted from a file.
-const MAX_QUOTED_CHARS: usize = 40;
+const MAX_ERROR_EXCERPT_CHARS: usize = 40;
 
 /// Units that users write after durations and sizes.
 const UNIT_SUFFIXES: [&str; 12] = ["ms", "s", "sec", "seconds", "m", "min", "h", "d", "days", "kb", "mb", "gb"];
@@ -39,8 +39,8 @@ pub fn slips(text: &str, errors: &[Error]) -> Vec<SyntaxHint> {
     let (text, mut found) = (&*masked, Vec::<SyntaxHint>::new());
     for error in errors.iter().take(MAX_PARSER_ERRORS) {
         let slip = slip(text, error);
-        let begin = Line::around(text, slip.at).begin;
-        if found.iter().all(|known| Line::around(text, known.at).begin != begin) {
+        let begin = TomlTextLine::around(text, slip.at).begin;
+        if found.iter().all(|known| TomlTextLine::around(text, known.at).begin != begin) {
             found.push(slip);
         }
     }
@@ -49,12 +49,12 @@ pub fn slips(text: &str, errors: &[Error]) -> Vec<SyntaxHint> {
 
 /// One line of the text, without its line ending.
 #[derive(Clone, Copy)]
-struct Line<'t> {
+struct TomlTextLine<'t> {
     begin: usize,
     text: &'t str,
 }
 
-impl<'t> Line<'t> {
+impl<'t> TomlTextLine<'t> {
     fn around(text: &'t str, at: usize) -> Self {
         let begin = text[..at].rfind('\n').map_or(0, |end| end + 1);
         let end = text[begin..].find('\n').map_or(text.len(), |end| begin + end);
@@ -63,7 +63,7 @@ impl<'t> Line<'t> {
 
     /// The preceding lines, nearest first.
     fn above(self, text: &'t str) -> impl Iterator<Item = Self> {
-        let up = move |line: &Self| line.begin.checked_sub(1).map(|end| Line::around(text, end));
+        let up = move |line: &Self| line.begin.checked_sub(1).map(|end| TomlTextLine::around(text, end));
         std::iter::successors(up(&self), up)
     }
 
@@ -124,7 +124,7 @@ impl<'t> Line<'t> {
 
 fn slip(text: &str, error: &Error) -> SyntaxHint {
     let at = text.floor_char_boundary(error.span().map_or(0, |span| span.start));
-    let (line, message) = (Line::around(text, at), error.message());
+    let (line, message) = (TomlTextLine::around(text, at), error.message());
     if let Some((place, sign)) = line.bare().find(|(_, sign)| TYPOGRAPHIC_QUOTES.contains(*sign)) {
         let what = format!("`{sign}` is a typographic quote");
         return SyntaxHint { at: line.begin + place, what, hint: "write plain ones: \"…\"".into() };
@@ -150,16 +150,16 @@ fn is_unseen(sign: char) -> bool {
 }
 
 /// Diagnoses a duplicate key or header.
-fn twice(text: &str, line: Line<'_>, at: usize) -> SyntaxHint {
+fn twice(text: &str, line: TomlTextLine<'_>, at: usize) -> SyntaxHint {
     let describe = |what: String, hint: String| SyntaxHint { at, what, hint };
-    let heading = |line: Line<'_>| line.text.trim().starts_with('[').then(|| line.text.trim().to_owned());
+    let heading = |line: TomlTextLine<'_>| line.text.trim().starts_with('[').then(|| line.text.trim().to_owned());
     let bare = |heading: &str| heading.trim_matches(['[', ']', ' ']).to_owned();
     if let Some(here) = heading(line) {
         let name = bare(&here);
         let first =
             line.above(text).filter_map(|above| Some((above, heading(above)?))).find(|(_, of)| bare(of) == name);
         let place = first.as_ref().map_or_else(String::new, |(line, _)| format!(" of line {}", line.number(text)));
-        if super::DOCUMENT_KEYS.contains(&&*name) {
+        if super::TOP_LEVEL_TABLE_NAMES.contains(&&*name) {
             let what = format!("`{here}` is in the same row as another `{name}`{place}");
             return describe(what, format!("write `[[{name}]]` above each"));
         }
@@ -173,8 +173,8 @@ fn twice(text: &str, line: Line<'_>, at: usize) -> SyntaxHint {
 }
 
 /// Diagnoses an unclosed list, which makes the following lines unparsable.
-fn open_list(text: &str, line: Line<'_>, message: &str) -> Option<SyntaxHint> {
-    let list = |line: Line<'_>| line.parts().is_some_and(|(_, value)| value.starts_with('['));
+fn open_list(text: &str, line: TomlTextLine<'_>, message: &str) -> Option<SyntaxHint> {
+    let list = |line: TomlTextLine<'_>| line.parts().is_some_and(|(_, value)| value.starts_with('['));
     let is_word =
         |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
     let begin = if list(line) && (line.has_open_quote() || message.contains("unclosed array") && line.opens() > 0) {
@@ -183,7 +183,8 @@ fn open_list(text: &str, line: Line<'_>, message: &str) -> Option<SyntaxHint> {
         // A new key or header means that the list above should have ended.
         let is_new = line.text.trim().starts_with('[') || line.parts().is_some_and(|(key, _)| is_word(key));
         let begin = line.above(text).take(MAX_PARSER_ERRORS).find(|above| list(*above))?;
-        let between: usize = line.above(text).take_while(|above| above.begin > begin.begin).map(Line::closes).sum();
+        let between: usize =
+            line.above(text).take_while(|above| above.begin > begin.begin).map(TomlTextLine::closes).sum();
         if !is_new || !begin.has_open_quote() && begin.opens() <= between {
             return None;
         }
@@ -213,7 +214,7 @@ fn foreign_form(written: &str) -> Option<(String, String)> {
 }
 
 /// The error and suggested fix for a line on its own. `place` is where the parser failed.
-fn within(line: Line<'_>, place: usize, message: &str) -> (String, String) {
+fn within(line: TomlTextLine<'_>, place: usize, message: &str) -> (String, String) {
     let written = line.text.trim();
     if let Some(foreign) = foreign_form(written) {
         return foreign;
@@ -325,8 +326,8 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
 /// The start of the text, truncated and sanitised for display.
 pub(super) fn shown(text: &str) -> String {
     let plain = |sign: char| if sign.is_control() { '\u{fffd}' } else { sign };
-    let mut begin: String = text.chars().take(MAX_QUOTED_CHARS).map(plain).collect();
-    if text.chars().nth(MAX_QUOTED_CHARS).is_some() {
+    let mut begin: String = text.chars().take(MAX_ERROR_EXCERPT_CHARS).map(plain).collect();
+    if text.chars().nth(MAX_ERROR_EXCERPT_CHARS).is_some() {
         begin.push('…');
     }
     begin
@@ -342,7 +343,7 @@ mod tests {
         let (_, errors) = DeTable::parse_recoverable(text);
         let slips = slips(text, &errors);
         let slip = slips.first().unwrap_or_else(|| panic!("it is TOML: {text}"));
-        format!("{}: {}; {}", Line::around(text, slip.at).number(text), slip.what, slip.hint)
+        format!("{}: {}; {}", TomlTextLine::around(text, slip.at).number(text), slip.what, slip.hint)
     }
 
     #[test]

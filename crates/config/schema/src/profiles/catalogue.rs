@@ -8,7 +8,7 @@ use crate::tables::Tables;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-const PROFILE_FILES: &[&str] = &[
+const SHIPPED_TRUNK_PROFILE_FILES: &[&str] = &[
     include_str!("../../profiles/3cx.toml"),
     include_str!("../../profiles/bandwidth.toml"),
     include_str!("../../profiles/deutsche-telekom.toml"),
@@ -25,7 +25,7 @@ const PROFILE_FILES: &[&str] = &[
 type ShippedProfile = (Arc<TrunkProfile>, &'static str);
 
 static SHIPPED_PROFILES: LazyLock<Vec<ShippedProfile>> =
-    LazyLock::new(|| PROFILE_FILES.iter().copied().map(read).collect());
+    LazyLock::new(|| SHIPPED_TRUNK_PROFILE_FILES.iter().copied().map(read).collect());
 
 fn read(text: &'static str) -> ShippedProfile {
     let document = Document::parse(&[("profile".into(), text.to_owned())]).expect("the shipped profiles are valid");
@@ -51,7 +51,7 @@ words! {
 
 /// A profile that a trunk can name.
 #[derive(Clone, Debug)]
-pub struct CatalogueEntry {
+pub struct TrunkProfileCatalogueEntry {
     /// The row in the tables, or else the shipped profile.
     pub profile: Arc<TrunkProfile>,
     /// Where it comes from.
@@ -77,7 +77,7 @@ impl Tables {
 
     /// The stored and the shipped profiles, by name.
     #[must_use]
-    pub fn profile_catalogue(&self) -> Vec<CatalogueEntry> {
+    pub fn profile_catalogue(&self) -> Vec<TrunkProfileCatalogueEntry> {
         let listed = |name: &str| {
             let file = shipped(name);
             let profile = Arc::clone(self.profiles().get(name).or(file.map(|(profile, _)| profile))?);
@@ -91,7 +91,13 @@ impl Tables {
             };
             let used = self.trunks().values().filter_map(|trunk| trunk.profile.as_ref());
             let trunks = used.filter(|it| *it.name == *name).count();
-            Some(CatalogueEntry { profile, origin, trunks, toml, shipped_toml: file.map(|(_, text)| *text) })
+            Some(TrunkProfileCatalogueEntry {
+                profile,
+                origin,
+                trunks,
+                toml,
+                shipped_toml: file.map(|(_, text)| *text),
+            })
         };
         self.profile_names().into_iter().filter_map(listed).collect()
     }

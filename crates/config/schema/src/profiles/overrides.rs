@@ -1,7 +1,7 @@
 //! Separates the keys that a trunk sets itself from those that it inherits.
 
-use super::{PROFILE_KEY_PATHS, get, is_unset, remove, set_if_absent};
-use crate::column::output::RowOutput;
+use super::{TRUNK_PROFILE_KEY_PATHS, get, is_unset, remove, set_if_absent};
+use crate::column::output::TomlRowOutput;
 use crate::column::{Column, CustomerAccess};
 use crate::row::{Kind, Row};
 use crate::rows::Trunk;
@@ -18,7 +18,7 @@ pub(super) fn own_keys(trunk: &Arc<Trunk>) -> Value {
     let unmerged = trunk.profile.as_ref().and_then(|profile| profile.unmerged.as_ref());
     let mut keys = unmerged.map_or_else(|| Row::Trunk(Arc::clone(trunk)).to_full_json(), |written| written.0.clone());
     if unmerged.is_none() {
-        PROFILE_KEY_PATHS.iter().filter(|path| !trunk.overrides(path)).for_each(|path| remove(&mut keys, path));
+        TRUNK_PROFILE_KEY_PATHS.iter().filter(|path| !trunk.overrides(path)).for_each(|path| remove(&mut keys, path));
     }
     remove(&mut keys, "overrides");
     remove_empty_tables(&mut keys);
@@ -34,10 +34,10 @@ fn remove_empty_tables(row: &mut Value) {
 
 impl Row {
     /// The keys to export, if the row is a trunk with a profile.
-    pub(crate) fn own_output(&self) -> Option<RowOutput> {
+    pub(crate) fn own_output(&self) -> Option<TomlRowOutput> {
         let Self::Trunk(trunk) = self else { return None };
         trunk.profile.as_ref()?;
-        let (section, mut output) = (Kind::Trunk.section(), RowOutput::default());
+        let (section, mut output) = (Kind::Trunk.section(), TomlRowOutput::default());
         section.write_json(&own_keys(trunk), &mut output);
         section.sort(&mut output);
         Some(output)
@@ -51,7 +51,7 @@ impl Trunk {
 
     /// Adds to the trunk's JSON the overrides that it omits because they equal the default.
     pub(crate) fn add_overriding_defaults(&self, row: &mut Value) {
-        for path in PROFILE_KEY_PATHS.iter().filter(|path| self.overrides(path)) {
+        for path in TRUNK_PROFILE_KEY_PATHS.iter().filter(|path| self.overrides(path)) {
             let Column { default, is_list, .. } = column(path);
             let empty = if *is_list { Value::Array(Vec::new()) } else { Value::Null };
             set_if_absent(row, path, default.as_ref().unwrap_or(&empty));
@@ -72,7 +72,7 @@ impl Trunk {
             Kind::Trunk.section().add_defaults(&mut row);
             row
         });
-        for path in PROFILE_KEY_PATHS.iter() {
+        for path in TRUNK_PROFILE_KEY_PATHS.iter() {
             let is_set = !get(patch, path).is_null() && (!is_whole || get(&shown, path) != get(&wanted, path));
             let is_default = get(old, path).is_null() || column(path).default.as_ref() == Some(get(old, path));
             let was_own = if self.profile.is_some() { self.overrides(path) } else { !is_default };
@@ -93,8 +93,10 @@ impl Tables {
 
     /// A key that a customer's change would detach from the profile or return to it. Only the provider decides that.
     pub(crate) fn override_forbidden_to_customer(&self, was: &Trunk, now: &Trunk) -> Option<&'static str> {
-        let mut moved =
-            PROFILE_KEY_PATHS.iter().map(String::as_str).filter(|path| was.overrides(path) != now.overrides(path));
+        let mut moved = TRUNK_PROFILE_KEY_PATHS
+            .iter()
+            .map(String::as_str)
+            .filter(|path| was.overrides(path) != now.overrides(path));
         let is_customers = |path: &str| matches!(column(path).customer, CustomerAccess::Change(_));
         moved.find(|path| !is_customers(path) || self.inheritable(was, path).is_some())
     }
@@ -113,6 +115,6 @@ impl Tables {
             let text = format!("`{path}` replaces that of profile `{name}`; if that is intended, list it in `unset`");
             (is_left_over || drops_rules).then_some((column.key, text))
         };
-        PROFILE_KEY_PATHS.iter().filter(|path| trunk.overrides(path)).filter_map(warning).collect()
+        TRUNK_PROFILE_KEY_PATHS.iter().filter(|path| trunk.overrides(path)).filter_map(warning).collect()
     }
 }

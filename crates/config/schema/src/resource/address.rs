@@ -13,17 +13,17 @@ impl Kind {
     /// The table that this one is nested in.
     #[must_use]
     pub fn parent(self) -> Option<Self> {
-        NESTED_KINDS.iter().find(|(_, child)| *child == self).map(|(parent, _)| *parent)
+        NESTED_TABLE_KINDS.iter().find(|(_, child)| *child == self).map(|(parent, _)| *parent)
     }
 
     /// The table that is nested in this one.
     #[must_use]
     pub fn child(self) -> Option<Self> {
-        NESTED_KINDS.iter().find(|(parent, _)| *parent == self).map(|(_, child)| *child)
+        NESTED_TABLE_KINDS.iter().find(|(parent, _)| *parent == self).map(|(_, child)| *child)
     }
 }
 
-const NESTED_KINDS: [(Kind, Kind); 2] = [(Kind::Deck, Kind::Rate), (Kind::Plan, Kind::Route)];
+const NESTED_TABLE_KINDS: [(Kind, Kind); 2] = [(Kind::Deck, Kind::Rate), (Kind::Plan, Kind::Route)];
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
 impl RowKey {
@@ -102,8 +102,9 @@ impl RowKey {
 type RowIter<'t> = Box<dyn Iterator<Item = Row> + 't>;
 
 impl Tables {
-    /// The row that a request for `key` means. A rate sheet without dates ends the undated rate and stamps its successor
-    /// with the time of the import, which is never a whole second. The key without a date follows such successors.
+    /// The row that a request for `key` means. A rate sheet without dates ends the undated rate and stamps its
+    /// successor with the time of the import, which is never a whole second. The key without a date follows such
+    /// successors.
     pub(super) fn addressed(&self, key: &RowKey) -> RowKey {
         let successor = || {
             let RowKey::Rate { deck, prefix, from: None, qualifier } = key else { return None };

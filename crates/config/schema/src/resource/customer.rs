@@ -16,18 +16,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The fewest digits of a number that a customer may forward to. Shorter ones are emergency or service numbers.
-const MIN_FORWARD_DIGITS: usize = 7;
+const MIN_FORWARD_TARGET_DIGITS: usize = 7;
 
 /// What a customer's edits depend on besides the tables.
 #[derive(Clone, Debug, Default)]
-pub struct ClusterContext {
+pub struct CustomerEditContext {
     /// The IP addresses of the nodes.
     pub addresses: Vec<IpAddr>,
     /// The columns that some node cannot store yet.
     pub withheld: VersionGate,
 }
 
-impl ClusterContext {
+impl CustomerEditContext {
     /// Describes a cluster. `local` are this node's addresses, which a standalone node does not store as a member.
     #[must_use]
     pub fn of(cluster: &Cluster, local: &[IpAddr]) -> Self {
@@ -38,7 +38,8 @@ impl ClusterContext {
 }
 
 impl Tables {
-    /// Replaces each [`MASKED_DESTINATION`] that a customer sends back in `new` with the destination that it stands for.
+    /// Replaces each [`MASKED_DESTINATION`] that a customer sends back in `new` with the destination that it stands
+    /// for.
     pub(super) fn unmask(&self, was: &Row, audience: &Audience, new: &mut Value) {
         let (shown, old) = (self.to_json(was, audience), was.to_public_json());
         for (key, value) in new.as_object_mut().into_iter().flatten() {
@@ -67,7 +68,7 @@ impl Tables {
         &self,
         was: Option<&Row>,
         now: &Row,
-        nodes: &ClusterContext,
+        nodes: &CustomerEditContext,
     ) -> Result<Row, Vec<EditError>> {
         let kept = was.map(Row::references).unwrap_or_default();
         for new in now.references().into_iter().filter(|new| !kept.contains(new)) {
@@ -121,7 +122,8 @@ impl Tables {
     fn check_destinations(&self, was: Option<&Row>, now: &Row) -> Result<(), Vec<EditError>> {
         let kept = was.map(destinations).unwrap_or_default();
         for (field, to) in destinations(now).into_iter().filter(|new| !kept.contains(new)) {
-            let what = if matches!(to, Destination::Number(number) if number.digits().len() < MIN_FORWARD_DIGITS) {
+            let what = if matches!(to, Destination::Number(number) if number.digits().len() < MIN_FORWARD_TARGET_DIGITS)
+            {
                 format!("a customer may not forward to a short or emergency number such as `{to}`")
             } else if now.account().is_some_and(|account| self.pays_vendor(to, account)) {
                 "a customer may not send its calls to a trunk on which it sells termination".to_owned()
@@ -133,7 +135,7 @@ impl Tables {
         Ok(())
     }
 
-    fn forwarded(&self, was: &Number, now: &Number, nodes: &ClusterContext) -> Number {
+    fn forwarded(&self, was: &Number, now: &Number, nodes: &CustomerEditContext) -> Number {
         let is_restored = was.original_to.as_deref() == Some(&now.to);
         let is_providers = !matches!(was.to, Destination::Number(_)) && self.owner_of(&was.to).is_none();
         // The customer may have chosen a built-in announcement in between.
@@ -204,7 +206,7 @@ fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
 
 /// The row to store when the provider changes `was` to `now`: without the customer's records that this makes obsolete.
 /// An unapproved address that the provider removes counts as rejected.
-pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &ClusterContext) -> Row {
+pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &CustomerEditContext) -> Row {
     let mut row = now.clone();
     if let (Row::Number(was), Row::Number(now)) = (was, &mut row)
         && was.original_to == now.original_to

@@ -3,8 +3,8 @@
 mod life_cycle;
 mod schedule;
 
-use super::customer::{ClusterContext, changed_by_provider};
-use super::ownership::{Audience, EditPermissions, forbidden};
+use super::customer::{CustomerEditContext, changed_by_provider};
+use super::ownership::{Audience, RiskyEditOptIns, forbidden};
 use super::{EditError, EditErrorCode, JsonRow, patch};
 use crate::change::Change;
 use crate::column::CustomerRight;
@@ -28,9 +28,9 @@ const MAX_CUSTOMER_LIST_LEN: usize = 256;
 const MAX_CUSTOMER_HOURS_BYTES: usize = 1000;
 
 /// The fields that store a password.
-const HASH_FIELDS: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
+const PASSWORD_HASH_FIELDS: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
 /// The fields that are shown with their credentials masked.
-const URL_FIELDS: [&str; 2] = ["url", "warn_url"];
+const MASKED_URL_FIELDS: [&str; 2] = ["url", "warn_url"];
 
 type EditResult<T> = Result<T, Vec<EditError>>;
 
@@ -81,7 +81,7 @@ impl fmt::Debug for EditAction {
 
 /// An action with its precondition.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Edit {
+pub struct RowEdit {
     /// What to do.
     pub action: EditAction,
     /// An If-Match value (RFC 9110 §13.1.1) that the row must satisfy before the request.
@@ -90,13 +90,13 @@ pub struct Edit {
 
 /// The edits of one request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Edits {
+pub struct RowEdits {
     /// The edits, in the order in which they are applied. References between rows are checked after the last one.
-    pub edits: Vec<Edit>,
+    pub edits: Vec<RowEdit>,
     /// The party on whose behalf the edits are made: the provider or a customer.
     pub audience: Audience,
     /// The risky changes that the request explicitly allows, such as removing a limit.
-    pub permits: EditPermissions,
+    pub permits: RiskyEditOptIns,
 }
 
 /// The result of valid edits.
@@ -110,21 +110,21 @@ pub struct EditOutcome {
     pub losses: Vec<String>,
 }
 
-impl Edits {
+impl RowEdits {
     /// Applies the edits to a copy of `before`. The caller must check that any removal of limits or prices was
     /// confirmed.
     ///
     /// # Errors
     /// Returns the reasons for refusing the first wrong edit, or the resulting tables.
     pub fn apply(&self, before: &Tables) -> EditResult<EditOutcome> {
-        self.apply_on(before, &ClusterContext::default())
+        self.apply_on(before, &CustomerEditContext::default())
     }
 
     /// Like [`Self::apply`], and also checks a customer's edits against the cluster's nodes.
     ///
     /// # Errors
     /// As [`Self::apply`].
-    pub fn apply_on(&self, before: &Tables, nodes: &ClusterContext) -> EditResult<EditOutcome> {
+    pub fn apply_on(&self, before: &Tables, nodes: &CustomerEditContext) -> EditResult<EditOutcome> {
         let (mut after, mut keys) = (before.clone(), Vec::new());
         for (index, edit) in self.edits.iter().enumerate() {
             let placed = |refusals: Vec<EditError>| {
@@ -164,7 +164,7 @@ impl Edits {
     /// Each edit's row as it is in `tables`; `None` if it does not exist there.
     #[must_use]
     pub fn shown(&self, tables: &Tables) -> Vec<Option<JsonRow>> {
-        let key = |edit: &Edit| match &edit.action {
+        let key = |edit: &RowEdit| match &edit.action {
             EditAction::Create { kind, parent, row } => {
                 Some(self.created(tables, *kind, parent.as_ref(), row).ok()?.first()?.key())
             }
@@ -176,7 +176,13 @@ impl Edits {
         self.edits.iter().map(|edit| tables.show(&key(edit)?, audience)).collect()
     }
 
-    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit, nodes: &ClusterContext) -> EditResult<RowKey> {
+    fn one(
+        &self,
+        before: &Tables,
+        tables: &mut Tables,
+        edit: &RowEdit,
+        nodes: &CustomerEditContext,
+    ) -> EditResult<RowKey> {
         let key = match &edit.action {
             EditAction::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row, nodes),
             EditAction::Patch(key, _) | EditAction::Entries { key, .. } | EditAction::Delete { key, .. } => key,
@@ -247,9 +253,10 @@ impl Edits {
 
     /// A hash would bypass the minimum length of a password.
     fn check_no_hashes(&self, tables: &Tables, kind: Kind, sent: &Value) -> EditResult<()> {
-        let hashes =
-            HASH_FIELDS.into_iter().filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
-        let has_hash = |device: &Value| HASH_FIELDS.iter().any(|key| device.get(key).is_some());
+        let hashes = PASSWORD_HASH_FIELDS
+            .into_iter()
+            .filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+        let has_hash = |device: &Value| PASSWORD_HASH_FIELDS.iter().any(|key| device.get(key).is_some());
         let hashes = hashes.chain(sent["device"].as_array().into_iter().flatten().any(has_hash).then_some("ha1"));
         self.audience.may_change(tables, kind, &hashes.map(str::to_owned).collect::<Vec<_>>())
     }
@@ -260,7 +267,7 @@ impl Edits {
         kind: Kind,
         parent: Option<&Name>,
         row: &Value,
-        nodes: &ClusterContext,
+        nodes: &CustomerEditContext,
     ) -> EditResult<RowKey> {
         if self.audience.is_customer() {
             self.check_new(tables, kind, row)?;
@@ -295,7 +302,7 @@ impl Edits {
         Ok(key)
     }
 
-    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value, nodes: &ClusterContext) -> EditResult<()> {
+    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value, nodes: &CustomerEditContext) -> EditResult<()> {
         let (key, old) = (was.key(), was.to_full_json());
         let (kind, mut new) = (key.kind(), old.clone());
         let patch = checked(kind, patch)?;
@@ -309,7 +316,7 @@ impl Edits {
         }
         patch::merge(&mut new, patch, "")?;
         // A client may send back a URL as it was shown.
-        for field in URL_FIELDS {
+        for field in MASKED_URL_FIELDS {
             if old[field].as_str().is_some_and(|url| new[field] == masked_url(url)) {
                 new[field] = old[field].clone();
             }
@@ -438,7 +445,7 @@ impl Edits {
 
 /// Whether a new password changes this field too.
 fn follows_password(kind: Kind, field: &str) -> bool {
-    HASH_FIELDS.contains(&field) || (kind == Kind::User && field == "realm")
+    PASSWORD_HASH_FIELDS.contains(&field) || (kind == Kind::User && field == "realm")
 }
 
 /// An entity tag without its quotes, and without what a compressing proxy adds: `W/` (nginx) or `-gzip` (Apache). RFC

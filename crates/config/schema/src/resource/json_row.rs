@@ -1,18 +1,18 @@
 //! The JSON form of a row, converted from its TOML export.
 
 use super::Audience;
-use crate::column::output::OutputEntry;
+use crate::column::output::TomlOutputEntry;
 use crate::column::value::to_json;
 use crate::export::sections;
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
-use primitives::secret::Algorithm;
+use primitives::secret::DigestAlgorithm;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use toml::de::DeValue;
 
 /// Maximum number of rates or routes that are shown within their deck or plan. With more, none are.
-pub const MAX_INLINE_ROWS: usize = 1000;
+pub const MAX_INLINE_CHILD_ROWS: usize = 1000;
 
 /// A row as the API returns it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,17 +55,17 @@ impl Tables {
         if let Some(child) = key.kind().child() {
             let id = key.id();
             let nested: Vec<Row> =
-                self.list((child, Some(&id)), None, (None, None)).take(MAX_INLINE_ROWS + 1).collect();
-            if nested.len() <= MAX_INLINE_ROWS {
+                self.list((child, Some(&id)), None, (None, None)).take(MAX_INLINE_CHILD_ROWS + 1).collect();
+            if nested.len() <= MAX_INLINE_CHILD_ROWS {
                 row[child.as_str()] = nested.iter().map(|row| self.to_json(row, audience)).collect();
             }
         }
-        let etag = format!("\"{}\"", &Algorithm::Sha256.hex(row.to_string().as_bytes())[..20]);
+        let etag = format!("\"{}\"", &DigestAlgorithm::Sha256.hex(row.to_string().as_bytes())[..20]);
         Some(JsonRow { key: key.clone(), row, etag })
     }
 }
 
-fn object(row: &Row, is_wanted: &dyn Fn(&str) -> bool, value: impl Fn(&OutputEntry) -> Option<Value>) -> Value {
+fn object(row: &Row, is_wanted: &dyn Fn(&str) -> bool, value: impl Fn(&TomlOutputEntry) -> Option<Value>) -> Value {
     let mut object = Value::Object(Map::new());
     for section in sections(row) {
         let table = section.name.split('.').next().filter(|name| !name.is_empty());

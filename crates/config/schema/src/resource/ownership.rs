@@ -1,13 +1,13 @@
 //! What belongs to an account, and what its customer may see and change.
 
-use super::reference::{Reference, target_of};
+use super::reference::{RowReference, target_of};
 use super::{EditError, EditErrorCode, MASKED_DESTINATION};
-use crate::column::{CustomerAccess, CustomerRight, ReferenceKind, Section};
+use crate::column::{CustomerAccess, CustomerRight, ReferenceKind, TableDescription};
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey, all_columns};
 use crate::rows::{Destination, Name};
 use crate::tables::{IndexTerm, Tables};
-use crate::validate::MAX_ERRORS;
+use crate::validate::MAX_VALIDATION_ERRORS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -26,7 +26,7 @@ pub enum Audience {
 
 /// Changes that must be requested explicitly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct EditPermissions {
+pub struct RiskyEditOptIns {
     /// Limits and prices may be removed.
     pub losses: bool,
     /// Rows may move from one account to another.
@@ -45,7 +45,8 @@ impl Audience {
         }
     }
 
-    /// Whether this party may see the row. Access to one account covers that account's rows and the decks that it pays by.
+    /// Whether this party may see the row. Access to one account covers that account's rows and the decks that it pays
+    /// by.
     #[must_use]
     pub fn sees(&self, tables: &Tables, row: &Row) -> bool {
         let Some(account) = self.account() else { return true };
@@ -71,11 +72,11 @@ impl Audience {
     /// Whether this field is hidden from this party, in every table.
     #[must_use]
     pub fn hides(&self, field: &str) -> bool {
-        static HIDDEN_FIELDS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        static FIELDS_HIDDEN_FROM_CUSTOMERS: LazyLock<Vec<&str>> = LazyLock::new(|| {
             let hidden = all_columns().iter().filter(|column| column.customer == CustomerAccess::Hidden);
             hidden.map(|column| column.key).collect()
         });
-        self.is_customer() && HIDDEN_FIELDS.contains(&field)
+        self.is_customer() && FIELDS_HIDDEN_FROM_CUSTOMERS.contains(&field)
     }
 
     pub(super) const fn is_customer(&self) -> bool {
@@ -131,7 +132,7 @@ impl Tables {
     pub fn check_ownership(
         &self,
         after: &Self,
-        permits: EditPermissions,
+        permits: RiskyEditOptIns,
         hosted_callers: bool,
     ) -> Result<(), Vec<EditError>> {
         let mut check = OwnershipCheck { before: self, after, permits, hosted_callers, found: Vec::new() };
@@ -156,7 +157,7 @@ impl Tables {
             let hint = "change that row first, or add `allow_foreign=true` to keep the caller ID";
             Some(EditError::new(EditErrorCode::InUse, what, hint).field(field).of_row(&key))
         };
-        let found: Vec<EditError> = rows.filter_map(refusal).take(MAX_ERRORS).collect();
+        let found: Vec<EditError> = rows.filter_map(refusal).take(MAX_VALIDATION_ERRORS).collect();
         if found.is_empty() { Ok(()) } else { Err(found) }
     }
 
@@ -184,7 +185,7 @@ impl Tables {
         fields
     }
 
-    fn mask(&self, section: &Section, account: &Name, fields: &mut Value) {
+    fn mask(&self, section: &TableDescription, account: &Name, fields: &mut Value) {
         for column in &section.columns {
             let items = match fields.get_mut(column.key) {
                 Some(Value::Array(items)) => items.as_mut_slice(),
@@ -216,8 +217,8 @@ impl Tables {
         }
     }
 
-    /// Whether the customers of `deck` must not see the name of a zone or band, because it is or begins with the name of
-    /// another deck or a trunk. A vendor's zones are named like `alpha-eea`, and a derived deck uses them too.
+    /// Whether the customers of `deck` must not see the name of a zone or band, because it is or begins with the name
+    /// of another deck or a trunk. A vendor's zones are named like `alpha-eea`, and a derived deck uses them too.
     #[must_use]
     pub fn is_private_name(&self, name: &str, deck: &str) -> bool {
         let mut owners = name.match_indices(['-', '_', '.']).map(|(end, _)| &name[..end]).chain([name]);
@@ -289,7 +290,7 @@ impl Tables {
 struct OwnershipCheck<'t> {
     before: &'t Tables,
     after: &'t Tables,
-    permits: EditPermissions,
+    permits: RiskyEditOptIns,
     hosted_callers: bool,
     found: Vec<EditError>,
 }
@@ -324,9 +325,9 @@ impl OwnershipCheck<'_> {
         }
     }
 
-    fn references(&mut self, row: &Row, is_new: impl Fn(&Reference) -> bool) {
+    fn references(&mut self, row: &Row, is_new: impl Fn(&RowReference) -> bool) {
         let key = row.key();
-        for Reference { field, how, target } in row.references().into_iter().filter(is_new) {
+        for RowReference { field, how, target } in row.references().into_iter().filter(is_new) {
             let what = match (how, row.account(), self.after.account_of(&target)) {
                 (_, account, owner) if account == owner.as_ref() => continue,
                 (ReferenceKind::CallerId | ReferenceKind::Number, _, Some(owner)) => {
@@ -355,7 +356,7 @@ impl OwnershipCheck<'_> {
 
     fn report(&mut self, key: &RowKey, refusal: EditError) {
         let refusal = refusal.of_row(key);
-        if self.found.len() < MAX_ERRORS && !self.found.contains(&refusal) {
+        if self.found.len() < MAX_VALIDATION_ERRORS && !self.found.contains(&refusal) {
             self.found.push(refusal);
         }
     }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 /// The fields that replace each other when a password changes.
 const PASSWORD_FIELDS: [&str; 3] = ["password", "ha1", "ha1_sha256"];
 /// The fields that a stored password hash depends on.
-const HASH_INPUT_FIELDS: [&str; 2] = ["username", "realm"];
+const PASSWORD_HASH_INPUT_FIELDS: [&str; 2] = ["username", "realm"];
 
 /// Applies a merge patch. `path` locates `target` in the row and is empty or ends with a dot.
 pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(), Vec<EditError>> {
@@ -17,8 +17,9 @@ pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(),
     };
     let mut fields = if let Value::Object(fields) = target.take() { fields } else { Map::new() };
     if fields.contains_key("ha1") {
-        let rehashed =
-            HASH_INPUT_FIELDS.into_iter().find(|key| patch.get(*key).is_some_and(|new| Some(new) != fields.get(*key)));
+        let rehashed = PASSWORD_HASH_INPUT_FIELDS
+            .into_iter()
+            .find(|key| patch.get(*key).is_some_and(|new| Some(new) != fields.get(*key)));
         if PASSWORD_FIELDS.iter().any(|key| patch.contains_key(*key))
             || patch.get("username").is_some_and(Value::is_null)
         {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 /// A value that names another row, which need not exist.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Reference {
+pub(super) struct RowReference {
     /// The dotted path of the column, or of the list of tables that contains it.
     pub(super) field: Cow<'static, str>,
     pub(super) how: ReferenceKind,
@@ -27,8 +27,10 @@ pub(super) fn target_of(how: ReferenceKind, text: &str) -> Option<RowKey> {
 }
 
 impl Row {
-    pub(super) fn references(&self) -> Vec<Reference> {
+    pub(super) fn references(&self) -> Vec<RowReference> {
         let named = self.output().references.into_iter();
-        named.filter_map(|(field, how, text)| Some(Reference { field, how, target: target_of(how, &text)? })).collect()
+        named
+            .filter_map(|(field, how, text)| Some(RowReference { field, how, target: target_of(how, &text)? }))
+            .collect()
     }
 }

@@ -5,7 +5,7 @@ use crate::row::Kind;
 use crate::rows::{Account, SelfService};
 
 /// The most ring groups, menus, queues, rooms or announcements up to which a customer may add one.
-const MAX_CUSTOMER_ROWS: usize = 100;
+const MAX_CUSTOMER_ROWS_PER_TABLE: usize = 100;
 
 impl CustomerRight {
     /// The right with which a customer creates and deletes rows of a table.
@@ -41,7 +41,7 @@ impl Account {
 
     /// The number of its rows of a table from which its customer may add no more.
     pub(super) fn most_rows(&self, kind: Kind) -> usize {
-        if kind == Kind::User { self.rights().phones as usize } else { MAX_CUSTOMER_ROWS }
+        if kind == Kind::User { self.rights().phones as usize } else { MAX_CUSTOMER_ROWS_PER_TABLE }
     }
 
     /// The name of a row that its customer calls `name`: [`Self::prefixed`], or in the account's domain for a SIP user.

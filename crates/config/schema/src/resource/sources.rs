@@ -5,7 +5,7 @@
 
 use super::gateways::move_gateways;
 use super::ownership::forbidden;
-use super::{Audience, ClusterContext, Edit, EditAction, EditError, EditErrorCode};
+use super::{Audience, CustomerEditContext, EditAction, EditError, EditErrorCode, RowEdit};
 use crate::column::value::split_host_port;
 use crate::row::RowKey;
 use crate::rows::{Cidr, Egress, Ingress, Trunk};
@@ -14,12 +14,12 @@ use serde_json::json;
 use std::net::IpAddr;
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
-const MIN_CIDR_LENGTHS: (u8, u8) = (24, 48);
-const MAX_CIDR_BLOCKS: usize = 64;
+const MIN_CUSTOMER_CIDR_LENGTHS: (u8, u8) = (24, 48);
+const MAX_CUSTOMER_CIDR_BLOCKS: usize = 64;
 
 /// The provider's decision on a customer's source address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AddressVerdict {
+pub enum SourceAddressApproval {
     /// The address counts like one that the provider has set.
     Approve,
     /// The address is removed.
@@ -32,7 +32,7 @@ impl Tables {
         &self,
         was: &Trunk,
         now: &Trunk,
-        nodes: &ClusterContext,
+        nodes: &CustomerEditContext,
     ) -> Result<Trunk, Vec<EditError>> {
         let (Some(old), Some(wanted)) = (&was.ingress, &now.ingress) else { return Ok(now.clone()) };
         let field = if old.from == wanted.from { "ingress.requested" } else { "ingress.from" };
@@ -54,15 +54,15 @@ impl Tables {
         trunk: &Trunk,
         old: &Ingress,
         wanted: &Ingress,
-        nodes: &ClusterContext,
+        nodes: &CustomerEditContext,
     ) -> Result<Ingress, String> {
         if wanted.from.is_empty() && !old.from.is_empty() {
             return Err("a customer may not remove all source addresses, which would allow any address".into());
         }
         let mut new = wanted.clone();
         new.requested.retain(|block| !wanted.from.contains(block));
-        if new.from.len() + new.requested.len() > MAX_CIDR_BLOCKS.max(old.from.len() + old.requested.len()) {
-            return Err(format!("a customer may list at most {MAX_CIDR_BLOCKS} blocks of addresses"));
+        if new.from.len() + new.requested.len() > MAX_CUSTOMER_CIDR_BLOCKS.max(old.from.len() + old.requested.len()) {
+            return Err(format!("a customer may list at most {MAX_CUSTOMER_CIDR_BLOCKS} blocks of addresses"));
         }
         for block in new.requested.iter().filter(|block| !old.requested.contains(block)) {
             self.check_available(trunk, block, nodes)?;
@@ -102,11 +102,11 @@ impl Tables {
         Ok(new)
     }
 
-    fn check_available(&self, trunk: &Trunk, block: &Cidr, nodes: &ClusterContext) -> Result<(), String> {
+    fn check_available(&self, trunk: &Trunk, block: &Cidr, nodes: &CustomerEditContext) -> Result<(), String> {
         let (widest, is_mapped) = match block.network() {
-            IpAddr::V4(_) => (MIN_CIDR_LENGTHS.0, false),
+            IpAddr::V4(_) => (MIN_CUSTOMER_CIDR_LENGTHS.0, false),
             // `::/48` contains the IPv4-mapped addresses.
-            IpAddr::V6(address) => (MIN_CIDR_LENGTHS.1, address.segments()[0] == 0 && !address.is_loopback()),
+            IpAddr::V6(address) => (MIN_CUSTOMER_CIDR_LENGTHS.1, address.segments()[0] == 0 && !address.is_loopback()),
         };
         if block.length() < widest {
             return Err(format!("{block} is wider than /{widest}"));
@@ -143,8 +143,8 @@ impl Tables {
         &self,
         trunk: &str,
         addresses: &[&str],
-        decision: AddressVerdict,
-    ) -> Result<Edit, Vec<EditError>> {
+        decision: SourceAddressApproval,
+    ) -> Result<RowEdit, Vec<EditError>> {
         let key = RowKey::Trunk(trunk.into());
         let invalid =
             |what: String, hint: &str| vec![EditError::new(EditErrorCode::Invalid, what, hint).field("addresses")];
@@ -161,12 +161,12 @@ impl Tables {
             unverified.retain(|it| *it != block);
             requested.retain(|it| *it != block);
             match decision {
-                AddressVerdict::Approve if from.contains(&block) => {}
-                AddressVerdict::Approve => {
+                SourceAddressApproval::Approve if from.contains(&block) => {}
+                SourceAddressApproval::Approve => {
                     from.retain(|it| !old.replaced.contains(it));
                     from.push(block);
                 }
-                AddressVerdict::Reject => from.retain(|it| *it != block),
+                SourceAddressApproval::Reject => from.retain(|it| *it != block),
             }
         }
         if from.is_empty() && !old.from.is_empty() {
@@ -180,7 +180,7 @@ impl Tables {
         }
         let patch = json!({ "ingress": { "from": from, "unverified": unverified, "requested": requested } });
         let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
-        Ok(Edit { action: EditAction::Patch(key, patch), if_match })
+        Ok(RowEdit { action: EditAction::Patch(key, patch), if_match })
     }
 }
 

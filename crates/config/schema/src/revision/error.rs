@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// The leader sends errors to other nodes, whose releases know only the non-skipped variants, by their serialised
 /// names. `for_wire` converts the others first.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
-pub enum Error {
+pub enum TableStoreError {
     /// Another process has the directory open.
     #[error("{dir} is in use by another process; stop that node first")]
     #[serde(skip)]
@@ -184,7 +184,7 @@ pub enum Error {
     Fault(String),
 }
 
-impl Error {
+impl TableStoreError {
     /// An I/O error at `path`.
     pub fn file(path: &Path, source: std::io::Error) -> Self {
         Self::File { path: path.to_path_buf(), source: Arc::new(source) }
@@ -219,19 +219,19 @@ mod tests {
 
     #[test]
     fn leader_errors_are_encoded_for_every_release() {
-        let written = |error: Error| serde_json::to_string(&error.for_wire()).expect("it can be told");
-        assert_eq!(written(Error::NoQuorum("no leader".into())), r#"{"NotLeader":"no leader"}"#);
-        assert_eq!(written(Error::Behind), format!(r#"{{"NotLeader":"{}"}}"#, Error::Behind));
-        assert_eq!(written(Error::Pending), r#""Pending""#);
-        assert_eq!(written(Error::Busy), r#""Busy""#);
-        assert_eq!(written(Error::Refused(Vec::new())), r#"{"Refused":[]}"#);
-        assert_eq!(written(Error::Moved { expected: 1, found: 2 }), r#"{"Moved":{"expected":1,"found":2}}"#);
-        let gone = Error::NoRevision { asked: 1, oldest: 2, newest: 3 };
+        let written = |error: TableStoreError| serde_json::to_string(&error.for_wire()).expect("it can be told");
+        assert_eq!(written(TableStoreError::NoQuorum("no leader".into())), r#"{"NotLeader":"no leader"}"#);
+        assert_eq!(written(TableStoreError::Behind), format!(r#"{{"NotLeader":"{}"}}"#, TableStoreError::Behind));
+        assert_eq!(written(TableStoreError::Pending), r#""Pending""#);
+        assert_eq!(written(TableStoreError::Busy), r#""Busy""#);
+        assert_eq!(written(TableStoreError::Refused(Vec::new())), r#"{"Refused":[]}"#);
+        assert_eq!(written(TableStoreError::Moved { expected: 1, found: 2 }), r#"{"Moved":{"expected":1,"found":2}}"#);
+        let gone = TableStoreError::NoRevision { asked: 1, oldest: 2, newest: 3 };
         assert_eq!(written(gone), r#"{"NoRevision":{"asked":1,"oldest":2,"newest":3}}"#);
-        assert_eq!(written(Error::Membership("no".into())), r#"{"Membership":"no"}"#);
-        assert_eq!(written(Error::Write("full".into())), r#"{"Write":"full"}"#);
-        assert_eq!(written(Error::Overtaken(Vec::new())).split(':').next(), Some(r#"{"Fault""#));
-        let read: Error = serde_json::from_str(r#"{"NotLeader":"gone"}"#).expect("it reads");
-        assert!(matches!(read, Error::NoQuorum(why) if why == "gone"));
+        assert_eq!(written(TableStoreError::Membership("no".into())), r#"{"Membership":"no"}"#);
+        assert_eq!(written(TableStoreError::Write("full".into())), r#"{"Write":"full"}"#);
+        assert_eq!(written(TableStoreError::Overtaken(Vec::new())).split(':').next(), Some(r#"{"Fault""#));
+        let read: TableStoreError = serde_json::from_str(r#"{"NotLeader":"gone"}"#).expect("it reads");
+        assert!(matches!(read, TableStoreError::NoQuorum(why) if why == "gone"));
     }
 }

@@ -1,17 +1,18 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
-use super::mailer::MAIL_ADDRESS;
-use super::number::DESTINATION;
+use super::mailer::MAIL_ADDRESS_SYNTAX;
+use super::number::DESTINATION_SYNTAX;
 use super::self_service::SelfService;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
 use crate::column::CustomerRight;
 use crate::column::fields::FieldReader;
 use crate::column::syntax::{
-    AMOUNT, COUNT, COUNTRY, CPS, FLAG, NAME, PER_MINUTE, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of, range,
+    AMOUNT_SYNTAX, BOOLEAN_SYNTAX, COUNT_SYNTAX, COUNTRY_SYNTAX, CPS_SYNTAX, NAME_SYNTAX, PER_MINUTE_PRICE_SYNTAX,
+    SIGNED_AMOUNT_SYNTAX, TEXT_SYNTAX, URL_SYNTAX, ValueSyntax, keyword, name_of, range,
 };
 use crate::column::table::{distinct_tables, nested, table};
-use crate::column::value::{Value, ValueResult, parsed, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, parsed, problem, text};
 use crate::country::Country;
 use crate::digits::serde_by_text;
 use crate::hours::is_zone;
@@ -118,28 +119,28 @@ table! {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Account {
         /// Unique account name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// The account's own [SIP domain](#sip-domains), such as `"acme.sip.example"`. Unique across accounts.
         #[serde(default)]
-        domain: Option<Name> = Syntax::text("host name", domain).format("hostname").optional().since(9),
+        domain: Option<Name> = ValueSyntax::text("host name", domain).format("hostname").optional().since(9),
         /// Digest realm of `domain`. Defaults to the domain itself.
         #[serde(default)]
-        realm: Option<Name> = TEXT.read_by(realm).optional(),
+        realm: Option<Name> = TEXT_SYNTAX.read_by(realm).optional(),
         /// Currency of the balance and spending limits. Changing it does not convert them; `tandem apply` warns about
         /// an existing balance.
-        currency: Currency = CURRENCY.required(),
+        currency: Currency = CURRENCY_SYNTAX.required(),
         /// Billing mode. Calls of a prepaid account end when its [balance](../billing/accounts.md#credit-control) runs
         /// out.
         billing: Billing = keyword().or(Billing::Postpaid).always_exported(),
         /// The opening balance, negative for a debt. It is posted once, so a later value has no effect.
         /// Use [payments](../billing/accounts.md#payments) to change the balance.
-        balance: Option<Decimal> = SIGNED_AMOUNT.optional(),
+        balance: Option<Decimal> = SIGNED_AMOUNT_SYNTAX.optional(),
         /// Maximum spend per calendar day in the account's `timezone`.
-        daily_spend_limit: Option<Decimal> = AMOUNT.optional(),
+        daily_spend_limit: Option<Decimal> = AMOUNT_SYNTAX.optional(),
         /// The rate deck used to bill this account's calls; see [Rating](#rating).
         sell_deck: Option<Name> = name_of("deck").optional(),
         /// Monthly fees, at most 32.
@@ -162,17 +163,17 @@ table! {
         /// How much you may owe the account as a [vendor](../billing/accounts.md#vendor-balances) before routes skip
         /// its trunks. Set `"0"` for a prepaid carrier.
         #[serde(default)]
-        vendor_credit_limit: Option<Decimal> = AMOUNT.optional().since(10).provider_only(),
+        vendor_credit_limit: Option<Decimal> = AMOUNT_SYNTAX.optional().since(10).provider_only(),
         /// Routing plan for the account's SIP users and for calls forwarded by its DIDs.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent calls across all the account's trunks and users, cluster-wide. A call that the account
         /// has forwarded or transferred counts until it ends. A call counts once, however many legs it has. 0 means
         /// unlimited. `tandem trunks` shows the usage as `account:NAME`.
         #[serde(default)]
-        channels: u32 = COUNT.or(0).since(4),
+        channels: u32 = COUNT_SYNTAX.or(0).since(4),
         /// Maximum calls per second (CPS) across all the account's trunks and users. 0 means unlimited.
         #[serde(default)]
-        cps: u32 = CPS.or(0).since(4),
+        cps: u32 = CPS_SYNTAX.or(0).since(4),
         /// Default dial plan and number formats for the account's trunks and users.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -184,17 +185,17 @@ table! {
         invoice: Option<Box<Invoicing>> = nested().optional().since(10),
         /// How far a postpaid balance may go below zero before the account's calls are ended.
         #[serde(default)]
-        credit_limit: Option<Decimal> = AMOUNT.optional().since(5),
+        credit_limit: Option<Decimal> = AMOUNT_SYNTAX.optional().since(5),
         /// Time zone that defines the account's days and months, such as `"Europe/Berlin"`. UTC if unset.
         #[serde(default)]
-        timezone: Option<Name> = Syntax::text("IANA name", timezone).optional().since(5),
+        timezone: Option<Name> = ValueSyntax::text("IANA name", timezone).optional().since(5),
         /// Low-balance threshold. When the balance minus the cost so far of active calls falls below it, Tandem sends
         /// the [event](../integrate/events.md) `balance.low` and calls `warn_url`, if set.
         #[serde(default)]
-        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6).customer_may_change(CustomerRight::Notifications),
+        warn_below: Option<Decimal> = SIGNED_AMOUNT_SYNTAX.optional().since(6).customer_may_change(CustomerRight::Notifications),
         /// URL of the [low-balance webhook](../billing/accounts.md#low-balance-webhook).
         #[serde(default)]
-        warn_url: Option<Name> = URL.optional().provider_only(),
+        warn_url: Option<Name> = URL_SYNTAX.optional().provider_only(),
         /// What a node does when it has lost quorum and used up its share of the account's credit. `refuse` rejects new
         /// calls and ends active ones; `allow` lets them continue and charges them later.
         #[serde(default)]
@@ -205,17 +206,17 @@ table! {
         /// [Rejects all calls](../operate/interventions.md#suspend-an-account) from and to the account, except
         /// emergency calls.
         #[serde(default)]
-        suspended: bool = FLAG.or(false).since(11),
+        suspended: bool = BOOLEAN_SYNTAX.or(false).since(11),
         /// [Sends calls to all the account's DIDs](../operate/interventions.md#divert-a-customer) to this destination.
         #[serde(default)]
-        divert: Option<Destination> = DESTINATION.called("destination, like `to` of a DID").optional().since(11),
+        divert: Option<Destination> = DESTINATION_SYNTAX.called("destination, like `to` of a DID").optional().since(11),
         /// The address and callback number for emergency calls that get none from a SIP user, DID or trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
         /// Up to 8 addresses that receive the account's invoices, rate notices and low-balance warnings by
         /// [mail](../billing/mail.md).
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        email: Vec<Name> = MAIL_ADDRESS
+        email: Vec<Name> = MAIL_ADDRESS_SYNTAX
             .called("mail addresses")
             .set()
             .at_most(8, "use a mailing list")
@@ -224,7 +225,7 @@ table! {
         /// Source addresses that the customer adds to its trunks work only after your
         /// [approval](../console/customer-addresses.md).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        approve_addresses: bool = FLAG.or(false).since(17),
+        approve_addresses: bool = BOOLEAN_SYNTAX.or(false).since(17),
         /// The [API and portal requests](tokens.md#shares-of-an-account) per second that each node accepts from the
         /// account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -232,34 +233,34 @@ table! {
         /// The [countries](../billing/fraud.md#allowed-countries-and-maximum-rate) that the account may call besides
         /// its own.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        countries: Vec<Country> = COUNTRY.called("countries").set().unset("all").since(19),
+        countries: Vec<Country> = COUNTRY_SYNTAX.called("countries").set().unset("all").since(19),
         /// The customer's own choice of countries. A call must be allowed by `countries` too.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         customer_countries: Vec<Country> =
-            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
+            COUNTRY_SYNTAX.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
         /// Calls with a higher rate, in the account's currency, are rejected.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
+        max_rate: Option<Decimal> = PER_MINUTE_PRICE_SYNTAX.optional().since(19),
         /// What the customer may do itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         self_service: Option<SelfService> = nested().if_any_set().since(19),
         /// The price of a [text to a carrier](../partners/messages.md#texts-to-carriers), per SMS segment. Without it,
         /// the account can send none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        message_price: Option<Decimal> = AMOUNT.optional().since(20),
+        message_price: Option<Decimal> = AMOUNT_SYNTAX.optional().since(20),
         /// The most SMS segments that the account may send to carriers per day, cluster-wide.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        daily_messages: Option<u32> = COUNT.optional().unset("200").since(20),
+        daily_messages: Option<u32> = COUNT_SYNTAX.optional().unset("200").since(20),
         /// `carrier` chooses the [defaults for a wholesale partner](../routing/wholesale.md#carrier-accounts). Unset
         /// means `business`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<AccountKind> = keyword().optional().since(21).provider_only(),
         /// Further SIP headers that pass in the account's calls with a `carrier`, such as `["X-Campaign"]`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        pass_headers: Vec<Name> = NAME.set().at_most(32, "pass fewer headers").since(21).provider_only(),
+        pass_headers: Vec<Name> = NAME_SYNTAX.set().at_most(32, "pass fewer headers").since(21).provider_only(),
         /// The opening balance as a vendor: negative if you owe it. It is posted once.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        vendor_balance: Option<Decimal> = SIGNED_AMOUNT.optional().since(21).provider_only(),
+        vendor_balance: Option<Decimal> = SIGNED_AMOUNT_SYNTAX.optional().since(21).provider_only(),
         /// The period that is [closed automatically](../billing/invoices.md#close-periods-automatically), with an
         /// invoice and a vendor statement.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -278,12 +279,11 @@ impl Account {
     #[must_use]
     pub fn fraud_tolerance(&self) -> u32 {
         /// The channels of an office for which the thresholds are made, and of a carrier without a limit.
-        const OFFICE_CHANNELS: u32 = 4;
-        const UNLIMITED_CHANNELS: u32 = 120;
+        const FRAUD_BASELINE_CHANNELS: u32 = 4;
+        const ASSUMED_CHANNELS_IF_UNLIMITED: u32 = 120;
         match self.fraud.as_ref().map_or(1, |fraud| fraud.tolerance) {
-            1 if self.is_carrier() => {
-                if self.channels == 0 { UNLIMITED_CHANNELS } else { self.channels }.div_ceil(OFFICE_CHANNELS)
-            }
+            1 if self.is_carrier() => if self.channels == 0 { ASSUMED_CHANNELS_IF_UNLIMITED } else { self.channels }
+                .div_ceil(FRAUD_BASELINE_CHANNELS),
             written => written,
         }
     }
@@ -344,14 +344,14 @@ fn check(row: &Account, fields: &FieldReader<'_, '_>) {
     }
 }
 
-pub(super) const CURRENCY: Syntax<Currency> = Syntax::text("currency", currency).format("iso-4217");
+pub(super) const CURRENCY_SYNTAX: ValueSyntax<Currency> = ValueSyntax::text("currency", currency).format("iso-4217");
 
 /// A three-letter currency code, in any case.
-fn currency(value: &Value<'_>) -> ValueResult<Currency> {
+fn currency(value: &SpannedTomlValue<'_>) -> ValueResult<Currency> {
     text(value)?.to_ascii_uppercase().parse().or_else(|_| parsed(value))
 }
 
-fn domain(value: &Value<'_>) -> ValueResult<Name> {
+fn domain(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?.to_ascii_lowercase();
     if is_domain(&text) {
         return Ok(text.into());
@@ -360,7 +360,7 @@ fn domain(value: &Value<'_>) -> ValueResult<Name> {
     problem(value, format!("{text:?} is not a valid SIP domain"), hint)
 }
 
-fn timezone(value: &Value<'_>) -> ValueResult<Name> {
+fn timezone(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_zone(text) {
         return Ok(text.into());

@@ -2,9 +2,9 @@
 
 use super::Name;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME, Syntax, TEXT, name_of};
+use crate::column::syntax::{NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, name_of};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Value, ValueError, ValueResult, text};
+use crate::column::value::{SpannedTomlValue, ValueError, ValueResult, text};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use prompts::Sound;
@@ -18,10 +18,10 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Announcement {
         /// Unique name. It replaces a built-in announcement of the same name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The audio, stored as a WAV file in Base64. It is empty only in a document whose `file` was not uploaded.
         #[serde(serialize_with = "write_audio", deserialize_with = "read_audio")]
-        audio: Sound = flattened().convert(AudioKeys::stored, AudioKeys::of),
+        audio: Sound = flattened().convert(AnnouncementAudioFields::stored, AnnouncementAudioFields::of),
         /// The account that owns the announcement. Without one, it is the provider's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<Name> = name_of("account").optional().since(19),
@@ -65,17 +65,17 @@ table! {
     #[serde(default)]
     pub struct Announcements {
         /// Played before the account's call is rejected for lack of credit.
-        no_credit: Option<Name> = NAME.optional(),
+        no_credit: Option<Name> = NAME_SYNTAX.optional(),
         /// Played before its call is rejected with 404, 410, 484 or 604.
-        unknown_number: Option<Name> = NAME.optional(),
+        unknown_number: Option<Name> = NAME_SYNTAX.optional(),
         /// Played before its call is rejected because a number is blocked or has no sell rate.
-        not_allowed: Option<Name> = NAME.optional(),
+        not_allowed: Option<Name> = NAME_SYNTAX.optional(),
         /// Played once to its party, in the last minutes of its credit.
-        low_balance: Option<Name> = NAME.optional(),
+        low_balance: Option<Name> = NAME_SYNTAX.optional(),
         /// Repeated to its caller while the callee rings without early media.
-        ringback: Option<Name> = NAME.optional(),
+        ringback: Option<Name> = NAME_SYNTAX.optional(),
         /// Repeated to a party that its trunks or users put on hold.
-        hold: Option<Name> = NAME.optional(),
+        hold: Option<Name> = NAME_SYNTAX.optional(),
     }
 }
 
@@ -97,15 +97,15 @@ impl Announcements {
 table! {
     /// An announcement's audio as written.
     #[derive(Clone, PartialEq)]
-    struct AudioKeys {
+    struct AnnouncementAudioFields {
         /// Path of an audio file, relative to the tables file. `tandem apply` uploads its contents.
-        file: Option<Name> = TEXT.optional(),
+        file: Option<Name> = TEXT_SYNTAX.optional(),
         /// The WAV file in Base64. Exports use this form.
-        audio: Option<Sound> = Syntax::new("text", audio, audio_text).masked_by(summary).optional(),
+        audio: Option<Sound> = ValueSyntax::new("text", audio, audio_text).masked_by(summary).optional(),
     }
 }
 
-impl AudioKeys {
+impl AnnouncementAudioFields {
     fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Sound> {
         if fields.has("file") == fields.has("audio") {
             fields.wrong("name", "an announcement needs either `file` or `audio`", "write `file = \"NAME.wav\"`");
@@ -118,7 +118,7 @@ impl AudioKeys {
     }
 }
 
-fn audio(value: &Value<'_>) -> ValueResult<Sound> {
+fn audio(value: &SpannedTomlValue<'_>) -> ValueResult<Sound> {
     let problem = |what: String, hint: &str| ValueError { span: value.span(), what, hint: hint.into() };
     let file = BASE64_STANDARD
         .decode(text(value)?)

@@ -2,9 +2,9 @@
 
 use super::{Name, Transport};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{HOST, NAME, Syntax, TEXT, keyword};
+use crate::column::syntax::{HOST_SYNTAX, NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, http_url, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, http_url, problem, text};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustc_hash::FxBuildHasher;
@@ -18,22 +18,22 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Brand {
         /// The name of this row.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The name that customers see instead of Tandem.
-        title: Option<Name> = TEXT.optional(),
+        title: Option<Name> = TEXT_SYNTAX.optional(),
         /// A PNG, JPEG, WebP or SVG file of up to 128 KiB, in Base64.
-        logo: Option<Name> = Syntax::text("text", logo).masked_by(summary).optional(),
+        logo: Option<Name> = ValueSyntax::text("text", logo).masked_by(summary).optional(),
         /// How customers reach you, such as a phone number or mail address.
-        support: Option<Name> = TEXT.optional(),
+        support: Option<Name> = TEXT_SYNTAX.optional(),
         /// The portal's address for links in mail, unless the node has `[http.portal] url`.
-        portal_url: Option<Name> = LINK_URL.read_by(origin).optional(),
+        portal_url: Option<Name> = LINK_URL_SYNTAX.read_by(origin).optional(),
         /// Your page for payments. The portal links to it, with the parameter `account`.
-        top_up_url: Option<Name> = LINK_URL.optional(),
+        top_up_url: Option<Name> = LINK_URL_SYNTAX.optional(),
         /// The server and backup server of [provisioned phones](../operate/provisioning.md). A name without a port is
         /// looked up by DNS SRV.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         sip_servers: Vec<Name> =
-            HOST.set().at_most(2, "use a DNS name for more").unset("nodes of two sites").since(20),
+            HOST_SYNTAX.set().at_most(2, "use a DNS name for more").unset("nodes of two sites").since(20),
         /// The transport of provisioned phones.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         sip_transport: Option<Transport> = keyword().optional().unset("TCP if the node has it").since(20),
@@ -57,9 +57,9 @@ fn check(row: &Brand, fields: &FieldReader<'_, '_>) {
     }
 }
 
-const LINK_URL: Syntax<Name> = Syntax::text("HTTP or HTTPS URL", http_url).format("uri");
+const LINK_URL_SYNTAX: ValueSyntax<Name> = ValueSyntax::text("HTTP or HTTPS URL", http_url).format("uri");
 
-fn origin(value: &Value<'_>) -> ValueResult<Name> {
+fn origin(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let url = http_url(value)?;
     let bare = url.trim_end_matches('/');
     if bare.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '?', '#', '@'])) {
@@ -80,7 +80,7 @@ fn image(encoded: &str) -> Option<(&'static str, Vec<u8>)> {
     Some((media_type, file))
 }
 
-fn logo(value: &Value<'_>) -> ValueResult<Name> {
+fn logo(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let encoded = text(value)?;
     match image(encoded) {
         Some((_, file)) if file.len() <= Brand::MAX_LOGO_BYTES => Ok(encoded.into()),

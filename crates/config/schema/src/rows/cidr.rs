@@ -1,6 +1,6 @@
 //! Blocks of IP addresses.
 
-use crate::column::syntax::Syntax;
+use crate::column::syntax::ValueSyntax;
 use crate::column::value::parsed;
 use crate::digits::serde_by_text;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -99,4 +99,5 @@ impl fmt::Debug for Cidr {
 
 serde_by_text!(Cidr, "a block of addresses");
 
-pub(super) const ADDRESSES: Syntax<Cidr> = Syntax::text("IP addresses or CIDR blocks", parsed).format("cidr");
+pub(super) const CIDR_LIST_SYNTAX: ValueSyntax<Cidr> =
+    ValueSyntax::text("IP addresses or CIDR blocks", parsed).format("cidr");

@@ -1,16 +1,19 @@
 //! `[[deck]]` and `[[deck.rate]]`: call rates by destination.
 
-use super::account::CURRENCY;
+use super::account::CURRENCY_SYNTAX;
 use super::{Currency, Name, Rounding, ShortCalls};
-use crate::breakout::Breakout;
-use crate::column::field::Field;
+use crate::breakout::DestinationName;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{AMOUNT, FLAG, NAME, PER_MINUTE, PREFIX, SECONDS, Syntax, TEXT, TIME, keyword, name_of};
+use crate::column::syntax::{
+    AMOUNT_SYNTAX, BOOLEAN_SYNTAX, NAME_SYNTAX, PER_MINUTE_PRICE_SYNTAX, PREFIX_SYNTAX, SECONDS_SYNTAX, TEXT_SYNTAX,
+    TIMESTAMP_SYNTAX, ValueSyntax, keyword, name_of,
+};
 use crate::column::table::{flattened, implied, table, tables};
 use crate::column::value::{one_prefix, whole, words};
 use crate::digits::Prefix;
 use crate::import_options::ImportProfile;
-use crate::qualifier::{Conditions, Jurisdiction, Qualifier};
+use crate::qualifier::{Jurisdiction, RateConditions, RateQualifier};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::ser::SerializeStruct;
@@ -23,13 +26,13 @@ table! {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Deck {
         /// Unique deck name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// Currency of all rates in the deck.
-        currency: Currency = CURRENCY.required(),
+        currency: Currency = CURRENCY_SYNTAX.required(),
         /// Makes this deck a list of [exceptions](#base-decks) over another deck in the same currency. Customers do not
         /// see it.
         #[serde(default)]
@@ -61,32 +64,32 @@ table! {
         /// The deck that the rate belongs to.
         deck: Name = implied(),
         /// Destination prefix.
-        prefix: Prefix = PREFIX.read_by(|value| one_prefix(value, "deck.rate")).required(),
+        prefix: Prefix = PREFIX_SYNTAX.read_by(|value| one_prefix(value, "deck.rate")).required(),
         /// The conditions under which the rate applies.
         #[serde(default)]
-        qualifier: Qualifier = flattened().convert(QualifierKeys::stored, QualifierKeys::of),
+        qualifier: RateQualifier = flattened().convert(RateQualifierFields::stored, RateQualifierFields::of),
         /// Per-minute rate. Optional if the prefix is `closed`.
-        rate: Decimal = PER_MINUTE.or(Decimal::ZERO).always_exported().unset("required"),
+        rate: Decimal = PER_MINUTE_PRICE_SYNTAX.or(Decimal::ZERO).always_exported().unset("required"),
         /// Per-minute rate of the initial increment, if it differs from `rate`.
         #[serde(default)]
-        first_rate: Option<Decimal> = PER_MINUTE.optional().since(10),
+        first_rate: Option<Decimal> = PER_MINUTE_PRICE_SYNTAX.optional().since(10),
         /// Connection fee, charged once per call.
-        connect_fee: Decimal = AMOUNT.or(Decimal::ZERO).always_exported(),
+        connect_fee: Decimal = AMOUNT_SYNTAX.or(Decimal::ZERO).always_exported(),
         /// Initial billing increment (minimum billed duration).
-        initial: u32 = SECONDS.read_by(|value| whole(value, 0..=86_400)).or(1).always_exported(),
+        initial: u32 = SECONDS_SYNTAX.read_by(|value| whole(value, 0..=86_400)).or(1).always_exported(),
         /// Subsequent billing increment: billed = initial + ceil((duration − initial) / next) × next.
-        next: u32 = SECONDS.read_by(|value| whole(value, 1..=86_400)).or(1).always_exported(),
+        next: u32 = SECONDS_SYNTAX.read_by(|value| whole(value, 1..=86_400)).or(1).always_exported(),
         /// Time at which the rate takes effect.
-        from: Option<Wall> = TIME.optional(),
+        from: Option<Wall> = TIMESTAMP_SYNTAX.optional(),
         /// Time at which the rate expires (exclusive).
-        to: Option<Wall> = TIME.optional(),
+        to: Option<Wall> = TIMESTAMP_SYNTAX.optional(),
         /// Blocks the destination. The longest prefix wins, so calls do not fall back to the rate of a shorter prefix.
         #[serde(default)]
-        closed: bool = FLAG.or(false).since(5),
+        closed: bool = BOOLEAN_SYNTAX.or(false).since(5),
         /// Destination name, such as `"Ghana mobile"`.
         #[serde(default)]
-        destination: Breakout = Syntax::text("text", |value| Ok(Breakout::named(&words(value)?)))
-            .or(Breakout::default())
+        destination: DestinationName = ValueSyntax::text("text", |value| Ok(DestinationName::named(&words(value)?)))
+            .or(DestinationName::default())
             .unset("none")
             .since(5),
         /// The grace period and the short-call surcharge.
@@ -180,7 +183,7 @@ pub struct Price {
     /// The destination prefix.
     pub prefix: Prefix,
     /// The conditions under which the rate applies.
-    pub qualifier: Qualifier,
+    pub qualifier: RateQualifier,
     /// Price per minute.
     pub rate: Decimal,
     /// Price per minute of the initial increment, if it differs from `rate`.
@@ -198,7 +201,7 @@ pub struct Price {
     /// The destination is blocked for selling and buying, even if a shorter prefix has a rate.
     pub closed: bool,
     /// The destination's name in the rate deck.
-    pub destination: Breakout,
+    pub destination: DestinationName,
     /// The grace period and the short-call surcharge.
     pub short_calls: ShortCalls,
 }
@@ -256,7 +259,7 @@ impl Price {
     }
 }
 
-fn rates() -> Field<Vec<Rate>> {
+fn rates() -> FieldDeclaration<Vec<Rate>> {
     tables("rates").named("rate", "The deck's rates, written as `[[deck.rate]]`")
 }
 
@@ -270,9 +273,9 @@ fn check_rate(row: &Rate, fields: &FieldReader<'_, '_>) {
 }
 
 table! {
-    /// A [`Qualifier`] as written.
+    /// A [`RateQualifier`] as written.
     #[derive(Clone, PartialEq)]
-    struct QualifierKeys {
+    struct RateQualifierFields {
         /// Restricts the rate to callers in this zone, or to those whose caller ID is missing or invalid.
         origin: Option<Name> = name_of("zone").optional().label(r#"name of a zone, or `"invalid"`"#).since(10),
         /// Restricts the rate to North American calls of this jurisdiction.
@@ -281,12 +284,12 @@ table! {
         band: Option<Name> = name_of("band").optional().since(10),
         /// Adds `rate` and `connect_fee` to the destination's rate, including its `first_rate`, instead of replacing
         /// it. The increments of that rate apply.
-        surcharge: bool = FLAG.or(false).since(10),
+        surcharge: bool = BOOLEAN_SYNTAX.or(false).since(10),
     }
 }
 
-impl QualifierKeys {
-    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Qualifier> {
+impl RateQualifierFields {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<RateQualifier> {
         let Self { origin, jurisdiction, band, surcharge } = self;
         // A rate with an invalid qualifier must not be mistaken for a duplicate of the unqualified rate.
         let read = [("origin", origin.is_some()), ("jurisdiction", jurisdiction.is_some()), ("band", band.is_some())];
@@ -297,14 +300,14 @@ impl QualifierKeys {
         for key in of_rates.into_iter().filter(|key| surcharge && fields.is_set(key)) {
             fields.wrong(key, &format!("a surcharge cannot have `{key}`"), "write it in a rate without `surcharge`");
         }
-        let conditions = Conditions { origin: origin.as_deref(), jurisdiction, band: band.as_deref(), surcharge };
-        Qualifier::new(conditions)
+        let conditions = RateConditions { origin: origin.as_deref(), jurisdiction, band: band.as_deref(), surcharge };
+        RateQualifier::new(conditions)
             .inspect_err(|error| fields.wrong("origin", &error.to_string(), "merge some zones"))
             .ok()
     }
 
-    fn of(stored: &Qualifier) -> Self {
-        let Conditions { origin, jurisdiction, band, surcharge } = stored.conditions();
+    fn of(stored: &RateQualifier) -> Self {
+        let RateConditions { origin, jurisdiction, band, surcharge } = stored.conditions();
         Self { origin: origin.map(Name::from), jurisdiction, band: band.map(Name::from), surcharge }
     }
 }

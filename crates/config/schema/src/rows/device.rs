@@ -1,10 +1,10 @@
 //! `[[user.device]]`: a phone or app with its own password for a SIP user.
 
 use super::Name;
-use super::password::{MD5_HASH, SHA256_HASH};
+use super::password::{MD5_HASH_SYNTAX, SHA256_HASH_SYNTAX};
 use crate::column::CustomerRight;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::NAME;
+use crate::column::syntax::NAME_SYNTAX;
 use crate::column::table::{flattened, table};
 use primitives::secret::Ha1;
 use serde::{Deserialize, Serialize};
@@ -16,24 +16,24 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Device {
         /// Unique within the user, such as `desk` or `mobile`.
-        name: Name = NAME.required().customer_may_change(CustomerRight::Passwords),
+        name: Name = NAME_SYNTAX.required().customer_may_change(CustomerRight::Passwords),
         /// The password, hashed like the user's own.
-        ha1: Ha1 = flattened().convert(Hashes::stored, Hashes::of),
+        ha1: Ha1 = flattened().convert(DevicePasswordHashes::stored, DevicePasswordHashes::of),
     }
 }
 
 table! {
     /// The hashes of a device's password, as written.
     #[derive(Clone, PartialEq)]
-    struct Hashes {
+    struct DevicePasswordHashes {
         /// The MD5 hash of `name:realm:password`, with the user's name and realm.
-        ha1: String = MD5_HASH.secret().required(),
+        ha1: String = MD5_HASH_SYNTAX.secret().required(),
         /// The SHA-256 equivalent of `ha1`.
-        ha1_sha256: String = SHA256_HASH.secret().required(),
+        ha1_sha256: String = SHA256_HASH_SYNTAX.secret().required(),
     }
 }
 
-impl Hashes {
+impl DevicePasswordHashes {
     fn stored(self, _: &FieldReader<'_, '_>) -> Option<Ha1> {
         Some(Ha1 { md5: self.ha1, sha256: Some(self.ha1_sha256) })
     }

@@ -1,9 +1,12 @@
 //! `[trunk.egress]`: where and how calls are sent to a trunk.
 
 use super::rule::trunk_rules;
-use super::{EarlyMedia, Login, Name, words};
+use super::{CarrierLogin, EarlyMedia, Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, HOST, PASSWORD, TECH_PREFIX, USERNAME, keyword, name_of, number, range, seconds};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, HOST_SYNTAX, PASSWORD_SYNTAX, TECH_PREFIX_SYNTAX, USERNAME_SYNTAX, keyword, name_of, number, range,
+    seconds,
+};
 use crate::column::table::{defaults, flattened, nested, table, tables};
 use crate::column::value::split_host_port;
 use rules::Rules;
@@ -34,7 +37,7 @@ table! {
         /// The gateways that calls are sent to. May be empty only if the peer registers with Tandem.
         gateways: Vec<Gateway> = tables("gateways"),
         /// Tech prefix that replaces the `+` of the called number.
-        tech_prefix: String = TECH_PREFIX.or(String::new()),
+        tech_prefix: String = TECH_PREFIX_SYNTAX.or(String::new()),
         /// The rate deck with this carrier's rates; see [Rating](#rating).
         buy_deck: Option<Name> = name_of("deck").optional().provider_only(),
         /// Fail over to the next route if no provisional response arrives within this time.
@@ -48,11 +51,11 @@ table! {
         register: Option<Registration> = nested().optional().label("[registration](#trunkegressregister)"),
         /// Our credentials for calls, if they are not those of `register`.
         #[serde(default)]
-        login: Option<Login> = flattened().convert(LoginKeys::stored, LoginKeys::of).optional(),
+        login: Option<CarrierLogin> = flattened().convert(CarrierLoginFields::stored, CarrierLoginFields::of).optional(),
         /// The [outbound proxy](../partners/trunk-options.md#outbound-proxy) that receives the requests for the
         /// gateways and the registrar.
         #[serde(default)]
-        proxy: Option<Name> = HOST.optional().since(12),
+        proxy: Option<Name> = HOST_SYNTAX.optional().since(12),
         /// `suppress` replaces the trunk's [early media](../partners/trunk-options.md#early-media) with 180 Ringing.
         #[serde(default)]
         early_media: EarlyMedia = keyword().or(EarlyMedia::Pass).since(12),
@@ -96,8 +99,8 @@ impl Egress {
 
 impl Default for Egress {
     fn default() -> Self {
-        static DEFAULT: LazyLock<Egress> = LazyLock::new(|| defaults(""));
-        DEFAULT.clone()
+        static DEFAULT_EGRESS: LazyLock<Egress> = LazyLock::new(|| defaults(""));
+        DEFAULT_EGRESS.clone()
     }
 }
 
@@ -121,7 +124,7 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
     pub struct Gateway {
         /// Gateway address. Without a port, the gateway is located through DNS SRV (RFC 3263).
-        address: Name = HOST.required(),
+        address: Name = HOST_SYNTAX.required(),
         /// SIP transport. `tls` requires [`[sip.tls]`](node-toml.md#siptls) on the nodes, and a
         /// [trusted certificate](../partners/tls.md) that matches `address`.
         transport: Transport = keyword().or(Transport::Udp).always_exported(),
@@ -148,25 +151,25 @@ table! {
     #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
     pub struct Registration {
         /// The carrier's registrar. Its name is also used as the From domain in calls to the carrier.
-        registrar: Name = HOST.required(),
+        registrar: Name = HOST_SYNTAX.required(),
         /// Your user name at the carrier, or the whole address of record as `user@domain`. That domain then replaces
         /// the registrar's in From and To.
-        username: Name = USERNAME.required(),
+        username: Name = USERNAME_SYNTAX.required(),
         /// Your password at the carrier. Also used to answer digest challenges on calls.
         // It is stored unhashed, because the realm of the carrier's challenge is not known in advance.
-        password: Name = PASSWORD.required(),
+        password: Name = PASSWORD_SYNTAX.required(),
         /// Registration expiry to request.
         expires: u32 = seconds(60..=86_400).or(300),
         /// The user name in digest authentication, if it differs from `username`. IMS calls it the private identity.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        auth_username: Option<Name> = USERNAME.optional().since(18),
+        auth_username: Option<Name> = USERNAME_SYNTAX.optional().since(18),
         /// The transport of REGISTER, if it is not [that of the gateways](../partners/trunk-options.md#registration).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         transport: Option<Transport> = keyword().optional().since(18),
         /// Sends the calls of all nodes through the node that has registered, for a carrier that accepts them only
         /// from the registered address or connection.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        same_source: bool = FLAG.or(false).since(19),
+        same_source: bool = BOOLEAN_SYNTAX.or(false).since(19),
     }
 }
 
@@ -204,20 +207,20 @@ impl fmt::Debug for Registration {
 }
 
 table! {
-    /// A [`Login`] as written.
+    /// A [`CarrierLogin`] as written.
     #[derive(Clone, PartialEq)]
-    struct LoginKeys {
+    struct CarrierLoginFields {
         /// Your user name at a carrier that
         /// [challenges calls without registration](../partners/trunk-options.md#credentials-without-registration). For
         /// calls, it overrides that of `register`.
-        username: Option<Name> = USERNAME.optional().since(12),
+        username: Option<Name> = USERNAME_SYNTAX.optional().since(12),
         /// The password for `username`.
-        password: Option<Name> = PASSWORD.optional(),
+        password: Option<Name> = PASSWORD_SYNTAX.optional(),
     }
 }
 
-impl LoginKeys {
-    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Login> {
+impl CarrierLoginFields {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<CarrierLogin> {
         for (has, lacks) in [("username", "password"), ("password", "username")] {
             if fields.has(has) && !fields.has(lacks) {
                 fields.wrong(
@@ -227,10 +230,10 @@ impl LoginKeys {
                 );
             }
         }
-        Some(Login { username: self.username?, password: self.password? })
+        Some(CarrierLogin { username: self.username?, password: self.password? })
     }
 
-    fn of(stored: &Login) -> Self {
+    fn of(stored: &CarrierLogin) -> Self {
         Self { username: Some(stored.username.clone()), password: Some(stored.password.clone()) }
     }
 }

@@ -1,9 +1,9 @@
 //! `[[exchange]]`: currency exchange rates.
 
 use super::Currency;
-use super::account::CURRENCY;
+use super::account::CURRENCY_SYNTAX;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{DECIMAL, TIME};
+use crate::column::syntax::{DECIMAL_SYNTAX, TIMESTAMP_SYNTAX};
 use crate::column::table::table;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -17,13 +17,13 @@ table! {
     #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Exchange {
         /// Source currency.
-        from: Currency = CURRENCY.required(),
+        from: Currency = CURRENCY_SYNTAX.required(),
         /// Target currency.
-        to: Currency = CURRENCY.required(),
+        to: Currency = CURRENCY_SYNTAX.required(),
         /// Value of one unit of `from` in `to`, such as `"0.9213"`.
-        rate: Decimal = DECIMAL.called("positive decimal in quotes").required(),
+        rate: Decimal = DECIMAL_SYNTAX.called("positive decimal in quotes").required(),
         /// Time at which the rate takes effect. It applies until the next rate for the same pair starts.
-        since: Option<Wall> = TIME.optional(),
+        since: Option<Wall> = TIMESTAMP_SYNTAX.optional(),
     }
 }
 

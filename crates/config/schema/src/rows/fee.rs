@@ -2,19 +2,19 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{AMOUNT, COUNT, NAME, PREFIXES, keyword};
+use crate::column::syntax::{AMOUNT_SYNTAX, COUNT_SYNTAX, NAME_SYNTAX, PREFIX_LIST_SYNTAX, keyword};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Value, ValueResult, price, problem, whole};
+use crate::column::value::{SpannedTomlValue, ValueResult, price, problem, whole};
 use crate::digits::Prefix;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
 /// The most prefixes in one list. Each is compared with every CDR or DID of the account.
-const MAX_PREFIXES: usize = 1_000;
+const MAX_FEE_OR_BUNDLE_PREFIXES: usize = 1_000;
 /// The decimal places of the ledger.
 const LEDGER_DECIMALS: u32 = 6;
 /// The highest monthly price, which keeps the ledger's sums far from overflow.
-const MAX_AMOUNT: u32 = 1_000_000_000;
+const MAX_MONTHLY_FEE_AMOUNT: u32 = 1_000_000_000;
 
 words! {
     /// What a monthly fee is charged for.
@@ -32,15 +32,15 @@ table! {
     /// A set of phone numbers, given by prefixes with exceptions.
     #[check(check_coverage)]
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-    pub struct Coverage {
+    pub struct PrefixCoverage {
         /// With `per = "number"`, only DIDs with these prefixes count. An empty list counts all. At most 1,000.
-        prefixes: Vec<Prefix> = PREFIXES.set().at_most(MAX_PREFIXES, "use shorter prefixes with exceptions"),
+        prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().at_most(MAX_FEE_OR_BUNDLE_PREFIXES, "use shorter prefixes with exceptions"),
         /// DIDs that do not count. The longest matching prefix of `prefixes` and `except` decides. At most 1,000.
-        except: Vec<Prefix> = PREFIXES.set().at_most(MAX_PREFIXES, "use shorter prefixes with exceptions"),
+        except: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().at_most(MAX_FEE_OR_BUNDLE_PREFIXES, "use shorter prefixes with exceptions"),
     }
 }
 
-impl Coverage {
+impl PrefixCoverage {
     /// Whether the number is in the set. The longest matching prefix of either list decides.
     #[must_use]
     pub fn covers(&self, number: Prefix) -> bool {
@@ -58,14 +58,14 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Fee {
         /// The fee's name in the ledger. Unique within the account.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The unit. `number` counts the account's active DIDs. `channel` counts the account's `channels`
         /// or, if that is 0, the sum of its trunks' `channels`.
         per: FeeUnit = keyword().or(FeeUnit::Account).always_exported(),
         /// Price per unit and month in the account's currency, with at most six decimals.
-        amount: Decimal = AMOUNT.read_by(amount).required(),
+        amount: Decimal = AMOUNT_SYNTAX.read_by(amount).required(),
         /// The DIDs that count, for a fee per number.
-        numbers: Coverage = flattened(),
+        numbers: PrefixCoverage = flattened(),
     }
 }
 
@@ -78,11 +78,11 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Bundle {
         /// The bundle's name in the ledger. Unique within the account.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Included minutes per month, counted in billed seconds.
-        minutes: u32 = COUNT.read_by(|value| whole(value, 1..=u32::MAX)).required(),
+        minutes: u32 = COUNT_SYNTAX.read_by(|value| whole(value, 1..=u32::MAX)).required(),
         /// The called numbers that the bundle covers.
-        destinations: Coverage = flattened()
+        destinations: PrefixCoverage = flattened()
             .describe_as_required("prefixes")
             .describe("prefixes", r#"The destinations that the bundle covers. `[""]` covers all. At most 1,000"#)
             .describe(
@@ -117,14 +117,14 @@ impl Bundle {
     }
 }
 
-fn check_coverage(Coverage { prefixes, except }: &Coverage, fields: &FieldReader<'_, '_>) {
+fn check_coverage(PrefixCoverage { prefixes, except }: &PrefixCoverage, fields: &FieldReader<'_, '_>) {
     if let Some(both) = except.iter().find(|prefix| prefixes.contains(prefix)) {
         fields.wrong("except", &format!("\"{both}\" is in both `prefixes` and `except`"), "remove one of them");
     }
 }
 
 fn check_fee(row: &Fee, fields: &FieldReader<'_, '_>) {
-    if row.per != FeeUnit::Number && row.numbers != Coverage::default() {
+    if row.per != FeeUnit::Number && row.numbers != PrefixCoverage::default() {
         let key = if row.numbers.prefixes.is_empty() { "except" } else { "prefixes" };
         let hint = format!("write `per = \"number\"`, or remove `{key}`");
         fields.wrong(key, &format!("`{key}` is for fees per number"), &hint);
@@ -139,12 +139,12 @@ fn check_bundle(_: &Bundle, fields: &FieldReader<'_, '_>) {
     }
 }
 
-fn amount(value: &Value<'_>) -> ValueResult<Decimal> {
+fn amount(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     let amount = price(value)?;
-    if amount.normalize().scale() <= LEDGER_DECIMALS && amount <= Decimal::from(MAX_AMOUNT) {
+    if amount.normalize().scale() <= LEDGER_DECIMALS && amount <= Decimal::from(MAX_MONTHLY_FEE_AMOUNT) {
         return Ok(amount);
     }
-    let hint = format!("write at most {LEDGER_DECIMALS} decimals, and at most {MAX_AMOUNT}");
+    let hint = format!("write at most {LEDGER_DECIMALS} decimals, and at most {MAX_MONTHLY_FEE_AMOUNT}");
     problem(value, format!("{amount} is too precise or too large for a fee"), hint)
 }
 
@@ -155,10 +155,10 @@ mod tests {
     #[test]
     fn longest_prefix_decides_coverage() {
         let list = |texts: &[&str]| -> Vec<Prefix> { texts.iter().map(|text| Prefix::leading(text)).collect() };
-        let uk = Coverage { prefixes: list(&["44", "4471"]), except: list(&["447"]) };
+        let uk = PrefixCoverage { prefixes: list(&["44", "4471"]), except: list(&["447"]) };
         let covered = ["4420", "4479", "44712", "33"].map(|number| uk.covers(Prefix::leading(number)));
         assert_eq!(covered, [true, false, true, false]);
-        let others = Coverage { prefixes: Vec::new(), except: list(&["44800"]) };
+        let others = PrefixCoverage { prefixes: Vec::new(), except: list(&["44800"]) };
         assert_eq!(["4420", "448001"].map(|number| others.covers(Prefix::leading(number))), [true, false]);
     }
 }

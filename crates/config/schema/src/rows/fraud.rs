@@ -2,7 +2,7 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{AMOUNT, COUNT, NAME, keyword, one_of};
+use crate::column::syntax::{AMOUNT_SYNTAX, COUNT_SYNTAX, NAME_SYNTAX, keyword, one_of};
 use crate::column::table::{defaults, table, tables};
 use crate::column::value::whole;
 use rust_decimal::Decimal;
@@ -58,7 +58,7 @@ table! {
         /// `block` and `hangup`.
         actions: Vec<FraudAction> = keyword().set(),
         /// Factor for all thresholds of the detectors, for accounts with many high-risk calls.
-        tolerance: u32 = COUNT.read_by(|value| whole(value, 1..=100_000)).or(1),
+        tolerance: u32 = COUNT_SYNTAX.read_by(|value| whole(value, 1..=100_000)).or(1),
         /// [Detectors](../billing/fraud.md#detectors) that are switched off.
         ignore: Vec<Detector> =
             one_of(&["new_account", "new_destination", "unusual_hours", "sequential", "short_calls"]).set(),
@@ -74,8 +74,8 @@ impl Fraud {
 
 impl Default for Fraud {
     fn default() -> Self {
-        static DEFAULT: LazyLock<Fraud> = LazyLock::new(|| defaults(""));
-        DEFAULT.clone()
+        static DEFAULT_FRAUD_SETTINGS: LazyLock<Fraud> = LazyLock::new(|| defaults(""));
+        DEFAULT_FRAUD_SETTINGS.clone()
     }
 }
 
@@ -87,17 +87,17 @@ table! {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct FraudLimit {
         /// The [destination group](../billing/fraud.md#limits): `all`, `international`, `premium` or a zone.
-        group: Name = NAME.required(),
+        group: Name = NAME_SYNTAX.required(),
         /// The sliding window of `calls`, `minutes` and `spend`.
         per: FraudPeriod = keyword().or(FraudPeriod::Hour).always_exported(),
         /// Maximum concurrent answered calls.
-        channels: u32 = COUNT.or(0),
+        channels: u32 = COUNT_SYNTAX.or(0),
         /// Maximum calls, answered or not.
-        calls: u32 = COUNT.or(0),
+        calls: u32 = COUNT_SYNTAX.or(0),
         /// Maximum minutes of talk time, including active calls.
-        minutes: u32 = COUNT.or(0),
+        minutes: u32 = COUNT_SYNTAX.or(0),
         /// Maximum spend in the account's currency, including active calls.
-        spend: Option<Decimal> = AMOUNT.optional(),
+        spend: Option<Decimal> = AMOUNT_SYNTAX.optional(),
     }
 }
 

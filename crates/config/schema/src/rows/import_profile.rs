@@ -1,10 +1,10 @@
 //! `[[deck.import]]`: how to read a deck's rate sheets.
 
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::STRING;
+use crate::column::syntax::ANY_STRING_SYNTAX;
 use crate::column::table::table;
-use crate::column::value::{Value, ValueError, ValueResult, items, text};
+use crate::column::value::{SpannedTomlValue, ValueError, ValueResult, items, text};
 use crate::import_options::{ImportOptionError, ImportOptions, ImportProfile};
 
 table! {
@@ -14,14 +14,14 @@ table! {
     impl ImportProfile {
         /// The headers of the layout, in order. Without them, the profile applies to every sheet that no other profile
         /// fits.
-        headers: Vec<String> = STRING.list(),
+        headers: Vec<String> = ANY_STRING_SYNTAX.list(),
         /// The import options.
         options: Vec<(String, String)> = options(),
     }
 }
 
 /// The descriptions of [`ImportOptions::STORED_OPTIONS`].
-const OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.len()] = [
+const IMPORT_OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.len()] = [
     ("sheet", "The sheet to import from a workbook"),
     ("column", r#"`"HEADER=FIELD"`: the field of a column"#),
     ("ignore_column", "Columns to skip"),
@@ -50,17 +50,17 @@ const OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.len()] =
 ];
 
 /// The options are read by the parser of the command line, which also checks them against each other.
-fn options() -> Field<Vec<(String, String)>> {
+fn options() -> FieldDeclaration<Vec<(String, String)>> {
     let declare = |(key, meaning)| {
-        let list = STRING.list().named(key, meaning);
-        (if key == "skip_line" { list.since(21) } else { list }, STRING.optional().named(key, meaning))
+        let list = ANY_STRING_SYNTAX.list().named(key, meaning);
+        (if key == "skip_line" { list.since(21) } else { list }, ANY_STRING_SYNTAX.optional().named(key, meaning))
     };
-    let declared = OPTION_DESCRIPTIONS.map(|option| (option.0, declare(option)));
+    let declared = IMPORT_OPTION_DESCRIPTIONS.map(|option| (option.0, declare(option)));
     let columns = declared
         .iter()
         .flat_map(|(key, (list, one))| if ImportOptions::is_repeatable(key) { list.columns() } else { one.columns() });
     let columns = columns.cloned().collect();
-    Field::<Vec<(String, String)>>::group(
+    FieldDeclaration::<Vec<(String, String)>>::group(
         columns,
         Box::new(|_, fields| Some(read_options(fields))),
         Box::new(move |_, options, output| {
@@ -86,7 +86,7 @@ fn read_options(fields: &mut FieldReader<'_, '_>) -> Vec<(String, String)> {
     profile.to_stored(Vec::new()).options
 }
 
-fn set(profile: &mut ImportOptions, option: &str, value: &Value<'_>) -> ValueResult<()> {
+fn set(profile: &mut ImportOptions, option: &str, value: &SpannedTomlValue<'_>) -> ValueResult<()> {
     profile.set(option, text(value)?).map_err(|ImportOptionError { what, hint }| ValueError {
         span: value.span(),
         what,

@@ -1,17 +1,20 @@
 //! `[trunk.ingress]`: how calls from a trunk are authenticated and routed.
 
-use super::cidr::ADDRESSES;
+use super::cidr::CIDR_LIST_SYNTAX;
 use super::password::{Password, check_digest};
 use super::rule::{check_ingress, trunk_rules};
 use super::{Cidr, Name, words};
 use crate::column::CustomerRight;
 use crate::column::ReferenceKind;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, PHONE_NUMBER, PREFIXES, Syntax, TECH_PREFIX, USERNAME, keyword, name_of};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, PHONE_NUMBER_SYNTAX, PREFIX_LIST_SYNTAX, TECH_PREFIX_SYNTAX, USERNAME_SYNTAX, ValueSyntax, keyword,
+    name_of,
+};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Value, ValueResult, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
 use crate::digits::{E164, Prefix};
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use rules::Rules;
 use serde::{Deserialize, Serialize};
 
@@ -36,26 +39,26 @@ table! {
     pub struct Ingress {
         /// Allowed source addresses, such as `["192.0.2.0/24", "2001:db8::1"]`. Required unless `username` or
         /// `certificate` is set; over WebSocket, one of those is needed too.
-        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(CustomerRight::Addresses),
+        from: Vec<Cidr> = CIDR_LIST_SYNTAX.set().customer_may_change(CustomerRight::Addresses),
         /// Digest user name (realm `tandem`). Must be unique across users and trunks.
-        username: Option<Name> = USERNAME.optional(),
+        username: Option<Name> = USERNAME_SYNTAX.optional(),
         /// The password, hashed with [`crate::DEFAULT_REALM`].
         ha1: Option<Ha1> = flattened().convert(hashed, Password::of).optional(),
         /// Digest algorithm used in challenges, and the weakest one accepted. See
         /// [Authentication](../partners/connect.md#authentication).
         #[serde(default)]
-        digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
+        digest: DigestAlgorithm = keyword().or(DigestAlgorithm::Md5).since(4),
         /// A name that must appear in the peer's TLS client certificate, such as `"sip.acme.example"`. Unique across
         /// trunks with the same `tenant`. The issuing CA must be in [`client_ca`](node-toml.md#siptls). If `from` or
         /// `username` is also set, that check must pass too.
         #[serde(default)]
-        certificate: Option<Name> = Syntax::text("host name", certificate).format("hostname").optional().since(5),
+        certificate: Option<Name> = ValueSyntax::text("host name", certificate).format("hostname").optional().since(5),
         /// The peer registers with Tandem, and calls to it go to its registered contact. Requires digest
         /// authentication.
-        registers: bool = FLAG.or(false),
+        registers: bool = BOOLEAN_SYNTAX.or(false),
         /// Tech prefix that the peer must send before the called number. Tandem strips it, and rejects calls without
         /// it.
-        tech_prefix: String = TECH_PREFIX.or(String::new()),
+        tech_prefix: String = TECH_PREFIX_SYNTAX.or(String::new()),
         /// Routing plan for calls from this trunk. Without a plan, the trunk can call only local DIDs.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// The rate deck for this trunk's calls, instead of the account's; see
@@ -71,27 +74,27 @@ table! {
         /// have `pass` and do not register.
         caller_policy: CallerPolicy = keyword().or(CallerPolicy::Pass).always_exported(),
         /// Replacement caller ID used by `caller_policy`. If unset, no number is presented in that case.
-        default_caller: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::CallerId).optional(),
+        default_caller: Option<E164> = PHONE_NUMBER_SYNTAX.refers(ReferenceKind::CallerId).optional(),
         /// Destination prefixes that the trunk may call. An empty list allows all.
-        allow: Vec<Prefix> = PREFIXES.set(),
+        allow: Vec<Prefix> = PREFIX_LIST_SYNTAX.set(),
         /// Destination prefixes that the trunk may not call. Overrides `allow`.
-        deny: Vec<Prefix> = PREFIXES.set(),
+        deny: Vec<Prefix> = PREFIX_LIST_SYNTAX.set(),
         /// Header, number and response rules for calls from this trunk.
         #[serde(default)]
         rules: Rules = trunk_rules().since(12).provider_only(),
         /// The entries of `from` that [the customer has added](../console/customer-addresses.md) and you have not
         /// approved. They do not identify a call that may be another account's.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        unverified: Vec<Cidr> = ADDRESSES.set().since(17),
+        unverified: Vec<Cidr> = CIDR_LIST_SYNTAX.set().since(17),
         /// Addresses that the customer wants in `from`. They have no effect until you approve them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(CustomerRight::Addresses),
+        requested: Vec<Cidr> = CIDR_LIST_SYNTAX.set().since(17).customer_may_change(CustomerRight::Addresses),
         /// The entries of `from` that are removed when you approve a requested address.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        replaced: Vec<Cidr> = ADDRESSES.set().since(18),
+        replaced: Vec<Cidr> = CIDR_LIST_SYNTAX.set().since(18),
         /// Addresses that you have rejected. If the customer adds them again, they are only requested.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        rejected: Vec<Cidr> = ADDRESSES.set().since(18),
+        rejected: Vec<Cidr> = CIDR_LIST_SYNTAX.set().since(18),
     }
 }
 
@@ -149,7 +152,7 @@ fn hashed(password: Password, fields: &FieldReader<'_, '_>) -> Option<Ha1> {
 
 /// Reads the certificate name that identifies a trunk, which must be a full host name. A wildcard would admit anyone
 /// with a name under that domain.
-fn certificate(value: &Value<'_>) -> ValueResult<Name> {
+fn certificate(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
     if is_name && text.contains(char::is_alphabetic) {

@@ -86,7 +86,7 @@ words! {
 
 /// Our digest credentials at a carrier that we do not register with.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Login {
+pub struct CarrierLogin {
     /// Our user name at the carrier.
     pub username: Name,
     /// Our password. It is stored unhashed, because the realm of the carrier's challenge is not known in advance.
@@ -94,7 +94,7 @@ pub struct Login {
 }
 
 /// Omits the password.
-impl fmt::Debug for Login {
+impl fmt::Debug for CarrierLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Login({})", self.username)
     }

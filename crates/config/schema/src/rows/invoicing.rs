@@ -1,10 +1,12 @@
 //! `[account.invoice]`: how an account appears on invoices, as the customer or as the seller.
 
 use super::Name;
-use super::tax::{DATE, Tax, percent};
-use crate::column::syntax::{AMOUNT, COUNT, COUNTRY, FLAG, NAME, Syntax, TEXT, range};
+use super::tax::{DATE_SYNTAX, Tax, percent};
+use crate::column::syntax::{
+    AMOUNT_SYNTAX, BOOLEAN_SYNTAX, COUNT_SYNTAX, COUNTRY_SYNTAX, NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, range,
+};
 use crate::column::table::{distinct_tables, table};
-use crate::column::value::{Value, ValueResult, problem, text, whole};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text, whole};
 use crate::country::Country;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -19,44 +21,44 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Invoicing {
         /// The legal name.
-        name: Name = TEXT.required(),
+        name: Name = TEXT_SYNTAX.required(),
         /// The postal address, in up to 8 lines.
-        address: Vec<Name> = TEXT.list().at_most(8, "join some lines"),
+        address: Vec<Name> = TEXT_SYNTAX.list().at_most(8, "join some lines"),
         /// The VAT or tax number.
-        tax_id: Option<Name> = TEXT.optional(),
+        tax_id: Option<Name> = TEXT_SYNTAX.optional(),
         /// Printed at the foot of each invoice to or from this account, such as bank details.
-        note: Option<Name> = TEXT.optional(),
+        note: Option<Name> = TEXT_SYNTAX.optional(),
         /// The account that issues this account's invoices. Without it, the account is not invoiced.
-        seller: Option<Name> = NAME.optional(),
+        seller: Option<Name> = NAME_SYNTAX.optional(),
         /// The tax that is added to this account's charges, in percent. To change it from a date, add a `tax`.
-        tax_percent: Decimal = AMOUNT.read_by(percent).or(Decimal::ZERO),
+        tax_percent: Decimal = AMOUNT_SYNTAX.read_by(percent).or(Decimal::ZERO),
         /// The name of that tax.
-        tax_name: Name = TEXT.or("VAT".into()),
+        tax_name: Name = TEXT_SYNTAX.or("VAT".into()),
         /// Days from the date of an invoice to its due date, up to 365.
-        due_days: u32 = COUNT.read_by(|value| whole(value, 0..=365)).or(30),
+        due_days: u32 = COUNT_SYNTAX.read_by(|value| whole(value, 0..=365)).or(30),
         /// The start of the invoice numbers that this account issues as a seller. Each series counts from 1.
-        series: Name = NAME.or("INV".into()),
+        series: Name = NAME_SYNTAX.or("INV".into()),
         /// The postcode, unless `address` has it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        postcode: Option<Name> = TEXT.optional().since(15),
+        postcode: Option<Name> = TEXT_SYNTAX.optional().since(15),
         /// The city, unless `address` has it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        city: Option<Name> = TEXT.optional().since(15),
+        city: Option<Name> = TEXT_SYNTAX.optional().since(15),
         /// The country of the address. A seller in the `US` splits calls by jurisdiction.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        country: Option<Country> = COUNTRY.optional().since(15),
+        country: Option<Country> = COUNTRY_SYNTAX.optional().since(15),
         /// The number in the company register.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        registration: Option<Name> = TEXT.optional().since(15),
+        registration: Option<Name> = TEXT_SYNTAX.optional().since(15),
         /// The customer's own reference, such as a purchase order.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        reference: Option<Name> = TEXT.optional().since(15),
+        reference: Option<Name> = TEXT_SYNTAX.optional().since(15),
         /// The seller's bank account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        iban: Option<Name> = Syntax::text("IBAN", iban).optional().since(15),
+        iban: Option<Name> = ValueSyntax::text("IBAN", iban).optional().since(15),
         /// The code of the seller's bank.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        bic: Option<Name> = NAME.called("BIC").optional().since(15),
+        bic: Option<Name> = NAME_SYNTAX.called("BIC").optional().since(15),
         /// The taxes on this account's charges, at most 200. They override `tax_percent` and the seller's `customer_tax`
         /// of the same name.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -74,26 +76,26 @@ table! {
             .since(15),
         /// The day on which the account's first invoice begins. Earlier charges count as invoiced elsewhere.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        first_day: Option<Wall> = DATE.optional().since(15),
+        first_day: Option<Wall> = DATE_SYNTAX.optional().since(15),
         /// The day of the month on which this seller's invoices for the previous month are
         /// [issued automatically](../billing/invoices.md#close-periods-automatically).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         close_day: Option<u32> = range(1..=28).optional().since(15),
         /// Whether this seller refuses to issue an invoice that lacks a legal detail. Otherwise it warns.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        require_details: bool = FLAG.or(false).since(15),
+        require_details: bool = BOOLEAN_SYNTAX.or(false).since(15),
         /// Whether the calls of this prepaid customer may also spend the part of its balance that is otherwise
         /// [reserved for tax](../billing/taxes.md#prepaid-accounts).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        may_spend_tax: bool = FLAG.or(false).since(16),
+        may_spend_tax: bool = BOOLEAN_SYNTAX.or(false).since(16),
         /// The [electronic address](../billing/invoice-formats.md#en-16931-xml), such as `9930:DE123456789`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        endpoint: Option<Name> = Syntax::text("SCHEME:ID", endpoint).optional().since(21),
+        endpoint: Option<Name> = ValueSyntax::text("SCHEME:ID", endpoint).optional().since(21),
     }
 }
 
 /// An electronic address, after its code of the EAS list (EN 16931 BT-34 and BT-49).
-fn endpoint(value: &Value<'_>) -> ValueResult<Name> {
+fn endpoint(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_valid = match text.split_once(':') {
         Some(("EM", address)) => super::mailer::is_mail_address(address),
@@ -112,7 +114,7 @@ fn endpoint(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// An IBAN without spaces, verified by its check digits (ISO 13616).
-fn iban(value: &Value<'_>) -> ValueResult<Name> {
+fn iban(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let iban = text(value)?.replace(' ', "").to_ascii_uppercase();
     let append = |rest: u32, sign: char| sign.to_digit(36).map(|it| (rest * if it < 10 { 10 } else { 100 } + it) % 97);
     if (15..=34).contains(&iban.len())

@@ -2,9 +2,9 @@
 
 use super::{Name, words};
 use crate::column::ReferenceKind;
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{COUNTRY, PHONE_NUMBER, TEXT};
+use crate::column::syntax::{COUNTRY_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX};
 use crate::column::table::{table, tagged};
 use crate::country::Country;
 use crate::digits::E164;
@@ -80,11 +80,11 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Location {
         /// ISO 3166 country code.
-        country: Country = COUNTRY.required(),
+        country: Country = COUNTRY_SYNTAX.required(),
         /// The other parts of the address.
         parts: BTreeMap<CivicPart, Name> = civic_parts(),
         /// The caller ID of emergency calls. If unset, the usual caller ID is sent.
-        callback: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::Number).optional(),
+        callback: Option<E164> = PHONE_NUMBER_SYNTAX.refers(ReferenceKind::Number).optional(),
     }
 }
 
@@ -110,9 +110,9 @@ impl fmt::Display for Location {
     }
 }
 
-fn civic_parts() -> Field<BTreeMap<CivicPart, Name>> {
-    let optional = |part: CivicPart, meaning| (part, TEXT.field().named(part.as_str(), meaning));
-    let required = |part: CivicPart, meaning| (part, TEXT.required().named(part.as_str(), meaning));
+fn civic_parts() -> FieldDeclaration<BTreeMap<CivicPart, Name>> {
+    let optional = |part: CivicPart, meaning| (part, TEXT_SYNTAX.field().named(part.as_str(), meaning));
+    let required = |part: CivicPart, meaning| (part, TEXT_SYNTAX.required().named(part.as_str(), meaning));
     let parts = tagged(vec![
         optional(
             CivicPart::State,

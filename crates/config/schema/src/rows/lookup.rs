@@ -1,11 +1,11 @@
 //! `[[lookup]]`: an external server that is queried about a call before it is routed.
 
 use super::{Gateway, Name, Transport, words};
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME, PASSWORD, PREFIXES, TEXT, keyword, number, seconds};
+use crate::column::syntax::{NAME_SYNTAX, PASSWORD_SYNTAX, PREFIX_LIST_SYNTAX, TEXT_SYNTAX, keyword, number, seconds};
 use crate::column::table::{table, tagged};
-use crate::column::value::{Value, ValueResult, http_url, problem, split_host_port, text, words};
+use crate::column::value::{SpannedTomlValue, ValueResult, http_url, problem, split_host_port, text, words};
 use crate::digits::Prefix;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -55,12 +55,12 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Lookup {
         /// Unique name. Lookups run one after the other, in the order of their names.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// `sip:HOST:PORT`, optionally with `;transport=tcp` or `tls`; an HTTP or HTTPS URL with `{called}` or
         /// `{caller}`; or for ENUM `dns:ZONE` or `dns://ADDRESS:PORT/ZONE`.
-        url: Name = TEXT.read_by(url).with_credentials().required(),
+        url: Name = TEXT_SYNTAX.read_by(url).with_credentials().required(),
         /// API key of an HTTP server. It replaces `{password}` in the URL, or else is sent as a bearer token.
-        password: Option<Name> = PASSWORD.optional(),
+        password: Option<Name> = PASSWORD_SYNTAX.optional(),
         /// The results to use. Others in an answer are ignored.
         provides: Vec<LookupResult> = keyword()
             .set()
@@ -70,13 +70,13 @@ table! {
         /// The calls that it applies to. Inbound calls are those to your DIDs.
         calls: LookupCalls = keyword().or(LookupCalls::Outbound).always_exported(),
         /// Restricts it to called numbers with these prefixes.
-        prefixes: Vec<Prefix> = PREFIXES.set(),
+        prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set(),
         /// Restricts it to calls from these trunks.
-        trunks: Vec<Name> = NAME.called("trunk names").set(),
+        trunks: Vec<Name> = NAME_SYNTAX.called("trunk names").set(),
         /// Restricts it to outbound calls of these accounts, and to calls to their DIDs.
-        accounts: Vec<Name> = NAME.called("account names").set(),
+        accounts: Vec<Name> = NAME_SYNTAX.called("account names").set(),
         /// The trunks that the server may choose. Required with `"route"`.
-        routes: Vec<Name> = NAME.called("trunk names").set(),
+        routes: Vec<Name> = NAME_SYNTAX.called("trunk names").set(),
         /// How long a call waits for the answer, in milliseconds.
         timeout_ms: u32 = number(10..=5000).or(Lookup::DEFAULT_TIMEOUT_MS),
         /// How long each node reuses an answer.
@@ -173,8 +173,10 @@ impl LookupServer {
     }
 }
 
-fn pointers() -> Field<Vec<(LookupResult, Name)>> {
-    let of = |result: LookupResult, meaning| (result, TEXT.read_by(pointer).field().named(result.field_key(), meaning));
+fn pointers() -> FieldDeclaration<Vec<(LookupResult, Name)>> {
+    let of = |result: LookupResult, meaning| {
+        (result, TEXT_SYNTAX.read_by(pointer).field().named(result.field_key(), meaning))
+    };
     let (signature, field) =
         of(LookupResult::Signature, "JSON Pointer to the Identity value, if it is not `/signature`");
     tagged(vec![
@@ -240,7 +242,7 @@ fn check_status_codes(row: &Lookup, server: Option<&LookupServer>, fields: &Fiel
     }
 }
 
-fn url(value: &Value<'_>) -> ValueResult<Name> {
+fn url(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let url = text(value)?;
     match LookupServer::of_url(url) {
         Some(LookupServer::Sip(_) | LookupServer::Enum { .. }) => Ok(url.into()),
@@ -266,7 +268,7 @@ fn url(value: &Value<'_>) -> ValueResult<Name> {
     }
 }
 
-fn pointer(value: &Value<'_>) -> ValueResult<Name> {
+fn pointer(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = words(value)?;
     if text.starts_with('/') {
         return Ok(text);

@@ -2,9 +2,11 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, HOST, NAME, PASSWORD, Syntax, TEXT, URL, keyword};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, HOST_SYNTAX, NAME_SYNTAX, PASSWORD_SYNTAX, TEXT_SYNTAX, URL_SYNTAX, ValueSyntax, keyword,
+};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, problem, split_host_port, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -26,39 +28,39 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Mailer {
         /// The name of this row.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The SMTP server. The default port is 587 for `starttls`, 465 for `implicit` and 25 for `off`.
-        server: Name = HOST.required(),
+        server: Name = HOST_SYNTAX.required(),
         /// How the connection is encrypted. The server's certificate is always verified.
         tls: MailTls = keyword().or(MailTls::StartTls),
         /// The user name for SMTP authentication.
-        username: Option<Name> = TEXT.optional(),
+        username: Option<Name> = TEXT_SYNTAX.optional(),
         /// The password of `username`. It is sent only over TLS.
-        password: Option<Name> = PASSWORD.optional(),
+        password: Option<Name> = PASSWORD_SYNTAX.optional(),
         /// The sender's address, which receives replies and bounces.
-        from: Name = MAIL_ADDRESS.required(),
+        from: Name = MAIL_ADDRESS_SYNTAX.required(),
         /// The sender's display name. Invoices have the name of their seller instead.
-        from_name: Option<Name> = TEXT.optional(),
+        from_name: Option<Name> = TEXT_SYNTAX.optional(),
         /// Whether each invoice and credit note is mailed when it is issued.
-        send_invoices: bool = FLAG.or(true),
+        send_invoices: bool = BOOLEAN_SYNTAX.or(true),
         /// The host name in EHLO, instead of the node's IP address.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        hello_name: Option<Name> = HOST.called("host name").optional().since(21),
+        hello_name: Option<Name> = HOST_SYNTAX.called("host name").optional().since(21),
         /// The HTTPS token endpoint, to [sign in with OAuth](../billing/mail.md#oauth) instead of a password.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        oauth_token_url: Option<Name> = URL.optional().since(21),
+        oauth_token_url: Option<Name> = URL_SYNTAX.optional().since(21),
         /// The ID of the OAuth client.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        oauth_client_id: Option<Name> = TEXT.optional().since(21),
+        oauth_client_id: Option<Name> = TEXT_SYNTAX.optional().since(21),
         /// The secret of the OAuth client.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        oauth_client_secret: Option<Name> = PASSWORD.optional().since(21),
+        oauth_client_secret: Option<Name> = PASSWORD_SYNTAX.optional().since(21),
         /// The scopes to request, separated by spaces.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        oauth_scope: Option<Name> = TEXT.optional().since(21),
+        oauth_scope: Option<Name> = TEXT_SYNTAX.optional().since(21),
         /// A refresh token of `username`. Without it, the client signs in as itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        oauth_refresh_token: Option<Name> = PASSWORD.optional().since(21),
+        oauth_refresh_token: Option<Name> = PASSWORD_SYNTAX.optional().since(21),
     }
 }
 
@@ -99,7 +101,7 @@ fn check(row: &Mailer, fields: &FieldReader<'_, '_>) {
     }
 }
 
-pub(super) const MAIL_ADDRESS: Syntax<Name> = Syntax::text("mail address", address).format("email");
+pub(super) const MAIL_ADDRESS_SYNTAX: ValueSyntax<Name> = ValueSyntax::text("mail address", address).format("email");
 
 /// Whether the text is a `Mailbox` of RFC 5321 §4.1.2 with an unquoted local part and a domain name.
 #[must_use]
@@ -112,7 +114,7 @@ pub fn is_mail_address(text: &str) -> bool {
     text.len() <= 254 && local.len() <= 64 && is_dotted(local, "!#$%&'*+-/=?^_`{|}~") && is_dotted(domain, "-")
 }
 
-fn address(value: &Value<'_>) -> ValueResult<Name> {
+fn address(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_mail_address(text) {
         return Ok(text.into());

@@ -1,11 +1,11 @@
 //! `[[group]]`: ring groups. `[[menu]]`: voice menus (IVR).
 
-use super::number::{DESTINATION, destination};
+use super::number::{DESTINATION_SYNTAX, destination};
 use super::{Destination, Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME, Syntax, TEXT, keyword, name_of, number, seconds};
+use crate::column::syntax::{NAME_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword, name_of, number, seconds};
 use crate::column::table::{distinct_tables, flattened, table};
-use crate::column::value::{Value, ValueResult, parsed, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, parsed, problem, text};
 use crate::holiday::Holiday;
 use crate::hours::Hours;
 use primitives::clock::Wall;
@@ -55,20 +55,20 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Group {
         /// Unique name of this group.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The account that owns the group.
         account: Option<Name> = name_of("account").optional(),
         /// 1 to 20 destinations to call.
         members: Vec<Destination> =
-            DESTINATION.called(r#"`"user:NAME"`, `"trunk:NAME"` or `"number:+…"`"#).read_by(member).set().required(),
+            DESTINATION_SYNTAX.called(r#"`"user:NAME"`, `"trunk:NAME"` or `"number:+…"`"#).read_by(member).set().required(),
         /// Whether the members ring at once or one after the other.
         ring: Ring = keyword().or(Ring::All),
         /// How long each member may ring.
         ring_seconds: u32 = seconds(1..=3600).or(20),
         /// Where the call goes if no member answers.
-        on_failure: Option<Destination> = ONWARD_DESTINATION.optional(),
+        on_failure: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// The opening hours; always open without them.
-        opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
+        opening: Option<OpeningHours> = flattened().convert(OpeningHoursFields::stored, OpeningHoursFields::of).optional(),
     }
 }
 
@@ -89,7 +89,7 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Menu {
         /// Unique name of this menu.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The account that owns the menu.
         account: Option<Name> = name_of("account").optional(),
         /// Played first, and again for each retry. A digit interrupts it.
@@ -105,9 +105,9 @@ table! {
         invalid_prompt: Option<Name> = name_of("announcement").optional(),
         /// Where the call goes if the retries are used up or the chosen destination does not answer. Without it, Tandem
         /// hangs up.
-        on_failure: Option<Destination> = ONWARD_DESTINATION.optional(),
+        on_failure: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// The opening hours; always open without them.
-        opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
+        opening: Option<OpeningHours> = flattened().convert(OpeningHoursFields::stored, OpeningHoursFields::of).optional(),
     }
 }
 
@@ -117,9 +117,9 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct MenuOption {
         /// 1 to 16 of the keys `0` to `9`, `*` and `#`.
-        digits: Name = TEXT.read_by(digits).required(),
+        digits: Name = TEXT_SYNTAX.read_by(digits).required(),
         /// Where the call goes.
-        to: Destination = ONWARD_DESTINATION.required(),
+        to: Destination = ONWARD_DESTINATION_SYNTAX.required(),
     }
 }
 
@@ -147,20 +147,20 @@ fn fallbacks<'r>(
 table! {
     /// [`OpeningHours`] as written.
     #[derive(Clone, PartialEq)]
-    struct OpeningKeys {
+    struct OpeningHoursFields {
         /// Opening hours, as for a [route](#planroute): `"Mon-Fri 08:00-18:00 Europe/Berlin"`. Always open if unset.
-        hours: Option<Hours> = Syntax::text("text", parsed).optional(),
+        hours: Option<Hours> = ValueSyntax::text("text", parsed).optional(),
         /// Where calls go outside `hours`. Required with `hours`.
-        on_closed: Option<Destination> = ONWARD_DESTINATION.optional(),
+        on_closed: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// Up to 100 closed days, in the time zone of `hours`: `"2027-03-26"`, `"12-25"` for every year, or a range such
         /// as `"12-24..01-01"`.
-        holidays: Vec<Holiday> = HOLIDAY.set().at_most(100, "remove past ones").since(19),
+        holidays: Vec<Holiday> = HOLIDAY_SYNTAX.set().at_most(100, "remove past ones").since(19),
     }
 }
 
-const HOLIDAY: Syntax<Holiday> = Syntax::text("dates", parsed);
+const HOLIDAY_SYNTAX: ValueSyntax<Holiday> = ValueSyntax::text("dates", parsed);
 
-impl OpeningKeys {
+impl OpeningHoursFields {
     fn stored(self, fields: &FieldReader<'_, '_>) -> Option<OpeningHours> {
         match (fields.has("hours"), fields.has("on_closed")) {
             (true, false) => fields.wrong("hours", "`hours` needs `on_closed`", "write where calls go at other times"),
@@ -192,7 +192,7 @@ fn check_option(option: &MenuOption, earlier: &[MenuOption], fields: &FieldReade
     }
 }
 
-fn digits(value: &Value<'_>) -> ValueResult<Name> {
+fn digits(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let digits = text(value)?;
     if (1..=Menu::MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|key| b"0123456789*#".contains(&key)) {
         return Ok(digits.into());
@@ -202,7 +202,7 @@ fn digits(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// Something that rings. Anything else would answer at once, and take every call from the other members.
-fn member(value: &Value<'_>) -> ValueResult<Destination> {
+fn member(value: &SpannedTomlValue<'_>) -> ValueResult<Destination> {
     let member = destination(value)?;
     if matches!(member, Destination::User(_) | Destination::Trunk(_) | Destination::Number(_)) {
         return Ok(member);
@@ -211,10 +211,10 @@ fn member(value: &Value<'_>) -> ValueResult<Destination> {
     problem(value, format!("`{member}` cannot be a member"), hint)
 }
 
-pub(super) const ONWARD_DESTINATION: Syntax<Destination> = DESTINATION.read_by(onward);
+pub(super) const ONWARD_DESTINATION_SYNTAX: ValueSyntax<Destination> = DESTINATION_SYNTAX.read_by(onward);
 
 /// A destination other than a plan, which would route the number of whichever DID led here.
-fn onward(value: &Value<'_>) -> ValueResult<Destination> {
+fn onward(value: &SpannedTomlValue<'_>) -> ValueResult<Destination> {
     let to = destination(value)?;
     if matches!(to, Destination::Plan(_)) {
         return problem(value, format!("`{to}` names no number to call"), "write `number:+…`");

@@ -2,13 +2,16 @@
 
 use super::{Location, Name, Recording, is_name};
 use crate::column::CustomerRight;
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::output::RowOutput;
-use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, TIME, keyword, name_of, seconds};
+use crate::column::output::TomlRowOutput;
+use crate::column::syntax::{
+    ANY_STRING_SYNTAX, BOOLEAN_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, ValueSyntax, keyword,
+    name_of, seconds,
+};
 use crate::column::table::{DeclaredTable, flattened, nested, table};
-use crate::column::value::{Value, ValueResult, problem, text, words};
-use crate::column::{ReferenceKind, Section};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text, words};
+use crate::column::{ReferenceKind, TableDescription};
 use crate::country::code_of;
 use crate::digits::{E164, Prefix, serde_by_text};
 use crate::routing_number::{ParseRoutingNumberError, RoutingNumber};
@@ -153,11 +156,11 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Number {
         /// The DID. Must be unique.
-        number: E164 = PHONE_NUMBER.required(),
+        number: E164 = PHONE_NUMBER_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// The account that owns the DID.
         account: Option<Name> = name_of("account").optional(),
         /// Destination of calls to the DID. A forwarding chain may contain at most 8 DIDs.
@@ -172,12 +175,12 @@ table! {
         on_failure: Option<Destination> = did_destination().optional(),
         /// Fallbacks by failure reason.
         #[serde(default)]
-        by_reason: Option<Box<ByReason>> = flattened().if_any_set(),
+        by_reason: Option<Box<FallbackDestinations>> = flattened().if_any_set(),
         /// Ring timeout for `to`, 30 by default if `on_no_answer` is set. For a group, a written value replaces the
         /// group's own.
         ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(CustomerRight::Forwarding),
         /// The address as free text, for your own records. It is not sent with calls.
-        emergency_address: Option<String> = STRING.read_by(|value| Ok(words(value)?.to_string())).optional(),
+        emergency_address: Option<String> = ANY_STRING_SYNTAX.read_by(|value| Ok(words(value)?.to_string())).optional(),
         /// The address and callback number for emergency calls that present this DID.
         #[serde(default)]
         location: Option<Arc<Location>> = nested().optional().since(12),
@@ -188,24 +191,24 @@ table! {
         /// A `to` outside the account, such as a stream, that the customer has replaced and
         /// [may restore](resources.md#tokens-of-an-account). Tandem maintains it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        original_to: Option<Box<Destination>> = DESTINATION.field().boxed().optional().since(17),
+        original_to: Option<Box<Destination>> = DESTINATION_SYNTAX.field().boxed().optional().since(17),
         /// Makes the DID a [block](../routing/numbers.md#did-blocks) that also has every longer number that begins
         /// with it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        open_length: bool = FLAG.or(false).since(18),
+        open_length: bool = BOOLEAN_SYNTAX.or(false).since(18),
         /// A name such as "Reception" or "London", which the customer sees. Listings can filter by it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        label: Option<Name> = TEXT.optional().since(19).customer_may_change(CustomerRight::Forwarding),
+        label: Option<Name> = TEXT_SYNTAX.optional().since(19).customer_may_change(CustomerRight::Forwarding),
         /// Its place in the [life cycle](../routing/number-stock.md). Only `active` and `porting_in` are in service.
         #[serde(default, skip_serializing_if = "NumberStatus::is_active")]
         status: NumberStatus = keyword().or(NumberStatus::Active).since(19),
         /// When a reserved or quarantined DID becomes free.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        until: Option<Wall> = TIME.optional().since(19),
+        until: Option<Wall> = TIMESTAMP_SYNTAX.optional().since(19),
         /// The user or trunk that gets the DID's [texts](../partners/messages.md), wherever its calls go.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         texts_to: Option<Box<Destination>> =
-            DESTINATION.field().boxed().optional().since(21).customer_may_change(CustomerRight::Forwarding),
+            DESTINATION_SYNTAX.field().boxed().optional().since(21).customer_may_change(CustomerRight::Forwarding),
     }
 }
 
@@ -322,7 +325,7 @@ impl Number {
 table! {
     /// Fallback destinations by the reason that `to` failed. Few DIDs have any.
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-    pub struct ByReason {
+    pub struct FallbackDestinations {
         /// Forwarding destination when `to` is busy or declines the call.
         busy: Option<Destination> = did_destination().optional().key("on_busy").since(4),
         /// Forwarding destination when `to` rings but does not answer.
@@ -339,7 +342,7 @@ table! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Ported {
         /// The ported number.
-        number: E164 = PHONE_NUMBER.required(),
+        number: E164 = PHONE_NUMBER_SYNTAX.required(),
         /// The [routing number](../routing/numbers.md#routing-numbers): a location routing number (LRN) such as
         /// `"+13035550100"`, or a network code such as `"D123"`.
         lrn: RoutingNumber = routing_number().required(),
@@ -353,12 +356,12 @@ table! {
     #[derive(Clone, PartialEq)]
     struct Dno {
         /// A number that never places calls.
-        number: E164 = PHONE_NUMBER.required(),
+        number: E164 = PHONE_NUMBER_SYNTAX.required(),
     }
 }
 
-pub(super) const DESTINATION: Syntax<Destination> =
-    Syntax::text("destination", destination).refers(ReferenceKind::Destination);
+pub(super) const DESTINATION_SYNTAX: ValueSyntax<Destination> =
+    ValueSyntax::text("destination", destination).refers(ReferenceKind::Destination);
 const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
     r#"`"menu:NAME"`, `"queue:NAME"`, `"room:NAME"`, `"voicemail:USER"`, `"stream:NAME"` or `"announcement:NAME"`"#
@@ -387,24 +390,24 @@ impl Ported {
     }
 }
 
-fn routing_number() -> Field<RoutingNumber> {
+fn routing_number() -> FieldDeclaration<RoutingNumber> {
     /// In TOML, a network code has a letter, or a digit directly after its quote.
-    const NETWORK_CODE_MARKERS: [&str; 16] =
+    const PORTING_CODE_TOML_MARKERS: [&str; 16] =
         ["A", "B", "C", "D", "E", "F", "\"0", "\"1", "\"2", "\"3", "\"4", "\"5", "\"6", "\"7", "\"8", "\"9"];
-    fn read(value: &Value<'_>) -> ValueResult<RoutingNumber> {
+    fn read(value: &SpannedTomlValue<'_>) -> ValueResult<RoutingNumber> {
         let text = text(value)?;
         match crate::phone::read(text).map(RoutingNumber::from).or_else(|| text.parse().ok()) {
             Some(number) => Ok(number),
             None => problem(value, format!("{text:?} is not a routing number"), ParseRoutingNumberError),
         }
     }
-    NETWORK_CODE_MARKERS
+    PORTING_CODE_TOML_MARKERS
         .into_iter()
-        .fold(Syntax::text("routing number", read).field(), |field, part| field.value_since(part, 18))
+        .fold(ValueSyntax::text("routing number", read).field(), |field, part| field.value_since(part, 18))
 }
 
-fn did_destination() -> Field<Destination> {
-    DESTINATION
+fn did_destination() -> FieldDeclaration<Destination> {
+    DESTINATION_SYNTAX
         .called("same as `to`")
         .field()
         .value_since("announcement:", 10)
@@ -412,7 +415,7 @@ fn did_destination() -> Field<Destination> {
 }
 
 /// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.
-pub(super) fn destination(value: &Value<'_>) -> ValueResult<Destination> {
+pub(super) fn destination(value: &SpannedTomlValue<'_>) -> ValueResult<Destination> {
     let text = text(value)?;
     let bare: String = text.split_whitespace().collect();
     if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read).map(crate::phone::normalised) {
@@ -434,7 +437,7 @@ pub(super) fn destination(value: &Value<'_>) -> ValueResult<Destination> {
 
 /// A row of the DNO list is stored as its number alone.
 impl DeclaredTable for E164 {
-    fn section() -> &'static Section {
+    fn section() -> &'static TableDescription {
         Dno::section()
     }
 
@@ -442,7 +445,7 @@ impl DeclaredTable for E164 {
         Dno::read(fields).map(|row| row.number)
     }
 
-    fn write(&self, output: &mut RowOutput) {
+    fn write(&self, output: &mut TomlRowOutput) {
         Dno { number: *self }.write(output);
     }
 }

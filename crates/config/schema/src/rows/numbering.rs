@@ -4,9 +4,11 @@
 //! Trunks and SIP users inherit unset values from their account. By default, numbers are international.
 
 use super::{Name, words};
-use crate::column::syntax::{COUNTRY, FLAG, HOST, Syntax, keyword, linked_keyword, one_of};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, COUNTRY_SYNTAX, HOST_SYNTAX, ValueSyntax, keyword, linked_keyword, one_of,
+};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, parsed, prefix, problem};
+use crate::column::value::{SpannedTomlValue, ValueResult, parsed, prefix, problem};
 use crate::country::Country;
 use crate::digits::{Prefix, serde_by_text};
 use crate::routing_number::PortingPrefix;
@@ -106,10 +108,10 @@ table! {
     #[serde(default)]
     pub struct Numbering {
         /// The peer's country, such as `"GB"` or `"US"`.
-        country: Option<Country> = COUNTRY.called("two letters (ISO 3166)").optional(),
+        country: Option<Country> = COUNTRY_SYNTAX.called("two letters (ISO 3166)").optional(),
         /// Area code added to locally dialled numbers, without the leading `0` or `1`: `"20"` for London, `"202"` for
         /// Washington.
-        area_code: Option<Prefix> = Syntax::text("digits", area_code).optional(),
+        area_code: Option<Prefix> = ValueSyntax::text("digits", area_code).optional(),
         /// Formats accepted from the peer in addition to `+` numbers. Other numbers are rejected with 404 and a
         /// `Reason` header that explains the rule.
         dials: Vec<Dials> =
@@ -128,10 +130,10 @@ table! {
         /// name at that peer.
         identity: Vec<Identity> = keyword().set().unset("From and P-Asserted-Identity"),
         /// Whether callers' display names are sent to the peer.
-        names: Option<bool> = FLAG.optional().unset("sent"),
+        names: Option<bool> = BOOLEAN_SYNTAX.optional().unset("sent"),
         /// Host part of From and of other URIs sent to the peer.
         domain: Option<Name> =
-            HOST.called("host").optional().unset("the registrar's domain, otherwise the node's address"),
+            HOST_SYNTAX.called("host").optional().unset("the registrar's domain, otherwise the node's address"),
         /// What a registered PBX receives in the Request-URI: its registered contact, or the called number.
         request_uri: Option<RequestUri> = keyword().optional().unset("the contact"),
         /// How the peer receives the [routing number](../routing/numbers.md#sending-routing-numbers) of a ported
@@ -141,7 +143,7 @@ table! {
         /// The [network codes](../routing/numbers.md#receiving-porting-prefixes) that the peer puts before ported
         /// numbers, such as `["10xxx"]`.
         #[serde(skip_serializing_if = "Vec::is_empty")]
-        porting_prefixes: Vec<PortingPrefix> = Syntax::text("patterns", parsed).set().since(18),
+        porting_prefixes: Vec<PortingPrefix> = ValueSyntax::text("patterns", parsed).set().since(18),
     }
 }
 
@@ -215,7 +217,7 @@ impl fmt::Debug for Extension {
 
 serde_by_text!(Extension, "a short number");
 
-fn area_code(value: &Value<'_>) -> ValueResult<Prefix> {
+fn area_code(value: &SpannedTomlValue<'_>) -> ValueResult<Prefix> {
     let code = prefix(value)?;
     if (1..=6).contains(&code.len()) && code.symbols().all(|sign| sign.is_ascii_digit()) {
         return Ok(code);

@@ -4,24 +4,26 @@ use super::Name;
 use crate::DEFAULT_REALM;
 use crate::column::CustomerRight;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{PASSWORD, Syntax};
+use crate::column::syntax::{PASSWORD_SYNTAX, ValueSyntax};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, problem, text};
-use primitives::secret::{Algorithm, Ha1};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
+use primitives::secret::{DigestAlgorithm, Ha1};
 
-pub(super) const MD5_HASH: Syntax<String> = Syntax::text("32 hexadecimal digits", |value| hash(value, 32));
-pub(super) const SHA256_HASH: Syntax<String> = Syntax::text("64 hexadecimal digits", |value| hash(value, 64));
+pub(super) const MD5_HASH_SYNTAX: ValueSyntax<String> =
+    ValueSyntax::text("32 hexadecimal digits", |value| hash(value, 32));
+pub(super) const SHA256_HASH_SYNTAX: ValueSyntax<String> =
+    ValueSyntax::text("64 hexadecimal digits", |value| hash(value, 64));
 
 table! {
     /// A password or its hashes, as written.
     #[derive(Clone, PartialEq)]
     pub(super) struct Password {
         /// Digest password. Only its hashes are stored.
-        password: Option<Name> = PASSWORD.optional().customer_may_change(CustomerRight::Passwords),
+        password: Option<Name> = PASSWORD_SYNTAX.optional().customer_may_change(CustomerRight::Passwords),
         /// Alternative to `password`: the MD5 hash of `username:tandem:password`.
-        ha1: Option<String> = MD5_HASH.secret().optional(),
+        ha1: Option<String> = MD5_HASH_SYNTAX.secret().optional(),
         /// The SHA-256 equivalent of `ha1`, set in addition to it.
-        ha1_sha256: Option<String> = SHA256_HASH.secret().optional(),
+        ha1_sha256: Option<String> = SHA256_HASH_SYNTAX.secret().optional(),
     }
 }
 
@@ -53,7 +55,7 @@ impl Password {
 }
 
 /// Checks that a password given as hashes includes the one of its digest algorithm.
-pub(super) fn check_digest(ha1: Option<&Ha1>, digest: Algorithm, fields: &FieldReader<'_, '_>) {
+pub(super) fn check_digest(ha1: Option<&Ha1>, digest: DigestAlgorithm, fields: &FieldReader<'_, '_>) {
     if ha1.is_some_and(|ha1| ha1.under(digest).is_none()) {
         fields.wrong(
             "digest",
@@ -63,7 +65,7 @@ pub(super) fn check_digest(ha1: Option<&Ha1>, digest: Algorithm, fields: &FieldR
     }
 }
 
-fn hash(value: &Value<'_>, length: usize) -> ValueResult<String> {
+fn hash(value: &SpannedTomlValue<'_>, length: usize) -> ValueResult<String> {
     let text = text(value)?;
     if text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(text.to_ascii_lowercase());

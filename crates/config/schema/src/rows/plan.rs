@@ -2,12 +2,15 @@
 
 use super::RoutePolicy;
 use super::{Name, words};
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, HOURS, NAME, PER_MINUTE, PREFIX, Syntax, TEXT, keyword, name_of, range, seconds};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, NAME_SYNTAX, OPENING_HOURS_SYNTAX, PER_MINUTE_PRICE_SYNTAX, PREFIX_SYNTAX, TEXT_SYNTAX,
+    ValueSyntax, keyword, name_of, range, seconds,
+};
 use crate::column::table::flattened;
 use crate::column::table::{implied, table, tables};
-use crate::column::value::{Value, ValueResult, money, one_prefix, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, money, one_prefix, problem, text};
 use crate::country::code_of;
 use crate::digits::Prefix;
 use crate::hours::Hours;
@@ -37,23 +40,23 @@ table! {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct PlanHead {
         /// Unique plan name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// How the trunks of a route are ordered. See [least-cost routing (LCR)](#least-cost-routing) and
         /// [quality-based routing](#quality-based-routing).
         order: Order = keyword().or(Order::Priority).always_exported(),
         /// Minimum margin. Trunks on which a call would earn less are skipped.
-        margin: Option<Decimal> = PER_MINUTE
+        margin: Option<Decimal> = PER_MINUTE_PRICE_SYNTAX
             .called(r#"amount per minute, or a percentage of the sell price such as `"5%"`"#)
             .read_by(money)
             .optional()
             .only_if(|fields| !has_percent_margin(fields)),
         /// Minimum margin as a percentage of the sell price. Mutually exclusive with `margin`.
         #[serde(default)]
-        margin_percent: Option<Decimal> = Syntax::new("percentage", percentage, |percent| format!("{percent}%"))
+        margin_percent: Option<Decimal> = ValueSyntax::new("percentage", percentage, |percent| format!("{percent}%"))
             .optional()
             .key("margin")
             .only_if(has_percent_margin)
@@ -86,7 +89,7 @@ table! {
             .label("names or [tables](#trunks-of-a-route)"),
         /// Time-of-day schedule, such as `"Mon-Fri 08:00-18:00 Europe/Berlin"` or `"daily 22:00-06:00 Europe/London"`.
         /// Separate several periods with `;`. If unset, the route is always active.
-        hours: Option<Hours> = HOURS.optional(),
+        hours: Option<Hours> = OPENING_HOURS_SYNTAX.optional(),
         /// Restricts the route to callers in this [zone](#zone), or to those without a valid caller ID. Other callers
         /// use the prefix's route without `origin`, or else a shorter prefix.
         #[serde(default)]
@@ -115,23 +118,25 @@ table! {
         /// Allow a call to be routed back to its ingress trunk. A call that a DID forwards to another number does not
         /// need it. If the ingress account has a `sell_deck`, this also allows that account's other trunks that have a
         /// `buy_deck`.
-        hairpin: bool = FLAG.or(false),
+        hairpin: bool = BOOLEAN_SYNTAX.or(false),
         /// The percentage of the route's calls that try this trunk first, whatever the `order`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         percent: Option<u16> = range(1..=100).optional().since(21),
     }
 }
 
-fn route_prefix() -> Field<Prefix> {
-    fn read(value: &Value<'_>) -> ValueResult<Prefix> {
+fn route_prefix() -> FieldDeclaration<Prefix> {
+    fn read(value: &SpannedTomlValue<'_>) -> ValueResult<Prefix> {
         let has_country = |text: &&str| !text.starts_with('+') && code_of(Prefix::leading(text)).is_some();
         let code = || Prefix::of_route(text(value).ok().filter(has_country)?).ok();
         one_prefix(value, "plan.route").or_else(|problem| code().ok_or(problem))
     }
-    ["C", "D", "E", "F"].into_iter().fold(PREFIX.read_by(read).field(), |field, digit| field.value_since(digit, 18))
+    ["C", "D", "E", "F"]
+        .into_iter()
+        .fold(PREFIX_SYNTAX.read_by(read).field(), |field, digit| field.value_since(digit, 18))
 }
 
-fn routes() -> Field<Vec<Route>> {
+fn routes() -> FieldDeclaration<Vec<Route>> {
     tables("routes").named("route", "The plan's routes, written as `[[plan.route]]`")
 }
 
@@ -159,7 +164,7 @@ fn has_percent_margin(fields: &FieldReader<'_, '_>) -> bool {
     fields.text("margin").is_some_and(|text| text.trim_end().ends_with('%'))
 }
 
-fn percentage(value: &Value<'_>) -> ValueResult<Decimal> {
+fn percentage(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     let percent = text(value)?.trim_end().strip_suffix('%').unwrap_or_default();
     match Decimal::from_str_exact(percent.trim()) {
         Ok(percent) if percent <= Decimal::ONE_HUNDRED => Ok(percent),

@@ -1,10 +1,10 @@
 //! `[[port]]`: orders that move numbers from or to another carrier.
 
-use super::number::{DESTINATION, Destination};
+use super::number::{DESTINATION_SYNTAX, Destination};
 use super::schedule::{RowAction, Schedule, ScheduledChange};
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME, PHONE_NUMBER, TEXT, TIME, keyword, name_of};
+use crate::column::syntax::{NAME_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, keyword, name_of};
 use crate::column::table::table;
 use crate::digits::E164;
 use primitives::clock::Wall;
@@ -44,27 +44,27 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct PortOrder {
         /// Unique name of this order.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Whether the numbers arrive or leave.
         direction: PortDirection = keyword().required(),
         /// The customer, who can read the order.
         account: Name = name_of("account").required(),
         /// 1 to 1,000 numbers.
-        numbers: Vec<E164> = PHONE_NUMBER.set().required().at_most(PortOrder::MAX_NUMBERS, "use several orders"),
+        numbers: Vec<E164> = PHONE_NUMBER_SYNTAX.set().required().at_most(PortOrder::MAX_NUMBERS, "use several orders"),
         /// The destination of the DIDs that a port-in creates.
-        to: Option<Destination> = DESTINATION.optional(),
+        to: Option<Destination> = DESTINATION_SYNTAX.optional(),
         /// The losing or gaining carrier.
-        other_carrier: Option<Name> = TEXT.optional(),
+        other_carrier: Option<Name> = TEXT_SYNTAX.optional(),
         /// `confirmed` schedules the cut-over, and `completed` makes it now.
         status: PortStatus = keyword().or(PortStatus::Requested).always_exported(),
         /// The time that the customer has asked for.
-        requested_at: Option<Wall> = TIME.optional(),
+        requested_at: Option<Wall> = TIMESTAMP_SYNTAX.optional(),
         /// The agreed time of the cut-over (firm order commitment). Required while `confirmed`.
-        confirmed_at: Option<Wall> = TIME.optional(),
+        confirmed_at: Option<Wall> = TIMESTAMP_SYNTAX.optional(),
         /// Why the order was rejected or cancelled. Required while `rejected`.
-        reason: Option<Name> = TEXT.optional(),
+        reason: Option<Name> = TEXT_SYNTAX.optional(),
         /// Your own or the carrier's reference. The API can filter by it.
-        external_id: Option<Name> = TEXT.optional().provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().provider_only(),
     }
 }
 

@@ -1,14 +1,14 @@
 //! `[[queue]]`: call queues. `[[room]]`: conference rooms.
 
 use super::Extension;
-use super::menu::ONWARD_DESTINATION;
-use super::user::EXTENSION;
-use super::user::USER_REFERENCE;
+use super::menu::ONWARD_DESTINATION_SYNTAX;
+use super::user::EXTENSION_SYNTAX;
+use super::user::USER_REFERENCE_SYNTAX;
 use super::{Destination, Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, NAME, PASSWORD, keyword, name_of, number, seconds};
+use crate::column::syntax::{BOOLEAN_SYNTAX, NAME_SYNTAX, PASSWORD_SYNTAX, keyword, name_of, number, seconds};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -28,13 +28,13 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Queue {
         /// Unique name of this queue.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The account that owns the queue.
         account: Option<Name> = name_of("account").optional(),
         /// The SIP users that are logged in, up to 200.
-        agents: Vec<Name> = USER_REFERENCE.set().at_most(200, "split the queue"),
+        agents: Vec<Name> = USER_REFERENCE_SYNTAX.set().at_most(200, "split the queue"),
         /// The agents that take no calls at present.
-        paused: Vec<Name> = USER_REFERENCE.set(),
+        paused: Vec<Name> = USER_REFERENCE_SYNTAX.set(),
         /// Whether the agent that has been idle longest rings, or up to 20 free agents at once.
         ring: Distribution = keyword().or(Distribution::LongestIdle),
         /// How long an agent may ring.
@@ -48,10 +48,10 @@ table! {
         /// How long a caller waits before it overflows. An agent that is ringing may still answer.
         max_wait_seconds: u32 = seconds(1..=3600).or(600),
         /// Where a caller goes that overflows. Without it, the call ends.
-        on_overflow: Option<Destination> = ONWARD_DESTINATION.optional(),
+        on_overflow: Option<Destination> = ONWARD_DESTINATION_SYNTAX.optional(),
         /// The number that the account's phones dial, or transfer a call to, such as `"500"`. The account needs a DID.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        extension: Option<Extension> = EXTENSION.optional().since(21),
+        extension: Option<Extension> = EXTENSION_SYNTAX.optional().since(21),
     }
 }
 
@@ -70,20 +70,20 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Room {
         /// Unique name of this room.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The account that owns the room.
         account: Option<Name> = name_of("account").optional(),
         /// The 6 to 12 digits that a participant enters. Without them, every caller joins.
-        pin: Option<Name> = PASSWORD.read_by(pin).optional(),
+        pin: Option<Name> = PASSWORD_SYNTAX.read_by(pin).optional(),
         /// The digits that a moderator enters instead.
-        moderator_pin: Option<Name> = PASSWORD.read_by(pin).optional(),
+        moderator_pin: Option<Name> = PASSWORD_SYNTAX.read_by(pin).optional(),
         /// Participants hear music until a moderator has joined.
-        wait_for_moderator: bool = FLAG.or(false),
+        wait_for_moderator: bool = BOOLEAN_SYNTAX.or(false),
         /// The most participants. The first moderator can also join a full room.
         max_participants: u32 = number(2..=500).or(25),
         /// The number that the account's phones dial, or transfer a call to, such as `"600"`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        extension: Option<Extension> = EXTENSION.optional().since(21),
+        extension: Option<Extension> = EXTENSION_SYNTAX.optional().since(21),
     }
 }
 
@@ -110,7 +110,7 @@ fn check_room(row: &Room, fields: &FieldReader<'_, '_>) {
 }
 
 /// A shorter PIN could be guessed in a few days, although wrong ones are limited.
-fn pin(value: &Value<'_>) -> ValueResult<Name> {
+fn pin(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let pin = text(value)?;
     if (6..=Room::MAX_PIN_DIGITS).contains(&pin.len()) && pin.bytes().all(|key| key.is_ascii_digit()) {
         return Ok(pin.into());

@@ -3,7 +3,7 @@
 use super::Name;
 use crate::column::ReferenceKind;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, NAME};
+use crate::column::syntax::{BOOLEAN_SYNTAX, NAME_SYNTAX};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
@@ -14,13 +14,13 @@ table! {
     #[serde(default)]
     pub struct Recording {
         /// [Records](../media/recording.md) the trunk's calls, in both directions.
-        record: bool = FLAG.or(false).since(13),
+        record: bool = BOOLEAN_SYNTAX.or(false).since(13),
         /// The trunk of an external recorder that receives these calls by [SIPREC](../media/siprec.md).
-        siprec: Option<Name> = NAME.refers(ReferenceKind::Table("trunk")).optional().since(13),
+        siprec: Option<Name> = NAME_SYNTAX.refers(ReferenceKind::Table("trunk")).optional().since(13),
         /// Ends a call that cannot be recorded, except an emergency call.
-        record_required: bool = FLAG.or(false),
+        record_required: bool = BOOLEAN_SYNTAX.or(false),
         /// The announcement that both parties hear when recording starts.
-        record_notice: Option<Name> = NAME.optional(),
+        record_notice: Option<Name> = NAME_SYNTAX.optional(),
     }
 }
 

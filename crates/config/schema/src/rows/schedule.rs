@@ -2,7 +2,7 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, NAME, TEXT, TIME, keyword};
+use crate::column::syntax::{BOOLEAN_SYNTAX, NAME_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, keyword};
 use crate::column::table::{table, tables};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -27,18 +27,18 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Schedule {
         /// Unique name of this schedule.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// When the changes are made.
-        at: Wall = TIME.required(),
+        at: Wall = TIMESTAMP_SYNTAX.required(),
         /// 1 to 1,000 changes, applied in order.
         changes: Vec<ScheduledChange> =
             tables("changes").required().at_most(Schedule::MAX_CHANGES, "use several schedules"),
         /// Allows what a request needs
         /// [`confirm`, `move` or `allow_foreign`](resources.md#parameters-and-headers-of-a-change) for, such as
         /// removing a limit or ending a suspension.
-        confirm: bool = FLAG.or(false),
+        confirm: bool = BOOLEAN_SYNTAX.or(false),
         /// Why the changes were not made. Tandem sets it, and does not try again until it is removed.
-        error: Option<Name> = TEXT.optional(),
+        error: Option<Name> = TEXT_SYNTAX.optional(),
     }
 }
 
@@ -58,14 +58,14 @@ table! {
         /// Like PATCH, POST or DELETE on the row's [resource](resources.md).
         action: RowAction = keyword().required(),
         /// The table as in its URL, such as `"numbers"`.
-        table: Name = TEXT.read_by(ScheduledChange::read_table).required(),
+        table: Name = TEXT_SYNTAX.read_by(ScheduledChange::read_table).required(),
         /// The deck of a rate, or the plan of a route.
-        parent: Option<Name> = NAME.optional(),
+        parent: Option<Name> = NAME_SYNTAX.optional(),
         /// The row's [key](resources.md#keys). Required to patch or delete.
-        key: Option<Name> = TEXT.optional(),
+        key: Option<Name> = TEXT_SYNTAX.optional(),
         /// The new row or the merge patch, such as `'{"to": "trunk:acme-pbx"}'`. It cannot contain a password or
         /// secret.
-        row: Option<Name> = TEXT.called("JSON object in a string").read_by(ScheduledChange::read_row).optional(),
+        row: Option<Name> = TEXT_SYNTAX.called("JSON object in a string").read_by(ScheduledChange::read_row).optional(),
     }
 }
 

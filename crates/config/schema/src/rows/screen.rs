@@ -3,9 +3,12 @@
 
 use super::Name;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{COUNTRY, FLAG, NAME, PHONE_NUMBER, PREFIX, PREFIXES, TEXT, number};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, COUNTRY_SYNTAX, NAME_SYNTAX, PHONE_NUMBER_SYNTAX, PREFIX_LIST_SYNTAX, PREFIX_SYNTAX, TEXT_SYNTAX,
+    number,
+};
 use crate::column::table::{nested, table, tables};
-use crate::column::value::{Value, ValueResult, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
 use crate::country::Country;
 use crate::digits::{E164, Prefix};
 use serde::{Deserialize, Serialize};
@@ -17,18 +20,18 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     pub struct Screen {
         /// Unique name of this `[[screen]]`.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// Calls to numbers with these prefixes are rejected with 403.
-        block_called: Vec<Prefix> = PREFIXES.set(),
+        block_called: Vec<Prefix> = PREFIX_LIST_SYNTAX.set(),
         /// Calls from numbers with these prefixes are rejected with 403, or with 603 if a screen has `redress`.
-        block_caller: Vec<Prefix> = PREFIXES.set(),
+        block_caller: Vec<Prefix> = PREFIX_LIST_SYNTAX.set(),
         /// Also rejects calls from [numbers that cannot exist](../routing/call-blocking.md#invalid-caller-ids).
         #[serde(default)]
-        block_invalid_callers: bool = FLAG.or(false).since(12),
+        block_invalid_callers: bool = BOOLEAN_SYNTAX.or(false).since(12),
         /// Where a blocked caller can object.
         #[serde(default)]
         redress: Option<Box<Redress>> = nested().optional().since(12),
@@ -45,11 +48,11 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     pub struct Redress {
         /// An HTTPS URL.
-        url: Option<Name> = TEXT.read_by(url).optional(),
+        url: Option<Name> = TEXT_SYNTAX.read_by(url).optional(),
         /// A phone number.
-        tel: Option<E164> = PHONE_NUMBER.optional(),
+        tel: Option<E164> = PHONE_NUMBER_SYNTAX.optional(),
         /// An email address.
-        email: Option<Name> = TEXT.read_by(email).optional(),
+        email: Option<Name> = TEXT_SYNTAX.read_by(email).optional(),
     }
 }
 
@@ -63,16 +66,16 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Emergency {
         /// The emergency number as dialled, such as `"112"`.
-        number: Prefix = PREFIX.called("digits").required(),
+        number: Prefix = PREFIX_SYNTAX.called("digits").required(),
         /// The trunks to try, in order.
-        trunks: Vec<Name> = NAME.called("trunk names").list().required(),
+        trunks: Vec<Name> = NAME_SYNTAX.called("trunk names").list().required(),
         /// Restricts the entry to callers in this country (see [Numbering](#numbering)). If unset, it applies to all
         /// callers whose country has no entry.
         #[serde(default)]
-        country: Option<Country> = COUNTRY.optional().since(4),
+        country: Option<Country> = COUNTRY_SYNTAX.optional().since(4),
         /// Marks a test number such as 933. It is routed like an emergency number, but no callback is expected.
         #[serde(default)]
-        test: bool = FLAG.or(false).since(12),
+        test: bool = BOOLEAN_SYNTAX.or(false).since(12),
         /// For how long after an emergency call the [calls to its caller](../routing/emergency.md#callbacks) pass
         /// blocks and limits.
         #[serde(default = "callback_minutes")]
@@ -114,22 +117,22 @@ fn check_redress(_: &Redress, fields: &FieldReader<'_, '_>) {
     }
 }
 
-fn url(value: &Value<'_>) -> ValueResult<Name> {
+fn url(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let is_url = |url: &str| url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
     contact(value, is_url, "https://example.com/blocked")
 }
 
-fn email(value: &Value<'_>) -> ValueResult<Name> {
+fn email(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let is_email = |email: &str| email.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !host.is_empty());
     contact(value, is_email, "blocked@example.com")
 }
 
 /// Reads a contact. It is sent within a quoted list whose separator is `;`.
-fn contact(value: &Value<'_>, has_form: impl Fn(&str) -> bool, example: &str) -> ValueResult<Name> {
-    const MAX_CONTACT_BYTES: usize = 256;
+fn contact(value: &SpannedTomlValue<'_>, has_form: impl Fn(&str) -> bool, example: &str) -> ValueResult<Name> {
+    const MAX_REDRESS_CONTACT_BYTES: usize = 256;
     let text = text(value)?;
     let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\";\\".contains(&byte));
-    if has_form(text) && is_plain && text.len() <= MAX_CONTACT_BYTES {
+    if has_form(text) && is_plain && text.len() <= MAX_REDRESS_CONTACT_BYTES {
         return Ok(text.into());
     }
     let hint = format!("write it like \"{example}\", without spaces, quotes, backslashes or semicolons");

@@ -1,7 +1,7 @@
 //! `[account.self_service]`: what the provider lets a customer do.
 
 use crate::column::CustomerRight;
-use crate::column::syntax::{FLAG, number};
+use crate::column::syntax::{BOOLEAN_SYNTAX, number};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
@@ -12,28 +12,28 @@ table! {
     #[serde(default)]
     pub struct SelfService {
         /// Change where its DIDs lead.
-        forwarding: bool = FLAG.or(true),
+        forwarding: bool = BOOLEAN_SYNTAX.or(true),
         /// Change the IP addresses of its trunks.
-        addresses: bool = FLAG.or(true),
+        addresses: bool = BOOLEAN_SYNTAX.or(true),
         /// Change the passwords of its trunks and SIP users.
-        passwords: bool = FLAG.or(true),
+        passwords: bool = BOOLEAN_SYNTAX.or(true),
         /// Listen to its recordings.
-        recordings: Option<bool> = FLAG.optional().unset("only with API tokens"),
+        recordings: Option<bool> = BOOLEAN_SYNTAX.optional().unset("only with API tokens"),
         /// Change and delete its SIP users, and add some until it has this many. 0 allows none of that.
         phones: u32 = number(0..=10_000).or(0),
         /// Manage its ring groups, menus, queues, conference rooms, opening hours and announcements.
-        call_flows: bool = FLAG.or(false),
+        call_flows: bool = BOOLEAN_SYNTAX.or(false),
         /// Place calls, and [control](../integrate/call-control.md) and listen to its live calls.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
-        call_control: bool = FLAG.or(false).since(20),
+        call_control: bool = BOOLEAN_SYNTAX.or(false).since(20),
         /// Restrict the countries that it and its SIP users can call.
-        allowed_countries: bool = FLAG.or(false),
+        allowed_countries: bool = BOOLEAN_SYNTAX.or(false),
         /// Change its mail addresses and low-balance threshold.
-        notifications: bool = FLAG.or(false),
+        notifications: bool = BOOLEAN_SYNTAX.or(false),
         /// Create and revoke its API tokens.
-        api_keys: bool = FLAG.or(false),
+        api_keys: bool = BOOLEAN_SYNTAX.or(false),
         /// Invite colleagues to the portal, and remove them.
-        colleagues: bool = FLAG.or(false),
+        colleagues: bool = BOOLEAN_SYNTAX.or(false),
     }
 }
 

@@ -1,12 +1,13 @@
 //! How a rate treats short calls: a grace period, and a surcharge.
 
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{AMOUNT, Syntax, range};
+use crate::column::syntax::{AMOUNT_SYNTAX, ValueSyntax, range};
 use crate::column::table::table;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-const DURATION: Syntax<u16> = range(0..=ShortCalls::MAX_SECONDS as u32).called("seconds").unit("seconds");
+const SHORT_CALL_SECONDS_SYNTAX: ValueSyntax<u16> =
+    range(0..=ShortCalls::MAX_SECONDS as u32).called("seconds").unit("seconds");
 
 table! {
     /// The terms of a rate for short calls. They apply to the duration in whole seconds, before billing increments.
@@ -14,11 +15,11 @@ table! {
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
     pub struct ShortCalls {
         /// Calls of at most this duration are free. Longer ones are billed from their first second.
-        grace_seconds: u16 = DURATION.or(0).since(15),
+        grace_seconds: u16 = SHORT_CALL_SECONDS_SYNTAX.or(0).since(15),
         /// Calls of at most this duration also pay `short_call_fee`, unless they are within `grace_seconds`.
-        seconds: u16 = DURATION.or(0).key("short_call_seconds").since(15),
+        seconds: u16 = SHORT_CALL_SECONDS_SYNTAX.or(0).key("short_call_seconds").since(15),
         /// Surcharge per short call.
-        fee: Decimal = AMOUNT.or(Decimal::ZERO).key("short_call_fee").since(15),
+        fee: Decimal = AMOUNT_SYNTAX.or(Decimal::ZERO).key("short_call_fee").since(15),
     }
 }
 

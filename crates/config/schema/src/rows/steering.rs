@@ -1,7 +1,7 @@
 //! The keys that steer calls between vendors: a plan's or route's health rules, and a trunk's volume terms.
 
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, PREFIXES, number, seconds};
+use crate::column::syntax::{BOOLEAN_SYNTAX, PREFIX_LIST_SYNTAX, number, seconds};
 use crate::column::table::table;
 use crate::digits::Prefix;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ table! {
     #[serde(default)]
     pub struct RoutePolicy {
         /// [Demotes](../routing/wholesale.md#route-health) a trunk that fails or fakes answers for a destination.
-        health: Option<bool> = FLAG.optional().unset("on with a limit for ASR, ACD or PDD").since(21),
+        health: Option<bool> = BOOLEAN_SYNTAX.optional().unset("on with a limit for ASR, ACD or PDD").since(21),
         /// Demotes a trunk whose ASR is below this percentage.
         min_asr: Option<u32> = number(0..=100).optional().since(21),
         /// Demotes a trunk whose ACD is shorter.
@@ -62,10 +62,10 @@ table! {
         /// Routes skip the trunk once it has carried these minutes in a month.
         cap_minutes: Option<u32> = number(1..=2_000_000_000).optional().since(21).provider_only(),
         /// Destinations for which the trunk goes first, whatever its cost and health. At most 1,000.
-        pinned_prefixes: Vec<Prefix> = PREFIXES.set().at_most(1_000, "write routes instead").since(21).provider_only(),
+        pinned_prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().at_most(1_000, "write routes instead").since(21).provider_only(),
         /// Destinations for which routes skip the trunk. At most 1,000.
         blocked_prefixes: Vec<Prefix> =
-            PREFIXES.set().at_most(1_000, "block them in the buy deck").since(21).provider_only(),
+            PREFIX_LIST_SYNTAX.set().at_most(1_000, "block them in the buy deck").since(21).provider_only(),
     }
 }
 

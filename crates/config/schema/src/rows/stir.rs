@@ -1,7 +1,7 @@
 //! `[trunk.stir]`: a trunk's STIR/SHAKEN policy (RFC 8224, RFC 8588).
 
 use super::{Name, words};
-use crate::column::syntax::{FLAG, NAME, keyword, seconds};
+use crate::column::syntax::{BOOLEAN_SYNTAX, NAME_SYNTAX, keyword, seconds};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
 
@@ -48,9 +48,9 @@ table! {
     pub struct Stir {
         /// Signs calls to the trunk with this key of [`[stir]`](node-toml.md#stir) in node.toml, unless they are
         /// already signed.
-        sign: Option<Name> = NAME.optional(),
+        sign: Option<Name> = NAME_SYNTAX.optional(),
         /// Whether calls to the trunk carry the verification result, as `verstat` in P-Asserted-Identity.
-        verstat: bool = FLAG.or(Stir::DEFAULT.verstat),
+        verstat: bool = BOOLEAN_SYNTAX.or(Stir::DEFAULT.verstat),
         /// The attestation of calls from the trunk whose caller ID is not its account's. If unset,
         /// [B or C](../routing/stir-shaken.md#attestation).
         attestation: Option<Attestation> = keyword().optional(),
@@ -65,7 +65,7 @@ table! {
         orig: Option<SignedCaller> = keyword().optional().since(18),
         /// Whether the `verstat` in calls to the trunk has the verified attestation, as in `TN-Validation-Passed-B`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        verstat_attestation: bool = FLAG.or(false).since(18),
+        verstat_attestation: bool = BOOLEAN_SYNTAX.or(false).since(18),
     }
 }
 

@@ -3,16 +3,16 @@
 use super::webhook::{WebhookSecret, secret};
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, NAME, PASSWORD, Syntax, TEXT, keyword, number};
+use crate::column::syntax::{BOOLEAN_SYNTAX, NAME_SYNTAX, PASSWORD_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword, number};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, problem, split_host_port, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
 
-const DAYS: Syntax<u32> = number(0..=36_500).called("days").unit("days");
+const RETENTION_DAYS_SYNTAX: ValueSyntax<u32> = number(0..=36_500).called("days").unit("days");
 /// The most bytes in a sink's name.
 const MAX_SINK_NAME_BYTES: usize = 32;
 /// The most bytes in a session token. Those of Amazon are usually below 4,096.
-const MAX_SESSION_TOKEN_BYTES: usize = 8192;
+const MAX_S3_SESSION_TOKEN_BYTES: usize = 8192;
 
 table! {
     /// The [retention and storage](../operate/retention.md) of CDRs and recordings on all nodes. There can be only one.
@@ -21,28 +21,28 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Storage {
         /// The name of this row.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The history deletes CDRs after this many full UTC days. 0 keeps them for ever.
-        cdr_keep_days: Option<u32> = DAYS.optional(),
+        cdr_keep_days: Option<u32> = RETENTION_DAYS_SYNTAX.optional(),
         /// The history masks the numbers in CDRs after this many full UTC days. 0 never masks them.
-        cdr_mask_days: Option<u32> = DAYS.optional(),
+        cdr_mask_days: Option<u32> = RETENTION_DAYS_SYNTAX.optional(),
         /// Recordings are deleted after this many days. 0 keeps them for ever.
-        recording_keep_days: Option<u32> = DAYS.optional(),
+        recording_keep_days: Option<u32> = RETENTION_DAYS_SYNTAX.optional(),
         /// The S3 bucket for recordings: `https://HOST/BUCKET` or `https://BUCKET.HOST`, optionally followed by a key prefix.
-        s3_url: Option<Name> = TEXT.read_by(bucket_url).optional(),
+        s3_url: Option<Name> = TEXT_SYNTAX.read_by(bucket_url).optional(),
         /// The bucket's region, if it is not `us-east-1`.
-        s3_region: Option<Name> = TEXT.optional(),
+        s3_region: Option<Name> = TEXT_SYNTAX.optional(),
         /// The access key ID.
-        s3_access_key: Option<Name> = TEXT.optional(),
+        s3_access_key: Option<Name> = TEXT_SYNTAX.optional(),
         /// The secret access key.
-        s3_secret_key: Option<Name> = PASSWORD.optional(),
+        s3_secret_key: Option<Name> = PASSWORD_SYNTAX.optional(),
         /// Deletes the recordings of [erased numbers](../operate/cdr-history.md#other-copies-of-a-number), including
         /// those erased earlier. Otherwise they are kept until they expire, but not served.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        delete_erased_recordings: bool = FLAG.or(false).since(16),
+        delete_erased_recordings: bool = BOOLEAN_SYNTAX.or(false).since(16),
         /// The session token of temporary keys. Change it together with both keys before it expires.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        s3_session_token: Option<Name> = PASSWORD.read_by(session_token).optional().since(17),
+        s3_session_token: Option<Name> = PASSWORD_SYNTAX.read_by(session_token).optional().since(17),
     }
 }
 
@@ -72,15 +72,15 @@ fn check_storage(row: &Storage, fields: &FieldReader<'_, '_>) {
     }
 }
 
-fn session_token(value: &Value<'_>) -> ValueResult<Name> {
+fn session_token(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let token = text(value)?;
-    if (1..=MAX_SESSION_TOKEN_BYTES).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if (1..=MAX_S3_SESSION_TOKEN_BYTES).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(token.into());
     }
     problem(value, "it is not a session token", "write up to 8,192 characters, without spaces or line breaks")
 }
 
-fn bucket_url(value: &Value<'_>) -> ValueResult<Name> {
+fn bucket_url(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let url = text(value)?;
     let is_plain = |name: &str| {
         name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -119,13 +119,13 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct CdrSink {
         /// Unique name. On a node whose node.toml has a sink of this name, that one applies instead.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The protocol.
         kind: SinkKind = keyword().required(),
         /// The destination, with any credentials.
-        url: Name = PASSWORD.required(),
+        url: Name = PASSWORD_SYNTAX.required(),
         /// The key that signs the batches of an `http` sink: `whsec_` followed by Base64.
-        secret: Option<WebhookSecret> = Syntax::new("text", secret, WebhookSecret::text).secret().optional(),
+        secret: Option<WebhookSecret> = ValueSyntax::new("text", secret, WebhookSecret::text).secret().optional(),
     }
 }
 

@@ -2,15 +2,15 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{DECIMAL, Syntax, TEXT, keyword};
+use crate::column::syntax::{DECIMAL_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, moment, price, problem};
+use crate::column::value::{SpannedTomlValue, ValueResult, moment, price, problem};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
 /// A calendar day, stored as its midnight in UTC.
-pub(super) const DATE: Syntax<Wall> = Syntax::new("date", date, show_date).format("date");
+pub(super) const DATE_SYNTAX: ValueSyntax<Wall> = ValueSyntax::new("date", date, show_date).format("date");
 
 words! {
     /// How a supply is taxed. These are the VAT categories S, Z, E, AE and O of EN 16931.
@@ -64,17 +64,17 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Tax {
         /// The name on the invoice.
-        name: Name = TEXT.or("VAT".into()),
+        name: Name = TEXT_SYNTAX.or("VAT".into()),
         /// The rate in percent. Only the category `standard` has one, and requires it.
-        percent: Option<Decimal> = DECIMAL.called("percentage").read_by(percent).optional(),
+        percent: Option<Decimal> = DECIMAL_SYNTAX.called("percentage").read_by(percent).optional(),
         /// How the charges are taxed.
         category: TaxCategory = keyword().or(TaxCategory::Standard),
         /// Why no tax is charged, such as the provision of the law. It is printed on the invoice.
-        reason: Option<Name> = TEXT.optional(),
+        reason: Option<Name> = TEXT_SYNTAX.optional(),
         /// The first day, in the customer's time zone.
-        from: Option<Wall> = DATE.optional(),
+        from: Option<Wall> = DATE_SYNTAX.optional(),
         /// The last day.
-        through: Option<Wall> = DATE.optional(),
+        through: Option<Wall> = DATE_SYNTAX.optional(),
         /// The charges that are taxed. An empty list taxes all.
         on: Vec<Supply> = keyword().set(),
     }
@@ -110,7 +110,7 @@ fn check(row: &Tax, fields: &FieldReader<'_, '_>) {
     }
 }
 
-pub(super) fn percent(value: &Value<'_>) -> ValueResult<Decimal> {
+pub(super) fn percent(value: &SpannedTomlValue<'_>) -> ValueResult<Decimal> {
     let percent = price(value)?.normalize();
     if percent > Decimal::ONE_HUNDRED {
         return problem(value, "the tax is above 100 %", "write a percentage, such as \"19\"");
@@ -118,7 +118,7 @@ pub(super) fn percent(value: &Value<'_>) -> ValueResult<Decimal> {
     Ok(percent)
 }
 
-fn date(value: &Value<'_>) -> ValueResult<Wall> {
+fn date(value: &SpannedTomlValue<'_>) -> ValueResult<Wall> {
     let midnight = moment(value).ok().filter(|at| crate::time::date(&show_date(at)) == Some(*at));
     midnight.map_or_else(|| problem(value, "the value is not a date", "write a day, such as \"2027-01-31\""), Ok)
 }

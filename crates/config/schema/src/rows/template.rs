@@ -1,9 +1,9 @@
 //! `[[template]]`: the configuration file that a kind of phone downloads.
 
 use super::{Name, words};
-use crate::column::syntax::{NAME, STRING};
+use crate::column::syntax::{ANY_STRING_SYNTAX, NAME_SYNTAX};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, name, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, name, problem, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -42,9 +42,9 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Template {
         /// The file's name, such as `snom.xml`. It replaces a built-in template of that name.
-        name: Name = NAME.read_by(file_name).required(),
+        name: Name = NAME_SYNTAX.read_by(file_name).required(),
         /// The file's text of up to 64 KiB, with placeholders such as `{{user}}`. Every customer can download it.
-        content: String = STRING.read_by(content).required(),
+        content: String = ANY_STRING_SYNTAX.read_by(content).required(),
     }
 }
 
@@ -72,7 +72,7 @@ impl Template {
     }
 }
 
-fn file_name(value: &Value<'_>) -> ValueResult<Name> {
+fn file_name(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let name = name(value)?;
     if name.rsplit_once('.').is_some_and(|(_, extension)| !extension.is_empty()) {
         return Ok(name);
@@ -80,7 +80,7 @@ fn file_name(value: &Value<'_>) -> ValueResult<Name> {
     problem(value, format!("{name:?} has no file extension"), "end it as the phone expects, such as in .xml or .cfg")
 }
 
-fn content(value: &Value<'_>) -> ValueResult<String> {
+fn content(value: &SpannedTomlValue<'_>) -> ValueResult<String> {
     // Browsers and Windows editors add these, which must not make it another file.
     let content = text(value)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     if content.is_empty() || content.len() > Template::MAX_CONTENT_BYTES {

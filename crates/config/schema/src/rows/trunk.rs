@@ -1,17 +1,20 @@
 //! `[[trunk]]`: a SIP trunk to a peer, with its ingress and egress rules.
 
-use super::cidr::ADDRESSES;
+use super::cidr::CIDR_LIST_SYNTAX;
 use super::{
-    CallerPolicy, Cidr, Egress, Extension, ForwardingHeader, Hold, Ingress, Inheritance, Isup, LateOffer, Location,
-    Name, Numbering, Prack, Preconditions, Recording, Stir, words,
+    CallerPolicy, Cidr, Egress, Extension, ForwardingHeader, Hold, Ingress, Isup, LateOffer, Location, Name, Numbering,
+    Prack, Preconditions, Recording, Stir, TrunkProfileInheritance, words,
 };
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
+use crate::column::syntax::{
+    BOOLEAN_SYNTAX, COUNT_SYNTAX, CPS_SYNTAX, NAME_SYNTAX, SECONDS_SYNTAX, TEXT_SYNTAX, TIMESTAMP_SYNTAX, ValueSyntax,
+    keyword, name_of, seconds,
+};
 use crate::column::table::{defaults, flattened, nested, table};
-use crate::column::value::{Value, ValueError, ValueResult, parsed, problem, text, whole};
+use crate::column::value::{SpannedTomlValue, ValueError, ValueResult, parsed, problem, text, whole};
 use primitives::clock::Wall;
-use primitives::codec::{ENCODING_NAMES, NO_TELEPHONE_EVENT, TRANSCODABLE_CODECS, codec_name};
+use primitives::codec::{NO_TELEPHONE_EVENT, SDP_ENCODING_NAMES, TRANSCODABLE_CODECS, codec_name};
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -91,24 +94,24 @@ table! {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
     pub struct Trunk {
         /// Unique trunk name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// The account that is billed for the trunk's calls, and whose DIDs the trunk may use as caller ID.
         account: Option<Name> = name_of("account").optional(),
         /// [Takes the trunk out of all routing](../operate/interventions.md#disable-a-trunk). Calls from the trunk are
         /// still accepted.
         #[serde(default)]
-        disabled: bool = FLAG.or(false).since(11),
+        disabled: bool = BOOLEAN_SYNTAX.or(false).since(11),
         /// Like `disabled`, until this time. Tandem then removes the key.
         #[serde(default)]
-        disabled_until: Option<Wall> = TIME.optional().since(11),
+        disabled_until: Option<Wall> = TIMESTAMP_SYNTAX.optional().since(11),
         /// Maximum concurrent calls, inbound and outbound combined, cluster-wide. 0 means unlimited.
-        channels: u32 = COUNT.or(0),
+        channels: u32 = COUNT_SYNTAX.or(0),
         /// Maximum calls per second (CPS), cluster-wide. 0 means unlimited.
-        cps: u32 = CPS.or(0),
+        cps: u32 = CPS_SYNTAX.or(0),
         /// What a node does when it cannot reach the node that coordinates this trunk's limits. `spend` uses the quota
         /// it already holds; `refuse` rejects all calls. With `spend`, a node
         /// [without quorum](../operate/lose-a-site.md#running-without-quorum) may use at least an equal share of the
@@ -118,7 +121,7 @@ table! {
         /// Maximum call duration, also of calls
         /// [forwarded on this trunk's terms](#forwarded-redirected-and-transferred-calls). 0 means the built-in maximum
         /// of four hours. Emergency calls are exempt.
-        max_call_seconds: u32 = SECONDS.or(0),
+        max_call_seconds: u32 = SECONDS_SYNTAX.or(0),
         /// `relay` sends media through the node. Media flows directly between the endpoints only if both trunks of a
         /// call have `bypass`.
         media: Media = keyword().or(Media::Relay).always_exported(),
@@ -131,12 +134,12 @@ table! {
         /// [Transcodes](../media/media-services.md#transcoding) the trunk's calls between PCMA, PCMU, G722 and opus
         /// if their legs share no codec. Each leg is offered its own codecs, whatever the other leg offers.
         #[serde(default)]
-        transcode: bool = FLAG.or(false).since(10),
+        transcode: bool = BOOLEAN_SYNTAX.or(false).since(10),
         /// Which of `G729`, `AMR` and `AMR-WB` Tandem may decode and encode on this trunk. They need
         /// [system libraries and possibly a licence](../media/media-services.md#g729-and-amr). Any other is only
         /// relayed.
         #[serde(default)]
-        licensed_codecs: Vec<String> = Syntax::text("codecs", licensed_codec).list().since(13),
+        licensed_codecs: Vec<String> = ValueSyntax::text("codecs", licensed_codec).list().since(13),
         /// The peer's DTMF method. Digits are [converted](../media/media-services.md#dtmf-conversion) to and from
         /// the other leg's method. Without it on either trunk, digits pass unchanged.
         #[serde(default)]
@@ -170,20 +173,20 @@ table! {
         /// Put before the node's TLS host name in Contact. It also selects the trunk among those with the same
         /// `certificate`; see [Several tenants](../partners/teams.md#several-tenants).
         #[serde(default)]
-        tenant: Option<Name> = Syntax::text("DNS label", tenant).optional().since(12),
+        tenant: Option<Name> = ValueSyntax::text("DNS label", tenant).optional().since(12),
         /// Requests to this peer are sent from a
         /// [listener with one of these addresses](../partners/trunk-options.md#local-address). An empty list allows
         /// all.
         #[serde(default)]
-        local_address: Vec<Cidr> = ADDRESSES.set().since(12),
+        local_address: Vec<Cidr> = CIDR_LIST_SYNTAX.set().since(12),
         /// Whether the peer's [routing numbers](../routing/lookups.md#routing-numbers-from-peers) (`rn`) decide routes
         /// and rates. If unset, those in its INVITEs do unless it has a sell deck, and those in its 3xx responses do
         /// unless it has a buy deck.
         #[serde(default)]
-        trust_rn: Option<bool> = FLAG.optional().since(12),
+        trust_rn: Option<bool> = BOOLEAN_SYNTAX.optional().since(12),
         /// Extension ranges within the account that are routed to this trunk: `["2xxx"]` matches 2000 to 2999.
         #[serde(default)]
-        extensions: Vec<Extension> = Syntax::text("extension patterns", parsed).set().since(4),
+        extensions: Vec<Extension> = ValueSyntax::text("extension patterns", parsed).set().since(4),
         /// The peer's dial plan and number formats.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -199,10 +202,10 @@ table! {
         location: Option<Arc<Location>> = nested().optional().since(14),
         /// Keeps [requests above 1,300 bytes](../partners/trunk-options.md#large-requests) on UDP instead of trying TCP.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        keep_udp: bool = FLAG.or(false).since(18),
+        keep_udp: bool = BOOLEAN_SYNTAX.or(false).since(18),
         /// The trunk's profile. Its settings are already merged into the other fields.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        profile: Option<Box<Inheritance>> = flattened().optional(),
+        profile: Option<Box<TrunkProfileInheritance>> = flattened().optional(),
         /// [ISUP bodies (SIP-I)](../partners/sip-i.md). `pass` forwards them, `strip` removes them, and `generate`
         /// also creates them for calls that have none. A trunk that does not get withheld numbers never gets ISUP.
         #[serde(default, skip_serializing_if = "Isup::is_pass")]
@@ -218,15 +221,15 @@ table! {
         /// This carrier takes [text messages](../partners/messages.md#texts-to-carriers). A PBX gets those for its DIDs
         /// and extensions without it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        messages: bool = FLAG.or(false).since(20),
+        messages: bool = BOOLEAN_SYNTAX.or(false).since(20),
         /// This peer is a voicemail server, and may [set the MWI](../partners/messages.md#message-waiting) of its
         /// account's SIP users or, without an account, of all.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        mwi: bool = FLAG.or(false).since(20),
+        mwi: bool = BOOLEAN_SYNTAX.or(false).since(20),
         /// Lets a transfer or pickup fail rather than be [transcoded](../media/media-services.md#transcoding), unless a
         /// party has `transcode`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        no_automatic_transcoding: bool = FLAG.or(false).since(21),
+        no_automatic_transcoding: bool = BOOLEAN_SYNTAX.or(false).since(21),
     }
 }
 
@@ -255,8 +258,8 @@ impl Trunk {
     /// Creates a trunk with default settings, which neither sends nor receives calls.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        static DEFAULT: LazyLock<Trunk> = LazyLock::new(|| defaults("name = 'default'"));
-        Self { name: name.into(), ..DEFAULT.clone() }
+        static DEFAULT_TRUNK: LazyLock<Trunk> = LazyLock::new(|| defaults("name = 'default'"));
+        Self { name: name.into(), ..DEFAULT_TRUNK.clone() }
     }
 
     /// The prefix of the stand-in trunks of announcements. A configured trunk's name cannot contain a colon.
@@ -434,8 +437,8 @@ impl Trunk {
 }
 
 /// The `codecs` of a trunk or SIP user.
-pub(super) fn codec_list() -> Field<Vec<String>> {
-    Syntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new())
+pub(super) fn codec_list() -> FieldDeclaration<Vec<String>> {
+    ValueSyntax::text("codecs", codec).list().convert(distinct_codecs, Vec::clone).or(Vec::new())
 }
 
 /// Checks the `codecs` of a trunk or SIP user against its media services.
@@ -504,7 +507,7 @@ fn distinct_codecs(mut codecs: Vec<String>, _: &FieldReader<'_, '_>) -> Option<V
 
 /// Reads a codec by any common alias and returns its SDP name (RFC 8866 §6.6). An unknown name is accepted as written,
 /// because some phone may support it.
-fn codec(value: &Value<'_>) -> ValueResult<String> {
+fn codec(value: &SpannedTomlValue<'_>) -> ValueResult<String> {
     let text = text(value)?;
     let is_of_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     let word = Some(text).filter(|text| !text.is_empty() && text.bytes().all(is_of_word));
@@ -514,12 +517,12 @@ fn codec(value: &Value<'_>) -> ValueResult<String> {
         None => problem(
             value,
             format!("{text:?} is not a valid codec"),
-            format!("write one of {}; or {NO_TELEPHONE_EVENT}", ENCODING_NAMES.join(", ")),
+            format!("write one of {}; or {NO_TELEPHONE_EVENT}", SDP_ENCODING_NAMES.join(", ")),
         ),
     }
 }
 
-fn licensed_codec(value: &Value<'_>) -> ValueResult<String> {
+fn licensed_codec(value: &SpannedTomlValue<'_>) -> ValueResult<String> {
     let text = text(value)?;
     codec_name(text).filter(|name| primitives::codec::LICENSED_CODECS.contains(name)).map(str::to_owned).ok_or_else(
         || ValueError {
@@ -535,12 +538,12 @@ fn licensed_codec(value: &Value<'_>) -> ValueResult<String> {
 }
 
 /// Reads a session interval in seconds. No session interval may be shorter than 90 seconds (RFC 4028 §4).
-fn session_expires(value: &Value<'_>) -> ValueResult<u32> {
+fn session_expires(value: &SpannedTomlValue<'_>) -> ValueResult<u32> {
     if let Ok(0) = whole(value, 0..=u32::MAX) { Ok(0) } else { whole(value, 90..=86_400) }
 }
 
 /// Reads one label of a host name (RFC 1035 §2.3.1).
-fn tenant(value: &Value<'_>) -> ValueResult<Name> {
+fn tenant(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_label = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if is_label && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {

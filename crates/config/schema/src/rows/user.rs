@@ -7,12 +7,15 @@ use super::{Destination, Extension, Forwarding, Location, Name, Numbering, Recor
 use crate::column::CustomerRight;
 use crate::column::ReferenceKind;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{COUNT, COUNTRY, PER_MINUTE, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
+use crate::column::syntax::{
+    COUNT_SYNTAX, COUNTRY_SYNTAX, PER_MINUTE_PRICE_SYNTAX, PHONE_NUMBER_SYNTAX, TEXT_SYNTAX, ValueSyntax, keyword,
+    name_of,
+};
 use crate::column::table::{distinct_tables, flattened, nested, table};
-use crate::column::value::{Value, ValueResult, name, parsed, problem, text, words};
+use crate::column::value::{SpannedTomlValue, ValueResult, name, parsed, problem, text, words};
 use crate::country::Country;
 use crate::digits::E164;
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -31,15 +34,15 @@ table! {
     pub struct User {
         /// Unique user name. Without its [domain](#sip-domains), it is also the digest user name and the user part of
         /// the SIP address.
-        name: Name = Syntax::text("name, or `NAME@DOMAIN`", user_name).required(),
+        name: Name = ValueSyntax::text("name, or `NAME@DOMAIN`", user_name).required(),
         /// Your own identifier for this row, such as its key in your billing system. It need not be unique. The API can
         /// filter by it.
         #[serde(default)]
-        external_id: Option<Name> = TEXT.optional().since(9).provider_only(),
+        external_id: Option<Name> = TEXT_SYNTAX.optional().since(9).provider_only(),
         /// The digest realm with which the password of a user in a SIP domain was hashed; `None` if the password was
         /// given as a hash.
         #[serde(default)]
-        realm: Option<Name> = flattened().convert(RealmKey::stored, RealmKey::of).optional(),
+        realm: Option<Name> = flattened().convert(UserRealmField::stored, UserRealmField::of).optional(),
         /// The user's account. Users of the same account can call each other by name.
         account: Option<Name> = name_of("account").optional(),
         /// The password, hashed with the realm of its domain, or else [`crate::DEFAULT_REALM`].
@@ -54,22 +57,22 @@ table! {
         /// Digest algorithm used in challenges, and the weakest one accepted. See
         /// [Authentication](../partners/connect.md#authentication).
         #[serde(default)]
-        digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
+        digest: DigestAlgorithm = keyword().or(DigestAlgorithm::Md5).since(4),
         /// The user's caller ID. The user may also present any other DID of its account.
-        caller: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::CallerId).optional().customer_may_change(CustomerRight::Phones),
+        caller: Option<E164> = PHONE_NUMBER_SYNTAX.refers(ReferenceKind::CallerId).optional().customer_may_change(CustomerRight::Phones),
         /// Routing plan for the user's calls. Defaults to the account's plan.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent outbound calls, counted separately on each node. 0 means unlimited. This limits the
         /// damage from a stolen password.
         #[serde(default = "channels")]
-        channels: u32 = COUNT.or(User::DEFAULT_CHANNELS).since(4),
+        channels: u32 = COUNT_SYNTAX.or(User::DEFAULT_CHANNELS).since(4),
         /// [SRTP policy](../partners/encryption.md) for the user's calls.
         #[serde(default)]
         srtp: Srtp = keyword().or(Srtp::Off).since(6),
         /// The user's extension number within the account, such as `"101"`.
         #[serde(default)]
         extension: Option<Extension> =
-            EXTENSION.optional().since(4).customer_may_change(CustomerRight::Phones),
+            EXTENSION_SYNTAX.optional().since(4).customer_may_change(CustomerRight::Phones),
         /// The user's dial plan and number formats.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -85,10 +88,10 @@ table! {
         /// Narrows the [countries](../billing/fraud.md#allowed-countries-and-maximum-rate) of its account.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         countries: Vec<Country> =
-            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
+            COUNTRY_SYNTAX.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
         /// Lowers the `max_rate` of its account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
+        max_rate: Option<Decimal> = PER_MINUTE_PRICE_SYNTAX.optional().since(19),
         /// The user's mailbox.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         voicemail: Option<Box<Voicemail>> = flattened().convert(Voicemail::stored, |it| Voicemail::clone(it)).optional(),
@@ -178,13 +181,13 @@ pub fn is_domain_user(text: &str) -> bool {
 table! {
     /// A user's realm as written. With a password, it defaults to the user's SIP domain.
     #[derive(Clone, PartialEq)]
-    struct RealmKey {
+    struct UserRealmField {
         /// The realm to hash `password` for. Needed in TOML only if the account's `realm` differs from its domain.
-        realm: Option<Name> = TEXT.read_by(realm).optional(),
+        realm: Option<Name> = TEXT_SYNTAX.read_by(realm).optional(),
     }
 }
 
-impl RealmKey {
+impl UserRealmField {
     fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Name> {
         self.realm.or_else(|| split_user(fields.text("name")?).1.filter(|_| fields.has("password")).map(Name::from))
     }
@@ -212,10 +215,10 @@ fn check(row: &User, fields: &FieldReader<'_, '_>) {
 }
 
 /// A column that names a user.
-pub(super) const USER_REFERENCE: Syntax<Name> = name_of("user").read_by(user_name);
+pub(super) const USER_REFERENCE_SYNTAX: ValueSyntax<Name> = name_of("user").read_by(user_name);
 
 /// A user's name, with or without a SIP domain.
-fn user_name(value: &Value<'_>) -> ValueResult<Name> {
+fn user_name(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_domain_user(text) {
         return Ok(text.into());
@@ -227,7 +230,7 @@ fn user_name(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// Reads a digest realm. A realm is sent in a quoted string, where many phones do not handle escapes.
-pub(super) fn realm(value: &Value<'_>) -> ValueResult<Name> {
+pub(super) fn realm(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let text = words(value)?;
     if !text.contains(['"', '\\']) {
         return Ok(text);
@@ -236,9 +239,9 @@ pub(super) fn realm(value: &Value<'_>) -> ValueResult<Name> {
 }
 
 /// A single extension, as opposed to a range.
-pub(super) const EXTENSION: Syntax<Extension> = Syntax::text("digits", extension);
+pub(super) const EXTENSION_SYNTAX: ValueSyntax<Extension> = ValueSyntax::text("digits", extension);
 
-fn extension(value: &Value<'_>) -> ValueResult<Extension> {
+fn extension(value: &SpannedTomlValue<'_>) -> ValueResult<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
         let what = format!("\"{extension}\" is a range, but this row has a single extension");

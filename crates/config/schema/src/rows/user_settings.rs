@@ -1,14 +1,14 @@
 //! The forwarding and media keys of a SIP user.
 
-use super::number::DESTINATION;
+use super::number::DESTINATION_SYNTAX;
 use super::trunk::{check_codecs, codec_list};
 use super::{Destination, Dtmf};
 use crate::column::CustomerRight;
-use crate::column::field::Field;
+use crate::column::field::FieldDeclaration;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, keyword, seconds};
+use crate::column::syntax::{BOOLEAN_SYNTAX, keyword, seconds};
 use crate::column::table::table;
-use primitives::codec::{WEBRTC_VIDEO, is_webrtc_video};
+use primitives::codec::{WEBRTC_VIDEO_CODECS, is_webrtc_video};
 use serde::{Deserialize, Serialize};
 
 table! {
@@ -30,8 +30,8 @@ table! {
     }
 }
 
-fn destination() -> Field<Option<Destination>> {
-    DESTINATION.optional().since(20).customer_may_change(CustomerRight::Forwarding)
+fn destination() -> FieldDeclaration<Option<Destination>> {
+    DESTINATION_SYNTAX.optional().since(20).customer_may_change(CustomerRight::Forwarding)
 }
 
 impl Forwarding {
@@ -67,13 +67,13 @@ table! {
         /// [Codec filtering](#codec-filtering).
         codecs: Vec<String> = codec_list().since(20).customer_may_change(CustomerRight::Phones),
         /// [Transcodes](../media/media-services.md#transcoding) the user's calls if their legs share no codec.
-        transcode: bool = FLAG.or(false).since(20),
+        transcode: bool = BOOLEAN_SYNTAX.or(false).since(20),
         /// The phone's DTMF method, to and from which digits are
         /// [converted](../media/media-services.md#dtmf-conversion).
         dtmf: Option<Dtmf> = keyword().optional().since(20),
         /// Lets the user's browsers send and receive [video](../partners/browsers.md#video). SIP phones need no
         /// setting.
-        webrtc_video: bool = FLAG.or(false).since(20).customer_may_change(CustomerRight::Phones),
+        webrtc_video: bool = BOOLEAN_SYNTAX.or(false).since(20).customer_may_change(CustomerRight::Phones),
     }
 }
 
@@ -83,7 +83,7 @@ fn check_media(row: &UserMedia, fields: &FieldReader<'_, '_>) {
     if video > 0 && video == row.codecs.len() {
         fields.wrong("codecs", "the list allows no audio codec", "add one, such as \"PCMA\"");
     } else if row.webrtc_video && video == 0 && !row.codecs.is_empty() {
-        let hint = format!("add one of {} to `codecs`", WEBRTC_VIDEO.join(", "));
+        let hint = format!("add one of {} to `codecs`", WEBRTC_VIDEO_CODECS.join(", "));
         fields.wrong("webrtc_video", "`codecs` allows no video codec", &hint);
     }
 }

@@ -1,12 +1,12 @@
 //! The voicemail keys of a SIP user.
 
-use super::mailer::MAIL_ADDRESS;
+use super::mailer::MAIL_ADDRESS_SYNTAX;
 use super::{Name, Trunk};
 use crate::column::CustomerRight;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{FLAG, PASSWORD, number, seconds};
+use crate::column::syntax::{BOOLEAN_SYNTAX, PASSWORD_SYNTAX, number, seconds};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueResult, problem, text};
+use crate::column::value::{SpannedTomlValue, ValueResult, problem, text};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -16,13 +16,13 @@ table! {
     #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
     pub struct Voicemail {
         /// Gives the user a [mailbox](../media/voicemail.md). Turning it off deletes the messages.
-        is_on: bool = FLAG.or(false).key("voicemail").since(20).customer_may_change(CustomerRight::Phones),
+        is_on: bool = BOOLEAN_SYNTAX.or(false).key("voicemail").since(20).customer_may_change(CustomerRight::Phones),
         /// 4 to 10 digits that open the mailbox from any phone. Without it, only the user's own phones can.
         pin: Option<Name> =
-            PASSWORD.read_by(pin).optional().key("voicemail_pin").since(20).customer_may_change(CustomerRight::Passwords),
+            PASSWORD_SYNTAX.read_by(pin).optional().key("voicemail_pin").since(20).customer_may_change(CustomerRight::Passwords),
         /// The address to which each message is mailed.
         email: Option<Name> =
-            MAIL_ADDRESS.optional().key("voicemail_email").since(20).customer_may_change(CustomerRight::Forwarding),
+            MAIL_ADDRESS_SYNTAX.optional().key("voicemail_email").since(20).customer_may_change(CustomerRight::Forwarding),
         /// The number of messages at which the mailbox is full.
         max_messages: u32 = number(1..=200).or(50).key("voicemail_messages").since(20),
         /// The longest message or greeting.
@@ -82,7 +82,7 @@ fn check(row: &Voicemail, fields: &FieldReader<'_, '_>) {
 }
 
 /// Reads a PIN. The error message never quotes it.
-fn pin(value: &Value<'_>) -> ValueResult<Name> {
+fn pin(value: &SpannedTomlValue<'_>) -> ValueResult<Name> {
     let is_valid =
         |pin: &&str| (4..=Voicemail::MAX_PIN_DIGITS).contains(&pin.len()) && pin.bytes().all(|it| it.is_ascii_digit());
     let Some(pin) = text(value).ok().filter(is_valid) else {

@@ -2,9 +2,9 @@
 
 use super::{Name, words};
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{NAME, Syntax, URL, linked_keyword};
+use crate::column::syntax::{NAME_SYNTAX, URL_SYNTAX, ValueSyntax, linked_keyword};
 use crate::column::table::table;
-use crate::column::value::{Value, ValueError, ValueResult, text};
+use crate::column::value::{SpannedTomlValue, ValueError, ValueResult, text};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -53,13 +53,13 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Webhook {
         /// Unique name of this webhook.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Where events are posted. It may contain `user:password@` for Basic authentication. Redirects are not
         /// followed.
-        url: Name = URL.required(),
+        url: Name = URL_SYNTAX.required(),
         /// The signing key: `whsec_` and 24 to 64 bytes in Base64. Required for a new webhook. It is never shown or
         /// exported.
-        secret: Option<WebhookSecret> = Syntax::new("text", secret, WebhookSecret::text)
+        secret: Option<WebhookSecret> = ValueSyntax::new("text", secret, WebhookSecret::text)
             .secret()
             .optional()
             .never_exported()
@@ -73,11 +73,11 @@ table! {
             .value_since("port.", 19)
             .value_since("call.emergency", 12),
         /// Deliver only this account's events, with the fields that it may see.
-        account: Option<Name> = NAME.optional(),
+        account: Option<Name> = NAME_SYNTAX.optional(),
         /// Makes it the gateway that [wakes apps](../integrate/push.md) with these values of `pn-provider`, such as
         /// `["apns", "fcm"]`. It then gets no events.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        push: Vec<Name> = NAME.called("push services").set().at_most(8, "add another webhook").since(20),
+        push: Vec<Name> = NAME_SYNTAX.called("push services").set().at_most(8, "add another webhook").since(20),
     }
 }
 
@@ -125,7 +125,7 @@ impl fmt::Debug for WebhookSecret {
 }
 
 /// Reads a webhook's signing secret. The error message never quotes the value.
-pub(super) fn secret(value: &Value<'_>) -> ValueResult<WebhookSecret> {
+pub(super) fn secret(value: &SpannedTomlValue<'_>) -> ValueResult<WebhookSecret> {
     WebhookSecret::parse(text(value)?).ok_or_else(|| ValueError {
         span: value.span(),
         what: "the secret is not `whsec_` followed by 24 to 64 bytes in Base64".into(),

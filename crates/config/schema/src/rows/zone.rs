@@ -2,11 +2,11 @@
 
 use super::Name;
 use crate::column::fields::FieldReader;
-use crate::column::syntax::{HOURS, NAME, PREFIXES};
+use crate::column::syntax::{NAME_SYNTAX, OPENING_HOURS_SYNTAX, PREFIX_LIST_SYNTAX};
 use crate::column::table::table;
 use crate::digits::Prefix;
 use crate::hours::Hours;
-use crate::qualifier::INVALID_ORIGIN;
+use crate::qualifier::INVALID_CALLER_ORIGIN;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Zone {
         /// Unique zone name. `invalid` is reserved.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// Leading digits of the callers' E.164 numbers. `""` matches every valid caller ID.
-        prefixes: Vec<Prefix> = PREFIXES.set().required(),
+        prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().required(),
     }
 }
 
@@ -41,9 +41,9 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Band {
         /// Unique band name.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// The band's periods in local time, such as `"Mon-Fri 08:00-18:00 Europe/Berlin"`. Separate several with `;`.
-        hours: Hours = HOURS.required(),
+        hours: Hours = OPENING_HOURS_SYNTAX.required(),
     }
 }
 
@@ -60,10 +60,10 @@ table! {
     #[derive(Clone, PartialEq)]
     pub(crate) struct State {
         /// Unique name, such as `"NJ"`.
-        name: Name = NAME.required(),
+        name: Name = NAME_SYNTAX.required(),
         /// 1 and the NPA, optionally with the NXX and the thousands block, such as `"1201200"`. A prefix can be in only
         /// one state.
-        prefixes: Vec<Prefix> = PREFIXES.set().required(),
+        prefixes: Vec<Prefix> = PREFIX_LIST_SYNTAX.set().required(),
     }
 }
 
@@ -75,7 +75,7 @@ impl From<State> for Arc<Zone> {
 
 fn check_zone(zone: &Zone, fields: &FieldReader<'_, '_>) {
     check_e164(&zone.prefixes, fields);
-    if &*zone.name == INVALID_ORIGIN {
+    if &*zone.name == INVALID_CALLER_ORIGIN {
         fields.wrong("name", "the name `invalid` is reserved for calls without a valid caller ID", "choose another");
     }
 }

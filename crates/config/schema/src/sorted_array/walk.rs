@@ -11,7 +11,7 @@ pub(crate) fn walk<'r, E: SortedEntry>(
     after: &'r SortedArray<E>,
     mut differs: impl FnMut(Option<&'r E>, Option<&'r E>),
 ) {
-    let (mut old, mut new) = (Cursor::of(before), Cursor::of(after));
+    let (mut old, mut new) = (SortedArrayCursor::of(before), SortedArrayCursor::of(after));
     loop {
         if old.shares_piece(&new) {
             old.next_piece();
@@ -33,12 +33,12 @@ pub(crate) fn walk<'r, E: SortedEntry>(
 }
 
 /// A cursor over all chunks.
-struct Cursor<'r, E> {
+struct SortedArrayCursor<'r, E> {
     pieces: &'r [Arc<Vec<E>>],
     at: usize,
 }
 
-impl<'r, E: SortedEntry> Cursor<'r, E> {
+impl<'r, E: SortedEntry> SortedArrayCursor<'r, E> {
     fn of(runs: &'r SortedArray<E>) -> Self {
         Self { pieces: &runs.pieces, at: 0 }
     }

@@ -2,7 +2,7 @@
 
 use super::{DeckRows, Tables};
 use crate::digits::Prefix;
-use crate::qualifier::{CallClass, Label, MatchRank};
+use crate::qualifier::{CallRatingClass, QualifierMatchRank, ZoneOrBandName};
 use crate::rows::{Deck, Name, Price};
 use primitives::clock::Wall;
 use smallvec::SmallVec;
@@ -40,10 +40,10 @@ pub struct RateSelection<'t> {
 impl RateSelection<'_> {
     /// The origin that the rate or its surcharge names, or else the call's jurisdiction if either depends on it.
     #[must_use]
-    pub fn origin_class(&self, class: &CallClass<'_>) -> Option<Label> {
+    pub fn origin_class(&self, class: &CallRatingClass<'_>) -> Option<ZoneOrBandName> {
         let qualifiers = || std::iter::once(self.rate).chain(self.surcharge).map(|matched| matched.price.qualifier);
         let jurisdiction = class.jurisdiction.filter(|_| qualifiers().any(|found| found.jurisdiction().is_some()));
-        qualifiers().find_map(|found| found.origin()).or_else(|| Some(Label::of(jurisdiction?.as_str())))
+        qualifiers().find_map(|found| found.origin()).or_else(|| Some(ZoneOrBandName::of(jurisdiction?.as_str())))
     }
 
     /// The rate with the surcharge added to its amounts.
@@ -94,7 +94,7 @@ impl<'t> DeckChain<'t> {
         self.decks.iter().any(|deck| deck.has_closed())
     }
 
-    /// Whether the deck or a base has qualified rates. If not, the [`CallClass`] does not matter.
+    /// Whether the deck or a base has qualified rates. If not, the [`CallRatingClass`] does not matter.
     #[must_use]
     #[inline]
     pub fn is_qualified(&self) -> bool {
@@ -103,22 +103,22 @@ impl<'t> DeckChain<'t> {
 
     /// The price of a call to `number` starting at `at`, including any surcharge. See [`DeckChain::select`].
     #[must_use]
-    pub fn price(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> Option<Price> {
+    pub fn price(&self, number: Prefix, at: Wall, class: &CallRatingClass<'_>) -> Option<Price> {
         match self.decks[..] {
             [deck] if !deck.is_qualified() => deck.price(number, at),
             _ => self.select(number, at, class).map(|selection| selection.total()),
         }
     }
 
-    /// Selects among the rates that are in effect and apply to the call: the longest prefix, then the deck before
-    /// its base, then the closest [fit](CallClass::fit), then the most recent. A surcharge is selected in the same
+    /// Selects among the rates that are in effect and apply to the call: the longest prefix, then the deck before its
+    /// base, then the closest [fit](CallRatingClass::fit), then the most recent. A surcharge is selected in the same
     /// way, independently of the rate's prefix.
     #[must_use]
-    pub fn select(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> Option<RateSelection<'t>> {
-        type Best<'t> = Option<((usize, Reverse<usize>, MatchRank), MatchedRate<'t>)>;
+    pub fn select(&self, number: Prefix, at: Wall, class: &CallRatingClass<'_>) -> Option<RateSelection<'t>> {
+        type Best<'t> = Option<((usize, Reverse<usize>, QualifierMatchRank), MatchedRate<'t>)>;
         let (mut rate, mut surcharge): (Best<'t>, Best<'t>) = (None, None);
         for (level, &deck) in self.decks.iter().enumerate() {
-            let mut offer = |fit: MatchRank, price: Price| {
+            let mut offer = |fit: QualifierMatchRank, price: Price| {
                 let best = if price.qualifier.is_surcharge() { &mut surcharge } else { &mut rate };
                 let rank = (price.prefix.len(), Reverse(level), fit);
                 if best.as_ref().is_none_or(|(known, _)| rank > *known) {
@@ -126,7 +126,7 @@ impl<'t> DeckChain<'t> {
                 }
             };
             if let Some(price) = deck.price(number, at) {
-                offer(MatchRank::default(), price);
+                offer(QualifierMatchRank::default(), price);
             }
             deck.body().each_qualified(number, at, class, offer);
         }

@@ -3,7 +3,7 @@
 mod store;
 
 use crate::digits::Prefix;
-use crate::qualifier::{CallClass, MatchRank, Qualifier};
+use crate::qualifier::{CallRatingClass, QualifierMatchRank, RateQualifier};
 use crate::row::Row;
 use crate::rows::{Deck, Price, Rate};
 use primitives::clock::Wall;
@@ -48,8 +48,8 @@ impl DeckRows {
         self.rates.qualified.len() > 0
     }
 
-    /// The qualifiers that the rates use, each once and without [`Qualifier::NONE`].
-    pub fn qualifiers(&self) -> impl Iterator<Item = Qualifier> + '_ {
+    /// The qualifiers that the rates use, each once and without [`RateQualifier::NONE`].
+    pub fn qualifiers(&self) -> impl Iterator<Item = RateQualifier> + '_ {
         self.rates.qualifiers.keys().copied()
     }
 
@@ -75,7 +75,7 @@ impl DeckRows {
 
     /// The rate with this key.
     #[must_use]
-    pub fn rate(&self, prefix: Prefix, from: Option<Wall>, qualifier: Qualifier) -> Option<Rate> {
+    pub fn rate(&self, prefix: Prefix, from: Option<Wall>, qualifier: RateQualifier) -> Option<Rate> {
         self.rates.get(prefix, from, qualifier).map(|price| price.of_deck(&self.head.name))
     }
 
@@ -124,7 +124,7 @@ impl DeckRows {
         self.rates.put(price);
     }
 
-    pub(super) fn delete(&mut self, prefix: Prefix, from: Option<Wall>, qualifier: Qualifier) {
+    pub(super) fn delete(&mut self, prefix: Prefix, from: Option<Wall>, qualifier: RateQualifier) {
         self.rates.delete(prefix, from, qualifier);
     }
 }
@@ -133,9 +133,9 @@ impl DeckRows {
 #[derive(Clone, Debug, Default)]
 pub struct Rates {
     plain: RateStore<()>,
-    qualified: RateStore<Qualifier>,
-    /// The number of rates per qualifier, without [`Qualifier::NONE`].
-    qualifiers: BTreeMap<Qualifier, usize>,
+    qualified: RateStore<RateQualifier>,
+    /// The number of rates per qualifier, without [`RateQualifier::NONE`].
+    qualifiers: BTreeMap<RateQualifier, usize>,
 }
 
 /// Equal if they have equal rates.
@@ -187,7 +187,7 @@ impl Rates {
     }
 
     /// The rate with this key.
-    pub fn get(&self, prefix: Prefix, from: Option<Wall>, qualifier: Qualifier) -> Option<Price> {
+    pub fn get(&self, prefix: Prefix, from: Option<Wall>, qualifier: RateQualifier) -> Option<Price> {
         match qualifier.is_none() {
             true => self.plain.get(prefix, from, ()),
             false => self.qualified.get(prefix, from, qualifier),
@@ -210,7 +210,7 @@ impl Rates {
     }
 
     /// Removes the rate with this key.
-    pub fn delete(&mut self, prefix: Prefix, from: Option<Wall>, qualifier: Qualifier) {
+    pub fn delete(&mut self, prefix: Prefix, from: Option<Wall>, qualifier: RateQualifier) {
         let Some(count) = self.qualifiers.get_mut(&qualifier) else {
             if qualifier.is_none() {
                 self.plain.delete(prefix, from, ());
@@ -237,8 +237,8 @@ impl Rates {
         &self,
         number: Prefix,
         at: Wall,
-        class: &CallClass<'_>,
-        take: impl FnMut(MatchRank, Price),
+        class: &CallRatingClass<'_>,
+        take: impl FnMut(QualifierMatchRank, Price),
     ) {
         self.qualified.each_fitting(number, at, class, take);
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// The conditions that a DID must all meet. The default matches every DID.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct NumberFilter<'f> {
+pub struct DidSearchFilter<'f> {
     /// The first digits, including the country code.
     pub prefix: Prefix,
     /// The account that owns or has reserved it.
@@ -32,10 +32,10 @@ impl Tables {
     /// The matching DIDs in order, from the number `from` on. Only those that meet the rarest condition are read.
     pub fn find_numbers<'t>(
         &'t self,
-        filter: &NumberFilter<'t>,
+        filter: &DidSearchFilter<'t>,
         from: Option<E164>,
     ) -> impl Iterator<Item = &'t Arc<Number>> + use<'t> {
-        let (NumberFilter { prefix, account, status, label, external_id }, numbers) = (*filter, self.numbers());
+        let (DidSearchFilter { prefix, account, status, label, external_id }, numbers) = (*filter, self.numbers());
         let terms = [
             account.map(IndexTerm::Account),
             status.map(IndexTerm::Status),

@@ -8,11 +8,11 @@ use crate::tables::{IndexTerm, Tables};
 use std::collections::BTreeSet;
 
 /// Number of changed rows above which all rows are checked.
-const FULL_VALIDATION_ROWS: usize = 10_000;
+const FULL_VALIDATION_MIN_CHANGED_ROWS: usize = 10_000;
 
 /// The rows to check in the large tables. Rows of other tables are always checked.
 #[derive(Debug, Default)]
-pub(super) struct AffectedRows {
+pub(super) struct RowsToRevalidate {
     pub(super) accounts: BTreeSet<Name>,
     pub(super) users: BTreeSet<Name>,
     pub(super) numbers: BTreeSet<E164>,
@@ -21,7 +21,7 @@ pub(super) struct AffectedRows {
     pub(super) trunks: bool,
 }
 
-impl AffectedRows {
+impl RowsToRevalidate {
     /// The rows that the change from `before` to `after` may have made invalid; `None` if all rows must be checked.
     pub(super) fn of(before: &Tables, after: &Tables) -> Option<Self> {
         let (mut focus, mut count) = (Some(Self::default()), 0);
@@ -31,7 +31,7 @@ impl AffectedRows {
                 RowDiff::Added(row) | RowDiff::Changed(row) => row.key(),
                 RowDiff::Gone(key, _) => key.clone(),
             };
-            if count > FULL_VALIDATION_ROWS
+            if count > FULL_VALIDATION_MIN_CHANGED_ROWS
                 || focus.as_mut().is_some_and(|focus| !focus.add(before, after, &key, step.row()))
             {
                 focus = None;
@@ -93,8 +93,8 @@ impl AffectedRows {
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
-            // Nothing refers to a rate, ported or DNO number, schedule or port order. Emergency numbers may collide with
-            // any extension, and a state's prefixes with those of any other.
+            // Nothing refers to a rate, ported or DNO number, schedule or port order. Emergency numbers may collide
+            // with any extension, and a state's prefixes with those of any other.
             return matches!(key.kind(), Kind::Rate | Kind::Ported | Kind::Dno | Kind::Schedule | Kind::Port)
                 || (now.is_some() && !matches!(key.kind(), Kind::Screen | Kind::State));
         }

@@ -1,7 +1,7 @@
 //! Validates the bases of decks, the qualifiers of their rates, and the tables that qualifiers refer to.
 
 use super::Validator;
-use crate::qualifier::INVALID_ORIGIN;
+use crate::qualifier::INVALID_CALLER_ORIGIN;
 use crate::row::{Kind, RowKey};
 use crate::rows::{Band, Deck, Name, Zone};
 use crate::tables::{DeckRows, MAX_DECK_CHAIN};
@@ -50,9 +50,10 @@ impl Validator<'_> {
         let tables = self.tables;
         for qualifier in deck.qualifiers() {
             let conditions = qualifier.conditions();
-            let zone = conditions.origin.filter(|name| *name != INVALID_ORIGIN && !tables.zones().contains_key(*name));
+            let zone =
+                conditions.origin.filter(|name| *name != INVALID_CALLER_ORIGIN && !tables.zones().contains_key(*name));
             let band = conditions.band.filter(|name| !tables.bands().contains_key(*name));
-            if (zone.is_none() && band.is_none()) || self.faults.len() >= super::MAX_ERRORS {
+            if (zone.is_none() && band.is_none()) || self.faults.len() >= super::MAX_VALIDATION_ERRORS {
                 continue;
             }
             if let Some(price) = deck.prices().find(|price| price.qualifier == qualifier) {

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 /// Maximum number of lines reported.
-const MAX_REPORTED_LINES: usize = 20;
+const MAX_DESTRUCTIVE_WARNING_LINES: usize = 20;
 
 impl Tables {
     /// Lists the destructive effects of changing to `after`, one per line. A final line counts any that are omitted.
@@ -51,9 +51,9 @@ impl Tables {
         if !std::ptr::eq(self.screens(), after.screens()) {
             screens(self.screens().values().map(|row| &**row), after.screens().values().map(|row| &**row), &mut lines);
         }
-        if lines.len() > MAX_REPORTED_LINES {
-            let more = lines.len() - MAX_REPORTED_LINES;
-            lines.truncate(MAX_REPORTED_LINES);
+        if lines.len() > MAX_DESTRUCTIVE_WARNING_LINES {
+            let more = lines.len() - MAX_DESTRUCTIVE_WARNING_LINES;
+            lines.truncate(MAX_DESTRUCTIVE_WARNING_LINES);
             lines.push(format!("and {more} more"));
         }
         lines

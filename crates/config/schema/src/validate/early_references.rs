@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Maximum number of names searched for.
-const MAX_SEARCHED_NAMES: usize = 5;
+const MAX_DANGLING_REFERENCE_SEARCHES: usize = 5;
 
 impl Tables {
     /// Returns errors for the first rows of large files that refer to names defined neither in these tables nor in any
@@ -22,7 +22,7 @@ impl Tables {
             // Searching all files for a name is slow, and a list of the wrong kind has only a few distinct names.
             let mut known: BTreeMap<Name, bool> = BTreeMap::new();
             let mut is_nowhere = |name: &Name| {
-                let is_room = known.len() < MAX_SEARCHED_NAMES;
+                let is_room = known.len() < MAX_DANGLING_REFERENCE_SEARCHES;
                 let look = || !files.iter().any(|(_, text)| defines(text, name));
                 known.get(name).copied().unwrap_or_else(|| {
                     let is_nowhere = is_room && look();

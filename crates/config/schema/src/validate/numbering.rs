@@ -2,7 +2,7 @@
 
 use super::Validator;
 use crate::country::Country;
-use crate::notation::Notation;
+use crate::notation::PeerNumberNotation;
 use crate::row::RowKey;
 use crate::rows::{Dials, Extension, Format, Identity, Name, Numbering};
 use rustc_hash::FxHashMap;
@@ -25,8 +25,8 @@ struct NumberingOwner<'t> {
 }
 
 impl NumberingOwner<'_> {
-    fn notation(&self) -> Notation {
-        Notation::of(self.own, self.account.as_ref().map(|(_, row)| *row))
+    fn notation(&self) -> PeerNumberNotation {
+        PeerNumberNotation::of(self.own, self.account.as_ref().map(|(_, row)| *row))
     }
 
     /// The key of the row that sets a field: this row or its account.
@@ -102,7 +102,7 @@ impl<'t> Validator<'t> {
         }
     }
 
-    fn in_country(&mut self, owner: &NumberingOwner<'_>, notation: Notation, country: Country) {
+    fn in_country(&mut self, owner: &NumberingOwner<'_>, notation: PeerNumberNotation, country: Country) {
         let area = notation.area_code.to_string();
         if !area.is_empty() {
             let trunk = country.trunk_prefix();
@@ -211,7 +211,7 @@ impl<'t> Validator<'t> {
 }
 
 /// A bit set of the lengths at which digits without a prefix would be parsed in this format.
-fn readings(notation: Notation, country: Country, way: Dials) -> u32 {
+fn readings(notation: PeerNumberNotation, country: Country, way: Dials) -> u32 {
     if !notation.understands(way) {
         return 0;
     }

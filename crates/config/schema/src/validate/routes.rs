@@ -3,7 +3,7 @@
 use super::Validator;
 use crate::digits::Prefix;
 use crate::hours::Hours;
-use crate::qualifier::INVALID_ORIGIN;
+use crate::qualifier::INVALID_CALLER_ORIGIN;
 use crate::row::Kind;
 use crate::rows::Name;
 use crate::tables::RouteVariant;
@@ -29,7 +29,12 @@ impl Validator<'_> {
         for (at, opening) in openings.iter().enumerate() {
             let hours = opening.hours.as_ref();
             let key = opening.key(plan, prefix);
-            self.refer(&key, "origin", Kind::Zone, opening.origin.as_ref().filter(|name| &***name != INVALID_ORIGIN));
+            self.refer(
+                &key,
+                "origin",
+                Kind::Zone,
+                opening.origin.as_ref().filter(|name| &***name != INVALID_CALLER_ORIGIN),
+            );
             opening.trunks.iter().for_each(|item| self.callable(&key, "trunks", &item.trunk));
             let earlier = openings[..at].iter().filter(|earlier| earlier.origin == opening.origin);
             let earlier = earlier.filter_map(|earlier| earlier.hours.as_ref());

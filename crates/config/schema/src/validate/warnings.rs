@@ -16,7 +16,7 @@ use rust_decimal::Decimal;
 use std::net::IpAddr;
 
 /// Maximum number of DIDs whose length is checked.
-const MAX_CHECKED_DIDS: usize = 10_000;
+const MAX_DID_LENGTH_CHECKS: usize = 10_000;
 
 /// Well-known emergency numbers, checked even if no screen lists them: Europe and all mobile phones, America, Britain.
 const COMMON_EMERGENCY_NUMBERS: [&str; 3] = ["112", "911", "999"];
@@ -60,7 +60,7 @@ impl Tables {
                 Row::Trunk(row) => doubts.trunk(self.trunks().get(&row.name).unwrap_or(row)),
                 Row::Screen(row) => doubts.screen(row),
                 Row::User(row) => doubts.user(row),
-                Row::Number(row) if numbers < MAX_CHECKED_DIDS => {
+                Row::Number(row) if numbers < MAX_DID_LENGTH_CHECKS => {
                     numbers += 1;
                     doubts.number(row);
                 }

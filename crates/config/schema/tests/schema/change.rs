@@ -5,8 +5,8 @@ use primitives::clock::Wall;
 use primitives::secret::Ha1;
 use proptest::prelude::*;
 use schema::{
-    Account, Billing, Breakout, ByReason, Deck, Destination, Egress, Exchange, Gateway, Ingress, Number, Order,
-    PlanHead,
+    Account, Billing, Deck, Destination, DestinationName, Egress, Exchange, FallbackDestinations, Gateway, Ingress,
+    Number, Order, PlanHead,
 };
 use schema::{ApplyScope, Change, E164, Prefix, Row, RowDiff, Tables};
 use schema::{Dials, Format, Identity, Numbering, RequestUri, Short};
@@ -240,7 +240,8 @@ fn rate() -> impl Strategy<Value = Row> {
         let first_rate = (rate == 2).then_some(rust_decimal::Decimal::ONE);
         let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
         let from = from.map(|day| Wall(day * 86_400_000));
-        let (closed, destination) = (rate.is_zero(), Breakout::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
+        let (closed, destination) =
+            (rate.is_zero(), DestinationName::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
         let (initial, next, to) = (60, 60, None);
         Row::Rate(
             Rate {
@@ -330,7 +331,7 @@ fn row() -> impl Strategy<Value = Row> {
     let number = (e164(), name(), maybe(e164())).prop_map(|(number, user, failure)| {
         let on_failure = failure.map(Destination::Number);
         let (account, ring_seconds, emergency_address) = (None, Some(20), None);
-        let busy = ByReason { busy: on_failure.clone(), ..ByReason::default() };
+        let busy = FallbackDestinations { busy: on_failure.clone(), ..FallbackDestinations::default() };
         let by_reason = on_failure.as_ref().map(|_| busy.into());
         Row::Number(
             Number {

@@ -1,7 +1,7 @@
 //! Valid documents, and the errors for invalid ones.
 
 use crate::{EXAMPLE, complaints, read, tables_of};
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use schema::{CallerPolicy, Order, Redirect, Referral, Trunk, WithoutLeader};
 use schema::{DEFAULT_REALM, Document, Row, RowKey, Tables};
 
@@ -90,10 +90,10 @@ fn user_or_trunk_can_require_a_stronger_digest() {
     let line = with("user", "password = \"p\"\ndigest = \"sha-256\"\n");
     let trunk = with("trunk", "[trunk.ingress]\nusername = \"b\"\npassword = \"p\"\ndigest = \"SHA-256\"\n");
     let tables = tables_of(&format!("{line}{trunk}"));
-    assert_eq!(tables.users()["a"].digest, Algorithm::Sha256);
-    assert_eq!(tables.trunks()["a"].ingress.as_ref().unwrap().digest, Algorithm::Sha256);
+    assert_eq!(tables.users()["a"].digest, DigestAlgorithm::Sha256);
+    assert_eq!(tables.trunks()["a"].ingress.as_ref().unwrap().digest, DigestAlgorithm::Sha256);
     assert!(tables_of(&tables.to_toml()) == tables);
-    assert_eq!(tables_of(&with("user", "password = \"p\"\n")).users()["a"].digest, Algorithm::Md5);
+    assert_eq!(tables_of(&with("user", "password = \"p\"\n")).users()["a"].digest, DigestAlgorithm::Md5);
     complains(&with("user", "password = \"p\"\ndigest = \"SHA-1\"\n"), 4, "write MD5, SHA-256");
     let md5 = "ha1 = \"0123456789abcdef0123456789abcdef\"\n";
     complains(&with("user", &format!("{md5}digest = \"SHA-256\"\n")), 4, "needs `ha1_sha256`");

@@ -1,7 +1,7 @@
 //! Generates the tables of keys in `docs/reference/tables.md`, and the paragraph above each.
 
 use crate::sections;
-use schema::column::{Column, Section};
+use schema::column::{Column, TableDescription};
 use std::path::Path;
 
 const HEADER: &str = "| key | type | default | meaning |\n|---|---|---|---|\n";
@@ -14,7 +14,7 @@ fn line(column: &Column) -> String {
 }
 
 /// Rewrites the text below a heading, up to the end of its table of keys.
-fn regenerated(section: &Section, text: &str) -> String {
+fn regenerated(section: &TableDescription, text: &str) -> String {
     let below = text.split_once(HEADER).map_or(text, |(_, below)| below);
     let rest: String = below.split_inclusive('\n').skip_while(|line| line.starts_with('|')).collect();
     let lines: String = section.columns.iter().map(line).collect();

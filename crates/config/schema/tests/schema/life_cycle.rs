@@ -2,9 +2,11 @@
 
 use crate::{change_of, complaints, tables_of};
 use primitives::clock::Wall;
-use schema::resource::{Edit, EditAction, Edits};
+use schema::resource::{EditAction, RowEdit, RowEdits};
 use schema::tables::IndexTerm;
-use schema::{ApplyScope, CallerPolicy, E164, Kind, Number, NumberFilter, NumberStatus, Prefix, Row, RowKey, Tables};
+use schema::{
+    ApplyScope, CallerPolicy, DidSearchFilter, E164, Kind, Number, NumberStatus, Prefix, Row, RowKey, Tables,
+};
 use serde_json::{Value, json};
 
 const TABLES: &str = r#"
@@ -28,8 +30,9 @@ const FREE_DID: &str = "+442071230001";
 const PORT_IN_DIDS: [&str; 2] = ["+441134960000", "+441134960001"];
 
 fn edit(tables: &Tables, actions: impl IntoIterator<Item = EditAction>) -> Result<Tables, String> {
-    let edits = actions.into_iter().map(|action| Edit { action, if_match: None }).collect();
-    let after = Edits { edits, ..Edits::default() }.apply(tables).map_err(|refusals| refusals[0].what.clone())?.after;
+    let edits = actions.into_iter().map(|action| RowEdit { action, if_match: None }).collect();
+    let after =
+        RowEdits { edits, ..RowEdits::default() }.apply(tables).map_err(|refusals| refusals[0].what.clone())?.after;
     assert_eq!(tables_of(&after.to_toml()), after, "an export restores it");
     Ok(after)
 }
@@ -165,8 +168,12 @@ fn index_finds_and_counts_what_a_scan_does() {
         [1000, 1500]
     );
     for prefix in ["", "1", "2", "44", "100", "2093"].map(Prefix::leading) {
-        let filter =
-            NumberFilter { prefix, status: Some(NumberStatus::Free), label: Some("a"), ..NumberFilter::default() };
+        let filter = DidSearchFilter {
+            prefix,
+            status: Some(NumberStatus::Free),
+            label: Some("a"),
+            ..DidSearchFilter::default()
+        };
         let scanned = tables.numbers().values().filter(|row| {
             prefix.begins(row.number.digits())
                 && Some(row.status) == filter.status

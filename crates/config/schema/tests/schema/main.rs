@@ -20,7 +20,7 @@ mod streams;
 mod validation;
 mod webhooks;
 
-use schema::column::{Column, Section};
+use schema::column::{Column, TableDescription};
 use schema::{ApplyScope, Change, Document, Error, Kind, Tables};
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ pub(crate) fn tables_of(text: &str) -> Tables {
 }
 
 /// All tables and nested tables, by their headings.
-pub(crate) fn sections() -> BTreeMap<&'static str, &'static Section> {
+pub(crate) fn sections() -> BTreeMap<&'static str, &'static TableDescription> {
     let nested = Kind::all().flat_map(|kind| kind.section().all_columns()).filter_map(Column::nested);
     let nested = nested.filter(|section| !section.is_partial);
     Kind::all().map(Kind::section).chain(nested).map(|section| (section.heading, section)).collect()

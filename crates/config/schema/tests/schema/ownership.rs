@@ -1,9 +1,10 @@
 //! What an account's rows may refer to, and what becomes of a customer's changes.
 
 use crate::tables_of;
-use schema::column::{Column, ReferenceKind, Section};
+use schema::column::{Column, ReferenceKind, TableDescription};
 use schema::resource::{
-    AddressVerdict, Audience, ClusterContext, Edit, EditAction, EditError, EditErrorCode, EditPermissions, Edits,
+    Audience, CustomerEditContext, EditAction, EditError, EditErrorCode, RiskyEditOptIns, RowEdit, RowEdits,
+    SourceAddressApproval,
 };
 use schema::{Kind, RowKey, Tables, VersionGate};
 use serde_json::{Value, json};
@@ -42,10 +43,10 @@ fn key(row: &str) -> RowKey {
 }
 
 /// A patch by a customer, or by the provider if `customer` is empty.
-fn edits(customer: &str, row: &str, fields: Value) -> Edits {
+fn edits(customer: &str, row: &str, fields: Value) -> RowEdits {
     let audience = if customer.is_empty() { Audience::Provider } else { Audience::Customer(customer.into()) };
-    let edits = vec![Edit { action: EditAction::Patch(key(row), fields), if_match: None }];
-    Edits { edits, audience, permits: EditPermissions { moves: true, ..EditPermissions::default() } }
+    let edits = vec![RowEdit { action: EditAction::Patch(key(row), fields), if_match: None }];
+    RowEdits { edits, audience, permits: RiskyEditOptIns { moves: true, ..RiskyEditOptIns::default() } }
 }
 
 fn patch(tables: &Tables, customer: &str, row: &str, fields: Value) -> Result<Tables, Vec<EditError>> {
@@ -53,7 +54,7 @@ fn patch(tables: &Tables, customer: &str, row: &str, fields: Value) -> Result<Ta
 }
 
 /// For each column to which `value` applies, a patch that sets it.
-fn patches(section: &Section, value: &dyn Fn(&Column) -> Option<String>) -> Vec<Value> {
+fn patches(section: &TableDescription, value: &dyn Fn(&Column) -> Option<String>) -> Vec<Value> {
     let mut all = Vec::new();
     for column in &section.columns {
         let own = || Vec::from_iter(value(column).map(Value::from));
@@ -167,9 +168,9 @@ fn addresses(tables: &Tables, trunk: &str) -> String {
     format!("{:?} {:?} {:?}", ingress.from, ingress.unverified, ingress.requested).replace("/32", "")
 }
 
-fn decide(tables: &Tables, address: &str, decision: AddressVerdict) -> Result<String, Vec<EditError>> {
+fn decide(tables: &Tables, address: &str, decision: SourceAddressApproval) -> Result<String, Vec<EditError>> {
     let edits = vec![tables.decide_sources("a", &[address], decision)?];
-    Ok(addresses(&Edits { edits, ..Edits::default() }.apply(tables)?.after, "a"))
+    Ok(addresses(&RowEdits { edits, ..RowEdits::default() }.apply(tables)?.after, "a"))
 }
 
 #[test]
@@ -177,15 +178,17 @@ fn customers_address_is_unverified_until_the_provider_decides() {
     let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
     assert_eq!(addresses(&added, "a"), "[10.0.1.1, 10.0.5.1] [10.0.5.1] []");
     assert!(patch(&added, "a", "trunk:a", json!({ "ingress": { "unverified": null } })).is_err());
-    assert_eq!(decide(&added, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
-    assert_eq!(decide(&added, "10.0.5.1", AddressVerdict::Reject).unwrap(), "[10.0.1.1] [] []");
-    assert!(decide(&added, "10.0.1.1", AddressVerdict::Reject).is_err());
+    assert_eq!(decide(&added, "10.0.5.1", SourceAddressApproval::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&added, "10.0.5.1", SourceAddressApproval::Reject).unwrap(), "[10.0.1.1] [] []");
+    assert!(decide(&added, "10.0.1.1", SourceAddressApproval::Reject).is_err());
     let disputed = patch(&added, "b", "trunk:b", from(&["10.0.2.1", "10.0.5.1"])).unwrap();
     assert_eq!(addresses(&disputed, "b"), "[10.0.2.1] [] [10.0.5.1]");
     let assigned = patch(&disputed, "", "trunk:b", from(&["10.0.5.1"])).unwrap();
     assert_eq!(addresses(&assigned, "b"), "[10.0.5.1] [] []");
     let only = patch(&added, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
-    assert!(decide(&only, "10.0.5.1", AddressVerdict::Reject).unwrap_err()[0].what.contains("no source address"));
+    assert!(
+        decide(&only, "10.0.5.1", SourceAddressApproval::Reject).unwrap_err()[0].what.contains("no source address")
+    );
 }
 
 #[test]
@@ -194,10 +197,10 @@ fn address_that_needs_approval_has_no_effect_until_then() {
     let asked = patch(&strict, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
     assert_eq!(addresses(&asked, "a"), "[10.0.1.1] [] [10.0.5.1]");
     assert!(asked.diff(&patch(&asked, "a", "trunk:a", from(&["10.0.5.1"])).unwrap()).is_empty());
-    assert_eq!(decide(&asked, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.5.1] [] []");
-    assert_eq!(decide(&asked, "10.0.5.1", AddressVerdict::Reject).unwrap(), "[10.0.1.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", SourceAddressApproval::Approve).unwrap(), "[10.0.5.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", SourceAddressApproval::Reject).unwrap(), "[10.0.1.1] [] []");
     let both = patch(&asked, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
-    assert_eq!(decide(&both, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&both, "10.0.5.1", SourceAddressApproval::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
     let withdrawn = patch(&asked, "a", "trunk:a", json!({ "ingress": { "requested": [] } })).unwrap();
     assert!(strict.diff(&withdrawn).is_empty());
 }
@@ -205,26 +208,26 @@ fn address_that_needs_approval_has_no_effect_until_then() {
 #[test]
 fn rejected_address_needs_approval_when_it_is_added_again() {
     let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
-    let edits = vec![added.decide_sources("a", &["10.0.5.1"], AddressVerdict::Reject).unwrap()];
-    let rejection = Edits { edits, ..Edits::default() };
+    let edits = vec![added.decide_sources("a", &["10.0.5.1"], SourceAddressApproval::Reject).unwrap()];
+    let rejection = RowEdits { edits, ..RowEdits::default() };
     let rejected = rejection.apply(&added).unwrap().after;
     let again = patch(&rejected, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.0/24", "10.0.6.1"])).unwrap();
     assert_eq!(addresses(&again, "a"), "[10.0.1.1, 10.0.6.1] [10.0.6.1] [10.0.5.0/24]");
     assert!(patch(&rejected, "a", "trunk:a", json!({ "ingress": { "rejected": [] } })).is_err());
-    let nodes = ClusterContext { withheld: VersionGate::from_node("old", 17), ..ClusterContext::default() };
+    let nodes = CustomerEditContext { withheld: VersionGate::from_node("old", 17), ..CustomerEditContext::default() };
     assert_eq!(nodes.withheld.check(&rejection.apply_on(&added, &nodes).unwrap().change.put, None), Ok(()));
 }
 
 #[test]
 fn customer_cannot_list_a_gateway_or_a_node() {
-    let nodes = ClusterContext { addresses: vec!["10.0.9.1".parse().unwrap()], ..ClusterContext::default() };
+    let nodes = CustomerEditContext { addresses: vec!["10.0.9.1".parse().unwrap()], ..CustomerEditContext::default() };
     let lists = |block: &str| edits("a", "trunk:a", from(&[block])).apply_on(&tables(), &nodes).is_ok();
     assert_eq!(["10.0.3.0/24", "10.0.9.0/24", "10.0.4.1"].map(lists), [false, false, true]);
 }
 
 #[test]
 fn during_an_upgrade_a_customer_can_forward_but_add_no_address() {
-    let nodes = ClusterContext { withheld: VersionGate::from_node("old", 16), ..ClusterContext::default() };
+    let nodes = CustomerEditContext { withheld: VersionGate::from_node("old", 16), ..CustomerEditContext::default() };
     let forwarded = edits("a", DID, json!({ "to": "user:a" })).apply_on(&tables(), &nodes).unwrap();
     assert_eq!(nodes.withheld.check(&forwarded.change.put, None), Ok(()));
     assert!(edits("a", "trunk:a", from(&["10.0.5.1"])).apply_on(&tables(), &nodes).is_err());
@@ -240,7 +243,7 @@ fn a_did_inside_the_block_of_another_account_is_a_move() {
     let accounts = "account = [{ name = 'a', currency = 'EUR' }, { name = 'b', currency = 'EUR' }]\n";
     let with = |more: &str| crate::tables_of(&[accounts, &did("+49301234", "a"), more].concat());
     let is_allowed = |account: &str| {
-        with("").check_ownership(&with(&did("+493012345", account)), EditPermissions::default(), true).is_ok()
+        with("").check_ownership(&with(&did("+493012345", account)), RiskyEditOptIns::default(), true).is_ok()
     };
     assert_eq!(["a", "b"].map(is_allowed), [true, false]);
 }

@@ -1,9 +1,9 @@
 //! Trunks with profiles: merging, overrides, export, and edits by the provider and by customers.
 
 use crate::{change_of, complaints, read, tables_of};
-use schema::column::Section;
+use schema::column::TableDescription;
 use schema::profiles::Origin;
-use schema::resource::{Audience, Edit, EditAction, EditErrorCode, EditPermissions, Edits};
+use schema::resource::{Audience, EditAction, EditErrorCode, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{ApplyScope, Change, Document, Kind, RowKey, Srtp, Tables, Trunk, VersionGate};
 use serde_json::{Value, json};
 
@@ -37,8 +37,8 @@ fn shown(tables: &Tables, audience: &Audience) -> Value {
 }
 
 fn edit(tables: &Tables, audience: &Audience, action: EditAction) -> Result<Tables, EditErrorCode> {
-    let edits = vec![Edit { action, if_match: None }];
-    let edited = Edits { edits, audience: audience.clone(), permits: EditPermissions::default() }.apply(tables);
+    let edits = vec![RowEdit { action, if_match: None }];
+    let edited = RowEdits { edits, audience: audience.clone(), permits: RiskyEditOptIns::default() }.apply(tables);
     edited.map(|edited| edited.after).map_err(|refusals| refusals[0].code)
 }
 
@@ -66,7 +66,7 @@ fn overrides_survive_an_export_and_a_change_of_the_profile() {
 
 #[test]
 fn every_default_can_be_an_override() {
-    fn defaults(shared: &Section, all: &Section) -> Value {
+    fn defaults(shared: &TableDescription, all: &TableDescription) -> Value {
         let keys = shared.columns.iter().filter(|it| !["gateways", "register"].contains(&it.key));
         let pairs = keys.filter_map(|column| {
             let own = all.column(column.key)?;

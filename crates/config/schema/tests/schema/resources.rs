@@ -1,6 +1,6 @@
 //! Rows as JSON, and the validation of only those rows that a change affects.
 
-use schema::resource::{Audience, Edit, EditAction, Edits};
+use schema::resource::{Audience, EditAction, RowEdit, RowEdits};
 use schema::{Document, Kind, Row, Tables};
 use serde_json::json;
 
@@ -23,8 +23,8 @@ fn an_empty_patch_changes_no_row_and_no_secret_is_shown() {
         let shown = tables.show(&key, &Audience::Provider).expect("it exists").row;
         assert!(!shown.to_string().contains("ha1") && !shown.to_string().contains("password"), "{shown}");
         for patch in [json!({}), shown] {
-            let edits = vec![Edit { action: EditAction::Patch(key.clone(), patch), if_match: None }];
-            let edited = Edits { edits, ..Edits::default() }.apply(&tables).expect("it is valid");
+            let edits = vec![RowEdit { action: EditAction::Patch(key.clone(), patch), if_match: None }];
+            let edited = RowEdits { edits, ..RowEdits::default() }.apply(&tables).expect("it is valid");
             assert!(edited.change.is_empty(), "{key}: {:?}", edited.change);
         }
     }

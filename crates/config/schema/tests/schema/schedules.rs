@@ -1,7 +1,7 @@
 //! Schedules, and the columns of an operator's interventions.
 
 use crate::{complaints, tables_of};
-use schema::resource::{Edit, EditAction, EditError, EditErrorCode, Edits};
+use schema::resource::{EditAction, EditError, EditErrorCode, RowEdit, RowEdits};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ const TABLES: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nsuspended = 
                       [[user]]\nname = 'bob'\npassword = 'p'\n";
 
 fn edit(tables: &Tables, action: EditAction) -> Result<Tables, Vec<EditError>> {
-    let edits = Edits { edits: vec![Edit { action, if_match: None }], ..Edits::default() };
+    let edits = RowEdits { edits: vec![RowEdit { action, if_match: None }], ..RowEdits::default() };
     edits.apply(tables).map(|edited| edited.after)
 }
 

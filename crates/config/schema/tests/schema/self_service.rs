@@ -1,7 +1,7 @@
 //! What a customer can do with each right, and without it.
 
 use crate::{read, tables_of};
-use schema::resource::{AddressVerdict, Audience, Edit, EditAction, EditError, EditErrorCode, Edits};
+use schema::resource::{Audience, EditAction, EditError, EditErrorCode, RowEdit, RowEdits, SourceAddressApproval};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 
@@ -51,8 +51,11 @@ fn act(tables: &Tables, row: &str, fields: &Value) -> Result<Tables, EditError> 
         None if fields.is_null() => EditAction::Delete { key: key(row), cascade: true },
         None => EditAction::Patch(key(row), fields.clone()),
     };
-    let (edits, audience) = (vec![Edit { action, if_match: None }], Audience::Customer("a".into()));
-    Edits { edits, audience, ..Edits::default() }.apply(tables).map(|it| it.after).map_err(|mut all| all.remove(0))
+    let (edits, audience) = (vec![RowEdit { action, if_match: None }], Audience::Customer("a".into()));
+    RowEdits { edits, audience, ..RowEdits::default() }
+        .apply(tables)
+        .map(|it| it.after)
+        .map_err(|mut all| all.remove(0))
 }
 
 #[test]
@@ -160,9 +163,9 @@ fn gateway_follows_the_address_that_replaces_it() {
     let list = |tables: &Tables, from: &[&str]| act(tables, "trunk:pbx", &json!({ "ingress": { "from": from } }));
     let pbx = |tables: &Tables| tables.trunks().get("pbx").cloned().unwrap();
     let gateway = |tables: &Tables| pbx(tables).egress.as_ref().unwrap().gateways[0].address.to_string();
-    let decide = |tables: &Tables, decision: AddressVerdict| {
+    let decide = |tables: &Tables, decision: SourceAddressApproval| {
         let edits = vec![tables.decide_sources("pbx", &["198.51.100.1"], decision).unwrap()];
-        gateway(&Edits { edits, ..Edits::default() }.apply(tables).unwrap().after)
+        gateway(&RowEdits { edits, ..RowEdits::default() }.apply(tables).unwrap().after)
     };
     let (start, old, new) = (tables(""), "192.0.2.1:5070", "198.51.100.1:5070");
     for (from, expected) in [
@@ -177,9 +180,9 @@ fn gateway_follows_the_address_that_replaces_it() {
     let moved = list(&start, &["198.51.100.1"]).unwrap();
     assert_eq!(pbx(&moved).verified_egress().count(), 0, "the customer has no claim to the address");
     assert!(list(&moved, &["192.0.2.0/24"]).is_err(), "the gateway would count as the provider's choice");
-    assert_eq!(decide(&list(&moved, &["198.51.100.1", "192.0.2.1"]).unwrap(), AddressVerdict::Reject), old);
+    assert_eq!(decide(&list(&moved, &["198.51.100.1", "192.0.2.1"]).unwrap(), SourceAddressApproval::Reject), old);
     let asked = list(&tables("approve_addresses = true"), &["198.51.100.1"]).unwrap();
-    assert_eq!([gateway(&asked), decide(&asked, AddressVerdict::Approve)], [old, new]);
+    assert_eq!([gateway(&asked), decide(&asked, SourceAddressApproval::Approve)], [old, new]);
 }
 
 #[test]

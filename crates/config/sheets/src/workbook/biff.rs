@@ -1,28 +1,28 @@
 //! Cell formats and notes of the binary Excel formats, which calamine does not expose.
 
-use super::format::{NumberFormat, Style};
+use super::format::{CellStyle, NumberFormat};
 use super::{Archive, unreadable};
 use crate::ReadError;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Cursor, Read as _};
 
 // Record types of [MS-XLS] 2.3.
-const FORMULA: u16 = 0x0006;
-const EOF: u16 = 0x000a;
-const HEADER: u16 = 0x0014;
-const FOOTER: u16 = 0x0015;
-const FONT: u16 = 0x0031;
-const CONTINUE: u16 = 0x003c;
-const BOUND_SHEET: u16 = 0x0085;
-const MUL_RK: u16 = 0x00bd;
-const XF: u16 = 0x00e0;
-const LABEL_SST: u16 = 0x00fd;
-const TXO: u16 = 0x01b6;
-const NUMBER: u16 = 0x0203;
-const LABEL: u16 = 0x0204;
-const RK: u16 = 0x027e;
-const FORMAT: u16 = 0x041e;
-const BOF: u16 = 0x0809;
+const BIFF_FORMULA: u16 = 0x0006;
+const BIFF_EOF: u16 = 0x000a;
+const BIFF_HEADER: u16 = 0x0014;
+const BIFF_FOOTER: u16 = 0x0015;
+const BIFF_FONT: u16 = 0x0031;
+const BIFF_CONTINUE: u16 = 0x003c;
+const BIFF_BOUND_SHEET: u16 = 0x0085;
+const BIFF_MUL_RK: u16 = 0x00bd;
+const BIFF_XF: u16 = 0x00e0;
+const BIFF_LABEL_SST: u16 = 0x00fd;
+const BIFF_TXO: u16 = 0x01b6;
+const BIFF_NUMBER: u16 = 0x0203;
+const BIFF_LABEL: u16 = 0x0204;
+const BIFF_RK: u16 = 0x027e;
+const BIFF_FORMAT: u16 = 0x041e;
+const BIFF_BOF: u16 = 0x0809;
 
 // Record types of [MS-XLSB] 2.3.
 const BRT_FMT: u64 = 44;
@@ -33,7 +33,7 @@ const BRT_END_CELL_XFS: u64 = 618;
 const BRT_COMMENT_TEXT: u64 = 637;
 
 /// A text outside the grid of a binary workbook.
-pub(super) enum Note {
+pub(super) enum TextOutsideGrid {
     /// A cell comment or text box.
     Plain(String),
     /// A page header or footer, with Excel's `&` codes.
@@ -65,9 +65,9 @@ fn records(mut stream: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
             let (data, rest) = stream.get(4..)?.split_at_checked(length)?;
             stream = rest;
             match kind {
-                BOF => depth += 1,
-                EOF if depth <= 1 => return None,
-                EOF => depth -= 1,
+                BIFF_BOF => depth += 1,
+                BIFF_EOF if depth <= 1 => return None,
+                BIFF_EOF => depth -= 1,
                 _ if depth <= 1 => return Some((kind, data)),
                 _ => {}
             }
@@ -80,7 +80,7 @@ pub(super) struct XlsStyles {
     stream: Vec<u8>,
     is_unicode: bool,
     /// The styles by XF index.
-    styles: Vec<Style>,
+    styles: Vec<CellStyle>,
     /// The offset of each sheet in the stream.
     sheets: Vec<usize>,
 }
@@ -95,17 +95,17 @@ impl XlsStyles {
         let (mut formats, mut struck, mut xfs, mut sheets) = (BTreeMap::new(), Vec::new(), Vec::new(), Vec::new());
         for (kind, data) in records(&stream) {
             match kind {
-                FONT => struck.push(short(data, 2) & 8 != 0),
-                FORMAT => {
+                BIFF_FONT => struck.push(short(data, 2) & 8 != 0),
+                BIFF_FORMAT => {
                     let code = text_at(data, if is_unicode { 5 } else { 3 }, is_unicode);
                     formats.insert(short(data, 0), NumberFormat::of_code(&code));
                 }
-                XF => xfs.push((short(data, 0), short(data, 2))),
-                BOUND_SHEET => sheets.push(usize::from(short(data, 2)) << 16 | usize::from(short(data, 0))),
+                BIFF_XF => xfs.push((short(data, 0), short(data, 2))),
+                BIFF_BOUND_SHEET => sheets.push(usize::from(short(data, 2)) << 16 | usize::from(short(data, 0))),
                 _ => {}
             }
         }
-        let style = |(font, format): (u16, u16)| Style {
+        let style = |(font, format): (u16, u16)| CellStyle {
             number: formats.get(&format).cloned().unwrap_or_else(|| NumberFormat::builtin(format.into())),
             // There is no font 4 ([MS-XLS] 2.5.129).
             is_struck: struck.get(usize::from(font - u16::from(font > 4))) == Some(&true),
@@ -118,32 +118,36 @@ impl XlsStyles {
     }
 
     /// The comments, text boxes, page header and footer of a sheet.
-    pub(super) fn notes(&self, sheet: usize) -> Vec<Note> {
+    pub(super) fn notes(&self, sheet: usize) -> Vec<TextOutsideGrid> {
         let (mut notes, mut records) = (Vec::new(), self.records_of(sheet).peekable());
         while let Some((kind, data)) = records.next() {
-            if matches!(kind, HEADER | FOOTER) {
-                notes.push(Note::Margin(text_at(data, if self.is_unicode { 3 } else { 1 }, self.is_unicode)));
-            } else if kind == TXO {
+            if matches!(kind, BIFF_HEADER | BIFF_FOOTER) {
+                notes.push(TextOutsideGrid::Margin(text_at(
+                    data,
+                    if self.is_unicode { 3 } else { 1 },
+                    self.is_unicode,
+                )));
+            } else if kind == BIFF_TXO {
                 // The text follows in pieces, and then its formatting ([MS-XLS] 2.4.329).
                 let (mut text, mut missing) = (String::new(), usize::from(short(data, 10)));
-                while let Some((_, piece)) = records.next_if(|(kind, _)| *kind == CONTINUE && missing > 0) {
+                while let Some((_, piece)) = records.next_if(|(kind, _)| *kind == BIFF_CONTINUE && missing > 0) {
                     let piece = text_at(piece, 1, true);
                     missing = missing.saturating_sub(piece.encode_utf16().count());
                     text.push_str(&piece);
                 }
-                notes.push(Note::Plain(text));
+                notes.push(TextOutsideGrid::Plain(text));
             }
         }
         notes
     }
 
     /// The cells of a sheet that do not have the default style.
-    pub(super) fn of_sheet(&self, index: usize) -> BTreeMap<(u32, u32), &Style> {
-        let (mut cells, plain) = (BTreeMap::new(), Style::default());
+    pub(super) fn of_sheet(&self, index: usize) -> BTreeMap<(u32, u32), &CellStyle> {
+        let (mut cells, plain) = (BTreeMap::new(), CellStyle::default());
         for (kind, data) in self.records_of(index) {
             let count = match kind {
-                FORMULA | LABEL_SST | NUMBER | LABEL | RK => 1,
-                MUL_RK => data.len().saturating_sub(6) / 6,
+                BIFF_FORMULA | BIFF_LABEL_SST | BIFF_NUMBER | BIFF_LABEL | BIFF_RK => 1,
+                BIFF_MUL_RK => data.len().saturating_sub(6) / 6,
                 _ => 0,
             };
             for (column, at) in (u32::from(short(data, 2))..).zip(0..count) {
@@ -187,16 +191,17 @@ fn has_units(mut styles: impl BufRead) -> io::Result<bool> {
 /// Calls `visit` with each comment, page header and footer in a part of an XLSB file.
 pub(super) fn read_xlsb_notes(
     mut part: impl BufRead,
-    mut visit: impl FnMut(Note) -> Result<(), ReadError>,
+    mut visit: impl FnMut(TextOutsideGrid) -> Result<(), ReadError>,
 ) -> Result<(), ReadError> {
     const NOTE_RECORD_TYPES: &[u64] = &[BRT_BEGIN_HEADER_FOOTER, BRT_COMMENT_TEXT];
     while let Some((kind, data)) = xlsb_record(&mut part, NOTE_RECORD_TYPES).map_err(unreadable)? {
         // Flags precede the strings.
         if kind == BRT_BEGIN_HEADER_FOOTER {
             let mut strings = data.get(2..).unwrap_or_default();
-            std::iter::from_fn(|| xlsb_string(&mut strings)).try_for_each(|text| visit(Note::Margin(text)))?;
+            std::iter::from_fn(|| xlsb_string(&mut strings))
+                .try_for_each(|text| visit(TextOutsideGrid::Margin(text)))?;
         } else if let Some(text) = xlsb_string(&mut data.get(1..).unwrap_or_default()) {
-            visit(Note::Plain(text))?;
+            visit(TextOutsideGrid::Plain(text))?;
         }
     }
     Ok(())

@@ -5,19 +5,19 @@ use crate::ReadError;
 use std::collections::BTreeMap;
 
 /// The first rows determine how many columns every line has. The header is among them.
-const WIDTH_SAMPLE_ROWS: usize = 64;
+const COLUMN_COUNT_SAMPLE_ROWS: usize = 64;
 
 /// Lines are padded to this many columns at most, so one stray cell far to the right lengthens only its own line.
 const MAX_PADDED_COLUMNS: u32 = 256;
 
 /// The most rows read from a sheet: twice as many as an Excel sheet can have.
-const MAX_ROWS: u32 = 1 << 21;
+const MAX_READ_ROWS: u32 = 1 << 21;
 
 /// Bytes that a buffered cell takes in addition to its text.
 const CELL_OVERHEAD_BYTES: usize = 32;
 
 /// The cells of one row, each with its column.
-type Cells = Vec<(u32, String)>;
+type RowCells = Vec<(u32, String)>;
 
 /// A sheet being written. Positions are `(row, column)`, counted from 0.
 #[derive(Default)]
@@ -31,9 +31,9 @@ pub(super) struct CsvWriter {
     written: u32,
     /// The current row.
     row: u32,
-    cells: Cells,
+    cells: RowCells,
     /// The sheet's first rows, buffered until the number of columns is known.
-    first: Vec<(u32, Cells)>,
+    first: Vec<(u32, RowCells)>,
     width: Option<u32>,
     /// The last row of each merged range, by its top left cell.
     merged: BTreeMap<(u32, u32), u32>,
@@ -63,7 +63,7 @@ impl CsvWriter {
             let hint = "open it in a spreadsheet and save it again";
             return Err(ReadError::new("the rows of the workbook are out of order", hint));
         }
-        if row >= MAX_ROWS {
+        if row >= MAX_READ_ROWS {
             return Err(too_large());
         }
         if row > self.row {
@@ -97,7 +97,7 @@ impl CsvWriter {
             Some(width) => self.write(self.row, cells, width),
             None => {
                 self.first.push((self.row, cells));
-                if self.first.len() < WIDTH_SAMPLE_ROWS { Ok(()) } else { self.write_first_rows() }
+                if self.first.len() < COLUMN_COUNT_SAMPLE_ROWS { Ok(()) } else { self.write_first_rows() }
             }
         }
     }
@@ -110,7 +110,7 @@ impl CsvWriter {
         first.into_iter().try_for_each(|(row, cells)| self.write(row, cells, width))
     }
 
-    fn write(&mut self, row: u32, mut cells: Cells, width: u32) -> Result<(), ReadError> {
+    fn write(&mut self, row: u32, mut cells: RowCells, width: u32) -> Result<(), ReadError> {
         self.buffered = 0;
         cells.sort_by_key(|(column, _)| *column);
         cells.dedup_by_key(|(column, _)| *column);

@@ -1,7 +1,7 @@
 //! XLSX, XLSB and XLS workbooks, parsed by calamine.
 
 use super::csv_writer::CsvWriter;
-use super::format::{NumberFormat, Style};
+use super::format::{CellStyle, NumberFormat};
 use super::xml::{XmlEvent, attribute, walk};
 use super::{Archive, FORMULA_PLACEHOLDER, Workbook, biff, unreadable};
 use crate::ReadError;
@@ -36,12 +36,12 @@ fn lines(book: &Workbook, merged: &[Dimensions]) -> CsvWriter {
 
 pub(super) fn read_xlsx(bytes: &[u8], archive: &mut Archive<'_>, book: &mut Workbook) -> Result<(), ReadError> {
     let mut file = Xlsx::new(Cursor::new(bytes)).map_err(unreadable)?;
-    let (plain, is_unfinished) = (Style::default(), awaits_calculation(archive)?);
+    let (plain, is_unfinished) = (CellStyle::default(), awaits_calculation(archive)?);
     for (_, name) in visible(file.sheets_metadata()) {
         let mut lines = lines(book, &file.merge_cells_by_sheet_name(&name).map_err(unreadable)?);
         let uncalculated = uncalculated(&mut file, &name, is_unfinished).map_err(unreadable)?;
         let mut cells = file.worksheet_cells_reader(&name).map_err(unreadable)?;
-        let styles: Vec<Style> = cells.styles().iter().map(style).collect();
+        let styles: Vec<CellStyle> = cells.styles().iter().map(style).collect();
         while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(unreadable)? {
             let at = cell.get_position();
             if uncalculated.contains(&at) {
@@ -88,13 +88,13 @@ fn uncalculated(
     Ok(found)
 }
 
-fn style(style: &calamine::Style) -> Style {
+fn style(style: &calamine::Style) -> CellStyle {
     let number = match &style.number_format {
         Some(format) if format.format_code == "General" => NumberFormat::builtin(format.format_id.unwrap_or(0)),
         Some(format) => NumberFormat::of_code(&format.format_code),
         None => NumberFormat::default(),
     };
-    Style { number, is_struck: style.font.as_ref().is_some_and(calamine::Font::has_strikethrough) }
+    CellStyle { number, is_struck: style.font.as_ref().is_some_and(calamine::Font::has_strikethrough) }
 }
 
 pub(super) fn read_xlsb(bytes: &[u8], archive: &mut Archive<'_>, book: &mut Workbook) -> Result<(), ReadError> {
@@ -108,7 +108,7 @@ pub(super) fn read_xlsb(bytes: &[u8], archive: &mut Archive<'_>, book: &mut Work
         let mut lines = lines(book, &file.merge_cells_by_sheet_name(&name).map_err(unreadable)?);
         let mut cells = file.worksheet_cells_reader(&name).map_err(unreadable)?;
         while let Some(cell) = cells.next_cell().map_err(unreadable)? {
-            lines.put(cell.get_position(), &shown(&cell.get_value().clone().into(), &Style::default()))?;
+            lines.put(cell.get_position(), &shown(&cell.get_value().clone().into(), &CellStyle::default()))?;
         }
         book.add_sheet(&name, lines.finish()?)?;
     }
@@ -128,7 +128,7 @@ pub(super) fn read_xls(bytes: &[u8], book: &mut Workbook) -> Result<(), ReadErro
             unreadable(error)
         }
     })?;
-    let (styles, plain) = (biff::XlsStyles::read(bytes).map_err(unreadable)?, Style::default());
+    let (styles, plain) = (biff::XlsStyles::read(bytes).map_err(unreadable)?, CellStyle::default());
     for (index, name) in visible(file.sheets_metadata()) {
         let mut lines = lines(book, &file.merge_cells_by_sheet_name(&name).map_err(unreadable)?);
         styles.notes(index).into_iter().try_for_each(|note| note.add_to(book))?;
@@ -145,7 +145,7 @@ pub(super) fn read_xls(bytes: &[u8], book: &mut Workbook) -> Result<(), ReadErro
 }
 
 /// A cell as its sheet displays it, except that numbers and dates have one notation.
-fn shown(cell: &Data, style: &Style) -> String {
+fn shown(cell: &Data, style: &CellStyle) -> String {
     style.mark(match cell {
         Data::Empty => String::new(),
         Data::String(text) | Data::DateTimeIso(text) | Data::DurationIso(text) => text.clone(),
@@ -179,7 +179,8 @@ mod tests {
     #[test]
     fn dates_and_times_have_one_notation() {
         let date = |value| Data::DateTime(ExcelDateTime::new(value, ExcelDateTimeType::DateTime, false));
-        let shown = [46_393.0, 46_393.5, 0.042_361_111_111_111_11].map(|value| shown(&date(value), &Style::default()));
+        let shown =
+            [46_393.0, 46_393.5, 0.042_361_111_111_111_11].map(|value| shown(&date(value), &CellStyle::default()));
         assert_eq!(shown, ["2027-01-06", "2027-01-06 12:00:00", "01:01:00"]);
     }
 }

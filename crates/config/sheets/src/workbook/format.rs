@@ -6,12 +6,12 @@ use super::STRIKETHROUGH_MARKER;
 
 /// How a cell is displayed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Style {
+pub(super) struct CellStyle {
     pub(super) number: NumberFormat,
     pub(super) is_struck: bool,
 }
 
-impl Style {
+impl CellStyle {
     /// Marks the text of a struck-through cell.
     pub(super) fn mark(&self, text: String) -> String {
         if self.is_struck && !text.is_empty() {

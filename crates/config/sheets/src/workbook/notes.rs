@@ -1,12 +1,12 @@
 //! Text outside the grid, where carriers put terms: cell comments, text boxes, page headers and footers.
 
-use super::biff::{self, Note};
+use super::biff::{self, TextOutsideGrid};
 use super::xml::{XmlEvent, walk};
 use super::{Archive, Workbook, damaged};
 use crate::ReadError;
 use std::io::BufReader;
 
-impl Note {
+impl TextOutsideGrid {
     pub(super) fn add_to(self, book: &mut Workbook) -> Result<(), ReadError> {
         match self {
             Self::Plain(text) => book.add_comment(&text),
@@ -55,7 +55,7 @@ fn read_margins(archive: &mut Archive<'_>, entry: &str, book: &mut Workbook) -> 
             XmlEvent::Text(piece) if is_text => text.push_str(piece),
             XmlEvent::End(_) if is_text => {
                 is_text = false;
-                Note::Margin(std::mem::take(&mut text)).add_to(book)?;
+                TextOutsideGrid::Margin(std::mem::take(&mut text)).add_to(book)?;
             }
             XmlEvent::End(_) | XmlEvent::Text(_) => {}
         }

@@ -3,7 +3,7 @@
 //! calamine is not used for these: it drops currencies and merged ranges, and expands repeated rows in memory.
 
 use super::csv_writer::CsvWriter;
-use super::format::{NumberFormat, Style};
+use super::format::{CellStyle, NumberFormat};
 use super::xml::{XmlEvent, attribute, walk};
 use super::{Archive, Workbook, unreadable};
 use crate::ReadError;
@@ -11,7 +11,7 @@ use quick_xml::events::BytesStart;
 use std::collections::BTreeSet;
 
 pub(super) fn read(archive: &mut Archive<'_>, book: &mut Workbook) -> Result<(), ReadError> {
-    let mut content = ContentParser::default();
+    let mut content = OdsContentParser::default();
     walk(archive, "content.xml", |node| match node {
         XmlEvent::Start(name, tag) => {
             content.start(name, tag, book.room());
@@ -27,15 +27,15 @@ pub(super) fn read(archive: &mut Archive<'_>, book: &mut Workbook) -> Result<(),
 }
 
 #[derive(Default)]
-struct ContentParser {
+struct OdsContentParser {
     /// The style being defined.
     style: String,
     /// Styles that hide a sheet.
     hiding: BTreeSet<String>,
     /// Styles that strike text through.
     striking: BTreeSet<String>,
-    table: Option<Table>,
-    cell: Option<Cell>,
+    table: Option<OdsTable>,
+    cell: Option<OdsCell>,
     /// The text of the comment or text box being read.
     comment: Option<String>,
     /// Depth of paragraphs. Text outside them is only indentation.
@@ -43,7 +43,7 @@ struct ContentParser {
 }
 
 #[derive(Default)]
-struct Table {
+struct OdsTable {
     name: String,
     lines: CsvWriter,
     row: u32,
@@ -51,11 +51,11 @@ struct Table {
     repeats: u32,
     column: u32,
     /// The cells of the current row that have content, each with its first column.
-    cells: Vec<(u32, Cell)>,
+    cells: Vec<(u32, OdsCell)>,
 }
 
-struct Cell {
-    value: Value,
+struct OdsCell {
+    value: OdsCellValue,
     /// The cell's text as displayed.
     text: String,
     repeats: u32,
@@ -63,7 +63,7 @@ struct Cell {
     is_struck: bool,
 }
 
-enum Value {
+enum OdsCellValue {
     Text,
     Number {
         number: f64,
@@ -79,7 +79,7 @@ fn count(tag: &BytesStart<'_>, name: &str) -> u32 {
     attribute(tag, name).map_or(1, |text| text.parse().unwrap_or(u32::MAX))
 }
 
-impl ContentParser {
+impl OdsContentParser {
     fn start(&mut self, name: &str, tag: &BytesStart<'_>, room: usize) {
         let has_style =
             |styles: &BTreeSet<String>, key: &str| attribute(tag, key).is_some_and(|name| styles.contains(&name));
@@ -93,7 +93,7 @@ impl ContentParser {
             }
             "annotation" | "text-box" | "custom-shape" => self.comment = Some(String::new()),
             "table" if !has_style(&self.hiding, "table:style-name") => {
-                let table = |name| Table { name, lines: CsvWriter::new(room), ..Table::default() };
+                let table = |name| OdsTable { name, lines: CsvWriter::new(room), ..OdsTable::default() };
                 self.table = attribute(tag, "table:name").map(table);
             }
             "table-row" => {
@@ -102,7 +102,7 @@ impl ContentParser {
                 }
             }
             "table-cell" | "covered-table-cell" => {
-                self.cell = Some(Cell::of(tag, has_style(&self.striking, "table:style-name")));
+                self.cell = Some(OdsCell::of(tag, has_style(&self.striking, "table:style-name")));
             }
             "p" => {
                 self.paragraphs += 1;
@@ -131,7 +131,7 @@ impl ContentParser {
             ("table-cell" | "covered-table-cell", Some(table)) => table.end_cell(self.cell.take()),
             ("table-row", Some(table)) => table.end_row()?,
             ("table", table) => {
-                if let Some(Table { name, lines, .. }) = table.take() {
+                if let Some(OdsTable { name, lines, .. }) = table.take() {
                     book.add_sheet(&name, lines.finish()?)?;
                 }
             }
@@ -141,12 +141,12 @@ impl ContentParser {
     }
 }
 
-impl Table {
-    fn end_cell(&mut self, cell: Option<Cell>) {
+impl OdsTable {
+    fn end_cell(&mut self, cell: Option<OdsCell>) {
         let Some(mut cell) = cell else { return };
         let column = self.column;
         self.column = column.saturating_add(cell.repeats);
-        cell.text = Style { is_struck: cell.is_struck, ..Style::default() }.mark(cell.shown());
+        cell.text = CellStyle { is_struck: cell.is_struck, ..CellStyle::default() }.mark(cell.shown());
         if !cell.text.is_empty() && cell.repeats > 0 {
             self.cells.push((column, cell));
         }
@@ -172,20 +172,20 @@ impl Table {
     }
 }
 
-impl Cell {
+impl OdsCell {
     fn of(tag: &BytesStart<'_>, is_struck: bool) -> Self {
         let get = |name: &str| attribute(tag, name);
         let literals = ["office:date-value", "office:time-value", "office:boolean-value", "office:string-value"];
         let value = if get("calcext:value-type").as_deref() == Some("error") {
-            Value::Text
+            OdsCellValue::Text
         } else if let Some(number) = get("office:value").and_then(|text| text.parse().ok()) {
-            Value::Number { number, currency: get("office:currency") }
+            OdsCellValue::Number { number, currency: get("office:currency") }
         } else if let Some(text) = literals.into_iter().find_map(get).filter(|text| !text.is_empty()) {
-            Value::Literal(text)
+            OdsCellValue::Literal(text)
         } else if get("table:formula").is_some() && get("office:value-type").is_none() {
-            Value::Missing
+            OdsCellValue::Missing
         } else {
-            Value::Text
+            OdsCellValue::Text
         };
         let (repeats, rows) = (count(tag, "table:number-columns-repeated"), count(tag, "table:number-rows-spanned"));
         Self { value, text: String::new(), repeats, rows, is_struck }
@@ -195,11 +195,11 @@ impl Cell {
         let text = self.text.trim();
         match &self.value {
             // LibreOffice writes an empty paragraph for a formula whose result is the empty string.
-            Value::Missing if self.text.is_empty() => super::FORMULA_PLACEHOLDER.to_owned(),
-            Value::Text | Value::Missing => text.to_owned(),
-            Value::Number { number, currency: Some(code) } => NumberFormat::of_currency(code).show(*number),
-            Value::Number { number, currency: None } => NumberFormat::of_display(text).show(*number),
-            Value::Literal(text) => text.clone(),
+            OdsCellValue::Missing if self.text.is_empty() => super::FORMULA_PLACEHOLDER.to_owned(),
+            OdsCellValue::Text | OdsCellValue::Missing => text.to_owned(),
+            OdsCellValue::Number { number, currency: Some(code) } => NumberFormat::of_currency(code).show(*number),
+            OdsCellValue::Number { number, currency: None } => NumberFormat::of_display(text).show(*number),
+            OdsCellValue::Literal(text) => text.clone(),
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Turns text into lines of glyphs: line breaks, bidirectional order (UAX #9) and the choice of fonts. Lengths are in em.
+//! Turns text into lines of glyphs: line breaks, bidirectional order (UAX #9) and the choice of fonts. Lengths are in
+//! em.
 
-use super::Style;
+use super::PdfTextStyle;
 use super::font::{Font, Glyph, SystemFonts};
 use crate::Error;
 use pdf_writer::{Content, Name, Str, TextStr};
@@ -11,7 +12,7 @@ use unicode_script::{Script, UnicodeScript as _};
 use unicode_segmentation::UnicodeSegmentation as _;
 
 /// A line of text, from left to right.
-pub(super) struct Line {
+pub(super) struct ShapedTextLine {
     runs: Vec<GlyphRun>,
     pub(super) width: f32,
 }
@@ -30,7 +31,7 @@ pub(super) struct Typesetter {
     fonts: Vec<Font>,
     system: Option<SystemFonts>,
     /// Each figure is measured before it is drawn, and many are the same.
-    shaped: BTreeMap<(String, bool, Level), Rc<Line>>,
+    shaped: BTreeMap<(String, bool, Level), Rc<ShapedTextLine>>,
 }
 
 impl Typesetter {
@@ -45,7 +46,7 @@ impl Typesetter {
     }
 
     /// Breaks a paragraph at spaces, and within the words that are wider than a line.
-    pub(super) fn wrap(&mut self, text: &str, is_bold: bool, width: f32) -> Result<Vec<Rc<Line>>, Error> {
+    pub(super) fn wrap(&mut self, text: &str, is_bold: bool, width: f32) -> Result<Vec<Rc<ShapedTextLine>>, Error> {
         let text = text.replace(|sign: char| sign.is_control() || sign.is_whitespace(), " ");
         let text = text.trim();
         if text.is_empty() {
@@ -75,7 +76,7 @@ impl Typesetter {
     }
 
     /// Shapes a text that is not empty.
-    fn line(&mut self, text: &str, is_bold: bool, level: Level) -> Result<Rc<Line>, Error> {
+    fn line(&mut self, text: &str, is_bold: bool, level: Level) -> Result<Rc<ShapedTextLine>, Error> {
         let key = (text.to_owned(), is_bold, level);
         if let Some(line) = self.shaped.get(&key) {
             return Ok(Rc::clone(line));
@@ -95,7 +96,7 @@ impl Typesetter {
             }
         }
         let width = runs.iter().flat_map(|run| &run.glyphs).map(|glyph| glyph.advance).sum();
-        Ok(Rc::clone(self.shaped.entry(key).or_insert(Rc::new(Line { runs, width }))))
+        Ok(Rc::clone(self.shaped.entry(key).or_insert(Rc::new(ShapedTextLine { runs, width }))))
     }
 
     /// Gives each stretch of one script a single font if possible, because letters of different fonts do not join.
@@ -131,9 +132,9 @@ pub(super) fn resource_name(font: usize) -> String {
     format!("F{font}")
 }
 
-impl Line {
+impl ShapedTextLine {
     /// Draws the line from the left end of its baseline, which is given in points.
-    pub(super) fn draw(&self, page: &mut Content, style: Style, (mut x, y): (f32, f32)) {
+    pub(super) fn draw(&self, page: &mut Content, style: PdfTextStyle, (mut x, y): (f32, f32)) {
         page.set_fill_gray(style.grey).begin_text();
         for run in &self.runs {
             page.set_font(Name(resource_name(run.font).as_bytes()), style.size);

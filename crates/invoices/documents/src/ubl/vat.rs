@@ -8,7 +8,7 @@ use schema::TaxCategory;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefixes of European VAT IDs. A company may have one from another country than its own.
-const VAT_PREFIXES: &str =
+const VAT_ID_PREFIXES: &str =
     "AT BE BG CH CY CZ DE DK EE EL ES FI FR GB HR HU IE IT LT LU LV MT NL NO PL PT RO SE SI SK XI";
 
 /// A VAT category of UNTDID 5305 with its rate.
@@ -18,37 +18,41 @@ pub(super) struct VatCategory {
     pub(super) percent: Option<Decimal>,
 }
 
-pub(super) const OUTSIDE_SCOPE: VatCategory = VatCategory { code: "O", percent: None };
+pub(super) const OUTSIDE_SCOPE_VAT_CATEGORY: VatCategory = VatCategory { code: "O", percent: None };
 
 /// The VAT breakdown of one category (BG-23).
 #[derive(Default)]
-pub(super) struct Subtotal {
+pub(super) struct VatSubtotal {
     pub(super) base: Decimal,
     pub(super) amount: Decimal,
     pub(super) reasons: BTreeSet<String>,
 }
 
-pub(super) struct Vat<'i> {
+pub(super) struct VatBreakdown<'i> {
     /// The category of each line.
     pub(super) lines: Vec<VatCategory>,
-    pub(super) subtotals: BTreeMap<VatCategory, Subtotal>,
+    pub(super) subtotals: BTreeMap<VatCategory, VatSubtotal>,
     /// The taxes that are not VAT, which the standard treats as charges on the document (BG-21).
     pub(super) levies: &'i [InvoiceTax],
 }
 
-impl<'i> Vat<'i> {
+impl<'i> VatBreakdown<'i> {
     pub(super) fn of(invoice: &'i Invoice) -> Result<Self, Error> {
         let is_stacked = invoice.lines.iter().any(|line| line.taxes.len() > 1);
         if vat_id(&invoice.seller).is_none() && (is_stacked || invoice.seller.country.as_deref() == Some("US")) {
             let reasons = ["Not subject to VAT".to_owned()].into();
-            let subtotal = Subtotal { base: decimal(&invoice.total)?, amount: Decimal::ZERO, reasons };
-            let lines = vec![OUTSIDE_SCOPE; invoice.lines.len()];
-            return Ok(Self { lines, subtotals: [(OUTSIDE_SCOPE, subtotal)].into(), levies: &invoice.taxes });
+            let subtotal = VatSubtotal { base: decimal(&invoice.total)?, amount: Decimal::ZERO, reasons };
+            let lines = vec![OUTSIDE_SCOPE_VAT_CATEGORY; invoice.lines.len()];
+            return Ok(Self {
+                lines,
+                subtotals: [(OUTSIDE_SCOPE_VAT_CATEGORY, subtotal)].into(),
+                levies: &invoice.taxes,
+            });
         }
         let is_all_outside = invoice.taxes.iter().all(|tax| tax.category == TaxCategory::OutsideScope);
-        let (mut categories, mut subtotals) = (Vec::new(), BTreeMap::<VatCategory, Subtotal>::new());
+        let (mut categories, mut subtotals) = (Vec::new(), BTreeMap::<VatCategory, VatSubtotal>::new());
         for tax in &invoice.taxes {
-            let category = if is_all_outside { OUTSIDE_SCOPE } else { category(tax)? };
+            let category = if is_all_outside { OUTSIDE_SCOPE_VAT_CATEGORY } else { category(tax)? };
             let subtotal = subtotals.entry(category).or_default();
             subtotal.base += decimal(&tax.base)?;
             subtotal.amount += decimal(&tax.amount)?;
@@ -85,7 +89,7 @@ fn category(tax: &InvoiceTax) -> Result<VatCategory, Error> {
 pub(super) fn vat_id(party: &InvoiceParty) -> Option<String> {
     let id = party.tax_id.as_ref()?.replace(' ', "").to_ascii_uppercase();
     let prefix = id.get(..2)?;
-    VAT_PREFIXES.split(' ').chain(party.country.as_deref()).any(|known| known == prefix).then_some(id)
+    VAT_ID_PREFIXES.split(' ').chain(party.country.as_deref()).any(|known| known == prefix).then_some(id)
 }
 
 /// The party's country, or else that of its VAT ID.

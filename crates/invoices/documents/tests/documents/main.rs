@@ -2,13 +2,13 @@
 
 mod samples;
 
-use documents::{Error, Format, journal};
+use documents::{Error, InvoiceFileFormat, journal};
 use invoicing::Invoice;
 use rust_decimal::Decimal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-fn text(format: Format, invoice: &Invoice) -> String {
+fn text(format: InvoiceFileFormat, invoice: &Invoice) -> String {
     String::from_utf8(format.render(invoice).expect("rendered")).expect("UTF-8")
 }
 
@@ -22,7 +22,7 @@ fn save(name: &str, content: impl AsRef<[u8]>) -> PathBuf {
 
 /// The text that Poppler finds in the PDF.
 fn extracted(name: &str, invoice: &Invoice) -> Option<String> {
-    let pdf = match Format::Pdf.render(invoice) {
+    let pdf = match InvoiceFileFormat::Pdf.render(invoice) {
         Err(Error::NoFont(_)) => None,
         result => Some(save(&format!("{name}.pdf"), result.expect("rendered"))),
     };
@@ -42,11 +42,12 @@ fn xml_satisfies_the_schema_and_the_business_rules() {
     if !bin.join("facturx-xmlcheck").exists() {
         return testenv::skip("factur-x and saxonche: scripts/install system");
     }
-    let files = samples::all().into_iter().map(|(name, it)| save(&format!("{name}.xml"), text(Format::Xml, &it)));
+    let files =
+        samples::all().into_iter().map(|(name, it)| save(&format!("{name}.xml"), text(InvoiceFileFormat::Xml, &it)));
     // This one shows that the validator does apply the rules.
     let wrong = save(
         "wrong.xml",
-        text(Format::Xml, &samples::domestic()).replace("</cbc:PayableAmount", "9</cbc:PayableAmount"),
+        text(InvoiceFileFormat::Xml, &samples::domestic()).replace("</cbc:PayableAmount", "9</cbc:PayableAmount"),
     );
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/documents/validate.py");
     let output = Command::new(bin.join("python")).arg(script).args(files).arg(wrong).output().expect("Python runs");
@@ -59,7 +60,7 @@ fn xml_satisfies_the_schema_and_the_business_rules() {
 fn xml_that_would_be_invalid_is_refused() {
     let refusal = |mut invoice: Invoice, spoil: fn(&mut Invoice)| {
         spoil(&mut invoice);
-        Format::Xml.render(&invoice).expect_err("refused").to_string()
+        InvoiceFileFormat::Xml.render(&invoice).expect_err("refused").to_string()
     };
     assert!(refusal(samples::domestic(), |it| it.customer.country = None).contains("customer's `country`"));
     assert!(refusal(samples::domestic(), |it| it.seller.tax_id = None).contains("seller's `tax_id`"));
@@ -70,7 +71,7 @@ fn xml_that_would_be_invalid_is_refused() {
 
 #[test]
 fn refund_is_positive_in_an_xml_credit_note() {
-    let xml = text(Format::Xml, &samples::credit_note());
+    let xml = text(InvoiceFileFormat::Xml, &samples::credit_note());
     assert!(xml.contains(">381<") && xml.contains(">11.90</cbc:PayableAmount>") && !xml.contains(">-"), "{xml}");
 }
 
@@ -100,7 +101,7 @@ fn pdf_and_html_have_the_legal_content() {
         ("legacy", samples::legacy(), &["Minutes", "10:05", "VAT 19 %"]),
     ];
     for (name, invoice, phrases) in cases {
-        let html = text(Format::Html, &invoice);
+        let html = text(InvoiceFileFormat::Html, &invoice);
         save(&format!("{name}.html"), &html);
         for shown in extracted(name, &invoice).into_iter().chain([html]) {
             phrases.iter().for_each(|phrase| assert!(shown.contains(phrase), "{phrase}: {shown}"));
@@ -111,7 +112,7 @@ fn pdf_and_html_have_the_legal_content() {
 #[test]
 fn pdf_has_names_in_any_script() {
     let mut invoice = samples::domestic();
-    assert_eq!(Format::Pdf.render(&invoice), Format::Pdf.render(&invoice));
+    assert_eq!(InvoiceFileFormat::Pdf.render(&invoice), InvoiceFileFormat::Pdf.render(&invoice));
     invoice.customer.name = "株式会社さくら通信".to_owned();
     let lines =
         ["ООО «Связь»", "Viễn thông Łódź", "北京电信", "서울통신", "شركة النور", "תקשורת ישירה", "दिल्ली", "บริษัท"];
@@ -120,7 +121,7 @@ fn pdf_has_names_in_any_script() {
     let Some(shown) = extracted("scripts", &invoice) else { return };
     lines.iter().chain([&&*invoice.customer.name]).for_each(|line| assert!(shown.contains(line), "{line}: {shown}"));
     invoice.customer.name = "Acme \u{50000}".to_owned();
-    assert_eq!(Format::Pdf.render(&invoice), Err(Error::NoFont("\u{50000}".to_owned())));
+    assert_eq!(InvoiceFileFormat::Pdf.render(&invoice), Err(Error::NoFont("\u{50000}".to_owned())));
 }
 
 #[test]
@@ -149,7 +150,7 @@ fn mail_names_the_invoice_that_is_no_longer_to_be_paid() {
 
 #[test]
 fn markup_in_a_name_stays_text() {
-    for format in [Format::Html, Format::Xml] {
+    for format in [InvoiceFileFormat::Html, InvoiceFileFormat::Xml] {
         let written = text(format, &samples::markup());
         assert!(written.contains("&lt;b&gt;A &amp; B") && !written.contains("<b>"), "{written}");
     }
@@ -172,7 +173,8 @@ fn postings_of_every_document_balance() {
 
 #[test]
 fn xml_has_endpoints_and_a_profile_only_if_they_were_issued() {
-    let (with, without) = (text(Format::Xml, &samples::with_endpoints()), text(Format::Xml, &samples::domestic()));
+    let (with, without) =
+        (text(InvoiceFileFormat::Xml, &samples::with_endpoints()), text(InvoiceFileFormat::Xml, &samples::domestic()));
     for field in ["schemeID=\"9930\">DE123456789<", "schemeID=\"EM\">billing@example.com<", "<cbc:ProfileID>"] {
         assert!(with.contains(field) && !without.contains(field), "{field}");
     }

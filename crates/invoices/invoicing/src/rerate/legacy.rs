@@ -6,10 +6,10 @@ use cdr::{Cdr, Charge, Column};
 use ledger::EntryKind;
 use ledger::credit::{Day, Money};
 use primitives::clock::Wall;
-use rating::{ChargeRole, Quote, Tariff};
-use schema::qualifier::Label;
+use rating::{ChargeRole, RateLookupResult, Tariff};
+use schema::qualifier::ZoneOrBandName;
 use schema::tables::IndexTerm;
-use schema::{CallClass, E164, Jurisdiction, Name, Prefix};
+use schema::{CallRatingClass, E164, Jurisdiction, Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A number with fewer digits is a short code.
@@ -17,7 +17,7 @@ const MIN_E164_DIGITS: usize = 7;
 
 /// The part of a charge that transferred legs have billed before a later leg of the same call.
 #[derive(Clone)]
-pub(super) struct EarlierCharge {
+pub(super) struct EarlierLegCharge {
     /// The ingress trunk of the first leg, which determines the deck.
     trunk: Name,
     /// Whether the last leg went to a menu or stream.
@@ -31,21 +31,21 @@ pub(super) struct EarlierCharge {
 
 /// What earlier CDRs of a call have left for later ones.
 #[derive(Default)]
-pub(super) struct ContinuedCharges {
+pub(super) struct ChargesFromEarlierLegs {
     /// The charges that continue, by call, role and number.
-    charges: BTreeMap<[String; 3], EarlierCharge>,
+    charges: BTreeMap<[String; 3], EarlierLegCharge>,
     /// The transferred calls that have an erased number.
     erased: BTreeSet<String>,
 }
 
-impl ContinuedCharges {
+impl ChargesFromEarlierLegs {
     /// Whether a number of the row's call is erased. It may have selected the rate, or linked the legs of a charge.
     pub(super) fn is_erased(&self, row: &Cdr) -> bool {
         row.has_erased_party() || self.erased.contains(row.get(Column::CallId))
     }
 
     /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
-    pub(super) fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<EarlierCharge> {
+    pub(super) fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<EarlierLegCharge> {
         let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
         let continues = row.get(Column::Reason) == "transferred";
         if !continues && self.charges.is_empty() {
@@ -57,7 +57,7 @@ impl ContinuedCharges {
         let attempt = row.integer(Column::Attempt)?;
         // After a REFER, a caller in the sell columns is the transferor, whose charge is new.
         let may_be_new = charge.is_main && charge.role == ChargeRole::Caller;
-        let precedes = |earlier: &&EarlierCharge| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
+        let precedes = |earlier: &&EarlierLegCharge| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
         let earlier = self.charges.get(&key).filter(precedes).cloned();
         if continues {
             self.erased.extend(row.has_erased_party().then(|| row.get(Column::CallId).to_owned()));
@@ -65,7 +65,7 @@ impl ContinuedCharges {
             let trunk = earlier.map_or_else(|| row.get(Column::IngressTrunk).into(), |earlier| earlier.trunk.clone());
             let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
             let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
-            self.charges.insert(key, EarlierCharge { trunk, is_local, started, duration_ms, attempt });
+            self.charges.insert(key, EarlierLegCharge { trunk, is_local, started, duration_ms, attempt });
         } else if earlier.is_some() {
             self.charges.remove(&key);
         }
@@ -85,7 +85,7 @@ impl AccountSnapshot<'_> {
         (row, charge): (&Cdr, &Charge),
         old: Money,
         deck: Option<&str>,
-        earlier: Option<&EarlierCharge>,
+        earlier: Option<&EarlierLegCharge>,
     ) -> ReratedCharge {
         let Some(number) = rated_number(row, charge) else { return ReratedCharge::default() };
         let decks = deck.map_or_else(|| self.likely_decks(row, charge, earlier), |deck| [deck].into());
@@ -99,7 +99,12 @@ impl AccountSnapshot<'_> {
     }
 
     /// The decks that may have priced a charge. A forwarded call may have had that of any of the account's trunks.
-    fn likely_decks<'d>(&'d self, row: &Cdr, charge: &'d Charge, earlier: Option<&EarlierCharge>) -> BTreeSet<&'d str> {
+    fn likely_decks<'d>(
+        &'d self,
+        row: &Cdr,
+        charge: &'d Charge,
+        earlier: Option<&EarlierLegCharge>,
+    ) -> BTreeSet<&'d str> {
         let own = self.account.sell_deck.as_ref();
         let decks: Vec<&Name> = if !charge.deck.is_empty() {
             return [charge.deck.as_str()].into();
@@ -123,12 +128,12 @@ impl AccountSnapshot<'_> {
         number: Prefix,
         old: Money,
         deck: &str,
-        earlier: Option<&EarlierCharge>,
+        earlier: Option<&EarlierLegCharge>,
     ) -> Option<Money> {
         let (chain, at) = (self.view.tables().deck_chain(deck)?, row.time(Column::Started)?);
         let (at, earlier_ms) = earlier.map_or((at, 0), |earlier| (earlier.started, earlier.duration_ms));
-        let tariff = |class: &CallClass<'_>| {
-            Quote::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class)
+        let tariff = |class: &CallRatingClass<'_>| {
+            RateLookupResult::of_call(&chain, number, number.len() < MIN_E164_DIGITS, at, class)
                 .tariff()
                 .map(|tariff| tariff.after(earlier_ms))
         };
@@ -136,7 +141,7 @@ impl AccountSnapshot<'_> {
         let caller = caller(row);
         let by_number = self.view.classify(caller, number, at);
         let (mut recorded, origin) = (by_number.clone(), row.get(Column::OriginClass));
-        let zone = (!origin.is_empty()).then(|| [Label::of(origin)]);
+        let zone = (!origin.is_empty()).then(|| [ZoneOrBandName::of(origin)]);
         // The CDR records the class that was applied, but not the asserted identity that may have decided it.
         match (Jurisdiction::of_word(origin), &zone) {
             (Some(jurisdiction), _) => recorded.jurisdiction = recorded.jurisdiction.and(Some(jurisdiction)),

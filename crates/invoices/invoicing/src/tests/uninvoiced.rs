@@ -2,7 +2,7 @@
 
 use super::invoices::lines;
 use super::*;
-use crate::{Amendment, SharedTotals, survey};
+use crate::{Amendment, PayerTotalsCache, survey};
 use std::sync::Arc;
 
 fn uninvoiced(world: &World, period: &str) -> Vec<String> {
@@ -67,7 +67,8 @@ fn one_pass_for_all_accounts_gives_the_same_invoice() {
         world.call(ended, "1", &[]);
     }
     world.now = at("04-02T09:00");
-    let (period, shared) = ("2027-03".parse().unwrap(), SharedTotals::new(Arc::new(world.store.0.clone())).unwrap());
+    let (period, shared) =
+        ("2027-03".parse().unwrap(), PayerTotalsCache::new(Arc::new(world.store.0.clone())).unwrap());
     let closing = world.with(|it| {
         let billing = AccountSnapshot {
             side: crate::BalanceSide::Customer,

@@ -105,10 +105,10 @@ const VENDOR_COLUMNS: [text_table::Column; 6] = [
 const PAYMENT_COLUMNS: [text_table::Column; 5] =
     [("AT", "at"), ("AMOUNT", "amount"), ("REFERENCE", "reference"), ("WHO", "who"), ("CORRECTION", "correction")];
 
-const ENTRY_COLUMNS: [text_table::Column; 5] =
+const LEDGER_ENTRY_COLUMNS: [text_table::Column; 5] =
     [("DATE", "date"), ("KIND", "kind"), ("NAME", "name"), ("AMOUNT", "amount"), ("DETAIL", "detail")];
 
-const PLAN_COLUMNS: [text_table::Column; 7] = [
+const FEE_AND_BUNDLE_COLUMNS: [text_table::Column; 7] = [
     ("ACCOUNT", "account"),
     ("MONTHLY FEES", "fees"),
     ("BUNDLE", "name"),
@@ -137,7 +137,7 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let plans: Vec<Value> = accounts.iter().flat_map(plan_rows).collect();
     if !plans.is_empty() {
         print_line("");
-        text_table::print(&PLAN_COLUMNS, &plans, "");
+        text_table::print(&FEE_AND_BUNDLE_COLUMNS, &plans, "");
     }
     let vendors: Vec<Value> = accounts.iter().filter_map(vendor_row).collect();
     if !vendors.is_empty() {
@@ -216,7 +216,7 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
             for (key, value) in [("month", month), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
-            lists::list(client, &path, &ENTRY_COLUMNS, "no entry", with_detail)
+            lists::list(client, &path, &LEDGER_ENTRY_COLUMNS, "no entry", with_detail)
         }
         AccountsCommand::Payments { name, after, vendor, most } => {
             let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-const DEFAULT_NODE: &str = "http://127.0.0.1:8060";
-const DEFAULT_CONFIG: &str = "/etc/tandem/client.toml";
+const DEFAULT_NODE_URL: &str = "http://127.0.0.1:8060";
+const DEFAULT_CLIENT_CONFIG_PATH: &str = "/etc/tandem/client.toml";
 /// The largest client.toml, in bytes.
-const MAX_CONFIG_BYTES: u64 = 64 << 10;
+const MAX_CLIENT_CONFIG_BYTES: u64 = 64 << 10;
 
 /// client.toml: the node that commands use if none is named.
 #[derive(Serialize, Deserialize)]
@@ -59,14 +59,15 @@ impl ClientArgs {
             return Ok(direct(node));
         }
         let path = match named {
-            Some(path) if path.as_os_str().is_empty() => return Ok(direct(DEFAULT_NODE)),
+            Some(path) if path.as_os_str().is_empty() => return Ok(direct(DEFAULT_NODE_URL)),
             Some(path) => path,
-            None => match std::fs::File::open(DEFAULT_CONFIG) {
-                Ok(_) => DEFAULT_CONFIG.into(),
+            None => match std::fs::File::open(DEFAULT_CLIENT_CONFIG_PATH) {
+                Ok(_) => DEFAULT_CLIENT_CONFIG_PATH.into(),
                 Err(error) => {
-                    let doubt = (error.kind() == ErrorKind::PermissionDenied)
-                        .then(|| format!("You may not read {DEFAULT_CONFIG}; to reach this host's node, use sudo"));
-                    return Ok(Client { doubt, ..direct(DEFAULT_NODE) });
+                    let doubt = (error.kind() == ErrorKind::PermissionDenied).then(|| {
+                        format!("You may not read {DEFAULT_CLIENT_CONFIG_PATH}; to reach this host's node, use sudo")
+                    });
+                    return Ok(Client { doubt, ..direct(DEFAULT_NODE_URL) });
                 }
             },
         };
@@ -74,7 +75,7 @@ impl ClientArgs {
     }
 
     fn configured(&self, path: &Path) -> Result<Client, String> {
-        let text = crate::toml_input::text(path, MAX_CONFIG_BYTES)?;
+        let text = crate::toml_input::text(path, MAX_CLIENT_CONFIG_BYTES)?;
         // The parser's full message would quote the line with the token.
         let ClientConfig { node, token, ca } = toml::from_str(&text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));

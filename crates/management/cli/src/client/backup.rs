@@ -18,7 +18,7 @@ use std::process::ExitCode;
 /// The content type of a backup.
 const BACKUP_CONTENT_TYPE: &str = "application/x-tandem-backup";
 /// Read buffer size in bytes.
-const READ_BUFFER_BYTES: usize = 256 << 10;
+const BACKUP_READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// `tandem restore`
 #[derive(Args)]
@@ -80,7 +80,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
     // The file contains secrets and must never be readable by others.
     let mut to = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
     let to = to.as_mut().map_err(|error| anyhow::anyhow!("{}: {error}", unwritable()))?;
-    let (mut reader, mut piece) = (BackupReader::default(), vec![0; READ_BUFFER_BYTES]);
+    let (mut reader, mut piece) = (BackupReader::default(), vec![0; BACKUP_READ_BUFFER_BYTES]);
     loop {
         let count = from.read(&mut piece).context("the download was incomplete; try again")?;
         if count == 0 {
@@ -147,7 +147,7 @@ pub(super) fn resume_invoices(client: &Client, request: &api::ResumeInvoices) ->
 pub(super) fn check(file: &Path) -> anyhow::Result<Backup> {
     let unreadable = || format!("{}: cannot be read", file.display());
     let mut from = File::open(file).with_context(unreadable)?;
-    let (mut reader, mut piece) = (BackupReader::default(), vec![0; READ_BUFFER_BYTES]);
+    let (mut reader, mut piece) = (BackupReader::default(), vec![0; BACKUP_READ_BUFFER_BYTES]);
     while !reader.has_failed() {
         let count = from.read(&mut piece).with_context(unreadable)?;
         if count == 0 {

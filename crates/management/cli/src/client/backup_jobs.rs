@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-const COLUMNS: [Column; 6] = [
+const BACKUP_COLUMNS: [Column; 6] = [
     ("ID", "id"),
     ("MADE", "made"),
     ("CDRS", "cdrs"),
@@ -20,7 +20,7 @@ const COLUMNS: [Column; 6] = [
     ("UNREAD", "unread_recordings"),
     ("NEW BYTES", "added_bytes"),
 ];
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const BACKUP_JOB_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 #[command(subcommand_negates_reqs = true)]
@@ -108,7 +108,7 @@ fn list(client: &Client) -> anyhow::Result<ExitCode> {
     if client.json {
         print_line(&answer.to_string());
     } else {
-        text_table::print(&COLUMNS, &rows(answer.clone(), "backups")?, "no backups");
+        text_table::print(&BACKUP_COLUMNS, &rows(answer.clone(), "backups")?, "no backups");
         serde_json::from_value::<api::Backups>(answer)?.warnings.iter().for_each(|line| remark(line));
     }
     Ok(ExitCode::SUCCESS)
@@ -129,7 +129,7 @@ fn run_job(
         if let Some(backup) = job.backup {
             return Ok((backup, job.warnings));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(BACKUP_JOB_POLL_INTERVAL);
         let BackupJobs { jobs } = serde_json::from_value(client.get("backups/jobs")?)?;
         let now =
             jobs.into_iter().find(|it| it.id == job.id).context("the node has restarted; run the command again")?;

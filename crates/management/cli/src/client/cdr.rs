@@ -1,6 +1,6 @@
 //! `tandem cdr`: searches the CDR history, or follows the CSV files.
 
-use super::failover::Failover;
+use super::failover::FailoverClient;
 use super::parse;
 use super::time_input::moment;
 use super::{Client, ResponseError, cdr_files, escape, text_table};
@@ -42,41 +42,41 @@ pub(crate) struct CdrArguments {
     #[arg(long)]
     number: Option<String>,
     /// Only calls to numbers that begin with these digits, in E.164.
-    #[arg(long, value_name = "DIGITS", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "DIGITS", conflicts_with_all = CDR_FILE_OPTIONS)]
     prefix: Option<String>,
     /// Only calls from or to this SIP user.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = CDR_FILE_OPTIONS)]
     user: Option<String>,
     /// Only calls that this account pays for, with all columns.
-    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = CDR_FILE_OPTIONS)]
     charged_to: Option<String>,
     /// Only attempts to this account's trunks, and calls for which it is owed a charge.
-    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = CDR_FILE_OPTIONS)]
     vendor: Option<String>,
     /// Only calls from this trunk.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = CDR_FILE_OPTIONS)]
     ingress_trunk: Option<String>,
     /// Only attempts to this trunk, with all columns.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = CDR_FILE_OPTIONS)]
     egress_trunk: Option<String>,
     /// Only answered attempts, the final attempt of each call, or that of each failed call: answered, final or failed.
-    #[arg(long, value_name = "OUTCOME", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "OUTCOME", conflicts_with_all = CDR_FILE_OPTIONS)]
     outcome: Option<String>,
     /// Only calls with this destination name.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = CDR_FILE_OPTIONS)]
     destination: Option<String>,
     /// Only attempts with this final SIP status code.
-    #[arg(long, value_name = "CODE", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "CODE", conflicts_with_all = CDR_FILE_OPTIONS)]
     sip_code: Option<u16>,
     /// Only the call with this ID, this SIP Call-ID on either leg, or this STIR/SHAKEN origid.
-    #[arg(long, value_name = "ID", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "ID", conflicts_with_all = CDR_FILE_OPTIONS)]
     call_id: Option<String>,
     /// Only calls with this STIR/SHAKEN attestation: A, B or C.
-    #[arg(long, value_name = "LEVEL", conflicts_with_all = FILE_OPTIONS)]
+    #[arg(long, value_name = "LEVEL", conflicts_with_all = CDR_FILE_OPTIONS)]
     attestation: Option<String>,
     /// Erase this number from all CDRs in the history, instead of searching. It covers the recordings of its calls and
     /// of linked calls, in any account. This cannot be undone.
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = FILE_OPTIONS, conflicts_with_all = FILTER_OPTIONS)]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = CDR_FILE_OPTIONS, conflicts_with_all = CDR_FILTER_OPTIONS)]
     erase: Option<String>,
     /// Only unanswered calls.
     #[arg(long)]
@@ -108,9 +108,9 @@ pub(crate) struct CdrArguments {
 }
 
 /// The options that read the CSV files instead of the history.
-const FILE_OPTIONS: [&str; 4] = ["follow", "after", "cursor_file", "files"];
+const CDR_FILE_OPTIONS: [&str; 4] = ["follow", "after", "cursor_file", "files"];
 /// The options that select CDRs.
-const FILTER_OPTIONS: [&str; 19] = [
+const CDR_FILTER_OPTIONS: [&str; 19] = [
     "charged_to",
     "vendor",
     "ingress_trunk",
@@ -132,7 +132,7 @@ const FILTER_OPTIONS: [&str; 19] = [
     "failed",
 ];
 
-const STAFF_COLUMNS: [text_table::Column; 11] = [
+const STAFF_CDR_COLUMNS: [text_table::Column; 11] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("FROM", "ingress_trunk"),
@@ -146,7 +146,7 @@ const STAFF_COLUMNS: [text_table::Column; 11] = [
     ("REASON", "reason"),
 ];
 
-const PAYER_COLUMNS: [text_table::Column; 8] = [
+const PAYER_CDR_COLUMNS: [text_table::Column; 8] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("CALLER", "caller_in"),
@@ -157,7 +157,7 @@ const PAYER_COLUMNS: [text_table::Column; 8] = [
     ("CURRENCY", "currency"),
 ];
 
-const CARRIER_COLUMNS: [text_table::Column; 8] = [
+const CARRIER_CDR_COLUMNS: [text_table::Column; 8] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("CALLER", "caller_out"),
@@ -191,7 +191,7 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
     let mut first_page = first_of_search(client, arguments, now)?;
     let is_search = first_page.is_some();
     let is_table = !client.json && !arguments.csv;
-    let mut failover = arguments.follow.then(|| Failover::new(client));
+    let mut failover = arguments.follow.then(|| FailoverClient::new(client));
     let get = |place: Option<&str>| match (&arguments.files, &mut failover) {
         (Some(folder), _) => parse(&cdr_files::answer(folder, &filter(arguments, now)?, place)?),
         (None, Some(failover)) => parse(&failover.get(&path(arguments, now, place))?),
@@ -200,9 +200,9 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
     };
     let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
     let table: &[text_table::Column] = match (&payer, &carrier) {
-        (Some(_), _) => &PAYER_COLUMNS,
-        (None, Some(_)) => &CARRIER_COLUMNS,
-        (None, None) => &STAFF_COLUMNS,
+        (Some(_), _) => &PAYER_CDR_COLUMNS,
+        (None, Some(_)) => &CARRIER_CDR_COLUMNS,
+        (None, None) => &STAFF_CDR_COLUMNS,
     };
     let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
     // The saved cursor must not pass rows that could not be written.
@@ -406,13 +406,13 @@ fn filter(arguments: &CdrArguments, now: Wall) -> anyhow::Result<Filter> {
         carrier: carrier.clone(),
         number: number.clone(),
         failed: *failed,
-        limit: if *all { api::LIMIT_MAX } else { *limit },
+        limit: if *all { api::MAX_LISTING_ROWS } else { *limit },
     })
 }
 
 fn path(arguments: &CdrArguments, now: Wall, after: Option<&str>) -> String {
     let CdrArguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
-    let mut path = format!("cdrs?limit={}", if *all { api::LIMIT_MAX } else { *limit });
+    let mut path = format!("cdrs?limit={}", if *all { api::MAX_LISTING_ROWS } else { *limit });
     let begin = || all.then(|| "1970-01-01".to_owned());
     let [since, until] = [since, until].map(|time| time.as_deref().map(|time| moment(time, now)));
     let since = since.or_else(begin);

@@ -5,14 +5,14 @@ use super::{Client, escape, text_table};
 use crate::output::print_line;
 use anyhow::bail;
 use clap::Args;
-use mesh::certs::{self, Subject};
+use mesh::certs::{self, CertificateSubject};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-const COLUMNS: [text_table::Column; 12] = [
+const CLUSTER_STATUS_COLUMNS: [text_table::Column; 12] = [
     ("NODE", "node"),
     ("SITE", "site"),
     ("STATE", "state"),
@@ -41,7 +41,7 @@ pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     }
     headline(&cluster).iter().for_each(|line| print_line(line));
     let rows: Vec<Value> = cluster.nodes.iter().map(|node| row(node, &cluster.nodes)).collect();
-    text_table::print(&COLUMNS, &rows, "no node");
+    text_table::print(&CLUSTER_STATUS_COLUMNS, &rows, "no node");
     super::lists::below(&answer).iter().for_each(|line| print_line(line));
     Ok(code)
 }
@@ -178,7 +178,8 @@ pub(crate) struct CertsArguments {
 /// # Errors
 /// Fails if a name is invalid in a certificate, a file exists, or the directory is not writable.
 pub(crate) fn certs(arguments: &CertsArguments, json: bool) -> anyhow::Result<ExitCode> {
-    let subjects = arguments.nodes.iter().map(|node| subject(node)).collect::<anyhow::Result<Vec<Subject>>>()?;
+    let subjects =
+        arguments.nodes.iter().map(|node| subject(node)).collect::<anyhow::Result<Vec<CertificateSubject>>>()?;
     let written = certs::make(&arguments.out, &subjects)?;
     if json {
         let files: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
@@ -196,13 +197,13 @@ pub(crate) fn certs(arguments: &CertsArguments, json: bool) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-fn subject(node: &str) -> anyhow::Result<Subject> {
+fn subject(node: &str) -> anyhow::Result<CertificateSubject> {
     let (name, hosts) = node.split_once('=').unwrap_or((node, ""));
     let hosts: Vec<String> = hosts.split(',').filter(|host| !host.is_empty()).map(str::to_owned).collect();
     if node.contains('=') && hosts.is_empty() {
         bail!("{node}: the host after `=` is missing; write {name}=192.0.2.1, or {name} alone");
     }
-    Ok(Subject { name: name.to_owned(), hosts })
+    Ok(CertificateSubject { name: name.to_owned(), hosts })
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const INCOMPATIBLE_RESPONSE: &str = "the node's response is from an incompatible
 
 const DECK_COLUMNS: [text_table::Column; 3] = [("DECK", "name"), ("CURRENCY", "currency"), ("BASE", "base")];
 
-const CHANGE_COLUMNS: [text_table::Column; 7] = [
+const RATE_CHANGE_COLUMNS: [text_table::Column; 7] = [
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
     ("CHANGE", "change"),
@@ -26,7 +26,7 @@ const CHANGE_COLUMNS: [text_table::Column; 7] = [
     ("REMARK", "remark"),
 ];
 
-const COMPARISON_COLUMNS: [text_table::Column; 7] = [
+const DECK_COMPARISON_COLUMNS: [text_table::Column; 7] = [
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
     ("DECK", "deck"),
@@ -40,7 +40,7 @@ const COMPARISON_COLUMNS: [text_table::Column; 7] = [
 #[derive(Subcommand)]
 pub(crate) enum DecksCommand {
     /// Derive a sell deck from vendors' decks plus a markup, as one revision.
-    Derive(DeriveArguments),
+    Derive(DeriveDeckArguments),
     /// Write a deck's current and future rates as CSV or XLSX, including those of its base deck.
     Export {
         /// The deck.
@@ -64,12 +64,12 @@ pub(crate) enum DecksCommand {
         output: SheetOutput,
     },
     /// Compare vendors' decks by destination.
-    Compare(CompareArguments),
+    Compare(CompareDecksArguments),
 }
 
 /// `tandem decks derive`
 #[derive(Args)]
-pub(crate) struct DeriveArguments {
+pub(crate) struct DeriveDeckArguments {
     /// The sell deck. It must exist, because it sets the currency.
     #[arg(value_name = "NAME")]
     name: String,
@@ -107,7 +107,7 @@ pub(crate) struct DeriveArguments {
 
 /// `tandem decks compare`
 #[derive(Args)]
-pub(crate) struct CompareArguments {
+pub(crate) struct CompareDecksArguments {
     /// The decks. By default the buy decks of all trunks.
     #[arg(value_name = "DECK")]
     decks: Vec<String>,
@@ -154,7 +154,7 @@ pub(crate) struct SheetOutput {
 pub(crate) fn run(client: &Client, action: Option<DecksCommand>) -> anyhow::Result<ExitCode> {
     let time = |text: Option<String>| text.map(|text| moment(&text, api::now()));
     match action {
-        None => match client.get(&format!("decks?limit={}", api::LIMIT_MAX))? {
+        None => match client.get(&format!("decks?limit={}", api::MAX_LISTING_ROWS))? {
             answer if client.json => print_line(&answer.to_string()),
             answer => text_table::print(&DECK_COLUMNS, &rows(answer, "decks")?, "no deck; apply a tables file"),
         },
@@ -169,7 +169,7 @@ pub(crate) fn run(client: &Client, action: Option<DecksCommand>) -> anyhow::Resu
                 print_notice(&serde_json::from_value(answer).context(INCOMPATIBLE_RESPONSE)?);
             }
         }
-        Some(DecksCommand::Compare(CompareArguments {
+        Some(DecksCommand::Compare(CompareDecksArguments {
             decks,
             prefix,
             by_prefix,
@@ -237,9 +237,20 @@ impl SheetOutput {
     }
 }
 
-fn derive(client: &Client, arguments: DeriveArguments) -> anyhow::Result<()> {
-    let DeriveArguments { name, vendors, nth, markup, add, decimals, increment, notice_days, dry_run, expect, comment } =
-        arguments;
+fn derive(client: &Client, arguments: DeriveDeckArguments) -> anyhow::Result<()> {
+    let DeriveDeckArguments {
+        name,
+        vendors,
+        nth,
+        markup,
+        add,
+        decimals,
+        increment,
+        notice_days,
+        dry_run,
+        expect,
+        comment,
+    } = arguments;
     let (nth, decimals, notice_days, who) = (Some(nth), Some(decimals), Some(notice_days), who());
     let request =
         api::DeriveDeck { vendors, nth, markup, add, decimals, increment, notice_days, dry_run, expect, who, comment };
@@ -310,7 +321,7 @@ fn print_changes(notice: &RateNotice) {
             "effective": short(&change.effective), "remark": remarks.join(", "),
         })
     };
-    text_table::print(&CHANGE_COLUMNS, &notice.changes.iter().map(row).collect::<Vec<_>>(), "no changes");
+    text_table::print(&RATE_CHANGE_COLUMNS, &notice.changes.iter().map(row).collect::<Vec<_>>(), "no changes");
 }
 
 /// A price in one cell, such as `0.0120 60/1 fee 0.01`.
@@ -332,7 +343,7 @@ fn print_comparison(comparison: &DeckComparison) {
             "offered": format!("{} of {}", row.offered, row.prefixes), "cheapest": row.cheapest,
         })
     };
-    text_table::print(&COMPARISON_COLUMNS, &comparison.rows.iter().map(row).collect::<Vec<_>>(), "no rates");
+    text_table::print(&DECK_COMPARISON_COLUMNS, &comparison.rows.iter().map(row).collect::<Vec<_>>(), "no rates");
     print_line(&format!("amounts in {}; OFFERS and CHEAPEST count the destination's prefixes", comparison.currency));
     if comparison.more {
         print_line("there are more destinations; raise --limit, or choose some with --prefix");

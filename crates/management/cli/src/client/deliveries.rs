@@ -18,7 +18,7 @@ pub(crate) struct DeliveriesArguments {
     page: PageArguments,
 }
 
-const COLUMNS: [text_table::Column; 9] = [
+const WEBHOOK_DELIVERY_COLUMNS: [text_table::Column; 9] = [
     ("TIME", "at"),
     ("WEBHOOK", "webhook"),
     ("TYPE", "event_type"),
@@ -37,5 +37,5 @@ const COLUMNS: [text_table::Column; 9] = [
 pub(crate) fn run(client: &Client, arguments: &DeliveriesArguments) -> anyhow::Result<ExitCode> {
     let webhook = arguments.webhook.as_ref().map(|name| format!("&webhook={}", escape(name))).unwrap_or_default();
     let path = format!("{}&failed={}{webhook}", arguments.page.path("deliveries"), arguments.failed);
-    list(client, &path, &COLUMNS, "no matching webhook request since the nodes started", as_is)
+    list(client, &path, &WEBHOOK_DELIVERY_COLUMNS, "no matching webhook request since the nodes started", as_is)
 }

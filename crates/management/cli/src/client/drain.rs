@@ -9,11 +9,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a drained node is given to count the other nodes' calls that still signal through it.
-const CALL_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+const DRAIN_CALL_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a drain waits for the node's data without `--until-copied`. A restart does not need the copies.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+const DRAIN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
 /// `until_unused`, also waits until no call of another node signals through it, and with `until_copied` for its data.
@@ -41,7 +41,7 @@ pub(crate) fn drain(
                 Some(calls) => calls == 0 || !until_unused,
                 None => {
                     !until_unused
-                        && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > CALL_COUNT_TIMEOUT)
+                        && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > DRAIN_CALL_COUNT_TIMEOUT)
                 }
             };
         if is_done {
@@ -65,10 +65,10 @@ pub(crate) fn drain(
             }
             bail!("`{name}` still carries {left} calls after {seconds} s; it continues to drain");
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(DRAIN_POLL_INTERVAL);
     };
     let (seconds, left) = (began.elapsed().as_secs_f64(), timeout.saturating_sub(began.elapsed()));
-    let at_risk = wait_for_copies(client, name, if until_copied { left } else { left.min(REPLICATION_TIMEOUT) })?;
+    let at_risk = wait_for_copies(client, name, if until_copied { left } else { left.min(DRAIN_REPLICATION_TIMEOUT) })?;
     if let Some(data) = at_risk.as_ref().filter(|_| until_copied) {
         bail!("`{name}` is drained, but may still have the only copy of {data}; keep it running and try again");
     }
@@ -100,14 +100,14 @@ pub(super) fn wait_for_copies(client: &Client, name: &str, timeout: Duration) ->
         };
         let left: u64 = member.sole_copies.iter().map(|count| count.items).sum();
         most = left.max(most);
-        if left > 0 || began.elapsed() > CALL_COUNT_TIMEOUT {
+        if left > 0 || began.elapsed() > DRAIN_CALL_COUNT_TIMEOUT {
             bar.draw(&ProgressUpdate {
                 stage: "copying".to_owned(),
                 detail: format!("left: {data}"),
                 ..step(left, most, 0)
             });
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(DRAIN_POLL_INTERVAL);
     }
 }
 

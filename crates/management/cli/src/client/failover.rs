@@ -7,22 +7,22 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The timeout per request. A node answers within 15 s, if only with an error.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const FAILOVER_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause after all nodes have failed.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const ALL_NODES_FAILED_DELAY: Duration = Duration::from_secs(1);
 
 /// Sends requests to one node of a cluster, and to the next one when that fails.
-pub(super) struct Failover {
+pub(super) struct FailoverClient {
     /// The API clients for the cluster's nodes. The node that the user named comes first.
     nodes: Vec<Client>,
     current: usize,
     has_answered: bool,
 }
 
-impl Failover {
+impl FailoverClient {
     /// Asks the node `first` for the cluster's other nodes. If the token may not list them, only `first` is used.
     pub(super) fn new(first: &Client) -> Self {
-        let cluster = first.get_within("cluster", Some(REQUEST_TIMEOUT)).ok();
+        let cluster = first.get_within("cluster", Some(FAILOVER_REQUEST_TIMEOUT)).ok();
         let cluster: api::Cluster = cluster.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
         let others = cluster.nodes.iter().filter(|member| member.name != cluster.me);
         let others =
@@ -39,7 +39,7 @@ impl Failover {
         let mut failures = 0;
         loop {
             let node = &self.nodes[self.current];
-            let error = match node.get_within(path, Some(REQUEST_TIMEOUT)) {
+            let error = match node.get_within(path, Some(FAILOVER_REQUEST_TIMEOUT)) {
                 Ok(answer) => {
                     if failures > 0 {
                         remark(&format!("continuing at {}", node.base));
@@ -58,7 +58,7 @@ impl Failover {
             failures += 1;
             self.current = (self.current + 1) % self.nodes.len();
             if failures % self.nodes.len() == 0 {
-                std::thread::sleep(RETRY_DELAY);
+                std::thread::sleep(ALL_NODES_FAILED_DELAY);
             }
         }
     }

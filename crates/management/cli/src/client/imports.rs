@@ -10,7 +10,7 @@ use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use api::{ImportColumn, ImportState, Imported, Imports};
 use clap::{Args, Subcommand};
-use profile::RateProfile;
+use profile::RateImportProfile;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Redraw interval of the progress bar.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const PROGRESS_REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The columns of sample rows, for all kinds of import.
-const SAMPLE_COLUMNS: [text_table::Column; 18] = [
+const IMPORT_SAMPLE_COLUMNS: [text_table::Column; 18] = [
     ("NAME", "name"),
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
@@ -53,25 +53,25 @@ pub(crate) enum ImportCommand {
         deck: String,
         /// How to read the sheet.
         #[command(flatten)]
-        profile: Box<RateProfile>,
+        profile: Box<RateImportProfile>,
         /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
         #[arg(long, requires = "dry_run", value_name = "DURATION")]
         simulate: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
     /// Create or change decks, without their rates.
-    Decks(TableFile),
+    Decks(TableImportArguments),
     /// Create or change routing plans, without their routes.
-    Plans(TableFile),
+    Plans(TableImportArguments),
     /// Create or change accounts, or set their opening balances.
     #[command(alias = "balances")]
-    Accounts(TableFile),
+    Accounts(TableImportArguments),
     /// Create or change trunks.
-    Trunks(TableFile),
+    Trunks(TableImportArguments),
     /// Create or change the routes of plans.
-    Routes(TableFile),
+    Routes(TableImportArguments),
     /// Import DIDs.
     Numbers {
         /// Account for rows without one.
@@ -91,10 +91,10 @@ pub(crate) enum ImportCommand {
         country: Option<String>,
         /// Exceptions to ownership.
         #[command(flatten)]
-        ownership: OwnershipArguments,
+        ownership: ImportOwnershipArguments,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
     /// Import ported numbers with their LRN.
     Ported {
@@ -103,7 +103,7 @@ pub(crate) enum ImportCommand {
         country: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
     /// Import a do-not-originate list: numbers whose calls are blocked.
     Dno {
@@ -112,7 +112,7 @@ pub(crate) enum ImportCommand {
         country: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
     /// Import origin zones from a carrier's list of caller prefixes.
     Zones {
@@ -121,11 +121,11 @@ pub(crate) enum ImportCommand {
         deck: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
     /// Import NPA-NXX codes with their state, for US jurisdiction.
     #[command(alias = "npanxx")]
-    States(super::states::StatesArguments),
+    States(super::states::NpaNxxImportArguments),
     /// Import SIP users.
     Users {
         /// Account for rows without one.
@@ -136,17 +136,17 @@ pub(crate) enum ImportCommand {
         country: Option<String>,
         /// Exceptions to ownership.
         #[command(flatten)]
-        ownership: OwnershipArguments,
+        ownership: ImportOwnershipArguments,
         /// The file.
         #[command(flatten)]
-        file: ImportSource,
+        file: CommonImportArguments,
     },
 }
 
 /// The arguments of an import whose columns are the keys of a table.
 #[derive(Args)]
 #[command(mut_arg("replace", |replace| replace.hide(true)))]
-pub(crate) struct TableFile {
+pub(crate) struct TableImportArguments {
     /// How to read 03/02/2027.
     #[arg(long, value_parser = ["day-first", "month-first"], value_name = "ORDER")]
     dates: Option<String>,
@@ -155,14 +155,14 @@ pub(crate) struct TableFile {
     decimal: Option<String>,
     /// Exceptions to ownership.
     #[command(flatten)]
-    ownership: OwnershipArguments,
+    ownership: ImportOwnershipArguments,
     /// The file.
     #[command(flatten)]
-    file: ImportSource,
+    file: CommonImportArguments,
 }
 
-impl TableFile {
-    fn request(&self, table: &str) -> (String, &ImportSource) {
+impl TableImportArguments {
+    fn request(&self, table: &str) -> (String, &CommonImportArguments) {
         let own = extra_query(&[("dates", self.dates.as_ref()), ("decimal", self.decimal.as_ref())]);
         (format!("import/{table}?{own}{}", self.ownership.query()), &self.file)
     }
@@ -170,7 +170,7 @@ impl TableFile {
 
 /// The arguments of an import of rows that belong to accounts.
 #[derive(Args)]
-pub(crate) struct OwnershipArguments {
+pub(crate) struct ImportOwnershipArguments {
     /// Allow rows to move from one account to another.
     #[arg(long = "move")]
     moves: bool,
@@ -179,7 +179,7 @@ pub(crate) struct OwnershipArguments {
     allow_foreign: bool,
 }
 
-impl OwnershipArguments {
+impl ImportOwnershipArguments {
     /// The URL query parameters for these options. Defaults are omitted, because older nodes do not know the
     /// parameters.
     fn query(&self) -> String {
@@ -190,7 +190,7 @@ impl OwnershipArguments {
 
 /// The arguments of every import.
 #[derive(Args)]
-pub(crate) struct ImportSource {
+pub(crate) struct CommonImportArguments {
     /// A CSV file, or an Excel or LibreOffice workbook.
     file: PathBuf,
     /// The sheet to import, if a workbook has several.
@@ -306,7 +306,7 @@ fn named<'v>(name: &'static str, values: impl IntoIterator<Item = &'v String>) -
     values.into_iter().map(|value| (name.to_owned(), value.clone())).collect()
 }
 
-impl ImportSource {
+impl CommonImportArguments {
     fn options(&self) -> ImportOptions {
         [named("sheet", &self.sheet), named("column", &self.column), named("ignore_column", &self.ignore_column)]
             .concat()
@@ -318,7 +318,7 @@ struct ImportRequest<'r> {
     client: &'r Client,
     /// The route, with the parameters of this kind of import.
     path: String,
-    source: &'r ImportSource,
+    source: &'r CommonImportArguments,
     options: ImportOptions,
 }
 
@@ -346,7 +346,7 @@ impl ImportRequest<'_> {
 
     /// Imports the file, after asking for confirmation if that deletes rows.
     fn import(&self, expect: Option<u64>) -> anyhow::Result<Imported> {
-        let ImportSource { replace, dry_run, yes, .. } = *self.source;
+        let CommonImportArguments { replace, dry_run, yes, .. } = *self.source;
         if replace && !dry_run && confirm::is_asked(self.client, yes) {
             let would = self.send("dry_run=true", expect)?;
             if would.removed > 0 {
@@ -416,7 +416,7 @@ fn sample_lines(Imported { samples, .. }: &Imported) -> Vec<String> {
     let is_filled = |(_, field): &text_table::Column| {
         samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
     };
-    let shown: Vec<text_table::Column> = SAMPLE_COLUMNS.into_iter().filter(is_filled).collect();
+    let shown: Vec<text_table::Column> = IMPORT_SAMPLE_COLUMNS.into_iter().filter(is_filled).collect();
     let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
     text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")).collect()
 }
@@ -448,7 +448,7 @@ pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &st
         scope.spawn(|| {
             let mut bar = ProgressBar::new();
             while !over.load(Relaxed) {
-                std::thread::park_timeout(REDRAW_INTERVAL);
+                std::thread::park_timeout(PROGRESS_REDRAW_INTERVAL);
                 let state = state(client, id);
                 if let Some(step) = step(read.load(Relaxed), meta.len(), state.as_ref()) {
                     bar.draw(&step);

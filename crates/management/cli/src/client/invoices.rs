@@ -75,7 +75,7 @@ enum InvoicesCommand {
     /// Refund a part of an invoice with a credit note.
     Credit {
         #[command(flatten)]
-        correction: CorrectionArguments,
+        correction: InvoiceCorrectionArguments,
         /// The amount without tax, such as 25.00.
         #[arg(allow_negative_numbers = true)]
         amount: String,
@@ -87,9 +87,9 @@ enum InvoicesCommand {
         line: Option<usize>,
     },
     /// Cancel an invoice with a credit note.
-    Cancel(CorrectionArguments),
+    Cancel(InvoiceCorrectionArguments),
     /// Cancel an invoice, and issue its charges again with the current details and taxes.
-    Reissue(CorrectionArguments),
+    Reissue(InvoiceCorrectionArguments),
     /// Print the postings of a period's documents and payments as CSV, for accounting.
     Journal {
         /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
@@ -98,7 +98,7 @@ enum InvoicesCommand {
 }
 
 #[derive(Args)]
-struct CorrectionArguments {
+struct InvoiceCorrectionArguments {
     /// The invoice's number, such as INV-000042.
     number: String,
     /// The explanation that the customer sees.
@@ -160,7 +160,7 @@ const INVOICE_COLUMNS: [Column; 10] = [
     ("STATUS", "status"),
     ("UNPAID", "outstanding"),
 ];
-const CLOSING_COLUMNS: [Column; 7] = [
+const PERIOD_CLOSING_COLUMNS: [Column; 7] = [
     ("ACCOUNT", "account"),
     ("RESULT", "result"),
     ("NUMBER", "number"),
@@ -187,7 +187,7 @@ const RERATING_COLUMNS: [Column; 7] = [
     ("AS", "posts"),
     ("POSTED", "posted"),
 ];
-const DESTINATION_COLUMNS: [Column; 4] =
+const RERATED_DESTINATION_COLUMNS: [Column; 4] =
     [("DESTINATION", "description"), ("CALLS", "calls"), ("CHARGED", "charged"), ("RERATED", "rerated")];
 
 /// Lists, issues, shows or corrects invoices.
@@ -277,7 +277,12 @@ fn print_lines(invoice: &Invoice) {
     }
 }
 
-fn amend(client: &Client, verb: &str, correction: &CorrectionArguments, body: Value) -> anyhow::Result<ExitCode> {
+fn amend(
+    client: &Client,
+    verb: &str,
+    correction: &InvoiceCorrectionArguments,
+    body: Value,
+) -> anyhow::Result<ExitCode> {
     let body = with_cells(api::CancelInvoice { reason: correction.reason.clone(), dry_run: correction.dry_run }, body);
     let answer = client.send("POST", &format!("invoices/{}/{verb}", escape(&correction.number)), &body)?;
     let Some(amended) = client.unless_json::<api::AmendedInvoice>(&answer)? else { return Ok(ExitCode::SUCCESS) };
@@ -322,7 +327,7 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
         print_line(&answer.to_string());
     } else {
         let rows = Vec::from_iter(accounts.iter().map(|it| with_cells(it, json!(it.invoice))));
-        text_table::print(&CLOSING_COLUMNS, &rows, "no account has a `seller` in its [account.invoice]");
+        text_table::print(&PERIOD_CLOSING_COLUMNS, &rows, "no account has a `seller` in its [account.invoice]");
         accounts.iter().filter_map(|it| it.invoice.as_ref()).filter(|it| !it.lines.is_empty()).for_each(print_lines);
         uninvoiced.iter().map(|it| &it.message).chain(&warnings).for_each(|line| remark(line));
     }
@@ -362,7 +367,7 @@ fn print_rerated(accounts: &[api::ReratedAccount], is_posted: bool) {
         && !only.destinations.is_empty()
     {
         print_line("");
-        text_table::print(&DESTINATION_COLUMNS, &only.destinations, "");
+        text_table::print(&RERATED_DESTINATION_COLUMNS, &only.destinations, "");
     }
     let results = || accounts.iter().filter_map(|it| Some((&it.account, it.result.as_ref()?)));
     for (account, result) in results() {

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// Output width if standard output is not a terminal.
-const DEFAULT_WIDTH: usize = 80;
+const DEFAULT_LADDER_WIDTH: usize = 80;
 
 /// `tandem calls show ID`
 #[derive(Args)]
@@ -57,7 +57,7 @@ pub(crate) fn show(client: &Client, asked: &ShowCallArguments) -> anyhow::Result
 
 /// Prints the ladder diagram of a call.
 pub(super) fn draw(call: &api::Call) {
-    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(DEFAULT_WIDTH);
+    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(DEFAULT_LADDER_WIDTH);
     let paint =
         ColourMode::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
     LadderDiagram::new(call, width).rows().iter().for_each(|row| print_styled(&paint.text(row)));

@@ -27,7 +27,7 @@ pub(crate) struct CallFilter {
 #[derive(Args)]
 pub(crate) struct RowLimit {
     /// Maximum number of rows, up to 10000.
-    #[arg(long, default_value_t = api::LIMIT_DEFAULT, value_name = "N")]
+    #[arg(long, default_value_t = api::DEFAULT_LISTING_ROWS, value_name = "N")]
     limit: usize,
 }
 

@@ -55,7 +55,7 @@ enum LoginsCommand {
     },
 }
 
-const COLUMNS: [text_table::Column; 7] = [
+const LOGIN_COLUMNS: [text_table::Column; 7] = [
     ("LOGIN", "name"),
     ("ROLE", "role"),
     ("ACCOUNT", "account"),
@@ -73,7 +73,7 @@ pub(crate) fn run(client: &Client, arguments: &LoginsArguments) -> anyhow::Resul
     match &arguments.action {
         None => {
             let none = "no login; create one with `tandem logins create`";
-            return list(client, &arguments.page.path("logins"), &COLUMNS, none, as_is);
+            return list(client, &arguments.page.path("logins"), &LOGIN_COLUMNS, none, as_is);
         }
         Some(LoginsCommand::Create { name, role, account }) => {
             let request = api::NewLogin { name: name.clone(), role: *role, account: account.clone() };

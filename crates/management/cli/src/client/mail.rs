@@ -10,7 +10,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-const COLUMNS: [Column; 6] = [
+const MAIL_COLUMNS: [Column; 6] = [
     ("ID", "id"),
     ("STATUS", "status"),
     ("TO", "to"),
@@ -90,7 +90,7 @@ pub(crate) fn run(client: &Client, MailArguments { command, failed, page }: Mail
         return Ok(ExitCode::SUCCESS);
     };
     let mut seen = BTreeSet::new();
-    text_table::print(&COLUMNS, &mails, "no mail");
+    text_table::print(&MAIL_COLUMNS, &mails, "no mail");
     // An error is too long for a column, and an outage gives every mail the same one.
     for mail in mails.iter().filter(|mail| mail.status != "cancelled") {
         if let Some(error) = mail.error.as_ref().filter(|error| seen.insert(*error)) {

@@ -53,7 +53,7 @@ enum NumbersCommand {
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         #[command(flatten)]
-        selection: SelectionArguments,
+        selection: NumberSelectionArguments,
     },
     /// Activate free or reserved numbers, which starts their fees.
     Assign {
@@ -64,7 +64,7 @@ enum NumbersCommand {
         #[arg(long, value_name = "DESTINATION")]
         to: String,
         #[command(flatten)]
-        selection: SelectionArguments,
+        selection: NumberSelectionArguments,
     },
     /// Take active numbers from their account, and quarantine them.
     Release {
@@ -72,24 +72,24 @@ enum NumbersCommand {
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         #[command(flatten)]
-        selection: SelectionArguments,
+        selection: NumberSelectionArguments,
     },
     /// Return reserved, quarantined or ported-out numbers to stock now.
-    Free(SelectionArguments),
+    Free(NumberSelectionArguments),
     /// Change fields of many numbers.
     Edit {
         /// A key of [[number]] and its value, such as label=Sales. An empty value removes it. Repeatable.
         #[arg(long, value_name = "KEY=VALUE", required = true)]
         set: Vec<String>,
         #[command(flatten)]
-        selection: SelectionArguments,
+        selection: NumberSelectionArguments,
     },
     /// Delete numbers that are neither in service nor reserved.
-    Delete(SelectionArguments),
+    Delete(NumberSelectionArguments),
 }
 
 #[derive(Args, Default)]
-struct SelectionArguments {
+struct NumberSelectionArguments {
     /// Numbers, or ranges as FIRST..LAST. Without any, the options select up to 1000.
     #[arg(value_name = "NUMBER")]
     numbers: Vec<String>,
@@ -158,7 +158,7 @@ pub(crate) fn run(client: &Client, arguments: NumbersArguments) -> anyhow::Resul
             let label = search.label.take();
             (
                 NumberAction::Add,
-                SelectionArguments { numbers, ..SelectionArguments::default() },
+                NumberSelectionArguments { numbers, ..NumberSelectionArguments::default() },
                 given(json!({ "label": label })),
             )
         }
@@ -175,7 +175,8 @@ pub(crate) fn run(client: &Client, arguments: NumbersArguments) -> anyhow::Resul
         NumbersCommand::Edit { set, selection } => (NumberAction::Edit, selection, patch(&set)?),
         NumbersCommand::Delete(selection) => (NumberAction::Delete, selection, json!({})),
     };
-    let (SelectionArguments { numbers, account, count }, NumberFilter { status, prefix, label }) = (selection, search);
+    let (NumberSelectionArguments { numbers, account, count }, NumberFilter { status, prefix, label }) =
+        (selection, search);
     let matching =
         Some(NumberMatch { account, status, prefix, label, count }).filter(|it| *it != NumberMatch::default());
     let change = NumberChange { action, numbers, matching, row: serde_json::from_value(row)? };

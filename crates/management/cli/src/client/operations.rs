@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 /// The row to change, and the reason.
 #[derive(Args)]
-pub(crate) struct TargetRow {
+pub(crate) struct InterventionTarget {
     /// Its name.
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: String,
@@ -27,23 +27,23 @@ pub(crate) enum AccountAction {
     /// Reject all calls from and to an account, except emergency calls.
     Suspend {
         #[command(flatten)]
-        account: TargetRow,
+        account: InterventionTarget,
         /// Also end the account's calls.
         #[arg(long)]
         hangup: bool,
     },
     /// End the suspension of an account.
-    Resume(TargetRow),
+    Resume(InterventionTarget),
     /// Send calls to all DIDs of an account to one destination.
     Divert {
         #[command(flatten)]
-        account: TargetRow,
+        account: InterventionTarget,
         /// A phone number with its `+`, or a destination such as `trunk:NAME`.
         #[arg(value_name = "DESTINATION")]
         to: String,
     },
     /// End the diversion of an account's DIDs.
-    Undivert(TargetRow),
+    Undivert(InterventionTarget),
 }
 
 /// The subcommands of `tandem trunks`.
@@ -52,7 +52,7 @@ pub(crate) enum TrunkAction {
     /// Take a trunk out of all routing. Its calls continue.
     Disable {
         #[command(flatten)]
-        trunk: TargetRow,
+        trunk: InterventionTarget,
         /// Return it to service after this time, such as 30m, 2h or 1d.
         #[arg(long = "for", value_name = "DURATION")]
         span: Option<String>,
@@ -61,22 +61,22 @@ pub(crate) enum TrunkAction {
         until: Option<String>,
     },
     /// Return a disabled trunk to service.
-    Enable(TargetRow),
+    Enable(InterventionTarget),
     /// List the source addresses that customers have added and that are not approved.
     Addresses,
     /// Approve source addresses that a customer has added to its trunk.
-    Approve(AddressArguments),
+    Approve(AddressApprovalArguments),
     /// Remove source addresses that a customer has added to its trunk.
-    Reject(AddressArguments),
+    Reject(AddressApprovalArguments),
     /// Place a test call through each gateway of a trunk, and check audio, DTMF and caller ID.
     Test(test_call::TestCallArguments),
 }
 
 /// The addresses to approve or reject.
 #[derive(Args)]
-pub(crate) struct AddressArguments {
+pub(crate) struct AddressApprovalArguments {
     #[command(flatten)]
-    trunk: TargetRow,
+    trunk: InterventionTarget,
     /// The addresses, as shown by `tandem trunks addresses`.
     #[arg(value_name = "ADDRESS", required = true)]
     addresses: Vec<String>,
@@ -126,7 +126,7 @@ pub(crate) fn on_account(client: &Client, action: &AccountAction) -> anyhow::Res
 /// # Errors
 /// The node is unreachable or rejects the request.
 pub(crate) fn on_trunk(client: &Client, action: &TrunkAction) -> anyhow::Result<ExitCode> {
-    let decide = |AddressArguments { trunk, addresses }: &AddressArguments, verb: &str, state: &str| {
+    let decide = |AddressApprovalArguments { trunk, addresses }: &AddressApprovalArguments, verb: &str, state: &str| {
         let result = format!("{state} calls from {}", addresses.join(", "));
         intervene(client, ("trunk", trunk), verb, json!({ "addresses": addresses }), &result)
     };
@@ -148,7 +148,7 @@ pub(crate) fn on_trunk(client: &Client, action: &TrunkAction) -> anyhow::Result<
 /// Posts `body` to the `verb` of a row, and prints the row's new state, `result`.
 fn intervene(
     client: &Client,
-    (kind, TargetRow { name, comment }): (&str, &TargetRow),
+    (kind, InterventionTarget { name, comment }): (&str, &InterventionTarget),
     verb: &str,
     mut body: Value,
     result: &str,

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct PortsArguments {
+pub(crate) struct PortOrdersArguments {
     #[command(subcommand)]
-    action: Option<PortsCommand>,
+    action: Option<PortOrdersCommand>,
     #[command(flatten)]
     page: PageArguments,
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(crate) struct PortsArguments {
 }
 
 #[derive(Subcommand)]
-enum PortsCommand {
+enum PortOrdersCommand {
     /// Open an order for numbers that come from another carrier.
     In {
         #[command(flatten)]
@@ -98,7 +98,7 @@ struct NewPortOrder {
 /// The input is invalid, or the node is unreachable or rejects the request.
 pub(crate) fn run(
     client: &Client,
-    PortsArguments { action, page, revision }: PortsArguments,
+    PortOrdersArguments { action, page, revision }: PortOrdersArguments,
 ) -> anyhow::Result<ExitCode> {
     let submit = |changes: &[Value]| revision.submit(client, "changes", &json!({ "changes": changes }));
     let (order, fields) = match action {
@@ -115,22 +115,22 @@ pub(crate) fn run(
             ];
             return list(client, &page.path("ports"), &columns, "no port order", summarise);
         }
-        Some(PortsCommand::In { new, to }) => return submit(&[open(new, Some(to))?]),
-        Some(PortsCommand::Out(new)) => return submit(&[open(new, None)?]),
-        Some(PortsCommand::Split { order, numbers, into }) => {
+        Some(PortOrdersCommand::In { new, to }) => return submit(&[open(new, Some(to))?]),
+        Some(PortOrdersCommand::Out(new)) => return submit(&[open(new, None)?]),
+        Some(PortOrdersCommand::Split { order, numbers, into }) => {
             return submit(&split(client, &order, &read(&numbers)?, &into)?);
         }
-        Some(PortsCommand::Confirm { order, at }) => {
+        Some(PortOrdersCommand::Confirm { order, at }) => {
             (order, json!({ "status": "confirmed", "confirmed_at": future(Some(at))?, "reason": null }))
         }
-        Some(PortsCommand::Reject { order, reason }) => {
+        Some(PortOrdersCommand::Reject { order, reason }) => {
             (order, json!({ "status": "rejected", "confirmed_at": null, "reason": reason }))
         }
-        Some(PortsCommand::Resubmit(order)) => {
+        Some(PortOrdersCommand::Resubmit(order)) => {
             (order, json!({ "status": "requested", "confirmed_at": null, "reason": null }))
         }
-        Some(PortsCommand::Complete(order)) => (order, json!({ "status": "completed", "reason": null })),
-        Some(PortsCommand::Cancel(order)) => (order, json!({ "status": "cancelled" })),
+        Some(PortOrdersCommand::Complete(order)) => (order, json!({ "status": "completed", "reason": null })),
+        Some(PortOrdersCommand::Cancel(order)) => (order, json!({ "status": "cancelled" })),
     };
     submit(&[order.patch(&fields)])
 }

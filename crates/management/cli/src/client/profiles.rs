@@ -10,10 +10,10 @@ use clap::Args;
 use serde_json::Value;
 use std::process::ExitCode;
 
-const CATALOGUE_PATH: &str = "catalogue/profiles";
+const PROFILE_CATALOGUE_PATH: &str = "catalogue/profiles";
 
 #[derive(Args)]
-pub(crate) struct ProfilesArguments {
+pub(crate) struct TrunkProfilesArguments {
     /// The profile to print as TOML.
     name: Option<String>,
     /// Print the version that ships with the node's release, not the stored one.
@@ -28,21 +28,21 @@ pub(crate) struct ProfilesArguments {
 ///
 /// # Errors
 /// The node is unreachable, or the profile or trunk does not exist.
-pub(crate) fn run(client: &Client, arguments: &ProfilesArguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &TrunkProfilesArguments) -> anyhow::Result<ExitCode> {
     let (answer, lines) = if let Some(trunk) = &arguments.trunk {
         let row = client.get(&format!("trunks/{}", escape(trunk)))?;
         let lines = settings("", &row);
         (row, lines)
     } else if let Some(name) = &arguments.name {
         let what = if arguments.shipped { "shipped profile" } else { "profile" };
-        let catalogue: api::ProfileCatalogue = parse(&client.get(CATALOGUE_PATH)?)?;
+        let catalogue: api::ProfileCatalogue = parse(&client.get(PROFILE_CATALOGUE_PATH)?)?;
         let entry = catalogue.profiles.iter().find(|entry| entry.name == *name);
         let toml = entry.and_then(|it| if arguments.shipped { it.shipped_toml.as_ref() } else { Some(&it.toml) });
         let toml = toml.with_context(|| format!("there is no {what} `{name}`; `tandem profiles` lists them"))?;
         (serde_json::json!(entry), toml.lines().map(str::to_owned).collect())
     } else {
         let columns = [("PROFILE", "name"), ("ORIGIN", "origin"), ("TRUNKS", "trunks"), ("PEER", "description")];
-        return list(client, CATALOGUE_PATH, &columns, "there is no profile", as_is);
+        return list(client, PROFILE_CATALOGUE_PATH, &columns, "there is no profile", as_is);
     };
     match client.json {
         true => print_line(&answer.to_string()),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// The bar's width in characters.
 const BAR_WIDTH: usize = 30;
 /// The wait before a request without a progress bar shows its elapsed time, and between updates.
-const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+const ELAPSED_TIME_DISPLAY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress lines without a terminal. Each new stage also prints one.
 const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -67,7 +67,7 @@ pub(super) fn while_waiting<T>(request: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         scope.spawn(move || {
             let mut is_shown = false;
-            while ended.recv_timeout(WAITING_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(ELAPSED_TIME_DISPLAY_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
                 write(&format!("\r\x1b[2Kthe node is working, {} s", began.elapsed().as_secs()));
                 is_shown = true;
             }

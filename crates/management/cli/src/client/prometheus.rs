@@ -14,7 +14,7 @@ macro_rules! shipped {
 }
 
 /// The alert rules, and the runbooks that they link to.
-const SHIPPED_FILES: &[(&str, &str)] = shipped!(
+const ALERT_RULES_AND_RUNBOOKS: &[(&str, &str)] = shipped!(
     "tandem/" "rules/accounts.yml",
     "tandem/" "rules/alerts.yml",
     "tandem/" "rules/customers.yml",
@@ -23,7 +23,7 @@ const SHIPPED_FILES: &[(&str, &str)] = shipped!(
     "" "consoles/certificates.html",
     "" "consoles/lose-a-site.html"
 );
-const CA_FILE: &str = "tandem/ca.pem";
+const PROMETHEUS_CA_FILE: &str = "tandem/ca.pem";
 
 /// Writes the files into Prometheus's `directory`, creates a token, and prints the configuration.
 ///
@@ -32,19 +32,19 @@ const CA_FILE: &str = "tandem/ca.pem";
 pub(crate) fn run(client: &Client, directory: &Path) -> anyhow::Result<ExitCode> {
     let nodes: Vec<api::ScrapeTarget> = serde_json::from_value(client.get("prometheus-targets")?)?;
     let directory = std::path::absolute(directory)?;
-    for (name, text) in SHIPPED_FILES.iter().copied().chain(client.ca_pem.as_deref().map(|pem| (CA_FILE, pem))) {
+    for (name, text) in
+        ALERT_RULES_AND_RUNBOOKS.iter().copied().chain(client.ca_pem.as_deref().map(|pem| (PROMETHEUS_CA_FILE, pem)))
+    {
         let path = directory.join(name);
         let written =
             std::fs::create_dir_all(path.parent().unwrap_or(&directory)).and_then(|()| std::fs::write(&path, text));
         written.with_context(|| format!("cannot write {}; use sudo, or name another directory", path.display()))?;
     }
     // JSON is valid YAML, and quotes any path.
-    let mut access = Vec::from_iter(
-        client
-            .ca_pem
-            .as_ref()
-            .map(|_| format!("tls_config: {{ca_file: {}}}", json!(directory.join(CA_FILE).to_string_lossy()))),
-    );
+    let mut access =
+        Vec::from_iter(client.ca_pem.as_ref().map(|_| {
+            format!("tls_config: {{ca_file: {}}}", json!(directory.join(PROMETHEUS_CA_FILE).to_string_lossy()))
+        }));
     if client.token.is_some() {
         let name = format!("prometheus-{}", api::now().0);
         let request = api::NewToken { name: name.clone(), role: api::Role::Viewer, account: None, expires: None };

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// The number of differences in the text output.
-const MAX_SHOWN_DIFFERENCES: usize = 20;
+const MAX_SHOWN_CDR_DIFFERENCES: usize = 20;
 
 /// `tandem reconcile`
 #[derive(Args)]
@@ -68,10 +68,10 @@ pub(crate) struct ReconcileArguments {
     pub reach: ClientArgs,
 }
 
-const FINDING_COLUMNS: [text_table::Column; 4] =
+const RECONCILE_FINDING_COLUMNS: [text_table::Column; 4] =
     [("FINDING", "finding"), ("LIKELY CAUSE", "cause"), ("CALLS", "calls"), ("THEIRS - OURS", "difference")];
 
-const DIFFERENCE_COLUMNS: [text_table::Column; 7] = [
+const CDR_DIFFERENCE_COLUMNS: [text_table::Column; 7] = [
     ("TIME", "time"),
     ("CALLED", "called"),
     ("FINDING", "finding"),
@@ -81,7 +81,7 @@ const DIFFERENCE_COLUMNS: [text_table::Column; 7] = [
     ("AMOUNT", "difference"),
 ];
 
-const CSV_COLUMNS: [&str; 12] = [
+const CDR_DIFFERENCE_CSV_COLUMNS: [&str; 12] = [
     "finding",
     "cause",
     "time",
@@ -115,7 +115,7 @@ pub(crate) fn run(client: &Client, arguments: &ReconcileArguments) -> anyhow::Re
     if client.json {
         print_line(&answer.to_string());
     } else if arguments.csv {
-        csv_table::print(&CSV_COLUMNS, differences)?;
+        csv_table::print(&CDR_DIFFERENCE_CSV_COLUMNS, differences)?;
         notes.for_each(remark);
         if count > differences.len() as u64 {
             remark(&format!("only the first {} of {count} differences are listed", differences.len()));
@@ -125,13 +125,17 @@ pub(crate) fn run(client: &Client, arguments: &ReconcileArguments) -> anyhow::Re
         summary(&report).iter().for_each(|line| print_line(line));
         if count > 0 {
             print_line("");
-            text_table::print(&FINDING_COLUMNS, findings, "");
+            text_table::print(&RECONCILE_FINDING_COLUMNS, findings, "");
             print_line("");
-            text_table::print(&DIFFERENCE_COLUMNS, &differences[..differences.len().min(MAX_SHOWN_DIFFERENCES)], "");
+            text_table::print(
+                &CDR_DIFFERENCE_COLUMNS,
+                &differences[..differences.len().min(MAX_SHOWN_CDR_DIFFERENCES)],
+                "",
+            );
         }
-        if count > MAX_SHOWN_DIFFERENCES as u64 {
+        if count > MAX_SHOWN_CDR_DIFFERENCES as u64 {
             print_line(&format!(
-                "these are the first {MAX_SHOWN_DIFFERENCES} of {count} differences; --csv lists the others"
+                "these are the first {MAX_SHOWN_CDR_DIFFERENCES} of {count} differences; --csv lists the others"
             ));
         }
     }
@@ -173,7 +177,7 @@ fn summary(report: &api::Reconciliation) -> [String; 5] {
     ]
 }
 
-const SIMULATION_COLUMNS: [text_table::Column; 8] = [
+const MIGRATION_FINDING_COLUMNS: [text_table::Column; 8] = [
     ("FINDING", "finding"),
     ("LIKELY CAUSE", "cause"),
     ("DECK OR PLAN", "table"),
@@ -184,7 +188,7 @@ const SIMULATION_COLUMNS: [text_table::Column; 8] = [
     ("LINE", "line"),
 ];
 
-const SIMULATION_CSV_COLUMNS: [&str; 8] =
+const MIGRATION_CSV_COLUMNS: [&str; 8] =
     ["line", "finding", "cause", "party", "called", "seconds", "their_amount", "our_amount"];
 
 fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -> anyhow::Result<ExitCode> {
@@ -203,12 +207,16 @@ fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -
         print_line(&serde_json::to_string(&check)?);
     } else if is_csv {
         let listed = check.differences.len();
-        csv_table::print(&SIMULATION_CSV_COLUMNS, &check.differences)?;
+        csv_table::print(&MIGRATION_CSV_COLUMNS, &check.differences)?;
         check.notes.iter().for_each(|note| remark(note));
         remark(&format!("{verdict}; {listed} differences are listed"));
     } else {
         check.notes.iter().for_each(|note| print_line(note));
-        text_table::print(&SIMULATION_COLUMNS, &Vec::from_iter(check.findings.iter().map(row)), "no differences");
+        text_table::print(
+            &MIGRATION_FINDING_COLUMNS,
+            &Vec::from_iter(check.findings.iter().map(row)),
+            "no differences",
+        );
         print_line(&verdict);
     }
     Ok(if check.matched == check.calls { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -62,7 +62,7 @@ pub(crate) struct ReportArguments {
     pub reach: ClientArgs,
 }
 
-const COLUMNS: [text_table::Column; 40] = [
+const REPORT_COLUMNS: [text_table::Column; 40] = [
     ("HOUR", "hour"),
     ("DAY", "day"),
     ("MONTH", "month"),
@@ -160,7 +160,7 @@ fn lines(report: &api::Report, with_commands: bool, width: usize) -> anyhow::Res
     }
     let column = |name: &String| match name.as_str() {
         "attempts" if report.counts == "calls" => Some(("CALLS", "attempts")),
-        name => COLUMNS.into_iter().find(|(_, field)| *field == name),
+        name => REPORT_COLUMNS.into_iter().find(|(_, field)| *field == name),
     };
     let columns: Vec<text_table::Column> = report.columns.iter().filter_map(column).collect();
     let mut rows = report.rows.iter().map(serde_json::to_value).collect::<Result<Vec<Value>, _>>()?;

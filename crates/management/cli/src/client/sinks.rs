@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The interval between the progress lines of a long replay.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const SINK_REPLAY_PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand)]
 pub(crate) enum SinksCommand {
@@ -61,7 +61,8 @@ fn replay(client: &Client, sink: &str, mut asked: SinkReplay) -> anyhow::Result<
         (format!("sinks/{}/replay", escape(sink)), SinkReplayed::default(), Instant::now());
     loop {
         let answer = client.send("POST", &path, &json!(asked));
-        let is_due = total.delivered + total.rejected > 0 && (answer.is_err() || shown.elapsed() >= PROGRESS_INTERVAL);
+        let is_due = total.delivered + total.rejected > 0
+            && (answer.is_err() || shown.elapsed() >= SINK_REPLAY_PROGRESS_INTERVAL);
         if let Some(after) = asked.after.as_ref().filter(|_| is_due) {
             remark(&format!("so far {}; --after {after} continues from here", summary(&total)));
             shown = Instant::now();

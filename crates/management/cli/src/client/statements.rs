@@ -34,10 +34,10 @@ pub(crate) struct StatementArguments {
     invoiced: Option<String>,
 }
 
-const LINE_COLUMNS: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
-const DESTINATION_COLUMNS: [Column; 5] =
+const STATEMENT_LINE_COLUMNS: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
+const STATEMENT_DESTINATION_COLUMNS: [Column; 5] =
     [("DESTINATION", "description"), ("CALLS", "calls"), ("MINUTES", "minutes"), ("RATE", "rate"), ("COST", "amount")];
-const PERIOD_COLUMNS: [Column; 6] = [
+const VENDOR_PERIOD_COLUMNS: [Column; 6] = [
     ("FROM", "from"),
     ("THROUGH", "through"),
     ("CALLS", "call_count"),
@@ -88,7 +88,7 @@ fn print_lines(of: &Statement, lines: &[(&str, Option<u64>, &str)]) {
     print_line(&format!("{}, {} to {} ({}), in {}", of.account, of.from, of.through, of.timezone, of.currency));
     let rows =
         lines.iter().map(|(text, calls, amount)| json!({ "description": text, "calls": calls, "amount": amount }));
-    text_table::print(&LINE_COLUMNS, &Vec::from_iter(rows), "");
+    text_table::print(&STATEMENT_LINE_COLUMNS, &Vec::from_iter(rows), "");
     if !of.complete {
         print_line("the period has not ended, or some of its CDRs are not stored yet or were lost");
     }
@@ -122,7 +122,7 @@ fn is_zero(amount: &str) -> bool {
 fn print_vendor(VendorStatement { balance, closed, late, cost, difference, destinations }: &VendorStatement) {
     let row = |it: &VendorDestination| with_cells(it, json!({ "minutes": minutes(it.billed_seconds) }));
     text_table::print(
-        &DESTINATION_COLUMNS,
+        &STATEMENT_DESTINATION_COLUMNS,
         &Vec::from_iter(destinations.iter().map(row)),
         "the vendor carried no calls",
     );
@@ -180,7 +180,7 @@ pub(crate) fn vendor_periods(client: &Client, name: &str) -> anyhow::Result<Exit
     show(client, &format!("accounts/{}/vendor-periods", escape(name)), |answer: Value| {
         let periods = rows(answer, "periods").unwrap_or_default();
         text_table::print(
-            &PERIOD_COLUMNS,
+            &VENDOR_PERIOD_COLUMNS,
             &periods,
             "no period is closed; that needs a `billing_period` and a vendor balance",
         );

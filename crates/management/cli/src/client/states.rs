@@ -17,14 +17,14 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use table::StateTable;
+use table::NpaNxxStateTable;
 
 /// The size limit of a file after decompression, in bytes.
-const MAX_BYTES: u64 = 512 << 20;
+const MAX_NPA_NXX_FILE_BYTES: u64 = 512 << 20;
 
 /// `tandem import states`
 #[derive(Args)]
-pub(crate) struct StatesArguments {
+pub(crate) struct NpaNxxImportArguments {
     /// CSV or tab-separated files, which may be compressed, or workbooks.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -52,8 +52,8 @@ pub(crate) struct StatesArguments {
 ///
 /// # Errors
 /// Fails if a file cannot be read or the node rejects the result. Nothing has changed then.
-pub(crate) fn run(arguments: &StatesArguments) -> anyhow::Result<ExitCode> {
-    let mut table = StateTable::new(&arguments.column)?;
+pub(crate) fn run(arguments: &NpaNxxImportArguments) -> anyhow::Result<ExitCode> {
+    let mut table = NpaNxxStateTable::new(&arguments.column)?;
     for file in &arguments.files {
         for text in texts(file).with_context(|| file.display().to_string())? {
             table.read(&file.display().to_string(), &text)?;
@@ -97,7 +97,7 @@ fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
     }
     let (mut codes, mut after) = (BTreeMap::new(), String::new());
     loop {
-        let page = client.get(&format!("states?limit={}{after}", api::LIMIT_MAX))?;
+        let page = client.get(&format!("states?limit={}{after}", api::MAX_LISTING_ROWS))?;
         let next = parse::<super::lists::PageOmissions>(&page)?.next.as_deref().map(escape);
         for state in rows(page, "states")? {
             let StateRow { name, prefixes } = parse(&state)?;
@@ -111,7 +111,7 @@ fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
 /// The decoded text of a file, or of each sheet of a workbook.
 fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
     let unreadable = |ReadError { what, hint }: ReadError| anyhow!("{what}; {hint}");
-    let (mut input, mut file) = (std::fs::File::open(path)?, sheets::FileDecoder::new(MAX_BYTES));
+    let (mut input, mut file) = (std::fs::File::open(path)?, sheets::FileDecoder::new(MAX_NPA_NXX_FILE_BYTES));
     let (mut text, mut chunk) = (String::new(), vec![0; 1 << 16]);
     let mut sink = |piece: &str| {
         text.push_str(piece);

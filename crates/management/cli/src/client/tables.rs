@@ -1,7 +1,7 @@
 //! `apply`, `export`, `history`, `rollback`.
 
 use super::ClientArgs;
-use super::export_header::{self, HeaderDigest};
+use super::export_header::{self, ExportHeaderDigest};
 use super::parse;
 use super::progress_bar::grouped;
 use super::{Client, confirm, escape, text_table, who};
@@ -59,7 +59,7 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     for path in &arguments.paths {
         for file in toml_files(path)? {
             let text = read(&file, |rows| refuses(client, &file, rows))?;
-            marks.extend(HeaderDigest::of(&file, &text));
+            marks.extend(ExportHeaderDigest::of(&file, &text));
             let text = embed_audio(text, |name| read_audio(&file.with_file_name(name)))
                 .map_err(|(line, why)| anyhow!("{}:{line}: {why}", file.display()))?;
             files.push(json!({ "name": file.display().to_string(), "text": text }));

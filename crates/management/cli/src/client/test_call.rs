@@ -23,7 +23,7 @@ pub(crate) struct TestCallArguments {
     #[arg(long, default_value_t = TestCall::DEFAULT_SECONDS, value_name = "SECONDS")]
     seconds: u32,
     /// How long to wait for the answer.
-    #[arg(long, default_value_t = TestCall::RING_SECONDS, value_name = "SECONDS")]
+    #[arg(long, default_value_t = TestCall::DEFAULT_RING_SECONDS, value_name = "SECONDS")]
     ring: u32,
     /// Test only this gateway, or `registration`.
     #[arg(long, value_name = "ADDRESS")]

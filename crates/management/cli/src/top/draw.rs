@@ -2,7 +2,7 @@
 
 use super::ladder::TraceView;
 use super::rates::TrafficStats;
-use super::screen::Screen;
+use super::screen::TopScreen;
 use super::trunk_issues::TrunkIssue;
 use super::view::{View, ids};
 use crate::client::ladder::{Colour, StyledLine};
@@ -17,7 +17,7 @@ use std::time::Instant;
 const TRUNK_HEADINGS: &str = " USED  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GW  TROUBLE";
 
 /// The columns kept free for the detail of a trunk's trouble, if the terminal is wide enough.
-const DETAIL_WIDTH: usize = 18;
+const TRUNK_ISSUE_DETAIL_WIDTH: usize = 18;
 
 /// Number of header and footer rows.
 const HEADER_FOOTER_ROWS: u16 = 3;
@@ -54,9 +54,9 @@ pub(super) fn height(view: &View) -> u16 {
 
 fn body(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
     match &view.screen {
-        Screen::Overview => overview(view, width, room),
-        Screen::Trunk(name) => of_trunk(view, name, width, room),
-        Screen::Call(_) => of_call(&view.ladder, width, room),
+        TopScreen::Overview => overview(view, width, room),
+        TopScreen::Trunk(name) => of_trunk(view, name, width, room),
+        TopScreen::Call(_) => of_call(&view.ladder, width, room),
     }
 }
 
@@ -97,9 +97,9 @@ fn footer(view: &View, now: Instant, width: usize, room: usize) -> Line<'static>
     }
     let keys = match view.screen {
         _ if view.help => " any key goes back",
-        Screen::Overview => " ↑↓ choose  Enter trunk  c all calls  ? help  q quit",
-        Screen::Trunk(_) => " ↑↓ choose  Enter ladder  Esc back  ? help  q quit",
-        Screen::Call(_) => {
+        TopScreen::Overview => " ↑↓ choose  Enter trunk  c all calls  ? help  q quit",
+        TopScreen::Trunk(_) => " ↑↓ choose  Enter ladder  Esc back  ? help  q quit",
+        TopScreen::Call(_) => {
             let keys = " ↑↓ PgUp PgDn Home End scroll  Esc back  ? help  q quit";
             return Line::from(format!("{keys}  {}", position(&view.ladder, width, room))).dark_gray();
         }
@@ -168,7 +168,7 @@ fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
 
 /// The width left for the trunk name.
 fn name_width(width: usize) -> usize {
-    width.saturating_sub(TRUNK_HEADINGS.len() + DETAIL_WIDTH).clamp(10, 30)
+    width.saturating_sub(TRUNK_HEADINGS.len() + TRUNK_ISSUE_DETAIL_WIDTH).clamp(10, 30)
 }
 
 /// The range of rows that fit, including the selected one.

@@ -6,13 +6,13 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The polling interval.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const TOP_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum calls listed per trunk.
 const MAX_LISTED_CALLS: usize = 500;
 
 /// The detail to fetch besides nodes and trunks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) enum PollTarget {
+pub(super) enum TopPollTarget {
     /// No extra detail.
     #[default]
     Overview,
@@ -24,7 +24,7 @@ pub(super) enum PollTarget {
 
 /// The result of one poll.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct PollResult {
+pub(super) struct TopPollResult {
     pub(super) cluster: api::Cluster,
     pub(super) trunks: api::Trunks,
     /// The requested trunk's calls.
@@ -34,18 +34,18 @@ pub(super) struct PollResult {
 }
 
 /// Polls once.
-pub(super) fn look(client: &Client, wanted: &PollTarget) -> anyhow::Result<PollResult> {
+pub(super) fn look(client: &Client, wanted: &TopPollTarget) -> anyhow::Result<TopPollResult> {
     let cluster = serde_json::from_value(client.get("cluster")?)?;
     let trunks = serde_json::from_value(client.get("trunks")?)?;
-    let mut answer = PollResult { cluster, trunks, ..PollResult::default() };
+    let mut answer = TopPollResult { cluster, trunks, ..TopPollResult::default() };
     match wanted {
-        PollTarget::Overview => {}
-        PollTarget::Trunk(name) => {
+        TopPollTarget::Overview => {}
+        TopPollTarget::Trunk(name) => {
             let of = if name.is_empty() { String::new() } else { format!("trunk={}&", escape(name)) };
             let calls = client.get(&format!("calls?{of}limit={MAX_LISTED_CALLS}"))?;
             answer.calls = Some((name.clone(), serde_json::from_value(calls)?));
         }
-        PollTarget::Call(id) => {
+        TopPollTarget::Call(id) => {
             // A missing or forbidden trace is reported in its place; the rest of the poll stays valid.
             answer.call = Some((id.clone(), ladder::fetch(client, id).map_err(|error| format!("{error:#}"))));
         }
@@ -54,22 +54,22 @@ pub(super) fn look(client: &Client, wanted: &PollTarget) -> anyhow::Result<PollR
 }
 
 /// The polling thread. It ends with the process or when its receiver is dropped.
-pub(super) struct Poller {
-    wanted: Arc<(Mutex<PollTarget>, Condvar)>,
-    answers: Receiver<Result<PollResult, String>>,
+pub(super) struct TopPoller {
+    wanted: Arc<(Mutex<TopPollTarget>, Condvar)>,
+    answers: Receiver<Result<TopPollResult, String>>,
 }
 
-impl Poller {
+impl TopPoller {
     pub(super) fn start(client: Client) -> Self {
         let (to, answers) = sync_channel(1);
-        let wanted = Arc::new((Mutex::new(PollTarget::default()), Condvar::new()));
+        let wanted = Arc::new((Mutex::new(TopPollTarget::default()), Condvar::new()));
         let mine = Arc::clone(&wanted);
         std::thread::spawn(move || ask(&client, &mine, &to));
         Self { wanted, answers }
     }
 
     /// Sets the detail to fetch. A change triggers an immediate poll.
-    pub(super) fn want(&self, wanted: PollTarget) {
+    pub(super) fn want(&self, wanted: TopPollTarget) {
         let (mutex, changed) = &*self.wanted;
         let mut now = mutex.lock().unwrap_or_else(PoisonError::into_inner);
         if *now != wanted {
@@ -79,19 +79,19 @@ impl Poller {
     }
 
     /// A new poll result, if any.
-    pub(super) fn heard(&self) -> Option<Result<PollResult, String>> {
+    pub(super) fn heard(&self) -> Option<Result<TopPollResult, String>> {
         self.answers.try_recv().ok()
     }
 }
 
-fn ask(client: &Client, wanted: &(Mutex<PollTarget>, Condvar), to: &SyncSender<Result<PollResult, String>>) {
+fn ask(client: &Client, wanted: &(Mutex<TopPollTarget>, Condvar), to: &SyncSender<Result<TopPollResult, String>>) {
     loop {
         let asked = wanted.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if to.send(look(client, &asked).map_err(|error| format!("{error:#}"))).is_err() {
             return;
         }
         let now = wanted.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let _ = wanted.1.wait_timeout_while(now, POLL_INTERVAL, |now| *now == asked);
+        let _ = wanted.1.wait_timeout_while(now, TOP_POLL_INTERVAL, |now| *now == asked);
     }
 }
 
@@ -113,9 +113,9 @@ mod tests {
                 "codec":"","attempts":1,"node":"fra-1","ladder":[{"at":"","leg":"a","way":"in","what":"INVITE"}]}"#,
         );
         let (client, asked) = node(&[CLUSTER, TRUNKS, CALL], 5);
-        let answer = look(&client, &PollTarget::Overview).expect("it answers");
+        let answer = look(&client, &TopPollTarget::Overview).expect("it answers");
         assert_eq!(answer.call, None);
-        let answer = look(&client, &PollTarget::Call("1.2.3".into())).expect("it answers");
+        let answer = look(&client, &TopPollTarget::Call("1.2.3".into())).expect("it answers");
         let (id, call) = answer.call.expect("a call");
         assert_eq!((id.as_str(), call.expect("told").ladder.len()), ("1.2.3", 1));
         let asked: Vec<String> = asked.iter().collect();
@@ -130,7 +130,8 @@ mod tests {
         const UNAVAILABLE: (&str, u16, &str) = ("/api/v1/calls/3", 503, r#"{"error":"lon-1 does not answer"}"#);
         let (client, _asked) = node(&[CLUSTER, TRUNKS, GONE, FORBIDDEN, UNAVAILABLE], 9);
         let why = |id: &str| {
-            let answer = look(&client, &PollTarget::Call(id.to_owned())).expect("the cluster and trunks are returned");
+            let answer =
+                look(&client, &TopPollTarget::Call(id.to_owned())).expect("the cluster and trunks are returned");
             answer.call.expect("of the call").1.expect_err("nothing is told of it")
         };
         assert_eq!(why("1"), "there is no call `1`; see cdr");

@@ -68,12 +68,12 @@ impl CounterHistory {
 
     /// A trunk's ingress and egress statistics.
     pub(super) fn of(&self, trunk: &str) -> [TrafficStats; 2] {
-        DIRECTIONS.map(|way| self.way(way, Some(trunk)))
+        TRAFFIC_DIRECTION_SELECTORS.map(|way| self.way(way, Some(trunk)))
     }
 
     /// The ingress and egress statistics of all trunks combined.
     pub(super) fn total(&self) -> [TrafficStats; 2] {
-        DIRECTIONS.map(|way| self.way(way, None))
+        TRAFFIC_DIRECTION_SELECTORS.map(|way| self.way(way, None))
     }
 
     /// The most frequent reason for which a trunk's recent calls were rejected.
@@ -112,7 +112,7 @@ impl CounterHistory {
         known.map(|(name, share)| (share, before(name, &share.node))).collect()
     }
 
-    fn way(&self, way: TrafficSelector, trunk: Option<&str>) -> TrafficStats {
+    fn way(&self, way: TrafficDirectionSelector, trunk: Option<&str>) -> TrafficStats {
         let Some(last) = self.looks.back() else { return TrafficStats::default() };
         let mut former = self.looks.iter().rev().skip(1);
         let before = former.next().unwrap_or(last);
@@ -136,9 +136,9 @@ impl CounterHistory {
 }
 
 /// Selects one direction of a trunk's counters.
-type TrafficSelector = fn(&Share) -> &Traffic;
+type TrafficDirectionSelector = fn(&Share) -> &Traffic;
 
-const DIRECTIONS: [TrafficSelector; 2] = [|share| &share.ingress, |share| &share.egress];
+const TRAFFIC_DIRECTION_SELECTORS: [TrafficDirectionSelector; 2] = [|share| &share.ingress, |share| &share.egress];
 
 /// The unanswered calls. For a node of an older release they include those in setup.
 fn failed(traffic: &Traffic) -> u64 {

@@ -2,7 +2,7 @@
 
 /// The current screen.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) enum Screen {
+pub(super) enum TopScreen {
     /// Nodes and trunks.
     #[default]
     Overview,

@@ -1,7 +1,7 @@
 //! The view and its frames, out of answers that are written here.
 
-use super::poller::{PollResult, PollTarget};
-use super::view::{Key, View};
+use super::poller::{TopPollResult, TopPollTarget};
+use super::view::{KeyCommand, View};
 use super::{draw, frame, text};
 use crate::client::ladder::{LadderDiagram, StyledLine};
 use ratatui::Terminal;
@@ -73,7 +73,7 @@ fn call(number: usize) -> api::Call {
     }
 }
 
-fn answer(trunks: usize) -> PollResult {
+fn answer(trunks: usize) -> TopPollResult {
     let nodes = vec![member("lon", 1, "down"), member("fra", 1, "up"), member("ams", 1, "draining")];
     let cluster = api::Cluster {
         id: "0123456789abcdef".into(),
@@ -85,11 +85,11 @@ fn answer(trunks: usize) -> PollResult {
         ..api::Cluster::default()
     };
     let trunks = (0..trunks).map(|number| trunk(&format!("trunk-{number:02}"))).collect();
-    PollResult { cluster, trunks: api::Trunks { trunks, ..api::Trunks::default() }, ..PollResult::default() }
+    TopPollResult { cluster, trunks: api::Trunks { trunks, ..api::Trunks::default() }, ..TopPollResult::default() }
 }
 
 /// A view that has received this poll result.
-fn view(answer: PollResult) -> View {
+fn view(answer: TopPollResult) -> View {
     let mut view = View::default();
     view.hear(Instant::now(), Ok(answer));
     view
@@ -171,40 +171,40 @@ fn trunks_in_trouble_come_first_among_a_thousand() {
 fn selected_row_is_always_visible() {
     let mut view = view(answer(40));
     for _ in 0..39 {
-        assert_eq!(view.press(Key::Down), ControlFlow::Continue(()));
+        assert_eq!(view.press(KeyCommand::Down), ControlFlow::Continue(()));
     }
     assert!(shown(&view, 80, 24).iter().any(|line| line.contains("trunk-39")));
-    let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-39".into()));
+    let _ = view.press(KeyCommand::Enter);
+    assert_eq!(view.wanted(), TopPollTarget::Trunk("trunk-39".into()));
 }
 
 #[test]
 fn keys_lead_down_to_a_call_and_back() {
     let mut view = view(answer(3));
-    let _ = view.press(Key::Down);
-    let _ = view.press(Key::Enter);
+    let _ = view.press(KeyCommand::Down);
+    let _ = view.press(KeyCommand::Enter);
     assert!(shown(&view, 80, 24).iter().any(|line| line.trim() == "…"), "its calls are not told yet");
     let calls = api::Calls { calls: (0..50).map(call).collect(), ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(PollResult { calls: Some(("trunk-01".into(), calls)), ..answer(3) }));
+    view.hear(Instant::now(), Ok(TopPollResult { calls: Some(("trunk-01".into(), calls)), ..answer(3) }));
     let lines = shown(&view, 80, 24);
     assert!(line(&lines, "192.0.2.10").contains("down from lon"), "{lines:#?}");
     assert!(line(&lines, "channels:").contains("fra-1 5 of 6 lent"), "{lines:#?}");
     assert!(line(&lines, "1a.2.0000").ends_with("61 PCMA  fra-1"), "{lines:#?}");
     assert!(shown(&view, 120, 24).iter().any(|line| line.contains("1a.2.00000000")));
-    let _ = view.press(Key::PageDown);
-    let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), PollTarget::Call("1a.2.0000000a".into()));
+    let _ = view.press(KeyCommand::PageDown);
+    let _ = view.press(KeyCommand::Enter);
+    assert_eq!(view.wanted(), TopPollTarget::Call("1a.2.0000000a".into()));
     assert_eq!(shown(&view, 80, 24)[2], " …", "its ladder is not told yet");
     hear_call(&mut view, Ok(call(10)));
     assert!(line(&shown(&view, 80, 24), "from").contains("acme-pbx  +442071230000"));
-    let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), PollTarget::Call("1a.2.0000000a".into()), "nothing is below it");
-    let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-01".into()));
-    let _ = view.press(Key::Back);
-    let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), PollTarget::Overview, "no further than to the overview");
-    let _ = view.press(Key::Help);
+    let _ = view.press(KeyCommand::Enter);
+    assert_eq!(view.wanted(), TopPollTarget::Call("1a.2.0000000a".into()), "nothing is below it");
+    let _ = view.press(KeyCommand::Back);
+    assert_eq!(view.wanted(), TopPollTarget::Trunk("trunk-01".into()));
+    let _ = view.press(KeyCommand::Back);
+    let _ = view.press(KeyCommand::Back);
+    assert_eq!(view.wanted(), TopPollTarget::Overview, "no further than to the overview");
+    let _ = view.press(KeyCommand::Help);
     let help = shown(&view, 80, 24);
     assert!(
         line(&help, "MOS    ").ends_with("have ended")
@@ -212,31 +212,31 @@ fn keys_lead_down_to_a_call_and_back() {
             && line(&help, "time since").ends_with("started."),
         "{help:#?}"
     );
-    let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), PollTarget::Overview, "the key closed the help, and did nothing else");
-    assert_eq!(view.press(Key::Quit), ControlFlow::Break(()));
+    let _ = view.press(KeyCommand::Enter);
+    assert_eq!(view.wanted(), TopPollTarget::Overview, "the key closed the help, and did nothing else");
+    assert_eq!(view.press(KeyCommand::Quit), ControlFlow::Break(()));
 }
 
 #[test]
 fn calls_of_phones_are_among_all_calls() {
     let mut view = view(answer(3));
-    let _ = view.press(Key::Calls);
-    assert_eq!(view.wanted(), PollTarget::Trunk(String::new()));
+    let _ = view.press(KeyCommand::Calls);
+    assert_eq!(view.wanted(), TopPollTarget::Trunk(String::new()));
     let calls = api::Calls { calls: vec![call(7)], ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(PollResult { calls: Some((String::new(), calls)), ..answer(3) }));
+    view.hear(Instant::now(), Ok(TopPollResult { calls: Some((String::new(), calls)), ..answer(3) }));
     assert!(line(&shown(&view, 120, 24), "1a.2.00000007").contains("PCMA"));
-    let _ = view.press(Key::Calls);
-    let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), PollTarget::Call("1a.2.00000007".into()));
-    let _ = view.press(Key::Back);
-    let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), PollTarget::Overview);
+    let _ = view.press(KeyCommand::Calls);
+    let _ = view.press(KeyCommand::Enter);
+    assert_eq!(view.wanted(), TopPollTarget::Call("1a.2.00000007".into()));
+    let _ = view.press(KeyCommand::Back);
+    let _ = view.press(KeyCommand::Back);
+    assert_eq!(view.wanted(), TopPollTarget::Overview);
 }
 
 /// What the nodes say of the call that is on the screen.
 fn hear_call(view: &mut View, trace: Result<api::Call, String>) {
-    let PollTarget::Call(id) = view.wanted() else { panic!("no call is on the screen") };
-    view.hear(Instant::now(), Ok(PollResult { call: Some((id, trace)), ..answer(1) }));
+    let TopPollTarget::Call(id) = view.wanted() else { panic!("no call is on the screen") };
+    view.hear(Instant::now(), Ok(TopPollResult { call: Some((id, trace)), ..answer(1) }));
 }
 
 /// A call of which so many messages have passed.
@@ -255,7 +255,7 @@ fn traced_call(messages: u64) -> api::Call {
 /// A view with the only call of the first trunk on its screen.
 fn at_call() -> View {
     let mut view = view(answer(1));
-    let _ = view.press(Key::Enter);
+    let _ = view.press(KeyCommand::Enter);
     into_call(&mut view);
     view
 }
@@ -263,12 +263,12 @@ fn at_call() -> View {
 /// From the screen of the first trunk into its only call.
 fn into_call(view: &mut View) {
     let calls = api::Calls { calls: vec![call(0)], ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(PollResult { calls: Some(("trunk-00".into(), calls)), ..answer(1) }));
-    let _ = view.press(Key::Enter);
+    view.hear(Instant::now(), Ok(TopPollResult { calls: Some(("trunk-00".into(), calls)), ..answer(1) }));
+    let _ = view.press(KeyCommand::Enter);
 }
 
 /// The messages of its ladder that are seen, in a terminal of so many rows.
-fn seen(view: &mut View, keys: &[Key], height: u16) -> Vec<String> {
+fn seen(view: &mut View, keys: &[KeyCommand], height: u16) -> Vec<String> {
     let (columns, rows) = draw::inner(Rect::new(0, 0, 80, height));
     view.fit(columns, rows);
     for key in keys {
@@ -288,7 +288,7 @@ fn a_ladder_follows_its_end_unless_scrolled_away() {
     assert!(ends(&seen(&mut view, &[], 24), "INFO-49"));
     hear_call(&mut view, Ok(traced_call(51)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-50"), "what came is seen at once");
-    let before = seen(&mut view, &[Key::Up, Key::Up], 24);
+    let before = seen(&mut view, &[KeyCommand::Up, KeyCommand::Up], 24);
     assert!(ends(&before, "INFO-49"), "{before:?}");
     hear_call(&mut view, Ok(traced_call(60)));
     assert_eq!(seen(&mut view, &[], 24), before, "whoever reads is not pulled away");
@@ -297,19 +297,23 @@ fn a_ladder_follows_its_end_unless_scrolled_away() {
         " ↑↓ PgUp PgDn Home End scroll  Esc back  ? help  q quit  38–57 of 68",
         "how much there is"
     );
-    let page = seen(&mut view, &[Key::PageUp], 24);
+    let page = seen(&mut view, &[KeyCommand::PageUp], 24);
     assert_eq!(page.last(), before.first(), "a page up, and one row is seen again: {page:?}");
-    assert_eq!(seen(&mut view, &[Key::PageDown], 24), before);
-    let top = seen(&mut view, &[Key::Home, Key::Up], 24);
+    assert_eq!(seen(&mut view, &[KeyCommand::PageDown], 24), before);
+    let top = seen(&mut view, &[KeyCommand::Home, KeyCommand::Up], 24);
     assert_eq!(top.first().map(String::as_str), Some("INFO-00"));
     assert!(shown(&view, 80, 24).iter().any(|line| line.contains("acme-pbx")), "what stands above the ladder too");
-    assert!(ends(&seen(&mut view, &[Key::End], 24), "INFO-59"));
+    assert!(ends(&seen(&mut view, &[KeyCommand::End], 24), "INFO-59"));
     hear_call(&mut view, Ok(traced_call(61)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-60"), "followed again");
-    assert!(ends(&seen(&mut view, &[Key::Up, Key::Down], 24), "INFO-60"));
+    assert!(ends(&seen(&mut view, &[KeyCommand::Up, KeyCommand::Down], 24), "INFO-60"));
     hear_call(&mut view, Ok(traced_call(63)));
     assert!(ends(&seen(&mut view, &[], 24), "INFO-62"), "also by whoever walked down to the end");
-    assert_eq!(seen(&mut view, &[Key::PageUp, Key::PageUp], 80).len(), 63, "all of it fits: nothing to scroll");
+    assert_eq!(
+        seen(&mut view, &[KeyCommand::PageUp, KeyCommand::PageUp], 80).len(),
+        63,
+        "all of it fits: nothing to scroll"
+    );
 }
 
 #[test]
@@ -323,7 +327,7 @@ fn ladder_matches_calls_show_and_fits_the_terminal() {
         let cut = |line: &String| line.chars().take(width.into()).collect::<String>().trim_end().to_owned();
         assert_eq!(lines[2..2 + expected.len()], expected.iter().map(cut).collect::<Vec<_>>(), "{width}");
     }
-    assert!(seen(&mut view, &[Key::Up, Key::PageDown], 4).is_empty(), "there is room for its name only");
+    assert!(seen(&mut view, &[KeyCommand::Up, KeyCommand::PageDown], 4).is_empty(), "there is room for its name only");
 }
 
 fn plain(row: &StyledLine) -> String {
@@ -343,7 +347,7 @@ fn an_unavailable_trace_shows_the_reason_and_keeps_its_known_entries() {
     let lines = shown(&view, 80, 40);
     assert_eq!(lines[3..5].join(" "), gone, "on as many lines as it takes: {lines:#?}");
     assert!(lines.iter().any(|line| line.contains("INFO-04")), "{lines:#?}");
-    let other = PollResult { call: Some(("1a.2.00000001".into(), Ok(traced_call(9)))), ..answer(1) };
+    let other = TopPollResult { call: Some(("1a.2.00000001".into(), Ok(traced_call(9)))), ..answer(1) };
     view.hear(Instant::now(), Ok(other));
     assert!(!shown(&view, 80, 40).iter().any(|line| line.contains("INFO-08")), "that is another call");
     let forgotten = api::Call { ladder: Vec::new(), ..traced_call(0) };
@@ -352,8 +356,8 @@ fn an_unavailable_trace_shows_the_reason_and_keeps_its_known_entries() {
     let missing = api::Missing { node: "lon-1".into(), site: "lon".into(), why: "down".into() };
     hear_call(&mut view, Ok(api::Call { missing: vec![missing], ..traced_call(2) }));
     assert!(shown(&view, 80, 40).iter().any(|line| line.contains("lon-1 also carried it but does not respond: down")));
-    let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-00".into()), "nobody asks for it any more");
+    let _ = view.press(KeyCommand::Back);
+    assert_eq!(view.wanted(), TopPollTarget::Trunk("trunk-00".into()), "nobody asks for it any more");
     into_call(&mut view);
     assert_eq!(shown(&view, 80, 24)[2], " …", "it is asked for anew");
 }
@@ -377,6 +381,6 @@ fn a_frame_of_text_shows_everything() {
     let lines = frame(&view(answer(100)), 80);
     assert!(line(&lines, "trunk-99").ends_with("1/2 at limit"));
     assert!(lines.iter().all(|line| line.chars().count() <= 80));
-    assert!(shown(&view(PollResult::default()), 80, 24).iter().any(|line| line.contains("no trunk")));
+    assert!(shown(&view(TopPollResult::default()), 80, 24).iter().any(|line| line.contains("no trunk")));
     shown(&view(answer(3)), 10, 2);
 }

@@ -4,7 +4,7 @@ use super::rates::{CounterHistory, TrafficStats};
 use std::fmt;
 
 /// The number of finished calls, none of them answered, from which a trunk counts as failing.
-const FAILING_MIN_CALLS: u64 = 5;
+const FAILING_TRUNK_MIN_CALLS: u64 = 5;
 
 /// What is wrong with a trunk, the worst first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,7 +28,7 @@ pub(super) enum TrunkIssue {
 impl TrunkIssue {
     pub(super) fn of(trunk: &api::Trunk, rates: &CounterHistory) -> Option<Self> {
         let down = trunk.gateways.iter().filter(|gateway| gateway.state == "down").count();
-        let is_failing = |way: &TrafficStats| way.finished >= FAILING_MIN_CALLS && way.asr == Some(0.0);
+        let is_failing = |way: &TrafficStats| way.finished >= FAILING_TRUNK_MIN_CALLS && way.asr == Some(0.0);
         let reason = rates.rejection(&trunk.name);
         if trunk.disabled {
             Some(Self::Disabled(trunk.disabled_until.as_ref().map(|until| format!("until {until}"))))

@@ -1,19 +1,19 @@
 //! The view state, derived from responses and keys. Pure.
 
 use super::ladder::TraceView;
-use super::poller::{PollResult, PollTarget};
+use super::poller::{TopPollResult, TopPollTarget};
 use super::rates::CounterHistory;
-use super::screen::{Screen, SelectedRow};
+use super::screen::{SelectedRow, TopScreen};
 use super::trunk_issues::TrunkIssue;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 /// Rows per page.
-const PAGE_ROWS: isize = 10;
+const PAGE_SCROLL_ROWS: isize = 10;
 
 /// A key command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Key {
+pub(super) enum KeyCommand {
     /// A row up.
     Up,
     /// A row down.
@@ -42,15 +42,15 @@ pub(super) enum Key {
 #[derive(Debug, Default)]
 pub(super) struct View {
     /// The last poll result.
-    pub(super) answer: PollResult,
+    pub(super) answer: TopPollResult,
     /// Since when the node has not responded, and why.
     pub(super) silent: Option<(Instant, String)>,
     pub(super) rates: CounterHistory,
     /// The help is open.
     pub(super) help: bool,
     /// The stack of previous screens, with the overview at the bottom.
-    below: Vec<Screen>,
-    pub(super) screen: Screen,
+    below: Vec<TopScreen>,
+    pub(super) screen: TopScreen,
     pub(super) trunk: SelectedRow,
     pub(super) call: SelectedRow,
     /// The SIP trace of the displayed call.
@@ -66,7 +66,7 @@ impl View {
     }
 
     /// Applies a poll result or error.
-    pub(super) fn hear(&mut self, now: Instant, heard: Result<PollResult, String>) {
+    pub(super) fn hear(&mut self, now: Instant, heard: Result<TopPollResult, String>) {
         match heard {
             Ok(mut answer) => {
                 self.rates.take(now, &answer.trunks.trunks);
@@ -89,17 +89,17 @@ impl View {
     }
 
     /// The detail to fetch for the current screen.
-    pub(super) fn wanted(&self) -> PollTarget {
+    pub(super) fn wanted(&self) -> TopPollTarget {
         match &self.screen {
-            Screen::Overview => PollTarget::Overview,
-            Screen::Trunk(name) => PollTarget::Trunk(name.clone()),
-            Screen::Call(id) => PollTarget::Call(id.clone()),
+            TopScreen::Overview => TopPollTarget::Overview,
+            TopScreen::Trunk(name) => TopPollTarget::Trunk(name.clone()),
+            TopScreen::Call(id) => TopPollTarget::Call(id.clone()),
         }
     }
 
     /// Handles a key. Returns `Break` to quit.
-    pub(super) fn press(&mut self, key: Key) -> ControlFlow<()> {
-        if key == Key::Quit {
+    pub(super) fn press(&mut self, key: KeyCommand) -> ControlFlow<()> {
+        if key == KeyCommand::Quit {
             return ControlFlow::Break(());
         }
         if self.help {
@@ -108,17 +108,17 @@ impl View {
             return ControlFlow::Continue(());
         }
         match key {
-            Key::Up => self.step(-1),
-            Key::Down => self.step(1),
-            Key::PageUp => self.step(-self.page()),
-            Key::PageDown => self.step(self.page()),
-            Key::Home => self.step(isize::MIN),
-            Key::End => self.step(isize::MAX),
-            Key::Enter => self.enter(),
-            Key::Calls => self.show(Screen::Trunk(String::new())),
-            Key::Back => self.screen = self.below.pop().unwrap_or_default(),
-            Key::Help => self.help = true,
-            Key::Quit => {}
+            KeyCommand::Up => self.step(-1),
+            KeyCommand::Down => self.step(1),
+            KeyCommand::PageUp => self.step(-self.page()),
+            KeyCommand::PageDown => self.step(self.page()),
+            KeyCommand::Home => self.step(isize::MIN),
+            KeyCommand::End => self.step(isize::MAX),
+            KeyCommand::Enter => self.enter(),
+            KeyCommand::Calls => self.show(TopScreen::Trunk(String::new())),
+            KeyCommand::Back => self.screen = self.below.pop().unwrap_or_default(),
+            KeyCommand::Help => self.help = true,
+            KeyCommand::Quit => {}
         }
         ControlFlow::Continue(())
     }
@@ -152,18 +152,18 @@ impl View {
 
     fn step(&mut self, by: isize) {
         match &self.screen {
-            Screen::Overview => {
+            TopScreen::Overview => {
                 let mut mark = std::mem::take(&mut self.trunk);
                 mark.step(&self.trunk_names(), by);
                 self.trunk = mark;
             }
-            Screen::Trunk(name) => {
+            TopScreen::Trunk(name) => {
                 let ids = self.calls_of(name).map(ids).unwrap_or_default();
                 let mut mark = self.call.clone();
                 mark.step(&ids, by);
                 self.call = mark;
             }
-            Screen::Call(_) => {
+            TopScreen::Call(_) => {
                 let (rows, room) = self.ladder_size();
                 self.ladder.scroll(by, rows, room);
             }
@@ -173,8 +173,10 @@ impl View {
     /// Rows per page. In a ladder, pages overlap by one row.
     fn page(&self) -> isize {
         match self.screen {
-            Screen::Overview | Screen::Trunk(_) => PAGE_ROWS,
-            Screen::Call(_) => isize::try_from(self.ladder_size().1).map_or(PAGE_ROWS, |room| (room - 1).max(1)),
+            TopScreen::Overview | TopScreen::Trunk(_) => PAGE_SCROLL_ROWS,
+            TopScreen::Call(_) => {
+                isize::try_from(self.ladder_size().1).map_or(PAGE_SCROLL_ROWS, |room| (room - 1).max(1))
+            }
         }
     }
 
@@ -186,26 +188,26 @@ impl View {
 
     fn enter(&mut self) {
         let next = match &self.screen {
-            Screen::Overview => self.trunk.name(&self.trunk_names()).map(|name| Screen::Trunk(name.to_owned())),
-            Screen::Trunk(name) => {
+            TopScreen::Overview => self.trunk.name(&self.trunk_names()).map(|name| TopScreen::Trunk(name.to_owned())),
+            TopScreen::Trunk(name) => {
                 let ids = self.calls_of(name).map(ids).unwrap_or_default();
-                self.call.name(&ids).map(|id| Screen::Call(id.to_owned()))
+                self.call.name(&ids).map(|id| TopScreen::Call(id.to_owned()))
             }
             // The ladder is the deepest screen.
-            Screen::Call(_) => None,
+            TopScreen::Call(_) => None,
         };
         next.into_iter().for_each(|next| self.show(next));
     }
 
     /// Opens another screen. Esc returns to the current one.
-    fn show(&mut self, next: Screen) {
+    fn show(&mut self, next: TopScreen) {
         if next == self.screen {
             return;
         }
         match &next {
-            Screen::Overview => {}
-            Screen::Trunk(_) => self.call = SelectedRow::default(),
-            Screen::Call(id) => self.ladder = TraceView::of(id),
+            TopScreen::Overview => {}
+            TopScreen::Trunk(_) => self.call = SelectedRow::default(),
+            TopScreen::Call(id) => self.ladder = TraceView::of(id),
         }
         self.below.push(std::mem::replace(&mut self.screen, next));
     }

@@ -3,17 +3,17 @@
 use crate::ui;
 use raft_store::EditReply;
 use schema::Tables;
-use schema::column::{Column, ReferenceKind, Section};
-use schema::resource::{Audience, EditAction, Edits, JsonRow};
+use schema::column::{Column, ReferenceKind, TableDescription};
+use schema::resource::{Audience, EditAction, JsonRow, RowEdits};
 use serde_json::Value;
 use std::collections::HashMap;
 
 /// The most characters of one value.
-const MAX_VALUE_CHARS: usize = 4000;
+const MAX_DIFF_VALUE_CHARS: usize = 4000;
 
 /// One line per changed row. A customer gets only the rows that it has edited, as it sees them, because the leader's
 /// lines may name a carrier as an old value.
-pub(super) fn lines(before: &Tables, edits: &Edits, reply: &EditReply) -> Vec<String> {
+pub(super) fn lines(before: &Tables, edits: &RowEdits, reply: &EditReply) -> Vec<String> {
     let mut described = HashMap::new();
     for (edit, shown) in edits.edits.iter().zip(&reply.rows) {
         let sent = match &edit.action {
@@ -45,14 +45,14 @@ pub(super) fn lines(before: &Tables, edits: &Edits, reply: &EditReply) -> Vec<St
 }
 
 /// Rows are shown without their secrets, so only the request, `sent`, reveals a new one.
-fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is_new: bool) -> Vec<String> {
+fn differences(section: &TableDescription, above: &str, [old, new, sent]: [&Value; 3], is_new: bool) -> Vec<String> {
     let mut found = Vec::new();
     for column in section.columns.iter().filter(|column| column.key != "overrides") {
         let [old, new, sent] = [old, new, sent].map(|row| &row[column.key]);
         let path = || format!("{above}.{}", column.key);
         let shown = |value: &Value| {
             let value = column.default.as_ref().filter(|_| value.is_null()).unwrap_or(value);
-            ui::shortened(&text(column, value), MAX_VALUE_CHARS)
+            ui::shortened(&text(column, value), MAX_DIFF_VALUE_CHARS)
         };
         match column.nested().filter(|_| !column.is_list) {
             _ if column.key == "audio" => found.extend((!sent.is_null()).then(|| "a new recording".to_owned())),
@@ -73,12 +73,12 @@ fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is
 }
 
 /// What a patch or a new row sets, such as `Channels: 30`. `above` is the path of `section`.
-pub(crate) fn new_values(section: &Section, above: &str, patch: &Value) -> String {
+pub(crate) fn new_values(section: &TableDescription, above: &str, patch: &Value) -> String {
     let set = |column: &Column| {
         let (value, path) = (patch.get(column.key)?, format!("{above}.{}", column.key));
         Some(match column.nested().filter(|_| value.is_object()) {
             Some(inner) => format!("{} ({})", ui::label(&path), new_values(inner, &path, value)),
-            None => format!("{}: {}", ui::label(&path), ui::shortened(&text(column, value), MAX_VALUE_CHARS)),
+            None => format!("{}: {}", ui::label(&path), ui::shortened(&text(column, value), MAX_DIFF_VALUE_CHARS)),
         })
     };
     section.columns.iter().filter_map(set).collect::<Vec<_>>().join("; ")
@@ -108,12 +108,12 @@ fn text(column: &Column, value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use schema::resource::Edit;
+    use schema::resource::RowEdit;
     use schema::{Kind, RowKey};
     use serde_json::json;
 
     fn apply(tables: &mut Tables, audience: Audience, action: EditAction) -> String {
-        let edits = Edits { edits: vec![Edit { action, if_match: None }], audience, ..Edits::default() };
+        let edits = RowEdits { edits: vec![RowEdit { action, if_match: None }], audience, ..RowEdits::default() };
         let edited = edits.apply(tables).unwrap();
         let (rows, all) = (edits.shown(&edited.after), edited.change.lines(tables));
         let reply = EditReply { revision: 1, rows, lines: all, losses: Vec::new(), is_replayed: false };

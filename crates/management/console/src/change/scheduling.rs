@@ -5,12 +5,12 @@ use crate::ui::Field;
 use api::Problem;
 use primitives::clock::Wall;
 use raft_store::{Authorship, EditRequest};
-use schema::resource::{Audience, Edit, EditAction, Edits};
+use schema::resource::{Audience, EditAction, RowEdit, RowEdits};
 use schema::{Kind, Schedule, ScheduledChange};
 use serde_json::{Value, json};
 
 /// The name of the time's field in a preview.
-pub(super) const TIME_FIELD: &str = "_at";
+pub(super) const SCHEDULE_TIME_FIELD: &str = "_at";
 
 /// The field for the time of a scheduled change.
 pub(crate) fn time_field<'c>(cx: &'c Cx, name: &str) -> Field<'c> {
@@ -28,8 +28,8 @@ pub(crate) fn scheduled_time(cx: &Cx, name: &str) -> Result<Option<Wall>, Proble
 }
 
 /// The `changes` of a schedule; `None` if it cannot hold these edits.
-pub(super) fn changes(edits: &Edits) -> Option<Vec<Value>> {
-    let change = |edit: &Edit| {
+pub(super) fn changes(edits: &RowEdits) -> Option<Vec<Value>> {
+    let change = |edit: &RowEdit| {
         let (action, kind, parent, key, row) = match &edit.action {
             EditAction::Create { kind, parent, row } => ("create", *kind, parent.as_ref(), None, Some(row)),
             EditAction::Patch(key, row) => ("patch", key.kind(), key.parent(), Some(key.id()), Some(row)),
@@ -63,8 +63,8 @@ pub(super) async fn schedule(
     // A repeated confirmation gets the same name, and so cannot add a second schedule.
     let name = format!("{:.50}-{:.6}", words.join("-").to_lowercase(), access::tokens::hash(cx.once().as_bytes()));
     let row = json!({ "name": name, "at": api::show_time(at), "changes": changes, "confirm": confirm });
-    let edit = Edit { action: EditAction::Create { kind: Kind::Schedule, parent: None, row }, if_match: None };
-    let request = EditRequest { edits: Edits { edits: vec![edit], ..Edits::default() }, dry_run: false, by };
+    let edit = RowEdit { action: EditAction::Create { kind: Kind::Schedule, parent: None, row }, if_match: None };
+    let request = EditRequest { edits: RowEdits { edits: vec![edit], ..RowEdits::default() }, dry_run: false, by };
     let revision = cx.tables().edit(request, None).await?.revision;
     cx.audit(format!("{title}, scheduled as {name}: revision {revision}"));
     cx.redirect("/schedules", &format!("The change is scheduled for {}.", cx.local(at).strftime("%-d %b %Y %H:%M %Z")))

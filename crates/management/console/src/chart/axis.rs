@@ -1,7 +1,7 @@
 //! The vertical axis of a chart: its range, and ticks at round numbers.
 
 /// The most intervals between ticks, not counting the rounding at both ends.
-const MAX_TICK_INTERVALS: f64 = 4.0;
+const MAX_AXIS_TICK_INTERVALS: f64 = 4.0;
 
 /// A range that includes zero and ends at ticks.
 #[derive(PartialEq, Debug)]
@@ -20,7 +20,7 @@ impl Axis {
         if high - low < 1e-9 {
             return Self { step: 1.0, low: 0, high: 1 };
         }
-        let least = (high - low) / MAX_TICK_INTERVALS;
+        let least = (high - low) / MAX_AXIS_TICK_INTERVALS;
         let power = 10_f64.powf(least.log10().floor());
         let steps = [1.0, 2.0, 5.0].map(|factor| factor * power);
         let step = steps.into_iter().find(|step| *step >= least).unwrap_or(10.0 * power);

@@ -1,9 +1,9 @@
 //! An account's balance, limits, spend and ledger, as its own customer and the staff see them.
 
 use super::amount;
-use crate::chart::{Chart, Colour};
-use crate::list::{Cell, Column, List, ROWS_MAX};
-use crate::ui::{self, Tone};
+use crate::chart::{Chart, SeriesColour};
+use crate::list::{Cell, Column, List, MAX_LOADED_LIST_ROWS};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn};
 use api::{Problem, ReportQuery};
 use control::reports::ReportKind;
@@ -14,7 +14,7 @@ use maud::{Markup, html};
 /// The share of a limit from which an account counts as near it.
 pub(super) const NEAR_LIMIT_SHARE: f64 = 0.8;
 /// A balance that lasts this many hours at today's spending rate counts as [`NEAR_LIMIT_SHARE`] its limit.
-const NEAR_LIMIT_HOURS: f64 = 48.0;
+const LOW_BALANCE_HOURS_LEFT: f64 = 48.0;
 /// The warning for a prepaid account that has had neither an opening balance nor a payment.
 pub(super) const UNFUNDED_WARNING: &str = "No balance: unlimited credit";
 /// The days of the spend chart.
@@ -29,11 +29,11 @@ pub(super) struct LimitUsage {
 }
 
 impl LimitUsage {
-    pub(super) fn tone(&self) -> Tone {
+    pub(super) fn tone(&self) -> StatusColour {
         match self.share {
-            1.0.. => Tone::Bad,
-            NEAR_LIMIT_SHARE.. => Tone::Warn,
-            _ => Tone::Good,
+            1.0.. => StatusColour::Bad,
+            NEAR_LIMIT_SHARE.. => StatusColour::Warn,
+            _ => StatusColour::Good,
         }
     }
 }
@@ -77,7 +77,7 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
         usages.push(LimitUsage { share: 1.0, text: "Out of credit".to_owned() });
     }
     if let Some(hours) = account.lasts_hours {
-        let share = (1.0 - (1.0 - NEAR_LIMIT_SHARE) * crate::chart::float(hours) / NEAR_LIMIT_HOURS).min(0.99);
+        let share = (1.0 - (1.0 - NEAR_LIMIT_SHARE) * crate::chart::float(hours) / LOW_BALANCE_HOURS_LEFT).min(0.99);
         let time = match hours {
             0 => "within an hour".to_owned(),
             1..=48 => format!("in {hours} h"),
@@ -120,29 +120,29 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
     };
     let daily = limit("daily limit", &account.daily_spend_limit);
     html! {
-        (ui::stat("Balance", amount::markup(&account.balance, currency), terms, Tone::Neutral))
+        (ui::stat("Balance", amount::markup(&account.balance, currency), terms, StatusColour::Neutral))
         @if let Some(limit) = account.credit_limit.as_deref().filter(|_| account.billing == "postpaid") {
             @let left = amount::decimal(limit).saturating_add(amount::decimal(&account.balance)).to_string();
-            (ui::stat("Credit left", amount::markup(&left, currency), "Live calls are not counted yet", Tone::Neutral))
+            (ui::stat("Credit left", amount::markup(&left, currency), "Live calls are not counted yet", StatusColour::Neutral))
         }
         @if let Some(tax) = &account.tax_reserve {
-            (ui::stat("Reserved for tax", amount::markup(tax, currency), "Calls cannot spend it", Tone::Neutral))
+            (ui::stat("Reserved for tax", amount::markup(tax, currency), "Calls cannot spend it", StatusColour::Neutral))
         }
-        (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, Tone::Neutral))
+        (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, StatusColour::Neutral))
         // The portal does not invite the customer to use that credit.
         @if account.unfunded && cx.principal().account.is_none() {
-            (ui::stat("Warning", html! { span.words { (UNFUNDED_WARNING) } }, "Post a payment, or set the balance to 0", Tone::Warn))
+            (ui::stat("Warning", html! { span.words { (UNFUNDED_WARNING) } }, "Post a payment, or set the balance to 0", StatusColour::Warn))
         }
         @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR_LIMIT_SHARE && usage.text != UNFUNDED_WARNING) {
             @let note = if usage.share >= 1.0 { "Chargeable calls are refused" } else { "Calls stop at the limit" };
             (ui::stat("Warning", html! { span.words { (usage.text) } }, note, usage.tone()))
         }
         @if let Some(fees) = &account.monthly_fees {
-            (ui::stat("Monthly fees", amount::markup(fees, currency), "Charged in advance", Tone::Neutral))
+            (ui::stat("Monthly fees", amount::markup(fees, currency), "Charged in advance", StatusColour::Neutral))
         }
         @for bundle in &account.bundle_usage {
             @let note = format!("of {} minutes left this month", ui::count(bundle.minutes.into()));
-            (ui::stat(format!("Bundle {}", bundle.name), ui::count(bundle.left_seconds / 60), note, Tone::Neutral))
+            (ui::stat(format!("Bundle {}", bundle.name), ui::count(bundle.left_seconds / 60), note, StatusColour::Neutral))
         }
     }
 }
@@ -171,7 +171,7 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
                 row.and_then(|row| row.spend.as_deref()).map_or(0.0, amount::float)
             });
             Chart::new("Call charges per day", days.iter().map(|day| day.strftime("%-d %b").to_string()).collect())
-                .series("Charges", Colour::Series(0), spend)
+                .series("Charges", SeriesColour::Series(0), spend)
                 .unit(format!(" {}", currency(account)))
                 .columns()
         }
@@ -182,14 +182,17 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
 /// A card with the changes of the balance other than calls.
 pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, EarlyReturn> {
     // The store reads all of an account's entries for any limit. One too many shows the list that it is incomplete.
-    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ROWS_MAX + 1).await?;
+    let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, MAX_LOADED_LIST_ROWS + 1).await?;
     let rows = entries.iter().map(|entry| {
         let entry = control::billing::ledger_entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =
             [Some(entry.name), entry.reason].into_iter().flatten().filter(|it| !it.is_empty()).collect();
         vec![
             Cell::text(&entry.date),
-            Cell::badge(if entry.kind == "payment" { Tone::Good } else { Tone::Neutral }, entry.kind.replace('_', " ")),
+            Cell::badge(
+                if entry.kind == "payment" { StatusColour::Good } else { StatusColour::Neutral },
+                entry.kind.replace('_', " "),
+            ),
             Cell::text(details.join(": ")),
             amount::cell(&entry.amount, currency(account)),
         ]

@@ -4,7 +4,7 @@ use super::account::{LimitUsage, NEAR_LIMIT_SHARE, credit_usage, currency, perce
 use super::{amount, customer_url};
 use crate::list::{Cell, Column, List};
 use crate::operations::trunk_states;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::Scope;
 use maud::{Markup, html};
@@ -51,7 +51,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     customers.sort_by(|a, b| urgency(b).total_cmp(&urgency(a)));
     let body = html! {
         (ui::missing(&missing))
-        @if let Err(why) = cx.tables().keeps_ledger() { (ui::notice(Tone::Warn, why.to_string())) }
+        @if let Err(why) = cx.tables().keeps_ledger() { (ui::notice(StatusColour::Warn, why.to_string())) }
         (ui::live_every("limits", 5, html! {
             (stats(&customers))
             (ui::card("Customers, closest to a limit first", customer_list(&cx, &customers)?))
@@ -62,17 +62,17 @@ pub(super) async fn page(cx: Cx) -> Reply {
 }
 
 fn stats(customers: &[CustomerLimits<'_>]) -> Markup {
-    let stat = |label: &str, note: &str, tone: Tone, counts: fn(&CustomerLimits<'_>) -> bool| {
+    let stat = |label: &str, note: &str, tone: StatusColour, counts: fn(&CustomerLimits<'_>) -> bool| {
         let count = customers.iter().filter(|one| counts(one)).count();
-        ui::stat(label, count.to_string(), note, if count == 0 { Tone::Neutral } else { tone })
+        ui::stat(label, count.to_string(), note, if count == 0 { StatusColour::Neutral } else { tone })
     };
     ui::stats(html! {
-        (stat("Out of credit", "Their calls are refused", Tone::Bad, |one| share(one.credit.as_ref()) >= 1.0))
-        (stat("Low on credit", "80 % used, or two days left", Tone::Warn, |one| {
+        (stat("Out of credit", "Their calls are refused", StatusColour::Bad, |one| share(one.credit.as_ref()) >= 1.0))
+        (stat("Low on credit", "80 % used, or two days left", StatusColour::Warn, |one| {
             !one.account.unfunded && (NEAR_LIMIT_SHARE..1.0).contains(&share(one.credit.as_ref()))
         }))
-        (stat("Short of channels", "80 % or more in use", Tone::Warn, |one| share(one.channels.as_ref()) >= NEAR_LIMIT_SHARE))
-        (stat("No spending limit", "Nothing stops their calls", Tone::Neutral, |one| {
+        (stat("Short of channels", "80 % or more in use", StatusColour::Warn, |one| share(one.channels.as_ref()) >= NEAR_LIMIT_SHARE))
+        (stat("No spending limit", "Nothing stops their calls", StatusColour::Neutral, |one| {
             one.credit.is_none() || one.account.unfunded && one.account.daily_spend_limit.is_none()
         }))
     })

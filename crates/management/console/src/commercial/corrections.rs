@@ -2,7 +2,7 @@
 
 use super::invoices::{document, invoicing};
 use super::{account, amount, customer_url, form_card, page_url};
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::ui::Field;
 use crate::{Cx, Reply};
 use api::Problem;
@@ -45,7 +45,7 @@ pub(super) async fn charge(cx: Cx) -> Reply {
     if known && !cx.is_confirmed() {
         return Err(already_posted().into());
     }
-    Review::new(format!("One-off charge to {name}"))
+    ConfirmationPage::new(format!("One-off charge to {name}"))
         .lines(vec![format!("+ {} on {}: the balance changes by {}", request.description, entry.date, entry.amount)])
         .without_comment()
         .button("Post charge")
@@ -105,7 +105,7 @@ pub(super) async fn amend(cx: Cx, amendment: Amendment) -> Reply {
     let line = |it: &Invoice| {
         format!("+ {} to {}: {}", it.kind.replace('_', " "), it.account, amount::text(&it.total, &it.currency))
     };
-    Review::new(format!("Correct {number}"))
+    ConfirmationPage::new(format!("Correct {number}"))
         .lines(drafts.documents.iter().map(line).collect())
         .effect(html! { @if let Some(last) = drafts.documents.last() { (document(&InvoiceContent::of(last))) } })
         .warnings(drafts.warnings)

@@ -3,7 +3,7 @@
 use super::account::{self, currency};
 use super::{amount, customer_url, page_url};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use api::Scope;
 use maud::html;
@@ -21,9 +21,9 @@ fn state(row: &Account, balance: &api::Account, has_incident: bool) -> Cell {
         spent.as_ref().map(|usage| usage.text.as_str()),
     ];
     match states.into_iter().flatten().collect::<Vec<_>>().join(", ").as_str() {
-        "" => Cell::badge(Tone::Good, "Active"),
-        "Diverted" => Cell::badge(Tone::Warn, "Diverted"),
-        all => Cell::badge(Tone::Bad, all),
+        "" => Cell::badge(StatusColour::Good, "Active"),
+        "Diverted" => Cell::badge(StatusColour::Warn, "Diverted"),
+        all => Cell::badge(StatusColour::Bad, all),
     }
 }
 
@@ -31,7 +31,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let view = cx.view();
     let tables = view.tables();
     let balances = control::permissions::visibility::accounts(tables, &cx.tables().ledger(), cx.principal(), |_| true);
-    let open = api::IncidentFilter { limit: Some(api::LIMIT_MAX), ..api::IncidentFilter::default() };
+    let open = api::IncidentFilter { limit: Some(api::MAX_LISTING_ROWS), ..api::IncidentFilter::default() };
     let suspected: BTreeSet<String> = control::billing::incidents::list(cx.tables(), &open)
         .incidents
         .into_iter()

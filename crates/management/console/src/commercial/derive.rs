@@ -2,8 +2,8 @@
 
 use super::rates::{self, DeckUsage};
 use super::{form_card, page_url};
-use crate::change::{Change, Review};
-use crate::ui::{self, Field, Tone};
+use crate::change::{Change, ConfirmationPage};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::{DeriveDeck, Problem};
 use maud::html;
@@ -33,7 +33,7 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
     };
     let body = html! {
         @if let Some(deck) = deck {
-            (ui::notice(Tone::Info, html! {
+            (ui::notice(StatusColour::Info, html! {
                 (name) " pays by the deck " (deck) ", which "
                 @if !others.is_empty() { "it shares with " (rates::some_of(&others)) }
                 @else if has_base { "holds exceptions to another deck" } @else { "is the base of other decks" }
@@ -67,11 +67,11 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
         format!("+ deck {deck}: {rates}"),
         format!("~ account {name}: sell_deck {} -> {deck}", old.map_or("none", |old| old)),
     ];
-    let by = Review::new(title).lines(lines).warnings(warnings).confirm(&cx)?;
+    let by = ConfirmationPage::new(title).lines(lines).warnings(warnings).confirm(&cx)?;
     // A deck may be too large for an edit, so both rows are committed with an import of its rates.
     let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
     let sources = control::changes::decks::sources(view.tables(), account.sell_deck.as_deref());
-    let rebase = Some(raft_store::Rebase { sources, ..raft_store::Rebase::default() });
+    let rebase = Some(raft_store::ImportRebaseConditions { sources, ..raft_store::ImportRebaseConditions::default() });
     let import =
         raft_store::ImportOptions { by, expect: Some(after.revision), rebase, ..raft_store::ImportOptions::default() };
     control::changes::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
@@ -153,7 +153,7 @@ pub(super) async fn derive(cx: Cx) -> Reply {
         draft.omitted,
         draft.omitted_prefixes.join(", ")
     );
-    let by = Review::new(format!("Derive {name}"))
+    let by = ConfirmationPage::new(format!("Derive {name}"))
         .lines(vec![format!("~ deck {name}: {} rates from {}", ui::count(draft.rates), request.vendors.join(", "))])
         .warnings((draft.omitted > 0).then_some(omitted).into_iter().chain(draft.warnings).collect())
         .effect(html! { (rates::change_stats(&draft.notice)) (rates::first_changes(&cx, &draft.notice.changes)) })

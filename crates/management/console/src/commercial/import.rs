@@ -4,13 +4,13 @@
 
 mod mapping;
 
-use super::rates::{DeckUsage, NEW_DECK, first_changes};
+use super::rates::{DeckUsage, NEW_DECK_PATH, first_changes};
 use super::{form_card, page_url};
-use crate::change::Review;
-use crate::ui::{self, Field, Tone};
+use crate::change::ConfirmationPage;
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{Imported, Problem};
-use control::{ImportTarget, RecentCalls};
+use control::{ImportTarget, RecentCallsForSimulation};
 use importer::ImportOptions;
 use maud::{Markup, html};
 use raft_store::Authorship;
@@ -19,7 +19,7 @@ use raft_store::Authorship;
 const SNIFF_BYTES: usize = 4 << 10;
 
 /// The importer's phrases that name command-line options, and what the console says instead.
-const REWORDED_PHRASES: [(&str, &str); 6] = [
+const IMPORTER_PHRASE_REWORDINGS: [(&str, &str); 6] = [
     ("neither the file nor --increment gives an increment", "the sheet gives no increment and you entered none"),
     ("of which --duplicates chose one", "of which one was chosen as you answered"),
     (" (with `--deleted removed` they fall back to a shorter prefix)", ""),
@@ -34,7 +34,7 @@ type ImportForm = Vec<(String, String)>;
 /// How the file is read.
 enum ImportPass {
     /// Only report, with a simulation on these calls.
-    Preview(Option<RecentCalls>),
+    Preview(Option<RecentCallsForSimulation>),
     Apply(Authorship),
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn form(mut cx: Cx) -> Reply {
     let view = cx.view();
     if view.tables().decks().is_empty() {
         let empty = ui::empty("No rate decks yet", "A sheet is imported into a deck, which sets its currency.");
-        return cx.page_with("Import a rate sheet", ui::primary_link(NEW_DECK, "New deck"), empty);
+        return cx.page_with("Import a rate sheet", ui::primary_link(NEW_DECK_PATH, "New deck"), empty);
     }
     let (usage, mut decks) = (DeckUsage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
     decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
@@ -87,7 +87,8 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         let what = format!("`{}` is neither text nor a workbook", file.name);
         return Err(Problem::parameter("file", what).hint("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
     }
-    let past = RecentCalls::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
+    let past =
+        RecentCallsForSimulation::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
     let mut proposed = mapping::offered(&cx);
     let mut draft = match read(&cx, &options, ImportPass::Preview(past)).await {
         Ok(draft) => draft,
@@ -104,7 +105,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         }
         return mapping::page(&cx, &draft, &options, &proposed, None);
     }
-    let by = Review::new(format!("Import {} into {deck}", file.name))
+    let by = ConfirmationPage::new(format!("Import {} into {deck}", file.name))
         .lines(vec![format!("~ deck {deck}: {}", draft.summary)])
         .warnings(draft.warnings.iter().map(|warning| reworded(warning)).collect())
         .effect(effect(&cx, &draft))
@@ -132,7 +133,9 @@ async fn read(cx: &Cx, options: &ImportForm, pass: ImportPass) -> Result<Importe
 }
 
 fn reworded(message: &str) -> String {
-    REWORDED_PHRASES.iter().fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
+    IMPORTER_PHRASE_REWORDINGS
+        .iter()
+        .fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
 }
 
 /// Whether a file would be read as text although it is an image or the like. Any bytes are text in some encoding, but
@@ -153,18 +156,18 @@ fn effect(cx: &Cx, draft: &Imported) -> Markup {
     let bullets = |lines: &[String]| html! { ul.findings { @for line in lines { li { (ui::sentence(line)) } } } };
     let notes: Vec<String> =
         draft.notes.iter().filter(|note| !draft.below_cost.contains(note)).map(|note| reworded(note)).collect();
-    let tone = |count: u64, tone: Tone| if count == 0 { Tone::Neutral } else { tone };
+    let tone = |count: u64, tone: StatusColour| if count == 0 { StatusColour::Neutral } else { tone };
     html! {
         (ui::stats(html! {
-            (ui::stat("Added", ui::count(draft.added), "New prefixes, or new dates", tone(draft.added, Tone::Info)))
-            (ui::stat("Changed", ui::count(draft.changed), "", tone(draft.changed, Tone::Warn)))
-            (ui::stat("Removed", ui::count(draft.removed), "", tone(draft.removed, Tone::Bad)))
-            (ui::stat("Unchanged", ui::count(draft.same), "", Tone::Neutral))
+            (ui::stat("Added", ui::count(draft.added), "New prefixes, or new dates", tone(draft.added, StatusColour::Info)))
+            (ui::stat("Changed", ui::count(draft.changed), "", tone(draft.changed, StatusColour::Warn)))
+            (ui::stat("Removed", ui::count(draft.removed), "", tone(draft.removed, StatusColour::Bad)))
+            (ui::stat("Unchanged", ui::count(draft.same), "", StatusColour::Neutral))
         }))
         @if draft.below_cost.is_empty() {
-            (ui::notice(Tone::Info, "No changed prefix loses more money than before on a three-minute call."))
+            (ui::notice(StatusColour::Info, "No changed prefix loses more money than before on a three-minute call."))
         } @else {
-            (ui::notice(Tone::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
+            (ui::notice(StatusColour::Bad, html! { strong { "Sold below cost" } (bullets(&draft.below_cost)) }))
         }
         @if !draft.price_changes.is_empty() { (first_changes(cx, &draft.price_changes)) }
         @if !notes.is_empty() { (ui::card("Details", bullets(&notes))) }

@@ -4,10 +4,10 @@ use super::invoices::{invoicing, months};
 use super::rates::download;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
-use control::invoices::invoice_files::{self, Format};
+use control::invoices::invoice_files::{self, InvoiceFileFormat};
 use maud::html;
 
-pub(crate) async fn invoice(cx: Cx, format: Format) -> Reply {
+pub(crate) async fn invoice(cx: Cx, format: InvoiceFileFormat) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
     download(&cx, invoice_files::render(cx.principal(), invoice, format).await?)
 }

@@ -1,13 +1,13 @@
 //! Invoices and credit notes, and closing a month.
 
 use super::{amount, customer_url, form_card, page_url};
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{ClosePeriod, ClosedAccount, Problem, Scope};
 use control::invoices::Invoicing;
-use documents::content::{InvoiceContent, Party, Table};
+use documents::content::{InvoiceContent, InvoiceTable, Party};
 use invoicing::{Invoice, InvoiceStatus, Settlement};
 use jiff::ToSpan as _;
 use maud::{Markup, html};
@@ -36,13 +36,13 @@ pub(super) async fn list(cx: Cx) -> Reply {
     cx.page_with("Invoices", actions, html! { (tabs) (of_account(&cx, None).await?) })
 }
 
-const fn status_badge(status: InvoiceStatus) -> (Tone, &'static str) {
+const fn status_badge(status: InvoiceStatus) -> (StatusColour, &'static str) {
     match status {
-        InvoiceStatus::Open => (Tone::Warn, "open"),
-        InvoiceStatus::Overdue => (Tone::Bad, "overdue"),
-        InvoiceStatus::Paid => (Tone::Good, "paid"),
-        InvoiceStatus::Cancelled => (Tone::Neutral, "cancelled"),
-        InvoiceStatus::Credited => (Tone::Info, "credit note"),
+        InvoiceStatus::Open => (StatusColour::Warn, "open"),
+        InvoiceStatus::Overdue => (StatusColour::Bad, "overdue"),
+        InvoiceStatus::Paid => (StatusColour::Good, "paid"),
+        InvoiceStatus::Cancelled => (StatusColour::Neutral, "cancelled"),
+        InvoiceStatus::Credited => (StatusColour::Info, "credit note"),
     }
 }
 
@@ -210,7 +210,7 @@ fn party(role: &str, party: &Party) -> Markup {
 }
 
 /// On a phone, it has only the first and the last column.
-fn table(table: &Table) -> Markup {
+fn table(table: &InvoiceTable) -> Markup {
     let inner = 1..table.header.len() - 1;
     html! {
         table.sheet {
@@ -291,7 +291,7 @@ pub(super) async fn close(cx: Cx) -> Reply {
             Some(failure) => Err(Problem::new(409, failure).into()),
             None => {
                 let body = html! {
-                    (ui::notice(Tone::Info, format!("Nothing is left to invoice for {}.", request.period)))
+                    (ui::notice(StatusColour::Info, format!("Nothing is left to invoice for {}.", request.period)))
                     @for finding in &findings { (ui::warning(finding)) }
                 };
                 cx.page(format!("Close {}", request.period), body)
@@ -304,12 +304,12 @@ pub(super) async fn close(cx: Cx) -> Reply {
     }
     let count = |result: &str| with_result(&accounts, result).count().to_string();
     let effect = ui::stats(html! {
-        (ui::stat("New invoices", count("draft"), "", Tone::Info))
+        (ui::stat("New invoices", count("draft"), "", StatusColour::Info))
         @for (currency, total) in totals {
-            (ui::stat("Total", amount::markup(&total.to_string(), currency), "With tax", Tone::Neutral))
+            (ui::stat("Total", amount::markup(&total.to_string(), currency), "With tax", StatusColour::Neutral))
         }
-        (ui::stat("Already invoiced", count("already_closed"), "", Tone::Neutral))
-        (ui::stat("Nothing to invoice", count("nothing_to_invoice"), "", Tone::Neutral))
+        (ui::stat("Already invoiced", count("already_closed"), "", StatusColour::Neutral))
+        (ui::stat("Nothing to invoice", count("nothing_to_invoice"), "", StatusColour::Neutral))
     });
     let line = |it: &&Invoice| {
         format!(
@@ -320,7 +320,7 @@ pub(super) async fn close(cx: Cx) -> Reply {
             amount::text(&it.total, &it.currency)
         )
     };
-    Review::new(format!("Close {}", request.period))
+    ConfirmationPage::new(format!("Close {}", request.period))
         .lines(drafts.iter().map(line).collect::<Vec<_>>())
         .warnings([failures(&accounts), findings].concat())
         .effect(effect)

@@ -2,9 +2,9 @@
 
 use super::invoices::invoicing;
 use super::{customer_url, form_card};
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Mail, MailFilter, MailNotice, Problem, Scope};
 use control::mail;
@@ -17,13 +17,13 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let has_mailer = !cx.view().tables().mailers().is_empty();
     let filter = MailFilter { failed: cx.value("show") == Some("failed"), ..MailFilter::default() };
     let body = html! {
-        @if !has_mailer { (ui::notice(Tone::Info, "No SMTP server is configured, so nothing is mailed.")) }
+        @if !has_mailer { (ui::notice(StatusColour::Info, "No SMTP server is configured, so nothing is mailed.")) }
         (ui::tabs(&cx, "show", &[("all", "All"), ("failed", "Failed")]))
         (table(&cx, filter)?)
     };
     let actions = html! {
         @if has_mailer && cx.may(Scope::Accounts) {
-            (ui::action(&cx, "/mail/retry", "Retry all failed", Tone::Neutral))
+            (ui::action(&cx, "/mail/retry", "Retry all failed", StatusColour::Neutral))
             (ui::link_button("/mail/test", "Send a test"))
         }
         @if !has_mailer && cx.may(Scope::Tables) { (ui::primary_link("/config/new/mailer", "Set up mail")) }
@@ -52,14 +52,15 @@ fn table(cx: &Cx, filter: MailFilter) -> Result<Markup, EarlyReturn> {
 
 fn row(cx: &Cx, mail: &Mail) -> Vec<Cell> {
     let (tone, is_open) = match mail.status.as_str() {
-        "queued" => (Tone::Info, true),
-        "retrying" => (Tone::Warn, true),
-        "failed" => (Tone::Bad, true),
-        "sent" => (Tone::Good, false),
-        _ => (Tone::Neutral, false),
+        "queued" => (StatusColour::Info, true),
+        "retrying" => (StatusColour::Warn, true),
+        "failed" => (StatusColour::Bad, true),
+        "sent" => (StatusColour::Good, false),
+        _ => (StatusColour::Neutral, false),
     };
-    let action =
-        |path: &str, label: &str| ui::action(cx, url(path, &[("id", &mail.id.to_string())]), label, Tone::Neutral);
+    let action = |path: &str, label: &str| {
+        ui::action(cx, url(path, &[("id", &mail.id.to_string())]), label, StatusColour::Neutral)
+    };
     let actions = html! {
         @if is_open && cx.may(Scope::Accounts) {
             div.row { (action("/mail/retry", "Retry")) (action("/mail/cancel", "Cancel")) }
@@ -122,7 +123,7 @@ pub(super) async fn send_notice(cx: Cx) -> Reply {
     let (deck, since) = (cx.param("deck"), cx.value("since"));
     let request = |dry_run| MailNotice { deck: deck.to_owned(), since: since.map(str::to_owned), dry_run };
     let drafts = mail::send_notice(cx.tables(), cx.principal(), &request(true)).await?;
-    Review::new(format!("Mail the rate notice for {deck}"))
+    ConfirmationPage::new(format!("Mail the rate notice for {deck}"))
         .lines(drafts.mail.iter().map(|mail| format!("+ {} to {}", mail.content, mail.to)).collect())
         .warnings(drafts.without_email.iter().map(|name| format!("account {name} has no `email`")).collect())
         .without_comment()

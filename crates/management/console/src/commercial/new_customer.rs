@@ -2,7 +2,7 @@
 
 use super::{form_card, settings};
 use crate::change::Change;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::Problem;
 use control::changes::setup;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 /// The hexadecimal digits of a proposed SIP password.
-const PASSWORD_LENGTH: usize = 24;
+const GENERATED_SIP_PASSWORD_CHARS: usize = 24;
 /// The choice of no prices, which differs from not having chosen. No deck can have this name.
 const NO_DECK_CHOICE: &str = "-";
 /// The most phones of a customer that manages its own service, until the provider allows more.
@@ -61,7 +61,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
             (Field::select(&cx, "device", "Connects with", devices))
             (Field::text(&cx, "address", "IP address of the PBX").placeholder("192.0.2.10")
                 .hint("With a port if it is not 5060. Leave it empty to use the password."))
-            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..PASSWORD_LENGTH])
+            (Field::text(&cx, "password", "SIP password").value(&random_secret()[..GENERATED_SIP_PASSWORD_CHARS])
                 .hint("For a phone, or a PBX that registers."))
             (Field::text(&cx, "number", "Phone number").placeholder("+442071230000").suggest(stock)
                 .hint("The customer receives its calls, and presents it as caller ID. \
@@ -75,7 +75,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     };
     let body = html! {
         @if company.is_none() {
-            (ui::notice(Tone::Info, html! {
+            (ui::notice(StatusColour::Info, html! {
                 "To invoice this customer, first " a href="/setup/company" { "enter your company" } "."
             }))
         }

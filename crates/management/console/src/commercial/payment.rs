@@ -2,8 +2,8 @@
 
 use super::account::{self, currency};
 use super::{amount, customer_url, form_card};
-use crate::change::Review;
-use crate::ui::{self, Field, Tone};
+use crate::change::ConfirmationPage;
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::{Pay, Problem};
 use maud::html;
@@ -42,7 +42,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     };
     let body = html! {
         (ui::stats(
-            ui::stat("Balance", amount::markup(&balance, currency(&account)), "Before this payment", Tone::Neutral),
+            ui::stat("Balance", amount::markup(&balance, currency(&account)), "Before this payment", StatusColour::Neutral),
         ))
         (form_card(&cx, "Preview", fields))
     };
@@ -62,11 +62,11 @@ pub(super) async fn post(cx: Cx) -> Reply {
     }
     let after = amount::decimal(&balance).saturating_add(money).to_string();
     let effect = ui::stats(html! {
-        (ui::stat("Balance now", amount::markup(&balance, currency), "", Tone::Neutral))
-        (ui::stat("Balance afterwards", amount::markup(&after, currency), "", Tone::Good))
+        (ui::stat("Balance now", amount::markup(&balance, currency), "", StatusColour::Neutral))
+        (ui::stat("Balance afterwards", amount::markup(&after, currency), "", StatusColour::Good))
     });
     let kind = if correction.is_some() { "correction" } else { "payment" };
-    Review::new(&title)
+    ConfirmationPage::new(&title)
         .lines(vec![format!("+ {kind} {reference}: {written} {currency}")])
         .effect(effect)
         .without_comment()

@@ -1,9 +1,9 @@
 //! Revenue, cost and profit by customer, vendor and destination. Each row narrows the report, or lists its calls.
 
 use super::amount;
-use crate::chart::{self, Bar, Chart, Colour};
+use crate::chart::{self, Chart, RankingBar, SeriesColour};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, dates, url};
 use api::{Problem, Report, ReportQuery, ReportRow};
 use control::reports::ReportKind;
@@ -12,9 +12,10 @@ use jiff::civil::Date;
 use maud::{Markup, html};
 
 /// The parameter and label of each dimension.
-const DIMENSIONS: [(&str, &str); 3] = [("account", "Customer"), ("vendor", "Vendor"), ("destination", "Destination")];
+const PROFIT_REPORT_DIMENSIONS: [(&str, &str); 3] =
+    [("account", "Customer"), ("vendor", "Vendor"), ("destination", "Destination")];
 /// The rows of the ranking.
-const RANKING_ROWS: usize = 8;
+const PROFIT_RANKING_ROWS: usize = 8;
 /// The longest range that the chart shows by day.
 const MAX_DAILY_CHART_DAYS: usize = 92;
 
@@ -46,13 +47,13 @@ async fn report(cx: &Cx, range: (Date, Date), by: &str) -> Result<Report, Proble
 pub(super) async fn page(cx: Cx) -> Reply {
     let range = dates::range(&cx)?;
     // Grouping by a dimension that is filtered would give one row.
-    let mut open: Vec<_> = DIMENSIONS.into_iter().filter(|(name, _)| cx.value(name).is_none()).collect();
+    let mut open: Vec<_> = PROFIT_REPORT_DIMENSIONS.into_iter().filter(|(name, _)| cx.value(name).is_none()).collect();
     // The store has daily sums of a customer or vendor by destination, but reads CDRs for a customer by vendor.
-    if open.len() < DIMENSIONS.len() {
+    if open.len() < PROFIT_REPORT_DIMENSIONS.len() {
         open.sort_by_key(|(name, _)| *name != "destination");
     }
     if open.is_empty() {
-        open.push(DIMENSIONS[2]);
+        open.push(PROFIT_REPORT_DIMENSIONS[2]);
     }
     let by = open.iter().copied().find(|(name, _)| cx.value("by") == Some(name)).unwrap_or(open[0]);
     let unit = match range.0.series(1.day()).take_while(|day| *day <= range.1).take(MAX_DAILY_CHART_DAYS + 1).count() {
@@ -94,7 +95,7 @@ fn controls(cx: &Cx, range: (Date, Date), currencies: &[(&str, &str)]) -> Markup
         div.controls {
             (dates::tabs(cx))
             @if currencies.len() > 1 { (ui::tabs(cx, "currency", currencies)) }
-            @for (name, label) in DIMENSIONS {
+            @for (name, label) in PROFIT_REPORT_DIMENSIONS {
                 @if let Some(value) = cx.value(name) {
                     a.chip href=(cx.url_with(&[(name, "")])) aria-label={ "Remove the filter " (label) " " (value) } {
                         (label) " " strong { (value) } " ×"
@@ -109,18 +110,18 @@ fn controls(cx: &Cx, range: (Date, Date), currencies: &[(&str, &str)]) -> Markup
 fn stats(total: &ReportRow) -> Markup {
     let currency = total.currency.as_deref().unwrap_or_default();
     let money = |amount: &Option<String>| amount::markup(amount.as_deref().unwrap_or_default(), currency);
-    let tone = if float(total.profit.as_ref()) < 0.0 { Tone::Bad } else { Tone::Good };
+    let tone = if float(total.profit.as_ref()) < 0.0 { StatusColour::Bad } else { StatusColour::Good };
     let margin = total.margin.map(|margin| format!("A margin of {margin:.1} %")).unwrap_or_default();
     let minutes = ui::grouped(&format!("{:.0}", total.billed_minutes.unwrap_or_default()));
     ui::stats(html! {
-        (ui::stat("Revenue", money(&total.revenue), "From calls, less bundle credits, without fees", Tone::Neutral))
-        (ui::stat("Cost", money(&total.cost), "What vendors charge", Tone::Neutral))
+        (ui::stat("Revenue", money(&total.revenue), "From calls, less bundle credits, without fees", StatusColour::Neutral))
+        (ui::stat("Cost", money(&total.cost), "What vendors charge", StatusColour::Neutral))
         (ui::stat("Profit", money(&total.profit), margin, tone))
         (ui::stat(
             "Charged calls",
             ui::count(total.charges.unwrap_or(0)),
             format!("{minutes} min billed"),
-            Tone::Neutral,
+            StatusColour::Neutral,
         ))
     })
 }
@@ -152,8 +153,8 @@ fn course_chart(course: &Report, total: &ReportRow, (first, last): (Date, Date),
         periods.iter().map(sum).collect()
     };
     Chart::new(format!("Cost and profit per {unit}"), periods.iter().map(|(_, label)| label.clone()).collect())
-        .series("Cost", Colour::Muted, sums(|row| row.cost.as_ref()))
-        .series("Profit", Colour::Good, sums(|row| row.profit.as_ref()))
+        .series("Cost", SeriesColour::Muted, sums(|row| row.cost.as_ref()))
+        .series("Profit", SeriesColour::Good, sums(|row| row.profit.as_ref()))
         .unit(format!(" {}", total.currency.as_deref().unwrap_or_default()))
         .columns()
 }
@@ -170,12 +171,19 @@ fn group(cx: &Cx, row: &ReportRow, dimension: &str, can_narrow: bool) -> (String
 
 /// The best rows, and the worst of those that lose money. `rows` are sorted by descending profit.
 fn ranking(cx: &Cx, rows: &[&ReportRow], (dimension, label): (&str, &str), can_narrow: bool) -> Markup {
-    let losing = rows.iter().rev().take(RANKING_ROWS / 2).take_while(|row| float(row.profit.as_ref()) < 0.0).count();
+    let losing =
+        rows.iter().rev().take(PROFIT_RANKING_ROWS / 2).take_while(|row| float(row.profit.as_ref()) < 0.0).count();
     let (others, worst) = rows.split_at(rows.len() - losing);
-    let bars = others.iter().take(RANKING_ROWS - losing).chain(worst).map(|row| {
+    let bars = others.iter().take(PROFIT_RANKING_ROWS - losing).chain(worst).map(|row| {
         let ((label, href), value) = (group(cx, row, dimension, can_narrow), float(row.profit.as_ref()));
         let text = amount::text(row.profit.as_deref().unwrap_or_default(), row.currency.as_deref().unwrap_or_default());
-        Bar { label, href, value, text, colour: if value < 0.0 { Colour::Bad } else { Colour::Good } }
+        RankingBar {
+            label,
+            href,
+            value,
+            text,
+            colour: if value < 0.0 { SeriesColour::Bad } else { SeriesColour::Good },
+        }
     });
     let title = if losing > 0 { "Best and worst" } else { "Best" };
     ui::card(format!("{title} {}s", label.to_lowercase()), chart::bars(bars))
@@ -198,7 +206,7 @@ fn list(
             Cell::number(format!("{:.1}", row.billed_minutes.unwrap_or_default())),
             amount::optional_cell(row.revenue.as_deref(), currency),
             amount::optional_cell(row.cost.as_deref(), currency),
-            if float(row.profit.as_ref()) < 0.0 { profit.tone(Tone::Bad) } else { profit },
+            if float(row.profit.as_ref()) < 0.0 { profit.tone(StatusColour::Bad) } else { profit },
             Cell::percent(row.margin),
             Cell::markup("", html! { a href=(url("/calls", &search)) aria-label={ "Calls of " (name) } { "Calls" } }),
         ]

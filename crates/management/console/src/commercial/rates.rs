@@ -2,7 +2,7 @@
 
 use super::{amount, page_url};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, row_url, url};
 use api::{
     ExportQuery, ExportedRate, NoticeQuery, Problem, RateChange, RateNotice, RateQualifiers, Scope, SheetFormat,
@@ -12,7 +12,7 @@ use maud::{Markup, html};
 use schema::{RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const NEW_DECK: &str = "/config/new/deck";
+pub(super) const NEW_DECK_PATH: &str = "/config/new/deck";
 /// The most prefixes that a page loads. A deck may have millions.
 const PREFIXES_PER_PAGE: usize = 1_000;
 
@@ -70,9 +70,9 @@ pub(super) async fn list(cx: Cx) -> Reply {
         let name = &*deck.head.name;
         let (here, mut users) = (page_url(&cx, "rates", name), usage.customers(name));
         let (tone, side) = match (usage.is_bought(name), users.is_empty()) {
-            (true, _) => (Tone::Info, "buy"),
-            (false, false) => (Tone::Good, "sell"),
-            (false, true) => (Tone::Neutral, "unused"),
+            (true, _) => (StatusColour::Info, "buy"),
+            (false, false) => (StatusColour::Good, "sell"),
+            (false, true) => (StatusColour::Neutral, "unused"),
         };
         users.extend(usage.carriers.get(name).into_iter().flatten());
         let (action, label) = match usage.is_bought(name) || deck.head.base.is_some() {
@@ -104,7 +104,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let list = List::new("decks", columns).empty("No rate decks yet", hint).render(&cx, rows)?;
     let actions = html! {
         @if cx.may(Scope::Tables) {
-            (ui::link_button(NEW_DECK, "New deck"))
+            (ui::link_button(NEW_DECK_PATH, "New deck"))
             (ui::primary_link("/rates/import", "Import a rate sheet"))
         }
     };
@@ -149,14 +149,14 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
         let conditions = conditions(&rate.qualifiers, rate.surcharge);
         let day = |time: &str| time.get(..10).unwrap_or(time).to_owned();
         let validity = match (rate.from.as_deref().filter(|from| **from > *now), &rate.to) {
-            (Some(from), _) => Cell::badge(Tone::Info, format!("from {}", day(from))),
+            (Some(from), _) => Cell::badge(StatusColour::Info, format!("from {}", day(from))),
             (None, Some(to)) => Cell::text(format!("until {}", day(to))),
             (None, None) => Cell::text("now"),
         };
         vec![
             Cell::mono(format!("+{}", rate.prefix)),
             destination(&rate.destination, &conditions),
-            if rate.closed { Cell::badge(Tone::Bad, "blocked") } else { Cell::number(per_minute) },
+            if rate.closed { Cell::badge(StatusColour::Bad, "blocked") } else { Cell::number(per_minute) },
             if amount::decimal(&rate.price.connect_fee).is_zero() {
                 Cell::none()
             } else {
@@ -230,7 +230,8 @@ pub(crate) async fn notice(cx: Cx) -> Reply {
     let rows = notice.changes.iter().map(change_row);
     let empty =
         ("No price changes", "None takes effect on or after this date. Choose an earlier one to see past changes.");
-    let list = List::new("changes", CHANGE_COLUMNS.map(change_column)).empty(empty.0, empty.1).render(&cx, rows)?;
+    let list =
+        List::new("changes", RATE_CHANGE_COLUMNS.map(change_column)).empty(empty.0, empty.1).render(&cx, rows)?;
     let since = Field::date(&cx, "since", "Changes from").value(notice.since.get(..10).unwrap_or_default());
     let body = html! {
         (ui::filters(&cx, "Show", html! { (since) }))
@@ -240,7 +241,7 @@ pub(crate) async fn notice(cx: Cx) -> Reply {
     let actions = html! {
         @if cx.may(Scope::Accounts) && !notice.changes.is_empty() {
             @let target = url(&format!("{}/mail", cx.path()), &[("since", &notice.since)]);
-            (ui::action(&cx, target, "Mail to customers", Tone::Neutral))
+            (ui::action(&cx, target, "Mail to customers", StatusColour::Neutral))
         }
         (ui::link_button(cx.url_with(&[("format", "csv")]), "Download CSV"))
         (ui::primary_link(cx.url_with(&[("format", "xlsx")]), "Download XLSX"))
@@ -249,18 +250,18 @@ pub(crate) async fn notice(cx: Cx) -> Reply {
 }
 
 pub(super) fn change_stats(notice: &RateNotice) -> Markup {
-    let stat = |label: &str, count: u64, note: &str, tone: Tone| {
-        ui::stat(label, ui::count(count), note, if count == 0 { Tone::Neutral } else { tone })
+    let stat = |label: &str, count: u64, note: &str, tone: StatusColour| {
+        ui::stat(label, ui::count(count), note, if count == 0 { StatusColour::Neutral } else { tone })
     };
     ui::stats(html! {
-        (stat("Increases", notice.increased, "Some calls cost more", Tone::Warn))
-        (stat("Decreases", notice.decreased, "No call costs more", Tone::Good))
-        (stat("New prefixes", notice.new, "Not listed before", Tone::Info))
-        (stat("Closed", notice.closed, "No longer offered", Tone::Bad))
+        (stat("Increases", notice.increased, "Some calls cost more", StatusColour::Warn))
+        (stat("Decreases", notice.decreased, "No call costs more", StatusColour::Good))
+        (stat("New prefixes", notice.new, "Not listed before", StatusColour::Info))
+        (stat("Closed", notice.closed, "No longer offered", StatusColour::Bad))
     })
 }
 
-const CHANGE_COLUMNS: [&str; 6] = ["Prefix", "Destination", "Change", "Before", "After", "Effective"];
+const RATE_CHANGE_COLUMNS: [&str; 6] = ["Prefix", "Destination", "Change", "Before", "After", "Effective"];
 
 fn change_column(name: &'static str) -> Column {
     if matches!(name, "Before" | "After") { Column::number(name) } else { Column::text(name) }
@@ -276,13 +277,13 @@ fn terms(terms: Option<&api::RateTerms>) -> Markup {
     html! { @if let Some(terms) = terms { (terms.rate) " " span.muted { (increment(terms)) } } }
 }
 
-fn change_tone(change: &RateChange) -> Tone {
+fn change_tone(change: &RateChange) -> StatusColour {
     match &*change.change {
-        "increase" => Tone::Warn,
-        "decrease" => Tone::Good,
-        "closed" => Tone::Bad,
-        "new" => Tone::Info,
-        _ => Tone::Neutral,
+        "increase" => StatusColour::Warn,
+        "decrease" => StatusColour::Good,
+        "closed" => StatusColour::Bad,
+        "new" => StatusColour::Info,
+        _ => StatusColour::Neutral,
     }
 }
 

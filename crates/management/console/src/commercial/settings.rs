@@ -1,14 +1,14 @@
 //! The settings that a customer needs to connect its PBX and phones, as text to paste into an email.
 
 use super::customer_url;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use maud::html;
 use schema::tables::IndexTerm;
 use schema::{Account, Tables};
 
 /// The most trunks, phones and numbers that are named.
-const MAX_LISTED_NAMES: usize = 20;
+const MAX_NAMES_IN_CONNECTION_SETTINGS: usize = 20;
 
 /// What is known only at the moment when a customer is added.
 pub(super) struct AddedCustomer<'p> {
@@ -27,7 +27,7 @@ pub(super) fn render(cx: &Cx, name: &str, added: Option<AddedCustomer<'_>>) -> R
     let text = text(view.tables(), account, &cx.control().sip_addresses().addresses, password);
     let body = html! {
         @if let Some(AddedCustomer { revision, .. }) = added {
-            (ui::notice(Tone::Good, html! {
+            (ui::notice(StatusColour::Good, html! {
                 "Customer " (name) " was added as " a href={ "/history/" (revision) } { "revision " (revision) } "."
                 @if password.is_some() { " Copy the password now: it is not shown again." }
             }))
@@ -58,7 +58,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
     let limit = |limit: u32| if limit == 0 { String::new() } else { limit.to_string() };
     let server = |it: &api::SipAddress| format!("{} ({})", it.address, it.transport.to_uppercase());
     section("SIP servers", servers.iter().map(|it| (&*it.site, server(it))).collect());
-    for trunk in tables.trunks().find(own).take(MAX_LISTED_NAMES) {
+    for trunk in tables.trunks().find(own).take(MAX_NAMES_IN_CONNECTION_SETTINGS) {
         let Some(ingress) = &trunk.ingress else { continue };
         let sources: Vec<_> = ingress.from.iter().map(ToString::to_string).collect();
         let gateways: Vec<_> = trunk.egress.iter().flat_map(|it| &it.gateways).map(|it| &*it.address).collect();
@@ -78,7 +78,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             ],
         );
     }
-    for user in tables.users().find(own).take(MAX_LISTED_NAMES) {
+    for user in tables.users().find(own).take(MAX_NAMES_IN_CONNECTION_SETTINGS) {
         let (name, domain) = user.name.split_once('@').unwrap_or((&*user.name, ""));
         section(
             &format!("Phone {}", user.name),
@@ -94,8 +94,8 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
     let country = account.numbering.as_ref().filter(|it| it.dials.is_empty()).and_then(|it| it.country);
     let national = country.map(|it| format!(", or as usual in your country ({})", it.name())).unwrap_or_default();
     let mut numbers: Vec<_> =
-        tables.numbers().find(own).take(MAX_LISTED_NAMES + 1).map(|it| it.number.to_string()).collect();
-    if let Some(last) = numbers.get_mut(MAX_LISTED_NAMES) {
+        tables.numbers().find(own).take(MAX_NAMES_IN_CONNECTION_SETTINGS + 1).map(|it| it.number.to_string()).collect();
+    if let Some(last) = numbers.get_mut(MAX_NAMES_IN_CONNECTION_SETTINGS) {
         "and others".clone_into(last);
     }
     section(

@@ -4,13 +4,13 @@ use crate::list::Cell;
 use crate::row_url;
 use crate::ui::{label, shortened};
 use maud::{Markup, html};
-use schema::column::{Column, JsonType, Section};
+use schema::column::{Column, JsonType, TableDescription};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
 /// The most characters of a value in a list, and on a row's page.
-const MAX_LIST_CHARS: usize = 60;
-const MAX_DETAIL_CHARS: usize = 2000;
+const MAX_LIST_CELL_CHARS: usize = 60;
+const MAX_DETAIL_VALUE_CHARS: usize = 2000;
 
 pub(super) fn is_number(column: &Column) -> bool {
     !column.is_list && (matches!(column.kind(), JsonType::Integer) || column.value.unit.is_some())
@@ -43,14 +43,14 @@ pub(super) fn cell(column: &Column, value: &Value) -> Cell {
     let text = text(if value.is_null() { column.default.as_ref().unwrap_or(value) } else { value });
     let cell = match text.len() {
         _ if is_number(column) => Cell::number(text),
-        ..=MAX_LIST_CHARS => Cell::text(text),
-        _ => Cell::markup(&text, html! { (shortened(&text, MAX_LIST_CHARS)) }),
+        ..=MAX_LIST_CELL_CHARS => Cell::text(text),
+        _ => Cell::markup(&text, html! { (shortened(&text, MAX_LIST_CELL_CHARS)) }),
     };
     link(column, value).into_iter().fold(cell, Cell::link)
 }
 
 /// The fields of the table at `path` that have a value. Nested tables are included only `with_nested`.
-pub(super) fn facts(section: &Section, path: &str, row: &Value, with_nested: bool) -> Markup {
+pub(super) fn facts(section: &TableDescription, path: &str, row: &Value, with_nested: bool) -> Markup {
     let is_shown =
         |column: &&Column| !text(&row[column.key]).is_empty() && (with_nested || !row[column.key].is_object());
     html! {
@@ -64,7 +64,7 @@ pub(super) fn facts(section: &Section, path: &str, row: &Value, with_nested: boo
                         (Value::Array(items), _) if items.iter().any(Value::is_object) => {
                             @for item in items { div { (text(item)) } }
                         }
-                        _ => { (shortened(&text(value), MAX_DETAIL_CHARS)) }
+                        _ => { (shortened(&text(value), MAX_DETAIL_VALUE_CHARS)) }
                     }
                 }
             }

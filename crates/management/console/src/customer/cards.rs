@@ -2,8 +2,8 @@
 
 use crate::commercial::{amount, customer_url, page_url};
 use crate::list::{Cell, Column, List};
-use crate::pbx::RegisteredNames;
-use crate::ui::{self, Tone};
+use crate::pbx::RegisteredPhonesAndTrunks;
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, row_url, segment, test_call, url};
 use api::Scope;
 use maud::{Markup, html};
@@ -88,8 +88,11 @@ pub(super) fn limits(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
         }
         facts.push(("Fraud control", html! { a href=(fraud) { "Spending and incidents" } }));
     }
-    let (path, label, tone) =
-        if account.suspended { ("resume", "Resume", Tone::Neutral) } else { ("suspend", "Suspend", Tone::Bad) };
+    let (path, label, tone) = if account.suspended {
+        ("resume", "Resume", StatusColour::Neutral)
+    } else {
+        ("suspend", "Suspend", StatusColour::Bad)
+    };
     let actions = html! {
         @if cx.may(Scope::Tables) {
             (ui::action(cx, format!("{fraud}/{path}?from=customer"), label, tone))
@@ -99,7 +102,11 @@ pub(super) fn limits(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
     ui::card_with("Limits", actions, ui::facts(&facts))
 }
 
-pub(super) async fn trunks(cx: &Cx, account: &str, registered: &RegisteredNames) -> Result<Markup, EarlyReturn> {
+pub(super) async fn trunks(
+    cx: &Cx,
+    account: &str,
+    registered: &RegisteredPhonesAndTrunks,
+) -> Result<Markup, EarlyReturn> {
     let view = cx.view();
     let live = crate::operations::trunk_states(cx).await.map(|(trunks, _)| trunks).unwrap_or_default();
     let rows = view.tables().trunks().find(IndexTerm::Account(account)).map(|trunk| {
@@ -123,16 +130,16 @@ pub(super) async fn trunks(cx: &Cx, account: &str, registered: &RegisteredNames)
     Ok(ui::card_with("Trunks", html! { @if cx.may(Scope::Tables) { (add) } }, list.render(cx, rows)?))
 }
 
-fn trunk_state(trunk: &Trunk, live: Option<&api::Trunk>, registered: &RegisteredNames) -> Cell {
+fn trunk_state(trunk: &Trunk, live: Option<&api::Trunk>, registered: &RegisteredPhonesAndTrunks) -> Cell {
     let down = live.iter().flat_map(|live| &live.gateways).filter(|gateway| gateway.state == "down").count();
     match live {
-        _ if trunk.is_disabled(api::now()) => Cell::badge(Tone::Warn, "out of service"),
+        _ if trunk.is_disabled(api::now()) => Cell::badge(StatusColour::Warn, "out of service"),
         _ if trunk.ingress.as_ref().is_some_and(|ingress| ingress.registers) => registered.cell(&trunk.name),
-        None => Cell::badge(Tone::Neutral, "unknown"),
-        Some(live) if live.registered == Some(false) => Cell::badge(Tone::Bad, "not registered"),
-        Some(_) if down == 0 => Cell::badge(Tone::Good, "in service"),
-        Some(live) if down < live.gateways.len() => Cell::badge(Tone::Warn, "partly down"),
-        Some(_) => Cell::badge(Tone::Bad, "down"),
+        None => Cell::badge(StatusColour::Neutral, "unknown"),
+        Some(live) if live.registered == Some(false) => Cell::badge(StatusColour::Bad, "not registered"),
+        Some(_) if down == 0 => Cell::badge(StatusColour::Good, "in service"),
+        Some(live) if down < live.gateways.len() => Cell::badge(StatusColour::Warn, "partly down"),
+        Some(_) => Cell::badge(StatusColour::Bad, "down"),
     }
 }
 
@@ -145,9 +152,9 @@ pub(super) fn numbers(cx: &Cx, account: &Account) -> Result<Markup, EarlyReturn>
             row.label.as_ref().map_or_else(Cell::none, Cell::text),
             match account.divert {
                 _ if row.status != NumberStatus::Active => {
-                    Cell::badge(Tone::Info, crate::numbers::status_name(row.status))
+                    Cell::badge(StatusColour::Info, crate::numbers::status_name(row.status))
                 }
-                Some(_) => Cell::text(format!("Diverted; usually {to}")).tone(Tone::Warn),
+                Some(_) => Cell::text(format!("Diverted; usually {to}")).tone(StatusColour::Warn),
                 None => Cell::text(to),
             },
         ]

@@ -3,7 +3,7 @@
 use crate::change::Change;
 use crate::commercial::{customer_url, form_card};
 use crate::row_form::RowForm;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::Problem;
 use maud::html;
@@ -19,13 +19,13 @@ fn requested(cx: &Cx) -> Result<(RowKey, Arc<Account>), Problem> {
 }
 
 fn limits_form(cx: &Cx) -> Result<RowForm, Problem> {
-    const LIMIT_COLUMNS: [&str; 8] =
+    const ACCOUNT_LIMIT_COLUMNS: [&str; 8] =
         ["credit_limit", "daily_spend_limit", "warn_below", "max_rate", "channels", "cps", "countries", "fraud"];
     let (key, account) = requested(cx)?;
     Ok(RowForm::edit(cx, &key)?.only(if account.billing == Billing::Prepaid {
-        &LIMIT_COLUMNS[1..]
+        &ACCOUNT_LIMIT_COLUMNS[1..]
     } else {
-        &LIMIT_COLUMNS
+        &ACCOUNT_LIMIT_COLUMNS
     }))
 }
 
@@ -48,7 +48,7 @@ pub(super) async fn diversion(cx: Cx) -> Reply {
         .hint("For all of the customer's numbers, such as during an outage. Their own settings are kept.");
     let actions = html! {
         (ui::link_button(customer_url(name), "Cancel"))
-        @if account.divert.is_some() { (ui::action(&cx, cx.path(), "End diversion", Tone::Neutral)) }
+        @if account.divert.is_some() { (ui::action(&cx, cx.path(), "End diversion", StatusColour::Neutral)) }
     };
     cx.page_with(format!("Divert {name}"), actions, form_card(&cx, "Preview", field))
 }

@@ -1,7 +1,7 @@
 //! One cell of a list: how it looks, sorts and is exported.
 
 use crate::context::Cx;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 use std::cmp::Ordering;
@@ -26,12 +26,12 @@ pub(crate) struct Cell {
     /// What is sorted, if not the text.
     key: Option<f64>,
     link: Option<String>,
-    tone: Tone,
+    tone: StatusColour,
 }
 
 impl Cell {
     fn new(text: String, look: CellStyle) -> Self {
-        Self { text, unit: None, look, key: None, link: None, tone: Tone::Neutral }
+        Self { text, unit: None, look, key: None, link: None, tone: StatusColour::Neutral }
     }
 
     pub(crate) fn text(text: impl Display) -> Self {
@@ -73,7 +73,7 @@ impl Cell {
         Self::new(api::show_time(at), CellStyle::Time(at)).sort_key(at.0 as f64)
     }
 
-    pub(crate) fn badge(tone: Tone, text: impl Display) -> Self {
+    pub(crate) fn badge(tone: StatusColour, text: impl Display) -> Self {
         Self::new(text.to_string(), CellStyle::Badge).tone(tone)
     }
 
@@ -86,7 +86,7 @@ impl Cell {
         Self { link: Some(url.into()), ..self }
     }
 
-    pub(crate) fn tone(self, tone: Tone) -> Self {
+    pub(crate) fn tone(self, tone: StatusColour) -> Self {
         Self { tone, ..self }
     }
 
@@ -122,7 +122,7 @@ impl Cell {
             CellStyle::Time(at) => ui::time(cx, *at),
             CellStyle::Badge => ui::badge(self.tone, &self.text),
         };
-        let is_toned = self.tone != Tone::Neutral && !matches!(self.look, CellStyle::Badge);
+        let is_toned = self.tone != StatusColour::Neutral && !matches!(self.look, CellStyle::Badge);
         let content = if is_toned {
             html! { span.toned.(self.tone.class()) { (content) } }
         } else {

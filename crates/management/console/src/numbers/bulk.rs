@@ -3,26 +3,26 @@
 use crate::change::Change;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply, url};
-use api::{CHANGES_MAX, NumberAction, NumberChange, NumberSearch, Problem};
-use control::changes::numbers::{QUARANTINE_DAYS, RESERVATION_DAYS};
+use api::{MAX_ROW_CHANGES_PER_REQUEST, NumberAction, NumberChange, NumberSearch, Problem};
+use control::changes::numbers::{DEFAULT_DID_QUARANTINE_DAYS, DEFAULT_DID_RESERVATION_DAYS};
 use maud::{Markup, html};
 use schema::E164;
 use serde_json::{Map, Value};
 
 /// An action as the console presents it.
-pub(super) struct BulkAction {
+pub(super) struct DidBulkAction {
     action: NumberAction,
     pub(super) word: &'static str,
     pub(super) button: &'static str,
     about: &'static str,
 }
 
-const fn task(action: NumberAction, word: &'static str, button: &'static str, about: &'static str) -> BulkAction {
-    BulkAction { action, word, button, about }
+const fn task(action: NumberAction, word: &'static str, button: &'static str, about: &'static str) -> DidBulkAction {
+    DidBulkAction { action, word, button, about }
 }
 
 /// All but the first apply to existing DIDs.
-pub(super) static BULK_ACTIONS: [BulkAction; 7] = [
+pub(super) static DID_BULK_ACTIONS: [DidBulkAction; 7] = [
     task(NumberAction::Add, "add", "Add", "Numbers in stock take no calls until you assign them."),
     task(NumberAction::Assign, "assign", "Assign", "The numbers take calls at once, and their fees start."),
     task(NumberAction::Reserve, "reserve", "Reserve", "No other customer can get the numbers. No fees are charged."),
@@ -37,7 +37,7 @@ pub(super) static BULK_ACTIONS: [BulkAction; 7] = [
     task(NumberAction::Delete, "delete", "Delete", "For unused numbers that you no longer hold."),
 ];
 
-const DESTINATION_FIELDS: [&str; 6] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure", "texts_to"];
+const DID_DESTINATION_FIELDS: [&str; 6] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure", "texts_to"];
 
 /// The search of the list. Its text is a label if it has a letter, and otherwise the start of a number.
 pub(crate) fn search(cx: &Cx) -> NumberSearch {
@@ -66,8 +66,8 @@ pub(super) fn entries(cx: &Cx) -> Vec<String> {
         .collect()
 }
 
-fn requested(cx: &Cx) -> Result<&'static BulkAction, Problem> {
-    BULK_ACTIONS
+fn requested(cx: &Cx) -> Result<&'static DidBulkAction, Problem> {
+    DID_BULK_ACTIONS
         .iter()
         .find(|task| cx.value("do") == Some(task.word))
         .ok_or_else(|| Problem::new(404, "there is no such action"))
@@ -81,8 +81,8 @@ fn selected(cx: &Cx) -> Result<Vec<E164>, Problem> {
     let (view, search) = (cx.view(), search(cx));
     let filter = control::changes::numbers::filter(&search, cx.value("account"))?;
     let numbers: Vec<E164> =
-        view.tables().find_numbers(&filter, None).take(CHANGES_MAX + 1).map(|row| row.number).collect();
-    if numbers.len() > CHANGES_MAX {
+        view.tables().find_numbers(&filter, None).take(MAX_ROW_CHANGES_PER_REQUEST + 1).map(|row| row.number).collect();
+    if numbers.len() > MAX_ROW_CHANGES_PER_REQUEST {
         return Err(Problem::new(422, "more than 1,000 numbers match").hint("narrow the search, or import a file"));
     }
     Ok(numbers)
@@ -110,14 +110,14 @@ fn settings(cx: &Cx, action: NumberAction, account: Option<&str>) -> Markup {
         NumberAction::Assign => {
             html! { (customer()) (Field::destination(cx, "to", &name("to"), account).required()) (label()) }
         }
-        NumberAction::Reserve => html! { (customer()) (until("Reserved until", RESERVATION_DAYS)) },
-        NumberAction::Release => html! { (until("Quarantined until", QUARANTINE_DAYS)) },
+        NumberAction::Reserve => html! { (customer()) (until("Reserved until", DEFAULT_DID_RESERVATION_DAYS)) },
+        NumberAction::Release => html! { (until("Quarantined until", DEFAULT_DID_QUARANTINE_DAYS)) },
         NumberAction::Edit => {
-            let removable = std::iter::once(&"label").chain(&DESTINATION_FIELDS[1..]).map(|key| (*key, name(key)));
+            let removable = std::iter::once(&"label").chain(&DID_DESTINATION_FIELDS[1..]).map(|key| (*key, name(key)));
             let removable = std::iter::once(("", "Nothing".to_owned())).chain(removable);
             html! {
                 (label())
-                @for key in DESTINATION_FIELDS { (Field::destination(cx, key, &name(key), account)) }
+                @for key in DID_DESTINATION_FIELDS { (Field::destination(cx, key, &name(key), account)) }
                 (Field::select(cx, "remove", "Remove", removable))
             }
         }
@@ -132,7 +132,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let posted = |key: &str| cx.posted(key).and(cx.value(key));
     let mut values = Vec::from(["account", "label"].map(|key| (key, posted(key).map(str::to_owned))));
     values.push(("until", cx.time("until")?.map(api::show_time)));
-    for key in DESTINATION_FIELDS {
+    for key in DID_DESTINATION_FIELDS {
         values.push((key, cx.destination(key)?));
     }
     row.extend(values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Value::from(value?)))));

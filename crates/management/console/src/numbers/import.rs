@@ -1,14 +1,14 @@
 //! Imports a file of DIDs, into stock or into service.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply, importing};
 use api::{Imported, Problem};
 use control::ImportTarget;
-use importer::{ImportOptions, NumberOptions};
+use importer::{DidImportOptions, ImportOptions};
 use maud::html;
 use schema::Destination;
-use schema::resource::EditPermissions;
+use schema::resource::RiskyEditOptIns;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let uses = [("stock", "Stock, to assign them later"), ("service", "Service, with a customer and destination")];
@@ -35,7 +35,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
 
 pub(super) async fn submit(cx: Cx) -> Reply {
     let to = cx.destination("to")?.map(|to| to.parse::<Destination>()).transpose();
-    let options = NumberOptions {
+    let options = DidImportOptions {
         replace: false,
         account: cx.value("account").map(Into::into),
         to: to.map_err(|error| Problem::parameter("to", error.to_string()))?,
@@ -50,9 +50,9 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     for (option, value) in skipped.map(|header| ("ignore_column", header.trim().to_owned())).chain(mapped) {
         profile.set(option, &value).map_err(|error| Problem::new(400, error.what).hint(error.hint))?;
     }
-    let what = ImportTarget::Numbers(options, EditPermissions::default());
+    let what = ImportTarget::Numbers(options, RiskyEditOptIns::default());
     let draft = importing::run(&cx, what.clone(), profile.clone(), false, None).await?;
-    let by = Review::new(format!("Import {}", cx.file("file")?.name))
+    let by = ConfirmationPage::new(format!("Import {}", cx.file("file")?.name))
         .lines(vec![format!("~ numbers: {}", draft.summary)])
         .warnings(draft.warnings)
         .button("Import")

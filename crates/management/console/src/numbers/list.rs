@@ -2,7 +2,7 @@
 
 use super::{bulk, status_name};
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, row_url, segment, url};
 use api::Scope;
 use maud::{Markup, html};
@@ -10,7 +10,7 @@ use schema::tables::IndexTerm;
 use schema::{E164, Number, NumberStatus, RowKey};
 
 /// The ID of the form that the rows' checkboxes belong to.
-const SELECTION_FORM_ID: &str = "selection";
+const DID_SELECTION_FORM_ID: &str = "selection";
 
 pub(super) async fn show(cx: Cx) -> Reply {
     let (view, search, may_change) = (cx.view(), bulk::search(&cx), cx.may(Scope::Tables));
@@ -64,7 +64,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
 
 fn actions(cx: &Cx) -> Markup {
     html! {
-        form.row id=(SELECTION_FORM_ID) action="/numbers/change" {
+        form.row id=(DID_SELECTION_FORM_ID) action="/numbers/change" {
             @for name in ["q", "status", "account", "for"] {
                 @if let Some(value) = cx.value(name) { (ui::hidden(name, value)) }
             }
@@ -72,7 +72,7 @@ fn actions(cx: &Cx) -> Markup {
                 option value="" { "Ticked numbers" }
                 option value="true" { "All that match" }
             }
-            @for task in &bulk::BULK_ACTIONS[1..] { button.small name="do" value=(task.word) { (task.button) } }
+            @for task in &bulk::DID_BULK_ACTIONS[1..] { button.small name="do" value=(task.word) { (task.button) } }
         }
     }
 }
@@ -81,16 +81,16 @@ fn cells(row: &Number, may_change: bool) -> Vec<Cell> {
     let number = row.number.to_string();
     let first = html! {
         @if may_change {
-            input type="checkbox" name="n" value=(number) form=(SELECTION_FORM_ID) aria-label={ "Select " (number) };
+            input type="checkbox" name="n" value=(number) form=(DID_SELECTION_FORM_ID) aria-label={ "Select " (number) };
             "\u{2002}"
         }
         a href=(row_url(&RowKey::Number(row.number))) { (number) @if row.open_length { "…" } }
     };
     let tone = match row.status {
-        NumberStatus::Active => Tone::Good,
-        NumberStatus::Reserved | NumberStatus::PortingIn => Tone::Info,
-        NumberStatus::Quarantined => Tone::Warn,
-        NumberStatus::Free | NumberStatus::PortedOut => Tone::Neutral,
+        NumberStatus::Active => StatusColour::Good,
+        NumberStatus::Reserved | NumberStatus::PortingIn => StatusColour::Info,
+        NumberStatus::Quarantined => StatusColour::Warn,
+        NumberStatus::Free | NumberStatus::PortedOut => StatusColour::Neutral,
     };
     let customer = |name: &str| Cell::text(name).link(format!("/customers/{}", segment(name)));
     vec![

@@ -3,7 +3,7 @@
 use super::bulk::{entries, numbers_field};
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, row_url, segment, url};
 use api::{Problem, Scope};
 use maud::{Markup, html};
@@ -37,14 +37,14 @@ fn failure<'t>(tables: &'t Tables, order: &PortOrder) -> Option<&'t str> {
     tables.schedules().get(&order.schedule_name()).filter(|_| order.status == PortStatus::Confirmed)?.error.as_deref()
 }
 
-fn status(tables: &Tables, order: &PortOrder) -> (Tone, &'static str) {
+fn status(tables: &Tables, order: &PortOrder) -> (StatusColour, &'static str) {
     match order.status {
-        PortStatus::Requested => (Tone::Warn, "Requested"),
-        PortStatus::Confirmed if failure(tables, order).is_some() => (Tone::Bad, "Overdue"),
-        PortStatus::Confirmed => (Tone::Info, "Confirmed"),
-        PortStatus::Rejected => (Tone::Bad, "Rejected"),
-        PortStatus::Completed => (Tone::Good, "Completed"),
-        PortStatus::Cancelled => (Tone::Neutral, "Cancelled"),
+        PortStatus::Requested => (StatusColour::Warn, "Requested"),
+        PortStatus::Confirmed if failure(tables, order).is_some() => (StatusColour::Bad, "Overdue"),
+        PortStatus::Confirmed => (StatusColour::Info, "Confirmed"),
+        PortStatus::Rejected => (StatusColour::Bad, "Rejected"),
+        PortStatus::Completed => (StatusColour::Good, "Completed"),
+        PortStatus::Cancelled => (StatusColour::Neutral, "Cancelled"),
     }
 }
 
@@ -149,19 +149,19 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let facts: Vec<(&str, Markup)> = facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let body = html! {
         @if let Some(error) = failure(view.tables(), &order).filter(|_| is_staff(&cx)) {
-            (ui::notice(Tone::Bad, format!("The cut-over was not made: {error}.")))
+            (ui::notice(StatusColour::Bad, format!("The cut-over was not made: {error}.")))
         }
         div.card { (ui::facts(&facts)) }
         @if may_change(&cx) && order.is_open() { (steps(&cx, &order)) }
     };
-    let step = |word: &str, label: &str, tone: Tone| ui::action(&cx, cx.url_with(&[("do", word)]), label, tone);
+    let step = |word: &str, label: &str, tone: StatusColour| ui::action(&cx, cx.url_with(&[("do", word)]), label, tone);
     let buttons = html! {
         @if may_change(&cx) {
             (ui::link_button(row_url(&RowKey::Port(order.name.clone())), "Edit"))
-            @if order.status == PortStatus::Rejected { (step("resubmit", "Resubmit", Tone::Neutral)) }
+            @if order.status == PortStatus::Rejected { (step("resubmit", "Resubmit", StatusColour::Neutral)) }
             @if order.is_open() {
-                (step("complete", "Cut over now", Tone::Neutral))
-                (step("cancel", "Cancel order", Tone::Bad))
+                (step("complete", "Cut over now", StatusColour::Neutral))
+                (step("cancel", "Cancel order", StatusColour::Bad))
             }
         }
     };

@@ -84,7 +84,8 @@ fn verify_with(
     }
 }
 
-/// The library knows `Ed25519` (RFC 9864) only as `EdDSA`. If `key` has signed such a token, returns it under that name.
+/// The library knows `Ed25519` (RFC 9864) only as `EdDSA`. If `key` has signed such a token, returns it under that
+/// name.
 fn verify_ed25519(key: &Value, token: &str) -> Option<String> {
     let mut header = part(token, 0).filter(|header| header["alg"] == "Ed25519")?;
     let mut key = key.as_object()?.clone();

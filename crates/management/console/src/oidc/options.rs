@@ -1,6 +1,6 @@
 //! `[http.oidc]` of node.toml, and how it maps a user's claims to a login.
 
-use super::Identity;
+use super::OidcIdentity;
 use api::Role;
 use axum::http::Uri;
 use serde::Deserialize;
@@ -20,7 +20,7 @@ pub struct OidcOptions {
     pub(super) client_id: String,
     /// Its secret. Omit it for a public client.
     /// Type: text. Default: none.
-    pub(super) client_secret: Option<Secret>,
+    pub(super) client_secret: Option<OidcClientSecret>,
     /// The scopes to request besides `openid`. Some providers need `groups`.
     /// Type: list of text. Default: `["email", "profile"]`.
     #[serde(default = "default_scopes")]
@@ -54,16 +54,16 @@ fn default_role_claim() -> String {
 
 #[derive(Clone, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Secret(pub(super) String);
+pub(super) struct OidcClientSecret(pub(super) String);
 
-impl std::fmt::Debug for Secret {
+impl std::fmt::Debug for OidcClientSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Secret")
     }
 }
 
 /// The roles that a provider can grant, in order of precedence.
-const GRANTABLE_ROLES: [Role; 4] = [Role::Admin, Role::Operator, Role::Commercial, Role::Viewer];
+const OIDC_GRANTABLE_ROLES: [Role; 4] = [Role::Admin, Role::Operator, Role::Commercial, Role::Viewer];
 
 impl OidcOptions {
     /// Validates the settings without contacting the provider.
@@ -77,7 +77,7 @@ impl OidcOptions {
             ("http.oidc.issuer", "must end before /.well-known/")
         } else if self.client_id.is_empty() {
             ("http.oidc.client_id", "is empty; copy it from the identity provider")
-        } else if self.roles.keys().any(|name| GRANTABLE_ROLES.iter().all(|role| role.as_str() != name)) {
+        } else if self.roles.keys().any(|name| OIDC_GRANTABLE_ROLES.iter().all(|role| role.as_str() != name)) {
             ("http.oidc.roles", "can have only the keys admin, operator, commercial and viewer")
         } else if self.roles.values().all(Vec::is_empty) {
             ("http.oidc.roles", "grants no role; write for example { admin = [\"tandem-admins\"] }")
@@ -107,7 +107,7 @@ impl OidcOptions {
     }
 
     /// The user that verified claims describe.
-    pub(super) fn identity(&self, claims: &Value) -> Result<Identity, String> {
+    pub(super) fn identity(&self, claims: &Value) -> Result<OidcIdentity, String> {
         let text = |name: &str| {
             let value = claim(claims, name).as_str().filter(|value| !value.is_empty());
             value.ok_or_else(|| format!("the identity provider has sent no claim `{name}`"))
@@ -133,8 +133,8 @@ impl OidcOptions {
             ));
         }
         let granting = |role: Role| self.roles.get(role.as_str()).into_iter().flatten();
-        let role = GRANTABLE_ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
-        Ok(Identity { subject: format!("{} {}", self.issuer, text("sub")?), name, role })
+        let role = OIDC_GRANTABLE_ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
+        Ok(OidcIdentity { subject: format!("{} {}", self.issuer, text("sub")?), name, role })
     }
 }
 

@@ -2,9 +2,9 @@
 
 use super::snapshots::{self, known};
 use super::snippets::{account_url, moment, trunk_url};
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Ban, Listing, Registration, RejectedSource, Scope};
 use maud::{Markup, html};
@@ -19,7 +19,7 @@ fn account(name: Option<&str>) -> Cell {
 
 /// A cell with a button, for those who may end calls.
 fn button(cx: &Cx, url: &str, label: &str) -> Cell {
-    Cell::markup("", html! { @if cx.may(Scope::Calls) { (ui::action(cx, url, label, Tone::Neutral)) } })
+    Cell::markup("", html! { @if cx.may(Scope::Calls) { (ui::action(cx, url, label, StatusColour::Neutral)) } })
 }
 
 pub(super) async fn registrations(cx: Cx) -> Reply {
@@ -67,7 +67,7 @@ pub(super) async fn registrations(cx: Cx) -> Reply {
 pub(super) async fn unregister(cx: Cx) -> Reply {
     let name = cx.required("name")?;
     let lines = vec![format!("- all contacts of {name}, until they register again")];
-    Review::new(format!("Remove the registration of {name}"))
+    ConfirmationPage::new(format!("Remove the registration of {name}"))
         .lines(lines)
         .button("Remove")
         .without_comment()
@@ -87,7 +87,7 @@ pub(super) async fn rejections(cx: Cx) -> Reply {
     let rejections = known(reading.as_ref()).map(|customers| &customers.rejections);
     let row = |source: &RejectedSource| {
         let address =
-            html! { span.mono { (source.address) } @if source.banned { " " (ui::badge(Tone::Bad, "Banned")) } };
+            html! { span.mono { (source.address) } @if source.banned { " " (ui::badge(StatusColour::Bad, "Banned")) } };
         let known = source.trunk.as_ref().map(|trunk| Cell::text(trunk).link(trunk_url(trunk)));
         vec![
             Cell::markup(&source.address, address),
@@ -137,7 +137,7 @@ fn bans(cx: &Cx) -> Result<Markup, EarlyReturn> {
 
 pub(super) async fn lift_ban(cx: Cx) -> Reply {
     let subject = cx.required("subject")?;
-    Review::new(format!("Lift the ban of {subject}"))
+    ConfirmationPage::new(format!("Lift the ban of {subject}"))
         .lines(vec![format!("- ban of {subject}, on all nodes")])
         .button("Lift")
         .without_comment()

@@ -3,12 +3,12 @@
 use super::issue::{HealthIssue, Severity};
 use super::snippets::trunk_url;
 use crate::change::Change;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply, url};
 use api::{Problem, Scope};
 use maud::{Markup, html};
 use schema::Trunk;
-use schema::resource::AddressVerdict;
+use schema::resource::SourceAddressApproval;
 
 /// A notice for each trunk whose customer waits for a decision.
 pub(super) fn troubles(cx: &Cx) -> Vec<HealthIssue> {
@@ -28,10 +28,10 @@ pub(super) fn card(cx: &Cx, trunk: &Trunk) -> Markup {
         @for one in &addresses {
             div.row {
                 code { (one.address) }
-                (ui::badge(Tone::Neutral, one.state.as_str()))
+                (ui::badge(StatusColour::Neutral, one.state.as_str()))
                 @if cx.may(Scope::Tables) {
-                    (ui::action(cx, to("approve", &one.address), "Approve", Tone::Info))
-                    (ui::action(cx, to("reject", &one.address), "Reject", Tone::Bad))
+                    (ui::action(cx, to("approve", &one.address), "Approve", StatusColour::Info))
+                    (ui::action(cx, to("reject", &one.address), "Reject", StatusColour::Bad))
                 }
             }
         }
@@ -40,20 +40,20 @@ pub(super) fn card(cx: &Cx, trunk: &Trunk) -> Markup {
 }
 
 pub(super) async fn approve(cx: Cx) -> Reply {
-    decide(cx, AddressVerdict::Approve, ("Approve", "approved")).await
+    decide(cx, SourceAddressApproval::Approve, ("Approve", "approved")).await
 }
 
 pub(super) async fn reject(cx: Cx) -> Reply {
-    decide(cx, AddressVerdict::Reject, ("Reject", "rejected")).await
+    decide(cx, SourceAddressApproval::Reject, ("Reject", "rejected")).await
 }
 
-async fn decide(cx: Cx, decision: AddressVerdict, (verb, done): (&str, &str)) -> Reply {
+async fn decide(cx: Cx, decision: SourceAddressApproval, (verb, done): (&str, &str)) -> Reply {
     let (name, address, view) = (cx.param("name"), cx.required("address")?, cx.view());
     let edit = view.tables().decide_sources(name, &[address], decision).map_err(|all| Problem::of_refusals(&all))?;
     let other = address.parse().ok().and_then(|block| view.tables().other_trunk_at(view.trunk(name)?, &block));
     let effect = html! {
-        @if let Some(other) = other { (ui::notice(Tone::Warn, format!("Trunk {} also uses this address.", other.name))) }
-        @if decision == AddressVerdict::Approve { p { "Calls from this address will count as the trunk's, also from unknown devices." } }
+        @if let Some(other) = other { (ui::notice(StatusColour::Warn, format!("Trunk {} also uses this address.", other.name))) }
+        @if decision == SourceAddressApproval::Approve { p { "Calls from this address will count as the trunk's, also from unknown devices." } }
     };
     Change::new(format!("{verb} {address} for {name}")).edit(edit).effect(effect).commit(&cx).await?;
     cx.redirect(trunk_url(name), &format!("{address} is {done}."))

@@ -4,11 +4,11 @@
 
 use super::recording;
 use super::snapshots;
-use super::snippets::{DASH, account_url, call_url, counted, figure, trunk_link};
+use super::snippets::{UNKNOWN_VALUE_DASH, account_url, call_url, counted, figure, trunk_link};
 use super::summary;
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::chart::{float, ladder};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply, url};
 use api::{CallQuery, Problem, Scope};
 use cdr::{Cdr, Column, Filter, Search};
@@ -16,9 +16,9 @@ use control::cdr_search;
 use maud::{Markup, html};
 
 /// The most attempts that are shown.
-const MAX_SHOWN_ATTEMPTS: usize = 50;
+const MAX_SHOWN_CALL_ATTEMPTS: usize = 50;
 /// For how long after its end a call's page waits for its CDR, in milliseconds.
-const CDR_DELAY_MS: u64 = 30_000;
+const CALL_PAGE_CDR_WAIT_MS: u64 = 30_000;
 
 /// The columns of a call's CDR that its trace knows.
 pub(super) fn as_cdr(call: &api::Call) -> Cdr {
@@ -58,7 +58,7 @@ async fn trace(cx: &Cx) -> Result<Option<api::Call>, Problem> {
 fn attempts(cx: &Cx) -> Result<Vec<Cdr>, Problem> {
     let (store, id) = (snapshots::store(cx.control())?, cx.param("id"));
     let filter = Filter { call_id: Some(id.to_owned()), ..Filter::default() };
-    let page = cx.blocking(|| store.search(&Search { filter, limit: MAX_SHOWN_ATTEMPTS, ..Search::default() }));
+    let page = cx.blocking(|| store.search(&Search { filter, limit: MAX_SHOWN_CALL_ATTEMPTS, ..Search::default() }));
     let mut rows = page.map_err(cdr_search::problem)?.rows;
     // A caller can choose a SIP Call-ID that equals another call's ID.
     rows.retain(|row| row.get(Column::CallId) == id);
@@ -79,7 +79,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     };
     let live = call.filter(|call| call.ended.is_none() && !last.is_final());
     let (tone, line) =
-        live.map_or_else(|| summary::of_ended(earlier, &last), |call| (Tone::Info, summary::of_live(call)));
+        live.map_or_else(|| summary::of_ended(earlier, &last), |call| (StatusColour::Info, summary::of_live(call)));
     let steps = call.map_or(&[][..], |call| &call.ladder);
     // The page no longer refreshes once it has the final CDR, so the player is not interrupted.
     let is_recorded = last.is_final() && !last.get(Column::Recording).is_empty();
@@ -108,10 +108,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
             (ui::link_button(format!("{}/pcap", call_url(id)), "Download pcap"))
         }
         @if live.is_some() && cx.may(Scope::Calls) {
-            (ui::action(&cx, format!("{}/hangup", call_url(id)), "Hang up", Tone::Bad))
+            (ui::action(&cx, format!("{}/hangup", call_url(id)), "Hang up", StatusColour::Bad))
         }
     };
-    let awaits_cdr = !last.is_final() && api::now().0.saturating_sub(last.ended().0) < CDR_DELAY_MS;
+    let awaits_cdr = !last.is_final() && api::now().0.saturating_sub(last.ended().0) < CALL_PAGE_CDR_WAIT_MS;
     let title = format!("Call to {}", last.get(Column::CalledIn));
     // The region stays, so that its last refresh can show the result and end the refreshing.
     let seconds = (live.is_some() || awaits_cdr).then_some(2);
@@ -168,7 +168,7 @@ fn routing(cx: &Cx, steps: &[api::TraceStep], earlier: &[Cdr], last: &Cdr) -> Ma
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
-                    @if !row.is_answered() && !summary::GENERIC_REASONS.contains(&row.get(Column::Reason)) {
+                    @if !row.is_answered() && !summary::GENERIC_CDR_REASONS.contains(&row.get(Column::Reason)) {
                         p { (ui::capitalised(row.get(Column::Reason))) }
                     }
                 }
@@ -234,7 +234,7 @@ fn price(last: &Cdr) -> Markup {
     let profit = html! {
         @if let Some(profit) = last.amount(Column::Profit) {
             strong { (profit.to_string()) " " (last.get(Column::Currency)) } " "
-            @if profit.0 < 0 { (ui::badge(Tone::Bad, "Loss")) }
+            @if profit.0 < 0 { (ui::badge(StatusColour::Bad, "Loss")) }
         }
     };
     let others = html! {
@@ -278,9 +278,9 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
     let rated = |mos: f64, rest: String| {
         let (tone, word) = match mos {
             ..1.0 => return html! { (rest) },
-            ..3.1 => (Tone::Bad, "Poor"),
-            ..3.8 => (Tone::Warn, "Fair"),
-            _ => (Tone::Good, "Good"),
+            ..3.1 => (StatusColour::Bad, "Poor"),
+            ..3.8 => (StatusColour::Warn, "Fair"),
+            _ => (StatusColour::Good, "Good"),
         };
         html! { "MOS " (figure(Some(mos), 1, " ")) (ui::badge(tone, word)) small.under { (rest) } }
     };
@@ -290,13 +290,14 @@ fn audio(media: &[api::MediaSide], last: &Cdr) -> Markup {
             format!("{}, {loss:.1} % lost, jitter {:.1}\u{a0}ms", counted(side.packets, "packet"), side.jitter_ms);
         rest.extend(side.downstream_loss_percent.map(|loss| format!(", {loss:.1} % lost towards it")));
         rest.extend(side.round_trip_ms.map(|ms| format!(", round trip {ms:.0}\u{a0}ms")));
-        let value = if side.packets == 0 { ui::badge(Tone::Bad, "No audio received") } else { rated(side.mos, rest) };
+        let value =
+            if side.packets == 0 { ui::badge(StatusColour::Bad, "No audio received") } else { rated(side.mos, rest) };
         (if side.side == "caller" { "From the caller" } else { "From the callee" }, value)
     };
     let (loss, jitter) = (last.get(Column::LossPercent), last.get(Column::JitterMs));
     let worse = last.get(Column::Mos).parse().ok().filter(|_| media.is_empty());
     let worse = worse.map(|mos| ("Worse leg", rated(mos, format!("{loss} % lost, jitter {jitter} ms"))));
-    let codec = Some(last.get(Column::Codec)).filter(|codec| !codec.is_empty()).unwrap_or(DASH);
+    let codec = Some(last.get(Column::Codec)).filter(|codec| !codec.is_empty()).unwrap_or(UNKNOWN_VALUE_DASH);
     let silent = html! {
         @if let Some(ms) = last.integer(Column::SilentMs) { (ui::duration(ms)) " (" (last.get(Column::SilentSide)) ")" }
     };
@@ -318,7 +319,7 @@ pub(super) async fn pcap(cx: Cx) -> Reply {
 
 pub(super) async fn hangup(cx: Cx) -> Reply {
     let id = cx.param("id");
-    Review::new("Hang up this call")
+    ConfirmationPage::new("Hang up this call")
         .lines(vec![format!("end call {id}")])
         .button("Hang up")
         .without_comment()

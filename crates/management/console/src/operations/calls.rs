@@ -1,10 +1,10 @@
 //! The search in past calls, and the list of live ones.
 
-use super::snapshots::{self, MAX_LIVE_CALLS};
+use super::snapshots::{self, MAX_LIVE_CALLS_PER_SNAPSHOT};
 use super::snippets::{call_url, clock, counted, moment};
 use super::summary;
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{CdrSearch, Problem, show_time};
 use cdr::{Cdr, Column as Of};
@@ -15,7 +15,7 @@ use maud::{Markup, html};
 const CDRS_PER_PAGE: usize = 50;
 
 /// The conditions that links from other pages may add, with their labels.
-const EXTRA_FILTERS: [(&str, &str); 8] = [
+const EXTRA_CALL_SEARCH_FILTERS: [(&str, &str); 8] = [
     ("charged_to", "Paid by"),
     ("vendor", "Vendor"),
     ("ingress_trunk", "From trunk"),
@@ -26,7 +26,7 @@ const EXTRA_FILTERS: [(&str, &str); 8] = [
     ("sip_code", "SIP code"),
 ];
 
-const OUTCOMES: [(&str, &str); 4] =
+const CALL_OUTCOME_CHOICES: [(&str, &str); 4] =
     [("", "Any"), ("failed", "Not answered"), ("answered", "Answered"), ("attempts", "Every attempt")];
 
 /// Whether a search text is Tandem's call ID or a SIP Call-ID, and not a number or a user name.
@@ -87,11 +87,12 @@ fn party_fields(cx: &Cx) -> Markup {
 }
 
 fn search_form(cx: &Cx) -> Markup {
-    let further = || EXTRA_FILTERS.into_iter().filter_map(|(name, label)| Some((name, label, cx.value(name)?)));
+    let further =
+        || EXTRA_CALL_SEARCH_FILTERS.into_iter().filter_map(|(name, label)| Some((name, label, cx.value(name)?)));
     let fields = html! {
         (Field::text(cx, "number", "Number or Call-ID").placeholder("946000 or +4420*"))
         (party_fields(cx))
-        (Field::select(cx, "outcome", "Outcome", OUTCOMES))
+        (Field::select(cx, "outcome", "Outcome", CALL_OUTCOME_CHOICES))
         (Field::datetime(cx, "since", "Since"))
         (Field::datetime(cx, "until", "Until"))
         @for (name, _, value) in further() { (ui::hidden(name, value)) }
@@ -161,7 +162,7 @@ fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, EarlyReturn> {
         .render(cx, page.cdrs.iter().map(Cdr::from_map).map(row))?;
     Ok(html! {
         @if let Some(after) = &page.incomplete_after {
-            (ui::notice(Tone::Warn, html! {
+            (ui::notice(StatusColour::Warn, html! {
                 "Calls that ended after " (clock(cx, moment(after)))
                 " may be missing, because a node has not delivered its CDRs."
             }))
@@ -180,7 +181,7 @@ async fn matching_live(cx: &Cx) -> Markup {
     let matches = |call: &&api::Call| call.id == number || filter.matches(&super::call::as_cdr(call));
     html! {
         @for call in live.calls.iter().filter(matches).take(5) {
-            (ui::notice(Tone::Info, html! {
+            (ui::notice(StatusColour::Info, html! {
                 a href=(call_url(&call.id)) { "Live now: " (call.caller) " to " (call.called) } ". "
                 (summary::of_live(call))
             }))
@@ -191,7 +192,7 @@ async fn matching_live(cx: &Cx) -> Markup {
 pub(super) async fn live(cx: Cx) -> Reply {
     let live = snapshots::calls(&cx, cx.value("account"), cx.value("trunk")).await?;
     let row = |call: &api::Call| {
-        let tone = if call.answered.is_some() { Tone::Good } else { Tone::Info };
+        let tone = if call.answered.is_some() { StatusColour::Good } else { StatusColour::Info };
         let seconds = call.setup_seconds.unwrap_or(call.seconds);
         vec![
             Cell::mono(&call.caller),
@@ -223,8 +224,8 @@ pub(super) async fn live(cx: Cx) -> Reply {
     let notices = html! {
         (ui::missing(&live.missing))
         @if live.more {
-            (ui::notice(Tone::Info, html! {
-                "Only " (counted(MAX_LIVE_CALLS, "call")) " are listed. Choose an account or a trunk to see its calls."
+            (ui::notice(StatusColour::Info, html! {
+                "Only " (counted(MAX_LIVE_CALLS_PER_SNAPSHOT, "call")) " are listed. Choose an account or a trunk to see its calls."
             }))
         }
     };

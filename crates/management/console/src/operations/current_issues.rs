@@ -2,11 +2,11 @@
 
 use super::issue::{HealthIssue, Severity};
 use super::quality;
-use super::snapshots::CustomerSnapshot;
+use super::snapshots::CustomerIssuesSnapshot;
 use super::snippets::{account_url, clock, counted, moment, spending_url, trunk_url};
 use super::status::ClusterSnapshot;
 use crate::{Cx, ui, url};
-use control::reports::degradation::{Degradation, Survey};
+use control::reports::degradation::{CallQualitySurvey, Degradation};
 use routing::view::pool_of;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +17,8 @@ const REJECTION_MAX_AGE_MS: u64 = 600_000;
 pub(super) fn all(
     cx: &Cx,
     status: &ClusterSnapshot,
-    survey: Option<&Survey>,
-    customers: Option<&CustomerSnapshot>,
+    survey: Option<&CallQualitySurvey>,
+    customers: Option<&CustomerIssuesSnapshot>,
     findings: Option<&api::Findings>,
 ) -> Vec<HealthIssue> {
     let is_current =
@@ -144,7 +144,7 @@ pub(super) fn of_trunk(cx: &Cx, trunk: &api::Trunk) -> Vec<HealthIssue> {
     all
 }
 
-fn of_customers(cx: &Cx, CustomerSnapshot { accounts, rejections }: &CustomerSnapshot) -> Vec<HealthIssue> {
+fn of_customers(cx: &Cx, CustomerIssuesSnapshot { accounts, rejections }: &CustomerIssuesSnapshot) -> Vec<HealthIssue> {
     let (mut all, view) = (Vec::new(), cx.view());
     for account in accounts {
         let trouble = |severity, state: &str, detail: String| {

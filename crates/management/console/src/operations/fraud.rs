@@ -1,13 +1,13 @@
 //! Fraud while the calls are up: incidents, what each account spends now, and the ways to stop it.
 
-use super::snapshots::{self, MAX_LIVE_CALLS, Spending};
+use super::snapshots::{self, LiveCallSpending, MAX_LIVE_CALLS_PER_SNAPSHOT};
 use super::snippets::{account_url, clock, counted, moment, money, rounded, spending_url};
-use crate::change::{Change, Review};
+use crate::change::{Change, ConfirmationPage};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Incident, IncidentFilter, Problem, Scope};
-use control::billing::exposure::Exposure;
+use control::billing::exposure::FraudExposure;
 use control::{billing::incidents, changes::operations};
 use ledger::credit::Money;
 use maud::{Markup, html};
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The actions that stop an incident's calls, with what each does.
-const STOP_ACTIONS: [(&str, &str); 2] = [("block", "reject new calls"), ("hangup", "end the live calls")];
+const FRAUD_STOP_ACTIONS: [(&str, &str); 2] = [("block", "reject new calls"), ("hangup", "end the live calls")];
 /// The most incidents that are listed.
 const MAX_LISTED_INCIDENTS: usize = 200;
 
@@ -27,7 +27,7 @@ fn is_active(incident: &Incident, action: &str) -> bool {
 
 /// Whether an incident's calls are both blocked and ended.
 pub(super) fn is_stopped(incident: &Incident) -> bool {
-    STOP_ACTIONS.iter().all(|(action, _)| is_active(incident, action))
+    FRAUD_STOP_ACTIONS.iter().all(|(action, _)| is_active(incident, action))
 }
 
 fn destinations(incident: &Incident) -> String {
@@ -60,8 +60,8 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                 @let path = format!("/fraud/incidents/{}", incident.id);
                 li {
                     span {
-                        @if is_stopped(incident) { (ui::badge(Tone::Info, "Stopped")) }
-                        @else { (ui::badge(Tone::Bad, "Open")) }
+                        @if is_stopped(incident) { (ui::badge(StatusColour::Info, "Stopped")) }
+                        @else { (ui::badge(StatusColour::Bad, "Open")) }
                     }
                     div {
                         strong {
@@ -83,9 +83,9 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
                     @if cx.may(Scope::Tables) {
                         div.row {
                             @if !is_stopped(incident) {
-                                (ui::action(cx, format!("{path}/stop"), "Stop these calls", Tone::Bad))
+                                (ui::action(cx, format!("{path}/stop"), "Stop these calls", StatusColour::Bad))
                             }
-                            (ui::action(cx, format!("{path}/close"), "Close", Tone::Neutral))
+                            (ui::action(cx, format!("{path}/close"), "Close", StatusColour::Neutral))
                         }
                     }
                 }
@@ -96,23 +96,23 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
 
 /// The sums of an account's exposures.
 #[derive(Default)]
-struct ExposureTotals<'s> {
+struct FraudExposureTotals<'s> {
     calls: u64,
     high_risk: u64,
     per_minute: Money,
     /// The riskiest, or else the dearest, destination.
-    top: Option<&'s Exposure>,
+    top: Option<&'s FraudExposure>,
 }
 
-impl ExposureTotals<'_> {
-    const fn tone(&self) -> Tone {
-        if self.high_risk > 0 { Tone::Bad } else { Tone::Neutral }
+impl FraudExposureTotals<'_> {
+    const fn tone(&self) -> StatusColour {
+        if self.high_risk > 0 { StatusColour::Bad } else { StatusColour::Neutral }
     }
 }
 
-fn by_account(spending: &Spending) -> BTreeMap<&str, ExposureTotals<'_>> {
-    let mut all: BTreeMap<&str, ExposureTotals<'_>> =
-        spending.running.keys().map(|name| (&**name, ExposureTotals::default())).collect();
+fn by_account(spending: &LiveCallSpending) -> BTreeMap<&str, FraudExposureTotals<'_>> {
+    let mut all: BTreeMap<&str, FraudExposureTotals<'_>> =
+        spending.running.keys().map(|name| (&**name, FraudExposureTotals::default())).collect();
     for exposure in &spending.exposures {
         let sums = all.entry(&exposure.account).or_default();
         sums.calls += exposure.calls;
@@ -123,7 +123,7 @@ fn by_account(spending: &Spending) -> BTreeMap<&str, ExposureTotals<'_>> {
     all
 }
 
-fn place(exposure: &Exposure) -> String {
+fn place(exposure: &FraudExposure) -> String {
     format!("+{} {}", exposure.prefix, exposure.destination).trim_end().to_owned()
 }
 
@@ -131,12 +131,12 @@ fn amount(amount: Money, currency: Currency) -> Cell {
     Cell::number(rounded(amount)).unit(currency)
 }
 
-fn caveats(spending: &Spending) -> Markup {
+fn caveats(spending: &LiveCallSpending) -> Markup {
     let sample = format!(
         "Calls and prices per minute are those of a sample of {}. The cost so far is that of all.",
-        counted(MAX_LIVE_CALLS, "call")
+        counted(MAX_LIVE_CALLS_PER_SNAPSHOT, "call")
     );
-    html! { (ui::missing(&spending.missing)) @if spending.is_sample { (ui::notice(Tone::Info, sample)) } }
+    html! { (ui::missing(&spending.missing)) @if spending.is_sample { (ui::notice(StatusColour::Info, sample)) } }
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {
@@ -144,7 +144,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let running = |name: &str| spending.running.get(name).copied().unwrap_or_default();
     let mut accounts: Vec<_> = by_account(&spending).into_iter().collect();
     accounts.sort_by_key(|(name, sums)| Reverse((sums.high_risk, running(name))));
-    let row = |(name, sums): (&str, ExposureTotals<'_>)| {
+    let row = |(name, sums): (&str, FraudExposureTotals<'_>)| {
         let currency = view.account(name)?.currency;
         Some(vec![
             Cell::text(name).link(spending_url(name)),
@@ -209,16 +209,17 @@ pub(super) async fn account(cx: Cx) -> Reply {
     let (name, currency, path) = (&*account.name, account.currency, spending_url(&account.name));
     let spending = snapshots::spending(&cx, Some(name)).await?;
     let sums = by_account(&spending).remove(name).unwrap_or_default();
-    let row = |exposure: &Exposure| {
+    let row = |exposure: &FraudExposure| {
         let hangup = url(&format!("{path}/hangup"), &[("prefix", &format!("+{}", exposure.prefix))]);
-        let shown = html! { (place(exposure)) @if exposure.is_high_risk { " " (ui::badge(Tone::Bad, "High-risk")) } };
+        let shown =
+            html! { (place(exposure)) @if exposure.is_high_risk { " " (ui::badge(StatusColour::Bad, "High-risk")) } };
         vec![
             Cell::markup(place(exposure), shown),
             Cell::count(exposure.calls),
             amount(exposure.per_minute, currency),
             Cell::markup(
                 "",
-                html! { @if cx.may(Scope::Calls) { (ui::action(&cx, &hangup, "Hang up", Tone::Neutral)) } },
+                html! { @if cx.may(Scope::Calls) { (ui::action(&cx, &hangup, "Hang up", StatusColour::Neutral)) } },
             ),
         ]
     };
@@ -238,22 +239,22 @@ pub(super) async fn account(cx: Cx) -> Reply {
     let running = spending.running.get(name).copied().unwrap_or_default();
     let live = counted(sums.calls, "live call");
     let state = html! {
-        @if account.suspended { (ui::notice(Tone::Warn, "This account is suspended. Only its emergency calls pass.")) }
+        @if account.suspended { (ui::notice(StatusColour::Warn, "This account is suspended. Only its emergency calls pass.")) }
         (caveats(&spending))
         (ui::stats(html! {
             (ui::stat("High-risk calls", ui::count(sums.high_risk), format!("of {live}"), sums.tone()))
-            (ui::stat("Per minute", money(sums.per_minute, currency), "for the answered calls", Tone::Neutral))
-            (ui::stat("Cost so far", money(running, currency), "of the live calls", Tone::Neutral))
-            (ui::stat("Spent today", money(today, currency), "on ended calls", Tone::Neutral))
+            (ui::stat("Per minute", money(sums.per_minute, currency), "for the answered calls", StatusColour::Neutral))
+            (ui::stat("Cost so far", money(running, currency), "of the live calls", StatusColour::Neutral))
+            (ui::stat("Spent today", money(today, currency), "on ended calls", StatusColour::Neutral))
         }))
         (ui::card("Open incidents", open_incidents(&cx, Some(name))))
     };
     let actions = html! {
         (ui::link_button(account_url(name), "Account"))
         @if cx.may(Scope::Tables) && account.suspended {
-            (ui::action(&cx, format!("{path}/resume"), "Resume account", Tone::Info))
+            (ui::action(&cx, format!("{path}/resume"), "Resume account", StatusColour::Info))
         } @else if cx.may(Scope::Tables) {
-            (ui::action(&cx, format!("{path}/suspend"), "Suspend account", Tone::Bad))
+            (ui::action(&cx, format!("{path}/suspend"), "Suspend account", StatusColour::Bad))
         }
     };
     let calls = ui::link_button(url("/live", &[("account", name)]), "List the calls");
@@ -269,15 +270,15 @@ pub(super) async fn stop(cx: Cx) -> Reply {
     let incident = incident(&cx)?;
     let Incident { id, account, .. } = &incident;
     // The destinations are not among the lines, because they grow while the thief dials.
-    let lines = STOP_ACTIONS.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
+    let lines = FRAUD_STOP_ACTIONS.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
     let effect = html! { p { "The destinations are " (destinations(&incident)) ", and all other high-risk ones." } };
-    Review::new(format!("Stop the fraud at {account}"))
+    ConfirmationPage::new(format!("Stop the fraud at {account}"))
         .lines(lines.into())
         .effect(effect)
         .button("Block and hang up")
         .without_comment()
         .confirm(&cx)?;
-    for (action, _) in STOP_ACTIONS {
+    for (action, _) in FRAUD_STOP_ACTIONS {
         incidents::take(cx.tables(), *id, action, cx.principal()).await?;
     }
     cx.audit(format!("stopped fraud incident {id} at {account}"));
@@ -292,7 +293,7 @@ pub(super) async fn close(cx: Cx) -> Reply {
     let warning =
         "For an hour, the same limit or any detector opens no new incident for this account. Lock the thief out first.";
     let lines = vec![format!("close incident {id}, and lift its blocks")];
-    Review::new(format!("Close the incident at {account}"))
+    ConfirmationPage::new(format!("Close the incident at {account}"))
         .lines(lines)
         .warnings(vec![warning.to_owned()])
         .button("Close the incident")
@@ -312,7 +313,7 @@ pub(super) async fn hangup(cx: Cx) -> Reply {
     let (name, prefix) = (named(&cx)?.name.to_string(), cx.required("prefix")?.to_owned());
     let warning = "New calls still pass. To reject them too, suspend the account.".to_owned();
     let lines = vec![format!("end all calls of {name} to numbers that begin with {prefix}")];
-    Review::new(format!("Hang up calls of {name}"))
+    ConfirmationPage::new(format!("Hang up calls of {name}"))
         .lines(lines.clone())
         .warnings(vec![warning])
         .button("Hang up")
@@ -333,7 +334,7 @@ pub(super) async fn suspend(cx: Cx) -> Reply {
     let (name, hangup) = (named(&cx)?.name.to_string(), cx.may(Scope::Calls));
     let mut lines = vec![format!("~ account {name}: reject all calls from and to it, except emergency calls")];
     lines.extend(hangup.then(|| format!("end all live calls of {name}, except emergency calls")));
-    let by = Review::new(format!("Suspend {name}")).lines(lines).button("Suspend").confirm(&cx)?;
+    let by = ConfirmationPage::new(format!("Suspend {name}")).lines(lines).button("Suspend").confirm(&cx)?;
     let done = operations::suspend(cx.tables(), cx.control(), by.into(), &name, hangup).await?;
     cx.redirect(
         origin(&cx, &name),

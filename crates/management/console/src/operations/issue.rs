@@ -1,8 +1,8 @@
 //! One thing that needs attention, and how a list of them looks.
 
 use crate::Cx;
-use crate::chart::{self, Colour};
-use crate::ui::{self, Tone};
+use crate::chart::{self, SeriesColour};
+use crate::ui::{self, StatusColour};
 use maud::{Markup, html};
 
 /// How urgent a trouble is, the most urgent first.
@@ -18,9 +18,9 @@ pub(super) enum Severity {
 impl Severity {
     fn badge(self) -> Markup {
         match self {
-            Self::Critical => ui::badge(Tone::Bad, "Critical"),
-            Self::Warning => ui::badge(Tone::Warn, "Warning"),
-            Self::Notice => ui::badge(Tone::Info, "Notice"),
+            Self::Critical => ui::badge(StatusColour::Bad, "Critical"),
+            Self::Warning => ui::badge(StatusColour::Warn, "Warning"),
+            Self::Notice => ui::badge(StatusColour::Info, "Notice"),
         }
     }
 }
@@ -37,7 +37,7 @@ pub(super) struct HealthIssue {
 /// The course of the figure concerned. It is drawn only if its trouble is shown.
 pub(super) struct Sparkline {
     pub(super) title: &'static str,
-    pub(super) colour: Colour,
+    pub(super) colour: SeriesColour,
     pub(super) values: Vec<Option<f64>>,
 }
 

@@ -4,12 +4,12 @@ use super::snapshots::{self, HOUR_MS};
 use super::snippets::{clock, counted, trunk_url};
 use super::trunks::named;
 use crate::change::Change;
-use crate::chart::{self, Bar, Colour, float};
-use crate::ui::{self, Field, Tone};
+use crate::chart::{self, RankingBar, SeriesColour, float};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::{Problem, show_time};
 use cdr::{Cdr, Filter, Search};
-use control::{RecentCalls, cdr_search};
+use control::{RecentCallsForSimulation, cdr_search};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 use routing::View;
@@ -19,9 +19,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The most attempts that are routed again.
-const MAX_REPLAYED_ATTEMPTS: usize = 1_000;
+const MAX_OUTAGE_PREVIEW_ATTEMPTS: usize = 1_000;
 /// The most customers that the preview names.
-const MAX_LISTED_CUSTOMERS: usize = 6;
+const MAX_OUTAGE_PREVIEW_CUSTOMERS: usize = 6;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let trunk = named(&cx)?;
@@ -67,7 +67,7 @@ fn last_hour(cx: &Cx, trunk: &str) -> Result<cdr::Page, Problem> {
     let since = Some(Wall(api::now().0.saturating_sub(HOUR_MS)));
     let filter = Filter { since, egress_trunk: Some(trunk.to_owned()), ..Filter::default() };
     let store = snapshots::store(cx.control())?;
-    cx.blocking(|| store.search(&Search { filter, limit: MAX_REPLAYED_ATTEMPTS, ..Search::default() }))
+    cx.blocking(|| store.search(&Search { filter, limit: MAX_OUTAGE_PREVIEW_ATTEMPTS, ..Search::default() }))
         .map_err(cdr_search::problem)
 }
 
@@ -76,9 +76,9 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
     let page = match last_hour(cx, trunk) {
         Ok(page) if page.rows.is_empty() => return html! { p { "No call went to " (trunk) " in the last hour." } },
         Ok(page) => page,
-        Err(problem) => return ui::notice(Tone::Warn, format!("The effect is unknown: {}.", problem.error)),
+        Err(problem) => return ui::notice(StatusColour::Warn, format!("The effect is unknown: {}.", problem.error)),
     };
-    let lines = RecentCalls::of_attempts(cx.control(), &page.rows).lines(&cx.view(), after, api::now());
+    let lines = RecentCallsForSimulation::of_attempts(cx.control(), &page.rows).lines(&cx.view(), after, api::now());
     let (refused, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.contains("would be refused"));
     let (losses, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|line| line.contains("below cost"));
     let which = if page.next.is_some() { "The newest" } else { "All" };
@@ -87,10 +87,10 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
             (which) " " (counted(page.rows.len(), "attempt")) " to " (trunk)
             " were routed again without it. Calls of SIP users are left out."
         }
-        @for line in &refused { (ui::notice(Tone::Bad, ui::simulated(line))) }
+        @for line in &refused { (ui::notice(StatusColour::Bad, ui::simulated(line))) }
         ul.lines { @for line in &others { li { (ui::simulated(line)) } } }
         @if !losses.is_empty() {
-            (ui::notice(Tone::Warn, html! { @for line in &losses { p { (ui::simulated(line)) } } }))
+            (ui::notice(StatusColour::Warn, html! { @for line in &losses { p { (ui::simulated(line)) } } }))
         }
         h3 { "Customers affected" }
         (customers(&page.rows))
@@ -105,11 +105,11 @@ fn customers(rows: &[Cdr]) -> Markup {
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    chart::bars(counts.into_iter().take(MAX_LISTED_CUSTOMERS).map(|(name, count)| Bar {
+    chart::bars(counts.into_iter().take(MAX_OUTAGE_PREVIEW_CUSTOMERS).map(|(name, count)| RankingBar {
         label: name.to_owned(),
         href: None,
         value: float(count),
         text: counted(count, "call"),
-        colour: Colour::Series(0),
+        colour: SeriesColour::Series(0),
     }))
 }

@@ -2,20 +2,20 @@
 
 use super::current_issues::{self, is_down};
 use super::issue::{self, HealthIssue};
-use super::snapshots::{self, DayTotals, HOUR_MS, known, shown};
-use super::snippets::{DASH, clock, counted, figure};
+use super::snapshots::{self, HOUR_MS, LastDayCallTotals, known, shown};
+use super::snippets::{UNKNOWN_VALUE_DASH, clock, counted, figure};
 use super::status::ClusterSnapshot;
-use crate::chart::{self, Chart, Colour, float};
-use crate::ui::{self, Tone};
+use crate::chart::{self, Chart, SeriesColour, float};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use cdr::Measures;
-use cdr_reports::{Figures, Side};
-use control::reports::degradation::{FIRST_RECENT_QUARTER, Survey, recent};
+use cdr_reports::{TrafficFigures, TrafficSide};
+use control::reports::degradation::{CallQualitySurvey, LAST_HOUR_FIRST_QUARTER_INDEX, recent};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 
 /// The troubles that are shown before the operator asks for all.
-const MAX_SHOWN_ISSUES: usize = 6;
+const MAX_OVERVIEW_ISSUES: usize = 6;
 
 pub(super) async fn page(cx: Cx) -> Reply {
     let (status, survey, day, customers, findings) = tokio::join!(
@@ -43,7 +43,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Overview", html! { (crate::checklist::while_unused(&cx)) (ui::live("overview", body)) })
 }
 
-fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>) -> Markup {
+fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&CallQualitySurvey>) -> Markup {
     let nodes = &status.cluster.nodes;
     let up = nodes.iter().filter(|node| !is_down(node)).count();
     let sites = current_issues::sites(&status.cluster);
@@ -51,25 +51,33 @@ fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>) -> Markup {
     let calls = ui::count(nodes.iter().filter_map(|node| node.calls).sum());
     let registered = counted(nodes.iter().filter_map(|node| node.registrations).sum::<u64>(), "registration");
     let cps = figure(status.samples.back().and_then(|sample| sample.cps), 1, "");
-    let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
-    let hour = Figures { side: Side::Customer, sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default() };
+    let cps_trend =
+        chart::sparkline("CPS", SeriesColour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
+    let hour = TrafficFigures {
+        side: TrafficSide::Customer,
+        sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default(),
+    };
     let ended = match survey {
         Some(survey) => {
-            format!("{} since {}", counted(hour.attempts(), "call"), clock(cx, survey.quarter(FIRST_RECENT_QUARTER)))
+            format!(
+                "{} since {}",
+                counted(hour.attempts(), "call"),
+                clock(cx, survey.quarter(LAST_HOUR_FIRST_QUARTER_INDEX))
+            )
         }
         None => "CDRs not read yet".to_owned(),
     };
     let pdd = figure(hour.pdd_ms().map(|ms| float(ms) / 1_000.0), 1, " s");
     ui::stats(html! {
-        (ui::stat("Live calls", html! { a href="/live" { (calls) } }, registered, Tone::Neutral))
-        (ui::stat("Calls per second", cps, cps_trend, Tone::Neutral))
-        (ui::stat("ASR", figure(hour.asr(), 0, " %"), ended, Tone::Neutral))
-        (ui::stat("MOS", figure(hour.mos(), 1, ""), format!("PDD {pdd}"), Tone::Neutral))
+        (ui::stat("Live calls", html! { a href="/live" { (calls) } }, registered, StatusColour::Neutral))
+        (ui::stat("Calls per second", cps, cps_trend, StatusColour::Neutral))
+        (ui::stat("ASR", figure(hour.asr(), 0, " %"), ended, StatusColour::Neutral))
+        (ui::stat("MOS", figure(hour.mos(), 1, ""), format!("PDD {pdd}"), StatusColour::Neutral))
         (ui::stat(
             "Nodes up",
             format!("{up} of {}", nodes.len()),
             format!("{sites_up} of {} up", counted(sites.len(), "site")),
-            if up == nodes.len() { Tone::Good } else { Tone::Bad },
+            if up == nodes.len() { StatusColour::Good } else { StatusColour::Bad },
         ))
     })
 }
@@ -82,15 +90,15 @@ fn attention(cx: &Cx, troubles: &[HealthIssue], has_cdrs: bool, has_findings: bo
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
         return ui::empty("Nothing is wrong", format!("Checked: nodes, {checked}."));
     }
-    issue::shortlist(cx, troubles, MAX_SHOWN_ISSUES)
+    issue::shortlist(cx, troubles, MAX_OVERVIEW_ISSUES)
 }
 
 fn sites(cluster: &api::Cluster) -> Markup {
     let state = |node: &api::Member| match &*node.state {
-        _ if is_down(node) => ui::badge(Tone::Bad, "down"),
-        _ if node.uplink_lost => ui::badge(Tone::Bad, "no uplink"),
-        "draining" => ui::badge(Tone::Info, "drained"),
-        state => ui::badge(Tone::Good, state),
+        _ if is_down(node) => ui::badge(StatusColour::Bad, "down"),
+        _ if node.uplink_lost => ui::badge(StatusColour::Bad, "no uplink"),
+        "draining" => ui::badge(StatusColour::Info, "drained"),
+        state => ui::badge(StatusColour::Good, state),
     };
     let place = |node: &api::Member| match node.rtt_ms {
         _ if node.name == cluster.me => ", this node".to_owned(),
@@ -101,13 +109,13 @@ fn sites(cluster: &api::Cluster) -> Markup {
         ul.sites {
             @for (index, (site, nodes)) in current_issues::sites(cluster).into_iter().enumerate() {
                 li {
-                    strong class={ "key " (Colour::Series(index).class()) } { (site) }
+                    strong class={ "key " (SeriesColour::Series(index).class()) } { (site) }
                     ul {
                         @for node in nodes {
                             li {
                                 span { (node.name) small { (node.role) (place(node)) } }
                                 span.num {
-                                    (node.calls.map_or_else(|| DASH.to_owned(), |calls| counted(calls, "call")))
+                                    (node.calls.map_or_else(|| UNKNOWN_VALUE_DASH.to_owned(), |calls| counted(calls, "call")))
                                 }
                                 (state(node))
                             }
@@ -123,16 +131,16 @@ fn live_chart(cx: &Cx, status: &ClusterSnapshot) -> Markup {
     let labels = status.samples.iter().map(|sample| cx.local(sample.at).strftime("%H:%M:%S").to_string()).collect();
     let add = |chart: Chart, (index, site): (usize, &str)| {
         let calls = status.samples.iter().map(|sample| float(sample.calls.get(site).copied().unwrap_or(0)));
-        chart.series(site, Colour::Series(index), calls)
+        chart.series(site, SeriesColour::Series(index), calls)
     };
     let chart =
         current_issues::sites(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
     if status.samples.len() < 2 { chart.columns() } else { chart.areas() }
 }
 
-fn day_chart(cx: &Cx, DayTotals { since, totals }: &DayTotals) -> Markup {
+fn day_chart(cx: &Cx, LastDayCallTotals { since, totals }: &LastDayCallTotals) -> Markup {
     let starts: Vec<Wall> = (0..24).map(|hour| Wall(since.0 + hour * HOUR_MS)).collect();
     let sums = |start: &Wall| totals.groups.iter().find(|group| group.start == Some(*start)).map(|it| it.measures);
     let hours: Vec<Measures> = starts.iter().map(|start| sums(start).unwrap_or_default()).collect();
-    super::quality::outcomes(cx, "Calls per hour", &starts, &hours, Side::Customer)
+    super::quality::outcomes(cx, "Calls per hour", &starts, &hours, TrafficSide::Customer)
 }

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The most keys that are read at a time. A further one replaces the one that was asked for least recently.
-const MAX_POLLED_KEYS: usize = 16;
+const MAX_POLL_CACHE_KEYS: usize = 16;
 /// How many times as long as a reading took the reader then rests, which bounds its share of a CPU.
-const PAUSE_FACTOR: u32 = 20;
+const POLL_PAUSE_FACTOR: u32 = 20;
 
 /// The result of one reading.
 pub(super) type PollResult<T> = Result<Arc<T>, Problem>;
@@ -56,7 +56,7 @@ impl<T: Send + Sync + 'static> PollCache<T> {
         let mut latest = {
             let (mut watches, asked) = (self.0.lock(), Instant::now());
             watches.retain(|_, watch| watch.latest.has_changed().is_ok());
-            if watches.len() >= MAX_POLLED_KEYS && !watches.contains_key(key) {
+            if watches.len() >= MAX_POLL_CACHE_KEYS && !watches.contains_key(key) {
                 let oldest = watches.values().map(|watch| watch.asked).min();
                 watches.retain(|_, watch| Some(watch.asked) != oldest);
             }
@@ -86,7 +86,7 @@ async fn keep_reading<T: Send + Sync + 'static>(
         let Ok(reading) = tokio::task::spawn_blocking(read).await else { return };
         previous = reading.as_ref().ok().cloned();
         publish.send_replace(Some(reading));
-        tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(shortest, longest)).await;
+        tokio::time::sleep((began.elapsed() * POLL_PAUSE_FACTOR).clamp(shortest, longest)).await;
         let mut watches = watches.lock();
         if watches.get(&key).is_some_and(|watch| watch.asked.elapsed() > linger) {
             watches.remove(&key);

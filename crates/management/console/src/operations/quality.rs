@@ -4,25 +4,26 @@ use super::issue::{self, HealthIssue, Severity, Sparkline};
 use super::snapshots::{self, known, shown};
 use super::snippets::{account_url, clock, counted, figure, sip_status, trunk_url};
 use super::summary;
-use crate::chart::{self, Chart, Colour, float};
+use crate::chart::{self, Chart, SeriesColour, float};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply, url};
 use api::Problem;
 use cdr::Measures;
-use cdr_reports::{Figures, Side};
+use cdr_reports::{TrafficFigures, TrafficSide};
 use control::reports::degradation::{
-    Degradation, FIRST_RECENT_QUARTER, SURVEY_QUARTERS, Subject, SubjectKind, Survey, Symptom, Trend, recent,
+    CallQualitySurvey, Degradation, DegradationSymptom, LAST_HOUR_FIRST_QUARTER_INDEX, QUALITY_SURVEY_QUARTER_HOURS,
+    QualitySubject, QualitySubjectKind, QuarterHourTrend, recent,
 };
 use maud::{Markup, html};
 use primitives::clock::Wall;
 
 /// The troubles that are listed above the ranking, unless the user asks for all.
-const MAX_SHOWN_ISSUES: usize = 20;
+const MAX_SHOWN_QUALITY_ISSUES: usize = 20;
 
 /// How a kind of subject is named.
-struct SubjectLabels {
-    kind: SubjectKind,
+struct QualitySubjectLabels {
+    kind: QualitySubjectKind,
     /// In URLs.
     slug: &'static str,
     one: &'static str,
@@ -31,30 +32,30 @@ struct SubjectLabels {
     filter: &'static str,
 }
 
-const SUBJECT_LABELS: [SubjectLabels; 4] = [
-    SubjectLabels {
-        kind: SubjectKind::Account,
+const QUALITY_SUBJECT_LABELS: [QualitySubjectLabels; 4] = [
+    QualitySubjectLabels {
+        kind: QualitySubjectKind::Account,
         slug: "customers",
         one: "Customer",
         many: "Customers",
         filter: "charged_to",
     },
-    SubjectLabels {
-        kind: SubjectKind::Destination,
+    QualitySubjectLabels {
+        kind: QualitySubjectKind::Destination,
         slug: "destinations",
         one: "Destination",
         many: "Destinations",
         filter: "destination",
     },
-    SubjectLabels {
-        kind: SubjectKind::EgressTrunk,
+    QualitySubjectLabels {
+        kind: QualitySubjectKind::EgressTrunk,
         slug: "egress",
         one: "Egress trunk",
         many: "Egress trunks",
         filter: "egress_trunk",
     },
-    SubjectLabels {
-        kind: SubjectKind::IngressTrunk,
+    QualitySubjectLabels {
+        kind: QualitySubjectKind::IngressTrunk,
         slug: "ingress",
         one: "Ingress trunk",
         many: "Ingress trunks",
@@ -62,17 +63,21 @@ const SUBJECT_LABELS: [SubjectLabels; 4] = [
     },
 ];
 
-fn names(kind: SubjectKind) -> &'static SubjectLabels {
-    SUBJECT_LABELS.iter().find(|names| names.kind == kind).expect("every kind has names")
+fn names(kind: QualitySubjectKind) -> &'static QualitySubjectLabels {
+    QUALITY_SUBJECT_LABELS.iter().find(|names| names.kind == kind).expect("every kind has names")
 }
 
 /// The name is a parameter, because a destination's may be any text, even `..`.
-fn subject_url(subject: &Subject) -> String {
+fn subject_url(subject: &QualitySubject) -> String {
     url(&format!("/quality/{}", names(subject.kind).slug), &[("name", &subject.name)])
 }
 
 /// The selected degradations as troubles, the worst first.
-pub(super) fn troubles(cx: &Cx, survey: &Survey, selects: impl Fn(&Degradation) -> bool) -> Vec<HealthIssue> {
+pub(super) fn troubles(
+    cx: &Cx,
+    survey: &CallQualitySurvey,
+    selects: impl Fn(&Degradation) -> bool,
+) -> Vec<HealthIssue> {
     let selected = survey.degradations.iter().filter(|found| selects(found));
     let mut all: Vec<HealthIssue> = selected.map(|found| trouble(cx, survey, found)).collect();
     all.sort_by_key(|trouble| trouble.severity);
@@ -80,11 +85,11 @@ pub(super) fn troubles(cx: &Cx, survey: &Survey, selects: impl Fn(&Degradation) 
 }
 
 /// Whether an operator has already stopped the subject's calls. No good ones will then follow to end its bad period.
-fn is_taken_out(cx: &Cx, Subject { kind, name }: &Subject) -> bool {
+fn is_taken_out(cx: &Cx, QualitySubject { kind, name }: &QualitySubject) -> bool {
     match kind {
-        SubjectKind::Account => cx.view().account(name).is_some_and(|account| account.suspended),
-        SubjectKind::EgressTrunk => cx.view().trunk(name).is_some_and(|trunk| trunk.is_disabled(api::now())),
-        SubjectKind::IngressTrunk | SubjectKind::Destination => false,
+        QualitySubjectKind::Account => cx.view().account(name).is_some_and(|account| account.suspended),
+        QualitySubjectKind::EgressTrunk => cx.view().trunk(name).is_some_and(|trunk| trunk.is_disabled(api::now())),
+        QualitySubjectKind::IngressTrunk | QualitySubjectKind::Destination => false,
     }
 }
 
@@ -94,33 +99,40 @@ pub(super) fn is_blocked(found: &Degradation) -> bool {
 }
 
 /// `from acme`, or `to alpha`.
-fn directed(Subject { kind, name }: &Subject) -> String {
-    format!("{} {name}", if matches!(kind, SubjectKind::Account | SubjectKind::IngressTrunk) { "from" } else { "to" })
+fn directed(QualitySubject { kind, name }: &QualitySubject) -> String {
+    format!(
+        "{} {name}",
+        if matches!(kind, QualitySubjectKind::Account | QualitySubjectKind::IngressTrunk) { "from" } else { "to" }
+    )
 }
 
 /// A sentence on the degradation that explains this one, or on those that this one explains.
-fn related(survey: &Survey, found: &Degradation) -> String {
-    const MAX_LISTED_NAMES: usize = 4;
+fn related(survey: &CallQualitySurvey, found: &Degradation) -> String {
+    const MAX_ALSO_AFFECTED_NAMES: usize = 4;
     let explained = survey.degradations.iter().filter(|other| other.due_to.as_ref() == Some(&found.subject));
     let names: Vec<&str> = explained.map(|other| &*other.subject.name).collect();
     match (&found.due_to, names.len()) {
         (Some(cause), _) => format!(" These are mostly calls {}.", directed(cause)),
         (None, 0) => String::new(),
-        (None, ..=MAX_LISTED_NAMES) => format!(" Also affects {}.", names.join(", ")),
+        (None, ..=MAX_ALSO_AFFECTED_NAMES) => format!(" Also affects {}.", names.join(", ")),
         (None, count) => {
-            format!(" Also affects {} and {} more.", names[..MAX_LISTED_NAMES].join(", "), count - MAX_LISTED_NAMES)
+            format!(
+                " Also affects {} and {} more.",
+                names[..MAX_ALSO_AFFECTED_NAMES].join(", "),
+                count - MAX_ALSO_AFFECTED_NAMES
+            )
         }
     }
 }
 
-fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> HealthIssue {
+fn trouble(cx: &Cx, survey: &CallQualitySurvey, found: &Degradation) -> HealthIssue {
     let Degradation { subject, symptom, since, is_exact, until, value, usual, calls, cause, due_to } = found;
     let (what, name, decimals, unit) = match symptom {
-        Symptom::Failures => ("Failed calls", "NER", 0, " %"),
-        Symptom::NoAnswers => ("Few answers on calls", "ASR", 0, " %"),
-        Symptom::Quiet => ("No calls", "Calls per hour", 0, ""),
-        Symptom::PoorAudio => ("Poor audio on calls", "MOS", 1, ""),
-        Symptom::SlowSetup => ("Slow setup of calls", "PDD", 1, " s"),
+        DegradationSymptom::Failures => ("Failed calls", "NER", 0, " %"),
+        DegradationSymptom::NoAnswers => ("Few answers on calls", "ASR", 0, " %"),
+        DegradationSymptom::Quiet => ("No calls", "Calls per hour", 0, ""),
+        DegradationSymptom::PoorAudio => ("Poor audio on calls", "MOS", 1, ""),
+        DegradationSymptom::SlowSetup => ("Slow setup of calls", "PDD", 1, " s"),
     };
     let since_text = since.map(|since| format!("{}{}", if *is_exact { "" } else { "about " }, clock(cx, since)));
     let period = match (since_text, until) {
@@ -131,23 +143,26 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> HealthIssue {
     };
     let usually = usual.map(|usual| format!(", usually {usual:.decimals$}{unit}")).unwrap_or_default();
     let cause = cause.as_ref().map(|(code, reason)| match &**reason {
-        reason if summary::GENERIC_REASONS.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
+        reason if summary::GENERIC_CDR_REASONS.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
         reason => format!(" Mostly {}: {reason}.", sip_status(*code)),
     });
     let detail = match symptom {
-        Symptom::Quiet => format!("It placed {} calls per hour before.", figure(*usual, 0, "")),
-        Symptom::Failures | Symptom::NoAnswers | Symptom::PoorAudio | Symptom::SlowSetup => {
+        DegradationSymptom::Quiet => format!("It placed {} calls per hour before.", figure(*usual, 0, "")),
+        DegradationSymptom::Failures
+        | DegradationSymptom::NoAnswers
+        | DegradationSymptom::PoorAudio
+        | DegradationSymptom::SlowSetup => {
             let (calls, related) = (counted(*calls, "call"), related(survey, found));
             format!("{name} {value:.decimals$}{unit} over {calls}{usually}.{}{related}", cause.unwrap_or_default())
         }
     };
     let (severity, colour) = match (until, since, symptom) {
-        (Some(_), ..) => (Severity::Notice, Colour::Muted),
-        _ if is_taken_out(cx, subject) || is_blocked(found) => (Severity::Notice, Colour::Muted),
-        (None, Some(_), Symptom::Failures) if due_to.is_none() => (Severity::Critical, Colour::Bad),
-        (None, ..) => (Severity::Warning, Colour::Warn),
+        (Some(_), ..) => (Severity::Notice, SeriesColour::Muted),
+        _ if is_taken_out(cx, subject) || is_blocked(found) => (Severity::Notice, SeriesColour::Muted),
+        (None, Some(_), DegradationSymptom::Failures) if due_to.is_none() => (Severity::Critical, SeriesColour::Bad),
+        (None, ..) => (Severity::Warning, SeriesColour::Warn),
     };
-    let course = |trend: &Trend| Sparkline {
+    let course = |trend: &QuarterHourTrend| Sparkline {
         title: name,
         colour,
         values: trend.map(|sums| symptom.figure(&subject.figures(sums))).into(),
@@ -158,15 +173,20 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> HealthIssue {
 
 pub(super) async fn page(cx: Cx) -> Reply {
     let reading = snapshots::survey(&cx).await;
-    let names = SUBJECT_LABELS.iter().find(|names| cx.value("by") == Some(names.slug)).unwrap_or(&SUBJECT_LABELS[0]);
+    let names = QUALITY_SUBJECT_LABELS
+        .iter()
+        .find(|names| cx.value("by") == Some(names.slug))
+        .unwrap_or(&QUALITY_SUBJECT_LABELS[0]);
     let went_bad = shown(reading.as_ref(), |survey| match &troubles(&cx, survey, |_| true)[..] {
         [] => ui::empty("Nothing went bad", "NER, ASR, MOS, PDD and call volume are as in the hours before."),
-        troubles => issue::shortlist(&cx, troubles, MAX_SHOWN_ISSUES),
+        troubles => issue::shortlist(&cx, troubles, MAX_SHOWN_QUALITY_ISSUES),
     });
     let survey = known(reading.as_ref());
-    let title = survey
-        .map_or_else(|| "Last hour".to_owned(), |it| format!("Since {}", clock(&cx, it.quarter(FIRST_RECENT_QUARTER))));
-    let tabs = ui::tabs(&cx, "by", &SUBJECT_LABELS.each_ref().map(|names| (names.slug, names.many)));
+    let title = survey.map_or_else(
+        || "Last hour".to_owned(),
+        |it| format!("Since {}", clock(&cx, it.quarter(LAST_HOUR_FIRST_QUARTER_INDEX))),
+    );
+    let tabs = ui::tabs(&cx, "by", &QUALITY_SUBJECT_LABELS.each_ref().map(|names| (names.slug, names.many)));
     let ranking = ranking(&cx, survey, names)?;
     let body = html! {
         (ui::live("went-bad", ui::card("Went bad in the last hour", went_bad)))
@@ -175,9 +195,9 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Quality", body)
 }
 
-fn ranking(cx: &Cx, survey: Option<&Survey>, names: &SubjectLabels) -> Result<Markup, EarlyReturn> {
+fn ranking(cx: &Cx, survey: Option<&CallQualitySurvey>, names: &QualitySubjectLabels) -> Result<Markup, EarlyReturn> {
     let trends = survey.iter().flat_map(|survey| &survey.trends).filter(|(subject, _)| subject.kind == names.kind);
-    let row = |(subject, trend): (&Subject, &Trend)| {
+    let row = |(subject, trend): (&QualitySubject, &QuarterHourTrend)| {
         let figures = Some(subject.figures(recent(trend))).filter(|figures| figures.attempts() > 0)?;
         let failed = failed(&figures);
         Some(vec![
@@ -214,21 +234,21 @@ fn ranking(cx: &Cx, survey: Option<&Survey>, names: &SubjectLabels) -> Result<Ma
 }
 
 /// The calls or attempts that a network failed to deliver.
-const fn failed(Figures { side, sums }: &Figures) -> u64 {
+const fn failed(TrafficFigures { side, sums }: &TrafficFigures) -> u64 {
     match side {
-        Side::Customer => sums.calls.saturating_sub(sums.effective_calls),
-        Side::Vendor => sums.attempts.saturating_sub(sums.effective_attempts),
+        TrafficSide::Customer => sums.calls.saturating_sub(sums.effective_calls),
+        TrafficSide::Vendor => sums.attempts.saturating_sub(sums.effective_attempts),
     }
 }
 
-fn pdd_seconds(figures: &Figures) -> Option<f64> {
-    Symptom::SlowSetup.figure(figures)
+fn pdd_seconds(figures: &TrafficFigures) -> Option<f64> {
+    DegradationSymptom::SlowSetup.figure(figures)
 }
 
 pub(super) async fn subject(cx: Cx) -> Reply {
-    let names = SUBJECT_LABELS.iter().find(|names| names.slug == cx.param("kind"));
+    let names = QUALITY_SUBJECT_LABELS.iter().find(|names| names.slug == cx.param("kind"));
     let names = names.ok_or_else(|| Problem::new(404, "there is no such page"))?;
-    let subject = Subject { kind: names.kind, name: cx.required("name")?.to_owned() };
+    let subject = QualitySubject { kind: names.kind, name: cx.required("name")?.to_owned() };
     let reading = snapshots::survey(&cx).await;
     let body = shown(reading.as_ref(), |survey| {
         let troubles = troubles(&cx, survey, |found| found.subject == subject);
@@ -240,39 +260,39 @@ pub(super) async fn subject(cx: Cx) -> Reply {
     let search = |outcome| url("/calls", &[(names.filter, &subject.name), ("outcome", outcome)]);
     let actions = html! {
         @match subject.kind {
-            SubjectKind::Account => (ui::link_button(account_url(&subject.name), "Account")),
-            SubjectKind::IngressTrunk | SubjectKind::EgressTrunk => (ui::link_button(trunk_url(&subject.name), "Trunk")),
-            SubjectKind::Destination => {},
+            QualitySubjectKind::Account => (ui::link_button(account_url(&subject.name), "Account")),
+            QualitySubjectKind::IngressTrunk | QualitySubjectKind::EgressTrunk => (ui::link_button(trunk_url(&subject.name), "Trunk")),
+            QualitySubjectKind::Destination => {},
         }
         (ui::link_button(search(""), "All calls"))
         // The search knows only calls that failed in the end, and would hide the attempts that failed over.
-        @if subject.kind != SubjectKind::EgressTrunk { (ui::primary_link(search("failed"), "Unanswered calls")) }
+        @if subject.kind != QualitySubjectKind::EgressTrunk { (ui::primary_link(search("failed"), "Unanswered calls")) }
     };
     cx.page_with(format!("{} {}", names.one, subject.name), actions, ui::live("subject", body))
 }
 
 /// A subject's figures of the last hour, and its charts of the last three.
-pub(super) fn figures(cx: &Cx, survey: &Survey, subject: &Subject) -> Markup {
+pub(super) fn figures(cx: &Cx, survey: &CallQualitySurvey, subject: &QualitySubject) -> Markup {
     let Some(trend) = survey.trends.get(subject) else {
         return ui::empty("No calls in the last three hours", "Calls are counted when they end.");
     };
     let hour = subject.figures(recent(trend));
-    let starts: Vec<Wall> = (0..SURVEY_QUARTERS).map(|index| survey.quarter(index)).collect();
-    let course = |symptom: Symptom| trend.map(|sums| symptom.figure(&subject.figures(sums)));
+    let starts: Vec<Wall> = (0..QUALITY_SURVEY_QUARTER_HOURS).map(|index| survey.quarter(index)).collect();
+    let course = |symptom: DegradationSymptom| trend.map(|sums| symptom.figure(&subject.figures(sums)));
     let ratios = Chart::new("NER and ASR", labels(cx, &starts))
-        .series("NER", Colour::Series(0), course(Symptom::Failures))
-        .series("ASR", Colour::Series(1), course(Symptom::NoAnswers))
+        .series("NER", SeriesColour::Series(0), course(DegradationSymptom::Failures))
+        .series("ASR", SeriesColour::Series(1), course(DegradationSymptom::NoAnswers))
         .unit(" %");
-    let spark = |name, symptom| chart::sparkline(name, Colour::Series(0), course(symptom));
+    let spark = |name, symptom| chart::sparkline(name, SeriesColour::Series(0), course(symptom));
     let acd = hour.sums.duration_ms.checked_div(hour.answered()).map_or_else(|| figure(None, 0, ""), ui::duration);
-    let since = format!("since {}", clock(cx, survey.quarter(FIRST_RECENT_QUARTER)));
+    let since = format!("since {}", clock(cx, survey.quarter(LAST_HOUR_FIRST_QUARTER_INDEX)));
     html! {
         (ui::stats(html! {
-            (ui::stat("Calls", ui::count(hour.attempts()), since, Tone::Neutral))
-            (ui::stat("NER", figure(hour.ner(), 0, " %"), counted(failed(&hour), "failure"), Tone::Neutral))
-            (ui::stat("ASR", figure(hour.asr(), 0, " %"), format!("ACD {acd}"), Tone::Neutral))
-            (ui::stat("PDD", figure(pdd_seconds(&hour), 1, " s"), spark("PDD", Symptom::SlowSetup), Tone::Neutral))
-            (ui::stat("MOS", figure(hour.mos(), 1, ""), spark("MOS", Symptom::PoorAudio), Tone::Neutral))
+            (ui::stat("Calls", ui::count(hour.attempts()), since, StatusColour::Neutral))
+            (ui::stat("NER", figure(hour.ner(), 0, " %"), counted(failed(&hour), "failure"), StatusColour::Neutral))
+            (ui::stat("ASR", figure(hour.asr(), 0, " %"), format!("ACD {acd}"), StatusColour::Neutral))
+            (ui::stat("PDD", figure(pdd_seconds(&hour), 1, " s"), spark("PDD", DegradationSymptom::SlowSetup), StatusColour::Neutral))
+            (ui::stat("MOS", figure(hour.mos(), 1, ""), spark("MOS", DegradationSymptom::PoorAudio), StatusColour::Neutral))
         }))
         (ui::columns(html! {
             (ui::card("Calls per 15 minutes", outcomes(cx, "Calls per 15 minutes", &starts, trend, hour.side)))
@@ -286,18 +306,18 @@ fn labels(cx: &Cx, starts: &[Wall]) -> Vec<String> {
 }
 
 /// The calls of each period as a column, divided by how they ended.
-pub(super) fn outcomes(cx: &Cx, title: &str, starts: &[Wall], periods: &[Measures], side: Side) -> Markup {
-    let values = |count: fn(&Figures) -> u64| {
-        let periods = periods.iter().map(move |sums| Figures { side, sums: *sums });
+pub(super) fn outcomes(cx: &Cx, title: &str, starts: &[Wall], periods: &[Measures], side: TrafficSide) -> Markup {
+    let values = |count: fn(&TrafficFigures) -> u64| {
+        let periods = periods.iter().map(move |sums| TrafficFigures { side, sums: *sums });
         periods.map(move |figures| (figures.attempts() > 0).then(|| float(count(&figures))))
     };
     Chart::new(title, labels(cx, starts))
-        .series("Answered", Colour::Good, values(Figures::answered))
+        .series("Answered", SeriesColour::Good, values(TrafficFigures::answered))
         .series(
             "Busy or no answer",
-            Colour::Muted,
+            SeriesColour::Muted,
             values(|it| it.attempts().saturating_sub(it.answered() + failed(it))),
         )
-        .series("Failed", Colour::Bad, values(failed))
+        .series("Failed", SeriesColour::Bad, values(failed))
         .columns()
 }

@@ -1,6 +1,6 @@
 //! The player on the page of a recorded call.
 
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use api::Scope;
 use control::pbx::recordings::{self, WAV_MEDIA_TYPE};
@@ -28,9 +28,9 @@ pub(crate) async fn card(cx: &Cx, id: &str) -> Markup {
         audio.recording controls preload="none" src=(url) aria-label="Recording of the call" {}
         @for gap in &recording.gaps {
             @let (tone, reason) = match gap.reason.as_str() {
-                "paused" => (Tone::Info, "Paused"),
-                "takeover" => (Tone::Warn, "Takeover"),
-                _ => (Tone::Bad, "Missing"),
+                "paused" => (StatusColour::Info, "Paused"),
+                "takeover" => (StatusColour::Warn, "Takeover"),
+                _ => (StatusColour::Bad, "Missing"),
             };
             p {
                 (ui::badge(tone, reason)) " " (format!("{:.1}", gap.duration_ms as f64 / 1000.0)) " s at "

@@ -1,7 +1,7 @@
 //! The route tester: where a call would go, why, and what it would earn.
 
-use super::snippets::{DASH, sip_status, trunk_link};
-use crate::ui::{self, Field, Tone};
+use super::snippets::{UNKNOWN_VALUE_DASH, sip_status, trunk_link};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::{Attempt, Candidate, Charge, Problem, Route, RouteQuery, show_time};
 use control::routes::explain;
@@ -54,8 +54,8 @@ fn charge(attempt: &Attempt, is_vendor: bool) -> Option<&Charge> {
     attempt.charges.iter().rfind(|charge| roles.contains(&&*charge.role))
 }
 
-fn profit_tone(profit: &str) -> Tone {
-    if profit.starts_with('-') { Tone::Bad } else { Tone::Good }
+fn profit_tone(profit: &str) -> StatusColour {
+    if profit.starts_with('-') { StatusColour::Bad } else { StatusColour::Good }
 }
 
 fn result(cx: &Cx, route: &Route) -> Markup {
@@ -64,9 +64,11 @@ fn result(cx: &Cx, route: &Route) -> Markup {
         Some(first) => first_choice(first),
         None => {
             let status = sip_status(route.sip_code.unwrap_or(0).into());
-            let text =
-                format!("The call would be rejected with {status}: {}.", route.refused.as_deref().unwrap_or(DASH));
-            html! { div.verdict { (ui::notice(Tone::Bad, text)) } }
+            let text = format!(
+                "The call would be rejected with {status}: {}.",
+                route.refused.as_deref().unwrap_or(UNKNOWN_VALUE_DASH)
+            );
+            html! { div.verdict { (ui::notice(StatusColour::Bad, text)) } }
         }
     };
     html! {
@@ -78,7 +80,7 @@ fn result(cx: &Cx, route: &Route) -> Markup {
                         @for index in 0..route.attempts.len() { li { (tried(cx, route, index)) } }
                         @for Candidate { what, by, why, .. } in skipped {
                             li.skipped {
-                                div { strong { (ui::capitalised(what)) } (ui::badge(Tone::Neutral, "Skipped")) }
+                                div { strong { (ui::capitalised(what)) } (ui::badge(StatusColour::Neutral, "Skipped")) }
                                 p { (ui::capitalised(why)) } p { (ui::capitalised(by)) }
                             }
                         }
@@ -104,19 +106,19 @@ fn first_choice(first: &Attempt) -> Markup {
             label,
             format!("{} {}", it.rate, it.currency),
             format!("per minute, billed {}/{}", it.initial, it.next),
-            Tone::Neutral,
+            StatusColour::Neutral,
         ),
-        None => ui::stat(label, DASH, "no rate", Tone::Neutral),
+        None => ui::stat(label, UNKNOWN_VALUE_DASH, "no rate", StatusColour::Neutral),
     };
     let profit = first.profit.as_deref();
-    let tone = profit.map_or(Tone::Neutral, profit_tone);
+    let tone = profit.map_or(StatusColour::Neutral, profit_tone);
     let margin = first.margin.as_ref().map(|margin| format!(", margin {margin} %")).unwrap_or_default();
     let sent = format!("as {}", first.called_out.as_ref().unwrap_or(&first.called));
     ui::stats(html! {
-        (ui::stat("Goes to", target(first), sent, Tone::Neutral))
+        (ui::stat("Goes to", target(first), sent, StatusColour::Neutral))
         (rate("Customer pays", false))
         (rate("Carrier charges", true))
-        (ui::stat("Profit", profit.unwrap_or(DASH), format!("on three minutes{margin}"), tone))
+        (ui::stat("Profit", profit.unwrap_or(UNKNOWN_VALUE_DASH), format!("on three minutes{margin}"), tone))
     })
 }
 

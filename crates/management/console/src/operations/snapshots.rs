@@ -5,8 +5,8 @@ use super::status::ClusterSnapshot;
 use crate::{Cx, ui};
 use api::Problem;
 use cdr::{Period, Store, Totals, TotalsQuery};
-use control::billing::exposure::{self, Exposure};
-use control::reports::degradation::Survey;
+use control::billing::exposure::{self, FraudExposure};
+use control::reports::degradation::CallQualitySurvey;
 use control::{ControlPlane, cdr_search};
 use ledger::credit::Money;
 use maud::{Markup, html};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most live calls in one reading. Each is asked for its state, so this bounds the work of the nodes.
-pub(super) const MAX_LIVE_CALLS: usize = 2_000;
+pub(super) const MAX_LIVE_CALLS_PER_SNAPSHOT: usize = 2_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
 const fn pace(shortest: u64, longest: u64, linger: u64, wait_ms: u64) -> PollTiming {
@@ -35,11 +35,11 @@ const AUXILIARY_POLLING: PollTiming = pace(3, 30, 120, 40);
 #[derive(Default)]
 struct SnapshotCache {
     status: PollCache<ClusterSnapshot>,
-    survey: PollCache<Survey>,
-    day: PollCache<DayTotals>,
+    survey: PollCache<CallQualitySurvey>,
+    day: PollCache<LastDayCallTotals>,
     calls: PollCache<api::Calls>,
-    spending: PollCache<Spending>,
-    customers: PollCache<CustomerSnapshot>,
+    spending: PollCache<LiveCallSpending>,
+    customers: PollCache<CustomerIssuesSnapshot>,
     findings: PollCache<api::Findings>,
 }
 
@@ -51,7 +51,7 @@ fn shared(cx: &Cx) -> Arc<SnapshotCache> {
 pub(super) fn shown<T>(reading: Option<&PollResult<T>>, show: impl FnOnce(&T) -> Markup) -> Markup {
     match reading {
         Some(Ok(value)) => show(value),
-        Some(Err(problem)) => ui::notice(ui::Tone::Warn, ui::sentence(&problem.error)),
+        Some(Err(problem)) => ui::notice(ui::StatusColour::Warn, ui::sentence(&problem.error)),
         None => html! { p.chart-empty { "Reading the CDRs…" } },
     }
 }
@@ -85,45 +85,46 @@ pub(crate) async fn trunk_states(cx: &Cx) -> Result<(Arc<Vec<api::Trunk>>, Vec<a
     Ok((Arc::clone(&status.trunks), status.cluster.missing.clone()))
 }
 
-pub(super) async fn survey(cx: &Cx) -> Option<PollResult<Survey>> {
+pub(super) async fn survey(cx: &Cx) -> Option<PollResult<CallQualitySurvey>> {
     let control = cx.control_arc();
-    let reader: PollFn<Survey> = Arc::new(move |_, previous| {
-        let _low = raft_store::LowPriority::begin();
-        Survey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
+    let reader: PollFn<CallQualitySurvey> = Arc::new(move |_, previous| {
+        let _low = raft_store::LowThreadPriorityGuard::begin();
+        CallQualitySurvey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
     });
     shared(cx).survey.get("", AUXILIARY_POLLING, reader).await
 }
 
 /// All calls of the last 24 hours, by hour.
-pub(super) struct DayTotals {
+pub(super) struct LastDayCallTotals {
     pub(super) since: Wall,
     pub(super) totals: Totals,
 }
 
-pub(super) async fn day(cx: &Cx) -> Option<PollResult<DayTotals>> {
+pub(super) async fn day(cx: &Cx) -> Option<PollResult<LastDayCallTotals>> {
     let control = cx.control_arc();
-    let reader: PollFn<DayTotals> = Arc::new(move |_, _| {
-        let _low = raft_store::LowPriority::begin();
+    let reader: PollFn<LastDayCallTotals> = Arc::new(move |_, _| {
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         let until = Wall((api::now().0 / HOUR_MS + 1) * HOUR_MS);
         let since = Wall(until.0.saturating_sub(24 * HOUR_MS));
         let query = TotalsQuery { since, until, period: Some(Period::Hour), ..TotalsQuery::default() };
-        Ok(DayTotals { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
+        Ok(LastDayCallTotals { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
     });
     shared(cx).day.get("", AUXILIARY_POLLING, reader).await
 }
 
-/// Up to [`MAX_LIVE_CALLS`] live calls.
+/// Up to [`MAX_LIVE_CALLS_PER_SNAPSHOT`] live calls.
 pub(super) async fn calls(cx: &Cx, account: Option<&str>, trunk: Option<&str>) -> PollResult<api::Calls> {
     let (control, key) = (cx.control_arc(), format!("{account:?} {trunk:?}"));
     let (account, trunk) = (account.map(str::to_owned), trunk.map(str::to_owned));
-    let filter = api::CallFilter { account, trunk, limit: Some(MAX_LIVE_CALLS), ..api::CallFilter::default() };
+    let filter =
+        api::CallFilter { account, trunk, limit: Some(MAX_LIVE_CALLS_PER_SNAPSHOT), ..api::CallFilter::default() };
     let reader: PollFn<api::Calls> = Arc::new(move |runtime, _| runtime.block_on(control.calls(filter.clone())));
     required(shared(cx).calls.get(&key, CALLS_POLLING, reader).await)
 }
 
 /// What live calls cost.
-pub(super) struct Spending {
-    pub(super) exposures: Vec<Exposure>,
+pub(super) struct LiveCallSpending {
+    pub(super) exposures: Vec<FraudExposure>,
     /// Whether `exposures` covers only some of the calls.
     pub(super) is_sample: bool,
     /// The cost so far of all live calls, per account.
@@ -134,7 +135,7 @@ pub(super) struct Spending {
 /// Live calls, with as many as possible of those that `account` pays for. The nodes' filter by account misses the calls
 /// that it only forwards, so that filter is used only to add to an incomplete listing.
 async fn paid_calls(control: &dyn ControlPlane, account: Option<&str>) -> Result<api::Calls, Problem> {
-    let filter = api::CallFilter { limit: Some(MAX_LIVE_CALLS), ..api::CallFilter::default() };
+    let filter = api::CallFilter { limit: Some(MAX_LIVE_CALLS_PER_SNAPSHOT), ..api::CallFilter::default() };
     let mut page = control.calls(filter.clone()).await?;
     if let Some(account) = account.filter(|_| page.more) {
         page.calls.retain(|call| !call.involves(account));
@@ -144,9 +145,9 @@ async fn paid_calls(control: &dyn ControlPlane, account: Option<&str>) -> Result
 }
 
 /// The spending of one account, or of all.
-pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> PollResult<Spending> {
+pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> PollResult<LiveCallSpending> {
     let (control, tables, only) = (cx.control_arc(), cx.tables().clone(), account.map(str::to_owned));
-    let reader: PollFn<Spending> = Arc::new(move |runtime, _| {
+    let reader: PollFn<LiveCallSpending> = Arc::new(move |runtime, _| {
         let is_wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
         let view = tables.view();
         let names = view.tables().accounts().values().map(|account| account.name.clone());
@@ -156,22 +157,22 @@ pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> PollResult<Spend
         let api::Calls { calls, more, missing, .. } = calls?;
         let mut exposures = exposure::of(&view, &calls, api::now());
         exposures.retain(|exposure| is_wanted(&exposure.account));
-        Ok(Spending { exposures, is_sample: more, running: running?.costs, missing })
+        Ok(LiveCallSpending { exposures, is_sample: more, running: running?.costs, missing })
     });
     required(shared(cx).spending.get(account.unwrap_or_default(), CALLS_POLLING, reader).await)
 }
 
 /// What keeps customers from calling.
-pub(super) struct CustomerSnapshot {
+pub(super) struct CustomerIssuesSnapshot {
     pub(super) accounts: Vec<api::Account>,
     pub(super) rejections: api::Rejections,
 }
 
-pub(super) async fn customers(cx: &Cx) -> Option<PollResult<CustomerSnapshot>> {
+pub(super) async fn customers(cx: &Cx) -> Option<PollResult<CustomerIssuesSnapshot>> {
     let (control, tables) = (cx.control_arc(), cx.tables().clone());
-    let reader: PollFn<CustomerSnapshot> = Arc::new(move |runtime, _| {
+    let reader: PollFn<CustomerIssuesSnapshot> = Arc::new(move |runtime, _| {
         let accounts = control::billing::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
-        Ok(CustomerSnapshot { accounts, rejections: runtime.block_on(control.rejections())? })
+        Ok(CustomerIssuesSnapshot { accounts, rejections: runtime.block_on(control.rejections())? })
     });
     shared(cx).customers.get("", AUXILIARY_POLLING, reader).await
 }

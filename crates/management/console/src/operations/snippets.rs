@@ -7,7 +7,7 @@ use primitives::clock::Wall;
 use schema::Currency;
 
 /// Stands for an unknown figure.
-pub(super) const DASH: &str = "–";
+pub(super) const UNKNOWN_VALUE_DASH: &str = "–";
 
 /// A count with its noun, whose plural ends in `s`.
 pub(super) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
@@ -17,7 +17,7 @@ pub(super) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
 
 /// A figure with its unit, or a dash.
 pub(super) fn figure(value: Option<f64>, decimals: usize, unit: &str) -> String {
-    value.map_or_else(|| DASH.to_owned(), |value| format!("{value:.decimals$}{unit}"))
+    value.map_or_else(|| UNKNOWN_VALUE_DASH.to_owned(), |value| format!("{value:.decimals$}{unit}"))
 }
 
 /// An amount to two decimal places, without its currency.

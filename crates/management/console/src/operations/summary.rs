@@ -1,11 +1,11 @@
 //! Says in one line how a call went, or why it failed.
 
 use super::snippets::sip_status;
-use crate::ui::{self, Tone};
-use cdr::{Amount, Cdr, Column, Fact};
+use crate::ui::{self, StatusColour};
+use cdr::{Amount, Cdr, Column, TotalsContribution};
 
 /// The CDR reasons that add nothing to the status code.
-pub(super) const GENERIC_REASONS: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
+pub(super) const GENERIC_CDR_REASONS: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
 /// The MOS below which most listeners complain.
 const POOR_MOS: Amount = Amount(3_100_000);
 
@@ -20,19 +20,19 @@ pub(super) fn caller(row: &Cdr) -> &str {
 }
 
 /// How an attempt ended, in a few words. It is bad only if a network failed, as for the NER.
-pub(super) fn outcome(row: &Cdr) -> (Tone, String) {
+pub(super) fn outcome(row: &Cdr) -> (StatusColour, String) {
     let status = || sip_status(row.integer(Column::SipCode).unwrap_or(0));
-    match Fact::of(row).first().is_some_and(|fact| fact.measures.effective_attempts > 0) {
-        _ if row.is_answered() => (Tone::Good, "Answered".to_owned()),
-        _ if row.is_correction() => (Tone::Neutral, "Correction".to_owned()),
-        true if row.get(Column::EndedBy) == "caller" => (Tone::Neutral, "Cancelled".to_owned()),
-        true => (Tone::Neutral, status()),
-        false => (Tone::Bad, status()),
+    match TotalsContribution::of(row).first().is_some_and(|fact| fact.measures.effective_attempts > 0) {
+        _ if row.is_answered() => (StatusColour::Good, "Answered".to_owned()),
+        _ if row.is_correction() => (StatusColour::Neutral, "Correction".to_owned()),
+        true if row.get(Column::EndedBy) == "caller" => (StatusColour::Neutral, "Cancelled".to_owned()),
+        true => (StatusColour::Neutral, status()),
+        false => (StatusColour::Bad, status()),
     }
 }
 
 /// The summary of an ended call, from its final CDR and those of its earlier attempts.
-pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
+pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (StatusColour, String) {
     let (reason, by, to) = (last.get(Column::Reason), last.get(Column::EndedBy), callee(last));
     let status = sip_status(last.integer(Column::SipCode).unwrap_or(0));
     let at = if to.is_empty() { String::new() } else { format!(" at {to}") };
@@ -49,7 +49,7 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
             let waited = last.ended().0.saturating_sub(last.time(Column::Started).unwrap_or_default().0) / 1_000;
             format!("The caller gave up after waiting {waited} s for an answer{at}.")
         }
-        "callee" if GENERIC_REASONS.contains(&reason) => format!("Rejected{at} with {status}."),
+        "callee" if GENERIC_CDR_REASONS.contains(&reason) => format!("Rejected{at} with {status}."),
         _ if to.is_empty() => format!("Tandem rejected the call with {status}: {reason}."),
         _ => format!("Failed{at} with {status}: {reason}."),
     };
@@ -60,10 +60,10 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
     }
     let mut diagnoses = earlier.iter().chain([last]).map(|row| row.get(Column::AudioDiagnosis));
     if let Some(diagnosis) = diagnoses.rfind(|diagnosis| !diagnosis.is_empty()) {
-        return (Tone::Warn, format!("{text} {diagnosis}"));
+        return (StatusColour::Warn, format!("{text} {diagnosis}"));
     }
     match last.amount(Column::Mos).filter(|mos| (Amount(1)..POOR_MOS).contains(mos)) {
-        Some(_) => (Tone::Warn, format!("{text} The audio was poor (MOS {}).", last.get(Column::Mos))),
+        Some(_) => (StatusColour::Warn, format!("{text} The audio was poor (MOS {}).", last.get(Column::Mos))),
         None => (outcome(last).0, text),
     }
 }
@@ -113,6 +113,6 @@ mod tests {
         assert!(summary(&[&diagnosed]).ends_with("after 1:05. The fault was in Tandem."));
         let unrouted = attempt("", "switch", "404", "3", "no route");
         assert_eq!(summary(&[&unrouted]), "Tandem rejected the call with 404 Not Found: no route.");
-        assert!(matches!([&busy, &silent].map(|row| outcome(row).0), [Tone::Neutral, Tone::Bad]));
+        assert!(matches!([&busy, &silent].map(|row| outcome(row).0), [StatusColour::Neutral, StatusColour::Bad]));
     }
 }

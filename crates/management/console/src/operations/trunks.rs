@@ -4,15 +4,15 @@ use super::current_issues;
 use super::issue::{self, Severity};
 use super::quality;
 use super::snapshots::{self, known, shown};
-use super::snippets::{DASH, account_url, figure, trunk_url};
+use super::snippets::{UNKNOWN_VALUE_DASH, account_url, figure, trunk_url};
 use super::status::ClusterSnapshot;
-use crate::chart::{self, Bar, Colour, float};
+use crate::chart::{self, RankingBar, SeriesColour, float};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply, row_url, url};
 use api::{Problem, Scope};
-use cdr_reports::Figures;
-use control::reports::degradation::{Subject, SubjectKind, Survey, recent};
+use cdr_reports::TrafficFigures;
+use control::reports::degradation::{CallQualitySurvey, QualitySubject, QualitySubjectKind, recent};
 use maud::{Markup, html};
 use schema::RowKey;
 use std::cmp::Reverse;
@@ -26,35 +26,41 @@ pub(super) fn named(cx: &Cx) -> Result<Arc<schema::Trunk>, Problem> {
 }
 
 /// A trunk's state in a word or two.
-fn state(cx: &Cx, survey: Option<&Survey>, row: &schema::Trunk, trunk: &api::Trunk) -> (Tone, String) {
+fn state(
+    cx: &Cx,
+    survey: Option<&CallQualitySurvey>,
+    row: &schema::Trunk,
+    trunk: &api::Trunk,
+) -> (StatusColour, String) {
     let gateways = |state: &str| trunk.gateways.iter().filter(|gateway| gateway.state == state).count();
     let (tone, state) = match current_issues::outage(cx, row) {
-        Some(until) => return (Tone::Info, format!("Out until {until}")),
-        None if gateways("down") > 0 && gateways("down") == trunk.gateways.len() => (Tone::Bad, "Down"),
-        None if trunk.registered == Some(false) => (Tone::Bad, "Not registered"),
-        None if is_degraded(survey, &row.name) => (Tone::Warn, "Degraded"),
-        None if gateways("down") > 0 => (Tone::Warn, "Partly down"),
-        None if trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit) => (Tone::Warn, "Full"),
-        None if gateways("up") > 0 => (Tone::Good, "Up"),
-        None if trunk.channels_used > 0 => (Tone::Good, "In use"),
-        None => (Tone::Neutral, "Idle"),
+        Some(until) => return (StatusColour::Info, format!("Out until {until}")),
+        None if gateways("down") > 0 && gateways("down") == trunk.gateways.len() => (StatusColour::Bad, "Down"),
+        None if trunk.registered == Some(false) => (StatusColour::Bad, "Not registered"),
+        None if is_degraded(survey, &row.name) => (StatusColour::Warn, "Degraded"),
+        None if gateways("down") > 0 => (StatusColour::Warn, "Partly down"),
+        None if trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit) => (StatusColour::Warn, "Full"),
+        None if gateways("up") > 0 => (StatusColour::Good, "Up"),
+        None if trunk.channels_used > 0 => (StatusColour::Good, "In use"),
+        None => (StatusColour::Neutral, "Idle"),
     };
     (tone, state.to_owned())
 }
 
-fn is_degraded(survey: Option<&Survey>, name: &str) -> bool {
+fn is_degraded(survey: Option<&CallQualitySurvey>, name: &str) -> bool {
     let mut current = survey.iter().flat_map(|survey| &survey.degradations).filter(|found| found.until.is_none());
     current.any(|found| found.subject.name == name && subjects(name).contains(&found.subject))
 }
 
-fn subjects(name: &str) -> [Subject; 2] {
-    [SubjectKind::EgressTrunk, SubjectKind::IngressTrunk].map(|kind| Subject { kind, name: name.to_owned() })
+fn subjects(name: &str) -> [QualitySubject; 2] {
+    [QualitySubjectKind::EgressTrunk, QualitySubjectKind::IngressTrunk]
+        .map(|kind| QualitySubject { kind, name: name.to_owned() })
 }
 
 /// The last hour's figures of a trunk's busier direction.
-fn last_hour(survey: &Survey, name: &str) -> Option<Figures> {
-    let figures = |subject: Subject| Some(subject.figures(recent(survey.trends.get(&subject)?)));
-    subjects(name).into_iter().filter_map(figures).max_by_key(Figures::attempts)
+fn last_hour(survey: &CallQualitySurvey, name: &str) -> Option<TrafficFigures> {
+    let figures = |subject: QualitySubject| Some(subject.figures(recent(survey.trends.get(&subject)?)));
+    subjects(name).into_iter().filter_map(figures).max_by_key(TrafficFigures::attempts)
 }
 
 fn channels(trunk: &api::Trunk) -> String {
@@ -148,7 +154,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         @if cx.may(Scope::Tables) && row.takes_calls() { (ui::link_button(crate::test_call::link(name), "Test call")) }
         (ui::link_button(row_url(&RowKey::Trunk(row.name.clone())), "Settings"))
         @if cx.may(Scope::Tables) && row.is_disabled(api::now()) {
-            (ui::action(&cx, format!("{}/enable", trunk_url(name)), "Return to service", Tone::Info))
+            (ui::action(&cx, format!("{}/enable", trunk_url(name)), "Return to service", StatusColour::Info))
         } @else if cx.may(Scope::Tables) && row.takes_calls() {
             (ui::primary_link(format!("{}/disable", trunk_url(name)), "Take out of service"))
         }
@@ -156,7 +162,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page_with(format!("Trunk {name}"), actions, ui::live("trunk", body))
 }
 
-fn traffic(cx: &Cx, survey: &Survey, subjects: &[Subject; 2]) -> Markup {
+fn traffic(cx: &Cx, survey: &CallQualitySurvey, subjects: &[QualitySubject; 2]) -> Markup {
     let titles = ["Calls to the trunk", "Calls from the trunk"];
     let used: Vec<_> = subjects.iter().zip(titles).filter(|(subject, _)| survey.trends.contains_key(subject)).collect();
     html! {
@@ -165,18 +171,23 @@ fn traffic(cx: &Cx, survey: &Survey, subjects: &[Subject; 2]) -> Markup {
     }
 }
 
-fn now(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>, row: &schema::Trunk, trunk: &api::Trunk) -> Markup {
+fn now(
+    cx: &Cx,
+    status: &ClusterSnapshot,
+    survey: Option<&CallQualitySurvey>,
+    row: &schema::Trunk,
+    trunk: &api::Trunk,
+) -> Markup {
     let (tone, state) = state(cx, survey, row, trunk);
     let channels = html! {
         a href=(url("/live", &[("trunk", &row.name)])) { (channels(trunk)) " in use" }
         @if let Some(limit) = trunk.channels_limit {
             @let share = f64::from(trunk.channels_used) / f64::from(limit.max(1));
-            " " (ui::meter(share, if share < 0.8 { Tone::Info } else { Tone::Warn }, ""))
+            " " (ui::meter(share, if share < 0.8 { StatusColour::Info } else { StatusColour::Warn }, ""))
         }
     };
     let cps_limit = trunk.cps_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
-    let account =
-        html! { @if let Some(name) = &row.account { a href=(account_url(name)) { (name) } } @else { (DASH) } };
+    let account = html! { @if let Some(name) = &row.account { a href=(account_url(name)) { (name) } } @else { (UNKNOWN_VALUE_DASH) } };
     ui::facts(&[
         ("State", ui::badge(tone, state)),
         ("Channels", channels),
@@ -187,9 +198,9 @@ fn now(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>, row: &schema:
 
 fn gateways(trunk: &api::Trunk) -> Markup {
     let tone = |state: &str| match state {
-        "up" => Tone::Good,
-        "down" => Tone::Bad,
-        _ => Tone::Neutral,
+        "up" => StatusColour::Good,
+        "down" => StatusColour::Bad,
+        _ => StatusColour::Neutral,
     };
     html! {
         ul.gateways {
@@ -215,12 +226,12 @@ fn rejected(trunk: &api::Trunk) -> Markup {
     }
     let mut counts: Vec<_> = counts.into_iter().filter(|(_, count)| *count > 0).collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    let bar = |&(reason, count): &(&str, u64)| Bar {
+    let bar = |&(reason, count): &(&str, u64)| RankingBar {
         label: ui::capitalised(&reason.replace('_', " ")),
         href: None,
         value: float(count),
         text: ui::count(count),
-        colour: Colour::Bad,
+        colour: SeriesColour::Bad,
     };
     html! {
         @if !counts.is_empty() {

@@ -2,7 +2,7 @@
 
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, segment};
 use api::{FalseAnswersQuery, Problem, RouteHealth, RouteHealthQuery, Scope};
 use control::routes::route_health;
@@ -24,7 +24,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         .render(&cx, found.routes.iter().map(|route| cells(&cx, route)))?;
     let body = html! {
         (ui::filters(&cx, "Show", Field::text(&cx, "prefix", "Prefix").placeholder("233")))
-        @if found.more { (ui::notice(Tone::Neutral, "Only the busiest destinations are shown. Enter a prefix for others.")) }
+        @if found.more { (ui::notice(StatusColour::Neutral, "Only the busiest destinations are shown. Enter a prefix for others.")) }
         (ui::card("Recent calls by destination", list))
     };
     cx.page("Vendors", body)
@@ -32,10 +32,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
 
 fn cells(cx: &Cx, route: &RouteHealth) -> Vec<Cell> {
     let (tone, actions): (_, &[&str]) = match &*route.state {
-        "pinned" | "blocked" => (Tone::Warn, &["Release"]),
-        "healthy" => (Tone::Good, &["Pin", "Block"]),
-        "unused" | "compared" => (Tone::Neutral, &["Pin", "Block"]),
-        _ => (Tone::Bad, &["Pin", "Block"]),
+        "pinned" | "blocked" => (StatusColour::Warn, &["Release"]),
+        "healthy" => (StatusColour::Good, &["Pin", "Block"]),
+        "unused" | "compared" => (StatusColour::Neutral, &["Pin", "Block"]),
+        _ => (StatusColour::Bad, &["Pin", "Block"]),
     };
     let state = html! {
         (ui::badge(tone, route.state.replace('_', " ")))
@@ -116,8 +116,8 @@ pub(super) async fn false_answers(cx: Cx) -> Reply {
             (Field::date(&cx, "until", "Before (UTC)"))
         }))
         (ui::stats(html! {
-            (ui::stat("Calls", claim.calls.len(), format!("Of {} answered", claim.answered), Tone::Neutral))
-            @for (currency, cost) in &claim.cost { (ui::stat("Cost", cost, currency, Tone::Neutral)) }
+            (ui::stat("Calls", claim.calls.len(), format!("Of {} answered", claim.answered), StatusColour::Neutral))
+            @for (currency, cost) in &claim.cost { (ui::stat("Cost", cost, currency, StatusColour::Neutral)) }
         }))
         (ui::card("Calls that look falsely answered", list))
     };

@@ -1,6 +1,6 @@
 //! Uploading and playing an announcement.
 
-use super::owner::Owner;
+use super::owner::PbxOwnerAccount;
 use crate::change::Change;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
@@ -30,7 +30,7 @@ pub(super) fn field(cx: &Cx, label: &str) -> Markup {
 /// Adds an edit that stores the uploaded file as a new announcement, or that `replaces` the audio of one.
 pub(super) async fn store(
     cx: &Cx,
-    owner: &Owner,
+    owner: &PbxOwnerAccount,
     change: Change,
     name: &str,
     replaces: bool,
@@ -46,13 +46,13 @@ pub(super) async fn store(
     Ok(change.create(Kind::Announcement, None, row))
 }
 
-pub(super) fn player(owner: &Owner, key: &RowKey) -> Markup {
+pub(super) fn player(owner: &PbxOwnerAccount, key: &RowKey) -> Markup {
     let (url, label) = (format!("{}/audio", owner.row_url(key)), format!("Listen to {}", key.id()));
     html! { audio.announcement controls preload="none" src=(url) aria-label=(label) {} }
 }
 
 pub(super) async fn download(cx: Cx) -> Reply {
-    let name = Owner::requested(&cx)?.row(&cx, Kind::Announcement, cx.param("id"))?.key().id();
+    let name = PbxOwnerAccount::requested(&cx)?.row(&cx, Kind::Announcement, cx.param("id"))?.key().id();
     let file = announcements::wav(cx.view().tables(), &cx.audience(), &name)?;
     cx.download(&format!("{name}.wav"), control::pbx::recordings::WAV_MEDIA_TYPE, file)
 }

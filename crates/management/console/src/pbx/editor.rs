@@ -1,23 +1,23 @@
 //! The page that adds, edits or deletes a phone, ring group, menu or announcement.
 
 use super::audio;
-use super::owner::{Owner, manages, noun};
+use super::owner::{PbxOwnerAccount, manages, noun};
 use super::provisioning::phone_settings;
 use crate::change::Change;
 use crate::row_form::RowForm;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, row_url};
 use api::{Problem, Scope};
 use control::logins::random_secret;
 use maud::{Markup, html};
-use schema::{CustomerRight, Kind, NumberFilter, NumberStatus, RowKey};
+use schema::{CustomerRight, DidSearchFilter, Kind, NumberStatus, RowKey};
 use serde_json::{Value, json};
 
 /// The columns of a group's and a menu's form, with the list first. Opening hours have a page of their own.
-const GROUP_COLUMNS: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
-const MENU_COLUMNS: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
+const RING_GROUP_FORM_COLUMNS: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
+const IVR_MENU_FORM_COLUMNS: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
 /// The same for a queue and a room. Agents log in and pause on the queue's live page.
-const QUEUE_COLUMNS: &[&str] = &[
+const QUEUE_FORM_COLUMNS: &[&str] = &[
     "extension",
     "ring",
     "ring_seconds",
@@ -27,19 +27,20 @@ const QUEUE_COLUMNS: &[&str] = &[
     "max_wait_seconds",
     "on_overflow",
 ];
-const ROOM_COLUMNS: &[&str] = &["extension", "pin", "moderator_pin", "wait_for_moderator", "max_participants"];
+const CONFERENCE_ROOM_FORM_COLUMNS: &[&str] =
+    &["extension", "pin", "moderator_pin", "wait_for_moderator", "max_participants"];
 
-struct Editor<'c> {
+struct PbxRowEditor<'c> {
     cx: &'c Cx,
-    owner: Owner,
+    owner: PbxOwnerAccount,
     kind: Kind,
     /// `None` for a new row.
     key: Option<RowKey>,
 }
 
-impl<'c> Editor<'c> {
+impl<'c> PbxRowEditor<'c> {
     fn requested(cx: &'c Cx, kind: Kind) -> Result<Self, Problem> {
-        let owner = Owner::requested(cx)?;
+        let owner = PbxOwnerAccount::requested(cx)?;
         let key = match cx.param("id") {
             "" if manages(cx, kind) => None,
             "" => return Err(Problem::new(403, format!("you may not add {}s", noun(kind)))),
@@ -54,8 +55,12 @@ impl<'c> Editor<'c> {
     }
 
     fn columns(&self) -> &'static [&'static str] {
-        let own = [(Kind::Menu, MENU_COLUMNS), (Kind::Queue, QUEUE_COLUMNS), (Kind::Room, ROOM_COLUMNS)];
-        own.into_iter().find(|(kind, _)| *kind == self.kind).map_or(GROUP_COLUMNS, |(_, columns)| columns)
+        let own = [
+            (Kind::Menu, IVR_MENU_FORM_COLUMNS),
+            (Kind::Queue, QUEUE_FORM_COLUMNS),
+            (Kind::Room, CONFERENCE_ROOM_FORM_COLUMNS),
+        ];
+        own.into_iter().find(|(kind, _)| *kind == self.kind).map_or(RING_GROUP_FORM_COLUMNS, |(_, columns)| columns)
     }
 
     fn form(&self) -> Result<RowForm, Problem> {
@@ -72,8 +77,11 @@ impl<'c> Editor<'c> {
             // Some phones store no more than this.
             let password = format!("{:.20}", random_secret());
             // Without a caller ID, an emergency call could not be returned.
-            let filter =
-                NumberFilter { account: owner.name(), status: Some(NumberStatus::Active), ..NumberFilter::default() };
+            let filter = DidSearchFilter {
+                account: owner.name(),
+                status: Some(NumberStatus::Active),
+                ..DidSearchFilter::default()
+            };
             let caller = cx
                 .view()
                 .tables()
@@ -157,8 +165,8 @@ impl<'c> Editor<'c> {
 }
 
 pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
-    let editor = Editor::requested(&cx, kind)?;
-    let (Editor { owner, key, .. }, is_staff) = (&editor, cx.principal().account.is_none());
+    let editor = PbxRowEditor::requested(&cx, kind)?;
+    let (PbxRowEditor { owner, key, .. }, is_staff) = (&editor, cx.principal().account.is_none());
     if let Some(key) = key.as_ref().filter(|_| is_staff && !cx.may(Scope::Tables)) {
         return cx.redirect(row_url(key), "");
     }
@@ -192,7 +200,7 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
 }
 
 pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
-    let editor = Editor::requested(&cx, kind)?;
+    let editor = PbxRowEditor::requested(&cx, kind)?;
     let list = editor.owner.list_url(kind);
     let name = match &editor.key {
         Some(key) => key.id(),
@@ -217,9 +225,9 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
         return cx.redirect(list, &ui::capitalised(&format!("{what} {outcome}.")));
     }
     let body = html! {
-        (ui::notice(Tone::Good, "The phone is added. Copy its password now: it is not shown again."))
+        (ui::notice(StatusColour::Good, "The phone is added. Copy its password now: it is not shown again."))
         @if cx.value("caller").is_none() {
-            (ui::notice(Tone::Warn, "It has no caller ID, so the emergency services could not call it back."))
+            (ui::notice(StatusColour::Warn, "It has no caller ID, so the emergency services could not call it back."))
         }
         (phone_settings(&cx, &name, cx.value("password").unwrap_or_default()))
         (super::provisioning::card(&cx, &editor.owner, &RowKey::User(name.as_str().into())))

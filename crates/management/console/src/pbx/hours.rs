@@ -1,6 +1,6 @@
 //! The opening hours and holidays of a ring group or menu, edited as a week and a list of dates.
 
-use super::owner::Owner;
+use super::owner::PbxOwnerAccount;
 use crate::change::Change;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
@@ -17,8 +17,8 @@ const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Frid
 const MAX_HOLIDAY_ENTRIES: usize = 300;
 
 /// The row in the path, as the user may see it.
-fn requested(cx: &Cx, kind: Kind) -> Result<(Owner, RowKey, Value), Problem> {
-    let owner = Owner::requested(cx)?;
+fn requested(cx: &Cx, kind: Kind) -> Result<(PbxOwnerAccount, RowKey, Value), Problem> {
+    let owner = PbxOwnerAccount::requested(cx)?;
     let row = owner.row(cx, kind, cx.param("id"))?;
     Ok((owner, row.key(), cx.view().tables().to_json(&row, &cx.audience())))
 }
@@ -89,8 +89,8 @@ fn holiday_fields(cx: &Cx, row: &Value) -> Markup {
     }
 }
 
-/// The values of a holiday's fields. A date field needs a year, so a yearly holiday begins in `year`, or in the next one
-/// that has its days.
+/// The values of a holiday's fields. A date field needs a year, so a yearly holiday begins in `year`, or in the next
+/// one that has its days.
 fn shown(holiday: &Holiday, year: i16) -> [String; 3] {
     let Holiday { first, last, is_yearly } = *holiday;
     let moved = |date: Date, year: i16| Date::new(year, date.month(), date.day()).ok();

@@ -1,9 +1,9 @@
 //! The lists of an account's phones, ring groups, menus and announcements.
 
 use super::audio;
-use super::owner::{Owner, manages, noun, word};
+use super::owner::{PbxOwnerAccount, manages, noun, word};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::Listing;
 use maud::{Markup, html};
@@ -12,21 +12,24 @@ use serde_json::Value;
 use std::collections::HashSet;
 
 /// The most characters of a group's members or a menu's options.
-const MAX_SUMMARY_CHARS: usize = 80;
+const MAX_PBX_ROW_SUMMARY_CHARS: usize = 80;
 
 /// A list as a page.
 pub(crate) async fn list(cx: Cx, kind: Kind) -> Reply {
-    let owner = Owner::requested(&cx)?;
+    let owner = PbxOwnerAccount::requested(&cx)?;
     let add =
         html! { @if manages(&cx, kind) { (ui::primary_link(owner.new_url(kind), format!("Add {}", noun(kind)))) } };
-    let registered =
-        if kind == Kind::User { RegisteredNames::of(&cx, owner.name()).await } else { RegisteredNames::default() };
+    let registered = if kind == Kind::User {
+        RegisteredPhonesAndTrunks::of(&cx, owner.name()).await
+    } else {
+        RegisteredPhonesAndTrunks::default()
+    };
     cx.page_with(title(kind), add, table(&cx, &owner, kind, &registered, 50)?)
 }
 
 /// A list as a card on the page of the account in the path.
-pub(crate) fn card(cx: &Cx, kind: Kind, registered: &RegisteredNames) -> Result<Markup, EarlyReturn> {
-    let owner = Owner::requested(cx)?;
+pub(crate) fn card(cx: &Cx, kind: Kind, registered: &RegisteredPhonesAndTrunks) -> Result<Markup, EarlyReturn> {
+    let owner = PbxOwnerAccount::requested(cx)?;
     let add = html! { @if manages(cx, kind) { (ui::link_button(owner.new_url(kind), format!("Add {}", noun(kind)))) } };
     Ok(ui::card_with(
         html! { span.anchor id={ (word(kind)) "s" } { (title(kind)) } },
@@ -42,9 +45,9 @@ fn title(kind: Kind) -> String {
 #[allow(clippy::wildcard_enum_match_arm, reason = "no other table has a list here")]
 fn table(
     cx: &Cx,
-    owner: &Owner,
+    owner: &PbxOwnerAccount,
     kind: Kind,
-    registered: &RegisteredNames,
+    registered: &RegisteredPhonesAndTrunks,
     page_size: usize,
 ) -> Result<Markup, EarlyReturn> {
     let (view, audience) = (cx.view(), cx.audience());
@@ -64,7 +67,7 @@ fn table(
         let listed = |column: &str, show: &dyn Fn(&Value) -> String| {
             let fields = view.tables().to_json(&row, &audience);
             let all = fields[column].as_array().into_iter().flatten().map(show).collect::<Vec<_>>().join(", ");
-            Cell::markup(&all, html! { span.wrapped { (ui::shortened(&all, MAX_SUMMARY_CHARS)) } })
+            Cell::markup(&all, html! { span.wrapped { (ui::shortened(&all, MAX_PBX_ROW_SUMMARY_CHARS)) } })
         };
         let option = |it: &Value| format!("{}: {}", it["digits"].as_str().unwrap_or_default(), destination(&it["to"]));
         let hours = |opening: Option<&OpeningHours>| {
@@ -107,15 +110,15 @@ fn state_now(opening: &OpeningHours) -> &'static str {
 
 /// The phones and trunks of an account that are registered.
 #[derive(Default)]
-pub(crate) struct RegisteredNames {
+pub(crate) struct RegisteredPhonesAndTrunks {
     names: HashSet<String>,
     /// Whether all nodes have listed all their registrations.
     is_complete: bool,
 }
 
-impl RegisteredNames {
+impl RegisteredPhonesAndTrunks {
     pub(crate) async fn of(cx: &Cx, account: Option<&str>) -> Self {
-        let listing = Listing { account: account.map(str::to_owned), after: None, limit: Some(api::LIMIT_MAX) };
+        let listing = Listing { account: account.map(str::to_owned), after: None, limit: Some(api::MAX_LISTING_ROWS) };
         let Ok(page) = control::permissions::visibility::registrations(cx.control(), listing).await else {
             return Self::default();
         };
@@ -125,9 +128,9 @@ impl RegisteredNames {
 
     pub(crate) fn cell(&self, name: &str) -> Cell {
         match self.names.contains(name) {
-            true => Cell::badge(Tone::Good, "registered"),
-            false if self.is_complete => Cell::badge(Tone::Warn, "not registered"),
-            false => Cell::badge(Tone::Neutral, "unknown"),
+            true => Cell::badge(StatusColour::Good, "registered"),
+            false if self.is_complete => Cell::badge(StatusColour::Warn, "not registered"),
+            false => Cell::badge(StatusColour::Neutral, "unknown"),
         }
     }
 }

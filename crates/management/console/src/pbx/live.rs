@@ -1,9 +1,9 @@
 //! Who is in a queue or conference room now, with the buttons for agents and moderators.
 
-use super::owner::{Owner, manages};
+use super::owner::{PbxOwnerAccount, manages};
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{Problem, QueueWaits, Scope};
 use control::pbx::queues::{self, RoomAction};
@@ -12,7 +12,7 @@ use schema::{Kind, Row};
 use serde_json::json;
 
 pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
-    let (owner, name) = (Owner::requested(&cx)?, cx.param("id"));
+    let (owner, name) = (PbxOwnerAccount::requested(&cx)?, cx.param("id"));
     let key = owner.row(&cx, kind, name)?.key();
     let body = if kind == Kind::Queue { queue(&cx, &owner, name).await? } else { room(&cx, name).await? };
     let actions = html! { @if manages(&cx, kind) { (ui::link_button(owner.row_url(&key), "Settings")) } };
@@ -33,7 +33,7 @@ fn buttons(cx: &Cx, who: &str, actions: &[&str]) -> Cell {
     Cell::markup("", forms)
 }
 
-async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, EarlyReturn> {
+async fn queue(cx: &Cx, owner: &PbxOwnerAccount, name: &str) -> Result<Markup, EarlyReturn> {
     // The figures read a day of CDRs, which must not happen with every refresh.
     let tabs = ui::tabs(cx, "show", &[("now", "Now"), ("figures", "Last 24 hours")]);
     if cx.value("show") == Some("figures") {
@@ -49,11 +49,11 @@ async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, EarlyReturn
         .empty("Nobody is waiting", "")
         .render(cx, callers)?;
     let agent = |user: &str, state: &str| {
-        let (tone, actions): (Tone, &[&str]) = match state {
-            "logged_out" => (Tone::Neutral, &["Log in"]),
-            "paused" => (Tone::Neutral, &["Resume", "Log out"]),
-            "free" => (Tone::Good, &["Pause", "Log out"]),
-            _ => (Tone::Warn, &["Pause", "Log out"]),
+        let (tone, actions): (StatusColour, &[&str]) = match state {
+            "logged_out" => (StatusColour::Neutral, &["Log in"]),
+            "paused" => (StatusColour::Neutral, &["Resume", "Log out"]),
+            "free" => (StatusColour::Good, &["Pause", "Log out"]),
+            _ => (StatusColour::Warn, &["Pause", "Log out"]),
         };
         let actions = if manages(cx, Kind::Queue) { actions } else { &[] };
         vec![Cell::text(user), Cell::badge(tone, state.replace('_', " ")), buttons(cx, user, actions)]
@@ -77,7 +77,7 @@ fn figures(cx: &Cx, name: &str) -> Markup {
     let tile = |label: &str, waits: &QueueWaits| {
         let [average, longest] = [waits.total_wait_ms / waits.calls.max(1), waits.longest_wait_ms].map(ui::duration);
         let note = format!("Average wait {average}, longest {longest}");
-        ui::stat(label, ui::count(waits.calls), note, Tone::Neutral)
+        ui::stat(label, ui::count(waits.calls), note, StatusColour::Neutral)
     };
     match cx.blocking(|| queues::statistics(cx.control(), &cx.view(), cx.principal(), name)) {
         Ok(all) => ui::stats(html! {
@@ -91,9 +91,9 @@ async fn room(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
     let status = queues::room(cx.control(), &cx.view(), cx.principal(), name).await?;
     let rows = status.participants.iter().map(|it| {
         let state = match (it.waiting, it.muted) {
-            (true, _) => Cell::badge(Tone::Neutral, "waiting for a moderator"),
-            (false, true) => Cell::badge(Tone::Warn, "muted"),
-            (false, false) => Cell::badge(Tone::Good, "connected"),
+            (true, _) => Cell::badge(StatusColour::Neutral, "waiting for a moderator"),
+            (false, true) => Cell::badge(StatusColour::Warn, "muted"),
+            (false, false) => Cell::badge(StatusColour::Good, "connected"),
         };
         let actions = [if it.muted { "Unmute" } else { "Mute" }, "Remove"];
         let actions = buttons(cx, &it.call_id, if cx.may(Scope::Calls) { &actions } else { &[] });
@@ -108,7 +108,7 @@ async fn room(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
             .render(cx, rows)?;
     let locked = "Nobody can join, because of too many wrong PINs. Change the PIN, or wait up to 10 minutes.";
     Ok(html! {
-        (ui::live("lock", html! { @if status.locked { (ui::notice(Tone::Bad, locked)) } }))
+        (ui::live("lock", html! { @if status.locked { (ui::notice(StatusColour::Bad, locked)) } }))
         (list)
         p.muted { "Keys: *6 mutes or unmutes yourself. A moderator mutes the others with *5, unmutes them with *4, "
             "and removes the latest with *3." }
@@ -116,7 +116,8 @@ async fn room(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
 }
 
 pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
-    let (owner, name, who, action) = (Owner::requested(&cx)?, cx.param("id"), cx.required("who")?, cx.required("do")?);
+    let (owner, name, who, action) =
+        (PbxOwnerAccount::requested(&cx)?, cx.param("id"), cx.required("who")?, cx.required("do")?);
     let (row, title) = (owner.row(&cx, kind, name)?, format!("{action} {who} in {kind} {name}"));
     let moderated = match (&row, action) {
         (Row::Queue(_), "Log in" | "Log out" | "Pause" | "Resume") => None,

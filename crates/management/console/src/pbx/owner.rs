@@ -31,20 +31,20 @@ pub(crate) fn staff_url(row: &Row) -> Option<String> {
         (Kind::Announcement, None) => String::new(),
         _ => return None,
     };
-    Some(Owner { account: None, root }.row_url(&key))
+    Some(PbxOwnerAccount { account: None, root }.row_url(&key))
 }
 
 fn customer_root(account: &str) -> String {
     format!("/customers/{}", segment(account))
 }
 
-pub(super) struct Owner {
+pub(super) struct PbxOwnerAccount {
     /// `None` for the provider.
     pub(super) account: Option<Arc<Account>>,
     root: String,
 }
 
-impl Owner {
+impl PbxOwnerAccount {
     /// The customer who is signed in, or else the account in the path.
     pub(super) fn requested(cx: &Cx) -> Result<Self, Problem> {
         let (name, root) = match (cx.principal().account.as_deref(), cx.param("name")) {

@@ -1,8 +1,8 @@
 //! A phone's setup links and QR code.
 
-use super::owner::Owner;
-use crate::change::Review;
-use crate::ui::{self, Tone};
+use super::owner::PbxOwnerAccount;
+use crate::change::ConfirmationPage;
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use control::logins::portal_url;
 use control::pbx::provisioning;
@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use schema::{CustomerRight, Kind, RowKey};
 
 /// The card on a phone's page.
-pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
+pub(super) fn card(cx: &Cx, owner: &PbxOwnerAccount, key: &RowKey) -> Markup {
     let url = owner.row_url(key);
     let devices = cx.view().user(&key.id()).map(|user| user.devices.clone()).unwrap_or_default();
     let unused = (1..=devices.len() + 1)
@@ -26,9 +26,9 @@ pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
         div.row {
             @for device in &devices {
                 @let target = format!("{url}/remove-device?device={}", device.name);
-                (ui::action(cx, target, format!("Remove {}", device.name), Tone::Neutral))
+                (ui::action(cx, target, format!("Remove {}", device.name), StatusColour::Neutral))
             }
-            (ui::action(cx, format!("{url}/resync"), "Reload settings on the phone", Tone::Neutral))
+            (ui::action(cx, format!("{url}/resync"), "Reload settings on the phone", StatusColour::Neutral))
         }
     };
     html! { @if cx.has(CustomerRight::Passwords) { (ui::card("Automatic setup", body)) } }
@@ -44,13 +44,14 @@ pub(super) fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {
 }
 
 pub(super) async fn create(cx: Cx) -> Reply {
-    let owner = Owner::requested(&cx)?;
+    let owner = PbxOwnerAccount::requested(&cx)?;
     let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
     let name = key.id();
     let device = cx.required("device")?;
     let effect =
         format!("Device {device} gets a new password, which replaces any earlier one. Other devices keep working.");
-    let review = Review::new(format!("Create setup links for {name}")).effect(ui::notice(Tone::Warn, effect));
+    let review =
+        ConfirmationPage::new(format!("Create setup links for {name}")).effect(ui::notice(StatusColour::Warn, effect));
     let by = review.button("Create links").without_comment().confirm(&cx)?;
     let own = cx.headers.get("origin").and_then(|origin| origin.to_str().ok()).unwrap_or_default();
     let origin = portal_url(cx.tables(), cx.app.options.portal_url.as_deref()).unwrap_or_else(|| own.to_owned());
@@ -58,7 +59,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
         provisioning::create_links((cx.tables(), cx.control()), (cx.audience(), by), (&name, Some(device)), &origin)
             .await?;
     let body = html! {
-        (ui::notice(Tone::Good, "Use or copy a link now: it is not shown again. Keep it as secret as a password."))
+        (ui::notice(StatusColour::Good, "Use or copy a link now: it is not shown again. Keep it as secret as a password."))
         @for warning in &created.warnings { (ui::warning(warning)) }
         @for link in &created.links {
             @let (title, hint, is_scanned) = described(&link.template);
@@ -70,10 +71,10 @@ pub(super) async fn create(cx: Cx) -> Reply {
 }
 
 pub(super) async fn remove(cx: Cx) -> Reply {
-    let owner = Owner::requested(&cx)?;
+    let owner = PbxOwnerAccount::requested(&cx)?;
     let (key, device) = (owner.row(&cx, Kind::User, cx.param("id"))?.key(), cx.required("device")?);
-    let effect = ui::notice(Tone::Warn, "The device is disconnected, and its setup links stop working.");
-    let review = Review::new(format!("Remove device {device} of {}", key.id())).effect(effect);
+    let effect = ui::notice(StatusColour::Warn, "The device is disconnected, and its setup links stop working.");
+    let review = ConfirmationPage::new(format!("Remove device {device} of {}", key.id())).effect(effect);
     let by = review.button("Remove device").without_comment().confirm(&cx)?;
     provisioning::remove_device(cx.tables(), (cx.audience(), by), &key.id(), device).await?;
     cx.redirect(owner.row_url(&key), "The device is removed.")
@@ -92,7 +93,7 @@ fn described(template: &str) -> (&str, &'static str, bool) {
 }
 
 pub(super) async fn resync(cx: Cx) -> Reply {
-    let owner = Owner::requested(&cx)?;
+    let owner = PbxOwnerAccount::requested(&cx)?;
     let key = owner.row(&cx, Kind::User, cx.param("id"))?.key();
     let resynced = provisioning::resync((cx.tables(), cx.control()), &cx.audience(), &key.id()).await?;
     cx.audit(format!("Reload the settings of phone {}", key.id()));

@@ -1,10 +1,10 @@
 //! An account's mailboxes, with their messages, greetings and settings.
 
-use super::owner::{Owner, manages};
-use crate::change::Review;
+use super::owner::{PbxOwnerAccount, manages};
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
 use crate::row_form::RowForm;
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn, Page, Reply};
 use api::{Problem, Scope, VoiceMessage};
 use control::pbx::recordings::WAV_MEDIA_TYPE;
@@ -23,7 +23,7 @@ pub(super) fn message_pages(path: &'static str) -> Vec<Page> {
 
 /// The mailbox in the path, and the URL of its page.
 fn requested(cx: &Cx) -> Result<(Mailbox<'_>, String), Problem> {
-    let (owner, user) = (Owner::requested(cx)?, cx.param("id"));
+    let (owner, user) = (PbxOwnerAccount::requested(cx)?, cx.param("id"));
     owner.row(cx, Kind::User, user)?;
     Ok((Mailbox::open(cx.tables(), cx.principal(), user)?, owner.mailbox_url(user)))
 }
@@ -33,7 +33,7 @@ fn settings(cx: &Cx) -> Result<RowForm, Problem> {
 }
 
 pub(crate) async fn list(cx: Cx) -> Reply {
-    let (owner, view) = (Owner::requested(&cx)?, cx.view());
+    let (owner, view) = (PbxOwnerAccount::requested(&cx)?, cx.view());
     let rows = view.tables().users().find(IndexTerm::Account(cx.account()?)).filter_map(|user| {
         let ((new, heard), mailbox) = (cx.tables().voicemail_counts(&user.name)?, user.voicemail.as_ref()?);
         Some(vec![
@@ -54,7 +54,7 @@ fn player(url: &str, message: &VoiceMessage) -> Markup {
 }
 
 fn button(cx: &Cx, url: &str, message: &VoiceMessage, action: &str, label: &str) -> Markup {
-    let tone = if action == "delete" { Tone::Bad } else { Tone::Neutral };
+    let tone = if action == "delete" { StatusColour::Bad } else { StatusColour::Neutral };
     ui::action(cx, format!("{url}/{}?action={action}", message.id), label, tone)
 }
 
@@ -68,7 +68,7 @@ fn messages(cx: &Cx, url: &str, messages: &[VoiceMessage]) -> Result<Markup, Ear
             Cell::time(api::parse_time(&it.received).unwrap_or_default()),
             it.caller.as_ref().map_or_else(|| Cell::text("Withheld"), Cell::mono),
             Cell::duration(u64::from(it.duration_ms).next_multiple_of(1000)),
-            if it.heard { Cell::badge(Tone::Neutral, "heard") } else { Cell::badge(Tone::Good, "new") },
+            if it.heard { Cell::badge(StatusColour::Neutral, "heard") } else { Cell::badge(StatusColour::Good, "new") },
             Cell::markup("", buttons),
         ]
     };
@@ -95,8 +95,8 @@ async fn show(cx: Cx) -> Reply {
         p.muted { "To record one, dial " (Trunk::VOICEMAIL_NUMBER) " on this phone and press 3." }
     };
     let body = html! {
-        @if mailbox.full { (ui::notice(Tone::Warn, "The mailbox is full. Delete messages to get new ones.")) }
-        @if mailbox.locked { (ui::notice(Tone::Warn, "Too many wrong PINs have locked the PIN. Set another one.")) }
+        @if mailbox.full { (ui::notice(StatusColour::Warn, "The mailbox is full. Delete messages to get new ones.")) }
+        @if mailbox.locked { (ui::notice(StatusColour::Warn, "Too many wrong PINs have locked the PIN. Set another one.")) }
         p.muted {
             "Dial " (Trunk::VOICEMAIL_NUMBER) " to listen on this phone. "
             @if has_pin {
@@ -135,7 +135,11 @@ async fn change_message(cx: Cx) -> Reply {
     let ((mailbox, url), id) = (requested(&cx)?, cx.param("message"));
     if cx.value("action") == Some("delete") {
         let warning = "this cannot be undone".to_owned();
-        Review::new("Delete a recording").warnings(vec![warning]).button("Delete").without_comment().confirm(&cx)?;
+        ConfirmationPage::new("Delete a recording")
+            .warnings(vec![warning])
+            .button("Delete")
+            .without_comment()
+            .confirm(&cx)?;
     }
     // A deletion writes its own entry.
     cx.skip_audit();

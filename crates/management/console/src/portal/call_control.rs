@@ -2,7 +2,7 @@
 
 use super::calls::call_facts;
 use crate::commercial::page_url;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply};
 use api::{CallAction, CallActionKind as Kind, CallActionState as State, CallParty, NewCall, NewCallAction, Problem};
 use control::{pbx::call_control, permissions::visibility};
@@ -52,7 +52,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     };
     let buttons = html! {
         (ui::link_button(page_url(&cx, "calls", id), "Details"))
-        @if is_live { (ui::action(&cx, cx.url_with(&[("action", "hangup")]), "Hang up", Tone::Bad)) }
+        @if is_live { (ui::action(&cx, cx.url_with(&[("action", "hangup")]), "Hang up", StatusColour::Bad)) }
     };
     cx.page_with(
         "Call control",
@@ -71,10 +71,10 @@ fn result(action: &CallAction) -> (&'static str, Markup) {
         Kind::Hangup => "Hang up",
     };
     let state = match action.state {
-        State::Queued => ui::badge(Tone::Info, "Waiting"),
-        State::Running => ui::badge(Tone::Info, "In progress"),
-        State::Done => ui::badge(Tone::Good, "Done"),
-        State::Failed => ui::badge(Tone::Bad, "Failed"),
+        State::Queued => ui::badge(StatusColour::Info, "Waiting"),
+        State::Running => ui::badge(StatusColour::Info, "In progress"),
+        State::Done => ui::badge(StatusColour::Good, "Done"),
+        State::Failed => ui::badge(StatusColour::Bad, "Failed"),
     };
     (name, html! { (state) @if let Some(reason) = &action.reason { " " (ui::capitalised(reason)) } })
 }

@@ -4,7 +4,7 @@ use crate::chart::ladder;
 use crate::commercial::{amount, page_url};
 use crate::list::{Cell, Column, List, batch};
 use crate::operations::recording;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
 use control::permissions::visibility;
@@ -14,7 +14,7 @@ use schema::CustomerRight;
 /// The calls that a page loads.
 const CALLS_PER_PAGE: usize = 500;
 /// The calls on the overview.
-const OVERVIEW_CALLS: usize = 8;
+const PORTAL_OVERVIEW_CALL_ROWS: usize = 8;
 
 pub(super) async fn live(cx: Cx) -> Reply {
     let filter = CallFilter {
@@ -36,7 +36,10 @@ pub(super) async fn live(cx: Cx) -> Reply {
             Cell::mono(&call.caller),
             Cell::mono(&call.called),
             Cell::text(user.as_ref().unwrap_or(trunk)),
-            Cell::badge(if call.answered.is_some() { Tone::Good } else { Tone::Info }, ui::capitalised(&call.state)),
+            Cell::badge(
+                if call.answered.is_some() { StatusColour::Good } else { StatusColour::Info },
+                ui::capitalised(&call.state),
+            ),
             Cell::duration(call.seconds * 1_000),
         ]
     });
@@ -56,7 +59,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
         .empty("No calls at the moment", "This page updates by itself.");
     let body = html! {
         @if !page.missing.is_empty() {
-            (ui::notice(Tone::Warn, "Some calls may be missing from this list at the moment."))
+            (ui::notice(StatusColour::Warn, "Some calls may be missing from this list at the moment."))
         }
         (list.render(&cx, rows)?)
     };
@@ -77,18 +80,18 @@ fn column<'c>(cdr: &'c Cdr, names: &[&str]) -> &'c str {
 }
 
 /// How a call ended, in a subscriber's words.
-fn result(is_answered: bool, sip_code: &str) -> (Tone, String) {
+fn result(is_answered: bool, sip_code: &str) -> (StatusColour, String) {
     let (tone, text) = match sip_code {
-        _ if is_answered => (Tone::Good, "Answered"),
-        "486" | "600" => (Tone::Neutral, "Busy"),
-        "408" | "480" => (Tone::Neutral, "No answer"),
-        "487" => (Tone::Neutral, "Cancelled"),
-        "603" => (Tone::Neutral, "Declined"),
-        "404" | "410" | "484" | "604" => (Tone::Warn, "Unknown number"),
-        "402" => (Tone::Bad, "No credit"),
-        "503" => (Tone::Bad, "No line available"),
-        "403" => (Tone::Bad, "Not allowed"),
-        _ => return (Tone::Bad, format!("Failed ({sip_code})")),
+        _ if is_answered => (StatusColour::Good, "Answered"),
+        "486" | "600" => (StatusColour::Neutral, "Busy"),
+        "408" | "480" => (StatusColour::Neutral, "No answer"),
+        "487" => (StatusColour::Neutral, "Cancelled"),
+        "603" => (StatusColour::Neutral, "Declined"),
+        "404" | "410" | "484" | "604" => (StatusColour::Warn, "Unknown number"),
+        "402" => (StatusColour::Bad, "No credit"),
+        "503" => (StatusColour::Bad, "No line available"),
+        "403" => (StatusColour::Bad, "Not allowed"),
+        _ => return (StatusColour::Bad, format!("Failed ({sip_code})")),
     };
     (tone, text.to_owned())
 }
@@ -107,13 +110,13 @@ fn passed_to(cdr: &Cdr) -> &str {
     if is_over_limit(cdr) { "" } else { column(cdr, &["called_e164", "egress_user"]) }
 }
 
-fn outcome(cdr: &Cdr) -> (Tone, String) {
+fn outcome(cdr: &Cdr) -> (StatusColour, String) {
     match column(cdr, &["missed"]) {
-        "true" if is_over_limit(cdr) => (Tone::Bad, "Missed: call limit".to_owned()),
-        "true" => (Tone::Bad, "Missed".to_owned()),
-        _ if is_over_limit(cdr) => (Tone::Bad, "All channels in use".to_owned()),
+        "true" if is_over_limit(cdr) => (StatusColour::Bad, "Missed: call limit".to_owned()),
+        "true" => (StatusColour::Bad, "Missed".to_owned()),
+        _ if is_over_limit(cdr) => (StatusColour::Bad, "All channels in use".to_owned()),
         // Such as the time in a menu, which is listed for its charge.
-        "" if is_incoming(cdr) => (Tone::Neutral, "Part of a call".to_owned()),
+        "" if is_incoming(cdr) => (StatusColour::Neutral, "Part of a call".to_owned()),
         _ => result(!column(cdr, &["answered"]).is_empty(), column(cdr, &["sip_code"])),
     }
 }
@@ -177,7 +180,9 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
 
 /// The last few calls. A failure of the CDR store is shown in their place.
 pub(super) async fn latest(cx: &Cx) -> Result<Markup, EarlyReturn> {
-    match search(cx, CdrSearch { call_log: Some("all".to_owned()), ..CdrSearch::default() }, OVERVIEW_CALLS).await {
+    match search(cx, CdrSearch { call_log: Some("all".to_owned()), ..CdrSearch::default() }, PORTAL_OVERVIEW_CALL_ROWS)
+        .await
+    {
         Ok(page) => Ok(
             html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } },
         ),
@@ -218,7 +223,7 @@ async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Mar
         Err(problem) if problem.status != 400 || cx.value("export").is_some() => return Err(problem.into()),
         Err(problem) => ui::problem(&problem),
         Ok(page) => html! {
-            @if page.incomplete_after.is_some() { (ui::notice(Tone::Warn, "The latest calls may still be missing.")) }
+            @if page.incomplete_after.is_some() { (ui::notice(StatusColour::Warn, "The latest calls may still be missing.")) }
             (list(cx, &page.cdrs, page.next.clone(), hint)?)
         },
     };
@@ -322,7 +327,7 @@ fn cdr_facts(cx: &Cx, cdr: &Cdr) -> Markup {
 pub(super) fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
     let (tone, state) = match call.sip_code {
         Some(code) => result(call.answered.is_some(), &code.to_string()),
-        None => (Tone::Info, ui::capitalised(&call.state)),
+        None => (StatusColour::Info, ui::capitalised(&call.state)),
     };
     known([
         ("Result", ui::badge(tone, state)),

@@ -1,8 +1,8 @@
 //! The logins of a customer's account.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, admin};
 use api::{NewLogin, Problem, Role};
 use control::logins::listed;
@@ -14,7 +14,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let logins: Vec<api::Login> =
         cx.tables().logins().logins.values().filter(|login| login.account == user.account).map(listed).collect();
     let rows = logins.iter().map(|login| {
-        let remove = ui::action(&cx, cx.url_with(&[("remove", &login.name)]), "Remove", Tone::Bad);
+        let remove = ui::action(&cx, cx.url_with(&[("remove", &login.name)]), "Remove", StatusColour::Bad);
         vec![
             Cell::text(sign_in_name(&login.name)),
             Cell::badge(admin::state(login), &login.state),
@@ -44,7 +44,7 @@ pub(super) async fn change(cx: Cx) -> Reply {
             return Err(Problem::new(409, "you cannot remove your own login").hint("ask a colleague").into());
         }
         let warning = "the login stops working at once, but API keys and SIP passwords stay valid".to_owned();
-        Review::new(format!("Remove {}", sign_in_name(name)))
+        ConfirmationPage::new(format!("Remove {}", sign_in_name(name)))
             .warnings(vec![warning])
             .button("Remove")
             .without_comment()

@@ -4,7 +4,7 @@ use super::own_row;
 use crate::change::Change;
 use crate::commercial::{form_card, page_url, settings};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{Listing, Registration};
 use maud::{Markup, html};
@@ -17,13 +17,13 @@ const EQUIPMENT_PATH: &str = "/portal/equipment";
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.account()?);
-    let listing = Listing { account: Some(name.to_owned()), after: None, limit: Some(api::LIMIT_MAX) };
+    let listing = Listing { account: Some(name.to_owned()), after: None, limit: Some(api::MAX_LISTING_ROWS) };
     let page = control::permissions::visibility::registrations(cx.control(), listing).await?;
     let registered: HashSet<&str> = page.registrations.iter().map(|it| &*it.name).collect();
     let state = |name: &str| match registered.contains(name) {
-        true => Cell::badge(Tone::Good, "registered"),
-        false if page.more || !page.missing.is_empty() => Cell::badge(Tone::Neutral, "unknown"),
-        false => Cell::badge(Tone::Warn, "not registered"),
+        true => Cell::badge(StatusColour::Good, "registered"),
+        false if page.more || !page.missing.is_empty() => Cell::badge(StatusColour::Neutral, "unknown"),
+        false => Cell::badge(StatusColour::Warn, "not registered"),
     };
     let change = |name: &str| {
         let url = page_url(&cx, "equipment/trunks", name);

@@ -1,8 +1,8 @@
 //! The presence of a customer's phones, and the texts that wait for them.
 
-use crate::change::Review;
+use crate::change::ConfirmationPage;
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{NewTextMessage, UserPresence};
 use control::pbx::messages;
@@ -28,9 +28,9 @@ pub(super) async fn show(cx: Cx) -> Reply {
 fn presence(cx: &Cx, users: &[UserPresence]) -> Result<Markup, EarlyReturn> {
     let rows = users.iter().map(|user| {
         let tone = match &*user.status {
-            "available" => Tone::Good,
-            "offline" => Tone::Neutral,
-            _ => Tone::Warn,
+            "available" => StatusColour::Good,
+            "offline" => StatusColour::Neutral,
+            _ => StatusColour::Warn,
         };
         let note = user.note.as_ref().map_or_else(Cell::none, Cell::text);
         vec![Cell::text(&user.user), Cell::badge(tone, user.status.replace('_', " ")), note]
@@ -46,7 +46,7 @@ fn waiting(cx: &Cx) -> Result<Markup, EarlyReturn> {
             api::parse_time(&text.at).map_or_else(Cell::none, Cell::time),
             Cell::text(text.from.as_deref().unwrap_or("Anonymous")),
             Cell::text(&text.to),
-            Cell::markup("", ui::action(cx, cx.url_with(&[("delete", &text.id)]), "Delete", Tone::Bad)),
+            Cell::markup("", ui::action(cx, cx.url_with(&[("delete", &text.id)]), "Delete", StatusColour::Bad)),
         ]
     });
     let columns = [Column::text("Sent"), Column::text("From"), Column::text("To"), Column::actions()];
@@ -57,7 +57,11 @@ fn waiting(cx: &Cx) -> Result<Markup, EarlyReturn> {
 pub(super) async fn change(cx: Cx) -> Reply {
     if let Some(id) = cx.value("delete") {
         let warning = "its recipient will never get it".to_owned();
-        Review::new("Delete a text").warnings(vec![warning]).button("Delete").without_comment().confirm(&cx)?;
+        ConfirmationPage::new("Delete a text")
+            .warnings(vec![warning])
+            .button("Delete")
+            .without_comment()
+            .confirm(&cx)?;
         messages::delete(cx.tables(), cx.principal(), cx.account()?, id).await?;
         return cx.redirect(cx.path(), "The text is deleted.");
     }

@@ -4,7 +4,7 @@ use super::own_row;
 use crate::change::Change;
 use crate::commercial::{form_card, page_url};
 use crate::list::{Cell, Column, List, batch};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, service_state};
 use maud::html;
 use schema::resource::MASKED_DESTINATION;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const DIDS_PER_PAGE: usize = 2_000;
 
 /// The fields with a destination, and their labels.
-const DESTINATION_FIELDS: [(&str, &str); 6] = [
+const DID_DESTINATION_FIELD_LABELS: [(&str, &str); 6] = [
     ("to", "Send calls to"),
     ("on_busy", "If busy"),
     ("on_no_answer", "If not answered"),
@@ -46,11 +46,11 @@ pub(super) async fn list(cx: Cx) -> Reply {
         let cell = |field: &str| to(field).or(to("on_failure")).map_or_else(Cell::none, |to| Cell::text(describe(to)));
         let change = html! { a href=(url) aria-label={ "Change forwarding of " (number) } { "Change" } };
         let target = match (to("to"), &diversion) {
-            (None, _) => Cell::badge(Tone::Neutral, "not in service"),
+            (None, _) => Cell::badge(StatusColour::Neutral, "not in service"),
             (Some(to), _) if !did.status.is_active() => {
-                Cell::text(format!("{} after porting", describe(to))).tone(Tone::Warn)
+                Cell::text(format!("{} after porting", describe(to))).tone(StatusColour::Warn)
             }
-            (_, Some(diversion)) => Cell::text(format!("Diverted to {diversion}")).tone(Tone::Warn),
+            (_, Some(diversion)) => Cell::text(format!("Diverted to {diversion}")).tone(StatusColour::Warn),
             (_, None) => cell("to"),
         };
         vec![
@@ -93,7 +93,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let ring_seconds = shown.row["ring_seconds"].as_u64().map(|seconds| seconds.to_string()).unwrap_or_default();
     let fields = html! {
         (ui::etag(&cx, &shown.key))
-        @for (field, label) in DESTINATION_FIELDS {
+        @for (field, label) in DID_DESTINATION_FIELD_LABELS {
             @let current = shown.row[field].as_str().unwrap_or_default();
             @let choices = match field {
                 "to" => choices(&own_or_original, current, None),
@@ -145,7 +145,7 @@ fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, St
 
 pub(super) async fn forward(cx: Cx) -> Reply {
     let (shown, mut patch) = (own_row(&cx, Kind::Number, cx.param("number"))?, Map::new());
-    for (field, _) in DESTINATION_FIELDS {
+    for (field, _) in DID_DESTINATION_FIELD_LABELS {
         let wanted = match cx.phone_number(&format!("{field}_number"))? {
             None => cx.value(field).map(str::to_owned),
             Some(number) => Some(format!("number:{number}")),

@@ -2,7 +2,7 @@
 
 use super::{count, report};
 use crate::list::{Cell, Column, List};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, EarlyReturn};
 use api::{ReportQuery, ReportRow};
 use control::reports::ReportKind;
@@ -51,11 +51,11 @@ pub(super) async fn of_customer(cx: &Cx, query: ReportQuery) -> Result<Markup, E
     let Some((percent, down_ms)) = total.availability.zip(downtime_ms(&total)) else {
         return Ok(ui::empty("Not measured in this period", "Choose another period."));
     };
-    let tone = if down_ms > 0 { Tone::Warn } else { Tone::Good };
+    let tone = if down_ms > 0 { StatusColour::Warn } else { StatusColour::Good };
     Ok(html! {
         (ui::stats(html! {
             (ui::stat("In service", format!("{percent:.3} %"), "Of the time that was measured", tone))
-            (ui::stat("Downtime", ui::duration(down_ms), "Without outages of own equipment", Tone::Neutral))
+            (ui::stat("Downtime", ui::duration(down_ms), "Without outages of own equipment", StatusColour::Neutral))
         }))
         (ui::card("Outages of the service", outages(cx, "outages", &of_service)?))
         @if !of_trunks.is_empty() { (ui::card("Outages of own equipment", outages(cx, "equipment", &of_trunks)?)) }
@@ -79,7 +79,7 @@ fn outages(cx: &Cx, id: &str, rows: &[ReportRow]) -> Result<Markup, EarlyReturn>
         let all = if row.cause.as_deref() == Some("overloaded") { "All phones" } else { "All calls" };
         vec![
             time(&row.started).unwrap_or_else(Cell::none),
-            time(&row.ended).unwrap_or_else(|| Cell::badge(Tone::Bad, "Ongoing")),
+            time(&row.ended).unwrap_or_else(|| Cell::badge(StatusColour::Bad, "Ongoing")),
             downtime_ms(row).map_or_else(Cell::none, Cell::duration),
             Cell::text(row.trunk.as_deref().or(row.account.as_deref()).unwrap_or(all)),
             Cell::text(cause),

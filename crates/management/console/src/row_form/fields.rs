@@ -3,15 +3,15 @@
 use super::layout::{FormLayout, has_entries, is_country};
 use super::reader::{entries, index_in, typed};
 use crate::Cx;
-use crate::ui::{self, Field, MessageContext};
+use crate::ui::{self, ErrorRewordingContext, Field};
 use maud::{Markup, Render as _, html};
 use schema::Kind;
-use schema::column::{Column, JsonType, ReferenceKind, Section, plain};
+use schema::column::{Column, JsonType, ReferenceKind, TableDescription, plain};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The most entries of a list that are shown, which bounds the size of a page. Further ones stay as they are.
-const MAX_SHOWN_ENTRIES: usize = 300;
+const MAX_LIST_FIELD_ENTRIES: usize = 300;
 const QUOTING_HINT: &str = "Write \"\" for empty text, and use quotes to keep a leading or trailing space.";
 
 /// A column with the name of its field, and its value.
@@ -39,7 +39,7 @@ impl<'f> FieldRenderer<'f> {
     }
 
     /// The fields of a table, except those that are `shown` already. `path` is empty or ends with a dot.
-    fn section(&self, section: &'static Section, row: &Value, path: &str, shown: &[&str]) -> Markup {
+    fn section(&self, section: &'static TableDescription, row: &Value, path: &str, shown: &[&str]) -> Markup {
         let items = section.columns.iter().map(|column| (column, format!("{path}{}", column.key), &row[column.key]));
         let items = items.filter(|(column, name, _)| self.layout.has(column, name) && !shown.contains(&name.as_str()));
         self.group(items.collect(), shown, false)
@@ -94,7 +94,7 @@ impl<'f> FieldRenderer<'f> {
         html! {
             p.hint { (self.hint(column, name)) @if column.key == "rules" { " " (QUOTING_HINT) } }
             div.entries {
-                @for at in used.into_iter().take(MAX_SHOWN_ENTRIES).chain([spare]) {
+                @for at in used.into_iter().take(MAX_LIST_FIELD_ENTRIES).chain([spare]) {
                     div.entry role="group" aria-label={ (label) " " (at + 1) } data-entry={ (name) "[" (at) "]" } {
                         (entry(at))
                         button.small type="button" data-remove { "Remove" }
@@ -114,7 +114,7 @@ impl<'f> FieldRenderer<'f> {
         let fields: Vec<_> =
             keys.filter(|it| section.column(it).is_some()).map(|it| (it.clone(), self.label(&it))).collect();
         html! {
-            (ui::sentence(&MessageContext { fields: &fields, field: name }.statement(first)))
+            (ui::sentence(&ErrorRewordingContext { fields: &fields, field: name }.statement(first)))
             @if let Some(zero) = meaning.split(". ").skip(1).find(|it| it.starts_with("0 ")) { " " (ui::sentence(zero)) }
             @if column.unset == "all" { " Leave it empty for all." }
             @if name == "prefix" { " Leave it empty for the default, which matches every number." }

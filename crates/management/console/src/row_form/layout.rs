@@ -4,10 +4,11 @@ use schema::column::Column;
 use schema::{CustomerRight, Kind, SelfService};
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
-const OMITTED_KEYS: [&str; 8] = ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+const KEYS_OMITTED_FROM_FORMS: [&str; 8] =
+    ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
 
 /// The columns that most rows of a table need. Any other table shows its required and its first few columns.
-const PRIMARY_COLUMNS: &[(Kind, &str)] = &[
+const PRIMARY_FORM_COLUMNS: &[(Kind, &str)] = &[
     (
         Kind::Account,
         "name kind currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
@@ -34,11 +35,11 @@ const PRIMARY_COLUMNS: &[(Kind, &str)] = &[
     (Kind::Plan, "name order margin health"),
     (Kind::Route, "prefix trunks"),
 ];
-const DEFAULT_COLUMN_COUNT: usize = 8;
+const DEFAULT_FORM_COLUMN_COUNT: usize = 8;
 
 /// Whether any form has this column.
 pub(crate) fn is_editable(kind: Kind, column: &Column) -> bool {
-    !OMITTED_KEYS.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
+    !KEYS_OMITTED_FROM_FORMS.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
 }
 
 /// Whether each item of a list has its own fields. Other lists are typed with one item per line.
@@ -89,12 +90,15 @@ impl<'f> FormLayout<'f> {
     /// The columns that are shown first, with their paths.
     pub(super) fn usual(self) -> Vec<(&'static Column, &'f str)> {
         let section = self.kind.section();
-        let paths: Vec<&'f str> = match (self.only, PRIMARY_COLUMNS.iter().find(|(kind, _)| *kind == self.kind)) {
+        let paths: Vec<&'f str> = match (self.only, PRIMARY_FORM_COLUMNS.iter().find(|(kind, _)| *kind == self.kind)) {
             (Some(only), _) => only.iter().map(String::as_str).collect(),
             (None, Some((_, paths))) => paths.split(' ').collect(),
             (None, None) => {
-                let first =
-                    section.columns.iter().enumerate().filter(|(at, it)| *at < DEFAULT_COLUMN_COUNT || it.is_required);
+                let first = section
+                    .columns
+                    .iter()
+                    .enumerate()
+                    .filter(|(at, it)| *at < DEFAULT_FORM_COLUMN_COUNT || it.is_required);
                 first.map(|(_, column)| column.key).collect()
             }
         };
@@ -109,7 +113,7 @@ mod tests {
 
     #[test]
     fn usual_columns_exist_and_include_the_required_ones() {
-        for (kind, paths) in PRIMARY_COLUMNS {
+        for (kind, paths) in PRIMARY_FORM_COLUMNS {
             let (section, paths) = (kind.section(), Vec::from_iter(paths.split(' ')));
             assert!(paths.iter().all(|path| section.column(path).is_some()), "{kind}");
             assert!(section.columns.iter().all(|it| !it.is_required || paths.contains(&it.key)), "{kind}");

@@ -3,7 +3,7 @@
 use super::layout::{FormLayout, has_entries};
 use crate::ui;
 use api::Problem;
-use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, Section};
+use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, TableDescription};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ fn is_blank(value: &Value) -> bool {
 
 /// The entries of a list, with the short form of a table written out.
 pub(super) fn entries(column: &Column, list: &Value) -> Vec<Value> {
-    let long = |item: &Value| match column.nested().and_then(Section::short_form) {
+    let long = |item: &Value| match column.nested().and_then(TableDescription::short_form) {
         Some(key) if item.is_string() => Value::from_iter([(key, item.clone())]),
         _ => item.clone(),
     };
@@ -76,7 +76,7 @@ impl FormReader<'_> {
     /// The fields that the user has changed from `original`. `path` is empty or ends with a dot.
     pub(super) fn changes(
         &self,
-        section: &Section,
+        section: &TableDescription,
         original: &Value,
         path: &str,
     ) -> Result<Map<String, Value>, Problem> {
@@ -98,7 +98,7 @@ impl FormReader<'_> {
     }
 
     /// The patch of a nested table, `Null` if the user has emptied it, or `None` if it is unchanged.
-    fn table(&self, section: &Section, old: &Value, name: &str) -> Result<Option<Value>, Problem> {
+    fn table(&self, section: &TableDescription, old: &Value, name: &str) -> Result<Option<Value>, Problem> {
         let changes = Value::Object(self.changes(section, old, &format!("{name}."))?);
         let has_unseen =
             self.layout.rights.is_some() && section.columns.iter().any(|it| it.customer == CustomerAccess::Hidden);

@@ -3,11 +3,11 @@
 use super::step_page;
 use crate::change::Change;
 use crate::commercial::form_card;
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Reply, url};
 use api::Problem;
 use maud::{Markup, html};
-use schema::profiles::CatalogueEntry;
+use schema::profiles::TrunkProfileCatalogueEntry;
 use schema::resource::Audience;
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// The plan and the screen that the first carrier brings.
-const DEFAULT_PLAN: &str = "standard";
-const DEFAULT_SCREEN: &str = "emergency";
+const DEFAULT_ROUTING_PLAN_NAME: &str = "standard";
+const DEFAULT_CALL_SCREENING_NAME: &str = "emergency";
 
-fn profile_notes(cx: &Cx, catalogue: &[CatalogueEntry]) -> Markup {
+fn profile_notes(cx: &Cx, catalogue: &[TrunkProfileCatalogueEntry]) -> Markup {
     html! {
         @for profile in catalogue.iter().map(|listed| &listed.profile).filter(|it| !it.notes.is_empty()) {
             div data-profile=(&*profile.name) hidden[cx.value("profile") != Some(&*profile.name)] {
-                (ui::notice(Tone::Info, profile.notes.join(" ")))
+                (ui::notice(StatusColour::Info, profile.notes.join(" ")))
             }
         }
     }
@@ -157,8 +157,8 @@ fn items<'c>(cx: &'c Cx, field: &str) -> impl Iterator<Item = &'c str> + use<'c>
 fn routed(cx: &Cx, tables: &Tables, name: &str, change: Change) -> Change {
     let route = json!({ "prefix": "", "trunks": [name] });
     if tables.plans().is_empty() {
-        let change = change.create(Kind::Plan, None, json!({ "name": DEFAULT_PLAN, "order": "cost" }));
-        return change.create(Kind::Route, Some(DEFAULT_PLAN), route);
+        let change = change.create(Kind::Plan, None, json!({ "name": DEFAULT_ROUTING_PLAN_NAME, "order": "cost" }));
+        return change.create(Kind::Route, Some(DEFAULT_ROUTING_PLAN_NAME), route);
     }
     let Some(key) = RowKey::of_id(Kind::Route, cx.value("plan"), "default") else { return change };
     let Some(shown) = tables.show(&key, &Audience::Provider) else {
@@ -187,8 +187,9 @@ fn emergency_screens(cx: &Cx, tables: &Tables, trunk: &str) -> Result<BTreeMap<S
             entry.number.to_string() == number && entry.country.or(home) == country.or(home)
         };
         let listed = tables.screens().values().find_map(|it| Some((&*it.name, it.emergency.iter().position(is_same)?)));
-        let entries =
-            screens.entry(listed.map_or(DEFAULT_SCREEN, |(name, _)| name).to_owned()).or_insert_with_key(|name| {
+        let entries = screens
+            .entry(listed.map_or(DEFAULT_CALL_SCREENING_NAME, |(name, _)| name).to_owned())
+            .or_insert_with_key(|name| {
                 let shown = tables.show(&RowKey::Screen(name.as_str().into()), &Audience::Provider);
                 shown.and_then(|it| it.row["emergency"].as_array().cloned()).unwrap_or_default()
             });

@@ -11,8 +11,8 @@ use maud::html;
 use schema::{Kind, RowKey};
 use serde_json::json;
 
-const TITLE: &str = "Your company";
-const COLUMNS: [&str; 10] = [
+const COMPANY_SETUP_TITLE: &str = "Your company";
+const COMPANY_FORM_COLUMNS: [&str; 10] = [
     "invoice.name",
     "invoice.address",
     "invoice.country",
@@ -28,12 +28,12 @@ const COLUMNS: [&str; 10] = [
 /// The form that edits the company, once it exists.
 fn editor(cx: &Cx) -> Result<Option<RowForm>, Problem> {
     let key = control::changes::setup::company(cx.view().tables()).map(|account| RowKey::Account(account.name.clone()));
-    key.map(|key| RowForm::edit(cx, &key).map(|form| form.only(&COLUMNS))).transpose()
+    key.map(|key| RowForm::edit(cx, &key).map(|form| form.only(&COMPANY_FORM_COLUMNS))).transpose()
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
     if let Some(form) = editor(&cx)? {
-        return step_page(&cx, TITLE, form_card(&cx, "Preview", form.fields(&cx)));
+        return step_page(&cx, COMPANY_SETUP_TITLE, form_card(&cx, "Preview", form.fields(&cx)));
     }
     let fields = html! {
         (ui::fieldset("The seller on your invoices", html! {
@@ -50,7 +50,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
             (Field::text(&cx, "invoice.iban", "IBAN").hint("Optional. Where customers pay."))
         }))
     };
-    step_page(&cx, TITLE, form_card(&cx, "Save and continue", fields))
+    step_page(&cx, COMPANY_SETUP_TITLE, form_card(&cx, "Save and continue", fields))
 }
 
 pub(super) async fn save(cx: Cx) -> Reply {

@@ -12,10 +12,10 @@ use schema::{Currency, Kind, RowKey, Tables};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-const TITLE: &str = "Your prices";
+const PRICES_SETUP_TITLE: &str = "Your prices";
 
 /// What the prices are derived from.
-struct PriceBasis {
+struct PriceSourceDecks {
     decks: Vec<String>,
     /// The currency of the prices.
     currency: Currency,
@@ -23,21 +23,21 @@ struct PriceBasis {
     unconverted: BTreeSet<Currency>,
 }
 
-fn basis(tables: &Tables) -> Option<PriceBasis> {
+fn basis(tables: &Tables) -> Option<PriceSourceDecks> {
     let priced = setup::carriers(tables).filter(|(_, deck)| !deck.is_empty());
     let decks: BTreeMap<_, _> = priced.map(|(_, deck)| (deck.head.name.to_string(), deck.head.currency)).collect();
     let currency = setup::company(tables).map_or(*decks.values().next()?, |company| company.currency);
     let has_rate = |from, to| from == to || tables.exchange(from, to, api::now()).is_some();
     let unconverted =
         decks.values().copied().filter(|it| !has_rate(*it, currency) && !has_rate(currency, *it)).collect();
-    Some(PriceBasis { decks: decks.into_keys().collect(), currency, unconverted })
+    Some(PriceSourceDecks { decks: decks.into_keys().collect(), currency, unconverted })
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let view = cx.view();
-    let Some(PriceBasis { decks, currency, unconverted }) = basis(view.tables()) else {
+    let Some(PriceSourceDecks { decks, currency, unconverted }) = basis(view.tables()) else {
         let hint = html! { "Prices are a markup on them, so " a href="/setup" { "add a carrier" } " first." };
-        return step_page(&cx, TITLE, ui::empty("No carrier's rates yet", hint));
+        return step_page(&cx, PRICES_SETUP_TITLE, ui::empty("No carrier's rates yet", hint));
     };
     let increments =
         [("", "As the carrier bills you"), ("60/60", "Whole minutes"), ("60/1", "One minute, then seconds")];
@@ -55,7 +55,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
             }
         }
     };
-    step_page(&cx, TITLE, form_card(&cx, "Set prices", fields))
+    step_page(&cx, PRICES_SETUP_TITLE, form_card(&cx, "Set prices", fields))
 }
 
 pub(super) async fn create(cx: Cx) -> Reply {

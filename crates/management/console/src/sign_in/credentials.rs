@@ -18,16 +18,16 @@ use totp_rs::{Builder, Secret};
 pub(super) const MIN_PASSWORD_CHARS: usize = 12;
 
 /// A hash takes 19 MB and most of a tenth of a second, so there is one at a time.
-static HASH_PERMIT: Semaphore = Semaphore::const_new(1);
-/// Limits how many of the threads that render pages may wait for [`HASH_PERMIT`].
-static HASH_WAITERS: Semaphore = Semaphore::const_new(6);
+static PASSWORD_HASH_PERMIT: Semaphore = Semaphore::const_new(1);
+/// Limits how many of the threads that render pages may wait for [`PASSWORD_HASH_PERMIT`].
+static PASSWORD_HASH_WAITERS: Semaphore = Semaphore::const_new(6);
 /// The same for the portal's own listener, whose clients must not take the places of staff.
-static PORTAL_HASH_WAITERS: Semaphore = Semaphore::const_new(4);
+static PORTAL_PASSWORD_HASH_WAITERS: Semaphore = Semaphore::const_new(4);
 
 async fn turn(cx: &Cx) -> Result<[SemaphorePermit<'static>; 2], Problem> {
     let busy = || Problem::new(503, "too many people are signing in").hint("try again in a moment");
-    let waiting = if cx.peer.is_portal { &PORTAL_HASH_WAITERS } else { &HASH_WAITERS };
-    Ok([waiting.try_acquire().map_err(|_| busy())?, HASH_PERMIT.acquire().await.map_err(|_| busy())?])
+    let waiting = if cx.peer.is_portal { &PORTAL_PASSWORD_HASH_WAITERS } else { &PASSWORD_HASH_WAITERS };
+    Ok([waiting.try_acquire().map_err(|_| busy())?, PASSWORD_HASH_PERMIT.acquire().await.map_err(|_| busy())?])
 }
 
 fn hash(password: &str) -> Result<String, Problem> {

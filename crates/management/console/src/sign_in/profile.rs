@@ -1,7 +1,7 @@
 //! A user's own password and second factor.
 
 use super::{credentials, new_password_fields, renew};
-use crate::ui::{self, Field, Tone};
+use crate::ui::{self, Field, StatusColour};
 use crate::{Cx, Page, Reply, segment};
 use access::logins::{Login, LoginOperation, Totp};
 use api::Problem;
@@ -43,9 +43,11 @@ async fn show(cx: Cx) -> Reply {
     let is_required = cx.tables().logins().policy.requires_second_factor(&login);
     let second_factor = match login.totp {
         _ if login.subject.is_some() => html! { "Managed by the identity provider" },
-        Some(_) if is_required => html! { (ui::badge(Tone::Good, "on")) " Required for your role" },
-        Some(_) => html! { (ui::badge(Tone::Good, "on")) " " a href="/profile/totp" { "Turn off" } },
-        None => html! { (ui::badge(Tone::Warn, "off")) " " a href="/profile/totp" { "Set up an authenticator app" } },
+        Some(_) if is_required => html! { (ui::badge(StatusColour::Good, "on")) " Required for your role" },
+        Some(_) => html! { (ui::badge(StatusColour::Good, "on")) " " a href="/profile/totp" { "Turn off" } },
+        None => {
+            html! { (ui::badge(StatusColour::Warn, "off")) " " a href="/profile/totp" { "Set up an authenticator app" } }
+        }
     };
     let sessions = login.sessions.iter().filter(|session| api::now() < session.expires).count();
     let facts = ui::facts(&[
@@ -93,8 +95,8 @@ async fn totp_form(cx: Cx) -> Reply {
     let form = ui::form(&cx, "", "Turn on", html! { (ui::hidden("secret", &secret)) (code) (current_password(&cx)) });
     if cx.user.lacks_second_factor {
         let why = "Your role requires a second factor. Scan this code with an authenticator app to continue.";
-        let sign_out = ui::action(&cx, "/logout", "Sign out", Tone::Neutral);
-        return cx.page("Second factor", html! { (ui::notice(Tone::Info, why)) (scan) (form) (sign_out) });
+        let sign_out = ui::action(&cx, "/logout", "Sign out", StatusColour::Neutral);
+        return cx.page("Second factor", html! { (ui::notice(StatusColour::Info, why)) (scan) (form) (sign_out) });
     }
     let steps = html! { (ui::card("1. Scan with an authenticator app", scan)) (ui::card("2. Confirm", form)) };
     cx.page("Second factor", ui::columns(steps))

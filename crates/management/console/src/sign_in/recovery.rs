@@ -25,7 +25,8 @@ pub(super) async fn request_form(cx: Cx) -> Reply {
 }
 
 pub(super) async fn request(cx: Cx) -> Reply {
-    let name = cx.required("name")?.chars().take(access::tokens::MAX_NAME_BYTES + 1).collect::<String>().to_lowercase();
+    let name =
+        cx.required("name")?.chars().take(access::tokens::MAX_TOKEN_NAME_BYTES + 1).collect::<String>().to_lowercase();
     let (origin, auditor, now) = (origin(&cx)?, cx.auditor_as(""), Instant::now());
     let mut throttle = cx.app.reset_throttle.lock();
     if !throttle.wait(&name, cx.peer.address, now).is_zero() {

@@ -3,20 +3,20 @@
 //! All state of an attempt is in one cookie, so another node may finish it.
 
 use super::{is_local_path, next, start_session, with_session};
-use crate::oidc::{Identity, IdentityProvider, SignInAttempt};
+use crate::oidc::{IdentityProvider, OidcIdentity, OidcSignInAttempt};
 use crate::session::SESSION_LIFETIME;
 use crate::{Cx, Reply};
 use access::logins::LoginOperation;
 use api::{Code, Problem};
 use control::logins::{random_secret, ticket};
 
-pub(super) const START_PATH: &str = "/login/oidc";
-pub(super) const CALLBACK_PATH: &str = "/login/oidc/callback";
+pub(super) const OIDC_START_PATH: &str = "/login/oidc";
+pub(super) const OIDC_CALLBACK_PATH: &str = "/login/oidc/callback";
 
 /// The cookie that holds the attempt's secret, a colon and the page to continue on.
 const OIDC_COOKIE: &str = "tandem_oidc";
 /// How long a user may take at the provider.
-const ATTEMPT_SECONDS: u64 = 900;
+const OIDC_ATTEMPT_TIMEOUT_SECONDS: u64 = 900;
 /// The longest path to continue on, in bytes, so that the escaped cookie fits a proxy's buffer for response headers.
 const MAX_NEXT_PATH_BYTES: usize = 700;
 
@@ -26,16 +26,19 @@ pub(super) fn provider(cx: &Cx) -> Result<&IdentityProvider, Problem> {
 }
 
 /// The Host header can be used, because the provider accepts only registered redirect URIs (OIDC Core §3.1.2.1).
-fn attempt(cx: &Cx, secret: &str) -> SignInAttempt {
+fn attempt(cx: &Cx, secret: &str) -> OidcSignInAttempt {
     let host = cx.headers.get("host").and_then(|host| host.to_str().ok()).unwrap_or_default();
-    SignInAttempt::new(secret, format!("{}://{host}{CALLBACK_PATH}", if cx.peer.is_https { "https" } else { "http" }))
+    OidcSignInAttempt::new(
+        secret,
+        format!("{}://{host}{OIDC_CALLBACK_PATH}", if cx.peer.is_https { "https" } else { "http" }),
+    )
 }
 
 pub(super) async fn start(cx: Cx) -> Reply {
     let (secret, next) =
         (random_secret(), Some(next(&cx)).filter(|next| next.len() <= MAX_NEXT_PATH_BYTES).unwrap_or("/"));
     let mut response = cx.redirect(provider(&cx)?.authorization_url(&attempt(&cx, &secret))?, "")?;
-    cx.set_cookie(&mut response, OIDC_COOKIE, &format!("{secret}:{next}"), ATTEMPT_SECONDS);
+    cx.set_cookie(&mut response, OIDC_COOKIE, &format!("{secret}:{next}"), OIDC_ATTEMPT_TIMEOUT_SECONDS);
     Ok(response)
 }
 
@@ -54,7 +57,7 @@ pub(super) async fn finish(cx: Cx) -> Reply {
     Ok(response)
 }
 
-async fn sign_in(cx: &Cx, Identity { subject, name, role }: Identity, next: &str) -> Reply {
+async fn sign_in(cx: &Cx, OidcIdentity { subject, name, role }: OidcIdentity, next: &str) -> Reply {
     // A user keeps the first name, so that a rename at the provider does not split the audit trail.
     let known = cx.tables().logins().logins.values().find(|login| login.subject.as_ref() == Some(&subject)).cloned();
     let name = known.as_ref().map_or(name, |login| login.name.clone());

@@ -4,7 +4,7 @@ mod picker;
 
 pub(crate) use picker::{read_destination, suggestions, zone_of_city};
 
-use super::Tone;
+use super::StatusColour;
 use crate::context::Cx;
 use api::Code;
 use maud::{Markup, Render, html};
@@ -29,12 +29,12 @@ pub(crate) fn filters(cx: &Cx, submit: impl Render, fields: impl Render) -> Mark
         ["trunk", "account", "payer", "vendor", "user"].into_iter().filter(|_| cx.principal().account.is_none());
     html! {
         form.filters action=(cx.path()) { (fields) button.primary { (submit) } }
-        @for warning in names.filter_map(unknown) { (super::notice(Tone::Warn, super::capitalised(&warning))) }
+        @for warning in names.filter_map(unknown) { (super::notice(StatusColour::Warn, super::capitalised(&warning))) }
     }
 }
 
 /// A form that consists of one button.
-pub(crate) fn action(cx: &Cx, url: impl Render, label: impl Render, tone: Tone) -> Markup {
+pub(crate) fn action(cx: &Cx, url: impl Render, label: impl Render, tone: StatusColour) -> Markup {
     html! { form.action method="post" action=(url) { (hidden("_csrf", &cx.user.csrf)) button.(tone.class()) { (label) } } }
 }
 

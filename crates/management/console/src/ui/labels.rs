@@ -4,10 +4,10 @@ use schema::Kind;
 use schema::resource::MASKED_DESTINATION;
 
 /// The words of keys that are written in capitals.
-const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn mwi pin prack sdp sip siprec srtp tls udp uri url";
+const LABEL_ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn mwi pin prack sdp sip siprec srtp tls udp uri url";
 
 /// The labels that do not follow from a key. Each applies to the paths that end with its own, and the first one wins.
-const LABELS: &[(&str, &str)] = &[
+const COLUMN_LABEL_OVERRIDES: &[(&str, &str)] = &[
     ("account.balance", "Opening balance"),
     ("account.fee", "Monthly fees"),
     ("account.bundle", "Included minutes"),
@@ -84,7 +84,8 @@ pub(super) const DESTINATION_TABLES: [(Kind, &str); 9] = [
 
 /// `Sell deck` for `sell_deck`.
 pub(crate) fn words(key: &str) -> String {
-    let word = |word: &str| if ACRONYMS.split(' ').any(|it| it == word) { word.to_uppercase() } else { word.into() };
+    let word =
+        |word: &str| if LABEL_ACRONYMS.split(' ').any(|it| it == word) { word.to_uppercase() } else { word.into() };
     super::capitalised(&key.split('_').map(word).collect::<Vec<String>>().join(" "))
 }
 
@@ -101,7 +102,7 @@ pub(super) fn ends_with(path: &str, end: &str) -> bool {
 /// The label of a column. Its path may begin with its table, as `number.to` does.
 pub(crate) fn label(path: &str) -> String {
     let path = without_indexes(path);
-    let listed = LABELS.iter().find(|(end, _)| ends_with(&path, end));
+    let listed = COLUMN_LABEL_OVERRIDES.iter().find(|(end, _)| ends_with(&path, end));
     listed.map_or_else(|| words(path.rsplit('.').next().unwrap_or_default()), |(_, label)| (*label).to_owned())
 }
 

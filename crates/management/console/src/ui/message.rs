@@ -3,7 +3,7 @@
 use super::labels::{ends_with, label, without_indexes};
 use control::logins::random_secret;
 use schema::Kind;
-use schema::column::Section;
+use schema::column::TableDescription;
 use std::sync::LazyLock;
 
 /// What marks a clause as advice for the command line or the API.
@@ -14,7 +14,7 @@ const SECRET_SHELL_HINT: &str = "generate one with `echo whsec_$(openssl rand -b
 
 /// The paths of all columns, such as `trunk.ingress.from`.
 static COLUMN_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    fn collect(section: &Section, above: &str, paths: &mut Vec<String>) {
+    fn collect(section: &TableDescription, above: &str, paths: &mut Vec<String>) {
         for column in &section.columns {
             let path = format!("{above}.{}", column.key);
             if let Some(inner) = column.nested() {
@@ -32,14 +32,14 @@ static COLUMN_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// What a message is about.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct MessageContext<'f> {
+pub(crate) struct ErrorRewordingContext<'f> {
     /// The names and labels of the page's fields.
     pub(crate) fields: &'f [(String, String)],
     /// The path of the field in question; empty if it is unknown.
     pub(crate) field: &'f str,
 }
 
-impl MessageContext<'_> {
+impl ErrorRewordingContext<'_> {
     /// An error, warning or description. Its first clause always stays.
     pub(crate) fn statement(self, message: &str) -> String {
         self.labelled(&for_browser(message, 1))
@@ -151,7 +151,7 @@ mod tests {
             ("`test` is not [2001:db8::1]:5060", "`test` is not [2001:db8::1]:5060"),
             ("`--1` is not a number", "`--1` is not a number"),
         ] {
-            assert_eq!(MessageContext::default().statement(message), expected);
+            assert_eq!(ErrorRewordingContext::default().statement(message), expected);
         }
     }
 
@@ -159,7 +159,7 @@ mod tests {
     fn hints_name_only_what_the_page_offers() {
         let fields = [("ingress.password", "Theirs"), ("egress.password", "Ours"), ("across", "Allow")];
         let fields = fields.map(|(name, label)| (name.to_owned(), label.to_owned()));
-        let form = MessageContext { fields: &fields, field: "egress.username" };
+        let form = ErrorRewordingContext { fields: &fields, field: "egress.username" };
         let foreign = "use another, or add `allow_foreign=true` (`--allow-foreign` on the command line)";
         for (hint, expected) in [
             ("write `password = \"…\"`", "set “Ours”"),
@@ -172,7 +172,7 @@ mod tests {
         ] {
             assert_eq!(form.hint(hint), expected);
         }
-        assert_eq!(MessageContext::default().hint(foreign), "use another");
+        assert_eq!(ErrorRewordingContext::default().hint(foreign), "use another");
         assert!(form.hint(SECRET_SHELL_HINT).starts_with("you can use `whsec_"));
     }
 }

@@ -1,4 +1,5 @@
-//! Rewords the lines of a stored revision, such as `~ number +44…: to "user:a" -> "menu:b"`, in the labels of the forms.
+//! Rewords the lines of a stored revision, such as `~ number +44…: to "user:a" -> "menu:b"`, in the labels of the
+//! forms.
 
 use super::labels::{destination, label};
 use schema::Kind;

@@ -1,6 +1,6 @@
 //! The Raft leader's duties of posting monthly fees, and of refunding the texts of failed nodes.
 
-use crate::clock::{Clock, ClockPurpose};
+use crate::clock::{ClockPurpose, ClusterClock};
 use ledger::Subscriptions;
 use raft_store::Handle;
 use schema::Name;
@@ -9,15 +9,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval for checking whether the tables have changed or a minute has begun.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MONTHLY_FEE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Months begin on a whole minute in every time zone.
 const MINUTE_MS: u64 = 60_000;
 /// The least time that a node has to settle a text. Its sender gives up by then (RFC 3261 §17.1.2.2).
-const TEXT_TIMEOUT: Duration = Duration::from_secs(32);
+const TEXT_MESSAGE_SETTLEMENT_TIMEOUT: Duration = Duration::from_secs(32);
 
 /// Posts fees and refunds while this node leads, until it stops.
-pub(crate) async fn post(tables: &Handle, clock: &Clock) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+pub(crate) async fn post(tables: &Handle, clock: &ClusterClock) {
+    let mut ticks = tokio::time::interval(MONTHLY_FEE_CHECK_INTERVAL);
     let (mut wanted, mut done) = (Subscriptions::default(), None);
     let (mut unsettled, mut checked) = (BTreeSet::new(), Instant::now());
     loop {
@@ -27,7 +27,7 @@ pub(crate) async fn post(tables: &Handle, clock: &Clock) {
             done = None;
             continue;
         }
-        if checked.elapsed() >= TEXT_TIMEOUT {
+        if checked.elapsed() >= TEXT_MESSAGE_SETTLEMENT_TIMEOUT {
             unsettled = expire_texts(tables, &unsettled).await;
             checked = Instant::now();
         }

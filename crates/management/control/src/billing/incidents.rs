@@ -1,8 +1,8 @@
 //! Lists fraud incidents, and takes or undoes their actions. Every node holds all of them.
 
-use crate::Sample;
-use api::{IncidentAction, IncidentFilter, Incidents, LIMIT_DEFAULT, Principal, Problem, show_time};
-use fraud::{ActionRecord, ActionStamp, Change, ChangeOutcome, Incident};
+use crate::MetricSample;
+use api::{DEFAULT_LISTING_ROWS, IncidentAction, IncidentFilter, Incidents, Principal, Problem, show_time};
+use fraud::{ActionRecord, ActionStamp, ChangeOutcome, Incident, StoreChange};
 use raft_store::Handle;
 use schema::FraudAction;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ pub fn list(tables: &Handle, filter: &IncidentFilter) -> Incidents {
     let mut matching = (store.incidents.range(..filter.after.unwrap_or(u64::MAX)).rev().map(|(_, incident)| incident))
         .filter(|incident| filter.closed || incident.is_open())
         .filter(|incident| filter.account.as_deref().is_none_or(|account| *account == *incident.finding.account));
-    let incidents: Vec<_> = matching.by_ref().take(filter.limit.unwrap_or(LIMIT_DEFAULT)).map(shown).collect();
+    let incidents: Vec<_> = matching.by_ref().take(filter.limit.unwrap_or(DEFAULT_LISTING_ROWS)).map(shown).collect();
     let next = matching.next().and(incidents.last()).map(|last| last.id.to_string());
     Incidents { incidents, more: next.is_some(), next }
 }
@@ -32,7 +32,7 @@ pub fn get(tables: &Handle, id: u64) -> Result<api::Incident, Problem> {
 /// # Errors
 /// The action or the incident is unknown, the incident is closed, or the cluster has no quorum.
 pub async fn take(tables: &Handle, id: u64, action: &str, by: &Principal) -> Result<api::Incident, Problem> {
-    commit(tables, id, Change::Take { id, action: parse(action)?, stamp: stamp(by) }).await
+    commit(tables, id, StoreChange::Take { id, action: parse(action)?, stamp: stamp(by) }).await
 }
 
 /// Undoes an action on all nodes, and returns the incident. Undoing `alert` undoes all actions and closes the incident.
@@ -40,10 +40,10 @@ pub async fn take(tables: &Handle, id: u64, action: &str, by: &Principal) -> Res
 /// # Errors
 /// The action or the incident is unknown, or the cluster has no quorum.
 pub async fn undo(tables: &Handle, id: u64, action: &str, by: &Principal) -> Result<api::Incident, Problem> {
-    commit(tables, id, Change::Undo { id, action: parse(action)?, stamp: stamp(by) }).await
+    commit(tables, id, StoreChange::Undo { id, action: parse(action)?, stamp: stamp(by) }).await
 }
 
-async fn commit(tables: &Handle, id: u64, change: Change) -> Result<api::Incident, Problem> {
+async fn commit(tables: &Handle, id: u64, change: StoreChange) -> Result<api::Incident, Problem> {
     match tables.change_fraud(change).await? {
         ChangeOutcome::Done | ChangeOutcome::Full => get(tables, id),
         ChangeOutcome::NotFound => Err(not_found(id)),
@@ -90,7 +90,7 @@ pub(crate) fn shown(incident: &Incident) -> api::Incident {
 }
 
 /// The open incidents per account and active action. Only the leader reports them, since all nodes have the same.
-pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
+pub(crate) fn samples(tables: &Handle) -> Vec<MetricSample> {
     let leads = tables.leadership().borrow().me;
     let (store, mut counts) = (tables.fraud(), BTreeMap::<(&str, &str), u32>::new());
     for incident in store.incidents.values().filter(|_| leads) {
@@ -99,7 +99,7 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         }
     }
     let sample = |((account, action), count): ((&str, &str), u32)| {
-        Sample::new("tandem_fraud_incidents", &[("account", account), ("action", action)], f64::from(count))
+        MetricSample::new("tandem_fraud_incidents", &[("account", account), ("action", action)], f64::from(count))
     };
     counts.into_iter().map(sample).collect()
 }

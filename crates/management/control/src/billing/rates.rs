@@ -2,10 +2,10 @@
 
 use primitives::clock::Wall;
 use rating::{ChargeRole, LegRating};
-use routing::{BillTo, CallerId, Sale, View};
+use routing::{BillTo, CallRatingInputs, CallerId, View};
 
 /// The parties of a call. An unknown one is empty.
-pub(crate) struct Parties<'p> {
+pub(crate) struct RateLookupParties<'p> {
     pub(crate) payer: &'p str,
     pub(crate) ingress_trunk: &'p str,
     pub(crate) egress_trunk: &'p str,
@@ -13,7 +13,7 @@ pub(crate) struct Parties<'p> {
     pub(crate) called: &'p str,
 }
 
-impl Parties<'_> {
+impl RateLookupParties<'_> {
     /// The payer's and the vendor's rates, without those that depend on the caller ID.
     pub(crate) fn deal(&self, view: &View, at: Wall) -> Option<LegRating> {
         let Self { payer, called, .. } = *self;
@@ -24,7 +24,7 @@ impl Parties<'_> {
         let trunk = view.trunk(self.egress_trunk).map(|trunk| &**trunk);
         let taker = trunk.and_then(|trunk| trunk.account.as_deref()).unwrap_or_default();
         let (bill_to, caller) = (Some(&bill_to), CallerId::default());
-        view.deal(&Sale {
+        view.deal(&CallRatingInputs {
             payer,
             taker,
             trunk,

@@ -1,8 +1,8 @@
 //! Takes vendors out of routing while our credit with them is used up. Every node does this from its own replica of the
 //! ledger.
 
-use crate::Sample;
-use crate::sample::{MAX_SAMPLED_ACCOUNTS, units};
+use crate::MetricSample;
+use crate::sample::{MAX_ACCOUNTS_WITH_BALANCE_METRICS, units};
 use ledger::Ledger;
 use ledger::credit::Money;
 use raft_store::Handle;
@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The interval of the check, which equals that at which nodes post their CDRs.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const VENDOR_CREDIT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps `exhausted` up to date until the node stops.
 pub(crate) async fn watch(tables: &Handle, exhausted: &ExhaustedVendors) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+    let mut ticks = tokio::time::interval(VENDOR_CREDIT_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         let now = without_credit(tables);
@@ -40,15 +40,15 @@ fn without_credit(tables: &Handle) -> BTreeSet<Name> {
 }
 
 /// The metrics of the accounts that have a vendor balance or a vendor credit limit.
-pub(crate) fn samples(tables: &Tables, ledger: &Ledger) -> Vec<Sample> {
+pub(crate) fn samples(tables: &Tables, ledger: &Ledger) -> Vec<MetricSample> {
     let mut samples = Vec::new();
     for account in tables.accounts().values() {
         let labels = [("account", &*account.name)];
         let balance = ledger.vendor_book(&account.name).map(ledger::credit::AccountBook::balance);
-        samples.extend(balance.map(|balance| Sample::new("tandem_vendor_balance", &labels, units(balance))));
+        samples.extend(balance.map(|balance| MetricSample::new("tandem_vendor_balance", &labels, units(balance))));
         let left = ledger.vendor_credit(account);
-        samples.extend(left.map(|left| Sample::new("tandem_vendor_credit_left", &labels, units(left))));
-        if samples.len() >= MAX_SAMPLED_ACCOUNTS {
+        samples.extend(left.map(|left| MetricSample::new("tandem_vendor_credit_left", &labels, units(left))));
+        if samples.len() >= MAX_ACCOUNTS_WITH_BALANCE_METRICS {
             break;
         }
     }

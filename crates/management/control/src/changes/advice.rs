@@ -5,15 +5,15 @@
 //! customers examined. For other changes, the work depends on the changed rows.
 
 use crate::changes::essential_calls::findings;
-use crate::changes::forecast::{self, Forecast, MAX_QUICK_LOOKUPS};
+use crate::changes::forecast::{self, DeckChangeForecast, MAX_QUICK_FORECAST_RATE_LOOKUPS};
 use api::Problem;
 use ledger::PaymentError;
 use primitives::clock::Wall;
-use raft_store::{EditReply, EditRequest, Handle, IdempotencyKey, LowPriority, give_way};
-use routing::plan::essential::{ChangedRows, Defect, DefectiveCall, new_defects};
-use routing::plan::{AdviceScope, Warning, repriced};
-use routing::{RebuildScope, View};
-use schema::resource::{Audience, EditPermissions, Edits};
+use raft_store::{EditReply, EditRequest, Handle, IdempotencyKey, LowThreadPriorityGuard, give_way};
+use routing::plan::essential::{DefectiveEssentialCall, EssentialCallChangedRows, EssentialCallDefect, new_defects};
+use routing::plan::{PricingAdviceScope, PricingWarning, repriced};
+use routing::{IndexRebuildScope, View};
+use schema::resource::{Audience, RiskyEditOptIns, RowEdits};
 use schema::tables::IndexTerm;
 use schema::{Account, ApplyScope, Document, Kind, Name, Row, RowDiff, RowKey, Tables, Trunk};
 use sell_decks::Decimal;
@@ -22,9 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most changed rows per table that are examined one by one, unless they come from a document.
-const MAX_EXAMINED_ROWS: usize = 10_000;
+const MAX_CHANGE_ADVICE_ROWS: usize = 10_000;
 /// The most new schedules whose changes are examined.
-const MAX_EXAMINED_SCHEDULES: usize = 10;
+const MAX_CHANGE_ADVICE_SCHEDULES: usize = 10;
 
 /// What the operator should know about a valid change.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl ChangeAdvice {
     }
 
     /// The advice on edits that are not yet made. It is empty if they are invalid, which the leader reports.
-    pub async fn on_edits(handle: &Handle, edits: &Edits) -> Self {
+    pub async fn on_edits(handle: &Handle, edits: &RowEdits) -> Self {
         let (edits, audience) = (edits.clone(), edits.audience.clone());
         Self::on_result(handle, audience, move |_, view| Some(edits.apply(view.tables()).ok()?.after)).await
     }
@@ -81,7 +81,7 @@ impl ChangeAdvice {
     ) -> Self {
         let handle = handle.clone();
         let job = move || {
-            let (_low, view) = (LowPriority::begin(), handle.view());
+            let (_low, view) = (LowThreadPriorityGuard::begin(), handle.view());
             let Some(after) = result(&handle, &view) else { return Self::default() };
             TablesDiff::between(&view, &after).advice_for(&handle, &audience)
         };
@@ -97,7 +97,7 @@ pub async fn edit(
     handle: &Handle,
     request: EditRequest,
     key: Option<IdempotencyKey>,
-) -> Result<(EditReply, Vec<String>), raft_store::Error> {
+) -> Result<(EditReply, Vec<String>), raft_store::TableStoreError> {
     let (before, edits, dry_run) = (handle.view(), request.edits.clone(), request.dry_run);
     let reply = handle.edit(request, key).await?;
     if reply.is_replayed || reply.lines.is_empty() {
@@ -107,7 +107,7 @@ pub async fn edit(
     // Unless other changes were made at the same time, the node has just built the resulting view.
     let is_built = !dry_run && latest.revision == reply.revision && reply.revision == before.revision + 1;
     let job = move || {
-        let _low = LowPriority::begin();
+        let _low = LowThreadPriorityGuard::begin();
         // Edits fail here if the node had not yet received a change that they depend on.
         let applied = if is_built { None } else { edits.apply(before.tables()).ok() };
         let difference = match &applied {
@@ -125,8 +125,8 @@ pub(crate) struct TablesDiff<'v> {
     after: &'v Tables,
     /// The view of `after`, once it is needed.
     view: OnceCell<Arc<View>>,
-    touched: RebuildScope,
-    changed: ChangedRows,
+    touched: IndexRebuildScope,
+    changed: EssentialCallChangedRows,
     /// The first rows that are added or changed.
     rows: Document,
     /// The first changed or deleted rows of the tables that concern money.
@@ -139,9 +139,9 @@ pub(crate) struct TablesDiff<'v> {
 
 impl<'v> TablesDiff<'v> {
     pub(crate) fn between(before: &'v View, after: &'v Tables) -> Self {
-        let (mut touched, mut counts, now) = (RebuildScope::default(), BTreeMap::<Kind, usize>::new(), api::now());
+        let (mut touched, mut counts, now) = (IndexRebuildScope::default(), BTreeMap::<Kind, usize>::new(), api::now());
         let (mut rows, mut commercial, mut repriced) = (Vec::<Row>::new(), Vec::new(), BTreeMap::<Name, Wall>::new());
-        let mut changed = ChangedRows::default();
+        let mut changed = EssentialCallChangedRows::default();
         before.tables().steps(after, |step| {
             give_way();
             let is_added = matches!(step, RowDiff::Added(_));
@@ -153,10 +153,10 @@ impl<'v> TablesDiff<'v> {
             changed.add(&key, is_added);
             let count = counts.entry(key.kind()).or_default();
             *count += 1;
-            if *count <= MAX_EXAMINED_ROWS {
+            if *count <= MAX_CHANGE_ADVICE_ROWS {
                 rows.extend(row);
                 let table = key.kind().parent().unwrap_or(key.kind());
-                commercial.extend(AdviceScope::PRICING_TABLES.contains(&table).then(|| key.clone()));
+                commercial.extend(PricingAdviceScope::PRICING_TABLES.contains(&table).then(|| key.clone()));
             }
             if let RowKey::Rate { deck, from, .. } = key {
                 let then = repriced.entry(deck).or_insert(now);
@@ -172,13 +172,13 @@ impl<'v> TablesDiff<'v> {
         self.view.get_or_init(|| View::rebuild(self.before, self.after, &self.touched, self.before.revision).into())
     }
 
-    /// Examines the rows of the `document`, or else the changed ones. `reported` are the losses by changed rates, if the
-    /// caller has forecast and reports them itself. Blocks.
+    /// Examines the rows of the `document`, or else the changed ones. `reported` are the losses by changed rates, if
+    /// the caller has forecast and reports them itself. Blocks.
     pub(crate) fn advice(
         &self,
         handle: &Handle,
         document: Option<&Document>,
-        reported: Option<&[Warning]>,
+        reported: Option<&[PricingWarning]>,
     ) -> ChangeAdvice {
         let (before, after, listed) = (self.before.tables(), self.after, document.unwrap_or(&self.rows));
         let money = crate::billing::accounts::BalanceAdvice::on(before, after, &handle.ledger(), api::now());
@@ -193,7 +193,7 @@ impl<'v> TablesDiff<'v> {
         if self.rows.rows().any(|row| row.account().is_some() || matches!(row, Row::User(_) | Row::Trunk(_))) {
             // Rows may move between accounts, but a mistyped name or number does so too.
             let moves = before
-                .check_ownership(after, EditPermissions { foreign: true, ..EditPermissions::default() }, false)
+                .check_ownership(after, RiskyEditOptIns { foreign: true, ..RiskyEditOptIns::default() }, false)
                 .err();
             warnings
                 .extend(moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what)));
@@ -233,8 +233,10 @@ impl<'v> TablesDiff<'v> {
         let own =
             self.new_defects().into_iter().filter(|it| it.account.as_ref() == Some(account) && it.defect.is_failure());
         // The reason may name the provider's terms, and a destination that is no number another account's row.
-        let discreet = |call: DefectiveCall| DefectiveCall {
-            defect: Defect::Fails("the destination is blocked, has no price or is out of service".to_owned()),
+        let discreet = |call: DefectiveEssentialCall| DefectiveEssentialCall {
+            defect: EssentialCallDefect::Fails(
+                "the destination is blocked, has no price or is out of service".to_owned(),
+            ),
             to: if call.to.contains(' ') { "another destination".to_owned() } else { call.to },
             ..call
         };
@@ -244,7 +246,7 @@ impl<'v> TablesDiff<'v> {
     }
 
     /// The defects that the change gives to essential calls, at once or when its last rates begin.
-    fn new_defects(&self) -> BTreeSet<DefectiveCall> {
+    fn new_defects(&self) -> BTreeSet<DefectiveEssentialCall> {
         let now = api::now();
         let times = [now].into_iter().chain(self.repriced.values().copied().max().filter(|then| *then > now));
         times
@@ -272,14 +274,14 @@ impl<'v> TablesDiff<'v> {
         &self,
         customers: BTreeSet<Name>,
         document: Option<&Document>,
-        reported: Option<&[Warning]>,
+        reported: Option<&[PricingWarning]>,
     ) -> Vec<String> {
         let (before, after, now) = (self.before, &**self.view(), api::now());
-        let mut changed = AdviceScope::by_rows(before, after, &self.commercial, now);
-        let (mut losses, mut unchecked) = (Vec::<Warning>::new(), Vec::new());
+        let mut changed = PricingAdviceScope::by_rows(before, after, &self.commercial, now);
+        let (mut losses, mut unchecked) = (Vec::<PricingWarning>::new(), Vec::new());
         for (deck, then) in self.repriced.iter().filter(|_| reported.is_none()) {
-            let repricing = repriced(before, after, deck, *then, MAX_QUICK_LOOKUPS);
-            losses.extend(Forecast::new(before, after, deck, *then).losses(&repricing, false));
+            let repricing = repriced(before, after, deck, *then, MAX_QUICK_FORECAST_RATE_LOOKUPS);
+            losses.extend(DeckChangeForecast::new(before, after, deck, *then).losses(&repricing, false));
             if repricing.coverage.is_some() {
                 losses
                     .push(format!("deck {deck}: only a sample of the affected prefixes was checked for losses").into());
@@ -290,9 +292,10 @@ impl<'v> TablesDiff<'v> {
         // One short prefix can use up all lookups, so these customers get a sample of their whole deck.
         let mut known: BTreeSet<_> = changed.buyers.iter().map(|it| (it.plan.clone(), it.deck.clone())).collect();
         changed.buyers.extend(unchecked.into_iter().filter(|it| known.insert((it.plan.clone(), it.deck.clone()))));
-        let mut affected = document.and_then(|document| AdviceScope::by_document(after, document)).unwrap_or(changed);
+        let mut affected =
+            document.and_then(|document| PricingAdviceScope::by_document(after, document)).unwrap_or(changed);
         affected.accounts.extend(customers);
-        let mut warnings = Vec::<Warning>::new();
+        let mut warnings = Vec::<PricingWarning>::new();
         for warning in routing::plan::advice(after, &affected, now).into_iter().chain(losses) {
             if !warnings.iter().chain(reported.unwrap_or_default()).any(|known| known.repeats(&warning)) {
                 warnings.push(warning);
@@ -353,7 +356,7 @@ impl<'v> TablesDiff<'v> {
         };
         let broken = self.after.schedules_broken_since(self.before.tables()).into_iter();
         let broken = broken.map(|(name, why)| format!("schedule {name} would now fail: {why}"));
-        broken.chain(self.rows.rows().filter_map(of_row).take(MAX_EXAMINED_SCHEDULES).flatten()).collect()
+        broken.chain(self.rows.rows().filter_map(of_row).take(MAX_CHANGE_ADVICE_SCHEDULES).flatten()).collect()
     }
 }
 

@@ -14,39 +14,42 @@ use raft_store::{Handle, give_way};
 use routing::View;
 use schema::resource::Audience;
 use schema::tables::DeckRows;
-use schema::{Breakout, Name, Prefix, Price, Row, RowKey, Tables, VersionGate};
-use sell_decks::ChangeKind;
+use schema::{DestinationName, Name, Prefix, Price, Row, RowKey, Tables, VersionGate};
+use sell_decks::RateChangeKind;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use supervise::Slots;
+use supervise::AccountConcurrencyLimiter;
 
 /// The most concurrent jobs for the provider's tokens, and for accounts' tokens. Each may hold millions of rates.
-const MAX_CONCURRENT_JOBS: usize = 2;
+const MAX_CONCURRENT_DECK_JOBS: usize = 2;
 /// How long a request waits for a running job to finish.
-const JOB_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
+const DECK_JOB_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of changes that the result of a derivation lists.
-const PREVIEW_CHANGES: usize = 20;
+const MAX_PREVIEWED_RATE_CHANGES: usize = 20;
 /// Rows per batch when a derived deck is written.
-const BATCH_ROWS: usize = 1_000;
+const DERIVED_DECK_BATCH_ROWS: usize = 1_000;
 /// The least number of days for which ended rates are kept, for rate notices.
-const HISTORY_DAYS: u32 = 90;
+const ENDED_RATE_RETENTION_DAYS: u32 = 90;
 
-static JOB_SLOTS: LazyLock<Slots> =
-    LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS / 2));
+static DECK_JOB_SLOTS: LazyLock<AccountConcurrencyLimiter> = LazyLock::new(|| {
+    AccountConcurrencyLimiter::new(MAX_CONCURRENT_DECK_JOBS, MAX_CONCURRENT_DECK_JOBS, MAX_CONCURRENT_DECK_JOBS / 2)
+});
 
 /// Runs a job on a blocking thread at low priority, once a slot is free.
 pub(crate) async fn run<T: Send + 'static>(
     principal: &Principal,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let Ok(slot) = tokio::time::timeout(JOB_SLOT_TIMEOUT, JOB_SLOTS.acquire(principal.account.as_deref())).await else {
+    let Ok(slot) =
+        tokio::time::timeout(DECK_JOB_SLOT_TIMEOUT, DECK_JOB_SLOTS.acquire(principal.account.as_deref())).await
+    else {
         metrics::counter!("tandem_queue_full_total", "queue" => "decks").increment(1);
         return Err(Problem::new(503, "this node is busy with other requests for rate decks or invoices")
             .hint("try again later"));
     };
     let job = tokio::task::spawn_blocking(move || {
-        let _held = (slot, raft_store::LowPriority::begin());
+        let _held = (slot, raft_store::LowThreadPriorityGuard::begin());
         job()
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
@@ -74,7 +77,7 @@ fn refused(error: sell_decks::Error) -> Problem {
 pub(crate) fn kept_since(control: &dyn ControlPlane) -> Wall {
     // CDRs expire by whole days after their end, and a call may have begun on the day before.
     let of_cdrs = control.cdrs_expired_before().0.saturating_sub(2 * DAY_MS);
-    Wall(of_cdrs.min(api::now().0.saturating_sub(u64::from(HISTORY_DAYS) * DAY_MS)))
+    Wall(of_cdrs.min(api::now().0.saturating_sub(u64::from(ENDED_RATE_RETENTION_DAYS) * DAY_MS)))
 }
 
 /// Derives the deck `name` from vendors' decks and commits it as one revision, unless this is a dry run.
@@ -96,7 +99,7 @@ pub async fn derive(
     }
     let recipe = request::recipe(&request, kept_since(control))?;
     if let Some(expected) = request.expect.filter(|expected| *expected != revision) {
-        return Err(raft_store::Error::Moved { expected, found: revision }.into());
+        return Err(raft_store::TableStoreError::Moved { expected, found: revision }.into());
     }
     let has_names = !VersionGate::from(&tables.cluster()).has("destination");
     let handle = tables.clone();
@@ -107,10 +110,10 @@ pub async fn derive(
         let sell_decks::DerivedDeck { mut rates, omitted } =
             sell_decks::derive(view.tables(), &deck.head.name, &recipe, now, give_way).map_err(refused)?;
         if !has_names {
-            rates.iter_mut().for_each(|rate| rate.destination = Breakout::NONE);
+            rates.iter_mut().for_each(|rate| rate.destination = DestinationName::NONE);
         }
         let answer = preview(&handle, &view, &deck, &rates, now)?;
-        let omitted_prefixes = omitted.iter().take(PREVIEW_CHANGES).map(ToString::to_string).collect();
+        let omitted_prefixes = omitted.iter().take(MAX_PREVIEWED_RATE_CHANGES).map(ToString::to_string).collect();
         let (notice_ends, omitted) = (show_time(recipe.notice_end(now)), omitted.len() as u64);
         Ok((rates, api::DerivedDeck { notice_ends, omitted, omitted_prefixes, ..answer }))
     })
@@ -119,7 +122,7 @@ pub async fn derive(
     if answer.changed && !request.dry_run {
         let (name, by) = (Name::from(name), principal.sign(request.who, request.comment));
         let replace = vec![RowKey::Deck(name.clone())];
-        let rebase = request.expect.is_none().then(|| raft_store::Rebase {
+        let rebase = request.expect.is_none().then(|| raft_store::ImportRebaseConditions {
             depends_on: replace.clone(),
             sources,
             permits: None,
@@ -138,12 +141,13 @@ pub fn sources<'d>(tables: &Tables, decks: impl IntoIterator<Item = &'d str>) ->
 }
 
 fn batches(rates: Vec<Price>, deck: Name) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
-    (0..rates.len()).step_by(BATCH_ROWS).map(move |start| {
-        rates[start..].iter().take(BATCH_ROWS).map(|rate| Row::Rate(rate.of_deck(&deck).into())).collect()
+    (0..rates.len()).step_by(DERIVED_DECK_BATCH_ROWS).map(move |start| {
+        rates[start..].iter().take(DERIVED_DECK_BATCH_ROWS).map(|rate| Row::Rate(rate.of_deck(&deck).into())).collect()
     })
 }
 
-/// Commits `rows`, which create the deck `to`, as one revision with a copy of the rates that [`export`] gives for `from`.
+/// Commits `rows`, which create the deck `to`, as one revision with a copy of the rates that [`export`] gives for
+/// `from`.
 ///
 /// # Errors
 /// The tables reject the rows, or are not at the revision that `import` expects. Nothing has changed then.
@@ -177,7 +181,7 @@ fn preview(
     Ok(api::DerivedDeck {
         changed: **derived != *deck,
         rates: rates.iter().filter(|rate| rate.to.is_none_or(|to| to > now)).count() as u64,
-        notice: rate_notice(&after, derived, now, PREVIEW_CHANGES)?,
+        notice: rate_notice(&after, derived, now, MAX_PREVIEWED_RATE_CHANGES)?,
         warnings: TablesDiff::between(view, &after).advice(handle, None, None).warnings,
         ..api::DerivedDeck::default()
     })
@@ -187,14 +191,14 @@ fn preview(
 fn rate_notice(tables: &Tables, deck: &DeckRows, since: Wall, most: usize) -> Result<api::RateNotice, Problem> {
     let (name, currency) = (deck.head.name.to_string(), deck.head.currency.to_string());
     let mut notice = api::RateNotice { deck: name, currency, since: show_time(since), ..api::RateNotice::default() };
-    let qualifiers = sheet::Qualifiers::of(tables, &deck.head.name);
+    let qualifiers = sheet::RateQualifierDescriber::of(tables, &deck.head.name);
     sell_decks::changes(tables, &deck.head.name, since, give_way, |change| {
         *match change.kind {
-            ChangeKind::New => &mut notice.new,
-            ChangeKind::Increase => &mut notice.increased,
-            ChangeKind::Decrease => &mut notice.decreased,
-            ChangeKind::Closed => &mut notice.closed,
-            ChangeKind::Removed => &mut notice.removed,
+            RateChangeKind::New => &mut notice.new,
+            RateChangeKind::Increase => &mut notice.increased,
+            RateChangeKind::Decrease => &mut notice.decreased,
+            RateChangeKind::Closed => &mut notice.closed,
+            RateChangeKind::Removed => &mut notice.removed,
         } += 1;
         if notice.changes.len() < most {
             notice.changes.push(sheet::change(&change, &qualifiers));
@@ -241,7 +245,7 @@ pub fn browse(
     let digits = Prefix::leading(if is_number { digits.strip_prefix("00").unwrap_or(&digits) } else { "" });
     let (word, now, mut prefixes) = (search.to_lowercase(), api::now(), BTreeSet::new());
     // Neighbouring prefixes mostly share their name.
-    let mut last = (Breakout::NONE, false);
+    let mut last = (DestinationName::NONE, false);
     for level in &levels {
         let mut found = BTreeSet::new();
         for rate in level.prices_around(digits).filter(|rate| rate.to.is_none_or(|to| to > now)) {

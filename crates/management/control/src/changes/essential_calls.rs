@@ -2,61 +2,72 @@
 
 use api::{Finding, Severity};
 use primitives::clock::Wall;
-use raft_store::{Handle, LowPriority};
-use routing::plan::essential::{CallKind, Defect, DefectiveCall, defective_calls};
+use raft_store::{Handle, LowThreadPriorityGuard};
+use routing::plan::essential::{DefectiveEssentialCall, EssentialCallDefect, EssentialCallKind, defective_calls};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The most numbers or rows that one sentence names.
-const MAX_NAMED: usize = 10;
+const MAX_NAMES_PER_DEFECT_MESSAGE: usize = 10;
 /// The interval at which the tables are checked if they have changed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+const ESSENTIAL_CALLS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// The age at which unchanged tables are checked again, because routes and rates depend on the time, in milliseconds.
-const MAX_AGE_MS: u64 = 300_000;
+const ESSENTIAL_CALLS_CACHE_TTL_MS: u64 = 300_000;
 /// The pause after a check, which keeps its share of a core small: a millisecond for so many DIDs and SIP users.
-const ROWS_PER_MS_OF_PAUSE: usize = 5;
-const CALL_KINDS: [(CallKind, &str); 4] = [
-    (CallKind::Emergency, "emergency"),
-    (CallKind::Helpline, "helpline"),
-    (CallKind::Did, "did"),
-    (CallKind::Destination, "destination"),
+const CHECKED_ROWS_PER_PAUSE_MS: usize = 5;
+const ESSENTIAL_CALL_KINDS: [(EssentialCallKind, &str); 4] = [
+    (EssentialCallKind::Emergency, "emergency"),
+    (EssentialCallKind::Helpline, "helpline"),
+    (EssentialCallKind::Did, "did"),
+    (EssentialCallKind::Destination, "destination"),
 ];
 
 fn listed(names: impl Iterator<Item = String>) -> String {
     let names = BTreeSet::from_iter(names);
-    let more = names.len().checked_sub(MAX_NAMED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-    Vec::from_iter(names.into_iter().take(MAX_NAMED)).join(", ") + &more.unwrap_or_default()
+    let more = names
+        .len()
+        .checked_sub(MAX_NAMES_PER_DEFECT_MESSAGE)
+        .filter(|more| *more > 0)
+        .map(|more| format!(" and {more} more"));
+    Vec::from_iter(names.into_iter().take(MAX_NAMES_PER_DEFECT_MESSAGE)).join(", ") + &more.unwrap_or_default()
 }
 
 /// One finding for each kind of call and defect.
-pub(crate) fn findings(calls: &[DefectiveCall]) -> Vec<Finding> {
-    let mut groups = BTreeMap::<_, Vec<&DefectiveCall>>::new();
+pub(crate) fn findings(calls: &[DefectiveEssentialCall]) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<&DefectiveEssentialCall>>::new();
     calls.iter().for_each(|call| groups.entry((call.kind, &call.defect)).or_default().push(call));
-    let finding = |((kind, defect), calls): ((CallKind, &Defect), Vec<&DefectiveCall>)| {
+    let finding = |((kind, defect), calls): (
+        (EssentialCallKind, &EssentialCallDefect),
+        Vec<&DefectiveEssentialCall>,
+    )| {
         let (to, rows) =
             (|| listed(calls.iter().map(|it| it.to.clone())), || listed(calls.iter().map(|it| it.row.to_string())));
         let subject = match kind {
-            CallKind::Emergency => format!("emergency calls to {} from {}", to(), rows()),
-            CallKind::Helpline => format!("helpline calls to {} from {}", to(), rows()),
-            CallKind::Did => format!("calls to {}", to()),
-            CallKind::Destination => {
+            EssentialCallKind::Emergency => format!("emergency calls to {} from {}", to(), rows()),
+            EssentialCallKind::Helpline => format!("helpline calls to {} from {}", to(), rows()),
+            EssentialCallKind::Did => format!("calls to {}", to()),
+            EssentialCallKind::Destination => {
                 format!("calls forwarded by {}", listed(calls.iter().map(|it| format!("{} to {}", it.row, it.to))))
             }
         };
         let (predicate, fix) = match defect {
-            Defect::Fails(why) if kind == CallKind::Emergency => (
+            EssentialCallDefect::Fails(why) if kind == EssentialCallKind::Emergency => (
                 format!("will fail: {why}"),
                 "list the numbers in a screen, with a carrier of the caller's country; `tandem route` shows the details",
             ),
-            Defect::Fails(why) => (format!("will fail: {why}"), "`tandem route` shows the details"),
-            Defect::NoFailover(trunk) => (format!("will fail while trunk {trunk} is down"), "give them a second trunk"),
-            Defect::Unlisted(country) => (
+            EssentialCallDefect::Fails(why) => (format!("will fail: {why}"), "`tandem route` shows the details"),
+            EssentialCallDefect::NoFailover(trunk) => {
+                (format!("will fail while trunk {trunk} is down"), "give them a second trunk")
+            }
+            EssentialCallDefect::Unlisted(country) => (
                 format!("have no emergency route in {country}"),
                 "list the numbers in a screen, with a carrier of that country",
             ),
-            Defect::Misspelt => ("have a trunk prefix after the country code".to_owned(), "save the numbers again"),
+            EssentialCallDefect::Misspelt => {
+                ("have a trunk prefix after the country code".to_owned(), "save the numbers again")
+            }
         };
-        let severity = match (kind == CallKind::Emergency, defect.is_failure()) {
+        let severity = match (kind == EssentialCallKind::Emergency, defect.is_failure()) {
             (true, true) => Severity::Critical,
             (false, false) => Severity::Notice,
             (true, false) | (false, true) => Severity::Warning,
@@ -68,34 +79,36 @@ pub(crate) fn findings(calls: &[DefectiveCall]) -> Vec<Finding> {
 
 /// The defects of the current tables.
 #[derive(Default)]
-pub(crate) struct EssentialCalls(tokio::sync::Mutex<Option<CachedCheck>>);
+pub(crate) struct EssentialCallDefects(tokio::sync::Mutex<Option<CachedEssentialCallCheck>>);
 
-struct CachedCheck {
+struct CachedEssentialCallCheck {
     revision: u64,
     at: Wall,
     findings: Vec<Finding>,
 }
 
-impl EssentialCalls {
+impl EssentialCallDefects {
     /// Checks the tables, unless the last check still holds.
     pub(crate) async fn findings(&self, tables: &Handle) -> Vec<Finding> {
         let mut last = self.0.lock().await;
         let (view, at) = (tables.view(), supervise::now().wall);
-        let pause_ms = ((view.tables().numbers().len() + view.tables().users().len()) / ROWS_PER_MS_OF_PAUSE) as u64;
-        let holds = |check: &&CachedCheck| {
-            at.0.abs_diff(check.at.0) < pause_ms + if check.revision == view.revision { MAX_AGE_MS } else { 0 }
+        let pause_ms =
+            ((view.tables().numbers().len() + view.tables().users().len()) / CHECKED_ROWS_PER_PAUSE_MS) as u64;
+        let holds = |check: &&CachedEssentialCallCheck| {
+            at.0.abs_diff(check.at.0)
+                < pause_ms + if check.revision == view.revision { ESSENTIAL_CALLS_CACHE_TTL_MS } else { 0 }
         };
         if let Some(check) = last.as_ref().filter(holds) {
             return check.findings.clone();
         }
         let job = move || {
-            let _low = LowPriority::begin();
+            let _low = LowThreadPriorityGuard::begin();
             let calls = defective_calls(&view, at);
-            for (kind, label) in CALL_KINDS {
+            for (kind, label) in ESSENTIAL_CALL_KINDS {
                 let broken = calls.iter().filter(|call| call.kind == kind && call.defect.is_failure()).count();
                 metrics::gauge!("tandem_essential_calls_broken", "kind" => label).set(broken as f64);
             }
-            CachedCheck { revision: view.revision, at, findings: findings(&calls) }
+            CachedEssentialCallCheck { revision: view.revision, at, findings: findings(&calls) }
         };
         last.insert(supervise::blocking(job).await).findings.clone()
     }
@@ -104,7 +117,7 @@ impl EssentialCalls {
     pub(crate) async fn watch(&self, tables: &Handle) {
         loop {
             self.findings(tables).await;
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(ESSENTIAL_CALLS_CHECK_INTERVAL).await;
         }
     }
 }

@@ -2,33 +2,33 @@
 
 use api::{RateChange, RateQualifiers, show_time};
 use primitives::clock::Wall;
-use rating::{Bill, TYPICAL_CALL_MS};
-use routing::plan::{BuyerGroup, Repricing, Warning};
-use routing::{Attempt, Query, RebuildScope, View};
+use rating::{CdrPrices, TYPICAL_CALL_MS};
+use routing::plan::{PricingWarning, RateDeckChangeImpact, SameDeckAndPlanCustomers};
+use routing::{Attempt, IndexRebuildScope, Query, View};
 use schema::{Change, Name, Order, Prefix, Price, Row, Trunk};
 use sell_decks::{Decimal, PriceTerms};
 use std::collections::BTreeSet;
 
 /// The most price changes, and groups of customers, that are listed.
-const MAX_LISTED: usize = 20;
+const MAX_LISTED_FORECAST_ITEMS: usize = 20;
 /// The most rate lookups for an import, which take a few seconds.
-pub(crate) const MAX_IMPORT_LOOKUPS: usize = 5_000_000;
+pub(crate) const MAX_IMPORT_RATE_LOOKUPS: usize = 5_000_000;
 /// The same for other changes.
-pub(crate) const MAX_QUICK_LOOKUPS: usize = 20_000;
+pub(crate) const MAX_QUICK_FORECAST_RATE_LOOKUPS: usize = 20_000;
 /// The most prefixes of a sell deck that are routed when anything but rates has changed.
-const MAX_SAMPLED_PREFIXES: usize = 200;
+const MAX_FORECAST_SAMPLED_PREFIXES: usize = 200;
 /// The most calls that are routed for all customers together, which takes about a second.
-const MAX_ROUTED_CALLS: usize = 200_000;
+const MAX_FORECAST_ROUTED_CALLS: usize = 200_000;
 /// The same when the change must not be delayed.
-const MAX_QUICK_ROUTED_CALLS: usize = 2_000;
+const MAX_QUICK_FORECAST_ROUTED_CALLS: usize = 2_000;
 /// How many calls are routed per prefix if trunks share the calls at random.
-const DRAWS_PER_PREFIX: usize = 16;
+const RANDOM_ROUTING_DRAWS_PER_PREFIX: usize = 16;
 
 /// The tables before and after a change, with the same trunks in service.
-type Scenario<'v> = [&'v View; 2];
+type ViewsBeforeAndAfter<'v> = [&'v View; 2];
 
 /// A deck before and after a change.
-pub(crate) struct Forecast<'v> {
+pub(crate) struct DeckChangeForecast<'v> {
     before: &'v View,
     after: &'v View,
     deck: &'v str,
@@ -38,7 +38,7 @@ pub(crate) struct Forecast<'v> {
     prefixes: Vec<Prefix>,
 }
 
-impl<'v> Forecast<'v> {
+impl<'v> DeckChangeForecast<'v> {
     pub(crate) fn new(before: &'v View, after: &'v View, deck: &'v str, then: Wall) -> Self {
         let mut prefixes = BTreeSet::new();
         if let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) {
@@ -52,8 +52,8 @@ impl<'v> Forecast<'v> {
     /// The customers who are sold below cost, on every trunk or on the first.
     ///
     /// With `is_thorough`, a hundred times more calls are routed, and a last line says so if they are still a sample.
-    pub(crate) fn losses(&self, repricing: &Repricing, is_thorough: bool) -> Vec<Warning> {
-        let prefixes = |group: &BuyerGroup, most: usize| {
+    pub(crate) fn losses(&self, repricing: &RateDeckChangeImpact, is_thorough: bool) -> Vec<PricingWarning> {
+        let prefixes = |group: &SameDeckAndPlanCustomers, most: usize| {
             let longer = self.longer_prefixes(group, most);
             let all = self.prefixes.len() + longer.len();
             (self.prefixes.iter().chain(&longer).step_by(all.div_ceil(most).max(1)).copied().collect(), all)
@@ -88,11 +88,11 @@ impl<'v> Forecast<'v> {
                 merged_into: None,
             })
         };
-        self.prefixes.iter().filter_map(change).take(MAX_LISTED).collect()
+        self.prefixes.iter().filter_map(change).take(MAX_LISTED_FORECAST_ITEMS).collect()
     }
 
     /// Up to `most` prefixes below the changed ones that have a sell rate or a route of their own.
-    fn longer_prefixes(&self, group: &BuyerGroup, most: usize) -> BTreeSet<Prefix> {
+    fn longer_prefixes(&self, group: &SameDeckAndPlanCustomers, most: usize) -> BTreeSet<Prefix> {
         let tables = self.after.tables();
         let decks = tables.deck_chain(&group.deck).map_or_else(Vec::new, |chain| chain.decks().to_vec());
         let longer = self.prefixes.iter().take(most).flat_map(|&prefix| {
@@ -106,9 +106,15 @@ impl<'v> Forecast<'v> {
 }
 
 /// The losses on the first trunk of customers who are new, or whose plan, carriers or decks have changed.
-pub(crate) fn rerouted(before: &View, after: &View, groups: &[BuyerGroup], now: Wall) -> Vec<Warning> {
-    let prefixes =
-        |group: &BuyerGroup, most: usize| (Vec::from_iter(group.sample(after, most.min(MAX_SAMPLED_PREFIXES))), 0);
+pub(crate) fn rerouted(
+    before: &View,
+    after: &View,
+    groups: &[SameDeckAndPlanCustomers],
+    now: Wall,
+) -> Vec<PricingWarning> {
+    let prefixes = |group: &SameDeckAndPlanCustomers, most: usize| {
+        (Vec::from_iter(group.sample(after, most.min(MAX_FORECAST_SAMPLED_PREFIXES))), 0)
+    };
     routed_losses([before, after], now, groups, false, prefixes)
 }
 
@@ -117,24 +123,24 @@ pub(crate) fn rerouted(before: &View, after: &View, groups: &[BuyerGroup], now: 
 ///
 /// A change outlasts an outage, so calls are routed both with and without the trunks that are disabled.
 fn routed_losses(
-    [before, after]: Scenario<'_>,
+    [before, after]: ViewsBeforeAndAfter<'_>,
     at: Wall,
-    groups: &[BuyerGroup],
+    groups: &[SameDeckAndPlanCustomers],
     is_thorough: bool,
-    prefixes: impl Fn(&BuyerGroup, usize) -> (Vec<Prefix>, usize),
-) -> Vec<Warning> {
+    prefixes: impl Fn(&SameDeckAndPlanCustomers, usize) -> (Vec<Prefix>, usize),
+) -> Vec<PricingWarning> {
     if groups.is_empty() {
         return Vec::new();
     }
     let enabled = [before, after].map(|view| with_all_trunks(view, at));
     let mut scenarios = vec![[enabled[0].as_ref().unwrap_or(before), enabled[1].as_ref().unwrap_or(after)]];
     scenarios.extend(enabled[1].is_some().then_some([before, after]));
-    let budget = if is_thorough { MAX_ROUTED_CALLS } else { MAX_QUICK_ROUTED_CALLS };
+    let budget = if is_thorough { MAX_FORECAST_ROUTED_CALLS } else { MAX_QUICK_FORECAST_ROUTED_CALLS };
     let (calls, mut coverage) = (budget / groups.len() / scenarios.len(), None);
     let plans: BTreeSet<&Name> = groups.iter().map(|group| &group.plan).collect();
     let shared: BTreeSet<&Name> = plans.into_iter().filter(|plan| shares_calls(after, plan)).collect();
-    let describe = |group: &BuyerGroup| {
-        let draws = if shared.contains(&group.plan) { DRAWS_PER_PREFIX } else { 1 };
+    let describe = |group: &SameDeckAndPlanCustomers| {
+        let draws = if shared.contains(&group.plan) { RANDOM_ROUTING_DRAWS_PER_PREFIX } else { 1 };
         let (sample, all) = prefixes(group, (calls / draws).max(1));
         if is_thorough && sample.len() < all {
             coverage = Some(format!("only {} of {all} prefixes were routed: more may lose money", sample.len()));
@@ -146,33 +152,40 @@ fn routed_losses(
         let further = if further == 0 { String::new() } else { format!("; further prefixes: {further}") };
         Some(format!("{}: {first}{further}", group.who()))
     };
-    let lines: Vec<String> = groups.iter().take(budget).filter_map(describe).take(MAX_LISTED).collect();
-    lines.into_iter().chain(coverage).map(Warning::from).collect()
+    let lines: Vec<String> = groups.iter().take(budget).filter_map(describe).take(MAX_LISTED_FORECAST_ITEMS).collect();
+    lines.into_iter().chain(coverage).map(PricingWarning::from).collect()
 }
 
 /// Whether the first trunk of a plan's routes may differ from call to call.
 fn shares_calls(view: &View, plan: &Name) -> bool {
     view.tables().plans().get(plan).is_some_and(|plan| {
-        let routes = plan.routes().iter().take(MAX_QUICK_ROUTED_CALLS).flat_map(|(_, openings)| openings.iter());
+        let routes =
+            plan.routes().iter().take(MAX_QUICK_FORECAST_ROUTED_CALLS).flat_map(|(_, openings)| openings.iter());
         plan.head().order == Order::Weight
             || routes.flat_map(|route| route.trunks.iter()).any(|item| item.priority.is_some())
     })
 }
 
 /// The loss of one call in any scenario. The first scenario has all trunks in service.
-fn loss(scenarios: &[Scenario<'_>], group: &BuyerGroup, prefix: Prefix, at: Wall, seed: u64) -> Option<String> {
+fn loss(
+    scenarios: &[ViewsBeforeAndAfter<'_>],
+    group: &SameDeckAndPlanCustomers,
+    prefix: Prefix,
+    at: Wall,
+    seed: u64,
+) -> Option<String> {
     let called = format!("+{:0<11}", prefix.to_string());
     // The first attempts of the call, with their bills.
-    let route = |view: &View, most: usize| -> Option<Vec<(String, Bill)>> {
+    let route = |view: &View, most: usize| -> Option<Vec<(String, CdrPrices)>> {
         let origin = group.caller(view)?;
         let query = Query { origin, called: &called, caller: "", at, seed, explain: false, quality: None };
         let (plan, account) = (view.plan(&query).ok()?, origin.account()?);
-        let bill = |attempt: &Attempt| Bill::of(view.deal(&attempt.sale(account, at)).as_ref(), TYPICAL_CALL_MS);
+        let bill = |attempt: &Attempt| CdrPrices::of(view.deal(&attempt.sale(account, at)).as_ref(), TYPICAL_CALL_MS);
         Some(plan.attempts.iter().take(most).map(|attempt| (attempt.target.to_string(), bill(attempt))).collect())
     };
     scenarios.iter().find_map(|&[before, after]| {
         raft_store::give_way();
-        let (target, Bill { profit, sell_amount, currency, .. }) = route(after, 1)?.pop()?;
+        let (target, CdrPrices { profit, sell_amount, currency, .. }) = route(after, 1)?.pop()?;
         let profit = profit.filter(|profit| *profit < Decimal::ZERO)?;
         let earlier = route(before, 1).and_then(|bills| bills.first()?.1.profit);
         let is_avoidable =
@@ -196,5 +209,5 @@ fn with_all_trunks(view: &View, then: Wall) -> Option<View> {
     let change = Some(Change { put: put.collect(), delete: Vec::new() }).filter(|change| !change.is_empty())?;
     let mut tables = view.tables().clone();
     tables.apply_unchecked(&change);
-    Some(View::rebuild(view, &tables, &RebuildScope::by(&change), view.revision))
+    Some(View::rebuild(view, &tables, &IndexRebuildScope::by(&change), view.revision))
 }

@@ -5,7 +5,7 @@ use sell_decks::Decimal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An exchange rate that changes by this factor is probably a typing error.
-const RATE_JUMP: Decimal = Decimal::TWO;
+const SUSPICIOUS_EXCHANGE_RATE_FACTOR: Decimal = Decimal::TWO;
 
 /// The first warning of each kind about the `changed` rows.
 pub(crate) fn warnings(before: &Tables, after: &Tables, changed: &Document) -> Vec<String> {
@@ -23,7 +23,7 @@ fn rate_jump(before: &Tables, row: &Row) -> Option<String> {
     let Row::Exchange(row) = row else { return None };
     let (from, to, new) = (row.from, row.to, row.rate);
     let old = before.exchange(from, to, row.since.unwrap_or_default())?;
-    (old.max(new) > old.min(new).saturating_mul(RATE_JUMP))
+    (old.max(new) > old.min(new).saturating_mul(SUSPICIOUS_EXCHANGE_RATE_FACTOR))
         .then(|| format!("the exchange rate from {from} to {to} changes from {old} to {new}; check its decimal point"))
 }
 

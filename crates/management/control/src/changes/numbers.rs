@@ -1,17 +1,17 @@
 //! Searches the number stock, and turns a change of many DIDs into edits of their rows.
 
-use api::{CHANGES_MAX, NumberAction, NumberChange, NumberMatch, NumberSearch, NumberStock, Problem};
-use importer::NumberOptions;
+use api::{MAX_ROW_CHANGES_PER_REQUEST, NumberAction, NumberChange, NumberMatch, NumberSearch, NumberStock, Problem};
+use importer::DidImportOptions;
 use primitives::clock::{DAY_MS, Wall};
-use schema::resource::{Audience, Edit, EditAction};
+use schema::resource::{Audience, EditAction, RowEdit};
 use schema::tables::IndexTerm;
-use schema::{E164, Kind, Number, NumberFilter, NumberStatus, RowKey, Tables};
+use schema::{DidSearchFilter, E164, Kind, Number, NumberStatus, RowKey, Tables};
 use serde_json::{Map, Value};
 
 /// The default length of a reservation, in days.
-pub const RESERVATION_DAYS: u64 = 30;
+pub const DEFAULT_DID_RESERVATION_DAYS: u64 = 30;
 /// The default length of a quarantine, in days.
-pub const QUARANTINE_DAYS: u64 = 90;
+pub const DEFAULT_DID_QUARANTINE_DAYS: u64 = 90;
 
 /// The number of DIDs per status.
 #[must_use]
@@ -24,7 +24,7 @@ pub fn stock(tables: &Tables) -> NumberStock {
 ///
 /// # Errors
 /// The status or prefix is invalid.
-pub fn filter<'s>(search: &'s NumberSearch, account: Option<&'s str>) -> Result<NumberFilter<'s>, Problem> {
+pub fn filter<'s>(search: &'s NumberSearch, account: Option<&'s str>) -> Result<DidSearchFilter<'s>, Problem> {
     let status = search.status.as_deref().map(|word| {
         NumberStatus::of_word(word).ok_or_else(|| {
             let hint = format!("use {}", NumberStatus::WORDS.join(", "));
@@ -40,14 +40,14 @@ pub fn filter<'s>(search: &'s NumberSearch, account: Option<&'s str>) -> Result<
         })
     });
     let (status, prefix) = (status.transpose()?, prefix.transpose()?.unwrap_or_default());
-    Ok(NumberFilter { prefix, account, status, label: search.label.as_deref(), external_id: None })
+    Ok(DidSearchFilter { prefix, account, status, label: search.label.as_deref(), external_id: None })
 }
 
 /// Checks the options of an import against each other.
 ///
 /// # Errors
 /// The label is invalid, or an import into stock would assign or delete DIDs.
-pub fn check_import(options: &NumberOptions) -> Result<(), Problem> {
+pub fn check_import(options: &DidImportOptions) -> Result<(), Problem> {
     if options.label.as_deref().is_some_and(|label| schema::check_words(label).is_err()) {
         return Err(Problem::parameter("label", "the label is not one line of 1 to 256 bytes"));
     }
@@ -63,12 +63,14 @@ pub fn check_import(options: &NumberOptions) -> Result<(), Problem> {
 ///
 /// # Errors
 /// The selection is invalid, empty or too large, or the action does not apply to a listed number.
-pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<Edit>, Problem> {
+pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<RowEdit>, Problem> {
     let row = fields(change, now)?;
     let invalid = |what: &str| Problem::new(422, what).field("numbers");
     let numbers = match (&change.matching, change.numbers.is_empty()) {
         (None, true) => return Err(invalid("no numbers are selected")),
-        (None, false) => schema::phone::read_list(&change.numbers, CHANGES_MAX).map_err(|what| invalid(&what))?,
+        (None, false) => {
+            schema::phone::read_list(&change.numbers, MAX_ROW_CHANGES_PER_REQUEST).map_err(|what| invalid(&what))?
+        }
         (Some(conditions), true) if change.action != NumberAction::Add => matching(tables, change, conditions)?,
         (Some(_), _) => return Err(invalid("conditions do not apply to new or listed numbers")),
     };
@@ -89,7 +91,7 @@ pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<Ed
             }
             None => return Err(invalid(&format!("there is no number {number}")).hint("add it to the stock first")),
         };
-        Ok(Edit { action, if_match: tables.show(&key, &Audience::Provider).map(|shown| shown.etag) })
+        Ok(RowEdit { action, if_match: tables.show(&key, &Audience::Provider).map(|shown| shown.etag) })
     };
     numbers.into_iter().map(edit).collect()
 }
@@ -98,9 +100,9 @@ pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<Ed
 fn fields(change: &NumberChange, now: Wall) -> Result<Map<String, Value>, Problem> {
     let (status, days, needed): (_, _, &[&str]) = match change.action {
         NumberAction::Add | NumberAction::Free => (Some(NumberStatus::Free), None, &[]),
-        NumberAction::Reserve => (Some(NumberStatus::Reserved), Some(RESERVATION_DAYS), &["account"]),
+        NumberAction::Reserve => (Some(NumberStatus::Reserved), Some(DEFAULT_DID_RESERVATION_DAYS), &["account"]),
         NumberAction::Assign => (Some(NumberStatus::Active), None, &["account", "to"]),
-        NumberAction::Release => (Some(NumberStatus::Quarantined), Some(QUARANTINE_DAYS), &[]),
+        NumberAction::Release => (Some(NumberStatus::Quarantined), Some(DEFAULT_DID_QUARANTINE_DAYS), &[]),
         NumberAction::Edit | NumberAction::Delete => (None, None, &[]),
     };
     let mut row = change.row.clone();
@@ -161,17 +163,17 @@ fn matching(tables: &Tables, change: &NumberChange, conditions: &NumberMatch) ->
     if search == NumberSearch::default() && account.is_none() && !(takes_stock && count.is_some()) {
         return wrong(422, "no numbers are selected; list them, or give a condition".to_owned());
     }
-    if count.is_some_and(|count| !(1..=CHANGES_MAX).contains(&count)) {
-        return wrong(422, format!("the count must be 1 to {CHANGES_MAX}"));
+    if count.is_some_and(|count| !(1..=MAX_ROW_CHANGES_PER_REQUEST).contains(&count)) {
+        return wrong(422, format!("the count must be 1 to {MAX_ROW_CHANGES_PER_REQUEST}"));
     }
     filter.status = filter.status.or(takes_stock.then_some(NumberStatus::Free));
     let rows = tables.find_numbers(&filter, None).filter(|did| applies(change, did));
-    let found: Vec<E164> = rows.map(|did| did.number).take(count.unwrap_or(CHANGES_MAX + 1)).collect();
+    let found: Vec<E164> = rows.map(|did| did.number).take(count.unwrap_or(MAX_ROW_CHANGES_PER_REQUEST + 1)).collect();
     match (found.len(), count) {
         (0, _) => wrong(409, "this action applies to none of the matching numbers".to_owned()),
         (have, Some(count)) if have < count => wrong(409, format!("only {have} of {count} numbers are available")),
-        (have, None) if have > CHANGES_MAX => {
-            wrong(422, format!("more than {CHANGES_MAX} numbers match; select fewer, or import a file"))
+        (have, None) if have > MAX_ROW_CHANGES_PER_REQUEST => {
+            wrong(422, format!("more than {MAX_ROW_CHANGES_PER_REQUEST} numbers match; select fewer, or import a file"))
         }
         _ => Ok(found),
     }

@@ -13,17 +13,17 @@ use api::{Operation, Problem, show_time};
 use primitives::clock::Wall;
 use raft_store::{Authorship, EditRequest, Handle, IdempotencyKey};
 use schema::RowKey;
-use schema::resource::{Edit, EditAction, EditPermissions, Edits};
+use schema::resource::{EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::tables::IndexTerm;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 /// How long a suspension may take to reach all nodes before the account's calls are ended regardless.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const SUSPENSION_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
+const SUSPENSION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Who asks for an intervention, and on what conditions.
-pub struct Requester {
+pub struct InterventionRequester {
     /// The author and comment of the revision.
     pub signature: Authorship,
     /// Makes a repetition return the first revision.
@@ -32,7 +32,7 @@ pub struct Requester {
     pub if_match: Option<String>,
 }
 
-impl From<Authorship> for Requester {
+impl From<Authorship> for InterventionRequester {
     fn from(signature: Authorship) -> Self {
         Self { signature, key: None, if_match: None }
     }
@@ -45,7 +45,7 @@ impl From<Authorship> for Requester {
 pub async fn suspend(
     tables: &Handle,
     plane: &dyn ControlPlane,
-    by: Requester,
+    by: InterventionRequester,
     account: &str,
     hangup: bool,
 ) -> Result<Operation, Problem> {
@@ -58,7 +58,7 @@ pub async fn suspend(
     }
     if hangup && !is_resumed {
         // A node that lacks the revision could still admit a call after its calls were listed.
-        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, spread(plane, operation.revision)).await;
+        let _ = tokio::time::timeout(SUSPENSION_PROPAGATION_TIMEOUT, spread(plane, operation.revision)).await;
         let calls = api::Hangup { account: Some(account.to_owned()), ..api::Hangup::default() };
         operation.hangup = Some(hangup::end(plane, &calls).await?);
     }
@@ -69,7 +69,7 @@ pub async fn suspend(
 ///
 /// # Errors
 /// The account is unknown, or the cluster has no quorum.
-pub async fn resume(tables: &Handle, by: Requester, account: &str) -> Result<Operation, Problem> {
+pub async fn resume(tables: &Handle, by: InterventionRequester, account: &str) -> Result<Operation, Problem> {
     patch(tables, by, RowKey::Account(account.into()), json!({ "suspended": null })).await
 }
 
@@ -77,7 +77,12 @@ pub async fn resume(tables: &Handle, by: Requester, account: &str) -> Result<Ope
 ///
 /// # Errors
 /// The trunk is unknown, the time has passed, a node runs an older release, or the cluster has no quorum.
-pub async fn disable(tables: &Handle, by: Requester, trunk: &str, until: Option<Wall>) -> Result<Operation, Problem> {
+pub async fn disable(
+    tables: &Handle,
+    by: InterventionRequester,
+    trunk: &str,
+    until: Option<Wall>,
+) -> Result<Operation, Problem> {
     if until.is_some_and(|until| until <= supervise::now().wall) {
         return Err(Problem::new(422, "the time has passed").field("until").hint("give a time in the future"));
     }
@@ -94,7 +99,7 @@ pub async fn disable(tables: &Handle, by: Requester, trunk: &str, until: Option<
 ///
 /// # Errors
 /// The trunk is unknown, or the cluster has no quorum.
-pub async fn enable(tables: &Handle, by: Requester, trunk: &str) -> Result<Operation, Problem> {
+pub async fn enable(tables: &Handle, by: InterventionRequester, trunk: &str) -> Result<Operation, Problem> {
     patch(tables, by, RowKey::Trunk(trunk.into()), json!({ "disabled": null, "disabled_until": null })).await
 }
 
@@ -102,7 +107,12 @@ pub async fn enable(tables: &Handle, by: Requester, trunk: &str) -> Result<Opera
 ///
 /// # Errors
 /// The account or the destination is unknown, a node runs an older release, or the cluster has no quorum.
-pub async fn divert(tables: &Handle, by: Requester, account: &str, to: Option<&str>) -> Result<Operation, Problem> {
+pub async fn divert(
+    tables: &Handle,
+    by: InterventionRequester,
+    account: &str,
+    to: Option<&str>,
+) -> Result<Operation, Problem> {
     let is_number = |to: &str| to.starts_with(|sign: char| sign == '+' || sign.is_ascii_digit());
     let country = tables.view().account(account).and_then(|row| row.country());
     let to = to.map(|to| match schema::dialled::typed(to, country) {
@@ -122,15 +132,15 @@ pub(crate) fn not_international(text: &str, field: &str) -> Problem {
     Problem::new(422, what).field(field).hint("write it like +442071230000")
 }
 
-async fn patch(tables: &Handle, by: Requester, key: RowKey, fields: Value) -> Result<Operation, Problem> {
-    submit(tables, by, Edit { action: EditAction::Patch(key, fields), if_match: None }).await
+async fn patch(tables: &Handle, by: InterventionRequester, key: RowKey, fields: Value) -> Result<Operation, Problem> {
+    submit(tables, by, RowEdit { action: EditAction::Patch(key, fields), if_match: None }).await
 }
 
 /// Ending a suspension counts as a loss, and a vendor's trunk as foreign, but they are the very purpose of a request.
-async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation, Problem> {
-    let permits = EditPermissions { losses: true, foreign: true, moves: false };
-    let edit = Edit { if_match: by.if_match.filter(|tag| tag.trim() != "*").or(edit.if_match), ..edit };
-    let edits = Edits { edits: vec![edit], permits, ..Edits::default() };
+async fn submit(tables: &Handle, by: InterventionRequester, edit: RowEdit) -> Result<Operation, Problem> {
+    let permits = RiskyEditOptIns { losses: true, foreign: true, moves: false };
+    let edit = RowEdit { if_match: by.if_match.filter(|tag| tag.trim() != "*").or(edit.if_match), ..edit };
+    let edits = RowEdits { edits: vec![edit], permits, ..RowEdits::default() };
     let before = tables.view();
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
     let after = tables.view();
@@ -145,6 +155,6 @@ async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation,
 async fn spread(plane: &dyn ControlPlane, revision: u64) {
     let is_behind = |node: &api::Node| node.revision.is_some_and(|has| has < revision);
     while plane.nodes().await.is_ok_and(|all| all.nodes.iter().any(is_behind)) {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(SUSPENSION_POLL_INTERVAL).await;
     }
 }

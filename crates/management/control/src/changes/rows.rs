@@ -1,10 +1,10 @@
 //! What the API and the console add to a client's edits of rows.
 
-use schema::resource::{Edit, EditAction, Edits};
+use schema::resource::{EditAction, RowEdit, RowEdits};
 use schema::{FraudAction, Kind, VersionGate};
 
 /// Gives new rows the defaults that are safer than those of a TOML file, whose meaning must not change.
-pub fn add_defaults(edits: &mut Edits, tables: &raft_store::Handle) {
+pub fn add_defaults(edits: &mut RowEdits, tables: &raft_store::Handle) {
     edits.edits.iter_mut().for_each(start_prepaid_at_zero);
     if !VersionGate::from(&tables.cluster()).has("fraud") {
         edits.edits.iter_mut().for_each(block_fraud_by_default);
@@ -12,7 +12,7 @@ pub fn add_defaults(edits: &mut Edits, tables: &raft_store::Handle) {
 }
 
 /// Without an opening balance, a prepaid account has unlimited credit until its first payment.
-fn start_prepaid_at_zero(edit: &mut Edit) {
+fn start_prepaid_at_zero(edit: &mut RowEdit) {
     if let EditAction::Create { kind: Kind::Account, row, .. } = &mut edit.action
         && row["billing"] == "prepaid"
         && row["balance"].is_null()
@@ -22,7 +22,7 @@ fn start_prepaid_at_zero(edit: &mut Edit) {
 }
 
 /// Makes a new account stop fraud, unless the request sets its actions.
-fn block_fraud_by_default(edit: &mut Edit) {
+fn block_fraud_by_default(edit: &mut RowEdit) {
     if let EditAction::Create { kind: Kind::Account, row, .. } = &mut edit.action
         && row.is_object()
         && (row["fraud"].is_null() || row["fraud"].is_object())

@@ -10,25 +10,26 @@ use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
 use std::process::{Child, Command, ExitCode, Stdio};
 
 /// The hidden command. Its only argument is the memory limit in bytes.
-const PARSER_COMMAND: &str = "parse-workbook";
+const WORKBOOK_PARSER_COMMAND: &str = "parse-workbook";
 
 /// The child's memory limit, in bytes.
-const MAX_MEMORY_BYTES: u64 = 1 << 30;
+const MAX_WORKBOOK_PARSER_MEMORY_BYTES: u64 = 1 << 30;
 
 /// The child's CPU time limit, in seconds.
-const MAX_SECONDS: u64 = 300;
+const MAX_WORKBOOK_PARSER_CPU_SECONDS: u64 = 300;
 
-/// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_MEMORY_BYTES`]. Blocks until it has ended.
+/// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_WORKBOOK_PARSER_MEMORY_BYTES`]. Blocks
+/// until it has ended.
 ///
 /// # Errors
 /// Fails if the workbook is damaged or exceeds the limits, or the process cannot be started.
 pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Workbook, ReadError> {
-    let memory = memory.min(MAX_MEMORY_BYTES);
+    let memory = memory.min(MAX_WORKBOOK_PARSER_MEMORY_BYTES);
     // `/proc/self/exe` still works after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     // By default mimalloc reserves address space a gigabyte at a time.
     command
-        .args([PARSER_COMMAND, &memory.to_string()])
+        .args([WORKBOOK_PARSER_COMMAND, &memory.to_string()])
         .env("MIMALLOC_ARENA_RESERVE", "32MiB")
         .env("RUST_BACKTRACE", "0");
     let mut child =
@@ -43,7 +44,7 @@ pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Workbook, ReadError> {
     answer.unwrap_or_else(|error| {
         tracing::warn!(?status, %error, "import: the workbook parser ended without a result; the file is rejected");
         metrics::counter!("tandem_queue_full_total", "queue" => "workbook").increment(1);
-        let limits = format!("{} MB of memory and {MAX_SECONDS} s of CPU time", memory >> 20);
+        let limits = format!("{} MB of memory and {MAX_WORKBOOK_PARSER_CPU_SECONDS} s of CPU time", memory >> 20);
         Err(ReadError::new(format!("the workbook cannot be parsed within {limits}"), "save the sheet as CSV"))
     })
 }
@@ -60,16 +61,18 @@ fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Workbook, Re
 /// Runs the workbook parser, if this process was started as the child process for that.
 pub fn run_if_child() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|command| command == PARSER_COMMAND)?;
+    arguments.next().filter(|command| command == WORKBOOK_PARSER_COMMAND)?;
     let memory = arguments.next()?.to_str()?.parse().ok()?;
     Some(if serve(memory).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn serve(memory: u64) -> io::Result<()> {
     let mapped = crate::address_space().unwrap_or(0);
-    for (resource, limit) in
-        [(Resource::As, mapped.saturating_add(memory)), (Resource::Cpu, MAX_SECONDS), (Resource::Core, 0)]
-    {
+    for (resource, limit) in [
+        (Resource::As, mapped.saturating_add(memory)),
+        (Resource::Cpu, MAX_WORKBOOK_PARSER_CPU_SECONDS),
+        (Resource::Core, 0),
+    ] {
         let limit = Some(getrlimit(resource).maximum.map_or(limit, |inherited| inherited.min(limit)));
         setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
     }

@@ -4,9 +4,9 @@
 //! It stores nothing: closing twice issues one invoice, so a new leader starts over.
 
 use super::Invoicing;
-use super::closing::ClosingMode;
+use super::closing::PeriodClosingMode;
 use crate::ControlPlane;
-use crate::clock::{Clock, ClockPurpose};
+use crate::clock::{ClockPurpose, ClusterClock};
 use api::Principal;
 use invoicing::Period;
 use ledger::credit::{Calendar, Day};
@@ -18,19 +18,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval at which due accounts are looked for.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const PERIOD_CLOSING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before an account that failed is tried again.
-const RETRY_DELAY: Duration = Duration::from_secs(600);
+const PERIOD_CLOSING_RETRY_DELAY: Duration = Duration::from_secs(600);
 /// The same after a change of the tables. An attempt may read all CDRs, so not every change can cause one.
-const RETRY_DELAY_AFTER_CHANGE: Duration = Duration::from_secs(60);
+const CLOSING_RETRY_DELAY_AFTER_CHANGE: Duration = Duration::from_secs(60);
 /// Up to this many accounts are read one by one, which is then cheaper than a pass over all CDRs.
-const MAX_INDIVIDUAL_READS: usize = 10;
+const MAX_ACCOUNTS_READ_INDIVIDUALLY: usize = 10;
 /// The requester in the billing records.
-const AUTHOR: &str = "scheduler";
+const PERIOD_CLOSING_AUTHOR: &str = "scheduler";
 
 /// What this leader has done.
 #[derive(Default)]
-struct ClosingProgress {
+struct PeriodClosingProgress {
     /// The period that each account was last closed for.
     closed: BTreeMap<String, Period>,
     /// When each account failed, and at which revision.
@@ -45,17 +45,22 @@ struct ClosingProgress {
 pub(crate) async fn run(
     tables: &Handle,
     control: &dyn ControlPlane,
-    clock: &Clock,
+    clock: &ClusterClock,
     finding: &parking_lot::Mutex<Option<api::Finding>>,
 ) {
-    let mut progress = ClosingProgress::default();
+    let mut progress = PeriodClosingProgress::default();
     loop {
         let leads = tables.leadership().borrow().me;
         let mut unclosed = 0;
         let now = clock.now(ClockPurpose::Schedules).filter(|_| leads && tables.is_whole());
         if let Some(now) = now {
-            let principal =
-                Principal { token: AUTHOR.to_owned(), role: None, scopes: Vec::new(), account: None, expires: None };
+            let principal = Principal {
+                token: PERIOD_CLOSING_AUTHOR.to_owned(),
+                role: None,
+                scopes: Vec::new(),
+                account: None,
+                expires: None,
+            };
             unclosed = progress.close_due(&Invoicing::new(tables, control, principal), now).await;
         }
         progress.last_failure.take_if(|_| unclosed == 0);
@@ -63,7 +68,7 @@ pub(crate) async fn run(
         *finding.lock() =
             progress.last_failure.as_ref().map(|what| api::Severity::Warning.finding("invoices", what, fix));
         metrics::gauge!("tandem_accounts_unclosed").set(unclosed as f64);
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep(PERIOD_CLOSING_CHECK_INTERVAL).await;
     }
 }
 
@@ -91,7 +96,7 @@ fn due_period(account: Option<&Account>, months: &BTreeMap<Name, Period>, now: W
     seller.map_or_else(|| months.values().max(), |seller| months.get(seller)).copied()
 }
 
-impl ClosingProgress {
+impl PeriodClosingProgress {
     /// Closes the accounts that are ready, and returns how many are due but still open.
     async fn close_due(&mut self, invoicing: &Invoicing, now: Wall) -> usize {
         let view = invoicing.tables.view();
@@ -111,7 +116,8 @@ impl ClosingProgress {
         let Some(store) = invoicing.store.clone().filter(|_| !due.is_empty() && may_issue) else { return due.len() };
         let complete_until = supervise::blocking(move || store.complete_until()).await.unwrap_or_default();
         self.failed.retain(|_, (at, revision)| {
-            at.elapsed() < if *revision == view.revision { RETRY_DELAY } else { RETRY_DELAY_AFTER_CHANGE }
+            at.elapsed()
+                < if *revision == view.revision { PERIOD_CLOSING_RETRY_DELAY } else { CLOSING_RETRY_DELAY_AFTER_CHANGE }
         });
         let mut ready = BTreeMap::<Period, BTreeSet<String>>::new();
         for (name, period, _) in
@@ -150,11 +156,12 @@ impl ClosingProgress {
             }
         }
         // Only the full pass finds the calls without an account.
-        let result = if open.len() > MAX_INDIVIDUAL_READS || (has_customers && self.surveyed != Some(period)) {
+        let result = if open.len() > MAX_ACCOUNTS_READ_INDIVIDUALLY || (has_customers && self.surveyed != Some(period))
+        {
             self.surveyed = Some(period);
-            invoicing.close_many(&open, period, ClosingMode::Unattended).await
+            invoicing.close_many(&open, period, PeriodClosingMode::Unattended).await
         } else {
-            invoicing.close_each(&open, period, BTreeMap::new(), ClosingMode::Unattended).await
+            invoicing.close_each(&open, period, BTreeMap::new(), PeriodClosingMode::Unattended).await
         };
         for finding in result.uninvoiced.iter().map(|it| &it.message).chain(&result.warnings) {
             tracing::warn!(%period, %finding, "invoices: closing the period found something to check");

@@ -3,7 +3,7 @@
 use super::{Invoicing, MAX_BILLING_ATTEMPTS, contended, invoice_of, parse, problem, shortcomings, without_lines};
 use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Problem};
 use cdr::{Dimension, TotalsQuery};
-use invoicing::{AccountSnapshot, CallSums, CloseOutcome, Invoice, Period, SharedTotals, Uninvoiced};
+use invoicing::{AccountSnapshot, CallSums, CloseOutcome, Invoice, PayerTotalsCache, Period, Uninvoiced};
 use ledger::credit::{Calendar, Day, Money};
 use schema::Account;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ const UNKNOWN_CURRENCY: &str = "XXX";
 
 /// What becomes of a draft.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClosingMode {
+pub(super) enum PeriodClosingMode {
     Preview,
     Issue,
     /// Nobody reads the warnings first, so a draft with [`objections`] fails.
@@ -38,7 +38,7 @@ impl Invoicing {
     pub async fn close(&self, request: &ClosePeriod) -> Result<ClosedPeriod, Problem> {
         let period = parse(&request.period)?;
         self.store()?;
-        let mode = if request.dry_run { ClosingMode::Preview } else { ClosingMode::Issue };
+        let mode = if request.dry_run { PeriodClosingMode::Preview } else { PeriodClosingMode::Issue };
         match &request.account {
             Some(account) => self.close_one(account, period, None, mode).await,
             None => Ok(self.close_many(&self.payers(), period, mode).await),
@@ -54,7 +54,12 @@ impl Invoicing {
     }
 
     /// Like [`Self::close_each`], but reads the CDRs of all accounts in one pass.
-    pub(super) async fn close_many(&self, names: &BTreeSet<String>, period: Period, mode: ClosingMode) -> ClosedPeriod {
+    pub(super) async fn close_many(
+        &self,
+        names: &BTreeSet<String>,
+        period: Period,
+        mode: PeriodClosingMode,
+    ) -> ClosedPeriod {
         match self.survey(names, period).await {
             Ok((shared, sums, unowned)) => {
                 let mut closed = shared.close_each(names, period, sums, mode).await;
@@ -83,7 +88,7 @@ impl Invoicing {
         }
         let (tables, principal, began) = (self.tables.clone(), self.principal.clone(), self.began);
         let read = move || {
-            let store = SharedTotals::new(store)?;
+            let store = PayerTotalsCache::new(store)?;
             let unowned = invoicing::survey(&store, view.tables(), period, &mut sums)?;
             Ok((Self { tables, store: Some(Arc::new(store)), principal, began }, sums, unowned))
         };
@@ -96,7 +101,7 @@ impl Invoicing {
         names: &BTreeSet<String>,
         period: Period,
         mut sums: BTreeMap<String, CallSums>,
-        mode: ClosingMode,
+        mode: PeriodClosingMode,
     ) -> ClosedPeriod {
         let (view, mut all) = (self.tables.view(), ClosedPeriod::default());
         for name in names {
@@ -133,7 +138,7 @@ impl Invoicing {
         account: &str,
         period: Period,
         mut surveyed: Option<CallSums>,
-        mode: ClosingMode,
+        mode: PeriodClosingMode,
     ) -> Result<ClosedPeriod, Problem> {
         for _ in 0..MAX_BILLING_ATTEMPTS {
             let (token, known) = (self.principal.token.clone(), surveyed.take());
@@ -150,14 +155,14 @@ impl Invoicing {
                 Ok((billing.uninvoiced(period, &sums, &closing)?, warnings, objections, closing, sums))
             };
             let (uninvoiced, warnings, objections, closing, sums) = self.compute(account, job).await?;
-            if mode == ClosingMode::Unattended && !objections.is_empty() {
+            if mode == PeriodClosingMode::Unattended && !objections.is_empty() {
                 return Err(Problem::new(409, objections.join("; ")));
             }
             surveyed = Some(sums);
             let (result, invoice) = match closing {
                 CloseOutcome::Closed(invoice) => ("already_closed", Some(*invoice)),
                 CloseOutcome::Empty => ("nothing_to_invoice", None),
-                CloseOutcome::Draft(invoice, _) if mode == ClosingMode::Preview => ("draft", Some(*invoice)),
+                CloseOutcome::Draft(invoice, _) if mode == PeriodClosingMode::Preview => ("draft", Some(*invoice)),
                 CloseOutcome::Draft(_, change) => match self.commit(account, *change).await? {
                     Some(record) => ("issued", Some(invoice_of(&record)?)),
                     None => continue,

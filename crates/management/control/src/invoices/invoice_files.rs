@@ -1,10 +1,10 @@
 //! Invoices as files, and the journal for accounting. The `documents` crate writes their content.
 
-pub use documents::Format;
+pub use documents::InvoiceFileFormat;
 
 use crate::changes::decks::{self, Download};
 use api::{Principal, Problem};
-use documents::journal::{self, JournalRow, Voucher};
+use documents::journal::{self, JournalRow, JournalVoucher};
 use invoicing::{Invoice, ParsePeriodError, Period};
 use ledger::credit::{Calendar, Day};
 use ledger::{BillingRecord, Payment};
@@ -16,7 +16,7 @@ use routing::View;
 ///
 /// # Errors
 /// 409 if the format cannot represent the invoice or a font is missing, 503 if the node is busy.
-pub async fn render(principal: &Principal, invoice: Invoice, format: Format) -> Result<Download, Problem> {
+pub async fn render(principal: &Principal, invoice: Invoice, format: InvoiceFileFormat) -> Result<Download, Problem> {
     let file_name = Some(file_name(&invoice, format));
     let job = move || format.render(&invoice).map_err(|error| Problem::new(409, error.to_string()));
     Ok(Download { media_type: format.media_type(), file_name, bytes: decks::run(principal, job).await? })
@@ -29,7 +29,7 @@ pub fn xml_warning(draft: &Invoice) -> Option<String> {
     Some(format!("the invoice to {} has no XML: {error}", draft.account))
 }
 
-pub(crate) fn file_name(invoice: &Invoice, format: Format) -> String {
+pub(crate) fn file_name(invoice: &Invoice, format: InvoiceFileFormat) -> String {
     format!("{}.{}", invoice.number.replace('+', "_"), format.extension())
 }
 
@@ -82,7 +82,7 @@ fn payment_rows(view: &View, payment: &Payment, period: Period) -> Result<Vec<Jo
     let (kind, contra) = if is_correction { ("correction", "corrections") } else { ("payment", "bank") };
     let customer = account.and_then(|it| it.invoice.as_deref());
     let seller = customer.and_then(|it| view.account(it.seller.as_deref()?)?.invoice.as_deref());
-    let voucher = Voucher {
+    let voucher = JournalVoucher {
         date: &day.to_string(),
         kind,
         document: &payment.reference,

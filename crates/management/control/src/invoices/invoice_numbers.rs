@@ -1,7 +1,7 @@
 //! Keeps a restored cluster from issuing an invoice number that the lost one has used.
 
 use api::{NextInvoices, Problem, ResumeInvoices};
-use ledger::{BillingRecord, Change, RecordCounter, RecoveryStep};
+use ledger::{BillingRecord, BillingRecordCounter, Change, RecoveryStep};
 use raft_store::Handle;
 use schema::Name;
 use std::collections::BTreeMap;
@@ -63,5 +63,5 @@ fn issued(tables: &Handle) -> BTreeMap<Name, u64> {
         .values()
         .filter_map(|account| view.account(account.invoice.as_ref()?.seller.as_deref()?));
     let series = sellers.filter_map(|seller| Some(seller.invoice.as_ref()?.series.clone()));
-    series.map(|series| (series.clone(), tables.ledger().count(&RecordCounter::Series(series)))).collect()
+    series.map(|series| (series.clone(), tables.ledger().count(&BillingRecordCounter::Series(series)))).collect()
 }

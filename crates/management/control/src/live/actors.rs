@@ -5,7 +5,7 @@ use super::cluster::no_node;
 use super::local::LocalResponder;
 use super::node_query::{NodeQuery, NodeReply};
 use api::Problem;
-use supervise::{Activity, Status};
+use supervise::{ActorRunState, SupervisedActorStatus};
 
 impl Control {
     pub(super) async fn actors_of(&self, node: Option<String>) -> Result<api::Actors, Problem> {
@@ -27,14 +27,14 @@ impl LocalResponder {
 }
 
 /// Flattens the actors at `depth` and all below them.
-fn rows(actors: Vec<Status>, depth: u32) -> Vec<api::Actor> {
+fn rows(actors: Vec<SupervisedActorStatus>, depth: u32) -> Vec<api::Actor> {
     let mut all = Vec::new();
-    for Status { name, activity, instances, workers, restarts, queued, children } in actors {
+    for SupervisedActorStatus { name, activity, instances, workers, restarts, queued, children } in actors {
         let state = match activity {
-            Activity::Running => "running",
-            Activity::Restarting => "restarting",
-            Activity::Finished => "finished",
-            Activity::Unresponsive => "unresponsive",
+            ActorRunState::Running => "running",
+            ActorRunState::Restarting => "restarting",
+            ActorRunState::Finished => "finished",
+            ActorRunState::Unresponsive => "unresponsive",
         };
         all.push(api::Actor { name, depth, state: state.to_owned(), instances, workers, restarts, queued });
         all.extend(rows(children, depth + 1));

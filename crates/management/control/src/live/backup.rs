@@ -8,29 +8,29 @@ mod voicemail;
 use super::Control;
 use crate::BackupJobs;
 use crate::storage::backup_plan::BackupPlan;
-use crate::storage::policy::Cutoffs;
+use crate::storage::policy::RetentionCutoffs;
 use api::{BackupAction, NewBackupJob, Problem};
-use backups::{Backup, CallArchive, Config, Day, Destination, Manifest};
+use backups::{Backup, CallArchive, Config, Destination, Manifest, ManifestDay};
 use primitives::clock::Wall;
 use raft_store::Authorship;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use supervise::Service;
+use supervise::ServiceSpec;
 use tokio::task::JoinHandle;
 
 /// The interval for checking the queue and the schedule.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const BACKUP_DUE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest time between two scheduled attempts.
-const RETRY_INTERVAL: Duration = Duration::from_secs(600);
+const BACKUP_RETRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The longest wait for one step in the cluster.
-const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
+const BACKUP_STEP_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How one kind of stored data is backed up and restored.
 #[derive(Clone, Copy)]
 pub(super) struct BackupHandlers {
     pub(super) back_up: for<'j> fn(&'j BackupWorker, &mut CallArchive<'j>),
-    pub(super) restore: fn(&BackupWorker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+    pub(super) restore: fn(&BackupWorker, &Backup<'_>, &ManifestDay, RetentionCutoffs) -> io::Result<()>,
     pub(super) restore_undated: fn(&BackupWorker, &Backup<'_>, u64) -> io::Result<()>,
 }
 
@@ -51,17 +51,17 @@ pub(super) struct BackupWorker {
 }
 
 /// Fails with the invalid key of `[backup]`, and what is wrong with it.
-pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result<Service, (&'static str, String)> {
+pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result<ServiceSpec, (&'static str, String)> {
     let Some(config) = config else { return Ok(substitute::service(control)) };
     let mut worker = BackupWorker::new(control, config, config.destination()?, tokio::runtime::Handle::current());
     let plan = BackupPlan::new(control.parts.cluster.me(), control.local.name.clone(), config);
     control.local.policy.backups.lock().own = Some(plan);
     *control.backup_jobs.lock() = Some(Arc::clone(&worker.jobs));
     worker.expect_backup_after(supervise::now().wall);
-    Ok(Service::repeating("backup", move || {
+    Ok(ServiceSpec::repeating("backup", move || {
         worker.schedule();
         worker.run_next();
-        supervise::until_tick(CHECK_INTERVAL)
+        supervise::until_tick(BACKUP_DUE_CHECK_INTERVAL)
     }))
 }
 
@@ -71,7 +71,7 @@ fn failure(problem: impl Into<Problem>) -> io::Error {
 }
 
 fn join<T>(task: JoinHandle<T>) -> io::Result<T> {
-    supervise::wait_for(STEP_TIMEOUT, task).ok_or(io::ErrorKind::TimedOut)?.map_err(io::Error::other)
+    supervise::wait_for(BACKUP_STEP_TIMEOUT, task).ok_or(io::ErrorKind::TimedOut)?.map_err(io::Error::other)
 }
 
 impl BackupWorker {
@@ -116,7 +116,9 @@ impl BackupWorker {
     }
 
     fn schedule(&mut self) {
-        if self.every_ms == 0 || !self.has_tables() || self.last_attempt.is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
+        if self.every_ms == 0
+            || !self.has_tables()
+            || self.last_attempt.is_some_and(|at| at.elapsed() < BACKUP_RETRY_INTERVAL)
         {
             return;
         }

@@ -1,8 +1,8 @@
 //! The Raft leader's account duties: posting opening balances and sending low-balance alerts.
 
-use crate::Sample;
+use crate::MetricSample;
 use crate::live::Control;
-use crate::sample::{MAX_SAMPLED_ACCOUNTS, units};
+use crate::sample::{MAX_ACCOUNTS_WITH_BALANCE_METRICS, units};
 use api::show_time;
 use events::Event;
 use futures_util::{StreamExt as _, stream};
@@ -17,22 +17,22 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval for checking whether new accounts need their opening balance posted.
-const OPENING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const OPENING_BALANCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the low-balance check, which queries all nodes.
 const BALANCE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an account must stay above its threshold to count as recovered, since a just-ended call's cost is briefly
 /// counted nowhere.
-const RECOVERY_HOLD_TIME: Duration = Duration::from_secs(15);
+const BALANCE_RECOVERY_HOLD_TIME: Duration = Duration::from_secs(15);
 /// Timeout of a request to `warn_url`.
-const ALERT_TIMEOUT: Duration = Duration::from_secs(5);
+const BALANCE_ALERT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most such requests at a time. Each occupies a thread.
-const MAX_CONCURRENT_ALERTS: usize = 32;
+const MAX_CONCURRENT_BALANCE_ALERTS: usize = 32;
 /// The delay before a failed low-balance alert is sent again.
-const ALERT_RETRY_DELAY: Duration = Duration::from_secs(60);
+const BALANCE_ALERT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Posts the opening balances of new accounts while this node leads.
 pub(crate) async fn open(tables: &Handle) {
-    let mut ticks = tokio::time::interval(OPENING_CHECK_INTERVAL);
+    let mut ticks = tokio::time::interval(OPENING_BALANCE_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         if is_ours(tables)
@@ -63,7 +63,7 @@ fn is_ours(tables: &Handle) -> bool {
 }
 
 /// An account with a low-balance alert configured or active.
-struct WatchedAccount {
+struct BalanceAlertAccount {
     account: Arc<Account>,
     /// The posted balance, less the tax reserve.
     balance: Money,
@@ -87,7 +87,9 @@ struct BalanceAlert {
 impl BalanceAlert {
     async fn post(mut self) -> Self {
         if let Some((url, payload)) = self.account.warn_url.as_ref().zip(self.payload.take()) {
-            let posted = tokio::time::timeout(ALERT_TIMEOUT, events::Client::new(url).post(payload.to_string())).await;
+            let posted =
+                tokio::time::timeout(BALANCE_ALERT_TIMEOUT, events::JsonPostClient::new(url).post(payload.to_string()))
+                    .await;
             self.result = self.result.and(posted.unwrap_or_else(|error| Err(error.to_string())));
         }
         self
@@ -116,9 +118,9 @@ impl BalanceAlertState {
         let names: Vec<Name> = watched.iter().map(|one| one.account.name.clone()).collect();
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = control.unbilled(&names).await.costs;
-        self.failed.retain(|_, at| at.elapsed() < ALERT_RETRY_DELAY);
+        self.failed.retain(|_, at| at.elapsed() < BALANCE_ALERT_RETRY_DELAY);
         let mut due = Vec::new();
-        for WatchedAccount { account, balance, paid, threshold, alerted: warning } in watched {
+        for BalanceAlertAccount { account, balance, paid, threshold, alerted: warning } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
             let below = threshold.filter(|threshold| left < *threshold);
             if below.is_none() {
@@ -136,7 +138,7 @@ impl BalanceAlertState {
             }
             due.push(alert);
         }
-        let mut posted = stream::iter(due).map(BalanceAlert::post).buffer_unordered(MAX_CONCURRENT_ALERTS);
+        let mut posted = stream::iter(due).map(BalanceAlert::post).buffer_unordered(MAX_CONCURRENT_BALANCE_ALERTS);
         while let Some(alert) = posted.next().await {
             self.record(tables, alert).await;
         }
@@ -191,7 +193,7 @@ impl BalanceAlertState {
             self.risen.remove(account);
             return below != alerted;
         }
-        now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= RECOVERY_HOLD_TIME
+        now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= BALANCE_RECOVERY_HOLD_TIME
     }
 }
 
@@ -200,14 +202,14 @@ fn low(account: &Account, balance: Money, below: Money) -> Value {
     json!({ "account": account.name, "currency": account.currency.to_string(), "balance": balance, "below": below })
 }
 
-fn watched(tables: &Handle) -> Vec<WatchedAccount> {
+fn watched(tables: &Handle) -> Vec<BalanceAlertAccount> {
     let (view, ledger) = (tables.view(), tables.ledger());
     let watched = |account: &Arc<Account>| {
         let threshold = account.warn_below.map(Money::of_charge);
         let alerted = ledger.warned(&account.name);
         let book = ledger.books().book(&account.name)?;
         let (balance, paid) = (book.balance() - ledger.tax_reserve(&account.name), book.balance() + book.charged());
-        threshold.or(alerted).is_some().then(|| WatchedAccount {
+        threshold.or(alerted).is_some().then(|| BalanceAlertAccount {
             account: Arc::clone(account),
             balance,
             paid,
@@ -219,7 +221,7 @@ fn watched(tables: &Handle) -> Vec<WatchedAccount> {
 }
 
 /// Account balance metrics. Only the leader reports them, since all nodes have the same values.
-pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
+pub(crate) fn samples(tables: &Handle) -> Vec<MetricSample> {
     let leads = tables.leadership().borrow().me;
     if !leads {
         return Vec::new();
@@ -232,19 +234,20 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         let (labels, book) = ([("account", &*account.name)], books.book(&account.name));
         let of = |amount: fn(&AccountBook) -> Money| book.map_or(Money::ZERO, amount);
         let (balance, terms) = (of(AccountBook::balance), ledger.terms(account, &account.name));
-        let left = terms.credit.map(|credit| Sample::new("tandem_account_left", &labels, units(balance + credit)));
+        let left =
+            terms.credit.map(|credit| MetricSample::new("tandem_account_left", &labels, units(balance + credit)));
         let of_day = terms.daily.map(|daily| {
             let today = Calendar::of(account.timezone.as_deref()).day(now);
             let spent = book.map_or(Money::ZERO, |book| book.spent_on(today));
-            Sample::new("tandem_account_left_today", &labels, units(daily - spent))
+            MetricSample::new("tandem_account_left_today", &labels, units(daily - spent))
         });
         let known = [
-            Sample::new("tandem_account_balance", &labels, units(balance)),
-            Sample::new("tandem_account_charged_total", &labels, units(of(AccountBook::charged))),
+            MetricSample::new("tandem_account_balance", &labels, units(balance)),
+            MetricSample::new("tandem_account_charged_total", &labels, units(of(AccountBook::charged))),
         ];
         known.into_iter().chain(left).chain(of_day)
     };
-    let of_customers = held.into_iter().chain(free).take(MAX_SAMPLED_ACCOUNTS).flat_map(sample);
+    let of_customers = held.into_iter().chain(free).take(MAX_ACCOUNTS_WITH_BALANCE_METRICS).flat_map(sample);
     of_customers.chain(crate::billing::vendors::samples(view.tables(), &ledger)).collect()
 }
 

@@ -4,16 +4,16 @@
 
 use super::Control;
 use super::local::{LocalResponder, parse};
-use super::node_query::{CALL_CONTROL_PROTOCOL, NodeQuery, NodeReply};
+use super::node_query::{CALL_CONTROL_MIN_PROTOCOL, NodeQuery, NodeReply};
 use api::{Code, Problem};
 use proto::{CallControlReply, ControlCallRequest, PlaceCallRequest};
 
-const NO_NEW_CALLS: &str = "takes no new calls";
-const CALL_MOVING: &str = "is moving the call, or has no quorum";
+const NO_NEW_CALLS_REASON: &str = "takes no new calls";
+const CALL_MOVING_REASON: &str = "is moving the call, or has no quorum";
 
 /// Whether a node that has failed to answer for this reason has certainly not acted.
 fn is_unserved(why: &str) -> bool {
-    [NO_NEW_CALLS, CALL_MOVING, "down", "fenced"].contains(&why)
+    [NO_NEW_CALLS_REASON, CALL_MOVING_REASON, "down", "fenced"].contains(&why)
 }
 
 fn unknown_outcome(node: &str, why: &str) -> Problem {
@@ -23,7 +23,11 @@ fn unknown_outcome(node: &str, why: &str) -> Problem {
 
 impl LocalResponder {
     pub(super) async fn place_call(&self, request: PlaceCallRequest) -> NodeReply {
-        self.parts.calls.place(request).await.map_or_else(|| NodeReply::refused(NO_NEW_CALLS), NodeReply::PlaceCall)
+        self.parts
+            .calls
+            .place(request)
+            .await
+            .map_or_else(|| NodeReply::refused(NO_NEW_CALLS_REASON), NodeReply::PlaceCall)
     }
 
     pub(super) async fn control_call(&self, request: ControlCallRequest) -> NodeReply {
@@ -32,7 +36,7 @@ impl LocalResponder {
             .calls
             .control(id, request.action)
             .await
-            .map_or_else(|| NodeReply::refused(CALL_MOVING), NodeReply::ControlCall)
+            .map_or_else(|| NodeReply::refused(CALL_MOVING_REASON), NodeReply::ControlCall)
     }
 }
 
@@ -40,7 +44,7 @@ impl Control {
     /// An older node could not take such a call over.
     fn require_call_control(&self) -> Result<(), Problem> {
         let cluster = self.parts.cluster.replicated();
-        let Some(older) = cluster.members().values().find(|it| it.protocol < CALL_CONTROL_PROTOCOL) else {
+        let Some(older) = cluster.members().values().find(|it| it.protocol < CALL_CONTROL_MIN_PROTOCOL) else {
             return Ok(());
         };
         let what = format!("node {} runs a release without call control", older.name);
@@ -87,7 +91,7 @@ impl Control {
         if let Some((_, late)) = silent.iter().find(|(_, node)| is_change && !is_unserved(&node.why)) {
             return Err(unknown_outcome(&late.node, &late.why));
         }
-        if own.is_none() || silent.iter().any(|(_, node)| node.why == CALL_MOVING) {
+        if own.is_none() || silent.iter().any(|(_, node)| node.why == CALL_MOVING_REASON) {
             return Err(Problem::new(503, format!("call `{id}` is moving to another node")).hint("try again soon"));
         }
         self.not_found(&id, silent).map(|()| None)

@@ -6,14 +6,14 @@ use super::peers::{PeerReplies, exchange};
 use api::Missing;
 use api::Problem;
 use placement::Cluster;
-use placement::{ClusterChange, Liveness, Member, NodeId, Outcome, RejectReason};
-use raft_store::Leadership;
+use placement::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, Liveness, Member, NodeId};
+use raft_store::LeadershipStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A node's live, non-replicated status.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct LiveStatus {
+pub(super) struct LiveNodeStatus {
     /// The node is unreachable.
     pub down: bool,
     /// Round-trip time.
@@ -24,7 +24,7 @@ pub(super) struct LiveStatus {
     pub node: Option<api::Node>,
 }
 
-impl LiveStatus {
+impl LiveNodeStatus {
     /// The status of a member about which nothing else is known.
     fn nothing() -> Self {
         Self { down: true, ..Self::default() }
@@ -33,25 +33,26 @@ impl LiveStatus {
 
 impl Control {
     /// The live status of every node, and the nodes that did not respond.
-    async fn live_statuses(&self) -> (BTreeMap<NodeId, LiveStatus>, Vec<Missing>) {
+    async fn live_statuses(&self) -> (BTreeMap<NodeId, LiveNodeStatus>, Vec<Missing>) {
         let read = |reply| if let NodeReply::Node { node } = reply { Some(*node) } else { None };
         let PeerReplies { replies, missing } = self.peers.ask(&NodeQuery::Node, read).await;
         let cluster = &self.parts.cluster;
-        let mut live_statuses: BTreeMap<NodeId, LiveStatus> = BTreeMap::new();
+        let mut live_statuses: BTreeMap<NodeId, LiveNodeStatus> = BTreeMap::new();
         for peer in cluster.mesh().map(mesh::Handle::peers).unwrap_or_default() {
             // Round to microseconds; anything finer is noise.
             let micros = |rtt: Duration| u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX);
             let rtt_ms = peer.rtt.map(|rtt| f64::from(micros(rtt)) / 1000.0);
             // The RTT of a node that is down is stale.
             let rtt_ms = rtt_ms.filter(|_| peer.is_up());
-            live_statuses.insert(peer.id, LiveStatus { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
+            live_statuses.insert(peer.id, LiveNodeStatus { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
         }
         for (id, node) in replies {
             let live_status = live_statuses.entry(id).or_default();
             // A node that responds is up, whatever its last known state.
-            *live_status = LiveStatus { down: false, node: Some(node), ..live_status.clone() };
+            *live_status = LiveNodeStatus { down: false, node: Some(node), ..live_status.clone() };
         }
-        live_statuses.insert(cluster.me(), LiveStatus { node: Some(self.local.node().await), ..LiveStatus::default() });
+        live_statuses
+            .insert(cluster.me(), LiveNodeStatus { node: Some(self.local.node().await), ..LiveNodeStatus::default() });
         (live_statuses, missing)
     }
 
@@ -62,7 +63,7 @@ impl Control {
         let mut nodes: Vec<api::Node> = replicated
             .members()
             .values()
-            .map(|member| node(member, live_statuses.get(&member.id).cloned().unwrap_or_else(LiveStatus::nothing)))
+            .map(|member| node(member, live_statuses.get(&member.id).cloned().unwrap_or_else(LiveNodeStatus::nothing)))
             .collect();
         nodes.sort_by(|one, other| one.name.cmp(&other.name));
         api::Nodes { nodes, missing }
@@ -79,7 +80,8 @@ impl Control {
             if leadership.me { tables.leads().await } else { leader.is_some() && !self.parts.cluster.is_alone() };
         let cluster = tables.cluster();
         let name = |id: NodeId| cluster.member(id).map(|member| member.name.to_string());
-        let live_status = |member: &Member| live_statuses.get(&member.id).cloned().unwrap_or_else(LiveStatus::nothing);
+        let live_status =
+            |member: &Member| live_statuses.get(&member.id).cloned().unwrap_or_else(LiveNodeStatus::nothing);
         let mut nodes = members(&cluster, &leadership, &tables.voters(), live_status);
         for node in &mut nodes {
             if let Some(member) = cluster.member_named(&node.name) {
@@ -111,19 +113,19 @@ impl Control {
         let change = ClusterChange::Drain { node: member.id, draining: asked.draining };
         let changed = match tables.change_cluster(change.clone()).await {
             // This happens on a busy machine. Retrying is harmless.
-            Err(raft_store::Error::Pending) => tables.change_cluster(change).await,
+            Err(raft_store::TableStoreError::Pending) => tables.change_cluster(change).await,
             changed => changed,
         };
         match changed? {
-            Outcome::Done { .. } => {
+            ClusterChangeOutcome::Done { .. } => {
                 if asked.draining {
                     self.parts.trunks.keep_drained(member.id);
                 }
                 Ok(())
             }
             // A fenced node returns to service when it rejoins.
-            Outcome::Stale(RejectReason::Fenced(_)) if !asked.draining => Ok(()),
-            Outcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
+            ClusterChangeOutcome::Stale(ChangeRejectReason::Fenced(_)) if !asked.draining => Ok(()),
+            ClusterChangeOutcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
         }
     }
 
@@ -144,7 +146,7 @@ impl Control {
             return Err(Problem::new(409, what).hint(hint));
         }
         if owned > 0 {
-            return Err(not_removed(name, &RejectReason::Owns(id, owned)));
+            return Err(not_removed(name, &ChangeRejectReason::Owns(id, owned)));
         }
         let loss = self.loss_by_removing(id).await?;
         if let Some(loss) = loss.as_ref().filter(|_| !force) {
@@ -162,13 +164,13 @@ impl Control {
             return Err(Problem::new(409, what).hint("start or undrain another node first"));
         }
         match tables.change_cluster(ClusterChange::Remove(id)).await? {
-            Outcome::Done { .. } => {
+            ClusterChangeOutcome::Done { .. } => {
                 if let Some(loss) = loss {
                     tracing::warn!(name, loss, "cluster: a node was removed by force; its data may be lost");
                 }
                 Ok(())
             }
-            Outcome::Stale(stale) => Err(not_removed(name, &stale)),
+            ClusterChangeOutcome::Stale(stale) => Err(not_removed(name, &stale)),
         }
     }
 
@@ -224,8 +226,8 @@ pub(super) fn no_node(name: &str) -> Problem {
     Problem::new(404, format!("there is no node `{name}` in the cluster")).hint(hint)
 }
 
-fn not_removed(name: &str, stale: &RejectReason) -> Problem {
-    let RejectReason::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
+fn not_removed(name: &str, stale: &ChangeRejectReason) -> Problem {
+    let ChangeRejectReason::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
     Problem::new(409, format!("`{name}` still owns {shards} shards"))
         .hint("drain it first; if it has just failed, retry in a few seconds, when other nodes have its shards")
 }
@@ -233,9 +235,9 @@ fn not_removed(name: &str, stale: &RejectReason) -> Problem {
 /// The members by name.
 pub(super) fn members(
     cluster: &Cluster,
-    leadership: &Leadership,
+    leadership: &LeadershipStatus,
     voters: &BTreeSet<NodeId>,
-    live_status: impl Fn(&Member) -> LiveStatus,
+    live_status: impl Fn(&Member) -> LiveNodeStatus,
 ) -> Vec<api::Member> {
     let leader = leadership.leader.as_ref().map(|(id, _)| *id);
     let mut shown: Vec<api::Member> = cluster
@@ -256,7 +258,7 @@ pub(super) fn members(
 }
 
 /// A node's state, from its replicated liveness and its reachability.
-fn state(member: &Member, live_status: &LiveStatus) -> &'static str {
+fn state(member: &Member, live_status: &LiveNodeStatus) -> &'static str {
     match (member.liveness, live_status.down) {
         (Liveness::Fenced, _) => "fenced",
         (Liveness::Up | Liveness::Draining, true) => "down",
@@ -266,7 +268,7 @@ fn state(member: &Member, live_status: &LiveStatus) -> &'static str {
 }
 
 /// A node's list entry: its own report, with the name and state that the cluster has for it.
-fn node(member: &Member, live_status: LiveStatus) -> api::Node {
+fn node(member: &Member, live_status: LiveNodeStatus) -> api::Node {
     api::Node {
         name: member.name.to_string(),
         site: member.site.to_string(),
@@ -276,13 +278,13 @@ fn node(member: &Member, live_status: LiveStatus) -> api::Node {
     }
 }
 
-fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveStatus) -> api::Member {
+fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveNodeStatus) -> api::Member {
     let state = state(member, &live_status);
     let count = |of: fn(&placement::Shard) -> Option<NodeId>| {
         let count = cluster.shards().iter().filter(|shard| of(shard) == Some(member.id)).count();
         u16::try_from(count).unwrap_or(u16::MAX)
     };
-    let LiveStatus { rtt_ms, via, node, .. } = live_status;
+    let LiveNodeStatus { rtt_ms, via, node, .. } = live_status;
     let node = node.unwrap_or_default();
     api::Member {
         name: member.name.to_string(),
@@ -311,7 +313,7 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveStatus
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::Move;
+    use placement::ShardMove;
 
     fn cluster() -> Cluster {
         let mut cluster = Cluster::default();
@@ -319,10 +321,10 @@ mod tests {
         let found = ClusterChange::Found { id: "x".to_owned(), secret: [1; 32], founder };
         let join = |name: &str| ClusterChange::Join(raft_store::member(name, "lon", "127.0.2.1:7060"));
         for change in [found, join("lon-1"), join("ams-1")] {
-            assert!(matches!(cluster.apply(&change), Outcome::Done { .. }));
+            assert!(matches!(cluster.apply(&change), ClusterChangeOutcome::Done { .. }));
         }
-        let step = Move { shard: 7, epoch: cluster.shard(7).epoch, owner: Some(2), backup: Some(1) };
-        assert!(matches!(cluster.apply(&ClusterChange::Place(vec![step])), Outcome::Done { .. }));
+        let step = ShardMove { shard: 7, epoch: cluster.shard(7).epoch, owner: Some(2), backup: Some(1) };
+        assert!(matches!(cluster.apply(&ClusterChange::Place(vec![step])), ClusterChangeOutcome::Done { .. }));
         cluster
     }
 
@@ -331,14 +333,15 @@ mod tests {
         let mut cluster = cluster();
         assert!(matches!(
             cluster.apply(&ClusterChange::Fence { node: 3, incarnation: 1, ends_drain: false }),
-            Outcome::Done { .. }
+            ClusterChangeOutcome::Done { .. }
         ));
-        let leadership = Leadership { leader: Some((1, String::new())), ..Leadership::default() };
+        let leadership = LeadershipStatus { leader: Some((1, String::new())), ..LeadershipStatus::default() };
         let live_status = |member: &Member| match member.id {
-            1 => {
-                LiveStatus { node: Some(api::Node { calls: Some(4), ..api::Node::default() }), ..LiveStatus::default() }
-            }
-            _ => LiveStatus { down: true, rtt_ms: Some(1.5), ..LiveStatus::default() },
+            1 => LiveNodeStatus {
+                node: Some(api::Node { calls: Some(4), ..api::Node::default() }),
+                ..LiveNodeStatus::default()
+            },
+            _ => LiveNodeStatus { down: true, rtt_ms: Some(1.5), ..LiveNodeStatus::default() },
         };
         let shown = members(&cluster, &leadership, &BTreeSet::from([1, 2]), live_status);
         let seen: Vec<_> = shown
@@ -358,16 +361,18 @@ mod tests {
         let cluster = cluster();
         let message = api::Node { name: "else".into(), state: "up".into(), calls: Some(4), ..api::Node::default() };
         let of = |id, live_status| node(cluster.member(id).expect("a member"), live_status);
-        let first = of(1, LiveStatus { rtt_ms: Some(1.5), node: Some(message), ..LiveStatus::default() });
+        let first = of(1, LiveNodeStatus { rtt_ms: Some(1.5), node: Some(message), ..LiveNodeStatus::default() });
         assert_eq!((&*first.name, &*first.state, first.calls, first.rtt_ms), ("fra-1", "up", Some(4), Some(1.5)));
         let expected =
             api::Node { name: "lon-1".into(), site: "lon".into(), state: "down".into(), ..api::Node::default() };
-        assert_eq!(of(2, LiveStatus::nothing()), expected);
+        assert_eq!(of(2, LiveNodeStatus::nothing()), expected);
     }
 
     #[test]
     fn removing_an_active_node_is_refused_with_a_hint() {
-        let Outcome::Stale(stale) = cluster().apply(&ClusterChange::Remove(2)) else { panic!("it owns a shard") };
+        let ClusterChangeOutcome::Stale(stale) = cluster().apply(&ClusterChange::Remove(2)) else {
+            panic!("it owns a shard")
+        };
         let problem = not_removed("lon-1", &stale);
         assert_eq!((problem.status, problem.error.as_str()), (409, "`lon-1` still owns 1 shards"));
         assert!(problem.hint.is_some());

@@ -5,38 +5,38 @@ mod cdr_files;
 mod logs;
 mod recording_repair;
 
-use super::node_query::{COPIES_PROTOCOL, NodeQuery, NodeReply};
+use super::node_query::{NodeQuery, NodeReply, REPLICA_QUERY_MIN_PROTOCOL};
 use super::{Control, backup};
-use crate::Sample;
-use crate::storage::inventory::{DATA_KINDS, Inventories, ReplicaAudit, keepers};
-use crate::storage::policy::Cutoffs;
+use crate::MetricSample;
+use crate::storage::inventory::{NodeDataInventories, ReplicaAudit, STORED_DATA_KINDS, keepers};
+use crate::storage::policy::RetentionCutoffs;
 use api::DataCount;
-use backups::{Backup, CallArchive, Day};
+use backups::{Backup, CallArchive, ManifestDay};
 use placement::{Cluster, Liveness, Member, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Service, blocking, until_tick};
+use supervise::{ServiceSpec, blocking, until_tick};
 use tokio::time::{Instant, sleep};
 
 /// The pause between two rounds of repair.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
+const REPLICA_REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two requests for the other nodes' inventories.
 const INVENTORY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often inventories are saved while no node comes or goes, and how often a lasting failure is logged.
-const SAVE_AND_LOG_INTERVAL: Duration = Duration::from_secs(60);
+const INVENTORY_SAVE_AND_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// For how long a node may be down before its copies are made again. A reboot should not cause that.
 const NODE_DOWN_GRACE: Duration = Duration::from_secs(600);
 /// The timeout of a request that waits for another node's disk.
-const DISK_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const PEER_DISK_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping node may take to copy its last data.
-const FINAL_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
+const SHUTDOWN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One kind of stored data on this node.
-trait DataSet: Sized + Send + 'static {
-    /// Its name in [`DATA_KINDS`].
+trait ReplicatedDataSet: Sized + Send + 'static {
+    /// Its name in [`STORED_DATA_KINDS`].
     const KIND: &'static str;
 
     /// The state before the first round.
@@ -44,7 +44,7 @@ trait DataSet: Sized + Send + 'static {
 
     /// Does a bounded part of the work of giving every item a second copy, and returns where the copies are; `None` if
     /// that is not known yet. On a drained node, this is the hand-over.
-    fn repair(&mut self, round: &RepairRound) -> impl Future<Output = io::Result<Option<ReplicaAudit>>> + Send;
+    fn repair(&mut self, round: &ReplicaRepairRound) -> impl Future<Output = io::Result<Option<ReplicaAudit>>> + Send;
 
     /// Completes when the next round should not wait for its time.
     fn has_work(&mut self) -> impl Future<Output = ()> + Send {
@@ -56,9 +56,9 @@ trait DataSet: Sized + Send + 'static {
         std::future::ready(false)
     }
 
-    /// The service that deletes what has expired by the cluster's time and settings; `None` if nothing does. It is apart
-    /// from the rounds, because it may take hours, and a standalone node needs it too.
-    fn expiry(control: &Arc<Control>) -> Option<Service>;
+    /// The service that deletes what has expired by the cluster's time and settings; `None` if nothing does. It is
+    /// apart from the rounds, because it may take hours, and a standalone node needs it too.
+    fn expiry(control: &Arc<Control>) -> Option<ServiceSpec>;
 
     /// Adds the whole cluster's data of this kind to a backup. It blocks.
     fn back_up<'j>(job: &'j backup::BackupWorker, calls: &mut CallArchive<'j>);
@@ -70,20 +70,25 @@ trait DataSet: Sized + Send + 'static {
     }
 
     /// Stores a day of what [`Self::back_up`] has added, unless it has expired. It blocks, and can be repeated.
-    fn restore(_job: &backup::BackupWorker, _backup: &Backup<'_>, _day: &Day, _cutoffs: Cutoffs) -> io::Result<()> {
+    fn restore(
+        _job: &backup::BackupWorker,
+        _backup: &Backup<'_>,
+        _day: &ManifestDay,
+        _cutoffs: RetentionCutoffs,
+    ) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// The functions of one [`DataSet`].
-struct LifeCycle {
-    copies: fn(&Arc<Control>) -> Service,
-    expiry: fn(&Arc<Control>) -> Option<Service>,
+/// The functions of one [`ReplicatedDataSet`].
+struct DataSetLifeCycle {
+    copies: fn(&Arc<Control>) -> ServiceSpec,
+    expiry: fn(&Arc<Control>) -> Option<ServiceSpec>,
     backup: backup::BackupHandlers,
 }
 
-const fn life_cycle<D: DataSet>() -> LifeCycle {
-    LifeCycle {
+const fn life_cycle<D: ReplicatedDataSet>() -> DataSetLifeCycle {
+    DataSetLifeCycle {
         copies: service::<D>,
         expiry: D::expiry,
         backup: backup::BackupHandlers {
@@ -95,9 +100,9 @@ const fn life_cycle<D: DataSet>() -> LifeCycle {
 }
 
 /// Every kind of stored data, in the order in which it is restored.
-static DATA_SETS: [LifeCycle; DATA_KINDS.len()] = [
+static REPLICATED_DATA_SETS: [DataSetLifeCycle; STORED_DATA_KINDS.len()] = [
     life_cycle::<logs::HistoryDataSet>(),
-    life_cycle::<cdr_files::CdrFiles>(),
+    life_cycle::<cdr_files::CdrFilesDataSet>(),
     life_cycle::<recording_repair::RecordingsDataSet>(),
     life_cycle::<recording_repair::VoicemailDataSet>(),
     life_cycle::<logs::EventsDataSet>(),
@@ -105,7 +110,7 @@ static DATA_SETS: [LifeCycle; DATA_KINDS.len()] = [
 ];
 
 /// The cluster at the start of a round.
-struct RepairRound {
+struct ReplicaRepairRound {
     control: Arc<Control>,
     cluster: Arc<Cluster>,
     /// The nodes that can take a copy, the best first.
@@ -117,7 +122,7 @@ struct RepairRound {
     is_drained: bool,
 }
 
-impl RepairRound {
+impl ReplicaRepairRound {
     /// `None` on a witness, and while a member runs an older release. `last_seen` has when each node was last a keeper.
     fn begin(control: &Arc<Control>, last_seen: &mut BTreeMap<NodeId, Instant>) -> Option<Self> {
         let (parts, cluster, now) = (&control.parts, control.parts.cluster.replicated(), Instant::now());
@@ -138,43 +143,43 @@ impl RepairRound {
 
     async fn ask<T>(&self, node: NodeId, question: NodeQuery, read: fn(NodeReply) -> Option<T>) -> io::Result<T> {
         let member = self.cluster.member(node).ok_or(io::ErrorKind::NotFound)?;
-        let answer = self.control.peers.one_within(member, &question, read, DISK_REQUEST_TIMEOUT).await;
+        let answer = self.control.peers.one_within(member, &question, read, PEER_DISK_REQUEST_TIMEOUT).await;
         answer.map_err(|why| io::Error::other(format!("{}: {why}", member.name)))
     }
 }
 
 fn is_supported(cluster: &Cluster) -> bool {
-    cluster.members().values().all(|member| member.protocol >= COPIES_PROTOCOL)
+    cluster.members().values().all(|member| member.protocol >= REPLICA_QUERY_MIN_PROTOCOL)
 }
 
 /// What a complete backup has beside the tables and credentials.
 pub(super) fn backup_parts() -> Vec<backup::BackupHandlers> {
-    DATA_SETS.iter().map(|set| set.backup).collect()
+    REPLICATED_DATA_SETS.iter().map(|set| set.backup).collect()
 }
 
 /// The services that expire each kind of data and, in a cluster, those that copy it and collect the inventories.
-pub(super) fn services(control: &Arc<Control>, data_dir: &Path) -> Vec<Service> {
-    let mut all = Vec::from_iter(DATA_SETS.iter().filter_map(|set| (set.expiry)(control)));
+pub(super) fn services(control: &Arc<Control>, data_dir: &Path) -> Vec<ServiceSpec> {
+    let mut all = Vec::from_iter(REPLICATED_DATA_SETS.iter().filter_map(|set| (set.expiry)(control)));
     if control.parts.cluster.mesh().is_some() {
-        all.push(Service::new(
+        all.push(ServiceSpec::new(
             "inventories",
             (Arc::clone(control), data_dir.join("inventories")),
             |state| async move {
                 collect(&state.0, &state.1).await;
             },
         ));
-        all.extend(DATA_SETS.iter().map(|set| (set.copies)(control)));
+        all.extend(REPLICATED_DATA_SETS.iter().map(|set| (set.copies)(control)));
     }
     all
 }
 
-fn service<D: DataSet>(control: &Arc<Control>) -> Service {
-    Service::graceful(
+fn service<D: ReplicatedDataSet>(control: &Arc<Control>) -> ServiceSpec {
+    ServiceSpec::graceful(
         &format!("copies:{}", D::KIND),
-        FINAL_ROUND_TIMEOUT,
+        SHUTDOWN_REPLICATION_TIMEOUT,
         Arc::clone(control),
         move |control, shutdown| async move {
-            let mut worker = RepairWorker { data: D::open(&control), last_seen: BTreeMap::new(), warned: None };
+            let mut worker = ReplicaRepairWorker { data: D::open(&control), last_seen: BTreeMap::new(), warned: None };
             tokio::select! {
                 biased;
                 () = shutdown.requested() => {}
@@ -187,26 +192,26 @@ fn service<D: DataSet>(control: &Arc<Control>) -> Service {
     )
 }
 
-struct RepairWorker<D> {
+struct ReplicaRepairWorker<D> {
     data: D,
     last_seen: BTreeMap<NodeId, Instant>,
     warned: Option<Instant>,
 }
 
-impl<D: DataSet> RepairWorker<D> {
+impl<D: ReplicatedDataSet> ReplicaRepairWorker<D> {
     async fn run(&mut self, control: &Arc<Control>) {
         loop {
             let has_succeeded = self.round(control).await;
             tokio::select! {
                 biased;
-                () = sleep(until_tick(REPAIR_INTERVAL)) => {}
+                () = sleep(until_tick(REPLICA_REPAIR_INTERVAL)) => {}
                 () = self.data.has_work(), if has_succeeded => tokio::task::yield_now().await,
             }
         }
     }
 
     async fn round(&mut self, control: &Arc<Control>) -> bool {
-        let result = match RepairRound::begin(control, &mut self.last_seen) {
+        let result = match ReplicaRepairRound::begin(control, &mut self.last_seen) {
             Some(round) => self.data.repair(&round).await.map(Some),
             None => Ok(None),
         };
@@ -223,7 +228,7 @@ impl<D: DataSet> RepairWorker<D> {
 }
 
 fn warn(last: &mut Option<Instant>, kind: &str, error: &io::Error) {
-    if last.is_none_or(|at| at.elapsed() >= SAVE_AND_LOG_INTERVAL) {
+    if last.is_none_or(|at| at.elapsed() >= INVENTORY_SAVE_AND_LOG_INTERVAL) {
         *last = Some(Instant::now());
         tracing::warn!(kind, %error, "copies: failed to check or copy stored data; retrying");
     }
@@ -232,7 +237,7 @@ fn warn(last: &mut Option<Instant>, kind: &str, error: &io::Error) {
 /// Polls the other nodes. Their inventories are saved, because that of a dead node decides whether it may be removed.
 async fn collect(control: &Control, file: &Path) {
     let path = file.to_owned();
-    let stored: Option<(String, Inventories)> = blocking(move || state_file::load(&path)).await;
+    let stored: Option<(String, NodeDataInventories)> = blocking(move || state_file::load(&path)).await;
     if let Some((_, mut stored)) = stored.filter(|(id, _)| *id == control.parts.cluster.replicated().id) {
         stored.0.remove(&control.parts.cluster.me());
         stored.0.into_values().for_each(|inventory| control.local.inventories.lock().merge(inventory));
@@ -241,7 +246,7 @@ async fn collect(control: &Control, file: &Path) {
     loop {
         sleep(until_tick(INVENTORY_POLL_INTERVAL)).await;
         let running = control.refresh_inventories().await;
-        if running != saved.0 || saved.1.elapsed() >= SAVE_AND_LOG_INTERVAL {
+        if running != saved.0 || saved.1.elapsed() >= INVENTORY_SAVE_AND_LOG_INTERVAL {
             let (path, id) = (file.to_owned(), control.parts.cluster.replicated().id.clone());
             let all = control.local.inventories.lock().clone();
             if blocking(move || state_file::save(&path, &(id, all))).await.is_ok() {
@@ -285,12 +290,12 @@ impl Control {
         self.local.inventories.lock().sole_copies(&cluster, member, is_running)
     }
 
-    pub(super) fn copy_samples(&self) -> [Sample; DATA_KINDS.len()] {
+    pub(super) fn copy_samples(&self) -> [MetricSample; STORED_DATA_KINDS.len()] {
         let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
         let own = replicated.member(cluster.me()).map(|me| self.sole_copies(me, |node| !cluster.is_dead(node)).0);
-        DATA_KINDS.map(|kind| {
+        STORED_DATA_KINDS.map(|kind| {
             let items = own.iter().flatten().find(|count| count.kind == kind).map_or(0, |count| count.items);
-            Sample::new("tandem_sole_copies", &[("kind", kind)], items as f64)
+            MetricSample::new("tandem_sole_copies", &[("kind", kind)], items as f64)
         })
     }
 }

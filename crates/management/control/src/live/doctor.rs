@@ -15,7 +15,7 @@ use transcoder::Codec;
 /// The clock offset that is reported, as in the alert rules.
 const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
 /// How long a failed emergency call is reported, in milliseconds.
-const EMERGENCY_FAILURE_MS: u64 = 3_600_000;
+const FAILED_EMERGENCY_CALL_LOOKBACK_MS: u64 = 3_600_000;
 /// The codecs that need libraries, with Debian's packages.
 const CODEC_LIBRARIES: [(&str, &str); 4] = [
     ("opus", "libopus0"),
@@ -73,7 +73,7 @@ impl LocalResponder {
             let mut diagnosis = machine.diagnose(supervise::now().wall);
             diagnosis.findings.extend(unclosed_period);
             if let Some((at, what)) = parts.trunks.emergency_calls.last_failure()
-                && supervise::now().wall.0 < at.0 + EMERGENCY_FAILURE_MS
+                && supervise::now().wall.0 < at.0 + FAILED_EMERGENCY_CALL_LOOKBACK_MS
             {
                 let fix = "contact the caller, and look at the call with `tandem calls show`";
                 diagnosis.findings.push(Critical.finding(
@@ -126,11 +126,11 @@ fn missing_ffmpeg(tables: &schema::Tables) -> Option<Finding> {
 /// Accounts that look like carriers but have no `kind`, and volume terms that cannot work.
 fn wholesale(view: &routing::View, has_history: bool) -> Vec<Finding> {
     /// Few offices have this many channels.
-    const CARRIER_CHANNELS: u32 = 100;
+    const LIKELY_CARRIER_MIN_CHANNELS: u32 = 100;
     let carriers = view.trunks().filter_map(|trunk| {
         let account = view.account(trunk.account.as_ref()?).filter(|account| account.kind.is_none())?;
         let sells = trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
-        (sells || account.channels.max(trunk.channels) >= CARRIER_CHANNELS).then_some(&*account.name)
+        (sells || account.channels.max(trunk.channels) >= LIKELY_CARRIER_MIN_CHANNELS).then_some(&*account.name)
     });
     let carriers = Vec::from_iter(std::collections::BTreeSet::from_iter(carriers));
     let kind = (!carriers.is_empty()).then(|| {

@@ -6,7 +6,7 @@ use super::local::blocking;
 use crate::cdr_search::problem;
 use api::Problem;
 use cdr::{Cdr, Column, Filter, NUMBER_COLUMNS};
-use cdr_store::Redaction;
+use cdr_store::RedactionRules;
 use primitives::clock::Wall;
 use schema::VersionGate;
 use std::sync::Arc;
@@ -14,15 +14,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The pauses between sweeps of the recordings. They grow fourfold, from the first after an erasure to the longest.
-const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+const MIN_ERASURE_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_ERASURE_SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// A sweep reads all erased CDRs, so the next one waits at least this multiple of its duration.
-const PAUSE_FACTOR: u32 = 20;
+const ERASURE_SWEEP_PAUSE_FACTOR: u32 = 20;
 
-/// Deletes the recordings of erased numbers, or marks them so that they stay hidden after their CDRs expire. It repeats,
-/// because the history indexes an erasure later, calls in progress end later, and a node that returns may copy audio back.
+/// Deletes the recordings of erased numbers, or marks them so that they stay hidden after their CDRs expire. It
+/// repeats, because the history indexes an erasure later, calls in progress end later, and a node that returns may copy
+/// audio back.
 #[derive(Default)]
-pub(super) struct RecordingSweep {
+pub(super) struct RecordingErasureSweep {
     /// The checksum of the erasures and `delete_erased_recordings`, at the last sweep.
     swept_for: (u64, bool),
     /// When the last sweep ended, and how long it took.
@@ -30,7 +31,7 @@ pub(super) struct RecordingSweep {
     pause: Duration,
 }
 
-impl RecordingSweep {
+impl RecordingErasureSweep {
     /// The recordings before `cutoff` have expired.
     pub(super) async fn run_if_due(&mut self, control: &Control, cutoff: Wall) {
         let (redaction, tables) = (control.local.history.redaction(), &control.parts.tables);
@@ -39,7 +40,8 @@ impl RecordingSweep {
         if self.swept_for != (redaction.checksum(), deletes) {
             (self.swept_for, self.pause) = ((redaction.checksum(), deletes), Duration::ZERO);
         }
-        let is_resting = self.last.is_some_and(|(ended, took)| ended.elapsed() < self.pause.max(took * PAUSE_FACTOR));
+        let is_resting =
+            self.last.is_some_and(|(ended, took)| ended.elapsed() < self.pause.max(took * ERASURE_SWEEP_PAUSE_FACTOR));
         // An older node would refuse the copy of a marker.
         if is_resting || VersionGate::from(&tables.cluster()).has("delete_erased_recordings") {
             return;
@@ -49,7 +51,7 @@ impl RecordingSweep {
             tracing::warn!(%error, "recording: failed to apply erasures to the recordings; retrying");
         }
         self.last = Some((Instant::now(), began.elapsed()));
-        self.pause = (self.pause * 4).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL);
+        self.pause = (self.pause * 4).clamp(MIN_ERASURE_SWEEP_INTERVAL, MAX_ERASURE_SWEEP_INTERVAL);
     }
 }
 
@@ -63,7 +65,7 @@ fn sweep(history: &dyn cdr::Store, store: &recordings::Store, since: Wall, delet
 
 impl Control {
     /// Applies erasures to the CDRs that sinks have yet to get.
-    pub(super) fn eraser(&self) -> cdr_sinks::Eraser {
+    pub(super) fn eraser(&self) -> cdr_sinks::NumberEraser {
         let history = self.local.history.clone();
         Arc::new(move |rows| {
             let redaction = history.current_redaction();
@@ -92,20 +94,20 @@ impl Control {
             return Ok(false);
         }
         let (history, call) = (self.local.history.clone(), call.to_owned());
-        blocking(move || Ok(cdr::Conversation::of(&history, &call).map_err(problem)?.has_erased_party)).await
+        blocking(move || Ok(cdr::LinkedCallGroup::of(&history, &call).map_err(problem)?.has_erased_party)).await
     }
 }
 
 /// A row of a CSV file as it is served; `None` if it was found only by a `number` that it no longer shows.
-pub(super) fn file_row(redaction: &Redaction, number: Option<&str>, row: api::Cdr) -> Option<api::Cdr> {
+pub(super) fn file_row(redaction: &RedactionRules, number: Option<&str>, row: api::Cdr) -> Option<api::Cdr> {
     let Some(redacted) = redaction.apply(&Cdr::from_map(&row)) else { return Some(row) };
     Filter { number: number.map(str::to_owned), ..Filter::default() }
         .matches(&redacted)
         .then(|| with_values(row, &redacted))
 }
 
-/// Implements [`events::Cluster::redacted`]. The data of call events are CDR columns.
-pub(super) fn event_data(redaction: &Redaction, all: &str, shown: &str, timestamp: &str) -> Option<String> {
+/// Implements [`events::ClusterAccess::redacted`]. The data of call events are CDR columns.
+pub(super) fn event_data(redaction: &RedactionRules, all: &str, shown: &str, timestamp: &str) -> Option<String> {
     if !redaction.is_mentioned(all, Wall(0)) {
         return None;
     }

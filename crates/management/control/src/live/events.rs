@@ -7,14 +7,14 @@ mod trunks;
 
 use super::Control;
 use super::local::LocalResponder;
-use super::node_query::{EVENTS_PROTOCOL, NodeQuery, NodeReply, PAGE_BYTES, Page};
+use super::node_query::{EVENTS_QUERY_MIN_PROTOCOL, MAX_NODE_REPLY_PAGE_BYTES, NodeQuery, NodeReply, Page};
 use super::peers::{PeerReplies, Peers};
 use crate::storage::policy::StoragePolicy;
 use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
-use events::{Attempt, Events, Reply, Request};
+use events::{Events, ReplicationReply, Request, WebhookAttempt};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
-use supervise::Service;
+use supervise::ServiceSpec;
 use switch::{Components, Node};
 
 /// Opens a node's event log.
@@ -26,16 +26,16 @@ pub(super) fn open(
 ) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
     let needs_reports = Arc::clone(&parts.feed.is_on);
-    let members = EventCluster { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
+    let members = EventLogClusterAdapter { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
     Events::open(storage, needs_reports, Box::new(members))
 }
 
 /// The services that record and deliver events.
-pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+pub(super) fn services(control: &Arc<Control>) -> [ServiceSpec; 3] {
     [
         control.events().service(),
         collector::service(control),
-        Service::new("trunk_events", Arc::clone(control), |control| async move { trunks::watch(&control).await }),
+        ServiceSpec::new("trunk_events", Arc::clone(control), |control| async move { trunks::watch(&control).await }),
     ]
 }
 
@@ -45,22 +45,24 @@ pub(super) fn reports_for_cluster(parts: &Components) -> bool {
     parts.cluster.acts_for(0, supervise::now().mono)
 }
 
-struct EventCluster {
+struct EventLogClusterAdapter {
     parts: Arc<Components>,
     peers: Peers,
     history: cdr_store::History,
     policy: Arc<StoragePolicy>,
 }
 
-impl events::Cluster for EventCluster {
+impl events::ClusterAccess for EventLogClusterAdapter {
     fn peers(&self) -> Vec<u64> {
         let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
-        let others =
-            replicated.members().values().filter(|member| member.id != me && member.protocol >= EVENTS_PROTOCOL);
+        let others = replicated
+            .members()
+            .values()
+            .filter(|member| member.id != me && member.protocol >= EVENTS_QUERY_MIN_PROTOCOL);
         others.map(|member| member.id).collect()
     }
 
-    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>> {
+    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<ReplicationReply>> {
         Box::pin(async move {
             let member = self.parts.cluster.replicated().member(node)?.clone();
             let read = |answer| if let NodeReply::Events { reply } = answer { Some(reply) } else { None };
@@ -93,7 +95,7 @@ impl Control {
     }
 
     pub(super) async fn delivery_log(&self, filter: DeliveryFilter) -> Result<Deliveries, Problem> {
-        let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
+        let limit = filter.limit.unwrap_or(api::DEFAULT_LISTING_ROWS);
         let question = |after: Option<String>, limit| {
             let after = after.or_else(|| filter.after.clone());
             NodeQuery::Deliveries { filter: DeliveryFilter { after, limit: Some(limit), ..filter.clone() } }
@@ -122,11 +124,11 @@ impl LocalResponder {
         let rows = attempts.into_iter().map(|attempt| self.delivery(attempt)).map(|row| (position(&row), row));
         let mut rows: Vec<_> = rows.filter(|(at, _)| filter.after.as_ref().is_none_or(|after| at < after)).collect();
         rows.sort_unstable_by(|one, other| other.0.cmp(&one.0));
-        Page::fill(rows, filter.limit.unwrap_or(api::LIMIT_DEFAULT), PAGE_BYTES, false)
+        Page::fill(rows, filter.limit.unwrap_or(api::DEFAULT_LISTING_ROWS), MAX_NODE_REPLY_PAGE_BYTES, false)
     }
 
-    fn delivery(&self, attempt: Attempt) -> Delivery {
-        let Attempt { webhook, event, kind, at, attempt, duration, status, error } = attempt;
+    fn delivery(&self, attempt: WebhookAttempt) -> Delivery {
+        let WebhookAttempt { webhook, event, kind, at, attempt, duration, status, error } = attempt;
         let (duration_ms, node) = (u64::try_from(duration.as_millis()).unwrap_or(u64::MAX), self.name.clone());
         Delivery { at: show_time(at), webhook, event, event_type: kind, attempt, status, error, duration_ms, node }
     }

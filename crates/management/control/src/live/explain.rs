@@ -3,7 +3,7 @@
 
 use ::call::effect::MediaSide;
 use ::call::input::MediaStats;
-use ::call::note::{IdentificationMethod, Note, Party};
+use ::call::note::{IdentificationMethod, SourceOrDestination, TraceNote};
 use ::call::record::{CdrRow, EndedBy};
 use api::show_time;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -11,12 +11,12 @@ use placement::NodeId;
 use primitives::clock::Wall;
 use std::time::Duration;
 use switch::trace::{
-    self, DecodedTrace, Entry, EntryContent, GatewayFault, Hop, Legs, MessageDirection, MoveReason, TakeoverReply,
-    Tick, TracedMessage,
+    self, CallTakeoverReason, DecodedTrace, Entry, EntryContent, GatewayFault, LegsByCallId, MessageDirection,
+    MessageEndpoints, TakeoverReply, Tick, TracedMessage,
 };
 
 /// Maximum message bytes per reply, which must fit in one inter-node message.
-const MAX_MESSAGE_BYTES: usize = 128 << 10;
+const MAX_TRACE_BYTES_PER_REPLY: usize = 128 << 10;
 
 /// Renders a call's trace for the API.
 pub(super) struct TraceRenderer<'a> {
@@ -51,13 +51,14 @@ impl TraceRenderer<'_> {
         let mut rendered = RenderedTrace::default();
         for visit in visits {
             let rows = visit.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
-            let legs = Legs::of(visit.entries.iter().map(|(entry, _)| entry), rows.min().unwrap_or(self.attempt));
+            let legs =
+                LegsByCallId::of(visit.entries.iter().map(|(entry, _)| entry), rows.min().unwrap_or(self.attempt));
             rendered.left_out += visit.left_out;
             for (entry, hop) in &visit.entries {
                 self.entry(&mut rendered, visit, entry, *hop, &legs);
             }
         }
-        let mut room = MAX_MESSAGE_BYTES;
+        let mut room = MAX_TRACE_BYTES_PER_REPLY;
         for step in rendered.steps.iter_mut().rev() {
             let size = step.message.as_ref().or(step.message_base64.as_ref()).map_or(0, String::len);
             match room.checked_sub(size) {
@@ -68,14 +69,21 @@ impl TraceRenderer<'_> {
         rendered
     }
 
-    fn entry(&self, rendered: &mut RenderedTrace, visit: &DecodedTrace, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
+    fn entry(
+        &self,
+        rendered: &mut RenderedTrace,
+        visit: &DecodedTrace,
+        entry: &Entry,
+        hop: Option<MessageEndpoints>,
+        legs: &LegsByCallId,
+    ) {
         let at = unix_us(visit, entry.at);
         let steps = &mut rendered.steps;
         let mut note = |leg: &str, kind: &str, what: String| steps.push(self.note(at, leg, kind, what));
         match &entry.what {
             EntryContent::Passed(passed) => steps.push(self.message(visit, at, passed, hop, legs)),
             EntryContent::Note(decided) => {
-                if let Note::AudioFault { fault, diagnosis } = decided {
+                if let TraceNote::AudioFault { fault, diagnosis } = decided {
                     rendered.audio_fault = Some((fault.to_string(), diagnosis.to_string()));
                 }
                 let (leg, kind, what) = words(decided);
@@ -100,8 +108,8 @@ impl TraceRenderer<'_> {
             EntryContent::Came { from, why } => {
                 let (from, to) = ((self.name)(*from), self.node.to_owned());
                 let (word, why) = match why {
-                    MoveReason::NodeLost => ("node_lost", "is lost"),
-                    MoveReason::Drain => ("drain", "is drained"),
+                    CallTakeoverReason::NodeLost => ("node_lost", "is lost"),
+                    CallTakeoverReason::Drain => ("drain", "is drained"),
                 };
                 note("", "moved", format!("taken over from {from}, which {why}"));
                 let at = show_time(Wall(at / 1_000));
@@ -139,8 +147,8 @@ impl TraceRenderer<'_> {
         visit: &DecodedTrace,
         unix_us: u64,
         passed: &TracedMessage,
-        hop: Option<Hop>,
-        legs: &Legs,
+        hop: Option<MessageEndpoints>,
+        legs: &LegsByCallId,
     ) -> api::TraceStep {
         let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
             Ok(text) => (Some(text.to_owned()), None),
@@ -151,7 +159,7 @@ impl TraceRenderer<'_> {
             MessageDirection::Out => "out",
             MessageDirection::Unsent => "unsent",
         };
-        let peek = sip::peek::Peek::of(&passed.bytes);
+        let peek = sip::peek::UnparsedMessagePeek::of(&passed.bytes);
         let method = peek.and_then(|peek| peek.method.or_else(|| peek.cseq_method()));
         api::TraceStep {
             at: show_time(Wall(unix_us / 1_000)),
@@ -247,36 +255,38 @@ fn gap_words(party: &str, seconds: u32, has_ended: bool) -> String {
     }
 }
 
-fn party(party: &Party) -> String {
+fn party(party: &SourceOrDestination) -> String {
     match party {
-        Party::Trunk(name) => format!("trunk {name}"),
-        Party::Registered(name) => format!("trunk {name}, where it is registered"),
-        Party::Line(name) => format!("line {name}"),
+        SourceOrDestination::Trunk(name) => format!("trunk {name}"),
+        SourceOrDestination::Registered(name) => format!("trunk {name}, where it is registered"),
+        SourceOrDestination::Line(name) => format!("line {name}"),
     }
 }
 
 /// The trunk or SIP user that a decision is about.
-fn name_of(note: &Note) -> Option<String> {
+fn name_of(note: &TraceNote) -> Option<String> {
     match note {
-        Note::Recognised { from: party, .. } | Note::Attempt { to: party, .. } => Some(match party {
-            Party::Trunk(name) | Party::Registered(name) | Party::Line(name) => name.to_string(),
+        TraceNote::Recognised { from: party, .. } | TraceNote::Attempt { to: party, .. } => Some(match party {
+            SourceOrDestination::Trunk(name)
+            | SourceOrDestination::Registered(name)
+            | SourceOrDestination::Line(name) => name.to_string(),
         }),
-        Note::Stir { .. }
-        | Note::Rule { .. }
-        | Note::Found { .. }
-        | Note::AudioGap { .. }
-        | Note::AudioFault { .. }
-        | Note::TurnedAway { .. }
-        | Note::Planned { .. }
-        | Note::PutOff { .. }
-        | Note::Calling { .. } => None,
+        TraceNote::Stir { .. }
+        | TraceNote::Rule { .. }
+        | TraceNote::Found { .. }
+        | TraceNote::AudioGap { .. }
+        | TraceNote::AudioFault { .. }
+        | TraceNote::TurnedAway { .. }
+        | TraceNote::Planned { .. }
+        | TraceNote::PutOff { .. }
+        | TraceNote::Calling { .. } => None,
     }
 }
 
 /// Describes a call's decision for the SIP trace: the leg, the kind of decision and its text.
-fn words(note: &Note) -> (String, &'static str, String) {
+fn words(note: &TraceNote) -> (String, &'static str, String) {
     match note {
-        Note::Recognised { from, by } => {
+        TraceNote::Recognised { from, by } => {
             let by = match by {
                 IdentificationMethod::Address => "by its address",
                 IdentificationMethod::TechPrefix => "by its address and tech prefix",
@@ -286,10 +296,12 @@ fn words(note: &Note) -> (String, &'static str, String) {
             };
             ("a".to_owned(), "source", format!("from {}, known {by}", party(from)))
         }
-        Note::TurnedAway { code: 401 } => ("a".to_owned(), "source", "challenged for digest credentials".to_owned()),
-        Note::TurnedAway { code: 0 } => ("a".to_owned(), "source", "unknown source, not answered".to_owned()),
-        Note::TurnedAway { code } => ("a".to_owned(), "source", format!("unknown source or not allowed: {code}")),
-        Note::Planned { attempts, lrn, emergency } => {
+        TraceNote::TurnedAway { code: 401 } => {
+            ("a".to_owned(), "source", "challenged for digest credentials".to_owned())
+        }
+        TraceNote::TurnedAway { code: 0 } => ("a".to_owned(), "source", "unknown source, not answered".to_owned()),
+        TraceNote::TurnedAway { code } => ("a".to_owned(), "source", format!("unknown source or not allowed: {code}")),
+        TraceNote::Planned { attempts, lrn, emergency } => {
             let mut text = format!("{attempts} {} planned", if *attempts == 1 { "attempt is" } else { "attempts are" });
             if !lrn.is_empty() {
                 text.push_str(&format!(", ported to {lrn}"));
@@ -299,7 +311,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
             }
             (String::new(), "plan", text)
         }
-        Note::Attempt { number, to, plan, prefix, forwarded_by } => {
+        TraceNote::Attempt { number, to, plan, prefix, forwarded_by } => {
             let mut text = format!("attempt {number}: {}", party(to));
             match plan {
                 Some(plan) if prefix.is_empty() => text.push_str(&format!(", default of plan {plan}")),
@@ -311,24 +323,24 @@ fn words(note: &Note) -> (String, &'static str, String) {
             }
             (format!("b{number}"), "attempt", text)
         }
-        Note::Stir { attempt, text } => {
+        TraceNote::Stir { attempt, text } => {
             (attempt.map_or_else(|| "a".to_owned(), |attempt| format!("b{attempt}")), "stir", text.to_string())
         }
-        Note::Rule { attempt, trunk, rule, what } => {
+        TraceNote::Rule { attempt, trunk, rule, what } => {
             let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
             (leg, "rule", crate::routes::invite_preview::rule_text(*attempt, trunk, *rule, what))
         }
-        Note::AudioGap { is_caller, gap_ms, has_ended } => {
+        TraceNote::AudioGap { is_caller, gap_ms, has_ended } => {
             let side = if *is_caller { MediaSide::A } else { MediaSide::B };
             (leg_of(side).to_owned(), "media", gap_words(side_word(side), gap_ms / 1_000, *has_ended))
         }
-        Note::AudioFault { diagnosis, .. } => (String::new(), "media", diagnosis.to_string()),
-        Note::Found { what } => (String::new(), "plan", what.to_string()),
-        Note::PutOff { attempt } => {
+        TraceNote::AudioFault { diagnosis, .. } => (String::new(), "media", diagnosis.to_string()),
+        TraceNote::Found { what } => (String::new(), "plan", what.to_string()),
+        TraceNote::PutOff { attempt } => {
             let text = "currently unavailable; the others are tried first".to_owned();
             (format!("b{attempt}"), "attempt", text)
         }
-        Note::Calling { attempt, gateway } => {
+        TraceNote::Calling { attempt, gateway } => {
             let text =
                 gateway.as_ref().map_or_else(|| "at its contact".to_owned(), |gateway| format!("gateway {gateway}"));
             (format!("b{attempt}"), "gateway", text)
@@ -414,20 +426,20 @@ mod tests {
 
     #[test]
     fn decisions_are_rendered_as_text() {
-        let attempt = |plan: Option<&str>, prefix: &str, by: &str| Note::Attempt {
+        let attempt = |plan: Option<&str>, prefix: &str, by: &str| TraceNote::Attempt {
             number: 2,
-            to: Party::Trunk(Arc::from("beta")),
+            to: SourceOrDestination::Trunk(Arc::from("beta")),
             plan: plan.map(Arc::from),
             prefix: prefix.into(),
             forwarded_by: by.into(),
         };
-        let message = |note: Note| words(&note).2;
+        let message = |note: TraceNote| words(&note).2;
         assert_eq!(message(attempt(Some("retail"), "44", "")), "attempt 2: trunk beta, prefix 44 of plan retail");
         assert_eq!(message(attempt(Some("retail"), "", "")), "attempt 2: trunk beta, default of plan retail");
         assert_eq!(message(attempt(None, "", "+4420")), "attempt 2: trunk beta, by number +4420");
-        let from = Party::Line(Arc::from("alice"));
+        let from = SourceOrDestination::Line(Arc::from("alice"));
         assert_eq!(
-            message(Note::Recognised { from, by: IdentificationMethod::Digest }),
+            message(TraceNote::Recognised { from, by: IdentificationMethod::Digest }),
             "from line alice, known by its digest"
         );
         assert_eq!(what(b"SIP/2.0 503 Service Unavailable\r\n"), "503 Service Unavailable");

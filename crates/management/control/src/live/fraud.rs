@@ -7,28 +7,28 @@ use crate::billing::incidents;
 use api::show_time;
 use call::CallId;
 use events::Event;
-use fraud::{Activity, Change, ChangeOutcome, Incident, Meter};
+use fraud::{AccountActivityReport, ChangeOutcome, Incident, LegUsageMeter, StoreChange};
 use futures_util::future::join_all;
 use primitives::clock::Wall;
 use schema::EventType;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Backlog, Service};
-use switch::fraud_feed::LegObservation;
+use supervise::{PanicSafeBatch, ServiceSpec};
+use switch::fraud_feed::FraudLegEvent;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// The interval of metering and of checking.
-const METER_INTERVAL: Duration = Duration::from_secs(1);
+const FRAUD_METER_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which histories are updated and old incidents closed.
-const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(600);
+const FRAUD_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(600);
 /// The most entries in one report to another node, unless one account has more.
-const MAX_REPORT_ENTRIES: usize = 1000;
+const MAX_FRAUD_REPORT_ENTRIES: usize = 1000;
 /// The most histories in one Raft entry.
-const MAX_HISTORIES_PER_ENTRY: usize = 16;
+const FRAUD_HISTORIES_PER_RAFT_ENTRY: usize = 16;
 /// How far back the leader looks for actions whose event may be missing, in milliseconds. This covers a change of
 /// leader; the event log drops duplicates.
-const EVENT_LOOKBACK_MS: u64 = 120_000;
+const FRAUD_EVENT_LOOKBACK_MS: u64 = 120_000;
 
 fn ticks(every: Duration) -> Interval {
     let mut ticks = tokio::time::interval(every);
@@ -37,24 +37,24 @@ fn ticks(every: Duration) -> Interval {
 }
 
 /// The services of fraud control. Metering never waits for Raft, so calls are ended without a quorum too.
-pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
+pub(super) fn services(control: &Arc<Control>) -> [ServiceSpec; 3] {
     // A leg is reported only once, so a restarted service needs the same meter to see the calls that are up.
-    let metering = (Arc::clone(control), Meter::default(), Backlog::default());
+    let metering = (Arc::clone(control), LegUsageMeter::default(), PanicSafeBatch::default());
     let parts = Arc::clone(&control.parts);
     [
-        Service::new("fraud_meter", metering, |mut state| async move {
+        ServiceSpec::new("fraud_meter", metering, |mut state| async move {
             let (control, meter, backlog) = &mut *state;
             control.meter_calls(meter, backlog).await;
         })
         .with_queue(move || parts.fraud.queued() as u64),
-        Service::new("fraud_detector", Arc::clone(control), |control| async move { control.detect_fraud().await }),
-        Service::new("fraud_history", Arc::clone(control), |control| async move { control.keep_histories().await }),
+        ServiceSpec::new("fraud_detector", Arc::clone(control), |control| async move { control.detect_fraud().await }),
+        ServiceSpec::new("fraud_history", Arc::clone(control), |control| async move { control.keep_histories().await }),
     ]
 }
 
 impl Control {
-    async fn meter_calls(&self, meter: &mut Meter<CallId>, backlog: &mut Backlog<LegObservation>) {
-        let (mut ticks, parts) = (ticks(METER_INTERVAL), &self.parts);
+    async fn meter_calls(&self, meter: &mut LegUsageMeter<CallId>, backlog: &mut PanicSafeBatch<FraudLegEvent>) {
+        let (mut ticks, parts) = (ticks(FRAUD_METER_INTERVAL), &self.parts);
         loop {
             ticks.tick().await;
             backlog.process(|| parts.fraud.take(), |(at, leg, observation)| meter.observe(at, leg, observation));
@@ -69,7 +69,7 @@ impl Control {
         }
     }
 
-    async fn send_activity(&self, activity: Vec<Activity>) {
+    async fn send_activity(&self, activity: Vec<AccountActivityReport>) {
         let question = NodeQuery::Fraud { node: self.parts.cluster.me(), activity };
         let read = |answer: NodeReply| (answer == NodeReply::Fraud).then_some(());
         tokio::join!(self.local.answer(question.clone()), self.peers.ask(&question, read));
@@ -80,7 +80,7 @@ impl Control {
     }
 
     async fn detect_fraud(&self) {
-        let (mut ticks, tables) = (ticks(METER_INTERVAL), &self.parts.tables);
+        let (mut ticks, tables) = (ticks(FRAUD_METER_INTERVAL), &self.parts.tables);
         loop {
             ticks.tick().await;
             if !self.leads() {
@@ -89,7 +89,7 @@ impl Control {
             let now = supervise::now();
             let changes = self.local.fraud.lock().check(now, tables.view().tables(), &tables.fraud());
             join_all(changes.into_iter().map(|change| self.commit_fraud(change))).await;
-            let since = Wall(now.wall.0.saturating_sub(EVENT_LOOKBACK_MS));
+            let since = Wall(now.wall.0.saturating_sub(FRAUD_EVENT_LOOKBACK_MS));
             let events: Vec<Event> = tables.fraud().incidents.values().flat_map(|one| events_of(one, since)).collect();
             if !events.is_empty()
                 && let Err(error) = self.events().blocking(move |log| log.publish(&events)).await
@@ -100,7 +100,7 @@ impl Control {
     }
 
     async fn keep_histories(&self) {
-        let (mut ticks, tables) = (ticks(MAINTENANCE_INTERVAL), &self.parts.tables);
+        let (mut ticks, tables) = (ticks(FRAUD_MAINTENANCE_INTERVAL), &self.parts.tables);
         loop {
             ticks.tick().await;
             let now = supervise::now();
@@ -112,7 +112,7 @@ impl Control {
             let learnt = self.local.fraud.lock().learn(now, view.tables(), &tables.fraud());
             let mut changes = tables.fraud().expired(now.wall, |account| view.account(account).is_some());
             drop(view);
-            changes.extend(learnt.chunks(MAX_HISTORIES_PER_ENTRY).map(|some| Change::Learn(some.to_vec())));
+            changes.extend(learnt.chunks(FRAUD_HISTORIES_PER_RAFT_ENTRY).map(|some| StoreChange::Learn(some.to_vec())));
             for change in changes {
                 self.commit_fraud(change).await;
             }
@@ -120,8 +120,8 @@ impl Control {
     }
 
     /// Commits a change. One that fails is proposed again by a later check, if it is still due.
-    async fn commit_fraud(&self, change: Change) {
-        let finding = if let Change::Detect { finding, .. } = &change { Some(finding.clone()) } else { None };
+    async fn commit_fraud(&self, change: StoreChange) {
+        let finding = if let StoreChange::Detect { finding, .. } = &change { Some(finding.clone()) } else { None };
         let error = match self.parts.tables.change_fraud(change).await {
             Ok(ChangeOutcome::Full) => Some("too many incidents are open".to_owned()),
             Ok(ChangeOutcome::Done | ChangeOutcome::NotFound | ChangeOutcome::Closed) => None,
@@ -139,11 +139,11 @@ impl Control {
 }
 
 /// Splits a node's activity into reports of bounded size.
-fn batches(all: Vec<Activity>) -> Vec<Vec<Activity>> {
-    let (mut batches, mut entries) = (Vec::<Vec<Activity>>::new(), 0);
+fn batches(all: Vec<AccountActivityReport>) -> Vec<Vec<AccountActivityReport>> {
+    let (mut batches, mut entries) = (Vec::<Vec<AccountActivityReport>>::new(), 0);
     for activity in all {
         entries += activity.entries();
-        match batches.last_mut().filter(|_| entries <= MAX_REPORT_ENTRIES) {
+        match batches.last_mut().filter(|_| entries <= MAX_FRAUD_REPORT_ENTRIES) {
             Some(batch) => batch.push(activity),
             None => {
                 entries = activity.entries();

@@ -1,47 +1,50 @@
 //! Connects the embedded CDR history to this node's CDR log and to the other nodes.
 
 use super::Control;
-use super::node_query::{HISTORY_PROTOCOL, NodeQuery, NodeReply};
+use super::node_query::{CDR_HISTORY_MIN_PROTOCOL, NodeQuery, NodeReply};
 use super::peers::exchange;
 use crate::storage::policy::StoragePolicy;
-use cdr_log::{FeedOptions, STORE_SINK};
-use cdr_store::{CsvFiles, History, Member, Options};
+use cdr_log::{EMBEDDED_STORE_SINK_NAME, SinkFeedOptions};
+use cdr_store::{ClusterMember, CsvFiles, History, Options};
 use primitives::clock::Wall;
 use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 use switch::Components;
 
 /// The timeout for merging one batch of rows from added CDR files.
-const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
+const CDR_IMPORT_BATCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn open(parts: Arc<Components>, policy: Arc<StoragePolicy>, site: String, options: Options) -> History {
-    History::new(options, Box::new(HistoryCluster { parts, policy, site, runtime: tokio::runtime::Handle::current() }))
+    History::new(
+        options,
+        Box::new(CdrHistoryClusterAdapter { parts, policy, site, runtime: tokio::runtime::Handle::current() }),
+    )
 }
 
-struct HistoryCluster {
+struct CdrHistoryClusterAdapter {
     parts: Arc<Components>,
     policy: Arc<StoragePolicy>,
     site: String,
     runtime: tokio::runtime::Handle,
 }
 
-impl cdr_store::Cluster for HistoryCluster {
+impl cdr_store::ClusterAccess for CdrHistoryClusterAdapter {
     fn me(&self) -> u64 {
         self.parts.cluster.me()
     }
 
-    fn members(&self) -> Vec<Member> {
+    fn members(&self) -> Vec<ClusterMember> {
         let (me, replicated) = (self.me(), self.parts.cluster.replicated());
         let Some(mesh) = self.parts.cluster.mesh() else {
-            return vec![Member { id: me, site: self.site.clone(), has_history: true, is_down: false }];
+            return vec![ClusterMember { id: me, site: self.site.clone(), has_history: true, is_down: false }];
         };
         let peers = mesh.peers();
-        let member = |member: &placement::Member| Member {
+        let member = |member: &placement::Member| ClusterMember {
             id: member.id,
             site: member.site.to_string(),
-            has_history: member.id == me || member.protocol >= HISTORY_PROTOCOL,
+            has_history: member.id == me || member.protocol >= CDR_HISTORY_MIN_PROTOCOL,
             is_down: peers.iter().any(|peer| peer.id == member.id && peer.state == mesh::liveness::PeerState::Dead),
         };
         replicated.members().values().filter(|member| !member.witness).map(member).collect()
@@ -51,7 +54,7 @@ impl cdr_store::Cluster for HistoryCluster {
         supervise::now().wall
     }
 
-    fn expiry(&self) -> cdr_store::Expiry {
+    fn expiry(&self) -> cdr_store::RetentionCutoffs {
         self.policy.cutoffs().history
     }
 
@@ -74,7 +77,7 @@ impl cdr_store::Cluster for HistoryCluster {
     }
 }
 
-impl HistoryCluster {
+impl CdrHistoryClusterAdapter {
     fn exchange(&self, node: u64, question: NodeQuery, timeout: Duration) -> Result<Option<NodeReply>, String> {
         let parts = Arc::clone(&self.parts);
         let asked = self.runtime.spawn(async move { exchange(&parts, node, &question, timeout).await });
@@ -85,15 +88,15 @@ impl HistoryCluster {
 
 /// The services that maintain the history and write this node's CDRs to it, if it is on. Rows are written at least
 /// as often as CSV files are, which is every `file_every`. Fails if the CDR log cannot be written.
-pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Service>, cdr_log::Error> {
+pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<ServiceSpec>, cdr_log::Error> {
     let (history, log) = (&control.local.history, &control.parts.cdr);
     if !history.is_on() {
         let erasures =
-            control.parts.cluster.mesh().map(|_| Service::repeating("history_erasures", history.erasure_job()));
-        return log.remove_sinks(|name| name == STORE_SINK).map(|()| Vec::from_iter(erasures));
+            control.parts.cluster.mesh().map(|_| ServiceSpec::repeating("history_erasures", history.erasure_job()));
+        return log.remove_sinks(|name| name == EMBEDDED_STORE_SINK_NAME).map(|()| Vec::from_iter(erasures));
     }
     let interval = (file_every / 2).min(Duration::from_millis(500));
-    let options = FeedOptions { name: STORE_SINK.to_owned(), batch_rows: 2_000, interval };
+    let options = SinkFeedOptions { name: EMBEDDED_STORE_SINK_NAME.to_owned(), batch_rows: 2_000, interval };
     let (writer, feed) = log.feed(options, Box::new(history.clone()))?;
     let index: Arc<dyn cdr::CallIndex> = Arc::new(history.clone());
     log.merge_with(&index);
@@ -101,10 +104,10 @@ pub(super) fn services(control: &Control, file_every: Duration) -> Result<Vec<Se
     let merge = Box::new(move |rows| {
         let (parts, index) = (Arc::clone(&parts), Arc::clone(&index));
         let merged = runtime.spawn(async move { parts.cdr.import(&*parts.calls, index, rows).await });
-        let merged = supervise::wait_for(IMPORT_TIMEOUT, merged).and_then(Result::ok);
+        let merged = supervise::wait_for(CDR_IMPORT_BATCH_TIMEOUT, merged).and_then(Result::ok);
         merged.unwrap_or_else(|| Err("the import timed out".to_owned())).map_err(cdr::Error::Unavailable)
     });
     let files = CsvFiles { node: control.local.name.clone(), merge, folder: log.folder(), escape: cdr_log::csv_cell };
-    let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| Service::repeating(name, job));
+    let jobs = history.jobs(files, move || feed.complete_until()).map(|(name, job)| ServiceSpec::repeating(name, job));
     Ok(jobs.into_iter().chain([writer]).collect())
 }

@@ -3,33 +3,33 @@
 mod rates;
 
 use crate::changes::advice::TablesDiff;
-use crate::changes::forecast::{Forecast, MAX_IMPORT_LOOKUPS};
-use crate::{Import, ImportProgress, ImportTarget, RecentCalls, Upload};
+use crate::changes::forecast::{DeckChangeForecast, MAX_IMPORT_RATE_LOOKUPS};
+use crate::{Import, ImportProgress, ImportTarget, RecentCallsForSimulation, Upload};
 use api::Problem;
 use importer::{
-    Dno, DnoList, ImportList, NumberList, Numbers, Ported, PortedList, RateList, ReadOptions, Report, Sample, Summary,
-    TableRows, UserList, Users, ZoneList, Zones,
+    ChangeSummary, DidList, Dno, DnoList, ImportList, InterpretationReport, Numbers, OriginZoneList, Ported,
+    PortedList, RateList, ReadOptions, SampleRow, TableRows, UserList, Users, Zones,
 };
 use primitives::clock::Wall;
-use raft_store::{Handle, Proposal, Rebase};
+use raft_store::{Handle, ImportRebaseConditions, Proposal};
 use routing::View;
 use schema::{Change, Deck, Error, Row, RowKey, VersionGate};
 use std::path::Path;
 use std::sync::Arc;
 
 /// Rows per batch taken from a list.
-const BATCH_ROWS: usize = 1_000;
+const IMPORT_BATCH_ROWS: usize = 1_000;
 /// The most lines of a change that are shown, and their most bytes.
-const MAX_CHANGE_LINES: (usize, usize) = (1_000, 1 << 20);
+const IMPORT_DIFF_DISPLAY_LIMITS: (usize, usize) = (1_000, 1 << 20);
 
 /// The parsed file.
-enum ParsedRows {
+enum ParsedImportRows {
     /// Rates, and the row of their deck if its import profiles change.
     Rates(Box<RateList>, Option<Arc<Deck>>),
-    Numbers(NumberList),
+    Numbers(DidList),
     Ported(PortedList),
     Dno(DnoList),
-    Zones(ZoneList),
+    Zones(OriginZoneList),
     Users(UserList),
     /// Rows that replace their whole table, with the deletions listed explicitly.
     Change(Change),
@@ -47,7 +47,7 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
     let seen = since.map_or(view.revision, |since| since.min(view.revision));
     let deck =
         if let ImportTarget::Rates { deck, .. } = &what { Some(RowKey::Deck(deck.as_str().into())) } else { None };
-    let rebase = expect.is_none().then(|| Rebase {
+    let rebase = expect.is_none().then(|| ImportRebaseConditions {
         depends_on: Vec::from_iter(deck),
         sources: Vec::new(),
         permits: what.permits(),
@@ -58,9 +58,9 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
     let withheld = VersionGate::from(&tables.cluster());
     let handle = tables.clone();
     let job = move || {
-        let _low = raft_store::LowPriority::begin();
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         let (past, permits) = (what.past(), what.permits());
-        let weigher = ImpactEstimator {
+        let weigher = ImportImpactEstimator {
             handle: &handle,
             view: &view,
             progress: &reading,
@@ -91,11 +91,11 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
 fn apart(list: impl ImportList + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
     let (sender, batches) = std::sync::mpsc::sync_channel(1);
     tokio::task::spawn_blocking(move || {
-        let _low = raft_store::LowPriority::begin();
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         // Drop the list at low priority too: freeing a million rows is slow.
         let list = list;
         // Stops early if the import fails.
-        list.batches(BATCH_ROWS).all(|batch| sender.send(batch).is_ok())
+        list.batches(IMPORT_BATCH_ROWS).all(|batch| sender.send(batch).is_ok())
     });
     batches.into_iter()
 }
@@ -103,25 +103,25 @@ fn apart(list: impl ImportList + Send + 'static) -> impl Iterator<Item = Vec<Row
 /// Commits the rows as one revision and returns its number.
 async fn put(
     tables: &Handle,
-    rows: ParsedRows,
+    rows: ParsedImportRows,
     mut import: raft_store::ImportOptions,
     progress: &ImportProgress,
 ) -> Result<u64, Problem> {
     let report = |state: raft_store::ImportProgress| progress.written(state.staged);
     let revision = match rows {
-        ParsedRows::Nothing => return Ok(tables.revision()),
-        ParsedRows::Rates(list, deck) => {
+        ParsedImportRows::Nothing => return Ok(tables.revision()),
+        ParsedImportRows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
             import.delete.extend(list.superseded());
             let deck = deck.map(|deck| vec![Row::Deck(deck)]);
             tables.import(deck.into_iter().chain(apart(*list)), import, report).await
         }
-        ParsedRows::Numbers(list) => tables.import(apart(list), import, report).await,
-        ParsedRows::Ported(list) => tables.import(apart(list), import, report).await,
-        ParsedRows::Dno(list) => tables.import(apart(list), import, report).await,
-        ParsedRows::Zones(list) => tables.import(apart(list), import, report).await,
-        ParsedRows::Users(list) => tables.import(apart(list), import, report).await,
-        ParsedRows::Change(change) => {
+        ParsedImportRows::Numbers(list) => tables.import(apart(list), import, report).await,
+        ParsedImportRows::Ported(list) => tables.import(apart(list), import, report).await,
+        ParsedImportRows::Dno(list) => tables.import(apart(list), import, report).await,
+        ParsedImportRows::Zones(list) => tables.import(apart(list), import, report).await,
+        ParsedImportRows::Users(list) => tables.import(apart(list), import, report).await,
+        ParsedImportRows::Change(change) => {
             tables.propose_rebased(Proposal { change, by: import.by, expect: import.expect }, import.rebase).await
         }
     };
@@ -132,8 +132,8 @@ fn read(
     what: &ImportTarget,
     (file, how): (&Path, ReadOptions),
     upload: Upload,
-    weigher: &ImpactEstimator<'_>,
-) -> Result<(ParsedRows, api::Imported), Problem> {
+    weigher: &ImportImpactEstimator<'_>,
+) -> Result<(ParsedImportRows, api::Imported), Problem> {
     let replace = weigher.replace;
     match what {
         ImportTarget::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
@@ -143,7 +143,7 @@ fn read(
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), ParsedRows::Numbers, false)
+            weigher.weigh(reader.finish(), ParsedImportRows::Numbers, false)
         }
         ImportTarget::Ported(country) => {
             let mut reader = Ported::new(file, replace, *country).with(how);
@@ -151,7 +151,7 @@ fn read(
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), ParsedRows::Ported, false)
+            weigher.weigh(reader.finish(), ParsedImportRows::Ported, false)
         }
         ImportTarget::Dno(country) => {
             let mut reader = Dno::new(file, replace, *country).with(how);
@@ -159,7 +159,7 @@ fn read(
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), ParsedRows::Dno, false)
+            weigher.weigh(reader.finish(), ParsedImportRows::Dno, false)
         }
         ImportTarget::Zones(deck) => {
             let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);
@@ -167,7 +167,7 @@ fn read(
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), ParsedRows::Zones, false)
+            weigher.weigh(reader.finish(), ParsedImportRows::Zones, false)
         }
         ImportTarget::Users(options, _) => {
             let mut reader = Users::new(file, options.clone()).with(how);
@@ -175,7 +175,7 @@ fn read(
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), ParsedRows::Users, false)
+            weigher.weigh(reader.finish(), ParsedImportRows::Users, false)
         }
         ImportTarget::Table(kind, permits) => {
             let reader = TableRows::new(file, *kind)
@@ -186,9 +186,12 @@ fn read(
                 reader.has_failed()
             })?;
             let list = reader.finish().and_then(|rows| rows.resolve(tables, *permits));
-            let changes =
-                list.iter().flat_map(|list| list.first_lines(tables, MAX_CHANGE_LINES.0, MAX_CHANGE_LINES.1)).collect();
-            let (rows, answer) = weigher.weigh(list, |list| ParsedRows::Change(list.as_change().clone()), false)?;
+            let changes = list
+                .iter()
+                .flat_map(|list| list.first_lines(tables, IMPORT_DIFF_DISPLAY_LIMITS.0, IMPORT_DIFF_DISPLAY_LIMITS.1))
+                .collect();
+            let (rows, answer) =
+                weigher.weigh(list, |list| ParsedImportRows::Change(list.as_change().clone()), false)?;
             Ok((rows, api::Imported { changes, ..answer }))
         }
         ImportTarget::Backup => {
@@ -209,7 +212,7 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
 }
 
 /// Computes the effect of imported rows on the tables.
-struct ImpactEstimator<'a> {
+struct ImportImpactEstimator<'a> {
     handle: &'a Handle,
     view: &'a View,
     progress: &'a ImportProgress,
@@ -220,20 +223,20 @@ struct ImpactEstimator<'a> {
     /// Rates that had ended by this time are deleted.
     kept_since: Wall,
     /// Past calls for the simulation.
-    past: Option<&'a RecentCalls>,
+    past: Option<&'a RecentCallsForSimulation>,
     /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.
-    permits: Option<schema::resource::EditPermissions>,
+    permits: Option<schema::resource::RiskyEditOptIns>,
 }
 
-impl ImpactEstimator<'_> {
+impl ImportImpactEstimator<'_> {
     /// Returns the rows to commit and their summary. `wholly` means that the tables can replace the existing rows from
     /// the list alone, without an explicit list of deletions.
     fn weigh<L: ImportList>(
         &self,
         list: Result<L, Vec<Error>>,
-        rows: impl FnOnce(L) -> ParsedRows,
+        rows: impl FnOnce(L) -> ParsedImportRows,
         wholly: bool,
-    ) -> Result<(ParsedRows, api::Imported), Problem> {
+    ) -> Result<(ParsedImportRows, api::Imported), Problem> {
         let mut list = list.map_err(|errors| Problem::of_tables(&errors))?;
         let tables = self.view.tables();
         list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
@@ -246,10 +249,10 @@ impl ImpactEstimator<'_> {
         let foreseen = self.foresee(&list, &summary)?;
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
-        let Report { columns, notes, warnings } = list.report().clone();
+        let InterpretationReport { columns, notes, warnings } = list.report().clone();
         let column =
             |(header, field): (String, Option<&str>)| api::ImportColumn { header, field: field.map(str::to_owned) };
-        let sample = |sample: Sample| sample.into_iter().map(|(field, value)| (field.to_owned(), value)).collect();
+        let sample = |sample: SampleRow| sample.into_iter().map(|(field, value)| (field.to_owned(), value)).collect();
         let answer = api::Imported {
             rows: count(summary.rows),
             added: count(summary.added),
@@ -267,11 +270,11 @@ impl ImpactEstimator<'_> {
         if self.dry_run {
             // A dry run also validates the resulting tables.
             change()?;
-            return Ok((ParsedRows::Nothing, answer));
+            return Ok((ParsedImportRows::Nothing, answer));
         }
         let rows = match (summary.added + summary.changed + summary.removed, self.replace && !wholly) {
-            (0, _) => ParsedRows::Nothing,
-            (_, true) => ParsedRows::Change(change()?),
+            (0, _) => ParsedImportRows::Nothing,
+            (_, true) => ParsedImportRows::Change(change()?),
             (_, false) => {
                 list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
                 rows(list)
@@ -282,7 +285,7 @@ impl ImpactEstimator<'_> {
 
     /// Checks ownership, and collects the warnings. For rates, forecasts the effect once all are in effect: prefixes
     /// with price increases, customers sold below cost, and the simulated effect on past calls.
-    fn foresee(&self, list: &impl ImportList, summary: &Summary) -> Result<api::Imported, Problem> {
+    fn foresee(&self, list: &impl ImportList, summary: &ChangeSummary) -> Result<api::Imported, Problem> {
         let is_new = summary.added + summary.changed + summary.removed > 0;
         // No warning concerns these lists, which may have many millions of rows.
         let is_plain = matches!(list.rows().next(), Some(Row::Ported(_) | Row::Dno(_)));
@@ -301,8 +304,8 @@ impl ImpactEstimator<'_> {
             let (view, begun) = (difference.view(), summary.begins.map(|(_, latest)| latest).unwrap_or_default());
             answer.simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
             let then = begun.max(supervise::now().wall);
-            let repricing = routing::plan::repriced(self.view, view, deck, then, MAX_IMPORT_LOOKUPS);
-            let forecast = Forecast::new(self.view, view, deck, then);
+            let repricing = routing::plan::repriced(self.view, view, deck, then, MAX_IMPORT_RATE_LOOKUPS);
+            let forecast = DeckChangeForecast::new(self.view, view, deck, then);
             losses = forecast.losses(&repricing, self.dry_run);
             answer.below_cost = losses.iter().map(|loss| loss.text.clone()).chain(repricing.coverage.clone()).collect();
             answer.price_changes = if self.dry_run { forecast.price_changes() } else { Vec::new() };

@@ -4,14 +4,16 @@
 
 use super::aors::account_of;
 use super::explain::{self, TraceRenderer};
-use super::node_query::{CdrFileQuery, CdrWithCursor, MAX_AORS_PER_QUERY, NodeQuery, NodeReply, PAGE_BYTES, Page};
+use super::node_query::{
+    CdrFileQuery, CdrWithCursor, MAX_AORS_PER_QUERY, MAX_NODE_REPLY_PAGE_BYTES, NodeQuery, NodeReply, Page,
+};
 use super::recording_disk;
-use crate::node::machine::Machine;
-use crate::storage::inventory::{Inventories, Inventory};
+use crate::node::machine::HostMonitor;
+use crate::storage::inventory::{NodeDataInventories, NodeDataInventory};
 use crate::storage::policy::StoragePolicy;
 use api::show_time;
 use call::CallId;
-use cdr_log::mirror::{MirrorUpdate, Mirrors};
+use cdr_log::mirror::{CsvMirrorUpdate, CsvMirrors};
 use cdr_log::read::{self, FileCursor, PageBudget};
 use futures_util::future::join_all;
 use placement::Liveness;
@@ -22,17 +24,17 @@ pub(super) use supervise::blocking;
 use switch::Components;
 use switch::Node;
 use switch::registrations::ListedBinding;
-use switch::trunks::{Traffic, TrunkFault, TrunkStatus};
+use switch::trunks::{TrunkFault, TrunkStatus, TrunkTrafficCounters};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use trunk::gateway::GatewayState;
 
 /// Maximum calls examined per page, since a filter may match few.
-const MAX_EXAMINED_CALLS: usize = 20_000;
+const MAX_EXAMINED_CALLS_PER_PAGE: usize = 20_000;
 /// How many calls are asked for their status at the same time.
-const CONCURRENT_STATUS_QUERIES: usize = 64;
+const CONCURRENT_CALL_STATUS_QUERIES: usize = 64;
 /// The most addresses of record (AoRs) examined for one page of registrations.
-const MAX_EXAMINED_AORS: usize = 2_000;
+const MAX_EXAMINED_AORS_PER_PAGE: usize = 2_000;
 /// Up to this many AoRs are recounted on every query. A larger count is cached for [`AOR_COUNT_TTL`].
 const MAX_UNCACHED_AORS: usize = 10_000;
 /// Cache lifetime of an AoR count above [`MAX_UNCACHED_AORS`].
@@ -41,23 +43,23 @@ const AOR_COUNT_TTL: Duration = Duration::from_secs(2);
 const CALL_STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The limits of a page of CDRs after a cursor. A node before protocol 15 waits for only a second.
-const CDR_PAGE_BUDGET: PageBudget = PageBudget { bytes: PAGE_BYTES, time: Duration::from_millis(500) };
+const CDR_PAGE_BUDGET: PageBudget = PageBudget { bytes: MAX_NODE_REPLY_PAGE_BYTES, time: Duration::from_millis(500) };
 /// The limits of a search for the newest CDRs, which no cursor can continue.
-const NEWEST_CDRS_BUDGET: PageBudget = PageBudget { bytes: PAGE_BYTES, time: Duration::from_secs(4) };
+const NEWEST_CDRS_BUDGET: PageBudget = PageBudget { bytes: MAX_NODE_REPLY_PAGE_BYTES, time: Duration::from_secs(4) };
 
 /// Answers queries from this node's own state.
 pub(super) struct LocalResponder {
     /// Why this node, as the leader, cannot close a billing period.
     pub(super) unclosed_period: parking_lot::Mutex<Option<api::Finding>>,
     pub(super) parts: Arc<Components>,
-    pub(super) machine: Arc<Machine>,
+    pub(super) machine: Arc<HostMonitor>,
     pub(super) events: Arc<events::Events>,
     pub(super) history: cdr_store::History,
     pub(super) policy: Arc<StoragePolicy>,
-    pub(super) mirrors: Arc<Mirrors>,
-    pub(super) inventories: parking_lot::Mutex<Inventories>,
+    pub(super) mirrors: Arc<CsvMirrors>,
+    pub(super) inventories: parking_lot::Mutex<NodeDataInventories>,
     /// The counts of fraud control for the whole cluster.
-    pub(super) fraud: parking_lot::Mutex<fraud::Monitor>,
+    pub(super) fraud: parking_lot::Mutex<fraud::AccountMonitor>,
     /// The sinks of node.toml, once they are open.
     pub(super) own_sinks: OnceLock<Vec<cdr_sinks::SinkConfig>>,
     pub(super) tree: supervise::Tree,
@@ -71,7 +73,7 @@ pub(super) struct LocalResponder {
 impl LocalResponder {
     pub(super) fn new(
         node: &Node,
-        machine: Arc<Machine>,
+        machine: Arc<HostMonitor>,
         events: Arc<events::Events>,
         history: cdr_store::History,
         policy: Arc<StoragePolicy>,
@@ -83,7 +85,7 @@ impl LocalResponder {
             events,
             history,
             policy,
-            mirrors: Arc::new(Mirrors::new(&options.data_dir)),
+            mirrors: Arc::new(CsvMirrors::new(&options.data_dir)),
             inventories: parking_lot::Mutex::default(),
             fraud: parking_lot::Mutex::default(),
             unclosed_period: parking_lot::Mutex::default(),
@@ -168,7 +170,7 @@ impl LocalResponder {
     }
 
     /// Changes this node's own inventory.
-    pub(super) fn change_inventory(&self, change: impl FnOnce(&mut Inventory)) {
+    pub(super) fn change_inventory(&self, change: impl FnOnce(&mut NodeDataInventory)) {
         let me = self.parts.cluster.me();
         let incarnation = self.parts.cluster.replicated().member(me).map_or(0, |member| member.incarnation);
         let mut known = self.inventories.lock();
@@ -177,12 +179,12 @@ impl LocalResponder {
         change(own);
     }
 
-    fn inventories_with(&self, others: Vec<u64>) -> Vec<Inventory> {
+    fn inventories_with(&self, others: Vec<u64>) -> Vec<NodeDataInventory> {
         let (me, known) = (self.parts.cluster.me(), self.inventories.lock());
         others.into_iter().chain([me]).filter_map(|node| known.0.get(&node).cloned()).collect()
     }
 
-    async fn update_mirror(&self, update: MirrorUpdate) -> NodeReply {
+    async fn update_mirror(&self, update: CsvMirrorUpdate) -> NodeReply {
         let mirrors = Arc::clone(&self.mirrors);
         match blocking(move || mirrors.apply(&update)).await {
             Ok(newest) => NodeReply::Mirror { newest },
@@ -257,8 +259,8 @@ impl LocalResponder {
         let parts = Arc::clone(&self.parts);
         let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
         let (mut rows, mut size, mut examined) = (Vec::new(), 0, None);
-        for some in ids.chunks(CONCURRENT_STATUS_QUERIES) {
-            if rows.len() > limit || size > PAGE_BYTES {
+        for some in ids.chunks(CONCURRENT_CALL_STATUS_QUERIES) {
+            if rows.len() > limit || size > MAX_NODE_REPLY_PAGE_BYTES {
                 more = true;
                 break;
             }
@@ -281,7 +283,7 @@ impl LocalResponder {
             }
             examined = some.last().map(ToString::to_string);
         }
-        let page = Page::fill(rows, limit, PAGE_BYTES, false);
+        let page = Page::fill(rows, limit, MAX_NODE_REPLY_PAGE_BYTES, false);
         Page { next: page.next.or(examined.filter(|_| more)), rows: page.rows }
     }
 
@@ -333,7 +335,12 @@ impl LocalResponder {
     }
 
     /// Like [`LocalResponder::call`], from memory only. `summary` is the state of a live call.
-    pub(super) fn part_of_call(&self, id: CallId, summary: Option<call::Summary>, messages: bool) -> Option<api::Call> {
+    pub(super) fn part_of_call(
+        &self,
+        id: CallId,
+        summary: Option<call::LiveCallSummary>,
+        messages: bool,
+    ) -> Option<api::Call> {
         let parts = &self.parts;
         let mut visits = parts.traces.ended(id);
         visits.extend(parts.calls.ladder(id));
@@ -348,7 +355,7 @@ impl LocalResponder {
         let attempt = summary.as_ref().map_or(0, |summary| summary.attempts);
         let rendered = TraceRenderer { node: &self.name, name: &name, messages, attempt }.render(&visits);
         // A call that only lingers for retransmissions counts as ended.
-        let is_over = |summary: &call::Summary| summary.state == "clearing" && rendered.last.is_some();
+        let is_over = |summary: &call::LiveCallSummary| summary.state == "clearing" && rendered.last.is_some();
         let live = summary.filter(|summary| !rendered.has_gone && !is_over(summary));
         let call = match (live, &rendered.last) {
             (Some(summary), _) => self.row(&summary),
@@ -376,7 +383,7 @@ impl LocalResponder {
         parse(id).is_some_and(|id| self.parts.calls.hangup(id, "operator"))
     }
 
-    fn row(&self, summary: &call::Summary) -> api::Call {
+    fn row(&self, summary: &call::LiveCallSummary) -> api::Call {
         api::Call {
             id: summary.id.to_string(),
             state: summary.state.to_owned(),
@@ -418,7 +425,7 @@ impl LocalResponder {
             let rejected = rejected.remove(&one.name).unwrap_or_default();
             (one.name.to_string(), self.trunk(account, one, rejected))
         });
-        Page::fill(rows, usize::MAX, PAGE_BYTES, false)
+        Page::fill(rows, usize::MAX, MAX_NODE_REPLY_PAGE_BYTES, false)
     }
 
     fn trunk(&self, account: Option<String>, standing: TrunkStatus, rejected: BTreeMap<String, u64>) -> api::Trunk {
@@ -463,7 +470,7 @@ impl LocalResponder {
         after: Option<String>,
         limit: usize,
     ) -> Page<api::Registration> {
-        let (parts, most) = (Arc::clone(&self.parts), limit.min(MAX_EXAMINED_AORS));
+        let (parts, most) = (Arc::clone(&self.parts), limit.min(MAX_EXAMINED_AORS_PER_PAGE));
         let view = parts.tables.view();
         let look = move || {
             let (contacts, owned) = (&parts.contacts, parts.cluster.owned());
@@ -478,7 +485,7 @@ impl LocalResponder {
             let bindings: Vec<_> = address.bindings.into_iter().map(|one| self.registration(account, one)).collect();
             (address.aor.to_string(), bindings)
         });
-        let page = Page::fill(rows, limit, PAGE_BYTES, more);
+        let page = Page::fill(rows, limit, MAX_NODE_REPLY_PAGE_BYTES, more);
         Page { rows: page.rows.into_iter().flatten().collect(), next: page.next }
     }
 
@@ -505,7 +512,7 @@ impl LocalResponder {
     }
 }
 
-fn traffic(way: &Traffic) -> api::Traffic {
+fn traffic(way: &TrunkTrafficCounters) -> api::Traffic {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a sum of positive values")]
     let thousandths = |sum: f64| (sum * 1000.0).round() as u64;
     api::Traffic {
@@ -534,8 +541,8 @@ fn ids_after(parts: &Components, after: Option<CallId>) -> (Vec<CallId>, bool) {
         .filter(|id| after.is_none_or(|after| *id > after))
         .collect();
     ids.sort_unstable();
-    let more = ids.len() > MAX_EXAMINED_CALLS;
-    ids.truncate(MAX_EXAMINED_CALLS);
+    let more = ids.len() > MAX_EXAMINED_CALLS_PER_PAGE;
+    ids.truncate(MAX_EXAMINED_CALLS_PER_PAGE);
     (ids, more)
 }
 

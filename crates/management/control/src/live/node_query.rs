@@ -10,43 +10,43 @@ use std::collections::BTreeMap;
 
 /// Maximum row bytes per reply. It must not delay other messages on the same link, and must stay well below the message
 /// size limit.
-pub(super) const PAGE_BYTES: usize = 256 << 10;
+pub(super) const MAX_NODE_REPLY_PAGE_BYTES: usize = 256 << 10;
 
 /// Maximum AoRs or accounts per query.
 pub(super) const MAX_AORS_PER_QUERY: usize = 1000;
 
 /// The first inter-node protocol version with [`NodeQuery::Unbilled`].
-pub(super) const UNBILLED_PROTOCOL: u32 = 7;
+pub(super) const UNBILLED_QUERY_MIN_PROTOCOL: u32 = 7;
 
 /// The first inter-node protocol version with [`NodeQuery::Events`] and [`NodeQuery::Deliveries`].
-pub(super) const EVENTS_PROTOCOL: u32 = 9;
+pub(super) const EVENTS_QUERY_MIN_PROTOCOL: u32 = 9;
 
 /// The first inter-node protocol version with [`NodeQuery::Fraud`].
-pub(super) const FRAUD_PROTOCOL: u32 = 10;
+pub(super) const FRAUD_QUERY_MIN_PROTOCOL: u32 = 10;
 
 /// The first inter-node protocol version with a CDR history.
-pub(super) const HISTORY_PROTOCOL: u32 = 10;
+pub(super) const CDR_HISTORY_MIN_PROTOCOL: u32 = 10;
 
 /// The first inter-node protocol version with [`NodeQuery::Rejections`].
-pub(super) const REJECTIONS_PROTOCOL: u32 = 11;
+pub(super) const REJECTIONS_QUERY_MIN_PROTOCOL: u32 = 11;
 
 /// The first inter-node protocol version with the queries about recordings.
-pub(super) const RECORDINGS_PROTOCOL: u32 = 13;
+pub(super) const RECORDINGS_QUERY_MIN_PROTOCOL: u32 = 13;
 
 /// The first inter-node protocol version with [`NodeQuery::Settings`] and [`NodeQuery::Posted`].
-pub(super) const SETTINGS_PROTOCOL: u32 = 15;
+pub(super) const SETTINGS_QUERY_MIN_PROTOCOL: u32 = 15;
 
 /// The first inter-node protocol version with the queries of `copies.proto`.
-pub(super) const COPIES_PROTOCOL: u32 = 15;
+pub(super) const REPLICA_QUERY_MIN_PROTOCOL: u32 = 15;
 
 /// The first inter-node protocol version with the queries of `control.proto`.
-pub(super) const CALL_CONTROL_PROTOCOL: u32 = 20;
+pub(super) const CALL_CONTROL_MIN_PROTOCOL: u32 = 20;
 
 /// The first inter-node protocol version with [`NodeQuery::Diagnose`].
-pub(super) const DIAGNOSE_PROTOCOL: u32 = 15;
+pub(super) const DIAGNOSE_QUERY_MIN_PROTOCOL: u32 = 15;
 
 /// The first inter-node protocol version with [`NodeQuery::ReplayRejected`].
-const REPLAY_PROTOCOL: u32 = 17;
+const SINK_REPLAY_MIN_PROTOCOL: u32 = 17;
 
 /// A query to another node about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -122,40 +122,42 @@ pub(super) enum NodeQuery {
         /// Maximum number of rows.
         limit: usize,
     },
-    /// The cost so far of the node's active calls, for these accounts. Requires protocol [`UNBILLED_PROTOCOL`].
+    /// The cost so far of the node's active calls, for these accounts. Requires protocol
+    /// [`UNBILLED_QUERY_MIN_PROTOCOL`].
     Unbilled {
         /// The account names, at most [`MAX_AORS_PER_QUERY`].
         accounts: Vec<String>,
     },
-    /// The sources that failed authentication on the node. Requires protocol [`REJECTIONS_PROTOCOL`].
+    /// The sources that failed authentication on the node. Requires protocol [`REJECTIONS_QUERY_MIN_PROTOCOL`].
     Rejections,
-    /// The events that the requester lacks. Requires protocol [`EVENTS_PROTOCOL`].
+    /// The events that the requester lacks. Requires protocol [`EVENTS_QUERY_MIN_PROTOCOL`].
     Events {
         /// The requester's position in the event log.
         request: events::Request,
     },
-    /// The node's webhook requests, the newest first. Requires protocol [`EVENTS_PROTOCOL`].
+    /// The node's webhook requests, the newest first. Requires protocol [`EVENTS_QUERY_MIN_PROTOCOL`].
     Deliveries {
         /// The filter.
         filter: api::DeliveryFilter,
     },
-    /// Add a node's activity to the counts of fraud control. Requires protocol [`FRAUD_PROTOCOL`].
+    /// Add a node's activity to the counts of fraud control. Requires protocol [`FRAUD_QUERY_MIN_PROTOCOL`].
     Fraud {
         /// The node that has the calls.
         node: u64,
         /// What the calls have added since that node's previous report.
-        activity: Vec<fraud::Activity>,
+        activity: Vec<fraud::AccountActivityReport>,
     },
     /// A request to the node's CDR history. Requires protocol 14.
     #[serde(skip)]
     History(Box<proto::AccessHistoryRequest>),
-    /// The same for an older node. Requires protocol [`HISTORY_PROTOCOL`].
+    /// The same for an older node. Requires protocol [`CDR_HISTORY_MIN_PROTOCOL`].
     #[serde(rename = "history")]
     LegacyHistory {
         /// The request, in the history's own format.
         request: String,
     },
-    /// The objects of a recording on the node's disk, ordered by name. Requires protocol [`RECORDINGS_PROTOCOL`].
+    /// The objects of a recording on the node's disk, ordered by name. Requires protocol
+    /// [`RECORDINGS_QUERY_MIN_PROTOCOL`].
     RecordingNames {
         /// The call ID.
         call: String,
@@ -186,7 +188,7 @@ pub(super) enum NodeQuery {
     /// Read the actions of a call, or add one.
     #[serde(skip)]
     ControlCall(Box<proto::ControlCallRequest>),
-    /// Pause or resume a call's recording. Requires protocol [`RECORDINGS_PROTOCOL`].
+    /// Pause or resume a call's recording. Requires protocol [`RECORDINGS_QUERY_MIN_PROTOCOL`].
     PauseRecording {
         /// The call ID.
         call: String,
@@ -206,7 +208,7 @@ pub(super) enum NodeQuery {
     Settings,
     /// How far the node's CDRs are charged.
     Posted,
-    /// The node's inventory. Requires protocol [`COPIES_PROTOCOL`].
+    /// The node's inventory. Requires protocol [`REPLICA_QUERY_MIN_PROTOCOL`].
     Inventories {
         /// The nodes whose last known inventory is wanted too.
         of: Vec<u64>,
@@ -218,7 +220,7 @@ pub(super) enum NodeQuery {
     },
     /// Change a mirror of CDR files.
     #[serde(skip)]
-    Mirror(cdr_log::mirror::MirrorUpdate),
+    Mirror(cdr_log::mirror::CsvMirrorUpdate),
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
 }
@@ -227,18 +229,18 @@ impl NodeQuery {
     /// The protocol version below which a member is left out when all are asked.
     pub(super) const fn since(&self) -> u32 {
         match self {
-            Self::Unbilled { .. } => UNBILLED_PROTOCOL,
-            Self::Fraud { .. } => FRAUD_PROTOCOL,
-            Self::PlaceCall(_) | Self::ControlCall(_) => CALL_CONTROL_PROTOCOL,
-            Self::Rejections => REJECTIONS_PROTOCOL,
+            Self::Unbilled { .. } => UNBILLED_QUERY_MIN_PROTOCOL,
+            Self::Fraud { .. } => FRAUD_QUERY_MIN_PROTOCOL,
+            Self::PlaceCall(_) | Self::ControlCall(_) => CALL_CONTROL_MIN_PROTOCOL,
+            Self::Rejections => REJECTIONS_QUERY_MIN_PROTOCOL,
             Self::RecordingNames { .. }
             | Self::ReadRecording { .. }
             | Self::StoreRecording { .. }
-            | Self::PauseRecording { .. } => RECORDINGS_PROTOCOL,
-            Self::Diagnose => DIAGNOSE_PROTOCOL,
-            Self::ReplayRejected { .. } => REPLAY_PROTOCOL,
-            Self::Settings | Self::Posted => SETTINGS_PROTOCOL,
-            Self::Inventories { .. } | Self::RecordingDigests { .. } | Self::Mirror(_) => COPIES_PROTOCOL,
+            | Self::PauseRecording { .. } => RECORDINGS_QUERY_MIN_PROTOCOL,
+            Self::Diagnose => DIAGNOSE_QUERY_MIN_PROTOCOL,
+            Self::ReplayRejected { .. } => SINK_REPLAY_MIN_PROTOCOL,
+            Self::Settings | Self::Posted => SETTINGS_QUERY_MIN_PROTOCOL,
+            Self::Inventories { .. } | Self::RecordingDigests { .. } | Self::Mirror(_) => REPLICA_QUERY_MIN_PROTOCOL,
             // A member that lacks one of these is reported as missing.
             Self::Node
             | Self::Actors
@@ -289,7 +291,8 @@ pub(super) struct CdrFileQuery {
     pub number: Option<String>,
     /// Only unanswered calls.
     pub failed: bool,
-    /// Read the mirror of this series instead of the node's own files. Requires protocol [`COPIES_PROTOCOL`].
+    /// Read the mirror of this series instead of the node's own files. Requires protocol
+    /// [`REPLICA_QUERY_MIN_PROTOCOL`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub series: Option<String>,
 }
@@ -365,7 +368,7 @@ pub(super) enum NodeReply {
     /// The reply to [`NodeQuery::Events`].
     Events {
         /// The events.
-        reply: events::Reply,
+        reply: events::ReplicationReply,
     },
     /// The reply to [`NodeQuery::Deliveries`].
     Deliveries(Page<api::Delivery>),
@@ -399,7 +402,7 @@ pub(super) enum NodeReply {
     /// The reply to [`NodeQuery::PauseRecording`].
     PauseRecording {
         /// The result, if the node has the call.
-        outcome: Option<switch::PauseOutcome>,
+        outcome: Option<switch::RecordingPauseOutcome>,
     },
     /// The reply to [`NodeQuery::ReplayRejected`].
     ReplayRejected {
@@ -413,7 +416,7 @@ pub(super) enum NodeReply {
         more: bool,
     },
     /// The reply to [`NodeQuery::Settings`].
-    Settings(crate::storage::policy::Settings),
+    Settings(crate::storage::policy::ReportedStorageSettings),
     /// The reply to [`NodeQuery::Posted`].
     Posted {
         /// The number of the next row in the CDR log.
@@ -424,7 +427,7 @@ pub(super) enum NodeReply {
     /// The reply to [`NodeQuery::Inventories`].
     Inventories {
         /// Those that the node knows.
-        inventories: Vec<crate::storage::inventory::Inventory>,
+        inventories: Vec<crate::storage::inventory::NodeDataInventory>,
     },
     /// The reply to [`NodeQuery::RecordingDigests`].
     RecordingDigests {

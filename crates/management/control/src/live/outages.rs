@@ -5,23 +5,23 @@ mod states;
 
 use super::Control;
 use crate::ControlPlane as _;
-use availability::{Change, Condition, RETENTION_MS, Span, Subject};
+use availability::{SPAN_RETENTION_MS, ServiceCondition, Span, SpanLogChange, Subject};
 use primitives::clock::{Now, Wall};
 use states::TrunkStates;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use supervise::{Service, blocking};
+use supervise::{ServiceSpec, blocking};
 use tokio::sync::Notify;
 
 /// The seconds between writes to the node's disk. Nothing else shows when the last node crashed, so that outage seems
 /// up to this much longer.
-const SAVE_TICKS: u64 = 5;
+const UPTIME_SAVE_INTERVAL_SECONDS: u64 = 5;
 /// The interval at which a node replicates its time in service. It matters only if the node's disk is lost.
-const REPLICATE_MS: u64 = 600_000;
+const UPTIME_REPLICATION_INTERVAL_MS: u64 = 600_000;
 
-pub(super) fn service(control: &Arc<Control>, data_dir: &Path) -> Service {
-    Service::new("availability", (Arc::clone(control), data_dir.join("availability")), |state| async move {
+pub(super) fn service(control: &Arc<Control>, data_dir: &Path) -> ServiceSpec {
+    ServiceSpec::new("availability", (Arc::clone(control), data_dir.join("availability")), |state| async move {
         let (control, file) = &*state;
         // A slow disk or a lost quorum must not delay the ticks, which would look like an outage.
         let (save, replicate) = (Notify::new(), Notify::new());
@@ -51,11 +51,11 @@ impl Control {
             let ended = self.uptime.lock().tick(now, is_serving, has_begun && all_record);
             overloaded = self.record_overload(&overloaded, now.wall);
             let current = self.uptime.lock().current();
-            let due = current.filter(|span| tables.availability().lacks(span, REPLICATE_MS));
+            let due = current.filter(|span| tables.availability().lacks(span, UPTIME_REPLICATION_INTERVAL_MS));
             for span in ended.iter().chain(&due) {
                 outages.pending.lock().insert(span);
             }
-            if ended.is_some() || tick.is_multiple_of(SAVE_TICKS) {
+            if ended.is_some() || tick.is_multiple_of(UPTIME_SAVE_INTERVAL_SECONDS) {
                 outages.expire(supervise::now().wall);
                 save.notify_one();
             }
@@ -63,12 +63,13 @@ impl Control {
         }
     }
 
-    /// Records the last second as an outage of those who are losing calls to overload, and returns since when they have.
+    /// Records the last second as an outage of those who are losing calls to overload, and returns since when they
+    /// have.
     fn record_overload(&self, earlier: &BTreeMap<Subject, Wall>, now: Wall) -> BTreeMap<Subject, Wall> {
         let mut current = BTreeMap::new();
         for subject in self.parts.calls.overloaded() {
             let since = earlier.get(&subject).copied().unwrap_or_else(|| Wall(now.0.saturating_sub(1_000)));
-            let span = Span { subject, condition: Condition::Overloaded, since, until: Some(now) };
+            let span = Span { subject, condition: ServiceCondition::Overloaded, since, until: Some(now) };
             self.parts.trunks.outages.pending.lock().insert(&span);
             current.insert(span.subject, since);
         }
@@ -103,8 +104,8 @@ impl Control {
             // Expiry reads the whole log, so it accompanies only these rare entries.
             let has_uptime = spans.iter().any(|span| span.subject == Subject::Cluster);
             let expire =
-                has_uptime.then(|| Wall(self.local.policy.clock.for_deletion().0.saturating_sub(RETENTION_MS)));
-            match tables.change_availability(Change { spans: spans.clone(), expire }).await {
+                has_uptime.then(|| Wall(self.local.policy.clock.for_deletion().0.saturating_sub(SPAN_RETENTION_MS)));
+            match tables.change_availability(SpanLogChange { spans: spans.clone(), expire }).await {
                 Ok(()) => spans.iter().for_each(|span| pending.lock().remove(span)),
                 Err(error) => tracing::debug!(%error, "availability: failed to replicate outages; retrying"),
             }

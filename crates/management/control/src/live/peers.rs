@@ -14,10 +14,10 @@ use switch::Components;
 use tokio::time::Instant;
 
 /// The timeout for each reply from another node, which allows several round trips around the world.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+const PEER_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for fetching all pages of a listing from one node.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+const PEER_LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The other members.
 pub(super) struct Peers {
@@ -87,7 +87,7 @@ impl Peers {
         question: impl Fn(Option<String>, usize) -> NodeQuery,
         read: impl Fn(NodeReply) -> Option<Page<T>>,
     ) -> PeerReplies<Page<T>> {
-        let (question, read, until) = (&question, &read, Instant::now() + LISTING_TIMEOUT);
+        let (question, read, until) = (&question, &read, Instant::now() + PEER_LISTING_TIMEOUT);
         let answers = self.asked(&question(None, limit)).into_iter().map(|member| async move {
             let turn = |asked: NodeQuery| {
                 let member = &member;
@@ -114,7 +114,7 @@ impl Peers {
         question: &NodeQuery,
         read: impl Fn(NodeReply) -> Option<T>,
     ) -> Result<T, String> {
-        self.one_within(member, question, read, REPLY_TIMEOUT).await
+        self.one_within(member, question, read, PEER_REPLY_TIMEOUT).await
     }
 
     /// Like [`Peers::one`], for a query that may take longer.
@@ -171,8 +171,8 @@ pub(super) async fn exchange(
     Ok(legacy::query::decode(&reply))
 }
 
-/// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts
-/// of fraud control. No node gets a query that its release lacks.
+/// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the
+/// counts of fraud control. No node gets a query that its release lacks.
 fn concerns(question: &NodeQuery, member: &Member) -> bool {
     let is_for_witnesses = matches!(question, NodeQuery::Node | NodeQuery::Diagnose | NodeQuery::Fraud { .. });
     member.protocol >= question.since() && (is_for_witnesses || !member.witness)
@@ -224,7 +224,7 @@ where
             Err(why) => return (all, Some(why)),
         }
         if Instant::now() > until {
-            return (all, Some(format!("sent only a partial response within {} s", LISTING_TIMEOUT.as_secs())));
+            return (all, Some(format!("sent only a partial response within {} s", PEER_LISTING_TIMEOUT.as_secs())));
         }
     }
 }
@@ -236,7 +236,7 @@ mod tests {
     use std::future::ready;
 
     fn soon() -> Instant {
-        Instant::now() + LISTING_TIMEOUT
+        Instant::now() + PEER_LISTING_TIMEOUT
     }
 
     fn trunks(after: Option<String>, _: usize) -> NodeQuery {

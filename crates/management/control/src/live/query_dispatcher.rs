@@ -3,12 +3,12 @@
 use super::local::LocalResponder;
 use super::node_query::{NodeQuery, NodeReply};
 use bytes::Bytes;
-use mesh::{Reply, RpcReply};
-use proto::Method;
+use mesh::{ReplySender, RpcReplySender};
+use proto::GrpcMethod;
 use proto::legacy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use switch::QueryHandler;
+use switch::NodeQueryHandler;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum concurrent queries per method. Each method has its own limit, so that queries that wait for a stalled disk
@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 const MAX_QUERIES_PER_METHOD: usize = 32;
 /// The most JSON queries that wait to be decoded, which reveals their method.
 const MAX_UNDECODED_QUERIES: usize = 128;
-const BUSY_REASON: &str = "has too many pending queries";
-const PANIC_REASON: &str = "failed to answer because of an internal error; see its log";
+const TOO_MANY_QUERIES_REASON: &str = "has too many pending queries";
+const QUERY_PANIC_REASON: &str = "failed to answer because of an internal error; see its log";
 
 /// Answers other nodes' queries about this node's live state.
 pub(super) trait QueryResponder: Send + Sync + 'static {
@@ -33,35 +33,37 @@ impl QueryResponder for LocalResponder {
 /// The handler for incoming queries.
 pub(super) struct QueryDispatcher<R> {
     responder: Arc<R>,
-    permits: Arc<BTreeMap<Method, Arc<Semaphore>>>,
+    permits: Arc<BTreeMap<GrpcMethod, Arc<Semaphore>>>,
     decoding: Arc<Semaphore>,
 }
 
 impl<R: QueryResponder> QueryDispatcher<R> {
     pub(super) fn new(responder: Arc<R>) -> Self {
         let permits =
-            Method::ALL.iter().map(|method| (*method, Arc::new(Semaphore::new(MAX_QUERIES_PER_METHOD)))).collect();
+            GrpcMethod::ALL.iter().map(|method| (*method, Arc::new(Semaphore::new(MAX_QUERIES_PER_METHOD)))).collect();
         Self { responder, permits: Arc::new(permits), decoding: Arc::new(Semaphore::new(MAX_UNDECODED_QUERIES)) }
     }
 
     fn answer_legacy(&self, query: Bytes, send: impl FnOnce(NodeReply) + Send + 'static) {
-        let Some(decoding) = acquire(&self.decoding) else { return send(NodeReply::refused(BUSY_REASON)) };
+        let Some(decoding) = acquire(&self.decoding) else { return send(NodeReply::refused(TOO_MANY_QUERIES_REASON)) };
         let (responder, permits) = (Arc::clone(&self.responder), Arc::clone(&self.permits));
         supervise::spawn(async move {
             let Some(question) = legacy::query::decode::<NodeQuery>(&query) else { return send(unsupported()) };
             // Only the history's JSON requests have no message.
-            let method = question.clone().into_message().map_or(Method::AccessHistory, |request| request.method());
+            let method = question.clone().into_message().map_or(GrpcMethod::AccessHistory, |request| request.method());
             drop(decoding);
-            let Some(_permit) = acquire(&permits[&method]) else { return send(NodeReply::refused(BUSY_REASON)) };
+            let Some(_permit) = acquire(&permits[&method]) else {
+                return send(NodeReply::refused(TOO_MANY_QUERIES_REASON));
+            };
             send(answer_or_refuse(&*responder, question).await);
         });
     }
 }
 
-impl<R: QueryResponder> QueryHandler for QueryDispatcher<R> {
-    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
+impl<R: QueryResponder> NodeQueryHandler for QueryDispatcher<R> {
+    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender) {
         let Some(permit) = acquire(&self.permits[&method]) else {
-            return respond(reply, NodeReply::refused(BUSY_REASON));
+            return respond(reply, NodeReply::refused(TOO_MANY_QUERIES_REASON));
         };
         let responder = Arc::clone(&self.responder);
         supervise::spawn(async move {
@@ -71,7 +73,7 @@ impl<R: QueryResponder> QueryHandler for QueryDispatcher<R> {
         });
     }
 
-    fn handle_legacy(&self, query: Bytes, reply: Reply) {
+    fn handle_legacy(&self, query: Bytes, reply: ReplySender) {
         self.answer_legacy(query, move |answer| {
             if let Some(body) = legacy::query::encode(&answer) {
                 reply.send(body);
@@ -83,7 +85,7 @@ impl<R: QueryResponder> QueryHandler for QueryDispatcher<R> {
 async fn answer_or_refuse(responder: &impl QueryResponder, question: NodeQuery) -> NodeReply {
     supervise::catch_panic("query", responder.answer(question))
         .await
-        .unwrap_or_else(|| NodeReply::refused(PANIC_REASON))
+        .unwrap_or_else(|| NodeReply::refused(QUERY_PANIC_REASON))
 }
 
 fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
@@ -102,12 +104,12 @@ fn with_default_limit(mut question: NodeQuery) -> NodeQuery {
         &mut question
         && *limit == 0
     {
-        *limit = api::LIMIT_DEFAULT;
+        *limit = api::DEFAULT_LISTING_ROWS;
     }
     question
 }
 
-fn respond(reply: RpcReply, answer: NodeReply) {
+fn respond(reply: RpcReplySender, answer: NodeReply) {
     // The requester may be gone.
     if let NodeReply::Refused { why } = answer {
         let _ = reply.send(Err(why));
@@ -157,7 +159,7 @@ mod tests {
             let node = QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0))));
             let read = || ask(&node, NodeQuery::ReadRecording { call: "1.2.3".into(), name: "a".into() }, is_legacy);
             let stalled: Vec<_> = (0..MAX_QUERIES_PER_METHOD).map(|_| read()).collect();
-            assert_eq!(read().await, NodeReply::refused(BUSY_REASON));
+            assert_eq!(read().await, NodeReply::refused(TOO_MANY_QUERIES_REASON));
             let hangup = NodeQuery::Hangup { id: "1.2.3".into() };
             assert_eq!(ask(&node, hangup, is_legacy).await, NodeReply::Hangup { found: true });
             node.responder.0.add_permits(MAX_QUERIES_PER_METHOD + 1);
@@ -172,7 +174,7 @@ mod tests {
         let node = QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0))));
         node.responder.0.close();
         for is_legacy in [false, true] {
-            assert_eq!(ask(&node, NodeQuery::Node, is_legacy).await, NodeReply::refused(PANIC_REASON));
+            assert_eq!(ask(&node, NodeQuery::Node, is_legacy).await, NodeReply::refused(QUERY_PANIC_REASON));
             let hangup = NodeQuery::Hangup { id: "1.2.3".into() };
             assert_eq!(ask(&node, hangup, is_legacy).await, NodeReply::Hangup { found: true });
         }
@@ -181,7 +183,11 @@ mod tests {
     #[tokio::test]
     async fn a_malformed_request_is_rejected() {
         let (reply, result) = oneshot::channel();
-        QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0)))).call(Method::HangUp, "rubbish".into(), reply);
+        QueryDispatcher::new(Arc::new(StalledDisk(Semaphore::new(0)))).call(
+            GrpcMethod::HangUp,
+            "rubbish".into(),
+            reply,
+        );
         assert_eq!(result.await.unwrap(), Err("does not support the query".to_owned()));
     }
 }

@@ -1,8 +1,8 @@
 //! Answers queries about the recordings on this node's disk.
 
-use super::node_query::{NodeReply, PAGE_BYTES, Page};
+use super::node_query::{MAX_NODE_REPLY_PAGE_BYTES, NodeReply, Page};
 use bytes::Bytes;
-use recordings::{Object, ObjectName, Store};
+use recordings::{ObjectName, Store, StoredObject};
 use std::io;
 use std::sync::Arc;
 use switch::Components;
@@ -14,7 +14,7 @@ pub(super) async fn names(parts: &Components, call: String, after: Option<String
         names.retain(|name| after.as_ref().is_none_or(|after| name > after));
         names.sort();
         let rows = names.into_iter().map(|name| (name.clone(), name));
-        Ok(NodeReply::RecordingNames(Page::fill(rows, usize::MAX, PAGE_BYTES, false)))
+        Ok(NodeReply::RecordingNames(Page::fill(rows, usize::MAX, MAX_NODE_REPLY_PAGE_BYTES, false)))
     })
     .await
 }
@@ -39,7 +39,7 @@ pub(super) async fn read(parts: &Components, call: String, name: &str) -> NodeRe
 pub(super) async fn write(parts: &Components, call: String, name: &str, content: Bytes) -> NodeReply {
     or_refusal(async {
         store(parts, &call)?
-            .put_here(Object { call, name: parse(name)?, content })
+            .put_here(StoredObject { call, name: parse(name)?, content })
             .await
             .map(|()| NodeReply::StoreRecording)
     })

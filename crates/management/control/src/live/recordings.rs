@@ -5,7 +5,7 @@ use super::local::parse;
 use super::node_query::{NodeQuery, NodeReply};
 use super::peers::{PeerReplies, Peers};
 use crate::Recording;
-use ::recordings::{Config, Object, ObjectName, Store, Timeline};
+use ::recordings::{Config, ObjectName, Store, StoredObject, Timeline};
 use api::Problem;
 use bytes::Bytes;
 use placement::{Liveness, Member, NodeId};
@@ -14,26 +14,30 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
-use switch::{Components, PauseOutcome};
+use supervise::ServiceSpec;
+use switch::{Components, RecordingPauseOutcome};
 
 /// How many nodes are asked in turn to store a copy.
-const COPY_ATTEMPTS: usize = 2;
+const RECORDING_COPY_ATTEMPTS: usize = 2;
 /// The most objects of a recording that are listed from one node: three days of audio.
-const MAX_LISTED_OBJECTS: usize = 100_000;
+const MAX_LISTED_RECORDING_OBJECTS: usize = 100_000;
 /// How long a request waits for the bucket's listing, and how long if the disks have the recording too.
-const BUCKET_WAIT: Duration = Duration::from_secs(12);
-const SHORT_BUCKET_WAIT: Duration = Duration::from_secs(3);
+const BUCKET_LISTING_TIMEOUT: Duration = Duration::from_secs(12);
+const SHORT_BUCKET_LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Control {
     /// Sets up this node's storage of recordings. The returned service uploads them.
     ///
     /// # Errors
     /// The invalid key of `[recording]`, and what is wrong with it.
-    pub(super) fn open_recordings(&self, config: &Config, data_dir: &Path) -> Result<Service, (&'static str, String)> {
+    pub(super) fn open_recordings(
+        &self,
+        config: &Config,
+        data_dir: &Path,
+    ) -> Result<ServiceSpec, (&'static str, String)> {
         let store = Store::new(config, data_dir, self.copier())?;
         self.parts.calls.record_to(Arc::clone(&store));
-        Ok(Service::new("recordings", store, |store| Arc::clone(&store).maintain()))
+        Ok(ServiceSpec::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
     pub(super) fn copier(&self) -> ::recordings::Replicator {
@@ -51,7 +55,7 @@ impl Control {
     ) -> Result<(BTreeMap<ObjectName, Vec<NodeId>>, Vec<api::Missing>), Problem> {
         let question = |after, _| NodeQuery::RecordingNames { call: call.to_owned(), after };
         let read = |reply| if let NodeReply::RecordingNames(page) = reply { Some(page) } else { None };
-        let PeerReplies { replies, missing } = self.gather(MAX_LISTED_OBJECTS, question, read).await?;
+        let PeerReplies { replies, missing } = self.gather(MAX_LISTED_RECORDING_OBJECTS, question, read).await?;
         let mut holders = BTreeMap::<ObjectName, Vec<NodeId>>::new();
         for (node, page) in replies {
             page.rows
@@ -69,7 +73,7 @@ impl Control {
         // The disks first, because objects move from there to the bucket.
         let (mut holders, mut missing) = self.holders(&call).await?;
         let is_on_disk = holders.keys().any(|name| matches!(name, ObjectName::Start(_)));
-        let wait = if is_on_disk { SHORT_BUCKET_WAIT } else { BUCKET_WAIT };
+        let wait = if is_on_disk { SHORT_BUCKET_LISTING_TIMEOUT } else { BUCKET_LISTING_TIMEOUT };
         // A task of its own keeps its place among the store's threads after the timeout.
         let (lister, listed) = (Arc::clone(store), call.clone());
         let listing = tokio::time::timeout(wait, supervise::spawn(async move { lister.names_in_bucket(listed).await }));
@@ -104,7 +108,7 @@ impl Control {
         call: String,
         paused: bool,
         account: Option<String>,
-    ) -> Result<Option<PauseOutcome>, Problem> {
+    ) -> Result<Option<RecordingPauseOutcome>, Problem> {
         let question = NodeQuery::PauseRecording { call: call.clone(), paused, account };
         let read = |reply| if let NodeReply::PauseRecording { outcome } = reply { Some(outcome) } else { None };
         if let Some(outcome) = read(self.local.answer(question.clone()).await).flatten() {
@@ -118,7 +122,7 @@ impl Control {
 }
 
 /// Stores an object on another node, in another site if possible. All objects of a call prefer the same node.
-async fn copy(parts: Arc<Components>, site: &str, Object { call, name, content }: Object) -> Option<bool> {
+async fn copy(parts: Arc<Components>, site: &str, StoredObject { call, name, content }: StoredObject) -> Option<bool> {
     let replicated = parts.cluster.replicated();
     let others = replicated.members().values().filter(|member| member.id != parts.cluster.me() && !member.witness);
     let mut others: Vec<Member> = others.cloned().collect();
@@ -129,7 +133,7 @@ async fn copy(parts: Arc<Components>, site: &str, Object { call, name, content }
     });
     let question = NodeQuery::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
-    for member in others.iter().take(COPY_ATTEMPTS) {
+    for member in others.iter().take(RECORDING_COPY_ATTEMPTS) {
         if peers.one(member, &question, |reply| (reply == NodeReply::StoreRecording).then_some(())).await.is_ok() {
             return Some(true);
         }

@@ -1,11 +1,11 @@
 //! Lists the CDRs of all nodes, with a cursor.
 //!
-//! Each node returns its rows in write order. A [`Cursor`] has one position per node, so a reader gets every row
-//! exactly once, including rows written long after their call ended and those of a temporarily unresponsive node.
+//! Each node returns its rows in write order. A [`ClusterCdrCursor`] has one position per node, so a reader gets every
+//! row exactly once, including rows written long after their call ended and those of a temporarily unresponsive node.
 //! The rows of a removed node come from a mirror of its files, in which the same position is valid.
 
 use super::Control;
-use super::node_query::{COPIES_PROTOCOL, CdrFileQuery, CdrWithCursor, NodeQuery, NodeReply, Page};
+use super::node_query::{CdrFileQuery, CdrWithCursor, NodeQuery, NodeReply, Page, REPLICA_QUERY_MIN_PROTOCOL};
 use super::peers;
 use api::{Problem, show_time};
 use cdr_log::read::{FileCursor, Filter};
@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// No further page is requested from a node after this long. The reader continues with its cursor.
-const PAGING_TIME_LIMIT: Duration = Duration::from_secs(4);
+const CDR_PAGING_TIME_LIMIT: Duration = Duration::from_secs(4);
 /// The timeout for one page, for which a node may search many files.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(9);
+const CDR_PAGE_TIMEOUT: Duration = Duration::from_secs(9);
 /// The key in a cursor for the last restore that its reader knows of. No node or series has this name.
 const RESTORE_CURSOR_KEY: &str = "~restored";
 
@@ -36,13 +36,13 @@ struct CdrSeriesSource {
 
 /// A reader's position in the CDRs of every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Cursor {
+struct ClusterCdrCursor {
     /// The start position for nodes not in `places`, which were absent or unresponsive when reading began.
     begun: FileCursor,
     places: BTreeMap<String, FileCursor>,
 }
 
-impl Cursor {
+impl ClusterCdrCursor {
     /// Notes that the cluster was restored from a backup `made` at this time. If that is news to a reader that began
     /// earlier, returns how far it had read.
     fn pass_restore(&mut self, made: &str) -> Option<String> {
@@ -57,14 +57,14 @@ impl Cursor {
     }
 }
 
-impl fmt::Display for Cursor {
+impl fmt::Display for ClusterCdrCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.begun)?;
         self.places.iter().try_for_each(|(node, place)| write!(f, ",{node}:{place}"))
     }
 }
 
-impl FromStr for Cursor {
+impl FromStr for ClusterCdrCursor {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -81,14 +81,14 @@ impl FromStr for Cursor {
 impl Control {
     /// The matching CDRs: after a cursor, or oldest first from a time, or else the newest.
     pub(super) async fn records(&self, filter: api::CdrFilter) -> Result<api::Cdrs, Problem> {
-        let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
-        let known = filter.after.as_deref().map(Cursor::from_str).transpose().map_err(|()| {
+        let limit = filter.limit.unwrap_or(api::DEFAULT_LISTING_ROWS);
+        let known = filter.after.as_deref().map(ClusterCdrCursor::from_str).transpose().map_err(|()| {
             let what = Problem::new(400, "this is not a valid CDR cursor").field("after");
             what.hint("use `next` from the previous response unchanged")
         })?;
         let is_newest = known.is_none() && filter.since.is_none();
         let begun = || FileCursor::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));
-        let mut cursor = known.clone().unwrap_or_else(|| Cursor { begun: begun(), places: BTreeMap::new() });
+        let mut cursor = known.clone().unwrap_or_else(|| ClusterCdrCursor { begun: begun(), places: BTreeMap::new() });
         let restored = self.parts.tables.ledger().last_restored_backup();
         let gap_after = restored.and_then(|made| cursor.pass_restore(&show_time(made)));
         let (sources, mut reads) = (self.cdr_sources(), Vec::new());
@@ -105,7 +105,7 @@ impl Control {
             // Request one extra row to detect more.
             reads.push(self.read_source(source, which, limit + 1));
         }
-        let (mut replies, mut missing): (NodePages, _) = (Vec::new(), Vec::new());
+        let (mut replies, mut missing): (CdrPagesByNode, _) = (Vec::new(), Vec::new());
         for (source, (page, failure)) in sources.iter().zip(join_all(reads).await) {
             if let Some(why) = failure {
                 let node = source.node.as_ref().ok_or_else(|| Problem::new(500, format!("this node {why}")))?;
@@ -156,7 +156,7 @@ impl Control {
             let holders = cluster
                 .members()
                 .values()
-                .filter(|it| it.protocol >= COPIES_PROTOCOL && !known.mirrored(it.id, series).is_empty());
+                .filter(|it| it.protocol >= REPLICA_QUERY_MIN_PROTOCOL && !known.mirrored(it.id, series).is_empty());
             let best = holders.max_by_key(|it| (known.mirrored(it.id, series), !self.parts.cluster.is_dead(it.id)));
             sources.extend(best.map(|it| CdrSeriesSource {
                 name: series.clone(),
@@ -167,7 +167,7 @@ impl Control {
         sources
     }
 
-    /// Reads up to `limit` rows for at most about [`PAGING_TIME_LIMIT`]. Also returns the reason for a failure.
+    /// Reads up to `limit` rows for at most about [`CDR_PAGING_TIME_LIMIT`]. Also returns the reason for a failure.
     async fn read_source(
         &self,
         source: &CdrSeriesSource,
@@ -180,7 +180,7 @@ impl Control {
             let answer = match &source.node {
                 Some(node) => {
                     let question = NodeQuery::Records { which: which.clone(), limit };
-                    self.peers.one_within(node, &question, read, PAGE_TIMEOUT).await
+                    self.peers.one_within(node, &question, read, CDR_PAGE_TIMEOUT).await
                 }
                 None => self.local.records(which.clone(), limit).await,
             };
@@ -191,7 +191,7 @@ impl Control {
             limit = limit.saturating_sub(page.rows.iter().filter(|it| it.row.is_some()).count());
             all.rows.extend(page.rows);
             (which.after, all.next) = (page.next.clone(), page.next);
-            if limit == 0 || all.next.is_none() || began.elapsed() >= PAGING_TIME_LIMIT {
+            if limit == 0 || all.next.is_none() || began.elapsed() >= CDR_PAGING_TIME_LIMIT {
                 return (all, None);
             }
         }
@@ -199,10 +199,10 @@ impl Control {
 }
 
 /// Each node's name with its page of CDRs.
-type NodePages = Vec<(String, Page<CdrWithCursor>)>;
+type CdrPagesByNode = Vec<(String, Page<CdrWithCursor>)>;
 
 /// Merges the oldest rows by end time, keeping each node's order. Also returns whether there are more.
-fn oldest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
+fn oldest(replies: CdrPagesByNode, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
     let goes_on = replies.iter().any(|(_, page)| page.next.is_some());
     let mut ways: Vec<(String, VecDeque<CdrWithCursor>)> =
         replies.into_iter().map(|(node, page)| (node, page.rows.into())).collect();
@@ -225,7 +225,7 @@ fn oldest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCu
 }
 
 /// The newest rows, and whether there are older ones. The cursor moves past all rows.
-fn newest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
+fn newest(replies: CdrPagesByNode, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
     let (mut rows, is_cut) = oldest(replies, usize::MAX, places);
     let older = rows.len().saturating_sub(limit);
     rows.drain(..older);
@@ -251,7 +251,7 @@ mod tests {
         rows.iter().map(|row| &*row["ended"]).collect()
     }
 
-    fn both() -> NodePages {
+    fn both() -> CdrPagesByNode {
         // The second row of lon-1 was written late.
         let lon = vec![recorded(Some(4), 1), recorded(Some(2), 2), recorded(Some(9), 3), recorded(None, 4)];
         let fra = vec![recorded(Some(3), 1), recorded(Some(5), 2)];
@@ -261,20 +261,21 @@ mod tests {
     #[test]
     fn cursor_round_trips_and_garbage_is_rejected() {
         let text = "20260101T000000Z.0,fra-1:20260101T000005Z-000000000009.1234,lon.2_x:.0";
-        let cursor: Cursor = text.parse().expect("a cursor");
+        let cursor: ClusterCdrCursor = text.parse().expect("a cursor");
         assert_eq!((cursor.to_string().as_str(), cursor.places.len()), (text, 2));
         for text in ["", "x", "20260101T000000Z.0,", "20260101T000000Z.0,fra-1", "20260101T000000Z.0,fra-1:x"] {
-            assert!(text.parse::<Cursor>().is_err(), "{text}");
+            assert!(text.parse::<ClusterCdrCursor>().is_err(), "{text}");
         }
     }
 
     #[test]
     fn a_reader_from_before_a_restore_gets_one_gap() {
         let made = "2026-01-05T00:00:00.000Z";
-        let mut cursor: Cursor = "20260101T000000Z.0,a:20260103T000000Z-9.1,b:20260102T000000Z-4.1".parse().unwrap();
+        let mut cursor: ClusterCdrCursor =
+            "20260101T000000Z.0,a:20260103T000000Z-9.1,b:20260102T000000Z-4.1".parse().unwrap();
         assert_eq!(cursor.pass_restore(made).as_deref(), Some("2026-01-02T00:00:00Z"));
         for later in [cursor.to_string(), "20260106T000000Z.0".to_owned()] {
-            assert_eq!(later.parse::<Cursor>().unwrap().pass_restore(made), None);
+            assert_eq!(later.parse::<ClusterCdrCursor>().unwrap().pass_restore(made), None);
         }
     }
 

@@ -6,7 +6,7 @@ use crate::ControlPlane as _;
 use api::{Imported, Problem, show_time};
 use cdr::{Column, Filter, Store};
 use ledger::credit::{AccountBook, Calendar, Money};
-use ledger::{BundleUsage, Change, ChangeOutcome, Payment, RecoveryStage, RecoveryStep, StoredCharges};
+use ledger::{BundleUsage, Change, ChangeOutcome, Payment, RecoveryStage, RecoveryStep, StoredCdrSums};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use raft_store::backup::{Backup, BackupHeader, LedgerBackup};
@@ -18,16 +18,16 @@ use supervise::blocking;
 use tokio::time::{Instant, sleep};
 
 /// How far before a backup its CDRs are compared with it: to the start of the previous day in any time zone.
-pub(super) const COMPARE_WINDOW_MS: u64 = 50 * 3_600_000;
+pub(super) const LEDGER_RESTORE_CDR_LOOKBACK_MS: u64 = 50 * 3_600_000;
 /// A backup of this age that is restored once more is meant for its tables, and the CDRs are not read again.
 const STALE_BACKUP_AGE_MS: u64 = 30 * 86_400_000;
 /// The longest wait for the history to be complete, and for the nodes to post their own CDRs.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LEDGER_RESTORE_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+const LEDGER_RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the charges are computed if calls keep changing the books meanwhile.
-const MAX_CHARGE_ROUNDS: usize = 3;
+const MAX_LEDGER_RESTORE_CHARGE_ROUNDS: usize = 3;
 /// The most books in one Raft entry.
-const MAX_BOOKS_PER_ENTRY: usize = 500;
+const MAX_BALANCES_PER_RAFT_ENTRY: usize = 500;
 
 /// Books whose restore has begun, and needs the backup's tables to go on.
 pub(super) struct PendingLedgerRestore(Arc<Backup>);
@@ -83,13 +83,13 @@ impl PendingLedgerRestore {
             for change in changes {
                 tables.submit(change).await?;
             }
-            Ok::<_, raft_store::Error>(())
+            Ok::<_, raft_store::TableStoreError>(())
         };
         entered.await.map_err(|error| {
             let what = format!("the tables are restored, but the account balances are not: {error}");
             Problem::new(503, what).hint("restore the same backup again; nothing is posted twice")
         })?;
-        let outages = availability::Change { spans: head.ledger.availability.clone(), expire: None };
+        let outages = availability::SpanLogChange { spans: head.ledger.availability.clone(), expire: None };
         if let Err(error) = tables.change_availability(outages).await {
             answer.warnings.push(format!("the list of outages is not restored: {error}"));
         }
@@ -161,7 +161,7 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         return Ok(());
     }
     let store = control.cdr_store().ok_or("this node has no CDR history")?;
-    for _ in 0..MAX_CHARGE_ROUNDS {
+    for _ in 0..MAX_LEDGER_RESTORE_CHARGE_ROUNDS {
         let ledger = tables.ledger().clone();
         let is_complete = becomes_complete(Arc::clone(&store)).await;
         let (store, shared) = (Arc::clone(&store), Arc::clone(backup));
@@ -171,12 +171,12 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         tables.submit(Change::Recover(begin)).await.map_err(|error| error.to_string())?;
         let late = ledger.late_charges(&stored, &head.cluster, &head.ledger.recent, &head.ledger.plans);
         if !late.is_empty() {
-            tokio::time::timeout(CATCH_UP_TIMEOUT, until_posted(control))
+            tokio::time::timeout(LEDGER_RESTORE_CATCH_UP_TIMEOUT, until_posted(control))
                 .await
                 .map_err(|_| "not every node posts its CDRs")?;
         }
         let mut is_done = true;
-        for books in late.chunks(MAX_BOOKS_PER_ENTRY) {
+        for books in late.chunks(MAX_BALANCES_PER_RAFT_ENTRY) {
             let outcome = tables.submit(Change::Recover(RecoveryStep::Charge(books.to_vec()))).await;
             is_done &= outcome.map_err(|error| error.to_string())? == ChangeOutcome::Done;
         }
@@ -189,13 +189,13 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
 
 /// Waits until the store has every call that has ended by now; `false` if that takes too long.
 pub(super) async fn becomes_complete(store: Arc<dyn Store>) -> bool {
-    let (now, deadline) = (supervise::now().wall, Instant::now() + CATCH_UP_TIMEOUT);
+    let (now, deadline) = (supervise::now().wall, Instant::now() + LEDGER_RESTORE_CATCH_UP_TIMEOUT);
     while Instant::now() < deadline {
         let store = Arc::clone(&store);
         if blocking(move || store.complete_until().is_ok_and(|until| until >= now)).await {
             return true;
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(LEDGER_RESTORE_POLL_INTERVAL).await;
     }
     false
 }
@@ -212,16 +212,17 @@ async fn until_posted(control: &Control) {
         if heard.replies.is_empty() && heard.missing.is_empty() {
             return;
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(LEDGER_RESTORE_POLL_INTERVAL).await;
     }
 }
 
 /// The stored charges, and the end of each node's latest stored call.
-fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges, BTreeMap<Name, Wall>), cdr::Error> {
+fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCdrSums, BTreeMap<Name, Wall>), cdr::Error> {
     let mut latest = BTreeMap::<Name, Wall>::new();
     let (tables, has_days) = (&backup.tables, !backup.head.ledger.logs.is_empty());
-    let (mut sums, mut calendars) = (StoredCharges::default(), BTreeMap::new());
-    let filter = Filter { since: Some(Wall(made.0.saturating_sub(COMPARE_WINDOW_MS))), ..Filter::default() };
+    let (mut sums, mut calendars) = (StoredCdrSums::default(), BTreeMap::new());
+    let filter =
+        Filter { since: Some(Wall(made.0.saturating_sub(LEDGER_RESTORE_CDR_LOOKBACK_MS))), ..Filter::default() };
     cdr::scan(store, filter, |row| {
         let (ended, charges) = (row.ended(), row.charges().filter(|charge| !charge.account.is_empty()));
         let of_node = latest.entry(row.get(Column::Node).into()).or_default();

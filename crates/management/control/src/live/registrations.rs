@@ -15,7 +15,8 @@ use switch::registrations::{trunk_aor, user_aor};
 impl Control {
     /// A page of the registrations of all nodes.
     pub(super) async fn list_registrations(&self, listing: api::Listing) -> Result<api::Registrations, Problem> {
-        let (limit, begin) = (listing.limit.unwrap_or(api::LIMIT_DEFAULT), listing.after.as_deref().map(last_aor));
+        let (limit, begin) =
+            (listing.limit.unwrap_or(api::DEFAULT_LISTING_ROWS), listing.after.as_deref().map(last_aor));
         let read = |reply| if let NodeReply::Registrations(page) = reply { Some(page) } else { None };
         let question = |after: Option<String>, limit| NodeQuery::Registrations {
             account: listing.account.clone(),

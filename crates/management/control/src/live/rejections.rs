@@ -1,10 +1,10 @@
 //! Lists the sources that failed authentication, merged over all nodes.
 
 use super::Control;
-use super::node_query::{NodeQuery, NodeReply, PAGE_BYTES, Page};
+use super::node_query::{MAX_NODE_REPLY_PAGE_BYTES, NodeQuery, NodeReply, Page};
 use super::peers::PeerReplies;
 use api::{RejectedSource, show_time};
-use protection::rejections::{RejectionSource, RejectionStats};
+use protection::rejections::{AuthRejectionKey, AuthRejectionStats};
 use schema::Name;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,7 +14,7 @@ use switch::Components;
 pub(super) fn local(parts: &Components) -> Page<RejectedSource> {
     let now = supervise::now();
     let text = |name: Option<Name>| name.as_deref().map(str::to_owned);
-    let row = |(source, tally): (RejectionSource, RejectionStats)| RejectedSource {
+    let row = |(source, tally): (AuthRejectionKey, AuthRejectionStats)| RejectedSource {
         address: source.address.to_string(),
         method: source.method.to_owned(),
         reason: source.reason.label().to_owned(),
@@ -28,7 +28,7 @@ pub(super) fn local(parts: &Components) -> Page<RejectedSource> {
         banned: parts.auth.is_blocked(now.mono, source.address),
     };
     let rows = parts.auth.rejections.sources(now).into_iter().map(|source| (String::new(), row(source)));
-    Page::fill(rows, usize::MAX, PAGE_BYTES, false)
+    Page::fill(rows, usize::MAX, MAX_NODE_REPLY_PAGE_BYTES, false)
 }
 
 impl Control {

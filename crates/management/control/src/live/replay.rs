@@ -8,8 +8,8 @@ use super::node_query::{NodeQuery, NodeReply};
 use super::settings::sink_config;
 use crate::{cdr_search, reports};
 use api::{CdrSearch, Missing, Problem, SinkReplay, SinkReplayed};
-use cdr::{Cdr, Order, Page, Position, Search, Store};
-use cdr_log::SendOutcome;
+use cdr::{Cdr, Page, Search, SortOrder, SortPosition, Store};
+use cdr_log::SinkSendOutcome;
 use cdr_sinks::SinkConfig;
 use cdr_store::History;
 use std::collections::BTreeSet;
@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most rows of one step.
-const STEP_ROWS: usize = 10_000;
+const SINK_REPLAY_STEP_ROWS: usize = 10_000;
 /// The timeout for another node's step. It exceeds those of the sinks, whose errors say more.
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+const SINK_REPLAY_STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl LocalResponder {
     /// The settings under which this node feeds a sink.
@@ -32,7 +32,10 @@ impl LocalResponder {
     pub(super) async fn replay_rejected(&self, name: &str, skip: u64) -> NodeReply {
         let Some(sink) = self.sink(name) else { return NodeReply::refused("does not run this sink") };
         let (file, history) = (self.parts.cdr.rejected(sink.name()), self.history.clone());
-        match blocking(move || file.replay(skip, STEP_ROWS, |rows| sink.replay(&redacted(&history, rows), false))).await
+        match blocking(move || {
+            file.replay(skip, SINK_REPLAY_STEP_ROWS, |rows| sink.replay(&redacted(&history, rows), false))
+        })
+        .await
         {
             Ok((sent, more)) => {
                 let SinkReplayed { delivered, rejected, reason, .. } = counted(&sent);
@@ -65,11 +68,11 @@ impl Control {
         blocking(move || {
             let (since, until) = (filter.since.unwrap_or_default(), filter.until.unwrap_or_else(api::now));
             let incomplete_after = reports::complete_until(&*store, since, until);
-            let search = Search { filter, order: Order::Oldest, after, limit: STEP_ROWS };
+            let search = Search { filter, order: SortOrder::Oldest, after, limit: SINK_REPLAY_STEP_ROWS };
             let Page { rows, next } = store.search(&search).map_err(cdr_search::problem)?;
             let sent = sink.replay(&redacted(&history, &rows), true);
             let sent = sent.map_err(|error| Problem::new(503, format!("sink `{}`: {error}", sink.name())))?;
-            let next = if sent.rows < rows.len() { rows[..sent.rows].last().map(Position::of) } else { next };
+            let next = if sent.rows < rows.len() { rows[..sent.rows].last().map(SortPosition::of) } else { next };
             Ok(SinkReplayed { next: next.map(cdr_search::cursor), incomplete_after, ..counted(&sent) })
         })
         .await
@@ -93,7 +96,7 @@ impl Control {
             None => self.local.answer(question).await,
             Some(member) if member.protocol < question.since() => NodeReply::refused("runs an older release"),
             Some(member) => {
-                let answer = self.peers.one_within(member, &question, Some, STEP_TIMEOUT).await;
+                let answer = self.peers.one_within(member, &question, Some, SINK_REPLAY_STEP_TIMEOUT).await;
                 answer.unwrap_or_else(|why| NodeReply::Refused { why })
             }
         };
@@ -117,7 +120,7 @@ fn redacted(history: &History, rows: &[Cdr]) -> Vec<Cdr> {
     rows.iter().map(|row| redaction.apply(row).unwrap_or_else(|| row.clone())).collect()
 }
 
-fn counted(SendOutcome { rows, rejected }: &SendOutcome) -> SinkReplayed {
+fn counted(SinkSendOutcome { rows, rejected }: &SinkSendOutcome) -> SinkReplayed {
     SinkReplayed {
         delivered: (rows - rejected.len()) as u64,
         rejected: rejected.len() as u64,

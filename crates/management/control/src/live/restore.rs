@@ -11,11 +11,11 @@ use schema::{Row, Tables};
 use std::sync::Arc;
 
 /// Rows per import batch.
-const BATCH_ROWS: usize = 1_000;
+const RESTORE_BATCH_ROWS: usize = 1_000;
 /// Maximum diff lines reported.
-const MAX_DIFF_LINES: usize = 1_000;
+const MAX_RESTORE_DIFF_LINES: usize = 1_000;
 /// Peak memory per byte of a backup while it is restored.
-const MEMORY_PER_BYTE: u64 = 4;
+const RESTORE_MEMORY_PER_BACKUP_BYTE: u64 = 4;
 
 /// Reads the whole backup and makes the tables match it.
 ///
@@ -29,9 +29,9 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
     let expect = expect.unwrap_or(view.revision);
     let (reading, handle) = (Arc::clone(&progress), tables.clone());
     let job = move || {
-        let _low = raft_store::LowPriority::begin();
+        let _low = raft_store::LowThreadPriorityGuard::begin();
         let mut reader = BackupReader::with_keys(handle.keys().clone());
-        let (mut size, most) = (0, crate::upload_memory() / MEMORY_PER_BYTE);
+        let (mut size, most) = (0, crate::upload_memory() / RESTORE_MEMORY_PER_BACKUP_BYTE);
         feed(upload, |bytes| {
             reader.feed(bytes);
             size += bytes.len() as u64;
@@ -56,7 +56,7 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
     answer.dry_run = dry_run;
     answer.revision = tables.revision();
     if (dry_run || !change.is_empty()) && answer.revision != expect {
-        return Err(raft_store::Error::Moved { expected: expect, found: answer.revision }.into());
+        return Err(raft_store::TableStoreError::Moved { expected: expect, found: answer.revision }.into());
     }
     if dry_run {
         return Ok(answer);
@@ -89,7 +89,7 @@ fn damaged(file: &str, why: &str) -> Problem {
 fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {
     let mut rows = rows.into_iter();
     std::iter::from_fn(move || {
-        let batch: Vec<Row> = rows.by_ref().take(BATCH_ROWS).collect();
+        let batch: Vec<Row> = rows.by_ref().take(RESTORE_BATCH_ROWS).collect();
         (!batch.is_empty()).then_some(batch)
     })
 }
@@ -102,8 +102,8 @@ fn weighed(now: &Tables, backup: &Backup) -> (schema::Change, api::Imported) {
     let added = change.put.len() - changed;
     // A deleted plan or deck is one line, including its rows.
     let mut changes = change.lines(now);
-    if let Some(more) = changes.len().checked_sub(MAX_DIFF_LINES).filter(|more| *more > 0) {
-        changes.truncate(MAX_DIFF_LINES);
+    if let Some(more) = changes.len().checked_sub(MAX_RESTORE_DIFF_LINES).filter(|more| *more > 0) {
+        changes.truncate(MAX_RESTORE_DIFF_LINES);
         changes.push(format!("… and {more} more"));
     }
     let head = &backup.head;

@@ -4,27 +4,27 @@
 use super::{Control, backup, copies, events, fraud, history, outages, publish, settings, traces};
 use crate::ControlPlane as _;
 use crate::{
-    Admission, EventStorage, HistoryOptions, Machine, NodeSettings, billing::fees, billing::vendors,
-    changes::schedules, invoices, live::balances, mail,
+    EventStorage, HistoryOptions, HostMonitor, NodeAdmissionSettings, NodeStorageSettings, billing::fees,
+    billing::vendors, changes::schedules, invoices, live::balances, mail,
 };
-use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
+use cdr_sinks::{SearchSinkOptions, SinkConfig, Sinks};
 use std::io;
 use std::sync::Arc;
-use supervise::{Service, ServiceGroup, Tree};
+use supervise::{ServiceGroup, ServiceSpec, Tree};
 use switch::Node;
 
-/// The settings of the services that [`switch::Options`] lacks.
+/// The settings of the services that [`switch::NodeOptions`] lacks.
 pub struct ServiceOptions<'c> {
     /// The host's resources and checks.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<HostMonitor>,
     /// The storage of the CDR history.
     pub history: HistoryOptions,
     /// The storage of the event log.
     pub events: EventStorage,
     /// The settings that must agree with those of the other nodes.
-    pub settings: NodeSettings,
+    pub settings: NodeStorageSettings,
     /// Lets new hosts join through this node.
-    pub admission: Option<Admission>,
+    pub admission: Option<NodeAdmissionSettings>,
     /// The storage of recordings.
     pub recording: &'c recordings::Config,
     /// The external destinations of CDRs.
@@ -47,15 +47,15 @@ pub struct Services {
 }
 
 impl Services {
-    /// Starts the call path in `tree`, waits until the node is a member of its cluster, and starts the services. Returns
-    /// `None` if `cancel` completes during that wait.
+    /// Starts the call path in `tree`, waits until the node is a member of its cluster, and starts the services.
+    /// Returns `None` if `cancel` completes during that wait.
     ///
     /// # Errors
     /// As [`Node::start`]; or a store cannot be opened, or the settings of recordings, backups or a sink are invalid.
     /// The errors keep their types, by which the caller decides whether another attempt may succeed.
     pub async fn start_node<E: From<switch::Error> + From<::events::Error> + From<io::Error>>(
         tree: Tree,
-        call_path: switch::Options,
+        call_path: switch::NodeOptions,
         options: ServiceOptions<'_>,
         cancel: impl Future<Output = ()>,
     ) -> Result<Option<(Node, Self)>, E> {
@@ -78,18 +78,18 @@ impl Services {
         let parts = || Arc::clone(&control.parts);
         let mut local = vec![
             recordings,
-            Service::new("gauges", Arc::clone(control), |control| async move { publish(&control).await }),
-            Service::new("schedules", Arc::clone(&control.local), |local| async move {
+            ServiceSpec::new("gauges", Arc::clone(control), |control| async move { publish(&control).await }),
+            ServiceSpec::new("schedules", Arc::clone(&control.local), |local| async move {
                 schedules::run(&local.parts.tables, &local.policy.clock).await;
             }),
-            Service::new("fees", Arc::clone(&control.local), |local| async move {
+            ServiceSpec::new("fees", Arc::clone(&control.local), |local| async move {
                 fees::post(&local.parts.tables, &local.policy.clock).await;
             }),
-            Service::new("opening_balances", parts(), |parts| async move { balances::open(&parts.tables).await }),
-            Service::new("low_balances", Arc::clone(control), |control| async move {
+            ServiceSpec::new("opening_balances", parts(), |parts| async move { balances::open(&parts.tables).await }),
+            ServiceSpec::new("low_balances", Arc::clone(control), |control| async move {
                 balances::warn(&control.parts.tables, &control).await;
             }),
-            Service::new("monthly_close", Arc::clone(control), |control| async move {
+            ServiceSpec::new("monthly_close", Arc::clone(control), |control| async move {
                 invoices::automatic::run(
                     &control.parts.tables,
                     &**control,
@@ -98,21 +98,21 @@ impl Services {
                 )
                 .await;
             }),
-            Service::new("tax_reserves", Arc::clone(control), |control| async move {
+            ServiceSpec::new("tax_reserves", Arc::clone(control), |control| async move {
                 invoices::tax_reserves::run(&control.parts.tables, &**control).await;
             }),
-            Service::new("mail", Arc::clone(control), |control| async move {
+            ServiceSpec::new("mail", Arc::clone(control), |control| async move {
                 let control: &Control = &control;
                 mail::sender::run(&control.parts.tables, &|message| control.voicemail_audio(message)).await;
             }),
-            Service::new("vendor_volumes", Arc::clone(control), |control| async move {
+            ServiceSpec::new("vendor_volumes", Arc::clone(control), |control| async move {
                 let control: &Control = &control;
                 crate::routes::volumes::watch(control, &control.parts.tables).await;
             }),
-            Service::new("essential_calls", Arc::clone(control), |control| async move {
+            ServiceSpec::new("essential_calls", Arc::clone(control), |control| async move {
                 control.essential_calls.watch(&control.parts.tables).await;
             }),
-            Service::new("vendor_credit", parts(), |parts| async move {
+            ServiceSpec::new("vendor_credit", parts(), |parts| async move {
                 vendors::watch(&parts.tables, &parts.trunks.quality.exhausted).await;
             }),
         ];
@@ -143,7 +143,7 @@ impl Services {
 }
 
 /// Opens the CDR sinks, and points searches and reports at the one that `search_sink` names.
-fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> Result<Vec<Service>, String> {
+fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> Result<Vec<ServiceSpec>, String> {
     let (cluster, own) = (Arc::clone(&control.parts.cluster), control.local.name.clone());
     let members = Box::new(move || {
         let cluster = cluster.replicated();
@@ -152,7 +152,7 @@ fn sinks(control: &Control, sinks: &[SinkConfig], search_sink: Option<&str>) -> 
         if names.is_empty() { vec![own.clone()] } else { names }
     });
     let node = control.local.name.clone();
-    let searched = search_sink.map(|sink| StoreOptions { sink: sink.to_owned(), node, members });
+    let searched = search_sink.map(|sink| SearchSinkOptions { sink: sink.to_owned(), node, members });
     let Sinks { services, store } = Sinks::open(&control.parts.cdr, sinks, searched, &control.eraser())?;
     control.local.own_sinks.get_or_init(|| sinks.to_vec());
     if let Some(store) = store {

@@ -2,30 +2,30 @@
 
 use super::Control;
 use super::node_query::{NodeQuery, NodeReply};
-use crate::Sample;
+use crate::MetricSample;
 use crate::storage::policy::STORAGE_CHECKS;
 use cdr_sinks::{SinkConfig, SinkType};
 use schema::{CdrSink, Name, SinkKind, WebhookSecret};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Service, ServiceGroup, until_tick};
+use supervise::{ServiceGroup, ServiceSpec, until_tick};
 use tokio::time::sleep;
 
 /// The interval for noticing a change of the tables or the members.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const STORAGE_SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while a node waits for its tables, so that its first CDR finds the sinks open.
-const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const STARTUP_TABLES_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Every so many ticks, the other nodes are asked even though nothing is known to have changed.
-const REFRESH_TICKS: u64 = 5;
+const PEER_SETTINGS_REFRESH_TICKS: u64 = 5;
 /// How long a stopping node waits for the tables' sinks to deliver their last CDRs.
 const SINK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn services(control: &Arc<Control>) -> [Service; 2] {
-    let sinks = TableSinks { control: Arc::clone(control), applied: None, running: BTreeMap::new() };
+pub(super) fn services(control: &Arc<Control>) -> [ServiceSpec; 2] {
+    let sinks = TableDefinedCdrSinks { control: Arc::clone(control), applied: None, running: BTreeMap::new() };
     [
-        Service::new("settings", Arc::clone(control), |control| async move { exchange_settings(&control).await }),
-        Service::graceful("sinks", SINK_FLUSH_TIMEOUT, sinks, |mut sinks, shutdown| async move {
+        ServiceSpec::new("settings", Arc::clone(control), |control| async move { exchange_settings(&control).await }),
+        ServiceSpec::graceful("sinks", SINK_FLUSH_TIMEOUT, sinks, |mut sinks, shutdown| async move {
             let mut stopped = std::pin::pin!(shutdown.requested());
             loop {
                 let pause = sinks.apply().await;
@@ -47,11 +47,11 @@ impl Control {
         self.local.policy.warnings()
     }
 
-    pub(super) fn storage_samples(&self) -> [Sample; STORAGE_CHECKS.len()] {
+    pub(super) fn storage_samples(&self) -> [MetricSample; STORAGE_CHECKS.len()] {
         let warnings = self.storage_warnings();
         STORAGE_CHECKS.map(|check| {
             let count = warnings.iter().filter(|warning| warning.check == check).count();
-            Sample::new("tandem_storage_warnings", &[("check", check)], count as f64)
+            MetricSample::new("tandem_storage_warnings", &[("check", check)], count as f64)
         })
     }
 }
@@ -74,22 +74,22 @@ async fn exchange_settings(control: &Control) {
         was_doubted = doubt.is_some();
         let saving = Arc::clone(policy);
         supervise::blocking(move || saving.save()).await;
-        if tick.is_multiple_of(REFRESH_TICKS) || !policy.is_current() {
+        if tick.is_multiple_of(PEER_SETTINGS_REFRESH_TICKS) || !policy.is_current() {
             let read = |answer| if let NodeReply::Settings(settings) = answer { Some(settings) } else { None };
             policy.update(control.peers.ask(&NodeQuery::Settings, read).await.replies);
         }
-        sleep(until_tick(CHECK_INTERVAL)).await;
+        sleep(until_tick(STORAGE_SETTINGS_CHECK_INTERVAL)).await;
     }
 }
 
 /// The sinks of the tables, except those that node.toml overrides.
-struct TableSinks {
+struct TableDefinedCdrSinks {
     control: Arc<Control>,
     applied: Option<Vec<Arc<CdrSink>>>,
     running: BTreeMap<Name, (Arc<CdrSink>, ServiceGroup)>,
 }
 
-impl TableSinks {
+impl TableDefinedCdrSinks {
     /// Follows a change of the tables, and returns the pause until the next check.
     async fn apply(&mut self) -> Duration {
         let (parts, local) = (Arc::clone(&self.control.parts), Arc::clone(&self.control.local));
@@ -106,7 +106,11 @@ impl TableSinks {
                 }
             }
         }
-        if view.revision > 0 && parts.cluster.is_settled() { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL }
+        if view.revision > 0 && parts.cluster.is_settled() {
+            STORAGE_SETTINGS_CHECK_INTERVAL
+        } else {
+            STARTUP_TABLES_POLL_INTERVAL
+        }
     }
 
     async fn change_to(&mut self, wanted: &[Arc<CdrSink>]) -> Result<(), cdr_log::Error> {
@@ -124,7 +128,9 @@ impl TableSinks {
         }
         let own = &local.policy.configured.sinks;
         log.remove_sinks(|name| {
-            name != cdr_log::STORE_SINK && !self.running.contains_key(name) && !own.iter().any(|it| it == name)
+            name != cdr_log::EMBEDDED_STORE_SINK_NAME
+                && !self.running.contains_key(name)
+                && !own.iter().any(|it| it == name)
         })
     }
 }

@@ -17,14 +17,14 @@ use test_call::{Agent, Measurements, Script, checks};
 use tokio::time::Instant;
 
 /// The fewest digits of a number to test. Shorter ones may be emergency numbers.
-const MIN_NUMBER_DIGITS: usize = 7;
+const MIN_TEST_CALL_NUMBER_DIGITS: usize = 7;
 /// How long to wait for the end of the call's trace.
-const TRACE_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const TEST_CALL_TRACE_TIMEOUT: Duration = Duration::from_secs(3);
+const TEST_CALL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The least time between two calls, which is within any trunk's `cps`.
-const CALL_SPACING: Duration = Duration::from_secs(1);
+const TEST_CALL_SPACING: Duration = Duration::from_secs(1);
 /// The longest that a call takes beyond its ringing and audio.
-const MAX_CALL_OVERHEAD: Duration = Duration::from_secs(20);
+const MAX_TEST_CALL_OVERHEAD: Duration = Duration::from_secs(20);
 
 /// A validated request.
 struct TestCallPlan {
@@ -64,13 +64,13 @@ impl Control {
         let test = self.read_test(&trunk, &asked)?;
         // A node that takes no calls would pass the INVITE to another, which does not expect it.
         self.ready().map_err(|why| Problem::new(503, why).hint("use another node"))?;
-        let (mut next, longest) = (Instant::now(), test.script.ring + test.script.talk + MAX_CALL_OVERHEAD);
-        let deadline = next + Duration::from_secs(TestCall::TOTAL_SECONDS);
+        let (mut next, longest) = (Instant::now(), test.script.ring + test.script.talk + MAX_TEST_CALL_OVERHEAD);
+        let deadline = next + Duration::from_secs(TestCall::MAX_TOTAL_SECONDS);
         let (mut results, mut shown) = (Vec::new(), None::<TestCallReport>);
         // One at a time, because the trunk or the called party may have a single channel.
         for (index, gateway) in gateways(&test.trunk, asked.gateway.as_deref())? {
             tokio::time::sleep_until(next).await;
-            next = Instant::now() + CALL_SPACING;
+            next = Instant::now() + TEST_CALL_SPACING;
             let (checks, call_id) = if next + longest > deadline {
                 let detail = "no time was left; test this gateway alone";
                 (vec![checks::check("answer", TestVerdict::Unconfirmed, detail)], None)
@@ -151,7 +151,7 @@ impl Control {
         let number = |text: &str, field| {
             let number = E164::dialled(text)
                 .or_else(|| schema::phone::read(text))
-                .filter(|number| number.digits().len() >= MIN_NUMBER_DIGITS);
+                .filter(|number| number.digits().len() >= MIN_TEST_CALL_NUMBER_DIGITS);
             number.ok_or_else(|| not_international(text, field))
         };
         let seconds = |given: Option<u32>, default, field: &str| match given.unwrap_or(default) {
@@ -168,7 +168,7 @@ impl Control {
             called: uri(called),
             caller: caller.map(uri),
             login: None,
-            ring: seconds(asked.ring_seconds, TestCall::RING_SECONDS, "ring_seconds")?,
+            ring: seconds(asked.ring_seconds, TestCall::DEFAULT_RING_SECONDS, "ring_seconds")?,
             talk: seconds(asked.seconds, TestCall::DEFAULT_SECONDS, "seconds")?,
             // The media engine terminates RTCP, so the reports would be our own.
             trusts_rtcp: !trunk.has_media_services(),
@@ -191,13 +191,13 @@ impl Control {
 
     /// The call with its trace, once the trunk's leg has ended too.
     async fn ended_call(&self, id: CallId) -> Option<api::Call> {
-        let deadline = Instant::now() + TRACE_TIMEOUT;
+        let deadline = Instant::now() + TEST_CALL_TRACE_TIMEOUT;
         loop {
             let call = self.call(api::CallQuery { id: id.to_string(), messages: false }).await.ok().flatten();
             if call.as_ref().is_some_and(|call| call.state == "ended") || Instant::now() > deadline {
                 return call;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(TEST_CALL_POLL_INTERVAL).await;
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::changes::decks;
 use crate::invoices::invoice_files::file_name;
 use api::{NoticeQuery, Principal, Problem, RateNotice, SheetFormat};
-use documents::Format;
+use documents::InvoiceFileFormat;
 use futures_util::future::BoxFuture;
 use ledger::BillingRecord;
 use mail_queue::{Content, Message};
@@ -56,15 +56,15 @@ fn voicemail(user: &str, message: &mailboxes::Message, bytes: Vec<u8>) -> Email 
 }
 
 fn invoice(record: Option<&BillingRecord>) -> Result<Email, Box<dyn std::error::Error>> {
-    let _low = raft_store::LowPriority::begin();
+    let _low = raft_store::LowThreadPriorityGuard::begin();
     let invoice = record.map(invoicing::invoice_of).transpose()?.flatten().ok_or("the invoice does not exist")?;
-    let attach = |format: Format| {
+    let attach = |format: InvoiceFileFormat| {
         let (name, media_type) = (file_name(&invoice, format), format.media_type());
         format.render(&invoice).map(|bytes| Attachment { name, media_type, bytes })
     };
-    let mut attachments = vec![attach(Format::Pdf)?];
+    let mut attachments = vec![attach(InvoiceFileFormat::Pdf)?];
     // An invoice never changes, so waiting would not help one that EN 16931 cannot represent.
-    match attach(Format::Xml) {
+    match attach(InvoiceFileFormat::Xml) {
         Ok(xml) => attachments.push(xml),
         Err(error) => tracing::warn!(invoice = &*invoice.number, %error, "mail: sending an invoice without its XML"),
     }

@@ -2,7 +2,7 @@
 
 use super::compose::{self, VoicemailReader};
 use super::mailer;
-use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
+use mail_queue::{Change, ChangeOutcome, Failure, FailureKind, Mail, Message};
 use net::certificates::trust::{CaCertificates, rustls_config};
 use raft_store::Handle;
 use schema::{MailTls, Mailer};
@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which due mail is looked for.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MAIL_QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends mail while this node leads, until it stops.
 pub(crate) async fn run(tables: &Handle, audio: VoicemailReader<'_>) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(MAIL_QUEUE_POLL_INTERVAL).await;
         while let Some(mail) = begin_next(tables).await {
             attempt(tables, audio, &mail).await;
         }
@@ -31,7 +31,7 @@ async fn begin_next(tables: &Handle) -> Option<Mail> {
     let begun = tables.submit(Change::Begin { id: mail.id, now_ms }).await;
     let outcome =
         begun.inspect_err(|error| tracing::debug!(%error, "mail: failed to record an attempt; retrying")).ok()?;
-    (outcome == Outcome::Done(vec![mail.id])).then_some(mail)
+    (outcome == ChangeOutcome::Done(vec![mail.id])).then_some(mail)
 }
 
 async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail) {
@@ -46,7 +46,7 @@ async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail) {
     // Without this record, the message would be sent again.
     while let Err(error) = tables.submit(finish.clone()).await {
         tracing::debug!(%error, "mail: failed to record the result of an attempt; retrying");
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(MAIL_QUEUE_POLL_INTERVAL).await;
     }
 }
 

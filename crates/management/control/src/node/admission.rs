@@ -2,8 +2,8 @@
 //!
 //! A join token is stored as an API token whose role has no scope, so it expires, is listed and is revoked like one.
 
-use crate::logins::{Auditor, random_secret};
-use access::tokens::{ChangeStamp, Token, TokenChange, TokenOutcome};
+use crate::logins::{AuditedLoginEditor, random_secret};
+use access::tokens::{ChangeStamp, Token, TokenChange, TokenChangeOutcome};
 use api::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken, Problem, now, show_time};
 use enrolment::{JoinToken, SigningCa};
 use placement::{Cluster, Liveness};
@@ -14,15 +14,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-const JOIN_ROLE: &str = "join";
+const JOIN_TOKEN_ROLE: &str = "join";
 /// The longest life of a join token: a week.
-const LIFETIME_MAX_MS: u64 = 7 * 86_400_000;
+const MAX_JOIN_TOKEN_LIFETIME_MS: u64 = 7 * 86_400_000;
 /// The timeout for resolving a new host's name and connecting to it.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+const JOINING_HOST_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a node needs to admit others.
 #[derive(Clone, Debug)]
-pub struct Admission {
+pub struct NodeAdmissionSettings {
     /// This node's name.
     pub node: String,
     /// The host and port at which a new host reaches this node's API, which must use HTTPS.
@@ -35,7 +35,7 @@ pub struct Admission {
     pub key_file: Option<PathBuf>,
 }
 
-impl Admission {
+impl NodeAdmissionSettings {
     /// Creates a join token on behalf of the API token `by`.
     ///
     /// # Errors
@@ -47,22 +47,22 @@ impl Admission {
         by: String,
     ) -> Result<CreatedJoinToken, Problem> {
         let lifetime = api::span_ms(request.expires.as_deref().unwrap_or("1h"));
-        let lifetime = lifetime.filter(|ms| (1..=LIFETIME_MAX_MS).contains(ms)).ok_or_else(|| {
+        let lifetime = lifetime.filter(|ms| (1..=MAX_JOIN_TOKEN_LIFETIME_MS).contains(ms)).ok_or_else(|| {
             Problem::new(422, "this is not a lifetime of up to a week").field("expires").hint("write 30m, 12h or 7d")
         })?;
         let ((authority, _), secret, at) = (self.keys().await?, random_secret(), now());
         let hash = access::tokens::hash(secret.as_bytes());
-        let (name, expires) = (format!("{JOIN_ROLE}-{}", &hash[..8]), Wall(at.0 + lifetime));
+        let (name, expires) = (format!("{JOIN_TOKEN_ROLE}-{}", &hash[..8]), Wall(at.0 + lifetime));
         let stored = Token {
             name: name.clone(),
-            role: JOIN_ROLE.to_owned(),
+            role: JOIN_TOKEN_ROLE.to_owned(),
             account: None,
             hash,
             created: ChangeStamp { at, by },
             expires: Some(expires),
             revoked: None,
         };
-        if tables.submit(TokenChange::Create(stored)).await? != TokenOutcome::Done {
+        if tables.submit(TokenChange::Create(stored)).await? != TokenChangeOutcome::Done {
             return Err(Problem::new(409, "the token cannot be stored").hint("revoke tokens that are no longer used"));
         }
         // The host will present it to this node, perhaps at once.
@@ -92,7 +92,7 @@ impl Admission {
         }
         let (authority, secrets_key) = self.keys().await?;
         let action = format!("Gave the cluster's keys to the new node {} at {}", request.name, request.address);
-        Auditor { tables: tables.clone(), by, address: from }.record(&action).await;
+        AuditedLoginEditor { tables: tables.clone(), by, address: from }.record(&action).await;
         let others = cluster.members().values().filter(|member| *member.name != *request.name);
         let members = others.map(|member| member.mesh.to_string()).collect();
         Ok(Enrolment { ca_key: authority.key_pem(), ca: authority.trusted, secrets_key, members })
@@ -100,7 +100,7 @@ impl Admission {
 
     /// A node that the others cannot reach would become a member that never gets the tables.
     async fn check_reachable(&self, address: &str) -> Result<(), Problem> {
-        let why = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        let why = match tokio::time::timeout(JOINING_HOST_CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "timed out".to_owned(),
@@ -124,7 +124,7 @@ impl Admission {
 
 fn token_name(tables: &Handle, secret: &str) -> Result<String, Problem> {
     let tokens = tables.tokens();
-    let state = match tokens.find(secret.as_bytes()).filter(|token| token.role == JOIN_ROLE) {
+    let state = match tokens.find(secret.as_bytes()).filter(|token| token.role == JOIN_TOKEN_ROLE) {
         Some(token) if token.is_active(now()) => return Ok(token.name.clone()),
         Some(token) if token.revoked.is_some() => "was revoked",
         Some(_) => "has expired",

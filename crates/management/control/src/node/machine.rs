@@ -1,6 +1,6 @@
 //! The state of the host, as metrics and as findings: free disk space and certificate expiry.
 
-use crate::Sample;
+use crate::MetricSample;
 use api::Finding;
 use api::Severity::{Critical, Warning};
 use parking_lot::Mutex;
@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use x509_parser::pem::Pem;
 
 /// The percentages of free space or inodes below which a finding is critical, and a warning.
-const DISK_PERCENT: [u64; 2] = [5, 10];
+const FREE_DISK_THRESHOLDS_PERCENT: [u64; 2] = [5, 10];
 /// The same in days until a certificate expires, as in the alert rules.
-const CERTIFICATE_DAYS: [u64; 2] = [3, 21];
+const CERTIFICATE_EXPIRY_THRESHOLDS_DAYS: [u64; 2] = [3, 21];
 
 /// What a node finds by itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -27,14 +27,14 @@ pub struct Diagnosis {
 proto::convert!(Diagnosis, DiagnoseReply);
 
 /// The source of disk and certificate metrics.
-pub struct Machine {
+pub struct HostMonitor {
     data_dir: PathBuf,
     /// Each file with its earliest certificate expiry.
     certificates: Mutex<Vec<(PathBuf, i64)>>,
     checks: Box<dyn Fn() -> Diagnosis + Send + Sync>,
 }
 
-impl Machine {
+impl HostMonitor {
     /// Creates the source with no certificates recorded.
     pub fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned(), certificates: Mutex::default(), checks: Box::new(Diagnosis::default) }
@@ -56,12 +56,14 @@ impl Machine {
                 let Some(percent) = free.saturating_mul(100).checked_div(all) else { continue };
                 let what = format!("the disk of {} has {percent} % of its {unit} left", self.data_dir.display());
                 let fix = "collect the files in `data_dir/cdr`, shorten the retention, or enlarge the disk";
-                diagnosis.findings.extend(below(percent, DISK_PERCENT).map(|it| it.finding("disk", what, fix)));
+                diagnosis
+                    .findings
+                    .extend(below(percent, FREE_DISK_THRESHOLDS_PERCENT).map(|it| it.finding("disk", what, fix)));
             }
         }
         for (file, ends) in self.certificates.lock().iter() {
             let ends = Wall(u64::try_from(*ends).unwrap_or(0) * 1000);
-            let severity = below(ends.0.saturating_sub(now.0) / 86_400_000, CERTIFICATE_DAYS);
+            let severity = below(ends.0.saturating_sub(now.0) / 86_400_000, CERTIFICATE_EXPIRY_THRESHOLDS_DAYS);
             diagnosis.findings.extend(severity.map(|severity| {
                 let what = format!("the certificate {} is valid only until {}", file.display(), api::show_time(ends));
                 severity.finding("certificates", what, "replace the file; the node loads it without a restart")
@@ -81,7 +83,7 @@ impl Machine {
     }
 
     /// The current samples. Disk metrics are omitted if they cannot be read.
-    pub fn samples(&self) -> Vec<Sample> {
+    pub fn samples(&self) -> Vec<MetricSample> {
         let mut all = Vec::new();
         let path = self.data_dir.to_string_lossy();
         if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
@@ -89,12 +91,12 @@ impl Machine {
             let (free, kept) = (disk.f_bavail, disk.f_bfree.saturating_sub(disk.f_bavail));
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize) as f64;
             let labels = [("path", &*path)];
-            all.push(Sample::new("tandem_disk_free_bytes", &labels, bytes(free)));
-            all.push(Sample::new("tandem_disk_size_bytes", &labels, bytes(disk.f_blocks.saturating_sub(kept))));
+            all.push(MetricSample::new("tandem_disk_free_bytes", &labels, bytes(free)));
+            all.push(MetricSample::new("tandem_disk_size_bytes", &labels, bytes(disk.f_blocks.saturating_sub(kept))));
         }
         all.extend(self.certificates.lock().iter().map(|(file, ends)| {
             let labels = [("file", &*file.to_string_lossy())];
-            Sample::new("tandem_certificate_expiry_timestamp_seconds", &labels, *ends as f64)
+            MetricSample::new("tandem_certificate_expiry_timestamp_seconds", &labels, *ends as f64)
         }));
         all
     }
@@ -127,14 +129,14 @@ mod tests {
         let file = dir.path().join("ca.pem");
         // Two CA files, of which the cluster's expires first.
         std::fs::write(&file, certificate(2035) + &certificate(2031)).expect("written");
-        let machine = Machine::new(dir.path());
+        let machine = HostMonitor::new(dir.path());
         machine.has_read(&[file.clone(), dir.path().join("missing.pem")]);
         let samples = machine.samples();
         let (path, file) = (dir.path().to_string_lossy(), file.to_string_lossy());
         assert_eq!(samples.len(), 3, "{samples:?}");
         let text = format!("{samples:?}");
         assert!(text.contains(&*path) && text.contains(&*file), "{text}");
-        let end = Sample::new("tandem_certificate_expiry_timestamp_seconds", &[("file", &file)], 1_924_992_000.0);
+        let end = MetricSample::new("tandem_certificate_expiry_timestamp_seconds", &[("file", &file)], 1_924_992_000.0);
         assert_eq!(samples[2], end);
         let severity = |days_left: u64| {
             let findings = machine.diagnose(Wall((1_924_992_000 - days_left * 86_400) * 1000)).findings;

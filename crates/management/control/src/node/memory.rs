@@ -4,13 +4,14 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 /// Uploads up to this size are accepted however tight memory is.
-const MIN_BYTES: u64 = 32 << 20;
+const ALWAYS_ACCEPTED_UPLOAD_BYTES: u64 = 32 << 20;
 
 /// The bytes that one upload may use: 40 % of the available memory, because two uploads can run at once. Available
 /// memory is the least that the machine, the cgroup and `ulimit -v` allow.
 #[must_use]
 pub fn upload_memory() -> u64 {
-    spare(|path| read_to_string(path).unwrap_or_default()).map_or(u64::MAX, |bytes| (bytes / 5 * 2).max(MIN_BYTES))
+    spare(|path| read_to_string(path).unwrap_or_default())
+        .map_or(u64::MAX, |bytes| (bytes / 5 * 2).max(ALWAYS_ACCEPTED_UPLOAD_BYTES))
 }
 
 /// The address space of this process, in bytes.

@@ -5,24 +5,25 @@ use schema::resource::{Audience, EditError};
 use schema::{Row, RowKey, Tables};
 use std::sync::LazyLock;
 use std::time::Duration;
-use supervise::Slots;
+use supervise::AccountConcurrencyLimiter;
 
 pub use prompts::MAX_FILE_BYTES;
 
 /// The largest file that a customer may upload, in bytes.
-pub const MAX_CUSTOMER_BYTES: usize = 16 << 20;
+pub const MAX_CUSTOMER_ANNOUNCEMENT_BYTES: usize = 16 << 20;
 /// How long an upload may take, including the wait for the decoder.
-pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
+pub const ANNOUNCEMENT_UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One decoder at a time for the provider, and one for all customers.
-static DECODER_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(1, 1, 1));
+static AUDIO_DECODER_SLOTS: LazyLock<AccountConcurrencyLimiter> =
+    LazyLock::new(|| AccountConcurrencyLimiter::new(1, 1, 1));
 
 /// Converts an audio file to the value of the column `audio`. `customer` is the account of the sender, if it has one.
 ///
 /// # Errors
 /// 422 if the file cannot be used, and 503 if the decoder cannot be started.
 pub async fn convert(file: impl AsRef<[u8]> + Send + 'static, customer: Option<&str>) -> Result<String, Problem> {
-    let slot = DECODER_SLOTS.acquire(customer).await;
+    let slot = AUDIO_DECODER_SLOTS.acquire(customer).await;
     let job = move || {
         let _slot = slot;
         audio_file::decode(file.as_ref()).map(|sound| schema::audio_text(&sound))

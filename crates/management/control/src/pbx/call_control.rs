@@ -1,7 +1,7 @@
 //! Call control for the API and the portal: who may ask for what, and whether a request is valid. What depends on the
 //! parties is checked by the call itself. The caller checks the scope `calls`.
 
-use crate::logins::Auditor;
+use crate::logins::AuditedLoginEditor;
 use crate::{ControlPlane, permissions::visibility};
 use api::{CallActionKind as Kind, CallActions, CallParty, NewCall, NewCallAction};
 use api::{Principal, Problem, Scope};
@@ -10,7 +10,7 @@ use routing::View;
 use schema::{CustomerRight, Destination};
 
 /// The longest number or name, in bytes.
-const MAX_TARGET_BYTES: usize = 128;
+const MAX_CALL_TARGET_BYTES: usize = 128;
 
 /// Places a call.
 ///
@@ -19,15 +19,15 @@ const MAX_TARGET_BYTES: usize = 128;
 pub async fn place(
     plane: &dyn ControlPlane,
     view: &View,
-    (by, auditor): (&Principal, Auditor),
+    (by, auditor): (&Principal, AuditedLoginEditor),
     call: &NewCall,
 ) -> Result<CallActions, Problem> {
     visibility::require(view, by, CustomerRight::CallControl)?;
     let (source, is_user) = source(view, by, &call.from)?;
-    if call.actions.len() > call::MAX_ACTIONS {
+    if call.actions.len() > call::MAX_QUEUED_API_ACTIONS {
         return Err(invalid(
             "actions",
-            format!("there are more than {} actions", call::MAX_ACTIONS),
+            format!("there are more than {} actions", call::MAX_QUEUED_API_ACTIONS),
             "add the others later",
         ));
     }
@@ -52,7 +52,7 @@ pub async fn place(
 pub async fn act(
     plane: &dyn ControlPlane,
     view: &View,
-    (by, auditor): (&Principal, Auditor),
+    (by, auditor): (&Principal, AuditedLoginEditor),
     id: &str,
     asked: &NewCallAction,
 ) -> Result<CallActions, Problem> {
@@ -96,7 +96,7 @@ async fn exchange(
 }
 
 /// Records who asks to hear a call, because its parties are not notified.
-async fn audit(auditor: Auditor, actions: &[NewCallAction]) {
+async fn audit(auditor: AuditedLoginEditor, actions: &[NewCallAction]) {
     let calls = Vec::from_iter(actions.iter().filter_map(|action| action.call.as_deref())).join(", ");
     if !calls.is_empty() {
         crate::pbx::recordings::audit(auditor, format!("Asked to join or listen to call {calls}")).await;
@@ -135,7 +135,7 @@ fn require_dialled(to: &str) -> Result<(), Problem> {
 fn target(field: &str, text: &str) -> Result<String, Problem> {
     let target = text.replace(' ', "");
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "+*#-_.:@()".contains(sign);
-    if !(1..=MAX_TARGET_BYTES).contains(&target.len())
+    if !(1..=MAX_CALL_TARGET_BYTES).contains(&target.len())
         || !target.chars().all(is_allowed)
         || target.ends_with(':')
         || target.matches(':').count() > 1
@@ -176,7 +176,7 @@ async fn checked(
     if let Some(name) = &asked.announcement {
         let owner = view.tables().announcements().get(name.as_str()).and_then(|row| row.account.as_deref());
         // A name with a colon would be one of the phrases that the switch composes for itself.
-        let is_name = name.len() <= MAX_TARGET_BYTES && !name.contains(':');
+        let is_name = name.len() <= MAX_CALL_TARGET_BYTES && !name.contains(':');
         if !is_name || view.tables().sound(name).is_none() || (owner.is_some() && !by.sees(owner)) {
             return Err(invalid("announcement", format!("there is no announcement `{name}`"), "upload it first"));
         }

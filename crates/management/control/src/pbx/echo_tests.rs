@@ -2,18 +2,18 @@
 
 use crate::{ControlPlane, cdr_search};
 use api::{EchoTest, EchoTests, Principal, Problem, TestVerdict, show_time};
-use cdr::{Cdr, Column, Filter, Outcome, Search};
+use cdr::{Cdr, Column, Filter, OutcomeFilter, Search};
 use primitives::clock::Wall;
 use routing::View;
 use schema::Trunk;
 use test_call::checks::{self, check};
 
 /// The number of reports, and how far they go back.
-const MAX_REPORTS: usize = 20;
-const PERIOD_MS: u64 = 7 * 86_400_000;
+const MAX_ECHO_TEST_REPORTS: usize = 20;
+const ECHO_TEST_LOOKBACK_MS: u64 = 7 * 86_400_000;
 /// A call proves little with fewer packets than this, or with less than one per the longest usual packet time.
-const MIN_PACKETS: u64 = 100;
-const MAX_PTIME_MS: u64 = 60;
+const MIN_ECHO_TEST_PACKETS: u64 = 100;
+const MAX_ECHO_TEST_PTIME_MS: u64 = 60;
 
 /// The latest reports of `account`. Blocks.
 ///
@@ -30,18 +30,18 @@ pub fn latest(
     }
     let store = control.cdr_store().ok_or_else(cdr_search::switched_off)?;
     let filter = Filter {
-        since: Some(Wall(api::now().0.saturating_sub(PERIOD_MS))),
+        since: Some(Wall(api::now().0.saturating_sub(ECHO_TEST_LOOKBACK_MS))),
         account: Some(account.to_owned()),
         egress_trunk: Some(Trunk::ECHO_NAME.to_owned()),
-        outcome: Some(Outcome::Answered),
+        outcome: Some(OutcomeFilter::Answered),
         ..Filter::default()
     };
-    let (mut search, mut tests) = (Search { filter, limit: MAX_REPORTS, ..Search::default() }, Vec::new());
+    let (mut search, mut tests) = (Search { filter, limit: MAX_ECHO_TEST_REPORTS, ..Search::default() }, Vec::new());
     loop {
         let page = store.search(&search).map_err(cdr_search::problem)?;
         let own = page.rows.iter().filter(|row| row.get(Column::IngressAccount) == account);
         tests.extend(own.map(|row| report(view, row)));
-        (search.after, search.limit) = (page.next, MAX_REPORTS.saturating_sub(tests.len()));
+        (search.after, search.limit) = (page.next, MAX_ECHO_TEST_REPORTS.saturating_sub(tests.len()));
         if search.after.is_none() || search.limit == 0 {
             return Ok(EchoTests { number: Trunk::ECHO_NUMBER.to_owned(), tests });
         }
@@ -58,7 +58,7 @@ fn caller_id(view: &View, row: &Cdr) -> String {
 
 fn report(view: &View, row: &Cdr) -> EchoTest {
     let leg = row.audio_legs().map(|legs| legs.caller);
-    let enough = MIN_PACKETS.max(row.integer(Column::DurationMs).unwrap_or(0) / MAX_PTIME_MS);
+    let enough = MIN_ECHO_TEST_PACKETS.max(row.integer(Column::DurationMs).unwrap_or(0) / MAX_ECHO_TEST_PTIME_MS);
     let (verdict, detail) = match &leg {
         None => (TestVerdict::Unconfirmed, "the call has no measurements".to_owned()),
         Some(leg) if leg.packets == 0 => (TestVerdict::Failed, "no RTP arrived; check the firewall".to_owned()),

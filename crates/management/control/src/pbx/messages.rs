@@ -2,13 +2,13 @@
 
 use crate::ControlPlane;
 use api::{AccountPresence, NewTextMessage, Principal, Problem, TextMessage, TextMessages, UserPresence};
-use messaging::{Change, MwiSummary, Outcome, Presence, Text};
+use messaging::{Change, ChangeOutcome, MwiSummary, Presence, Text};
 use raft_store::Handle;
 use schema::User;
 use std::sync::Arc;
 
 /// The most characters of a text from the API.
-const MAX_CHARACTERS: usize = 1_000;
+const MAX_TEXT_MESSAGE_CHARS: usize = 1_000;
 
 /// An account's users by name. Another customer's account gets the same answer as one that does not exist.
 fn users(tables: &Handle, principal: &Principal, account: &str) -> Result<Vec<Arc<User>>, Problem> {
@@ -79,8 +79,10 @@ pub async fn send(
         users.iter().find(|user| *user.name == *name).ok_or_else(unknown)
     };
     let (from, to) = (find("from", &new.from)?, find("to", &new.to)?);
-    if new.text.trim().is_empty() || new.text.chars().count() > MAX_CHARACTERS {
-        return Err(Problem::new(422, format!("a text must have 1 to {MAX_CHARACTERS} characters")).field("text"));
+    if new.text.trim().is_empty() || new.text.chars().count() > MAX_TEXT_MESSAGE_CHARS {
+        return Err(
+            Problem::new(422, format!("a text must have 1 to {MAX_TEXT_MESSAGE_CHARS} characters")).field("text")
+        );
     }
     if tables.view().is_suspended(to.account.as_ref()) {
         return Err(Problem::new(409, format!("account {account} is suspended")));
@@ -98,7 +100,7 @@ pub async fn send(
         body: new.text.into_bytes(),
     };
     let stored = listed(&text);
-    if tables.submit(Change::Store(Box::new(text))).await? != Outcome::Done {
+    if tables.submit(Change::Store(Box::new(text))).await? != ChangeOutcome::Done {
         let hint = "delete waiting texts, or register a phone that receives them";
         return Err(Problem::new(409, format!("no more texts can be stored for {}", new.to)).hint(hint));
     }
@@ -123,7 +125,7 @@ pub(crate) async fn erase(tables: &Handle, number: &str) -> Result<(), Problem> 
     let (view, digits) = (tables.view(), cdr::digits_to_erase(number).map_err(crate::cdr_search::problem)?);
     let has_number = |text: &&Text| {
         // A text has its numbers in its recipient's format.
-        let notation = view.user(&text.user).map(|user| view.notation(routing::Origin::User(user)));
+        let notation = view.user(&text.user).map(|user| view.notation(routing::CallOrigin::User(user)));
         [&text.from, &text.to].into_iter().any(|written| {
             let normalised = notation.as_ref().and_then(|notation| trunk::translate::shown(written, notation));
             normalised.iter().chain([written]).any(|form| form.ends_with(digits.as_str()))

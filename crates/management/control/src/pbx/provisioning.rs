@@ -12,17 +12,17 @@ use access::tokens::hash;
 use api::{Problem, Resynced, SetupLink, SetupLinks};
 use primitives::secret::Ha1;
 use raft_store::{Authorship, EditRequest, Handle};
-use schema::resource::{Audience, Edit, EditAction, EditError, Edits};
+use schema::resource::{Audience, EditAction, EditError, RowEdit, RowEdits};
 use schema::{CustomerRight, Placeholder, Row, RowKey, Tables, Template, Trunk, User};
 use serde_json::json;
-use servers::Servers;
+use servers::PhoneRegistrationServers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The route of the files. Phones add query parameters, which routes below `/api` would reject.
 pub const PROVISION_PATH: &str = "/provision/{user}/{secret}/{template}";
 
-const BUILT_IN_TEMPLATES: [(&str, &str); 3] = [
+const BUILT_IN_PROVISIONING_TEMPLATES: [(&str, &str); 3] = [
     ("linphone.xml", include_str!("provisioning/linphone.xml")),
     ("yealink.cfg", include_str!("provisioning/yealink.cfg")),
     ("settings.json", include_str!("provisioning/settings.json")),
@@ -30,7 +30,10 @@ const BUILT_IN_TEMPLATES: [(&str, &str); 3] = [
 
 /// The content of each template, by its name.
 fn templates(tables: &Tables) -> BTreeMap<&str, &str> {
-    BUILT_IN_TEMPLATES.into_iter().chain(tables.templates().values().map(|row| (&*row.name, &*row.content))).collect()
+    BUILT_IN_PROVISIONING_TEMPLATES
+        .into_iter()
+        .chain(tables.templates().values().map(|row| (&*row.name, &*row.content)))
+        .collect()
 }
 
 fn password_of(secret: &str) -> String {
@@ -63,8 +66,11 @@ async fn edit(
 ) -> Result<(), Problem> {
     let key = RowKey::User(name.into());
     let if_match = patch.get("device").and_then(|_| tables.show(&key, &audience)).map(|shown| shown.etag);
-    let edits =
-        Edits { edits: vec![Edit { action: EditAction::Patch(key, patch), if_match }], audience, ..Edits::default() };
+    let edits = RowEdits {
+        edits: vec![RowEdit { action: EditAction::Patch(key, patch), if_match }],
+        audience,
+        ..RowEdits::default()
+    };
     handle.edit(EditRequest { edits, dry_run: false, by }, None).await?;
     Ok(())
 }
@@ -113,7 +119,7 @@ pub async fn create_links(
         url: format!("{origin}{}", path.replace("{template}", template)),
     };
     let exposed = (!origin.starts_with("https://")).then_some("the links use HTTP, which exposes the password");
-    let slow = Servers::of(view.tables(), plane).weaknesses().filter(|_| is_provider);
+    let slow = PhoneRegistrationServers::of(view.tables(), plane).weaknesses().filter(|_| is_provider);
     let warnings = exposed.into_iter().chain(slow).map(str::to_owned).collect();
     Ok(SetupLinks { password, links: templates(view.tables()).into_keys().map(link).collect(), warnings })
 }
@@ -144,7 +150,7 @@ pub fn file(
         let hint = format!("end the link in one of {}", Vec::from_iter(templates.keys().copied()).join(", "));
         Problem::new(404, "there is no such template").hint(hint)
     })?;
-    let servers = Servers::of(tables, plane);
+    let servers = PhoneRegistrationServers::of(tables, plane);
     let text = Template::fill(content, |placeholder| value(placeholder, user, &password, &servers));
     let text = text.map_err(|line| Problem::new(500, format!("line {line} of the template is invalid")))?;
     let media_type = match template.rsplit('.').next() {
@@ -156,7 +162,7 @@ pub fn file(
 }
 
 /// All values are validated names, hosts, numbers or keywords, so no file format needs them escaped.
-fn value(placeholder: Placeholder, user: &User, password: &str, servers: &Servers) -> String {
+fn value(placeholder: Placeholder, user: &User, password: &str, servers: &PhoneRegistrationServers) -> String {
     match placeholder {
         Placeholder::User => user.login().into(),
         Placeholder::Password => password.into(),

@@ -4,18 +4,18 @@ pub use proto::RoomAction;
 
 use crate::{ControlPlane, cdr_search, permissions::visibility};
 use api::{Participant, Principal, Problem, QueueAgent, QueueCaller, QueueStatistics, QueueStatus, RoomStatus};
-use call::record::{AGENT_ANSWERED, QUEUE_FULL, QUEUE_TIMEOUT};
-use cdr::{Column, Filter, Outcome};
+use call::record::{CDR_REASON_AGENT_ANSWERED, CDR_REASON_QUEUE_FULL, CDR_REASON_QUEUE_TIMEOUT};
+use cdr::{Column, Filter, OutcomeFilter};
 use primitives::clock::Wall;
 use proto::{VisitQuery, VisitReport, VisitStatus};
 use routing::View;
 use schema::{CustomerRight, Kind, RowKey};
 use std::time::Duration;
 
-const PERIOD_MS: u64 = 86_400_000;
+const QUEUE_STATISTICS_WINDOW_MS: u64 = 86_400_000;
 /// How often, and how many times, an action on a participant is repeated until its call confirms it.
-const CONFIRM_PAUSE: Duration = Duration::from_millis(100);
-const CONFIRM_TRIES: u32 = 30;
+const PARTICIPANT_ACTION_RETRY_DELAY: Duration = Duration::from_millis(100);
+const MAX_PARTICIPANT_ACTION_ATTEMPTS: u32 = 30;
 
 /// The destination of a row that the principal may see. Another account's is like one that does not exist.
 fn venue(view: &View, by: &Principal, kind: Kind, name: &str) -> Result<String, Problem> {
@@ -82,13 +82,13 @@ pub async fn moderate(
 ) -> Result<(), Problem> {
     let query = VisitQuery { venue: venue(view, by, Kind::Room, name)?, call: call.to_owned(), action: action.into() };
     let removes = action == RoomAction::Remove;
-    for tries in 0..CONFIRM_TRIES {
+    for tries in 0..MAX_PARTICIPANT_ACTION_ATTEMPTS {
         let status = ask(plane, query.clone()).await?;
         match status.visits.iter().find(|visit| visit.call == call) {
             None if removes && tries > 0 => return Ok(()),
             None => return Err(Problem::new(404, format!("call `{call}` is not in room {name}"))),
             Some(visit) if !removes && visit.is_muted == (action == RoomAction::Mute) => return Ok(()),
-            Some(_) => tokio::time::sleep(CONFIRM_PAUSE).await,
+            Some(_) => tokio::time::sleep(PARTICIPANT_ACTION_RETRY_DELAY).await,
         }
     }
     Err(Problem::new(503, "the participant's node has not confirmed the change").hint("repeat the request"))
@@ -105,19 +105,21 @@ pub fn statistics(
     name: &str,
 ) -> Result<QueueStatistics, Problem> {
     let filter = Filter {
-        since: Some(Wall(api::now().0.saturating_sub(PERIOD_MS))),
+        since: Some(Wall(api::now().0.saturating_sub(QUEUE_STATISTICS_WINDOW_MS))),
         egress_trunk: Some(venue(view, by, Kind::Queue, name)?),
         // The name may have been another account's.
         account: by.account.clone(),
-        outcome: Some(Outcome::Answered),
+        outcome: Some(OutcomeFilter::Answered),
         ..Filter::default()
     };
     let (store, mut statistics) = (plane.cdr_store().ok_or_else(cdr_search::switched_off)?, QueueStatistics::default());
     let scanned = cdr::scan(&*store, filter, |row| {
         let waits = match row.get(Column::Reason) {
             _ if row.is_charge_only() || row.is_correction() => return Ok(()),
-            AGENT_ANSWERED => &mut statistics.answered,
-            QUEUE_FULL | QUEUE_TIMEOUT | "transferred" | "onward leg failed" => &mut statistics.overflowed,
+            CDR_REASON_AGENT_ANSWERED => &mut statistics.answered,
+            CDR_REASON_QUEUE_FULL | CDR_REASON_QUEUE_TIMEOUT | "transferred" | "onward leg failed" => {
+                &mut statistics.overflowed
+            }
             _ => &mut statistics.abandoned,
         };
         let wait_ms = row.integer(Column::DurationMs).unwrap_or(0);

@@ -1,6 +1,6 @@
 //! Access to call recordings for the API and the console: who may listen, the audit log and the download.
 
-use crate::logins::Auditor;
+use crate::logins::AuditedLoginEditor;
 use crate::{ControlPlane, Recording};
 use ::recordings::GapReason;
 use api::{Principal, Problem};
@@ -12,18 +12,18 @@ use routing::View;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
-use switch::PauseOutcome;
+use switch::RecordingPauseOutcome;
 use tokio::time::{Instant, timeout};
 
 /// The media type of a recording.
 pub const WAV_MEDIA_TYPE: &str = "audio/wav";
 /// A player requests a recording in many ranges, which are one entry of the audit log within this time.
-const AUDIT_DEDUP_WINDOW: Duration = Duration::from_secs(600);
+const DOWNLOAD_AUDIT_DEDUP_WINDOW: Duration = Duration::from_secs(600);
 /// How long a request waits for its entry in the audit log, which takes longer only without a quorum.
-const AUDIT_WAIT: Duration = Duration::from_secs(1);
+const AUDIT_LOG_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The recent downloads from this node, by client, address and call.
-static RECENT_DOWNLOADS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+static RECENT_RECORDING_DOWNLOADS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 
 /// Finds the recording of a call. The caller checks the scope.
 ///
@@ -48,7 +48,7 @@ pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &
 /// 404 if there is no such call, 409 if it is not being recorded, and 503 if the change is not replicated.
 pub async fn pause(
     plane: &dyn ControlPlane,
-    (by, auditor): (&Principal, Auditor),
+    (by, auditor): (&Principal, AuditedLoginEditor),
     call: &str,
     is_paused: bool,
 ) -> Result<(), Problem> {
@@ -57,25 +57,25 @@ pub async fn pause(
             let what = format!("there is no live call `{call}`");
             return Err(Problem::new(404, what).hint("`tandem calls` lists the live calls"));
         }
-        Some(PauseOutcome::NotRecorded) => {
+        Some(RecordingPauseOutcome::NotRecorded) => {
             let what = format!("call `{call}` is not being recorded");
             return Err(
                 Problem::new(409, what).hint("recording starts when a call with `record` or `siprec` is answered")
             );
         }
-        Some(PauseOutcome::NotReplicated) => {
+        Some(RecordingPauseOutcome::NotReplicated) => {
             Err(Problem::new(503, "the change is not replicated, so a takeover could undo it")
                 .hint("repeat the request"))
         }
-        Some(PauseOutcome::Done) => Ok(()),
+        Some(RecordingPauseOutcome::Done) => Ok(()),
     };
     audit(auditor, format!("{} the recording of call {call}", if is_paused { "Paused" } else { "Resumed" })).await;
     result
 }
 
-pub(crate) async fn audit(auditor: Auditor, action: String) {
+pub(crate) async fn audit(auditor: AuditedLoginEditor, action: String) {
     // The task continues after the timeout, and if the client disconnects.
-    let _ = timeout(AUDIT_WAIT, supervise::spawn(async move { auditor.record(&action).await })).await;
+    let _ = timeout(AUDIT_LOG_WRITE_TIMEOUT, supervise::spawn(async move { auditor.record(&action).await })).await;
 }
 
 impl Recording {
@@ -102,7 +102,12 @@ impl Recording {
     }
 
     /// Records the access in the audit log, and responds with the WAV file or the requested range of it.
-    pub async fn download(self, auditor: Auditor, request: &HeaderMap, media_type: &'static str) -> Response {
+    pub async fn download(
+        self,
+        auditor: AuditedLoginEditor,
+        request: &HeaderMap,
+        media_type: &'static str,
+    ) -> Response {
         let Self { call, timeline, fetch, .. } = self;
         let size = timeline.wav_bytes();
         let file = AudioFile { what: format!("the recording of call {call}"), name: call, size, media_type };
@@ -123,7 +128,7 @@ pub(crate) struct AudioFile {
 impl AudioFile {
     pub(crate) async fn send(
         self,
-        auditor: Auditor,
+        auditor: AuditedLoginEditor,
         request: &HeaderMap,
         body: impl FnOnce(Range<u64>) -> Body,
     ) -> Response {
@@ -152,8 +157,8 @@ impl AudioFile {
 }
 
 fn is_new_access(key: String) -> bool {
-    let (now, mut audited) = (Instant::now(), RECENT_DOWNLOADS.lock());
-    audited.retain(|_, at| now - *at < AUDIT_DEDUP_WINDOW);
+    let (now, mut audited) = (Instant::now(), RECENT_RECORDING_DOWNLOADS.lock());
+    audited.retain(|_, at| now - *at < DOWNLOAD_AUDIT_DEDUP_WINDOW);
     let is_new = !audited.contains_key(&key);
     audited.entry(key).or_insert(now);
     is_new

@@ -1,7 +1,7 @@
 //! Access to mailboxes for the API and the console. The callers check the principal's scope.
 
 use crate::ControlPlane;
-use crate::logins::Auditor;
+use crate::logins::AuditedLoginEditor;
 use crate::pbx::recordings::{AudioFile, audit};
 use api::{Principal, Problem, VoiceMessage};
 use axum::body::Body;
@@ -56,7 +56,7 @@ impl<'t> Mailbox<'t> {
         &self,
         plane: &dyn ControlPlane,
         id: &str,
-        auditor: Auditor,
+        auditor: AuditedLoginEditor,
         request: &HeaderMap,
         media_type: &'static str,
     ) -> Result<Response, Problem> {
@@ -79,7 +79,7 @@ impl<'t> Mailbox<'t> {
     ///
     /// # Errors
     /// 503 without a quorum.
-    pub async fn delete(&self, id: &str, auditor: Auditor) -> Result<(), Problem> {
+    pub async fn delete(&self, id: &str, auditor: AuditedLoginEditor) -> Result<(), Problem> {
         let operation = Operation::Delete(vec![self.find(id)?.id.clone()]);
         self.tables.change_mailbox(&self.user, self.state.since, operation).await?;
         audit(auditor, format!("Deleted the voicemail {id} of {}", self.user)).await;

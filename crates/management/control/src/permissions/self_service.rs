@@ -6,7 +6,7 @@
 //!
 //! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
 
-use crate::logins::{Auditor, check_name, portal_url, ticket, with_portal_url};
+use crate::logins::{AuditedLoginEditor, check_name, portal_url, ticket, with_portal_url};
 use crate::{mail, permissions::visibility};
 use access::logins::{Login, LoginOperation};
 use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
@@ -15,7 +15,7 @@ use schema::{CustomerRight, Tables};
 use std::time::Duration;
 
 /// The number of an account's logins from which its customer may add no more.
-const COLLEAGUES_MAX: usize = 50;
+const MAX_SELF_SERVICE_LOGINS: usize = 50;
 /// The most invitations that are mailed for an account per UTC day, so that the portal is no tool for spam.
 const INVITATIONS_PER_DAY: usize = 50;
 /// Separates the address from the account in the name of a mailed invitation. No other login's name has it.
@@ -38,9 +38,9 @@ pub fn mail_origin(tables: &Handle, portal: Option<&str>) -> Option<String> {
 /// Creates a login. A customer can only invite a colleague, whose link is mailed instead of returned if possible.
 ///
 /// # Errors
-/// As [`Auditor::create`]. For a customer also 403 without the right or beyond its limits.
+/// As [`AuditedLoginEditor::create`]. For a customer also 403 without the right or beyond its limits.
 pub async fn invite(
-    auditor: &Auditor,
+    auditor: &AuditedLoginEditor,
     by: &Principal,
     login: NewLogin,
     portal: Option<&str>,
@@ -80,7 +80,7 @@ pub async fn invite(
     Ok(Invitation { path: String::new(), ..invitation })
 }
 
-async fn add_colleague(auditor: &Auditor, account: &str, name: String) -> Result<Invitation, Problem> {
+async fn add_colleague(auditor: &AuditedLoginEditor, account: &str, name: String) -> Result<Invitation, Problem> {
     let (action, role) = (format!("Invited {} to {account}", sign_in_name(&name)), Role::Customer.as_str().to_owned());
     let operation = |invitation| LoginOperation::Create { role, account: Some(account.to_owned()), invitation };
     let created = auditor.invite(name, &action, operation).await;
@@ -102,7 +102,7 @@ pub fn sign_in_name(login: &str) -> &str {
 ///
 /// # Errors
 /// 409 if the address has another login, or the cluster has no quorum.
-pub async fn claim(auditor: &Auditor, invited: Login) -> Result<Login, Problem> {
+pub async fn claim(auditor: &AuditedLoginEditor, invited: Login) -> Result<Login, Problem> {
     let address = sign_in_name(&invited.name);
     let Some(invitation) = invited.invitation.clone().filter(|_| address != invited.name) else { return Ok(invited) };
     let operation = LoginOperation::Create { role: invited.role.clone(), account: invited.account.clone(), invitation };
@@ -129,8 +129,10 @@ fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &st
     if by.expires.is_some() {
         return Err(Problem::new(403, "the login would outlast your token").hint("invite the colleague in the portal"));
     }
-    if tables.logins().logins.values().filter(|other| other.account == by.account).count() >= COLLEAGUES_MAX {
-        return Err(Problem::new(403, format!("your account has {COLLEAGUES_MAX} logins")).hint("remove one first"));
+    if tables.logins().logins.values().filter(|other| other.account == by.account).count() >= MAX_SELF_SERVICE_LOGINS {
+        return Err(
+            Problem::new(403, format!("your account has {MAX_SELF_SERVICE_LOGINS} logins")).hint("remove one first")
+        );
     }
     if tables.mail().mails.values().filter(|mail| mail.message.key.starts_with(today)).count() >= INVITATIONS_PER_DAY {
         return Err(Problem::new(403, "your account has sent too many invitations").hint("try again tomorrow"));
@@ -141,8 +143,8 @@ fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &st
 /// Deletes a login, which for a customer must be one of its account.
 ///
 /// # Errors
-/// As [`Auditor::delete`], and 403 for a customer without the right.
-pub async fn remove(auditor: &Auditor, by: &Principal, name: &str) -> Result<(), Problem> {
+/// As [`AuditedLoginEditor::delete`], and 403 for a customer without the right.
+pub async fn remove(auditor: &AuditedLoginEditor, by: &Principal, name: &str) -> Result<(), Problem> {
     visibility::require(&auditor.tables.view(), by, CustomerRight::Colleagues)?;
     auditor.tables.read_index().await?;
     let owner = auditor.tables.logins().logins.get(name).and_then(|login| login.account.clone());
@@ -157,7 +159,7 @@ pub async fn remove(auditor: &Auditor, by: &Principal, name: &str) -> Result<(),
 ///
 /// # Errors
 /// The cluster has no quorum, a member runs an older release, or the mail queue is full.
-pub async fn offer_recovery(auditor: &Auditor, name: &str, origin: &str) -> Result<(), Problem> {
+pub async fn offer_recovery(auditor: &AuditedLoginEditor, name: &str, origin: &str) -> Result<(), Problem> {
     let (tables, (code, recovery)) = (&auditor.tables, ticket(RESET_LINK_LIFETIME));
     let login = tables.logins().logins.get(name).filter(|login| login.may_recover_with(&recovery)).cloned();
     let Some(account) = login.and_then(|login| login.account).filter(|_| schema::is_mail_address(name)) else {

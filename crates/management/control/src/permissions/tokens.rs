@@ -1,7 +1,7 @@
 //! Creates, lists and revokes API tokens, for staff and for customers. The callers check the scopes of staff.
 
 use crate::permissions::visibility;
-use access::tokens::{ChangeStamp, MAX_NAME_BYTES, MAX_TOKENS, Token, TokenChange, TokenOutcome};
+use access::tokens::{ChangeStamp, MAX_TOKEN_NAME_BYTES, MAX_TOKENS, Token, TokenChange, TokenChangeOutcome};
 use api::{Code, CreatedToken, NewToken, Principal, Problem, Role, now, parse_time, show_time, span_ms};
 use primitives::clock::Wall;
 use raft_store::Handle;
@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 use schema::CustomerRight;
 
 /// The latest expiry, 9999-01-01, so that it can be written in RFC 3339.
-const EXPIRY_MAX: Wall = Wall(253_370_764_800_000);
+const LATEST_TOKEN_EXPIRY: Wall = Wall(253_370_764_800_000);
 /// The number of an account's active tokens from which its customer may create no more.
 const ACCOUNT_TOKENS_MAX: usize = 20;
 
@@ -46,7 +46,8 @@ pub async fn create(
 ) -> Result<CreatedToken, Problem> {
     let NewToken { name, role, account, expires } = confined(tables, by, request)?;
     if !access::tokens::is_valid_name(&name) {
-        let hint = format!("use up to {MAX_NAME_BYTES} letters, digits and `-_.@`, starting with a letter or digit");
+        let hint =
+            format!("use up to {MAX_TOKEN_NAME_BYTES} letters, digits and `-_.@`, starting with a letter or digit");
         return Err(invalid("name", "this is not a valid token name").hint(hint));
     }
     if role == Role::Customer && account.is_none() {
@@ -62,7 +63,7 @@ pub async fn create(
     let (hash, created) = (access::tokens::hash(secret.as_bytes()), ChangeStamp { at: now, by: by.token.clone() });
     let token = Token { name, role: role.as_str().to_owned(), account, hash, created, expires, revoked: None };
     let outcome = match is_reserved(&token.name) {
-        true => TokenOutcome::NameTaken,
+        true => TokenChangeOutcome::NameTaken,
         false => tables.submit(TokenChange::Create(token.clone())).await?,
     };
     check(outcome, &token)?;
@@ -82,18 +83,18 @@ fn confined(tables: &Handle, by: &Principal, request: NewToken) -> Result<NewTok
     Ok(NewToken { name: own.prefixed(&request.name), account: by.account_filter(request.account.clone())?, ..request })
 }
 
-fn check(outcome: TokenOutcome, token: &Token) -> Result<(), Problem> {
+fn check(outcome: TokenChangeOutcome, token: &Token) -> Result<(), Problem> {
     match outcome {
-        TokenOutcome::Done => Ok(()),
-        TokenOutcome::NameTaken => Err(Problem::new(409, format!("a token `{}` already exists", token.name))
+        TokenChangeOutcome::Done => Ok(()),
+        TokenChangeOutcome::NameTaken => Err(Problem::new(409, format!("a token `{}` already exists", token.name))
             .code(Code::AlreadyExists)
             .field("name")
             .hint("choose another name, or revoke that token first")),
-        TokenOutcome::NoAccount => {
+        TokenChangeOutcome::NoAccount => {
             let what = format!("there is no account `{}`", token.account.as_deref().unwrap_or_default());
             Err(invalid("account", what).hint("create the account first"))
         }
-        TokenOutcome::Full => {
+        TokenChangeOutcome::Full => {
             Err(Problem::new(409, format!("the cluster has reached its limit of {MAX_TOKENS} tokens"))
                 .hint("revoke tokens that are no longer used"))
         }
@@ -106,7 +107,7 @@ fn invalid(field: &str, what: impl Into<String>) -> Problem {
 
 fn expiry(text: &str, now: Wall) -> Result<Wall, Problem> {
     let time = span_ms(text).map(|span| Wall(now.0.saturating_add(span))).or_else(|| parse_time(text));
-    time.filter(|time| *time > now && *time <= EXPIRY_MAX).ok_or_else(|| {
+    time.filter(|time| *time > now && *time <= LATEST_TOKEN_EXPIRY).ok_or_else(|| {
         invalid("expires", "the token's expiry is not a time in the future")
             .hint("write it as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
     })

@@ -125,7 +125,7 @@ pub async fn cdrs(
     let limit = listener.map_or(limit, |_| limit.min(MAX_LISTED_RECORDINGS));
     let store = control.cdr_store().ok_or_else(crate::cdr_search::switched_off)?;
     let mut page = supervise::blocking(move || {
-        let _low = customer.is_some().then(raft_store::LowPriority::begin);
+        let _low = customer.is_some().then(raft_store::LowThreadPriorityGuard::begin);
         crate::cdr_search::page(&*store, &search, limit, customer.as_deref())
     })
     .await?;

@@ -1,6 +1,8 @@
 //! The reports on one account: its incoming calls, and its use of channels.
 
-use super::{JOB_SLOTS, PERIODS, check_parameters, complete_until, dated, frame, grouping, with_store};
+use super::{
+    REPORT_GROUPING_PERIODS, REPORT_SLOTS, check_parameters, complete_until, dated, frame, grouping, with_store,
+};
 use crate::ControlPlane;
 use crate::cdr_search::problem;
 use crate::permissions::visibility::check_trunk;
@@ -17,7 +19,8 @@ fn account(principal: &Principal, query: &mut ReportQuery) -> Result<String, Pro
 }
 
 fn columns(period: Option<Period>, others: &[&str]) -> Vec<String> {
-    let period = PERIODS.iter().filter(|(_, known)| period == Some(*known)).map(|(name, _)| (*name).to_owned());
+    let period =
+        REPORT_GROUPING_PERIODS.iter().filter(|(_, known)| period == Some(*known)).map(|(name, _)| (*name).to_owned());
     period.chain(others.iter().map(|name| (*name).to_owned())).collect()
 }
 
@@ -35,14 +38,14 @@ pub(super) async fn incoming(
     let account = account(principal, &mut query)?;
     check_parameters(&query, &["by"])?;
     let (mut names, period) = grouping(query.by.as_deref().unwrap_or("did"), &[("did", "did"), ("user", "user")])?;
-    let by = incoming::Grouping { did: names.contains(&"did"), user: names.contains(&"user"), period };
+    let by = incoming::IncomingCallsGrouping { did: names.contains(&"did"), user: names.contains(&"user"), period };
     names.sort_unstable();
     names.extend(["attempts", "answered", "missed", "minutes"]);
     let columns = columns(period, &names);
     let (range, report) = frame(tables.view().tables(), &query, now)?;
-    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, REPORT_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let (rows, total) = incoming::report(store, &account, &range, by).map_err(problem)?;
-        let shown = |row: incoming::IncomingRow| ReportRow {
+        let shown = |row: incoming::IncomingCallsRow| ReportRow {
             did: row.did,
             user: row.user,
             attempts: Some(row.answered + row.missed),
@@ -76,9 +79,9 @@ pub(super) async fn channels(
     let (_, period) = grouping::<()>(query.by.as_deref().unwrap_or_default(), &[])?;
     let columns = columns(period, &["attempts", "peak_calls", "refused", "busy_hour", "erlangs", "channels_needed"]);
     let (range, report) = frame(tables.view().tables(), &query, now)?;
-    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, REPORT_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let (rows, total) = channels::report(store, (&account, query.trunk), &range, period).map_err(problem)?;
-        let shown = |row: channels::ChannelRow| ReportRow {
+        let shown = |row: channels::ChannelUsageRow| ReportRow {
             channels_needed: Some(row.channels_needed()),
             attempts: Some(row.calls),
             peak_calls: Some(row.peak),

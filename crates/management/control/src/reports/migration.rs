@@ -6,31 +6,34 @@ mod tests;
 
 use api::{MigrationCheck, MigrationDifference, MigrationFinding};
 use cdr::Amount;
-use cdr_reports::reconcile::{Attribution, CallGroup, Cause, MAX_DIFFERENCES, Symptom, Tally, tariff_cause};
+use cdr_reports::reconcile::{
+    DiscrepancyCause, DiscrepancyGroup, DiscrepancyGroupKey, DiscrepancyGrouper, DiscrepancyTally,
+    MAX_LISTED_DISCREPANCIES, tariff_cause,
+};
 use directory::TrunkDirectory;
-use importer::{CallList, CallParties, PartnerCall};
+use importer::{CallParties, PartnerCall, PartnerCallList};
 use primitives::clock::Wall;
 use rating::Tariff;
-use routing::plan::{PastCall, Replayer};
-use routing::{Attempt, Origin, View};
+use routing::plan::{PastCall, PastCallReplayer};
+use routing::{Attempt, CallOrigin, View};
 use schema::{Name, Prefix, Trunk};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The most findings in a result.
-const MAX_FINDINGS: usize = 1_000;
+const MAX_MIGRATION_FINDINGS: usize = 1_000;
 /// The most parties and prefixes that a finding names.
-const MAX_NAMED: usize = 3;
+const MAX_NAMES_PER_MIGRATION_FINDING: usize = 3;
 /// The finding for a vendor that is not our first choice. Failover and shares cause it too, so it is no mismatch.
-const ORDER_FINDING: &str = "order";
+const VENDOR_ORDER_FINDING: &str = "order";
 
 /// One way in which a call differs.
 #[derive(Default)]
-struct Mismatch {
+struct MigrationMismatch {
     finding: &'static str,
     cause: String,
     /// The likely cause of another amount, on which the calls of a finding vote.
-    price_cause: Option<Cause>,
+    price_cause: Option<DiscrepancyCause>,
     /// The deck or plan.
     table: Option<Name>,
     party: Arc<str>,
@@ -40,14 +43,14 @@ struct Mismatch {
     amounts: Option<[Amount; 2]>,
 }
 
-impl Mismatch {
+impl MigrationMismatch {
     fn new(finding: &'static str, cause: impl Into<String>, party: &Arc<str>) -> Self {
         Self { finding, cause: cause.into(), party: Arc::clone(party), ..Self::default() }
     }
 }
 
 /// What one party is charged or paid for a call.
-struct ChargedSide<'a> {
+struct MigrationPartyCharge<'a> {
     finding: &'static str,
     trunk: &'a Trunk,
     deck: Option<&'a Name>,
@@ -56,10 +59,10 @@ struct ChargedSide<'a> {
     theirs: (i64, u32),
 }
 
-struct Comparison<'a> {
+struct MigrationComparison<'a> {
     view: &'a View,
-    file: &'a CallList,
-    replayer: Replayer,
+    file: &'a PartnerCallList,
+    replayer: PastCallReplayer,
     customers: TrunkDirectory,
     vendors: TrunkDirectory,
     /// The time whose rates apply, instead of each call's.
@@ -67,35 +70,41 @@ struct Comparison<'a> {
 }
 
 /// Compares the calls in a file of [`importer::Calls::of_switch`].
-pub(crate) fn check(view: &View, file: &CallList, rates_at: Option<Wall>) -> MigrationCheck {
+pub(crate) fn check(view: &View, file: &PartnerCallList, rates_at: Option<Wall>) -> MigrationCheck {
     let customers = TrunkDirectory::new(view.tables(), |trunk| trunk.ingress.is_some());
     let vendors = TrunkDirectory::new(view.tables(), |trunk| trunk.egress.is_some());
-    let mut comparison = Comparison { view, file, replayer: Replayer::new(view), customers, vendors, rates_at };
+    let mut comparison =
+        MigrationComparison { view, file, replayer: PastCallReplayer::new(view), customers, vendors, rates_at };
     let mut result = MigrationCheck { calls: file.calls.len() as u64, ..MigrationCheck::default() };
-    let mut attribution = Attribution::default();
+    let mut attribution = DiscrepancyGrouper::default();
     for (call, parties) in file.calls.iter().zip(&file.parties) {
         let mismatches = comparison.compare(call, parties).unwrap_or_else(|unrouted| vec![*unrouted]);
-        result.matched += u64::from(mismatches.iter().all(|it| it.finding == ORDER_FINDING));
+        result.matched += u64::from(mismatches.iter().all(|it| it.finding == VENDOR_ORDER_FINDING));
         for mismatch in mismatches {
-            if mismatch.finding != ORDER_FINDING && result.differences.len() < MAX_DIFFERENCES {
+            if mismatch.finding != VENDOR_ORDER_FINDING && result.differences.len() < MAX_LISTED_DISCREPANCIES {
                 result.differences.push(difference(call, &mismatch));
             }
-            let Mismatch { finding, cause, price_cause, table, party, prefix, currency, amounts } = mismatch;
-            let tally = Tally::of(call.line, amounts.unwrap_or_default(), price_cause.map_or("", Cause::name));
+            let MigrationMismatch { finding, cause, price_cause, table, party, prefix, currency, amounts } = mismatch;
+            let tally = DiscrepancyTally::of(
+                call.line,
+                amounts.unwrap_or_default(),
+                price_cause.map_or("", DiscrepancyCause::name),
+            );
             let prefix = prefix.map_or_else(Arc::default, |prefix| prefix.to_string().into());
             attribution.add(
-                Symptom { finding, cause, table: table.unwrap_or_default(), currency },
+                DiscrepancyGroupKey { finding, cause, table: table.unwrap_or_default(), currency },
                 [party, prefix],
                 tally,
             );
         }
     }
     let mut groups = attribution.groups();
-    groups.sort_by_key(|group| group.symptom.finding == ORDER_FINDING);
+    groups.sort_by_key(|group| group.symptom.finding == VENDOR_ORDER_FINDING);
     result.notes.extend(
-        (groups.len() > MAX_FINDINGS).then(|| format!("only {MAX_FINDINGS} of {} findings are listed", groups.len())),
+        (groups.len() > MAX_MIGRATION_FINDINGS)
+            .then(|| format!("only {MAX_MIGRATION_FINDINGS} of {} findings are listed", groups.len())),
     );
-    MigrationCheck { findings: groups.into_iter().take(MAX_FINDINGS).map(finding).collect(), ..result }
+    MigrationCheck { findings: groups.into_iter().take(MAX_MIGRATION_FINDINGS).map(finding).collect(), ..result }
 }
 
 /// The account of a trunk, or else the trunk.
@@ -108,9 +117,13 @@ fn calling_code(number: &str) -> Option<Prefix> {
     schema::country::code_of(Prefix::leading(number))
 }
 
-impl Comparison<'_> {
+impl MigrationComparison<'_> {
     /// The differences of a call. The error says why we would not route it at all.
-    fn compare(&mut self, call: &PartnerCall, parties: &CallParties) -> Result<Vec<Mismatch>, Box<Mismatch>> {
+    fn compare(
+        &mut self,
+        call: &PartnerCall,
+        parties: &CallParties,
+    ) -> Result<Vec<MigrationMismatch>, Box<MigrationMismatch>> {
         let trunk = self.ingress(call, parties)?;
         let written = |digits: &str, has_plus: bool| [if has_plus { "+" } else { "" }, digits].concat();
         let (caller, called) = (written(&call.caller, parties.has_plus[0]), written(&call.called, parties.has_plus[1]));
@@ -119,7 +132,7 @@ impl Comparison<'_> {
         let has_tech_prefix = trunk.ingress.as_ref().is_none_or(|it| call.called.starts_with(&it.tech_prefix));
         let refused = |why: String, prefix| {
             let why = if has_tech_prefix { why } else { why + ", or another tech prefix" };
-            Mismatch { prefix, ..Mismatch::new("refused", why, party_of(&trunk)) }
+            MigrationMismatch { prefix, ..MigrationMismatch::new("refused", why, party_of(&trunk)) }
         };
         let made = crate::simulate::made(self.view, &dialled).ok_or_else(|| refused("invalid number".into(), None))?;
         let at = self.rates_at.unwrap_or(started);
@@ -128,25 +141,26 @@ impl Comparison<'_> {
         let (same_vendor, rerouted) = self.egress(&attempts, &parties.vendor);
         let account = trunk.account.as_deref().unwrap_or_default();
         let deal = same_vendor.or(attempts.first()).and_then(|attempt| self.replayer.deal(&attempt.sale(account, at)));
-        let sold = call.amount.map(|amount| ChargedSide {
+        let sold = call.amount.map(|amount| MigrationPartyCharge {
             finding: "price",
             trunk: &trunk,
-            deck: self.view.sell_deck_of(Origin::Trunk(&trunk)),
+            deck: self.view.sell_deck_of(CallOrigin::Trunk(&trunk)),
             tariff: deal.as_ref().and_then(|deal| deal.sold),
             theirs: (amount, self.file.amount_decimals),
         });
-        let bought = parties.cost.zip(same_vendor.and_then(|it| it.target.trunk())).map(|(cost, trunk)| ChargedSide {
-            finding: "cost",
-            trunk,
-            deck: trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()),
-            tariff: deal.as_ref().and_then(|deal| deal.bought),
-            theirs: (cost, self.file.cost_decimals),
-        });
+        let bought =
+            parties.cost.zip(same_vendor.and_then(|it| it.target.trunk())).map(|(cost, trunk)| MigrationPartyCharge {
+                finding: "cost",
+                trunk,
+                deck: trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()),
+                tariff: deal.as_ref().and_then(|deal| deal.bought),
+                theirs: (cost, self.file.cost_decimals),
+            });
         let currency = self.view.account(account).map(|it| it.currency);
         let price = match currency
             .filter(|ours| !parties.currency.is_empty() && !ours.as_str().eq_ignore_ascii_case(&parties.currency))
         {
-            Some(_) => Some(Mismatch::new("price", "currency", party_of(&trunk))),
+            Some(_) => Some(MigrationMismatch::new("price", "currency", party_of(&trunk))),
             None => sold.and_then(|side| self.other_amount(&side, &made, at)),
         };
         let cost = bought.and_then(|side| self.other_amount(&side, &made, at));
@@ -154,8 +168,8 @@ impl Comparison<'_> {
     }
 
     /// The customer's trunk: the one with the longest tech prefix of the called number, or else its first.
-    fn ingress(&self, call: &PartnerCall, parties: &CallParties) -> Result<Arc<Trunk>, Box<Mismatch>> {
-        let lacking = |cause| Box::new(Mismatch::new("customer", cause, &parties.account));
+    fn ingress(&self, call: &PartnerCall, parties: &CallParties) -> Result<Arc<Trunk>, Box<MigrationMismatch>> {
+        let lacking = |cause| Box::new(MigrationMismatch::new("customer", cause, &parties.account));
         let fit = |trunk: &&Arc<Trunk>| {
             let prefix = &trunk.ingress.as_ref()?.tech_prefix;
             call.called.starts_with(prefix).then_some(prefix.len())
@@ -165,28 +179,32 @@ impl Comparison<'_> {
     }
 
     /// Our attempt through the vendor that the file names, and the mismatch unless it is our first.
-    fn egress<'t>(&self, attempts: &'t [Attempt], vendor: &Arc<str>) -> (Option<&'t Attempt>, Option<Mismatch>) {
+    fn egress<'t>(
+        &self,
+        attempts: &'t [Attempt],
+        vendor: &Arc<str>,
+    ) -> (Option<&'t Attempt>, Option<MigrationMismatch>) {
         let Some(first) = attempts.first().filter(|_| !vendor.is_empty()) else { return (attempts.first(), None) };
         let trunks = match self.vendors.trunks(vendor) {
-            Err(cause) => return (None, Some(Mismatch::new("vendor", cause, vendor))),
+            Err(cause) => return (None, Some(MigrationMismatch::new("vendor", cause, vendor))),
             Ok(trunks) => trunks,
         };
         let is_theirs =
             |attempt: &Attempt| attempt.target.trunk().is_some_and(|it| trunks.iter().any(|own| own.name == it.name));
-        let mismatch = |finding, cause| Mismatch {
+        let mismatch = |finding, cause| MigrationMismatch {
             table: first.plan.clone(),
             prefix: calling_code(&first.called),
-            ..Mismatch::new(finding, cause, party_of(&trunks[0]))
+            ..MigrationMismatch::new(finding, cause, party_of(&trunks[0]))
         };
         match attempts.iter().position(is_theirs) {
             Some(0) => (Some(first), None),
-            Some(later) => (attempts.get(later), Some(mismatch(ORDER_FINDING, "not_first"))),
+            Some(later) => (attempts.get(later), Some(mismatch(VENDOR_ORDER_FINDING, "not_first"))),
             None => (None, Some(mismatch("route", "not_offered"))),
         }
     }
 
     /// Compares an amount in the currency of its account.
-    fn other_amount(&self, side: &ChargedSide<'_>, call: &PastCall, at: Wall) -> Option<Mismatch> {
+    fn other_amount(&self, side: &MigrationPartyCharge<'_>, call: &PastCall, at: Wall) -> Option<MigrationMismatch> {
         let (party, theirs) = (party_of(side.trunk), Amount(side.theirs.0));
         let (ours, cause) = side.tariff.map_or((Amount(0), None), |tariff| {
             let exchange_rate = tariff.exchange_rate(self.view.tables(), party, at);
@@ -197,22 +215,22 @@ impl Comparison<'_> {
         let certain = match cause {
             None if side.tariff.is_some() || theirs == ours => return None,
             None => "no_rate",
-            Some(Cause::Rounding) => Cause::Rounding.name(),
+            Some(DiscrepancyCause::Rounding) => DiscrepancyCause::Rounding.name(),
             Some(_) => "",
         };
         let currency = self.view.account(party).map(|it| it.currency).or(side.tariff.map(|it| it.currency));
-        Some(Mismatch {
+        Some(MigrationMismatch {
             price_cause: cause,
             table: side.deck.cloned(),
             prefix: side.tariff.map(|tariff| tariff.prefix).or_else(|| calling_code(&call.called)),
             currency: currency.map(|it| it.to_string()).unwrap_or_default(),
             amounts: Some([theirs, ours]),
-            ..Mismatch::new(side.finding, certain, party)
+            ..MigrationMismatch::new(side.finding, certain, party)
         })
     }
 }
 
-fn difference(call: &PartnerCall, mismatch: &Mismatch) -> MigrationDifference {
+fn difference(call: &PartnerCall, mismatch: &MigrationMismatch) -> MigrationDifference {
     MigrationDifference {
         line: call.line,
         finding: mismatch.finding.to_owned(),
@@ -225,8 +243,10 @@ fn difference(call: &PartnerCall, mismatch: &Mismatch) -> MigrationDifference {
     }
 }
 
-fn finding(CallGroup { symptom, parties, prefixes, tally }: CallGroup) -> MigrationFinding {
-    let first = |names: &BTreeSet<Arc<str>>| names.iter().take(MAX_NAMED).map(ToString::to_string).collect();
+fn finding(DiscrepancyGroup { symptom, parties, prefixes, tally }: DiscrepancyGroup) -> MigrationFinding {
+    let first = |names: &BTreeSet<Arc<str>>| {
+        names.iter().take(MAX_NAMES_PER_MIGRATION_FINDING).map(ToString::to_string).collect()
+    };
     MigrationFinding {
         finding: symptom.finding.to_owned(),
         cause: symptom.cause,

@@ -4,25 +4,25 @@ use super::{check_parameters, frame};
 use crate::ControlPlane;
 use crate::permissions::visibility::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow, show_time};
-use availability::{Condition, ServiceTime, Span, Subject, Timeline};
+use availability::{OutageTimeline, ServiceCondition, ServiceTime, Span, Subject};
 use cdr::{Dimension, GroupKey};
-use cdr_reports::{MAX_ROWS, Request, Row, Side};
+use cdr_reports::{MAX_ROWS, Request, Row, TrafficSide};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use schema::Tables;
 use schema::tables::IndexTerm;
 use std::collections::BTreeSet;
 
-pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -> Timeline {
+pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -> OutageTimeline {
     // In this order, a span that is being replicated is in at least one of the two.
     let mut spans = control.pending_spans();
     spans.extend(tables.availability().spans());
-    Timeline::new(spans, now)
+    OutageTimeline::new(spans, now)
 }
 
 /// The trunks or accounts that a report covers even without calls, because a dead trunk gets none.
 pub(super) fn subjects(tables: &Tables, request: &Request) -> Vec<GroupKey> {
-    let (known, keys): (&[Dimension], Vec<GroupKey>) = if request.side() == Side::Vendor {
+    let (known, keys): (&[Dimension], Vec<GroupKey>) = if request.side() == TrafficSide::Vendor {
         let takes_calls = tables.trunks().values().filter(|trunk| trunk.egress.is_some());
         let keys = takes_calls.map(|trunk| GroupKey {
             egress_trunk: trunk.name.to_string(),
@@ -43,15 +43,16 @@ pub(super) fn subjects(tables: &Tables, request: &Request) -> Vec<GroupKey> {
 }
 
 /// The time of each row's trunk or account, followed by the total.
-pub(super) fn service_times(tables: &Tables, timeline: &Timeline, rows: &[Row]) -> Vec<ServiceTime> {
+pub(super) fn service_times(tables: &Tables, timeline: &OutageTimeline, rows: &[Row]) -> Vec<ServiceTime> {
     let (mut times, mut total, mut counted) = (Vec::new(), ServiceTime::default(), BTreeSet::new());
     for Row { key, figures, search, .. } in rows {
         let subject = match figures.side {
-            Side::Vendor => Subject::Trunk(key.egress_trunk.as_str().into()),
-            Side::Customer => Subject::Account(key.payer.as_str().into()),
+            TrafficSide::Vendor => Subject::Trunk(key.egress_trunk.as_str().into()),
+            TrafficSide::Customer => Subject::Account(key.payer.as_str().into()),
         };
         let mut needed = vec![subject.clone()];
-        needed.extend((figures.side == Side::Customer && has_users(tables, &key.payer)).then_some(Subject::Users));
+        needed
+            .extend((figures.side == TrafficSide::Customer && has_users(tables, &key.payer)).then_some(Subject::Users));
         let time = timeline.service_time(&needed, search.since.unwrap_or_default()..search.until.unwrap_or_default());
         // Grouping by destination repeats a trunk's time in several rows.
         if counted.insert((subject, search.since)) {
@@ -100,7 +101,7 @@ pub(super) fn list(
         (is_selected || span.subject == Subject::Cluster).then(|| ReportRow {
             started: Some(show_time(span.since)),
             ended: span.until.map(show_time),
-            downtime_seconds: (span.condition != Condition::NotMeasured)
+            downtime_seconds: (span.condition != ServiceCondition::NotMeasured)
                 .then(|| span.until.unwrap_or(now).0.saturating_sub(span.since.0) as f64 / 1_000.0),
             account: account.map(str::to_owned),
             trunk: trunk.map(str::to_owned),

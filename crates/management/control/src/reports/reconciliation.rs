@@ -5,19 +5,20 @@ use crate::reports::{complete_until, in_slot, times, timezone, with_store};
 use crate::{ControlPlane, Upload};
 use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
 use cdr::Amount;
-use cdr_reports::reconcile::{Cause, Difference, Party, Reconciliation};
-use importer::{CallList, Calls, ImportOptions, ReadOptions};
+use cdr_reports::reconcile::{CallDiscrepancy, DiscrepancyCause, Reconciliation, ReconciliationPartner};
+use importer::{Calls, ImportOptions, PartnerCallList, ReadOptions};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::LazyLock;
-use supervise::Slots;
+use supervise::AccountConcurrencyLimiter;
 
 /// The most concurrent reconciliations. Each may hold a million calls.
-const MAX_CONCURRENT_JOBS: usize = 1;
+const MAX_CONCURRENT_RECONCILIATIONS: usize = 1;
 
-static JOB_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, 0, 0));
+static RECONCILIATION_SLOTS: LazyLock<AccountConcurrencyLimiter> =
+    LazyLock::new(|| AccountConcurrencyLimiter::new(MAX_CONCURRENT_RECONCILIATIONS, 0, 0));
 
 /// Compares a partner's file with our CDRs. The result reveals costs, so the caller must not serve it to a customer.
 ///
@@ -32,7 +33,7 @@ pub async fn reconcile(
 ) -> Result<api::Reconciliation, Problem> {
     let file = query.file.clone().unwrap_or_else(|| "the body".to_owned());
     let (party, period) = scope(tables.view().tables(), query)?;
-    with_store(control, JOB_SLOTS.acquire(None), move |store| {
+    with_store(control, RECONCILIATION_SLOTS.acquire(None), move |store| {
         let theirs = read(Calls::new(Path::new(&file)), profile, upload)?;
         let result = cdr_reports::reconcile::reconcile(store, &party, &theirs, period).map_err(problem)?;
         let mut notes = notes(&theirs, &result);
@@ -54,7 +55,7 @@ pub async fn simulate(
     upload: Upload,
 ) -> Result<api::MigrationCheck, Problem> {
     let view = tables.view();
-    in_slot(JOB_SLOTS.acquire(None), move || {
+    in_slot(RECONCILIATION_SLOTS.acquire(None), move || {
         let file = read(Calls::of_switch(Path::new(query.file.as_deref().unwrap_or("the body"))), profile, upload)?;
         if file.calls.is_empty() {
             return Err(Problem::new(422, "the file has no answered calls").hint("check its column of durations"));
@@ -71,7 +72,7 @@ pub async fn simulate(
     .await
 }
 
-fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<Wall>>), Problem> {
+fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(ReconciliationPartner, Option<Range<Wall>>), Problem> {
     let unknown = |field: &str, kind: &str, name: &str| {
         Problem::new(404, format!("there is no {kind} `{name}`"))
             .field(field)
@@ -82,11 +83,11 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
         None => Err(unknown(field, "account", name)),
     };
     let (zone, party) = match (query.payer, query.vendor, query.carrier) {
-        (Some(name), None, None) => (account("payer", &name)?, Party::Payer(name)),
-        (None, Some(name), None) => (account("vendor", &name)?, Party::Vendor(name)),
+        (Some(name), None, None) => (account("payer", &name)?, ReconciliationPartner::Payer(name)),
+        (None, Some(name), None) => (account("vendor", &name)?, ReconciliationPartner::Vendor(name)),
         (None, None, Some(name)) => {
             let trunk = tables.trunks().get(name.as_str()).ok_or_else(|| unknown("carrier", "trunk", &name))?;
-            (timezone(tables, trunk.account.as_deref()), Party::Carrier(name))
+            (timezone(tables, trunk.account.as_deref()), ReconciliationPartner::Carrier(name))
         }
         _ => return Err(Problem::new(400, "exactly one of `payer`, `vendor` and `carrier` must name the partner")),
     };
@@ -101,7 +102,7 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
     }
 }
 
-fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<CallList, Problem> {
+fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<PartnerCallList, Problem> {
     let memory = crate::upload_memory();
     let parse = move |bytes| crate::imports::workbook::parse(bytes, memory);
     let reading =
@@ -116,7 +117,7 @@ fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<Cal
 }
 
 /// How a file was read.
-fn file_notes(theirs: &CallList) -> Vec<String> {
+fn file_notes(theirs: &PartnerCallList) -> Vec<String> {
     let columns = theirs.report.columns.iter().filter_map(|(header, field)| Some(format!("{header}={}", (*field)?)));
     let mut notes = vec![format!("columns: {}", columns.collect::<Vec<_>>().join(", "))];
     notes.extend(theirs.report.notes.iter().cloned());
@@ -126,7 +127,7 @@ fn file_notes(theirs: &CallList) -> Vec<String> {
     notes
 }
 
-fn notes(theirs: &CallList, result: &Reconciliation) -> Vec<String> {
+fn notes(theirs: &PartnerCallList, result: &Reconciliation) -> Vec<String> {
     let mut notes = file_notes(theirs);
     if theirs.calls.iter().all(|call| call.amount.is_none()) {
         notes.push("the file has no column `amount`, so its amounts are estimated at our rates".to_owned());
@@ -167,11 +168,11 @@ fn present(result: Reconciliation, notes: Vec<String>) -> api::Reconciliation {
     }
 }
 
-fn cause_name(cause: Option<Cause>) -> String {
-    cause.map_or("unknown", Cause::name).to_owned()
+fn cause_name(cause: Option<DiscrepancyCause>) -> String {
+    cause.map_or("unknown", DiscrepancyCause::name).to_owned()
 }
 
-fn difference(difference: &Difference) -> ReconciliationDifference {
+fn difference(difference: &CallDiscrepancy) -> ReconciliationDifference {
     let (their, our) = (difference.theirs.as_ref(), difference.ours.as_ref());
     let our_number = || our?.numbers.iter().rfind(|number| !number.is_empty());
     ReconciliationDifference {

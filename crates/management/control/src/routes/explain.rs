@@ -6,18 +6,18 @@ use crate::billing::ledger_entries::bundle_step;
 use crate::routes::invite_preview;
 use api::Problem;
 use api::{now, parse_time};
-use call::preview::SampleInvite;
-use call::{Context, LocalListeners, Settings};
+use call::preview::PreviewCallerInvite;
+use call::{LocalListeners, NodeContext, Settings};
 use ledger::credit::Money;
 use ledger::{Ledger, shown};
 use rating::{Charge, ChargeRole};
-use routing::plan::{Origin, Query, Target};
-use routing::{Attempt, Quality, View};
+use routing::plan::{AttemptTarget, CallOrigin, Query};
+use routing::{Attempt, CarrierRuntimeState, View};
 use rules::NumberField;
 use schema::Country;
 use std::collections::BTreeSet;
-use trunk::Identity;
-use trunk::caller::IncomingIdentity;
+use trunk::OutgoingCallerIdentity;
+use trunk::caller::IncomingCallerIdentity;
 use trunk::translate::{self, DialledNumber};
 
 /// Plans a call without placing it. The INVITEs can be shown only with the settings and listeners of a `node`.
@@ -26,7 +26,7 @@ use trunk::translate::{self, DialledNumber};
 /// 400 for an invalid time or number, 404 for an unknown trunk or user.
 pub fn route(
     view: &View,
-    quality: &Quality,
+    quality: &CarrierRuntimeState,
     query: &api::RouteQuery,
     node: Option<(&Settings, &LocalListeners)>,
 ) -> Result<api::Route, Problem> {
@@ -39,8 +39,8 @@ pub fn route(
         })?,
     };
     let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
-        (Some(trunk), _) => Origin::Trunk(trunk),
-        (None, Some(user)) => Origin::User(user),
+        (Some(trunk), _) => CallOrigin::Trunk(trunk),
+        (None, Some(user)) => CallOrigin::User(user),
         (None, None) => {
             let what = format!("there is no trunk or user `{}`", query.trunk);
             return Err(Problem::new(404, what).field("trunk").hint("`tandem trunks` lists the trunks"));
@@ -51,7 +51,7 @@ pub fn route(
     let caller_id = |text: &str| with_context(text, |number, area| translate::in_context(number, area, &notation));
     let (caller, asserted) =
         (caller_id(query.caller.as_deref().unwrap_or("")), query.asserted.as_deref().map(caller_id));
-    let presented = IncomingIdentity { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
+    let presented = IncomingCallerIdentity { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
     let identity = trunk::caller::of_origin(view, origin, &presented);
     let read = match translate::called(view, origin, &called) {
         Ok(read) => read,
@@ -84,10 +84,11 @@ pub fn route(
         let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
         headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
         let (sdp, is_emergency) = (query.sdp.as_deref(), route.emergency);
-        let sample = SampleInvite { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
+        let sample =
+            PreviewCallerInvite { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
         let planned = view.explain_from(identity.caller_id(), &asked).0.into_iter().flat_map(|plan| plan.attempts);
         for (planned, shown) in planned.zip(&mut route.attempts) {
-            invite_preview::add(&Context { view, settings, locals }, at, &sample, &planned, shown)?;
+            invite_preview::add(&NodeContext { view, settings, locals }, at, &sample, &planned, shown)?;
         }
     }
     Ok(api::Route { called: Some(read.number.clone()), steps, ..route })
@@ -152,7 +153,7 @@ fn steps(dialled: &str, read: &DialledNumber, country: Option<Country>, caller: 
     vec![how, shown]
 }
 
-fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
+fn answer(view: &View, query: &Query<'_>, identity: &OutgoingCallerIdentity) -> api::Route {
     let revision = view.revision;
     let (planned, candidates) = view.explain_from(identity.caller_id(), query);
     let mut seen = std::collections::BTreeSet::new();
@@ -199,8 +200,8 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
 }
 
 /// The profit on the standard call, and its margin unless the call is free.
-fn earnings(view: &View, sale: &routing::Sale<'_>) -> Option<(String, Option<String>)> {
-    let bill = rating::Bill::of(view.deal(sale).as_ref(), rating::TYPICAL_CALL_MS);
+fn earnings(view: &View, sale: &routing::CallRatingInputs<'_>) -> Option<(String, Option<String>)> {
+    let bill = rating::CdrPrices::of(view.deal(sale).as_ref(), rating::TYPICAL_CALL_MS);
     let margin = bill.profit?.checked_div(bill.sell_amount?).and_then(|share| share.checked_mul(100.into()));
     let margin = margin.map(|percent| percent.round_dp(1).normalize().to_string());
     Some((format!("{} {}", bill.profit?.normalize(), bill.currency?), margin))
@@ -208,30 +209,30 @@ fn earnings(view: &View, sale: &routing::Sale<'_>) -> Option<(String, Option<Str
 
 /// A warning if an attempt earns money on the standard call, but loses money on a short one.
 fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: primitives::clock::Wall) -> Option<String> {
-    const SHORT_CALL_SECONDS: u64 = 6;
+    const SHORT_CALL_LOSS_CHECK_SECONDS: u64 = 6;
     let deal = view.deal(&attempt.sale(originator, at)).filter(|_| attempt.plan.is_some())?;
     let (sold, bought) = (deal.sold?, deal.bought?);
     let loss = |duration_ms| {
         let profit = deal.profit(&sold.charge(duration_ms), &bought.charge(duration_ms))?;
         (profit.is_sign_negative() && !profit.is_zero()).then(|| profit.abs().normalize())
     };
-    let loss = loss(SHORT_CALL_SECONDS * 1000).filter(|_| loss(rating::TYPICAL_CALL_MS).is_none())?;
+    let loss = loss(SHORT_CALL_LOSS_CHECK_SECONDS * 1000).filter(|_| loss(rating::TYPICAL_CALL_MS).is_none())?;
     Some(format!(
-        "{}: a call of {SHORT_CALL_SECONDS} s loses {loss} {} (sold {}/{}, bought {}/{}); see `short_call_seconds`",
+        "{}: a call of {SHORT_CALL_LOSS_CHECK_SECONDS} s loses {loss} {} (sold {}/{}, bought {}/{}); see `short_call_seconds`",
         attempt.target, sold.currency, sold.initial, sold.next, bought.initial, bought.next
     ))
 }
 
 fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: bool) -> api::Attempt {
     let (target, prefix) = match &attempt.target {
-        Target::Trunk(trunk) if trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room() => {
+        AttemptTarget::Trunk(trunk) if trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room() => {
             (trunk.name.to_string(), "")
         }
-        Target::Trunk(trunk) => {
+        AttemptTarget::Trunk(trunk) => {
             (format!("trunk:{}", trunk.name), trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix))
         }
-        Target::Registered(trunk) => (format!("registered:{}", trunk.name), ""),
-        Target::User(user) => (format!("user:{}", user.name), ""),
+        AttemptTarget::Registered(trunk) => (format!("registered:{}", trunk.name), ""),
+        AttemptTarget::User(user) => (format!("user:{}", user.name), ""),
     };
     let notation = view.notation(attempt.target.as_origin());
     let rules = attempt.target.as_origin().trunk().and_then(|trunk| trunk.egress.as_ref()).map(|egress| &egress.rules);

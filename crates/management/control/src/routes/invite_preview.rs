@@ -1,8 +1,8 @@
 //! Adds to a route explanation the INVITE that each attempt would send, and the trunk rules that shaped it.
 
 use api::Problem;
-use call::preview::SampleInvite;
-use call::{Context, Note};
+use call::preview::PreviewCallerInvite;
+use call::{NodeContext, TraceNote};
 use routing::Attempt;
 
 /// Describes what a rule did. `attempt` is 0 for an ingress rule.
@@ -32,16 +32,16 @@ fn invalid(what: &str) -> Problem {
 /// # Errors
 /// 400 if the sample's headers make its INVITE invalid.
 pub(crate) fn add(
-    cx: &Context<'_>,
+    cx: &NodeContext<'_>,
     at: primitives::clock::Wall,
-    sample: &SampleInvite<'_>,
+    sample: &PreviewCallerInvite<'_>,
     planned: &Attempt,
     shown: &mut api::Attempt,
 ) -> Result<(), Problem> {
     let now = primitives::clock::Now { mono: primitives::clock::Instant::ORIGIN, wall: at };
     let preview = sample.preview(cx, now, planned).ok_or_else(|| invalid("the caller's INVITE would be invalid"))?;
     for note in preview.notes {
-        if let Note::Rule { attempt, trunk, rule, what } = note {
+        if let TraceNote::Rule { attempt, trunk, rule, what } = note {
             shown.rules.push(rule_text(attempt, &trunk, rule, &what));
         }
     }

@@ -2,20 +2,20 @@
 
 use crate::cdr_search::problem;
 use crate::plane::ControlPlane;
-use crate::reports::{JOB_SLOTS, times, with_store};
-use crate::sample::Sample;
+use crate::reports::{REPORT_SLOTS, times, with_store};
+use crate::sample::MetricSample;
 use api::{FalseAnswer, FalseAnswers, FalseAnswersQuery, Problem, RouteHealth, RouteHealthList, RouteHealthQuery};
-use cdr::{Cdr, Column, Filter, Outcome};
+use cdr::{Cdr, Column, Filter, OutcomeFilter};
 use primitives::clock::Wall;
-use routing::health::{AnswerPattern, CallTimes, DestinationReport, HealthVerdict};
-use routing::{Quality, View};
+use routing::health::{CallTimes, DestinationHealthReport, FalseAnswerDetector, HealthVerdict};
+use routing::{CarrierRuntimeState, View};
 use schema::{Country, Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
 
-const MAX_DESTINATIONS: usize = 200;
+const MAX_ROUTE_HEALTH_DESTINATIONS: usize = 200;
 /// The most calls in one claim, and the most CDRs that are read for it.
-const MAX_CLAIMED_CALLS: usize = 50_000;
-const MAX_SCANNED_CALLS: u64 = 5_000_000;
+const MAX_FALSE_ANSWER_CLAIM_CALLS: usize = 50_000;
+const MAX_FALSE_ANSWER_SCANNED_CDRS: u64 = 5_000_000;
 
 fn prefix(text: Option<&str>) -> Result<Prefix, Problem> {
     let invalid = |_| Problem::parameter("prefix", "the prefix is not a number").hint("write digits, such as 233");
@@ -26,22 +26,31 @@ fn prefix(text: Option<&str>) -> Result<Prefix, Problem> {
 ///
 /// # Errors
 /// The prefix is invalid.
-pub fn list(view: &View, quality: &Quality, query: &RouteHealthQuery) -> Result<RouteHealthList, Problem> {
+pub fn list(view: &View, quality: &CarrierRuntimeState, query: &RouteHealthQuery) -> Result<RouteHealthList, Problem> {
     let (now, wanted) = (api::now(), prefix(query.prefix.as_deref())?);
     let mut all = Vec::from_iter(quality.health.reports(now).filter(|(it, _)| wanted.begins(*it) || it.begins(wanted)));
-    let is_healthy =
-        |report: &DestinationReport| report.trunks.iter().all(|it| !matches!(it.2, Some(HealthVerdict::Demoted(..))));
+    let is_healthy = |report: &DestinationHealthReport| {
+        report.trunks.iter().all(|it| !matches!(it.2, Some(HealthVerdict::Demoted(..))))
+    };
     all.sort_by(|(_, a), (_, b)| is_healthy(a).cmp(&is_healthy(b)).then(attempts(b).total_cmp(&attempts(a))));
-    let routes =
-        all.iter().take(MAX_DESTINATIONS).flat_map(|(prefix, report)| routes(view, quality, now, *prefix, report));
-    Ok(RouteHealthList { routes: routes.collect(), more: all.len() > MAX_DESTINATIONS })
+    let routes = all
+        .iter()
+        .take(MAX_ROUTE_HEALTH_DESTINATIONS)
+        .flat_map(|(prefix, report)| routes(view, quality, now, *prefix, report));
+    Ok(RouteHealthList { routes: routes.collect(), more: all.len() > MAX_ROUTE_HEALTH_DESTINATIONS })
 }
 
-fn attempts(report: &DestinationReport) -> f32 {
+fn attempts(report: &DestinationHealthReport) -> f32 {
     report.trunks.iter().map(|(_, sample, _)| sample.answers.count).sum()
 }
 
-fn routes(view: &View, quality: &Quality, now: Wall, prefix: Prefix, report: &DestinationReport) -> Vec<RouteHealth> {
+fn routes(
+    view: &View,
+    quality: &CarrierRuntimeState,
+    now: Wall,
+    prefix: Prefix,
+    report: &DestinationHealthReport,
+) -> Vec<RouteHealth> {
     let (mut names, mut verdicts) = (BTreeSet::<&Name>::from_iter(report.trunks.iter().map(|it| &it.0)), Vec::new());
     for (trunks, policy) in view.routes_to(report.number) {
         names.extend(trunks.iter().map(|item| &item.trunk));
@@ -88,7 +97,7 @@ fn routes(view: &View, quality: &Quality, now: Wall, prefix: Prefix, report: &De
 }
 
 /// The demoted destinations per trunk and reason.
-pub(crate) fn samples(quality: &Quality) -> Vec<Sample> {
+pub(crate) fn samples(quality: &CarrierRuntimeState) -> Vec<MetricSample> {
     let mut counts = BTreeMap::<_, u32>::new();
     for (trunk, _, verdict) in quality.health.reports(api::now()).flat_map(|(_, report)| report.trunks) {
         if let Some(verdict @ HealthVerdict::Demoted(..)) = verdict {
@@ -98,7 +107,7 @@ pub(crate) fn samples(quality: &Quality) -> Vec<Sample> {
     counts
         .iter()
         .map(|((trunk, reason), count)| {
-            Sample::new("tandem_routes_demoted", &[("trunk", &**trunk), ("reason", *reason)], f64::from(*count))
+            MetricSample::new("tandem_routes_demoted", &[("trunk", &**trunk), ("reason", *reason)], f64::from(*count))
         })
         .collect()
 }
@@ -121,10 +130,10 @@ pub async fn false_answers(
         since: Some(range.since),
         until: Some(range.until),
         egress_trunk: Some(query.trunk),
-        outcome: Some(Outcome::Answered),
+        outcome: Some(OutcomeFilter::Answered),
         ..Filter::default()
     };
-    with_store(control, JOB_SLOTS.acquire(None), move |store| claim(store, filter, wanted).map_err(problem)).await
+    with_store(control, REPORT_SLOTS.acquire(None), move |store| claim(store, filter, wanted).map_err(problem)).await
 }
 
 fn claim(store: &dyn cdr::Store, filter: Filter, wanted: Prefix) -> Result<FalseAnswers, cdr::Error> {
@@ -132,7 +141,7 @@ fn claim(store: &dyn cdr::Store, filter: Filter, wanted: Prefix) -> Result<False
         (FalseAnswers::default(), BTreeMap::new(), BTreeMap::<String, cdr::Amount>::new(), 0);
     cdr::scan(store, filter, |row| {
         scanned += 1;
-        if claim.calls.len() >= MAX_CLAIMED_CALLS || scanned > MAX_SCANNED_CALLS {
+        if claim.calls.len() >= MAX_FALSE_ANSWER_CLAIM_CALLS || scanned > MAX_FALSE_ANSWER_SCANNED_CDRS {
             return Err(cdr::Error::Invalid("the range has too many calls; shorten it".to_owned()));
         }
         let called = row.get(Column::CalledE164);
@@ -152,7 +161,7 @@ fn claim(store: &dyn cdr::Store, filter: Filter, wanted: Prefix) -> Result<False
     Ok(FalseAnswers { cost: costs.into_iter().map(|(currency, cost)| (currency, cost.to_string())).collect(), ..claim })
 }
 
-fn false_answer(row: &Cdr, pattern: &mut AnswerPattern) -> Option<FalseAnswer> {
+fn false_answer(row: &Cdr, pattern: &mut FalseAnswerDetector) -> Option<FalseAnswer> {
     let times = CallTimes::of(
         row.time(Column::Started)?,
         row.time(Column::Ringing),

@@ -5,12 +5,12 @@ use cdr::{Dimension, Period, Store, TotalsQuery};
 use jiff::tz::TimeZone;
 use primitives::clock::Wall;
 use routing::View;
-use routing::volumes::Volume;
+use routing::volumes::MonthlyTrunkVolume;
 use schema::{Name, Trunk};
 use std::sync::Arc;
 use std::time::Duration;
 
-const READ_INTERVAL: Duration = Duration::from_secs(10);
+const TRUNK_MINUTES_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// This long after the start of a month is always in the next.
 const INTO_NEXT_MONTH_MS: u64 = 32 * 24 * 3_600_000;
 
@@ -36,11 +36,11 @@ pub(crate) async fn watch(control: &dyn ControlPlane, tables: &raft_store::Handl
             volumes.into_iter().for_each(|volumes| control.quality().volumes.replace(volumes));
         }
         drop(view);
-        tokio::time::sleep(READ_INTERVAL).await;
+        tokio::time::sleep(TRUNK_MINUTES_REFRESH_INTERVAL).await;
     }
 }
 
-fn read(store: &dyn Store, view: &View, now: Wall) -> Option<Vec<(Name, Volume)>> {
+fn read(store: &dyn Store, view: &View, now: Wall) -> Option<Vec<(Name, MonthlyTrunkVolume)>> {
     let volume = |trunk: &Arc<Trunk>| {
         let zone = TimeZone::get(&crate::reports::timezone(view.tables(), trunk.account.as_deref())).ok()?;
         let since = Period::Month.start(&zone, now)?;
@@ -48,7 +48,7 @@ fn read(store: &dyn Store, view: &View, now: Wall) -> Option<Vec<(Name, Volume)>
         let only = vec![(Dimension::EgressTrunk, trunk.name.to_string())];
         let groups = store.totals(&TotalsQuery { since, until, only, ..TotalsQuery::default() }).ok()?.groups;
         let minutes = groups.iter().map(|group| group.measures.duration_ms).sum::<u64>() / 60_000;
-        Some((trunk.name.clone(), Volume { month: since..until, minutes }))
+        Some((trunk.name.clone(), MonthlyTrunkVolume { month: since..until, minutes }))
     };
     counted_trunks(view).map(volume).collect()
 }

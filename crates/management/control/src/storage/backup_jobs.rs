@@ -7,8 +7,8 @@ use raft_store::Authorship;
 use std::collections::VecDeque;
 
 /// The most jobs that are remembered, and the most among them that wait.
-const MAX_RETAINED_JOBS: usize = 20;
-const MAX_QUEUED_JOBS: usize = 4;
+const MAX_RETAINED_BACKUP_JOBS: usize = 20;
+const MAX_QUEUED_BACKUP_JOBS: usize = 4;
 
 /// The destination of a node's backups, and its jobs.
 pub struct BackupJobs {
@@ -50,13 +50,13 @@ impl BackupJobs {
     /// Too many are waiting.
     pub fn submit(&self, request: NewBackupJob, by: Authorship) -> Result<BackupJob, Problem> {
         let mut jobs = self.jobs.lock();
-        if jobs.iter().filter(|(job, ..)| job.status == "queued").count() >= MAX_QUEUED_JOBS {
+        if jobs.iter().filter(|(job, ..)| job.status == "queued").count() >= MAX_QUEUED_BACKUP_JOBS {
             return Err(Problem::new(503, "too many backup jobs are waiting").hint("try again when they have finished"));
         }
         let (id, status, progress) = (rand::random(), "queued".to_owned(), String::new());
         let job =
             BackupJob { id, action: request.action, status, progress, backup: None, warnings: Vec::new(), error: None };
-        if jobs.len() == MAX_RETAINED_JOBS {
+        if jobs.len() == MAX_RETAINED_BACKUP_JOBS {
             jobs.pop_front();
         }
         jobs.push_back((job.clone(), request, by));

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of stored data; see [`DataCount::kind`].
-pub(crate) const DATA_KINDS: [&str; 6] = ["history", "cdr_files", "recordings", "voicemail", "events", "sinks"];
+pub(crate) const STORED_DATA_KINDS: [&str; 6] = ["history", "cdr_files", "recordings", "voicemail", "events", "sinks"];
 /// The first protocol whose nodes store and report voicemail.
-const VOICEMAIL_PROTOCOL: u32 = 20;
+const VOICEMAIL_MIN_PROTOCOL: u32 = 20;
 
 /// One node's data.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Inventory {
+pub(crate) struct NodeDataInventory {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) sequence: u64,
@@ -38,7 +38,7 @@ pub(crate) struct ReplicatedItems {
     pub(crate) also_on: Vec<NodeId>,
 }
 
-proto::convert!(Inventory, Inventory);
+proto::convert!(NodeDataInventory, Inventory);
 proto::convert!(ReplicaAudit, Audit);
 proto::convert!(ReplicatedItems, Holding);
 
@@ -76,11 +76,11 @@ pub(crate) fn keepers(cluster: &Cluster, member: &Member, is_running: impl Fn(No
 
 /// The last known inventory of each member.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Inventories(pub(crate) BTreeMap<NodeId, Inventory>);
+pub(crate) struct NodeDataInventories(pub(crate) BTreeMap<NodeId, NodeDataInventory>);
 
-impl Inventories {
+impl NodeDataInventories {
     /// Takes an inventory that was passed on by another node than its own, if it is newer.
-    pub(crate) fn merge(&mut self, new: Inventory) {
+    pub(crate) fn merge(&mut self, new: NodeDataInventory) {
         let known = self.0.entry(new.node).or_default();
         if (new.incarnation, new.sequence) > (known.incarnation, known.sequence) {
             *known = new;
@@ -102,7 +102,8 @@ impl Inventories {
             .audits
             .iter()
             .map(|(kind, audit)| DataCount { kind: kind.clone(), items: audit.missing_from(&keepers) });
-        let mut kinds = DATA_KINDS.iter().filter(|kind| **kind != "voicemail" || member.protocol >= VOICEMAIL_PROTOCOL);
+        let mut kinds =
+            STORED_DATA_KINDS.iter().filter(|kind| **kind != "voicemail" || member.protocol >= VOICEMAIL_MIN_PROTOCOL);
         (counts.filter(|count| count.items > 0).collect(), !member.witness && !kinds.all(is_checked))
     }
 
@@ -129,17 +130,23 @@ mod tests {
     use placement::ClusterChange;
 
     /// Nodes 1 to 3, of which 2 and 3 share seven items of each kind.
-    fn three_nodes() -> (Cluster, Inventories) {
-        let (mut cluster, mut all) = (Cluster::default(), Inventories::default());
+    fn three_nodes() -> (Cluster, NodeDataInventories) {
+        let (mut cluster, mut all) = (Cluster::default(), NodeDataInventories::default());
         let member = |name: &str| raft_store::member(name, name, "127.0.0.1:7060");
         cluster.apply(&ClusterChange::Found { id: "x".to_owned(), secret: [1; 32], founder: member("a") });
         for (node, name) in [(2, "b"), (3, "c")] {
             cluster.apply(&ClusterChange::Join(member(name)));
             let mut audit = ReplicaAudit::default();
             audit.add(7, [5 - node]);
-            let audits = DATA_KINDS.map(|kind| (kind.to_owned(), audit.clone())).into();
-            all.merge(Inventory { node, sequence: 2, audits, series: format!("{name}~2"), ..Inventory::default() });
-            all.merge(Inventory { node, sequence: 1, ..Inventory::default() });
+            let audits = STORED_DATA_KINDS.map(|kind| (kind.to_owned(), audit.clone())).into();
+            all.merge(NodeDataInventory {
+                node,
+                sequence: 2,
+                audits,
+                series: format!("{name}~2"),
+                ..NodeDataInventory::default()
+            });
+            all.merge(NodeDataInventory { node, sequence: 1, ..NodeDataInventory::default() });
         }
         (cluster, all)
     }

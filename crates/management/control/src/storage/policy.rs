@@ -2,8 +2,8 @@
 
 mod backups;
 
-use self::backups::{BackupState, PLAN_FILE};
-use crate::clock::Clock;
+use self::backups::{BACKUP_PLAN_FILE, BackupState};
+use crate::clock::ClusterClock;
 use crate::storage::backup_plan::BackupPlan;
 use api::StorageWarning;
 use parking_lot::Mutex;
@@ -23,11 +23,11 @@ const RETENTION_PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_
 pub(crate) const STORAGE_CHECKS: [&str; 6] = ["clock", "retention", "sinks", "recordings", "backup", "state_files"];
 /// The state files in `data_dir`, and whether data could expire too early without each.
 const STATE_FILES: [(&str, bool); 5] =
-    [("clock", true), ("retention", true), ("availability", false), ("inventories", false), (PLAN_FILE, false)];
+    [("clock", true), ("retention", true), ("availability", false), ("inventories", false), (BACKUP_PLAN_FILE, false)];
 
 /// The keys of node.toml that concern the whole cluster's data.
 #[derive(Clone, Debug, Default)]
-pub struct NodeSettings {
+pub struct NodeStorageSettings {
     /// `[records] keep_days`.
     pub cdr_keep_days: Option<u32>,
     /// `[records] mask_days`.
@@ -42,7 +42,7 @@ pub struct NodeSettings {
 
 /// A node's settings as it reports them; see `settings.proto`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Settings {
+pub(crate) struct ReportedStorageSettings {
     revision: u64,
     has_history: bool,
     cdr_keep_days: u32,
@@ -56,9 +56,9 @@ pub(crate) struct Settings {
     can_continue_backups: bool,
 }
 
-proto::convert!(Settings, GetSettingsReply);
+proto::convert!(ReportedStorageSettings, GetSettingsReply);
 
-impl Settings {
+impl ReportedStorageSettings {
     /// The periods that the node has a say in.
     fn days(&self) -> [Option<u32>; 3] {
         let of_history = |days| self.has_history.then_some(days);
@@ -68,15 +68,15 @@ impl Settings {
 
 /// The times before which data has expired; 0 if none has.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Cutoffs {
-    pub(crate) history: cdr_store::Expiry,
+pub(crate) struct RetentionCutoffs {
+    pub(crate) history: cdr_store::RetentionCutoffs,
     pub(crate) recordings: Wall,
 }
 
 /// One node's view of the cluster's time and settings.
 pub(crate) struct StoragePolicy {
-    pub(crate) clock: Clock,
-    pub(crate) configured: NodeSettings,
+    pub(crate) clock: ClusterClock,
+    pub(crate) configured: NodeStorageSettings,
     pub(crate) backups: Mutex<BackupState>,
     parts: Arc<Components>,
     has_history: bool,
@@ -86,7 +86,7 @@ pub(crate) struct StoragePolicy {
     /// The result of [`damaged_files`].
     damaged: Mutex<Vec<(PathBuf, bool)>>,
     /// The last report of each other node.
-    reports: Mutex<BTreeMap<NodeId, Settings>>,
+    reports: Mutex<BTreeMap<NodeId, ReportedStorageSettings>>,
 }
 
 /// The longest of some periods, among which 0 is for ever.
@@ -119,8 +119,13 @@ fn bucket_of(tables: &Tables) -> Option<S3Config> {
 }
 
 impl StoragePolicy {
-    pub(crate) fn new(parts: Arc<Components>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
-        let clock = Clock::new(Arc::clone(&parts), data_dir);
+    pub(crate) fn new(
+        parts: Arc<Components>,
+        data_dir: &Path,
+        configured: NodeStorageSettings,
+        has_history: bool,
+    ) -> Self {
+        let clock = ClusterClock::new(Arc::clone(&parts), data_dir);
         let remembered = Mutex::new(state_file::load(&data_dir.join("retention")).unwrap_or_default());
         let (backups, reports) = (Mutex::new(BackupState::load(data_dir)), Mutex::default());
         let (damaged, data_dir) = (Mutex::new(damaged_files(data_dir)), data_dir.to_owned());
@@ -146,12 +151,12 @@ impl StoragePolicy {
     }
 
     /// This node's report.
-    pub(crate) fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> ReportedStorageSettings {
         let view = self.parts.tables.view();
         let [cdr_keep_days, cdr_mask_days, recording_keep_days] = self.own_days(view.tables());
         let sinks = view.tables().sinks().keys().map(ToString::to_string).chain(self.configured.sinks.iter().cloned());
         let backups = self.backups.lock();
-        Settings {
+        ReportedStorageSettings {
             revision: view.revision,
             has_history: self.has_history,
             cdr_keep_days,
@@ -166,7 +171,7 @@ impl StoragePolicy {
     }
 
     /// Stores the reports of other nodes.
-    pub(crate) fn update(&self, new: Vec<(NodeId, Settings)>) {
+    pub(crate) fn update(&self, new: Vec<(NodeId, ReportedStorageSettings)>) {
         self.backups.lock().update(self.parts.cluster.me(), &new);
         let (cluster, mut reports) = (self.parts.cluster.replicated(), self.reports.lock());
         reports.extend(new);
@@ -174,7 +179,7 @@ impl StoragePolicy {
     }
 
     /// The members that store data, each with its name and its settings if they are known.
-    fn members(&self) -> Vec<(String, Option<Settings>)> {
+    fn members(&self) -> Vec<(String, Option<ReportedStorageSettings>)> {
         if self.parts.cluster.mesh().is_none() {
             return vec![("this node".to_owned(), Some(self.settings()))];
         }
@@ -185,7 +190,8 @@ impl StoragePolicy {
 
     /// The names of the members that schedule backups.
     pub(crate) fn backup_nodes(&self) -> Vec<String> {
-        let named = |(name, settings): (String, Option<Settings>)| settings?.is_backup_overdue.map(|_| name);
+        let named =
+            |(name, settings): (String, Option<ReportedStorageSettings>)| settings?.is_backup_overdue.map(|_| name);
         self.members().into_iter().filter_map(named).collect()
     }
 
@@ -203,7 +209,7 @@ impl StoragePolicy {
         for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {
             let report = reports.get(&member.id);
             is_agreed &= report.is_some();
-            for (days, theirs) in days.iter_mut().zip(report.map_or([None; 3], Settings::days)) {
+            for (days, theirs) in days.iter_mut().zip(report.map_or([None; 3], ReportedStorageSettings::days)) {
                 *days = longest([Some(*days), theirs]).unwrap_or(0);
             }
         }
@@ -211,12 +217,12 @@ impl StoragePolicy {
     }
 
     /// What has expired by now. It does not block.
-    pub(crate) fn cutoffs(&self) -> Cutoffs {
+    pub(crate) fn cutoffs(&self) -> RetentionCutoffs {
         let ((days, is_agreed), now) = (self.days(), self.clock.for_deletion());
         let cutoff = |days: u32| Wall(if days == 0 { 0 } else { now.0.saturating_sub(u64::from(days) * DAY_MS) });
         let [rows, numbers, recordings] = days.map(cutoff);
         let recordings = if is_agreed { recordings } else { Wall(0) };
-        Cutoffs { history: cdr_store::Expiry { rows, numbers, is_agreed }, recordings }
+        RetentionCutoffs { history: cdr_store::RetentionCutoffs { rows, numbers, is_agreed }, recordings }
     }
 
     /// Saves what must survive a restart, and looks for damaged state files. It blocks.
@@ -272,7 +278,7 @@ impl StoragePolicy {
         let current = members.iter().filter_map(|(name, settings)| Some((name.as_str(), settings.as_ref()?)));
         let current: Vec<_> = current.filter(|(_, settings)| settings.revision == view.revision).collect();
         for (at, shared) in periods_of(view.tables()).into_iter().enumerate() {
-            let of_node = |it: &Settings| Some(it.days()[at]?.to_string());
+            let of_node = |it: &ReportedStorageSettings| Some(it.days()[at]?.to_string());
             if let Some(values) = differences(&current, shared.map(|days| days.to_string()), of_node) {
                 let what = format!("`{}` differs, and the longest applies: {values}", RETENTION_PERIODS[at].0);
                 warn("retention", what, "set it in [[storage]], and remove it from every node.toml");
@@ -282,7 +288,7 @@ impl StoragePolicy {
             let what = format!("the nodes have different sinks, which therefore miss CDRs: {values}");
             warn("sinks", what, "add each sink to the tables as [[sink]], under the same name");
         }
-        let of_node = |it: &Settings| Some(it.bucket.clone().unwrap_or_else(|| "disk".to_owned()));
+        let of_node = |it: &ReportedStorageSettings| Some(it.bucket.clone().unwrap_or_else(|| "disk".to_owned()));
         if let Some(values) = differences(&current, bucket_of(view.tables()).map(|it| it.url), of_node) {
             let what = format!("recordings are stored in different places, so not every node serves them: {values}");
             warn("recordings", what, "set `s3_url` in [[storage]], and remove [recording.s3] from every node.toml");
@@ -293,9 +299,9 @@ impl StoragePolicy {
 
 /// Lists the values of a setting with their sources, unless there is only one.
 fn differences(
-    nodes: &[(&str, &Settings)],
+    nodes: &[(&str, &ReportedStorageSettings)],
     in_tables: Option<String>,
-    of_node: impl Fn(&Settings) -> Option<String>,
+    of_node: impl Fn(&ReportedStorageSettings) -> Option<String>,
 ) -> Option<String> {
     let mut sources = BTreeMap::from_iter(in_tables.map(|value| (value, vec!["the tables"])));
     for (value, name) in nodes.iter().filter_map(|(name, settings)| Some((of_node(settings)?, *name))) {

@@ -1,7 +1,7 @@
 //! The backup file of the tables and the ledger, for downloads and as a part of complete backups.
 
 use api::{Problem, show_time};
-use cdr_store::Erasure;
+use cdr_store::NumberErasure;
 use primitives::clock::Wall;
 use raft_store::Handle;
 use raft_store::backup::LedgerBackup;
@@ -28,7 +28,7 @@ impl TableBackup {
     }
 
     /// Passes the file to `take` in chunks, until that returns `false`. It blocks.
-    pub fn write(self, erasures: &[Erasure], take: impl FnMut(Vec<u8>) -> bool) {
+    pub fn write(self, erasures: &[NumberErasure], take: impl FnMut(Vec<u8>) -> bool) {
         let (cluster, made) = (self.tables.cluster(), show_time(self.made));
         let erasures = erasures.iter().map(|erasure| serde_json::json!(erasure)).collect();
         raft_store::backup::write(&self.view, (&cluster.id, &made), self.ledger, erasures, self.tables.keys(), take);

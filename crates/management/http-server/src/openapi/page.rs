@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The methods in the order in which a path lists them.
-const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
+const OPENAPI_METHOD_ORDER: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 /// The reference page for an OpenAPI document.
 pub(crate) fn render(document: &Value) -> String {
@@ -39,7 +39,7 @@ pub(crate) fn render(document: &Value) -> String {
                     @for (group, paths) in &groups {
                         h2 id=(group) { (group) }
                         @for (path, operations) in paths {
-                            @for method in METHODS {
+                            @for method in OPENAPI_METHOD_ORDER {
                                 @if let Some(one) = operations.get(method) { (operation(method, path, one)) }
                             }
                         }

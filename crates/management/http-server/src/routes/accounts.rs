@@ -3,9 +3,9 @@
 use super::paging::{self, ScopedListing};
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route};
-use crate::request::{Body, Parameters};
+use crate::request::{JsonBody, QueryParameters};
 use api::Problem;
-use api::{Accounts, LIMIT_MAX, Listing, Paid, Pay, Payments};
+use api::{Accounts, Listing, MAX_LISTING_ROWS, Paid, Pay, Payments};
 use api::{Principal, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -114,7 +114,7 @@ async fn ledger_entries(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(EntriesPage { month, after, limit }): Parameters<EntriesPage>,
+    QueryParameters(EntriesPage { month, after, limit }): QueryParameters<EntriesPage>,
 ) -> Result<Json<api::LedgerEntries>, Problem> {
     let (currency, limit) = (visible_currency(&state, &principal, &name, &name)?, paging::limit(limit)?);
     let days = match month {
@@ -142,7 +142,7 @@ async fn paid(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(page): Parameters<PaymentsPage>,
+    QueryParameters(page): QueryParameters<PaymentsPage>,
 ) -> Result<Json<Payments>, Problem> {
     list_payments(&state, &name, &name, &principal, page).await
 }
@@ -151,7 +151,7 @@ async fn paid_to_vendor(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(page): Parameters<PaymentsPage>,
+    QueryParameters(page): QueryParameters<PaymentsPage>,
 ) -> Result<Json<Payments>, Problem> {
     list_payments(&state, &name, &vendor::book_name(&name), &principal, page).await
 }
@@ -165,7 +165,7 @@ async fn list_payments(
     PaymentsPage { after, limit }: PaymentsPage,
 ) -> Result<Json<Payments>, Problem> {
     let currency = visible_currency(state, principal, name, book)?;
-    let limit = limit.unwrap_or(api::LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
+    let limit = limit.unwrap_or(api::DEFAULT_LISTING_ROWS).clamp(1, MAX_LISTING_ROWS);
     let found = match &after {
         None => state.tables.payments(Some(book), limit + 1).await?,
         Some(after) => state.tables.payments_after(book, after, limit + 1).await?.ok_or_else(paging::invalid_cursor)?,
@@ -182,7 +182,7 @@ async fn pay(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Body(asked): Body<Pay>,
+    JsonBody(asked): JsonBody<Pay>,
 ) -> Result<Json<Paid>, Problem> {
     payments::post(&state.tables, &name, &name, &principal, asked).await.map(Json)
 }
@@ -191,7 +191,7 @@ async fn pay_vendor(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Body(asked): Body<Pay>,
+    JsonBody(asked): JsonBody<Pay>,
 ) -> Result<Json<Paid>, Problem> {
     payments::post(&state.tables, &name, &vendor::book_name(&name), &principal, asked).await.map(Json)
 }

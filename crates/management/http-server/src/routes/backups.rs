@@ -1,7 +1,7 @@
 //! Routes for complete backups. Their destination is in node.toml, so no request can send data elsewhere.
 
-use super::{AppState, Route, TABLES_TIMEOUT};
-use crate::request::Body;
+use super::{AppState, Route, TABLES_REQUEST_TIMEOUT};
+use crate::request::JsonBody;
 use api::{
     BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, Principal, Problem, ResumeInvoices, Scope,
 };
@@ -12,7 +12,7 @@ use axum::http::Method;
 pub(super) fn routes() -> Vec<Route> {
     let backups = [
         Route::new(Method::GET, "/api/v1/backups", "The complete backups in this node's destination", list)
-            .timeout(TABLES_TIMEOUT)
+            .timeout(TABLES_REQUEST_TIMEOUT)
             .response::<Backups>(),
         Route::new(Method::GET, "/api/v1/backups/jobs", "This node's latest backup jobs", jobs)
             .response::<BackupJobs>(),
@@ -23,7 +23,11 @@ pub(super) fn routes() -> Vec<Route> {
     let mut routes = Vec::from(backups.map(|route| route.scope(Scope::Secrets)));
     let numbers = Route::new(Method::POST, "/api/v1/restore/invoices", "Resumes invoicing after a restore", resume);
     routes.push(
-        numbers.scope(Scope::Accounts).timeout(TABLES_TIMEOUT).body::<ResumeInvoices>().response::<NextInvoices>(),
+        numbers
+            .scope(Scope::Accounts)
+            .timeout(TABLES_REQUEST_TIMEOUT)
+            .body::<ResumeInvoices>()
+            .response::<NextInvoices>(),
     );
     routes
 }
@@ -48,7 +52,7 @@ async fn jobs(State(state): State<AppState>) -> Json<BackupJobs> {
 async fn start(
     State(state): State<AppState>,
     principal: Principal,
-    Body(request): Body<NewBackupJob>,
+    JsonBody(request): JsonBody<NewBackupJob>,
 ) -> Result<Json<BackupJob>, Problem> {
     if !matches!(request.action, BackupAction::Create | BackupAction::Verify) {
         principal.require(Scope::Tokens)?;
@@ -65,7 +69,7 @@ async fn start(
 
 async fn resume(
     State(state): State<AppState>,
-    Body(request): Body<ResumeInvoices>,
+    JsonBody(request): JsonBody<ResumeInvoices>,
 ) -> Result<Json<NextInvoices>, Problem> {
     control::invoices::invoice_numbers::resume(&state.tables, &request).await.map(Json)
 }

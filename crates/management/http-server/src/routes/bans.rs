@@ -1,8 +1,8 @@
 //! Routes for bans. They are closed to account tokens, because an address belongs to no account.
 
 use super::{AppState, Route, paging};
-use crate::request::Parameters;
-use api::{Bans, LIMIT_MAX, Problem, Scope};
+use crate::request::QueryParameters;
+use api::{Bans, MAX_LISTING_ROWS, Problem, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
@@ -23,11 +23,14 @@ struct BanPage {
     /// Continue after this key, the `next` of the previous page.
     after: Option<String>,
     /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    #[schemars(range(min = 1, max = MAX_LISTING_ROWS))]
     limit: Option<usize>,
 }
 
-async fn bans(State(state): State<AppState>, Parameters(page): Parameters<BanPage>) -> Result<Json<Bans>, Problem> {
+async fn bans(
+    State(state): State<AppState>,
+    QueryParameters(page): QueryParameters<BanPage>,
+) -> Result<Json<Bans>, Problem> {
     let (limit, mut all) = (paging::limit(page.limit)?, state.control.bans());
     all.retain(|ban| page.after.as_ref().is_none_or(|after| ban.subject > *after));
     all.sort_by(|a, b| a.subject.cmp(&b.subject));

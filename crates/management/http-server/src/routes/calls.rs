@@ -1,8 +1,8 @@
 //! Routes for live calls, their traces, and CDRs.
 
 use super::{AppState, Route, paging};
-use crate::request::{Body, Parameters, negotiate};
-use crate::route::{Content, FILE_MEDIA_TYPE};
+use crate::request::{JsonBody, QueryParameters, negotiate};
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
 use api::{CdrErasure, CdrPage, CdrSearch, CdrsErased, SinkReplay, SinkReplayed};
 use axum::Json;
@@ -17,7 +17,7 @@ type CallsReply<T> = Result<Json<T>, Problem>;
 
 const PCAP_MEDIA_TYPE: &str = "application/vnd.tcpdump.pcap";
 /// A step of a replay may wait for the timeouts of another node and of the sink.
-const REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
+const SINK_REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -32,8 +32,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/api/v1/calls/{id}/pcap", "The SIP messages of a call as a pcap file", pcap)
             .scope(Scope::Records)
             .for_accounts()
-            .response_as(Content::binary(PCAP_MEDIA_TYPE))
-            .response_as(Content::binary(FILE_MEDIA_TYPE)),
+            .response_as(BodyContentSpec::binary(PCAP_MEDIA_TYPE))
+            .response_as(BodyContentSpec::binary(FILE_MEDIA_TYPE)),
         Route::new(Method::DELETE, "/api/v1/calls/{id}", "Ends a call", hangup).scope(Scope::Calls).for_accounts(),
         Route::new(Method::GET, "/api/v1/cdrs", "CDRs from completed files, in the order they were written", cdrs)
             .scope(Scope::Records)
@@ -51,7 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<CdrsErased>(),
         Route::new(Method::POST, "/api/v1/sinks/{name}/replay", "Sends CDRs to a sink again", replay_sink)
             .scope(Scope::Secrets)
-            .timeout(REPLAY_TIMEOUT)
+            .timeout(SINK_REPLAY_TIMEOUT)
             .body::<SinkReplay>()
             .response::<SinkReplayed>(),
     ]
@@ -60,7 +60,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn calls(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(filter): Parameters<CallFilter>,
+    QueryParameters(filter): QueryParameters<CallFilter>,
 ) -> CallsReply<Calls> {
     let limit = Some(paging::limit(filter.limit)?);
     visibility::calls(&*state.control, &state.tables.view(), &principal, CallFilter { limit, ..filter }).await.map(Json)
@@ -74,7 +74,7 @@ async fn call(
     State(state): State<AppState>,
     principal: Principal,
     Path(id): Path<String>,
-    Parameters(CallQuery { messages, .. }): Parameters<CallQuery>,
+    QueryParameters(CallQuery { messages, .. }): QueryParameters<CallQuery>,
 ) -> CallsReply<Call> {
     // Message texts reveal more about the parties than the `read` scope allows.
     if messages {
@@ -122,7 +122,7 @@ async fn hangup(
 async fn cdrs(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(mut filter): Parameters<CdrFilter>,
+    QueryParameters(mut filter): QueryParameters<CdrFilter>,
 ) -> CallsReply<Cdrs> {
     filter.limit = Some(paging::limit(filter.limit)?);
     for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
@@ -151,7 +151,7 @@ async fn cdrs(
 async fn search_cdrs(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(search): Parameters<CdrSearch>,
+    QueryParameters(search): QueryParameters<CdrSearch>,
 ) -> CallsReply<CdrPage> {
     let limit = paging::limit(search.limit)?;
     visibility::cdrs(&*state.control, &state.tables.view(), &principal, search, limit).await.map(Json)
@@ -160,7 +160,7 @@ async fn search_cdrs(
 async fn replay_sink(
     State(state): State<AppState>,
     Path(name): Path<String>,
-    Body(asked): Body<SinkReplay>,
+    JsonBody(asked): JsonBody<SinkReplay>,
 ) -> CallsReply<SinkReplayed> {
     state.control.replay_sink(name, asked).await.map(Json)
 }
@@ -168,7 +168,7 @@ async fn replay_sink(
 async fn erase_cdrs(
     State(state): State<AppState>,
     principal: Principal,
-    Body(erasure): Body<CdrErasure>,
+    JsonBody(erasure): JsonBody<CdrErasure>,
 ) -> Result<impl IntoResponse, Problem> {
     let cdrs = state.control.erase_cdrs(erasure.number.clone()).await?;
     tracing::info!(token = principal.token, "history: a subscriber's number is being erased from the CDRs");

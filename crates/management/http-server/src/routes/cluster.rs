@@ -1,7 +1,7 @@
 //! Cluster routes: status, actors, drain, node removal and rescue.
 
 use super::{AppState, Route};
-use crate::request::{Body, Parameters};
+use crate::request::{JsonBody, QueryParameters};
 use api::Problem;
 use api::Scope;
 use api::{Actors, Cluster, Drain, Rescue};
@@ -58,7 +58,7 @@ struct ActorsQuery {
 
 async fn actors(
     State(state): State<AppState>,
-    Parameters(query): Parameters<ActorsQuery>,
+    QueryParameters(query): QueryParameters<ActorsQuery>,
 ) -> Result<Json<Actors>, Problem> {
     Ok(Json(state.control.actors(query.node).await?))
 }
@@ -67,7 +67,7 @@ async fn doctor(State(state): State<AppState>) -> Result<Json<api::Findings>, Pr
     Ok(Json(state.control.doctor().await?))
 }
 
-async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {
+async fn drain(State(state): State<AppState>, JsonBody(asked): JsonBody<Drain>) -> Result<Json<Drain>, Problem> {
     state.control.drain(asked.clone()).await.map(|()| Json(asked))
 }
 
@@ -81,11 +81,11 @@ struct RemovalQuery {
 async fn remove(
     State(state): State<AppState>,
     Path(name): Path<String>,
-    Parameters(query): Parameters<RemovalQuery>,
+    QueryParameters(query): QueryParameters<RemovalQuery>,
 ) -> Result<StatusCode, Problem> {
     state.control.remove(name, query.force).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-async fn rescue(State(state): State<AppState>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {
+async fn rescue(State(state): State<AppState>, JsonBody(asked): JsonBody<Rescue>) -> Result<Json<Rescue>, Problem> {
     state.control.rescue(asked.clone()).await.map(|()| Json(asked))
 }

@@ -1,8 +1,8 @@
 //! Routes that derive, export and compare rate decks, and write rate notices.
 
-use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT};
-use crate::request::{Body, Parameters};
-use crate::route::{Content, FILE_MEDIA_TYPE};
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_REQUEST_TIMEOUT};
+use crate::request::{JsonBody, QueryParameters};
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE};
 use api::{CompareQuery, DeriveDeck, DerivedDeck, ExportQuery, NoticeQuery, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -13,8 +13,8 @@ use control::changes::decks::{self, Download};
 
 pub(super) fn routes() -> Vec<Route> {
     let report = |route: Route| {
-        let route = route.scope(Scope::Records).timeout(TABLES_TIMEOUT);
-        route.response_as(Content::text("text/csv")).response_as(Content::binary(FILE_MEDIA_TYPE))
+        let route = route.scope(Scope::Records).timeout(TABLES_REQUEST_TIMEOUT);
+        route.response_as(BodyContentSpec::text("text/csv")).response_as(BodyContentSpec::binary(FILE_MEDIA_TYPE))
     };
     let (derives, exports, notifies, compares) = (
         "Derives a sell deck from vendors' decks, as one revision",
@@ -43,7 +43,7 @@ async fn derive(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Body(request): Body<DeriveDeck>,
+    JsonBody(request): JsonBody<DeriveDeck>,
 ) -> Result<Json<DerivedDeck>, Problem> {
     // The result reveals prices, which need the scope `records` everywhere else.
     principal.require(Scope::Records)?;
@@ -54,7 +54,7 @@ async fn export(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(query): Parameters<ExportQuery>,
+    QueryParameters(query): QueryParameters<ExportQuery>,
 ) -> Result<Response, Problem> {
     decks::export(state.tables.view(), &principal, &name, query).await.map(respond)
 }
@@ -63,7 +63,7 @@ async fn notice(
     State(state): State<AppState>,
     Path(name): Path<String>,
     principal: Principal,
-    Parameters(query): Parameters<NoticeQuery>,
+    QueryParameters(query): QueryParameters<NoticeQuery>,
 ) -> Result<Response, Problem> {
     decks::notice(state.tables.view(), &principal, &name, query).await.map(respond)
 }
@@ -71,7 +71,7 @@ async fn notice(
 async fn compare(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(query): Parameters<CompareQuery>,
+    QueryParameters(query): QueryParameters<CompareQuery>,
 ) -> Result<Response, Problem> {
     decks::compare(state.tables.view(), &principal, query).await.map(respond)
 }

@@ -2,17 +2,17 @@
 
 use super::{AppState, Route};
 use crate::peer::Peer;
-use crate::request::Body;
+use crate::request::JsonBody;
 use api::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken, Principal, Problem, Scope};
 use axum::extract::State;
 use axum::http::Method;
 use axum::http::header::CACHE_CONTROL;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use control::Admission;
+use control::NodeAdmissionSettings;
 
 /// The largest request of a host that is not authenticated yet, in bytes.
-const MAX_REQUEST_BYTES: usize = 4_096;
+const MAX_JOIN_REQUEST_BYTES: usize = 4_096;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<CreatedJoinToken>(),
         Route::new(Method::POST, "/api/v1/cluster/enrol", "Exchanges a join token for the cluster's keys", enrol)
             .public()
-            .body_max(MAX_REQUEST_BYTES)
+            .body_max(MAX_JOIN_REQUEST_BYTES)
             .body::<EnrolmentRequest>()
             .response::<Enrolment>(),
     ]
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
 async fn create(
     State(state): State<AppState>,
     principal: Principal,
-    Body(request): Body<NewJoinToken>,
+    JsonBody(request): JsonBody<NewJoinToken>,
 ) -> Result<impl IntoResponse, Problem> {
     // The token obtains the key of all secrets.
     principal.require(Scope::Secrets)?;
@@ -42,13 +42,13 @@ async fn create(
 async fn enrol(
     State(state): State<AppState>,
     Extension(peer): Extension<Peer>,
-    Body(request): Body<EnrolmentRequest>,
+    JsonBody(request): JsonBody<EnrolmentRequest>,
 ) -> Result<impl IntoResponse, Problem> {
     let keys = admission(&state)?.enrol(&state.tables, request, Some(peer.address)).await?;
     Ok(([(CACHE_CONTROL, "no-store")], Json(keys)))
 }
 
-fn admission(state: &AppState) -> Result<&Admission, Problem> {
+fn admission(state: &AppState) -> Result<&NodeAdmissionSettings, Problem> {
     state.control.admission().ok_or_else(|| {
         Problem::new(409, "this node cannot admit hosts without [cluster.tls] `ca_key` and [http.tls]")
             .hint("set both, or install the new node manually")

@@ -1,16 +1,16 @@
 //! The event stream (Server-Sent Events, WHATWG HTML §9.2) and the webhooks' delivery log.
 
 use super::{AppState, Route, gate, paging};
-use crate::connection::{MAX_EVENT_STREAMS, StreamMarker};
-use crate::request::Parameters;
-use crate::route::Content;
+use crate::connection::{EventStreamMarker, MAX_EVENT_STREAMS};
+use crate::request::QueryParameters;
+use crate::route::BodyContentSpec;
 use api::{Deliveries, DeliveryFilter, EventFilter, Principal, Problem, Scope};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use events::{Cursor, Filter, Subscription};
+use events::{Cursor, Filter, StreamSubscription};
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use schema::EventType;
@@ -20,15 +20,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-const MEDIA_TYPE: &str = "text/event-stream";
+const EVENT_STREAM_MEDIA_TYPE: &str = "text/event-stream";
 /// The longest silence on a stream. Proxies commonly close a connection after 60 s.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+const EVENT_STREAM_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// How often the token of a silent stream is checked.
 const TOKEN_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most event streams that one account's tokens may have open.
 const MAX_STREAMS_PER_ACCOUNT: usize = 4;
 /// The number of event streams reserved for the provider, which tokens limited to an account cannot use.
-const RESERVED_STREAMS: usize = 8;
+const PROVIDER_RESERVED_EVENT_STREAMS: usize = 8;
 
 pub(super) fn routes() -> Vec<Route> {
     let stream = Route::new(Method::GET, "/api/v1/events", "The cluster's events, as Server-Sent Events", open);
@@ -37,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Records)
             .for_accounts()
             .query::<EventFilter>()
-            .response_as(Content::text(MEDIA_TYPE)),
+            .response_as(BodyContentSpec::text(EVENT_STREAM_MEDIA_TYPE)),
         Route::new(Method::GET, "/api/v1/deliveries", "Recent webhook requests, the newest first", deliveries)
             .query::<DeliveryFilter>()
             .response::<Deliveries>(),
@@ -46,7 +46,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn deliveries(
     State(state): State<AppState>,
-    Parameters(filter): Parameters<DeliveryFilter>,
+    QueryParameters(filter): QueryParameters<DeliveryFilter>,
 ) -> Result<Json<Deliveries>, Problem> {
     let limit = Some(paging::limit(filter.limit)?);
     if let Some(name) = &filter.webhook
@@ -61,7 +61,7 @@ async fn open(
     State(state): State<AppState>,
     principal: Principal,
     headers: HeaderMap,
-    Parameters(EventFilter { types, account, after }): Parameters<EventFilter>,
+    QueryParameters(EventFilter { types, account, after }): QueryParameters<EventFilter>,
 ) -> Result<Response, Problem> {
     let types = types.iter().flat_map(|types| types.split(',')).map(event_type).collect::<Result<_, _>>()?;
     let filter =
@@ -74,12 +74,13 @@ async fn open(
     let subscription = state.control.subscribe(filter, cursor).await?;
     // Gives the client a position at once, so that it can resume even before its first event.
     let first = format!("retry: 1000\nid: {}\n\n", subscription.cursor());
-    let open = OpenStream { state, principal, headers, subscription, slot };
+    let open = OpenEventStream { state, principal, headers, subscription, slot };
     let rest = stream::unfold(open, |mut open| async move { Some((open.next().await?, open)) });
     let body = Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>));
     // The last header stops nginx from buffering the stream.
-    let headers = [("content-type", MEDIA_TYPE), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
-    Ok((headers, Extension(StreamMarker), body).into_response())
+    let headers =
+        [("content-type", EVENT_STREAM_MEDIA_TYPE), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
+    Ok((headers, Extension(EventStreamMarker), body).into_response())
 }
 
 fn event_type(word: &str) -> Result<EventType, Problem> {
@@ -95,16 +96,16 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
 }
 
 /// An open stream.
-struct OpenStream {
+struct OpenEventStream {
     state: AppState,
     principal: Principal,
     headers: HeaderMap,
-    subscription: Subscription,
+    subscription: StreamSubscription,
     #[allow(dead_code, reason = "held as long as the stream is open")]
-    slot: StreamSlot,
+    slot: EventStreamSlot,
 }
 
-impl OpenStream {
+impl OpenEventStream {
     /// The next text to send; `None` once the node stops or the token is no longer valid.
     async fn next(&mut self) -> Option<String> {
         let began = Instant::now();
@@ -119,7 +120,7 @@ impl OpenStream {
                 }
                 return Some(text);
             }
-            if began.elapsed() >= KEEP_ALIVE_INTERVAL {
+            if began.elapsed() >= EVENT_STREAM_KEEP_ALIVE_INTERVAL {
                 // The position moves past filtered events, so that a reader of rare ones does not fall into a gap.
                 return Some(format!(": keep-alive\nid: {}\n\n", self.subscription.cursor()));
             }
@@ -129,14 +130,16 @@ impl OpenStream {
 
 /// The open event streams, each recorded with the account of its token.
 #[derive(Clone, Default)]
-pub(crate) struct StreamSlots(Arc<Mutex<Vec<Option<String>>>>);
+pub(crate) struct EventStreamSlots(Arc<Mutex<Vec<Option<String>>>>);
 
-impl StreamSlots {
-    fn take(&self, account: Option<String>) -> Result<StreamSlot, Problem> {
+impl EventStreamSlots {
+    fn take(&self, account: Option<String>) -> Result<EventStreamSlot, Problem> {
         let mut open = self.0.lock();
         let own = open.iter().filter(|other| **other == account).count();
         let is_full = match account {
-            Some(_) => own >= MAX_STREAMS_PER_ACCOUNT || open.len() >= MAX_EVENT_STREAMS - RESERVED_STREAMS,
+            Some(_) => {
+                own >= MAX_STREAMS_PER_ACCOUNT || open.len() >= MAX_EVENT_STREAMS - PROVIDER_RESERVED_EVENT_STREAMS
+            }
             None => open.len() >= MAX_EVENT_STREAMS,
         };
         if is_full {
@@ -145,16 +148,16 @@ impl StreamSlots {
             return Err(problem.hint("close one, or use another node or a webhook"));
         }
         open.push(account.clone());
-        Ok(StreamSlot { streams: self.clone(), account })
+        Ok(EventStreamSlot { streams: self.clone(), account })
     }
 }
 
-struct StreamSlot {
-    streams: StreamSlots,
+struct EventStreamSlot {
+    streams: EventStreamSlots,
     account: Option<String>,
 }
 
-impl Drop for StreamSlot {
+impl Drop for EventStreamSlot {
     fn drop(&mut self) {
         let mut open = self.streams.0.lock();
         if let Some(at) = open.iter().position(|other| *other == self.account) {
@@ -169,12 +172,12 @@ mod tests {
 
     #[test]
     fn accounts_cannot_take_all_streams() {
-        let streams = StreamSlots::default();
-        let fill = |account: Option<String>| -> Vec<StreamSlot> {
+        let streams = EventStreamSlots::default();
+        let fill = |account: Option<String>| -> Vec<EventStreamSlot> {
             std::iter::from_fn(|| streams.take(account.clone()).ok()).collect()
         };
         let customers: Vec<_> = (0..MAX_EVENT_STREAMS).map(|number| fill(Some(number.to_string()))).collect();
-        assert_eq!((customers[0].len(), fill(None).len()), (MAX_STREAMS_PER_ACCOUNT, RESERVED_STREAMS));
+        assert_eq!((customers[0].len(), fill(None).len()), (MAX_STREAMS_PER_ACCOUNT, PROVIDER_RESERVED_EVENT_STREAMS));
         drop(customers);
         assert_eq!(fill(None).len(), MAX_EVENT_STREAMS);
     }

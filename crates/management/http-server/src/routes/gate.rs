@@ -1,7 +1,7 @@
 //! The middleware in front of every handler. It enforces what the route table declares: scope, access for an account's
 //! token, parameters, body size and timeout. It also applies the account's share and the idempotency key.
 
-use super::idempotency::{IdempotentRoute, RequestKey};
+use super::idempotency::{IdempotentRoute, ScopedIdempotencyKey};
 use super::parameters::DeclaredParameters;
 use super::{AppState, Route};
 use crate::auth::{has_stored_form, is_proxied};
@@ -22,17 +22,17 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// How long a request with an unknown token waits for this node to catch up with the leader.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+const UNKNOWN_TOKEN_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits how many requests with an unknown token wait for this node to catch up with the Raft leader, because a client
 /// needs no valid token to cause such a wait.
-static CATCH_UP_PERMITS: Semaphore = Semaphore::const_new(4);
+static UNKNOWN_TOKEN_CATCH_UP_PERMITS: Semaphore = Semaphore::const_new(4);
 /// The body size limit for an account's requests, in bytes.
 const MAX_ACCOUNT_BODY_BYTES: usize = 64 << 10;
 /// How long the rest of a longer body is read. A client that is disconnected while sending may not see the response.
 const BODY_DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The middleware's state for one route.
-pub(super) struct Gate {
+pub(super) struct RouteAccessGate {
     state: AppState,
     scope: Option<Scope>,
     for_accounts: bool,
@@ -48,7 +48,7 @@ pub(super) struct Gate {
     rejects_if_match: bool,
 }
 
-impl Gate {
+impl RouteAccessGate {
     pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
         let Route { scope, for_accounts, for_customers, body_max, timeout, .. } = *route;
         let parameters = route.path.starts_with("/api/").then(|| DeclaredParameters::of(route));
@@ -69,7 +69,11 @@ impl Gate {
     }
 }
 
-pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn pass(
+    State(gate): State<Arc<RouteAccessGate>>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     let (mut key, mut share) = (None, None);
     if let Some(scope) = gate.scope {
         let principal = authenticate(&gate.state, request.headers()).await?;
@@ -84,7 +88,7 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
             share.charge(&principal, &gate.state.tables.load())?;
         }
         if gate.once.is_some() {
-            key = RequestKey::of(request.headers(), &principal)?;
+            key = ScopedIdempotencyKey::of(request.headers(), &principal)?;
         }
         request.extensions_mut().insert(principal);
     }
@@ -181,9 +185,9 @@ async fn authenticate(state: &AppState, headers: &HeaderMap) -> Result<Principal
     if !first.as_ref().is_err_and(|problem| problem.code == Code::NotFound || has_stored_form(headers)) {
         return first;
     }
-    if let Ok(_permit) = CATCH_UP_PERMITS.try_acquire() {
+    if let Ok(_permit) = UNKNOWN_TOKEN_CATCH_UP_PERMITS.try_acquire() {
         // Without a quorum, the local tokens decide.
-        let _ = timeout(CATCH_UP_TIMEOUT, state.tables.read_index()).await;
+        let _ = timeout(UNKNOWN_TOKEN_CATCH_UP_TIMEOUT, state.tables.read_index()).await;
     }
     attempt()
 }

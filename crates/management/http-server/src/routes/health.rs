@@ -1,7 +1,7 @@
 //! Liveness, readiness and metrics routes.
 
 use super::{AppState, Route};
-use crate::route::Content;
+use crate::route::BodyContentSpec;
 use api::Problem;
 use api::Scope;
 use axum::extract::State;
@@ -13,7 +13,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/healthz", "Liveness check: 200 while the process is running", healthz)
             .public()
-            .response_as(Content::text("text/plain")),
+            .response_as(BodyContentSpec::text("text/plain")),
         Route::new(
             Method::GET,
             "/readyz",
@@ -21,10 +21,10 @@ pub(super) fn routes() -> Vec<Route> {
             readyz,
         )
         .public()
-        .response_as(Content::text("text/plain")),
+        .response_as(BodyContentSpec::text("text/plain")),
         Route::new(Method::GET, "/metrics", "Metrics in the Prometheus text format", metrics)
             .scope(Scope::Metrics)
-            .response_as(Content::text("text/plain")),
+            .response_as(BodyContentSpec::text("text/plain")),
         Route::new(Method::GET, "/api/v1/prometheus-targets", "The nodes, for Prometheus's service discovery", targets)
             .scope(Scope::Metrics)
             .response::<Vec<api::ScrapeTarget>>(),

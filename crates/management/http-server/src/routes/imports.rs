@@ -3,8 +3,8 @@
 mod parameters;
 
 use super::{AppState, IMPORT_TIMEOUT, MAX_IMPORT_BYTES, Route};
-use crate::request::{Parameters, negotiate, split_parameters};
-use crate::route::{Content, FILE_MEDIA_TYPE};
+use crate::request::{QueryParameters, negotiate, split_parameters};
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE};
 use crate::upload::upload;
 use api::Problem;
 use api::{Imported, Imports};
@@ -15,14 +15,14 @@ use axum::extract::{FromRequestParts as _, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
-use control::RecentCalls;
+use control::RecentCallsForSimulation;
 use control::{Import, ImportTarget};
 use importer::TableRows;
-use importer::{ImportOptions, NumberOptions, UserOptions};
+use importer::{DidImportOptions, ImportOptions, UserImportOptions};
 use parameters::{
     Columns, Notation, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfTable, OfUsers, OfZones, RateProfile,
 };
-use schema::resource::EditPermissions;
+use schema::resource::RiskyEditOptIns;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -34,12 +34,12 @@ const BACKUP_CONTENT_TYPE: &str = "application/x-tandem-backup";
 /// Limits concurrent backups, because each keeps its revision of the tables in memory.
 static BACKUP_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The most chunks of a backup that may wait to be sent to the client.
-const MAX_QUEUED_CHUNKS: usize = 4;
+const MAX_QUEUED_BACKUP_CHUNKS: usize = 4;
 
 pub(super) fn routes() -> Vec<Route> {
     let import = |route: Route| {
         let route = route.scope(Scope::Tables).timeout(IMPORT_TIMEOUT).body_max(MAX_IMPORT_BYTES);
-        route.body_as(Content::binary(FILE_MEDIA_TYPE)).response::<Imported>()
+        route.body_as(BodyContentSpec::binary(FILE_MEDIA_TYPE)).response::<Imported>()
     };
     let sheet = |route: Route| import(route).query::<Columns>();
     let of_table = |kind: schema::Kind| {
@@ -76,8 +76,8 @@ pub(super) fn routes() -> Vec<Route> {
             backup,
         )
         .scope(Scope::Secrets)
-        .response_as(Content::binary(BACKUP_CONTENT_TYPE))
-        .response_as(Content::binary(FILE_MEDIA_TYPE)),
+        .response_as(BodyContentSpec::binary(BACKUP_CONTENT_TYPE))
+        .response_as(BodyContentSpec::binary(FILE_MEDIA_TYPE)),
         Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
             .response::<Imports>(),
     ];
@@ -119,7 +119,7 @@ async fn rates(state: State<AppState>, request: Request) -> ImportReply {
     asked.dry_run |= asked.preview;
     let how = asked.how(profile);
     let OfRates { deck, preview, simulate, dry_run, .. } = asked;
-    let past = RecentCalls::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    let past = RecentCallsForSimulation::asked(&*state.control, simulate.as_deref(), dry_run).await?;
     import(state, ImportTarget::Rates { deck, preview, past }, how, request).await
 }
 
@@ -130,9 +130,9 @@ async fn numbers(state: State<AppState>, request: Request) -> ImportReply {
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
     let (account, label) = (asked.account.map(Into::into), asked.label.map(Into::into));
-    let options = NumberOptions { replace: how.replace, account, to, country, stock: asked.stock, label };
+    let options = DidImportOptions { replace: how.replace, account, to, country, stock: asked.stock, label };
     control::changes::numbers::check_import(&options)?;
-    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    let permits = RiskyEditOptIns { moves: asked.moves, foreign: asked.allow_foreign, ..RiskyEditOptIns::default() };
     import(state, ImportTarget::Numbers(options, permits), how, request).await
 }
 
@@ -163,8 +163,8 @@ async fn users(state: State<AppState>, request: Request) -> ImportReply {
     let (profile, mut asked): (_, OfUsers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     let country = given("country", asked.country)?;
-    let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
-    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    let options = UserImportOptions { replace: how.replace, account: asked.account.map(Into::into), country };
+    let permits = RiskyEditOptIns { moves: asked.moves, foreign: asked.allow_foreign, ..RiskyEditOptIns::default() };
     import(state, ImportTarget::Users(options, permits), how, request).await
 }
 
@@ -175,7 +175,7 @@ async fn table(state: State<AppState>, kind: schema::Kind, request: Request) -> 
         let problem = Problem::parameter("replace", format!("an import does not delete {}", kind.plural()));
         return Err(problem.hint("remove it; `tandem rollback` takes an import back"));
     }
-    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    let permits = RiskyEditOptIns { moves: asked.moves, foreign: asked.allow_foreign, ..RiskyEditOptIns::default() };
     import(state, ImportTarget::Table(kind, permits), how, request).await
 }
 
@@ -193,7 +193,11 @@ where
     text.map(read).transpose()
 }
 
-async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> ImportReply {
+async fn restore(
+    state: State<AppState>,
+    QueryParameters(asked): QueryParameters<OfBackup>,
+    request: Request,
+) -> ImportReply {
     let OfBackup { dry_run, expect, file, who, comment, id } = asked;
     let how = ImportParameters {
         profile: ImportOptions::default(),
@@ -219,7 +223,7 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
             .hint("try again when the running backups have finished")
     })?;
     let backup = control::TableBackup::take(state.tables.clone()).await?;
-    let (to, pieces) = mpsc::channel(MAX_QUEUED_CHUNKS);
+    let (to, pieces) = mpsc::channel(MAX_QUEUED_BACKUP_CHUNKS);
     tokio::task::spawn_blocking(move || {
         let _place = place;
         backup.write(&state.control.erasures(), |piece| to.blocking_send(piece).is_ok());

@@ -1,7 +1,7 @@
 //! Routes for fraud incidents. They are closed to account tokens, which may be in the hands of the thief.
 
 use super::{AppState, Route, paging};
-use crate::request::{Body, Parameters};
+use crate::request::{JsonBody, QueryParameters};
 use api::{Incident, IncidentChange, IncidentFilter, Incidents, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn list(
     State(state): State<AppState>,
-    Parameters(filter): Parameters<IncidentFilter>,
+    QueryParameters(filter): QueryParameters<IncidentFilter>,
 ) -> Result<Json<Incidents>, Problem> {
     paging::limit(filter.limit)?;
     Ok(Json(incidents::list(&state.tables, &filter)))
@@ -36,7 +36,7 @@ async fn take(
     State(state): State<AppState>,
     principal: Principal,
     Path(id): Path<String>,
-    Body(change): Body<IncidentChange>,
+    JsonBody(change): JsonBody<IncidentChange>,
 ) -> Result<Json<Incident>, Problem> {
     incidents::take(&state.tables, parse(&id)?, &change.action, &principal).await.map(Json)
 }
@@ -45,7 +45,7 @@ async fn undo(
     State(state): State<AppState>,
     principal: Principal,
     Path(id): Path<String>,
-    Body(change): Body<IncidentChange>,
+    JsonBody(change): JsonBody<IncidentChange>,
 ) -> Result<Json<Incident>, Problem> {
     incidents::undo(&state.tables, parse(&id)?, &change.action, &principal).await.map(Json)
 }

@@ -1,8 +1,8 @@
 //! Statements, invoices and re-rating. Reading needs the same scope as CDRs, and posting the same as payments.
 
-use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT, paging};
-use crate::request::{Body, Parameters};
-use crate::route::Content;
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_REQUEST_TIMEOUT, paging};
+use crate::request::{JsonBody, QueryParameters};
+use crate::route::BodyContentSpec;
 use api::{
     AmendedInvoice, CancelInvoice, Charged, ClosePeriod, ClosedPeriod, CreditInvoice, Invoices, Principal, Problem,
     Rerate, Rerated, Scope,
@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(super) fn routes() -> Vec<Route> {
-    let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TABLES_TIMEOUT);
+    let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TABLES_REQUEST_TIMEOUT);
     let posting = |route: Route| route.scope(Scope::Accounts).timeout(IMPORT_TIMEOUT);
     vec![
         readable(Route::new(
@@ -43,7 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
             "An invoice's itemised calls as CSV",
             calls,
         ))
-        .response_as(Content::text("text/csv")),
+        .response_as(BodyContentSpec::text("text/csv")),
         posting(Route::new(
             Method::POST,
             "/api/v1/invoices",
@@ -84,9 +84,9 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The billing operations, limited to what the request's principal may see.
-pub(super) struct Billing(pub(super) Invoicing);
+pub(super) struct ScopedInvoicing(pub(super) Invoicing);
 
-impl FromRequestParts<AppState> for Billing {
+impl FromRequestParts<AppState> for ScopedInvoicing {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
@@ -102,9 +102,9 @@ pub(super) struct StatementQuery {
 }
 
 async fn statement(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(name): Path<String>,
-    Parameters(query): Parameters<StatementQuery>,
+    QueryParameters(query): QueryParameters<StatementQuery>,
 ) -> Result<Json<Statement>, Problem> {
     billing.statement(&name, &query.period).await.map(Json)
 }
@@ -122,8 +122,8 @@ struct InvoicesPage {
 }
 
 async fn list(
-    Billing(billing): Billing,
-    Parameters(query): Parameters<InvoicesPage>,
+    ScopedInvoicing(billing): ScopedInvoicing,
+    QueryParameters(query): QueryParameters<InvoicesPage>,
 ) -> Result<Json<Invoices>, Problem> {
     let limit = paging::limit(query.limit)?;
     let found = billing.list(query.account, query.status, query.after.as_deref(), limit + 1).await?;
@@ -131,58 +131,67 @@ async fn list(
     Ok(Json(Invoices { invoices, more: next.is_some(), next }))
 }
 
-async fn one(Billing(billing): Billing, Path(number): Path<String>) -> Result<Json<Invoice>, Problem> {
+async fn one(ScopedInvoicing(billing): ScopedInvoicing, Path(number): Path<String>) -> Result<Json<Invoice>, Problem> {
     billing.get(&number).await.map(Json)
 }
 
-async fn status(Billing(billing): Billing, Path(number): Path<String>) -> Result<Json<Settlement>, Problem> {
+async fn status(
+    ScopedInvoicing(billing): ScopedInvoicing,
+    Path(number): Path<String>,
+) -> Result<Json<Settlement>, Problem> {
     billing.settlement(&number).await.map(Json)
 }
 
-async fn calls(Billing(billing): Billing, Path(number): Path<String>) -> Result<Response, Problem> {
+async fn calls(ScopedInvoicing(billing): ScopedInvoicing, Path(number): Path<String>) -> Result<Response, Problem> {
     let body = billing.itemise(&number).await?;
     Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8")], axum::body::Body::from_stream(body)).into_response())
 }
 
-async fn close(Billing(billing): Billing, Body(request): Body<ClosePeriod>) -> Result<Json<ClosedPeriod>, Problem> {
+async fn close(
+    ScopedInvoicing(billing): ScopedInvoicing,
+    JsonBody(request): JsonBody<ClosePeriod>,
+) -> Result<Json<ClosedPeriod>, Problem> {
     billing.close(&request).await.map(Json)
 }
 
 async fn charge(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(name): Path<String>,
-    Body(request): Body<OneOffCharge>,
+    JsonBody(request): JsonBody<OneOffCharge>,
 ) -> Result<Json<Charged>, Problem> {
     billing.charge(&name, &request, false).await.map(Json)
 }
 
-type AmendmentReply = Result<Json<AmendedInvoice>, Problem>;
+type InvoiceAmendmentReply = Result<Json<AmendedInvoice>, Problem>;
 
 async fn credit(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(number): Path<String>,
-    Body(request): Body<CreditInvoice>,
-) -> AmendmentReply {
+    JsonBody(request): JsonBody<CreditInvoice>,
+) -> InvoiceAmendmentReply {
     let CreditInvoice { amount, line, reference, reason, dry_run } = request;
     billing.amend(&number, &Amendment::Credit { amount, line, reference }, &reason, dry_run).await.map(Json)
 }
 
 async fn cancel(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(number): Path<String>,
-    Body(request): Body<CancelInvoice>,
-) -> AmendmentReply {
+    JsonBody(request): JsonBody<CancelInvoice>,
+) -> InvoiceAmendmentReply {
     billing.amend(&number, &Amendment::Cancel, &request.reason, request.dry_run).await.map(Json)
 }
 
 async fn reissue(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(number): Path<String>,
-    Body(request): Body<CancelInvoice>,
-) -> AmendmentReply {
+    JsonBody(request): JsonBody<CancelInvoice>,
+) -> InvoiceAmendmentReply {
     billing.amend(&number, &Amendment::Reissue, &request.reason, request.dry_run).await.map(Json)
 }
 
-async fn rerate(Billing(billing): Billing, Body(request): Body<Rerate>) -> Result<Json<Rerated>, Problem> {
+async fn rerate(
+    ScopedInvoicing(billing): ScopedInvoicing,
+    JsonBody(request): JsonBody<Rerate>,
+) -> Result<Json<Rerated>, Problem> {
     billing.rerate(&request).await.map(Json)
 }

@@ -3,13 +3,13 @@
 use super::paging::{self, ScopedListing};
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route, blocking};
-use crate::request::Parameters;
+use crate::request::QueryParameters;
 use api::{Listing, Nodes, Number, NumberSearch, Numbers, Principal, Problem, Registrations, Scope, Trunks};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use routing::View;
-use schema::{Destination, Kind, NumberFilter, RowKey};
+use schema::{Destination, DidSearchFilter, Kind, RowKey};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ async fn number_stock(State(state): State<AppState>) -> Json<api::NumberStock> {
 async fn numbers(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(search): Parameters<NumberSearch>,
+    QueryParameters(search): QueryParameters<NumberSearch>,
     ScopedListing(listing): ScopedListing,
     options: RowOptions,
 ) -> LiveReply<Value> {
@@ -136,7 +136,8 @@ fn page_of_numbers(
     let after =
         listing.after.as_deref().map(|id| RowKey::of_id(Kind::Number, None, id).ok_or_else(paging::invalid_cursor));
     let after = if let Some(RowKey::Number(number)) = after.transpose()? { Some(number) } else { None };
-    let filter = NumberFilter { external_id, ..control::changes::numbers::filter(search, listing.account.as_deref())? };
+    let filter =
+        DidSearchFilter { external_id, ..control::changes::numbers::filter(search, listing.account.as_deref())? };
     let selected = view.tables().find_numbers(&filter, after).filter(|row| Some(row.number) != after).cloned();
     Ok(paging::page(selected, paging::limit(listing.limit)?, |row| row.number.to_string()))
 }
@@ -176,7 +177,10 @@ fn registering(rows: &NumberRows, trunks: &TrunkStates) -> Vec<Destination> {
 }
 
 /// A DID's alternative destination for one failure reason.
-fn by_reason(row: &schema::Number, reason: fn(&schema::ByReason) -> &Option<Destination>) -> Option<&Destination> {
+fn by_reason(
+    row: &schema::Number,
+    reason: fn(&schema::FallbackDestinations) -> &Option<Destination>,
+) -> Option<&Destination> {
     row.by_reason.as_deref().and_then(|by| reason(by).as_ref())
 }
 

@@ -2,7 +2,7 @@
 
 use super::{AppState, Route, paging};
 use crate::peer::Peer;
-use crate::request::{Body, Parameters};
+use crate::request::{JsonBody, QueryParameters};
 use api::{Invitation, Listing, LoginPolicy, Logins, NewLogin, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{FromRequestParts, Path, State};
@@ -10,7 +10,7 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use control::logins::{Auditor, listed, policy, with_portal_url};
+use control::logins::{AuditedLoginEditor, listed, policy, with_portal_url};
 use control::{permissions::self_service, permissions::visibility};
 use schema::CustomerRight;
 
@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
 #[serde(deny_unknown_fields)]
 struct Reset {}
 
-impl FromRequestParts<AppState> for Auditor {
+impl FromRequestParts<AppState> for AuditedLoginEditor {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
@@ -57,7 +57,7 @@ impl FromRequestParts<AppState> for Auditor {
 async fn list(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(listing): Parameters<Listing>,
+    QueryParameters(listing): QueryParameters<Listing>,
 ) -> Result<Json<Logins>, Problem> {
     visibility::require(&state.tables.view(), &principal, CustomerRight::Colleagues)?;
     let account = principal.account_filter(listing.account)?;
@@ -71,9 +71,9 @@ async fn list(
 
 async fn create(
     State(state): State<AppState>,
-    auditor: Auditor,
+    auditor: AuditedLoginEditor,
     principal: Principal,
-    Body(request): Body<NewLogin>,
+    JsonBody(request): JsonBody<NewLogin>,
 ) -> Result<impl IntoResponse, Problem> {
     let invitation = self_service::invite(&auditor, &principal, request, state.portal_url.as_deref()).await?;
     Ok((StatusCode::CREATED, invited(invitation)))
@@ -81,9 +81,9 @@ async fn create(
 
 async fn reset(
     State(state): State<AppState>,
-    auditor: Auditor,
+    auditor: AuditedLoginEditor,
     Path(name): Path<String>,
-    _: Body<Reset>,
+    _: JsonBody<Reset>,
 ) -> Result<Response, Problem> {
     Ok(invited(with_portal_url(auditor.reset(&name).await?, &state.tables, state.portal_url.as_deref())))
 }
@@ -96,11 +96,18 @@ async fn get_policy(State(state): State<AppState>) -> Json<LoginPolicy> {
     Json(policy(&state.tables))
 }
 
-async fn set_policy(auditor: Auditor, Body(request): Body<LoginPolicy>) -> Result<Json<LoginPolicy>, Problem> {
+async fn set_policy(
+    auditor: AuditedLoginEditor,
+    JsonBody(request): JsonBody<LoginPolicy>,
+) -> Result<Json<LoginPolicy>, Problem> {
     auditor.set_policy(&request).await?;
     Ok(Json(policy(&auditor.tables)))
 }
 
-async fn delete(auditor: Auditor, principal: Principal, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+async fn delete(
+    auditor: AuditedLoginEditor,
+    principal: Principal,
+    Path(name): Path<String>,
+) -> Result<StatusCode, Problem> {
     self_service::remove(&auditor, &principal, &name).await.map(|()| StatusCode::NO_CONTENT)
 }

@@ -1,7 +1,7 @@
 //! Routes for presence and text messages.
 
 use super::{AppState, Route};
-use crate::request::Body;
+use crate::request::JsonBody;
 use api::{AccountPresence, NewTextMessage, Principal, Problem, Scope, TextMessage, TextMessages};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -47,7 +47,7 @@ async fn send(
     State(state): State<AppState>,
     principal: Principal,
     Path(name): Path<String>,
-    Body(new): Body<NewTextMessage>,
+    JsonBody(new): JsonBody<NewTextMessage>,
 ) -> Result<Json<TextMessage>, Problem> {
     messages::send(&state.tables, &principal, &name, new).await.map(Json)
 }

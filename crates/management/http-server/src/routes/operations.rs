@@ -1,8 +1,8 @@
 //! Routes for an operator's interventions, and for test calls.
 
-use super::idempotency::RequestKey;
+use super::idempotency::ScopedIdempotencyKey;
 use super::{AppState, Route, blocking};
-use crate::request::{Body, if_match};
+use crate::request::{JsonBody, if_match};
 use crate::route::IF_MATCH;
 use api::{AddressDecision, CustomerAddresses, EchoTests, TestCall, TestCallReport};
 use api::{Disabling, Diversion, Hangup, HungUp, Intervention, Operation, Principal, Problem, Scope, Suspension};
@@ -10,16 +10,16 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::Method;
 use axum::http::request::Parts;
-use control::changes::operations::{self, Requester};
-use schema::resource::AddressVerdict;
+use control::changes::operations::{self, InterventionRequester};
+use schema::resource::SourceAddressApproval;
 use std::time::Duration;
 
 type OperationReply<T> = Result<Json<T>, Problem>;
 
 /// The timeout for ending many calls.
-const HANGUP_TIMEOUT: Duration = Duration::from_secs(120);
+const BULK_HANGUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for the test of a trunk.
-const TEST_CALL_TIMEOUT: Duration = Duration::from_secs(TestCall::TOTAL_SECONDS + 20);
+const TEST_CALL_TIMEOUT: Duration = Duration::from_secs(TestCall::MAX_TOTAL_SECONDS + 20);
 
 pub(super) fn routes() -> Vec<Route> {
     let change = |route: Route| route.scope(Scope::Tables).repeatable().header(IF_MATCH).response::<Operation>();
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         change(Route::new(Method::POST, account("suspend"), "Blocks an account, except for emergency calls", suspend))
             .body::<Suspension>()
-            .timeout(HANGUP_TIMEOUT),
+            .timeout(BULK_HANGUP_TIMEOUT),
         undo(Route::new(Method::POST, account("resume"), "Ends the suspension of an account", resume)),
         change(Route::new(Method::POST, account("divert"), "Diverts all DIDs of an account", divert))
             .body::<Diversion>(),
@@ -59,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
             .for_accounts()
             .body::<Hangup>()
             .response::<HungUp>()
-            .timeout(HANGUP_TIMEOUT),
+            .timeout(BULK_HANGUP_TIMEOUT),
     ]
 }
 
@@ -67,7 +67,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct Operator {
     principal: Principal,
     path: String,
-    key: Option<RequestKey>,
+    key: Option<ScopedIdempotencyKey>,
     if_match: Option<String>,
 }
 
@@ -76,16 +76,16 @@ impl FromRequestParts<AppState> for Operator {
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let principal = Principal::from_request_parts(parts, state).await?;
-        let key = RequestKey::of(&parts.headers, &principal)?;
+        let key = ScopedIdempotencyKey::of(&parts.headers, &principal)?;
         Ok(Self { principal, path: parts.uri.path().to_owned(), key, if_match: if_match(&parts.headers) })
     }
 }
 
 impl Operator {
     /// `value` is what the intervention sets, if the path does not imply it.
-    fn sign(self, who: Option<String>, comment: Option<String>, value: Option<&str>) -> Requester {
+    fn sign(self, who: Option<String>, comment: Option<String>, value: Option<&str>) -> InterventionRequester {
         let signature = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
-        Requester {
+        InterventionRequester {
             signature,
             key: self.key.map(|key| key.for_revision(&(&self.path, value))),
             if_match: self.if_match,
@@ -97,7 +97,7 @@ async fn suspend(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Suspension { hangup, who, comment }): Body<Suspension>,
+    JsonBody(Suspension { hangup, who, comment }): JsonBody<Suspension>,
 ) -> OperationReply<Operation> {
     if hangup {
         operator.principal.require(Scope::Calls)?;
@@ -111,7 +111,7 @@ async fn resume(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Intervention { who, comment }): Body<Intervention>,
+    JsonBody(Intervention { who, comment }): JsonBody<Intervention>,
 ) -> OperationReply<Operation> {
     operations::resume(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
 }
@@ -120,7 +120,7 @@ async fn divert(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Diversion { to, who, comment }): Body<Diversion>,
+    JsonBody(Diversion { to, who, comment }): JsonBody<Diversion>,
 ) -> OperationReply<Operation> {
     operations::divert(&state.tables, operator.sign(who, comment, Some(&to)), &name, Some(&to)).await.map(Json)
 }
@@ -129,7 +129,7 @@ async fn undivert(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Intervention { who, comment }): Body<Intervention>,
+    JsonBody(Intervention { who, comment }): JsonBody<Intervention>,
 ) -> OperationReply<Operation> {
     operations::divert(&state.tables, operator.sign(who, comment, None), &name, None).await.map(Json)
 }
@@ -138,7 +138,7 @@ async fn disable(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Disabling { until, who, comment }): Body<Disabling>,
+    JsonBody(Disabling { until, who, comment }): JsonBody<Disabling>,
 ) -> OperationReply<Operation> {
     let read = |text: String| {
         let wrong = || {
@@ -156,7 +156,7 @@ async fn enable(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(Intervention { who, comment }): Body<Intervention>,
+    JsonBody(Intervention { who, comment }): JsonBody<Intervention>,
 ) -> OperationReply<Operation> {
     operations::enable(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
 }
@@ -170,26 +170,26 @@ async fn approve(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
+    JsonBody(AddressDecision { addresses, who, comment }): JsonBody<AddressDecision>,
 ) -> OperationReply<Operation> {
     let by = operator.sign(who, comment, Some(&addresses.join(",")));
-    operations::decide_addresses(&state.tables, by, &name, &addresses, AddressVerdict::Approve).await.map(Json)
+    operations::decide_addresses(&state.tables, by, &name, &addresses, SourceAddressApproval::Approve).await.map(Json)
 }
 
 async fn reject(
     State(state): State<AppState>,
     operator: Operator,
     Path(name): Path<String>,
-    Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
+    JsonBody(AddressDecision { addresses, who, comment }): JsonBody<AddressDecision>,
 ) -> OperationReply<Operation> {
     let by = operator.sign(who, comment, Some(&addresses.join(",")));
-    operations::decide_addresses(&state.tables, by, &name, &addresses, AddressVerdict::Reject).await.map(Json)
+    operations::decide_addresses(&state.tables, by, &name, &addresses, SourceAddressApproval::Reject).await.map(Json)
 }
 
 async fn hangup(
     State(state): State<AppState>,
     principal: Principal,
-    Body(asked): Body<Hangup>,
+    JsonBody(asked): JsonBody<Hangup>,
 ) -> OperationReply<HungUp> {
     operations::hangup(&state.tables, &*state.control, &principal, asked).await.map(Json)
 }
@@ -209,7 +209,7 @@ async fn test_call(
     State(state): State<AppState>,
     principal: Principal,
     Path(name): Path<String>,
-    Body(asked): Body<TestCall>,
+    JsonBody(asked): JsonBody<TestCall>,
 ) -> OperationReply<TestCallReport> {
     principal.require(Scope::Calls)?;
     tracing::info!(token = principal.token, trunk = ?name, "calls: a test call was requested");

@@ -1,17 +1,17 @@
 //! Cuts a sorted listing into pages.
 
-use crate::request::Parameters;
-use api::{LIMIT_DEFAULT, LIMIT_MAX, Listing, Principal, Problem};
+use crate::request::QueryParameters;
+use api::{DEFAULT_LISTING_ROWS, Listing, MAX_LISTING_ROWS, Principal, Problem};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 
 /// Validates the parameter `limit`.
 pub(super) fn limit(requested: Option<usize>) -> Result<usize, Problem> {
     match requested {
-        None => Ok(LIMIT_DEFAULT),
-        Some(limit @ 1..=LIMIT_MAX) => Ok(limit),
+        None => Ok(DEFAULT_LISTING_ROWS),
+        Some(limit @ 1..=MAX_LISTING_ROWS) => Ok(limit),
         Some(limit) => Err(Problem::parameter("limit", format!("a limit of {limit} is out of range"))
-            .hint(format!("ask for 1 to {LIMIT_MAX}"))),
+            .hint(format!("ask for 1 to {MAX_LISTING_ROWS}"))),
     }
 }
 
@@ -44,7 +44,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ScopedListing {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let principal = Principal::from_request_parts(parts, state).await?;
-        let Parameters(listing) = Parameters::<Listing>::from_request_parts(parts, state).await?;
+        let QueryParameters(listing) = QueryParameters::<Listing>::from_request_parts(parts, state).await?;
         Ok(Self(Listing { account: principal.account_filter(listing.account)?, ..listing }))
     }
 }

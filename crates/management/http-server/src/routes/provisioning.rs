@@ -3,8 +3,8 @@
 use super::rows::audience;
 use super::{AppState, Route};
 use crate::peer::Peer;
-use crate::request::Parameters;
-use crate::route::Content;
+use crate::request::QueryParameters;
+use crate::route::BodyContentSpec;
 use api::{Principal, Problem, Resynced, Scope, SetupLinks, SetupQuery};
 use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST};
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
             file,
         )
         .public()
-        .response_as(Content::text("text/plain")),
+        .response_as(BodyContentSpec::text("text/plain")),
     ]
 }
 
@@ -45,7 +45,7 @@ async fn links(
     Extension(peer): Extension<Peer>,
     principal: Principal,
     Path(name): Path<String>,
-    Parameters(SetupQuery { device }): Parameters<SetupQuery>,
+    QueryParameters(SetupQuery { device }): QueryParameters<SetupQuery>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Problem> {
     // The links go only to the client, so its own Host header can mislead no other party.

@@ -1,7 +1,7 @@
 //! Routes for the live state of queues and conference rooms. Their settings are rows like any others.
 
 use super::{AppState, Route, blocking};
-use crate::request::Body;
+use crate::request::JsonBody;
 use api::{ParticipantChange, Principal, Problem, QueueStatistics, QueueStatus, RoomStatus, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -57,7 +57,7 @@ async fn mute(
     State(state): State<AppState>,
     by: Principal,
     Path((name, id)): Path<(String, String)>,
-    Body(change): Body<ParticipantChange>,
+    JsonBody(change): JsonBody<ParticipantChange>,
 ) -> Result<StatusCode, Problem> {
     let action = if change.muted { RoomAction::Mute } else { RoomAction::Unmute };
     queues::moderate(&*state.control, &state.tables.view(), &by, [&name, &id], action).await?;

@@ -1,14 +1,14 @@
 //! Routes for call recordings.
 
 use super::{AppState, Route};
-use crate::request::{Body, negotiate};
-use crate::route::{Content, FILE_MEDIA_TYPE};
+use crate::request::{JsonBody, negotiate};
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE};
 use api::{Principal, Problem, Recording, RecordingChange, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
-use control::logins::Auditor;
+use control::logins::AuditedLoginEditor;
 use control::pbx::recordings::{self, WAV_MEDIA_TYPE};
 use control::permissions::visibility;
 
@@ -20,8 +20,8 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Recordings)
             .for_accounts()
             .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
-            .response_as(Content::binary(WAV_MEDIA_TYPE))
-            .response_as(Content::binary(FILE_MEDIA_TYPE));
+            .response_as(BodyContentSpec::binary(WAV_MEDIA_TYPE))
+            .response_as(BodyContentSpec::binary(FILE_MEDIA_TYPE));
     let change = Route::new(Method::PATCH, RECORDING_PATH, "Pauses or resumes the recording of an active call", change)
         .scope(Scope::Calls)
         .for_accounts()
@@ -47,7 +47,7 @@ async fn describe(
 async fn audio(
     State(state): State<AppState>,
     principal: Principal,
-    auditor: Auditor,
+    auditor: AuditedLoginEditor,
     headers: HeaderMap,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
@@ -58,9 +58,9 @@ async fn audio(
 async fn change(
     State(state): State<AppState>,
     principal: Principal,
-    auditor: Auditor,
+    auditor: AuditedLoginEditor,
     Path(id): Path<String>,
-    Body(change): Body<RecordingChange>,
+    JsonBody(change): JsonBody<RecordingChange>,
 ) -> Result<StatusCode, Problem> {
     if principal.account.is_some() {
         visibility::call(&*state.control, &state.tables.view(), &principal, &id, false).await?;

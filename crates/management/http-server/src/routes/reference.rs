@@ -2,7 +2,7 @@
 
 use super::Route;
 use crate::openapi;
-use crate::route::Content;
+use crate::route::BodyContentSpec;
 use axum::body::Bytes;
 use axum::http::Method;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
@@ -14,10 +14,10 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/openapi.json", "The OpenAPI document", document)
             .public()
-            .response_as(Content::new("application/json", |_| json_schema!({ "type": "object" }))),
+            .response_as(BodyContentSpec::new("application/json", |_| json_schema!({ "type": "object" }))),
         Route::new(Method::GET, "/api/v1/reference", "The same document as a page for people", page)
             .public()
-            .response_as(Content::text("text/html")),
+            .response_as(BodyContentSpec::text("text/html")),
     ]
 }
 

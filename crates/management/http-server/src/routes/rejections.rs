@@ -1,8 +1,8 @@
 //! The route for rejected sources. It is closed to account tokens, because an address belongs to no account.
 
 use super::{AppState, Route, paging};
-use crate::request::Parameters;
-use api::{LIMIT_MAX, Problem, Rejections};
+use crate::request::QueryParameters;
+use api::{MAX_LISTING_ROWS, Problem, Rejections};
 use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
@@ -25,13 +25,13 @@ struct RejectionFilter {
     /// Only sources that claim to be this trunk.
     trunk: Option<String>,
     /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    #[schemars(range(min = 1, max = MAX_LISTING_ROWS))]
     limit: Option<usize>,
 }
 
 async fn rejections(
     State(state): State<AppState>,
-    Parameters(RejectionFilter { account, trunk, limit }): Parameters<RejectionFilter>,
+    QueryParameters(RejectionFilter { account, trunk, limit }): QueryParameters<RejectionFilter>,
 ) -> Result<Json<Rejections>, Problem> {
     let limit = paging::limit(limit)?;
     let mut all = state.control.rejections().await?;

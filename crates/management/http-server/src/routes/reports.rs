@@ -1,9 +1,9 @@
 //! Routes for reports, and for reconciling a partner's CDR file.
 
 use super::imports::{sent_as, with_profile};
-use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT};
-use crate::request::Parameters;
-use crate::route::{Content, FILE_MEDIA_TYPE};
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_REQUEST_TIMEOUT};
+use crate::request::QueryParameters;
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE};
 use crate::upload::upload;
 use api::{
     MigrationCheck, MigrationQuery, Principal, Problem, ReconcileQuery, Reconciliation, Report, ReportQuery, Scope,
@@ -17,7 +17,7 @@ use schemars::JsonSchema;
 use std::sync::Arc;
 
 /// The size limit for a partner's CDR file, in bytes.
-const MAX_FILE_BYTES: usize = 512 << 20;
+const MAX_PARTNER_CDR_FILE_BYTES: usize = 512 << 20;
 
 /// Describes [`Calls::OPTIONS`].
 #[derive(JsonSchema)]
@@ -41,15 +41,15 @@ pub(super) fn routes() -> Vec<Route> {
     let route = |kind: ReportKind, name: &str, summary: &str| {
         let handler = move |State(state): State<AppState>,
                             principal: Principal,
-                            Parameters(query): Parameters<ReportQuery>| async move {
+                            QueryParameters(query): QueryParameters<ReportQuery>| async move {
             control::reports::report(&*state.control, &state.tables, &principal, kind, query).await.map(Json)
         };
         let route = Route::new(Method::GET, format!("/api/v1/reports/{name}"), summary, handler);
-        route.scope(Scope::Records).timeout(TABLES_TIMEOUT).query::<ReportQuery>().response::<Report>()
+        route.scope(Scope::Records).timeout(TABLES_REQUEST_TIMEOUT).query::<ReportQuery>().response::<Report>()
     };
     let of_file = |route: Route| {
         let route = route.without_effect().scope(Scope::Accounts).timeout(IMPORT_TIMEOUT);
-        route.body_max(MAX_FILE_BYTES).body_as(Content::binary(FILE_MEDIA_TYPE))
+        route.body_max(MAX_PARTNER_CDR_FILE_BYTES).body_as(BodyContentSpec::binary(FILE_MEDIA_TYPE))
     };
     vec![
         route(ReportKind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
@@ -87,7 +87,7 @@ async fn reconcile(
 ) -> Result<Json<Reconciliation>, Problem> {
     principal.require(Scope::Records)?;
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
-    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_PARTNER_CDR_FILE_BYTES, Arc::default());
     let compare = control::reports::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
     let (received, compared) = tokio::join!(pump.run(), compare);
     received.and(compared).map(Json)
@@ -100,7 +100,7 @@ async fn simulate(
 ) -> Result<Json<MigrationCheck>, Problem> {
     principal.require(Scope::Records)?;
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
-    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_PARTNER_CDR_FILE_BYTES, Arc::default());
     let (received, compared) =
         tokio::join!(pump.run(), control::reports::reconciliation::simulate(&state.tables, query, profile, upload));
     received.and(compared).map(Json)

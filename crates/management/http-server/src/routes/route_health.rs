@@ -1,7 +1,7 @@
 //! Routes for the health of vendors.
 
-use super::{AppState, Route, TABLES_TIMEOUT};
-use crate::request::Parameters;
+use super::{AppState, Route, TABLES_REQUEST_TIMEOUT};
+use crate::request::QueryParameters;
 use api::{FalseAnswers, FalseAnswersQuery, Problem, RouteHealthList, RouteHealthQuery, Scope};
 use axum::Json;
 use axum::extract::State;
@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
             false_answers,
         )
         .scope(Scope::Records)
-        .timeout(TABLES_TIMEOUT)
+        .timeout(TABLES_REQUEST_TIMEOUT)
         .query::<FalseAnswersQuery>()
         .response::<FalseAnswers>(),
     ]
@@ -34,14 +34,14 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn list(
     State(state): State<AppState>,
-    Parameters(query): Parameters<RouteHealthQuery>,
+    QueryParameters(query): QueryParameters<RouteHealthQuery>,
 ) -> Result<Json<RouteHealthList>, Problem> {
     route_health::list(&state.tables.view(), &state.control.quality(), &query).map(Json)
 }
 
 async fn false_answers(
     State(state): State<AppState>,
-    Parameters(query): Parameters<FalseAnswersQuery>,
+    QueryParameters(query): QueryParameters<FalseAnswersQuery>,
 ) -> Result<Json<FalseAnswers>, Problem> {
     route_health::false_answers(&*state.control, &state.tables.view(), query).await.map(Json)
 }

@@ -7,33 +7,33 @@ mod write;
 pub(super) use read::{RowOptions, rows_in_schema};
 
 use super::{AppState, Route};
-use crate::route::{Content, IF_MATCH};
-use crate::row_schema::{RowForm, schema};
+use crate::route::{BodyContentSpec, IF_MATCH};
+use crate::row_schema::{RowSchemaVariant, schema};
 use api::{Changed, Changes, Entries, Listing, Principal, Problem, Scope};
 use axum::Extension;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use schema::column::Section;
+use schema::column::TableDescription;
 use schema::resource::{Audience, EditError};
 use schema::{CustomerRight, Kind, RowKey};
 use schemars::json_schema;
 
-const JSON: &str = "application/json";
-const MERGE_PATCH: &str = "application/merge-patch+json";
+const JSON_MEDIA_TYPE: &str = "application/json";
+const MERGE_PATCH_MEDIA_TYPE: &str = "application/merge-patch+json";
 /// The size limit for rows, in bytes. Larger decks and lists are imported.
-const MAX_ROWS_BYTES: usize = 4 << 20;
+const MAX_ROWS_BODY_BYTES: usize = 4 << 20;
 
 const ETAG: (&str, &str) = ("ETag", "The value for `If-Match`");
 
 /// A table as a resource.
 #[derive(Clone, Copy)]
-struct Table {
+struct TableResource {
     kind: Kind,
-    columns: &'static Section,
+    columns: &'static TableDescription,
 }
 
-impl Table {
+impl TableResource {
     fn of(kind: Kind) -> Self {
         Self { kind, columns: kind.section() }
     }
@@ -53,14 +53,14 @@ impl Table {
         RowKey::of_id(self.kind, parent, id).ok_or_else(|| Problem::new(404, format!("there is no {} {id}", self.kind)))
     }
 
-    fn content(self, media_type: &'static str, form: RowForm) -> Content {
-        Content::new(media_type, move |generator| schema(self.columns, form, generator))
+    fn content(self, media_type: &'static str, form: RowSchemaVariant) -> BodyContentSpec {
+        BodyContentSpec::new(media_type, move |generator| schema(self.columns, form, generator))
     }
 }
 
 /// The table of a route, and the values in its path.
 struct RowTarget {
-    table: Table,
+    table: TableResource,
     parent: Option<String>,
     id: String,
 }
@@ -77,7 +77,7 @@ impl FromRequestParts<AppState> for RowTarget {
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let table = *parts
             .extensions
-            .get::<Table>()
+            .get::<TableResource>()
             .ok_or_else(|| Problem::new(500, "internal error: this API route is not mapped to a table"))?;
         let values = RawPathParams::from_request_parts(parts, state).await;
         let values = values.map_err(|error| Problem::new(400, error.body_text()).at("the path"))?;
@@ -108,10 +108,10 @@ pub(super) fn routes(others: &[Route]) -> Vec<Route> {
     let summary = "Adds, reserves, assigns, releases, edits or deletes many DIDs";
     let numbers = Route::new(Method::POST, "/api/v1/number-changes", summary, write::numbers).scope(Scope::Tables);
     let numbers = numbers.query::<write::Options>().body::<api::NumberChange>().response::<Changed>();
-    Table::all().flat_map(of_table).filter(is_new).chain([batch, numbers]).chain(audio::routes()).collect()
+    TableResource::all().flat_map(of_table).filter(is_new).chain([batch, numbers]).chain(audio::routes()).collect()
 }
 
-fn of_table(table: Table) -> Vec<Route> {
+fn of_table(table: TableResource) -> Vec<Route> {
     let kind = table.kind;
     let parameter = match kind.parent().is_some() || kind == Kind::Exchange {
         true => "key",
@@ -121,7 +121,9 @@ fn of_table(table: Table) -> Vec<Route> {
     let all = table.path("{name}");
     let one = format!("{all}/{{{parameter}}}");
     let of = format!("`[[{}{kind}]]`", kind.parent().map(|parent| format!("{parent}.")).unwrap_or_default());
-    let with_row = |route: Route| route.response_as(table.content(JSON, RowForm::Row)).response_header(ETAG.0, ETAG.1);
+    let with_row = |route: Route| {
+        route.response_as(table.content(JSON_MEDIA_TYPE, RowSchemaVariant::Row)).response_header(ETAG.0, ETAG.1)
+    };
     let conditional = |route: Route| writing(route.header(IF_MATCH));
     // Prices and spending limits need the same scope as CDRs and balances. A schedule may hold either.
     let is_priced = matches!(kind, Kind::Account | Kind::Deck | Kind::Rate);
@@ -141,10 +143,10 @@ fn of_table(table: Table) -> Vec<Route> {
     let mut routes = vec![
         reading(list).query::<Listing>().query::<read::ByExternalId>().response_as(page(table)),
         Route { statuses: vec![StatusCode::CREATED], ..with_row(managing(writing(create))) }
-            .body_as(table.content(JSON, RowForm::New))
+            .body_as(table.content(JSON_MEDIA_TYPE, RowSchemaVariant::New))
             .response_header("Location", "The URL of the row"),
         with_row(reading(get)).query::<read::Within>(),
-        by_customers(with_row(conditional(patch))).body_as(table.content(JSON, RowForm::Patch)),
+        by_customers(with_row(conditional(patch))).body_as(table.content(JSON_MEDIA_TYPE, RowSchemaVariant::Patch)),
         managing(conditional(delete)).query::<write::Cascade>(),
     ];
     if matches!(kind, Kind::Trunk | Kind::Screen) {
@@ -157,15 +159,15 @@ fn of_table(table: Table) -> Vec<Route> {
 }
 
 fn writing(route: Route) -> Route {
-    let route = route.repeatable().scope(Scope::Tables).body_max(MAX_ROWS_BYTES).query::<write::Options>();
+    let route = route.repeatable().scope(Scope::Tables).body_max(MAX_ROWS_BODY_BYTES).query::<write::Options>();
     route
         .response_header(write::REVISION_HEADER, "The resulting revision of the tables")
         .response_header(write::WARNING_HEADER, "A warning about the change; repeated for each")
 }
 
-fn page(table: Table) -> Content {
-    Content::new(JSON, move |generator| {
-        let (rows, row) = (table.kind.plural(), schema(table.columns, RowForm::Row, generator));
+fn page(table: TableResource) -> BodyContentSpec {
+    BodyContentSpec::new(JSON_MEDIA_TYPE, move |generator| {
+        let (rows, row) = (table.kind.plural(), schema(table.columns, RowSchemaVariant::Row, generator));
         let name = format!("{}{}Page", rows[..1].to_uppercase(), &rows[1..]);
         let page = serde_json::json!({
             "type": "object",

@@ -1,10 +1,10 @@
 //! Routes for exporting and changing the tables, and for their history.
 
-use super::idempotency::RequestKey;
-use super::{AppState, IMPORT_TIMEOUT, MAX_TABLES_BYTES, Route, TABLES_TIMEOUT, blocking, paging};
+use super::idempotency::ScopedIdempotencyKey;
+use super::{AppState, IMPORT_TIMEOUT, MAX_TABLES_BYTES, Route, TABLES_REQUEST_TIMEOUT, blocking, paging};
 use crate::preview;
-use crate::request::{Body, Parameters, negotiate};
-use crate::route::Content;
+use crate::request::{JsonBody, QueryParameters, negotiate};
+use crate::route::BodyContentSpec;
 use api::Problem;
 use api::show_time;
 use api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
@@ -14,7 +14,7 @@ use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
-use control::RecentCalls;
+use control::RecentCallsForSimulation;
 use control::changes::advice::ChangeAdvice;
 use control::routes::explain;
 use control::upload_memory;
@@ -30,26 +30,26 @@ use tokio::sync::Semaphore;
 type TablesReply<T> = Result<Json<T>, Problem>;
 
 /// Limits how many large documents are parsed concurrently, because each may be 384 MB.
-static PARSE_PERMITS: Semaphore = Semaphore::const_new(2);
+static LARGE_DOCUMENT_PARSE_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
 const LARGE_DOCUMENT_BYTES: usize = 1 << 20;
 /// Peak memory per byte of TOML while a document is read and applied.
-const MEMORY_PER_BYTE: u64 = 14;
+const PEAK_MEMORY_PER_TOML_BYTE: u64 = 14;
 
-const TOML: &str = "application/toml";
+const TOML_MEDIA_TYPE: &str = "application/toml";
 /// Response headers of the TOML export: its revision and the digest of its rows.
 const REVISION_HEADER: &str = "x-tandem-revision";
-const DIGEST_HEADER: &str = "x-tandem-digest";
+const TABLES_DIGEST_HEADER: &str = "x-tandem-digest";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/tables", "Exports the tables as TOML, including secrets", export)
             .scope(Scope::Secrets)
-            .timeout(TABLES_TIMEOUT)
-            .response_as(Content::text(TOML))
-            .response_as(Content::text("text/plain"))
+            .timeout(TABLES_REQUEST_TIMEOUT)
+            .response_as(BodyContentSpec::text(TOML_MEDIA_TYPE))
+            .response_as(BodyContentSpec::text("text/plain"))
             .response_header(REVISION_HEADER, "The revision of the exported tables")
-            .response_header(DIGEST_HEADER, "Their digest; pass it as `since` when applying the edited file"),
+            .response_header(TABLES_DIGEST_HEADER, "Their digest; pass it as `since` when applying the edited file"),
         Route::new(Method::PUT, "/api/v1/tables", "Applies TOML files to the tables as one revision", apply)
             .scope(Scope::Tables)
             // A document may have as many rows as an import.
@@ -63,7 +63,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<HistoryPage>()
             .response::<History>(),
         Route::new(Method::GET, "/api/v1/history/{revision}", "One revision and what it changed", revision)
-            .timeout(TABLES_TIMEOUT)
+            .timeout(TABLES_REQUEST_TIMEOUT)
             .response::<RevisionDetail>(),
         Route::new(
             Method::POST,
@@ -72,7 +72,7 @@ pub(super) fn routes() -> Vec<Route> {
             rollback,
         )
         .scope(Scope::Tables)
-        .timeout(TABLES_TIMEOUT)
+        .timeout(TABLES_REQUEST_TIMEOUT)
         .query::<RollbackOptions>()
         .body::<Rollback>()
         .response::<Applied>(),
@@ -85,7 +85,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn profiles(State(state): State<AppState>) -> TablesReply<api::ProfileCatalogue> {
-    let entry = |listed: schema::profiles::CatalogueEntry| api::ProfileEntry {
+    let entry = |listed: schema::profiles::TrunkProfileCatalogueEntry| api::ProfileEntry {
         name: listed.profile.name.to_string(),
         description: listed.profile.description.as_deref().unwrap_or_default().to_owned(),
         origin: listed.origin.to_string(),
@@ -103,12 +103,12 @@ async fn export(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
     let revision = view.revision.to_string();
     let digest = state.tables.digest(view.revision).map(written).unwrap_or_default();
     let text = blocking(move || Ok(view.tables().to_toml())).await?;
-    let kind = (CONTENT_TYPE, negotiate(&headers, TOML, "text/plain").to_owned());
-    Ok(([kind, (REVISION_NAME, revision), (DIGEST_NAME, digest)], text))
+    let kind = (CONTENT_TYPE, negotiate(&headers, TOML_MEDIA_TYPE, "text/plain").to_owned());
+    Ok(([kind, (REVISION_HEADER_NAME, revision), (TABLES_DIGEST_HEADER_NAME, digest)], text))
 }
 
-const REVISION_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(REVISION_HEADER);
-const DIGEST_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(DIGEST_HEADER);
+const REVISION_HEADER_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(REVISION_HEADER);
+const TABLES_DIGEST_HEADER_NAME: axum::http::HeaderName = axum::http::HeaderName::from_static(TABLES_DIGEST_HEADER);
 
 fn written(digest: u64) -> String {
     format!("{digest:016x}")
@@ -146,23 +146,24 @@ struct ApplyOptions {
 async fn apply(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(how): Parameters<ApplyOptions>,
+    QueryParameters(how): QueryParameters<ApplyOptions>,
     request: Request,
 ) -> TablesReply<Applied> {
     let place = || {
-        PARSE_PERMITS
+        LARGE_DOCUMENT_PARSE_PERMITS
             .try_acquire()
             .map_err(|_| Problem::new(503, "the node is busy reading other large TOML documents; try again"))
     };
     // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
-    let (key, query) = (RequestKey::of(request.headers(), &principal)?, request.uri().query().map(str::to_owned));
-    let Body(asked) = Body::<Apply>::from_request(preview::look(request, MAX_TABLES_BYTES).await?, &()).await?;
+    let (key, query) =
+        (ScopedIdempotencyKey::of(request.headers(), &principal)?, request.uri().query().map(str::to_owned));
+    let JsonBody(asked) = JsonBody::<Apply>::from_request(preview::look(request, MAX_TABLES_BYTES).await?, &()).await?;
     let key = key.map(|key| key.for_revision(&(query, &asked.files)));
     let Apply { files, who, comment } = asked;
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE_DOCUMENT_BYTES;
-    if is_large && bytes as u64 * MEMORY_PER_BYTE > upload_memory() {
+    if is_large && bytes as u64 * PEAK_MEMORY_PER_TOML_BYTE > upload_memory() {
         let hint = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
         return Err(Problem::new(413, "the files are too large for the free memory of this node").hint(hint));
     }
@@ -195,7 +196,7 @@ async fn apply(
         Ok((document, advice))
     });
     let since = digests(&since)?;
-    let past = RecentCalls::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    let past = RecentCallsForSimulation::asked(&*state.control, simulate.as_deref(), dry_run).await?;
     let (document, ChangeAdvice { mut notes, warnings, losses, after, .. }) = document.await?;
     if let Some((past, after)) = past.zip(after) {
         let before = state.tables.view();
@@ -207,7 +208,7 @@ async fn apply(
                 .to_owned(),
         );
     }
-    let apply = raft_store::ApplyOptions { prune, dry_run, by: principal.sign(who, comment), expect, since };
+    let apply = raft_store::DocumentApplyOptions { prune, dry_run, by: principal.sign(who, comment), expect, since };
     let applied = state.tables.apply_once(document, apply, key).await?;
     Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
 }
@@ -217,7 +218,7 @@ const MAX_EXTRA_DIFF_LINES: usize = 90_000;
 
 async fn answered(
     state: &AppState,
-    mut applied: raft_store::ApplyOutcome,
+    mut applied: raft_store::DocumentApplyOutcome,
     dry_run: bool,
     notes: Vec<String>,
 ) -> Applied {
@@ -237,11 +238,14 @@ struct HistoryPage {
     /// Only revisions after this one, the `next` of the previous page.
     after: Option<String>,
     /// Maximum number of revisions to return; all by default.
-    #[schemars(range(min = 1, max = api::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = api::MAX_LISTING_ROWS))]
     limit: Option<usize>,
 }
 
-async fn history(State(state): State<AppState>, Parameters(page): Parameters<HistoryPage>) -> TablesReply<History> {
+async fn history(
+    State(state): State<AppState>,
+    QueryParameters(page): QueryParameters<HistoryPage>,
+) -> TablesReply<History> {
     let after: u64 = page.after.map_or(Ok(0), |after| after.parse()).map_err(|_| paging::invalid_cursor())?;
     let later = state.tables.history().into_iter().filter(|info| info.revision > after).map(shown);
     let (revisions, next) = paging::page(later, paging::limit_or_all(page.limit)?, |one| one.revision.to_string());
@@ -274,8 +278,8 @@ struct RollbackOptions {
 async fn rollback(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(RollbackOptions { expect, only, dry_run }): Parameters<RollbackOptions>,
-    Body(asked): Body<Rollback>,
+    QueryParameters(RollbackOptions { expect, only, dry_run }): QueryParameters<RollbackOptions>,
+    JsonBody(asked): JsonBody<Rollback>,
 ) -> TablesReply<Applied> {
     let dry_run = dry_run || asked.dry_run;
     let Rollback { revision, who, comment, .. } = asked;
@@ -291,7 +295,7 @@ async fn rollback(
 }
 
 /// The most revisions listed when a rollback also reverts others.
-const MAX_LISTED_REVISIONS: usize = 10;
+const MAX_LISTED_REVERTED_REVISIONS: usize = 10;
 
 /// A note listing all revisions that a rollback reverts; empty if it reverts only one.
 fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
@@ -304,14 +308,17 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
         let author = Some(info.author()).filter(|author| !author.is_empty());
         format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("an unknown author"))
     };
-    let mut all: Vec<String> = since.iter().rev().take(MAX_LISTED_REVISIONS).map(named).collect();
-    if since.len() > MAX_LISTED_REVISIONS {
-        all.push(format!("{} older ones", since.len() - MAX_LISTED_REVISIONS));
+    let mut all: Vec<String> = since.iter().rev().take(MAX_LISTED_REVERTED_REVISIONS).map(named).collect();
+    if since.len() > MAX_LISTED_REVERTED_REVISIONS {
+        all.push(format!("{} older ones", since.len() - MAX_LISTED_REVERTED_REVISIONS));
     }
     vec![format!("undoes {} revisions: {}; use `--only` to undo a single one", since.len(), all.join(", "))]
 }
 
-async fn route(State(state): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> TablesReply<api::Route> {
+async fn route(
+    State(state): State<AppState>,
+    QueryParameters(query): QueryParameters<RouteQuery>,
+) -> TablesReply<api::Route> {
     let view = state.tables.view();
     let route = explain::route(&view, &state.control.quality(), &query, state.control.call_settings())?;
     let route = explain::with_credit(route, &view, &state.tables.ledger());

@@ -1,7 +1,7 @@
 //! Routes that create, list and revoke the cluster's API tokens.
 
 use super::{AppState, Route, paging};
-use crate::request::{Body, Parameters};
+use crate::request::{JsonBody, QueryParameters};
 use api::{CreatedToken, NewToken, Principal, Problem, Scope, Tokens};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -34,14 +34,14 @@ struct Filter {
     /// Continue after this name, the `next` of the previous page.
     after: Option<String>,
     /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = api::LIMIT_MAX))]
+    #[schemars(range(min = 1, max = api::MAX_LISTING_ROWS))]
     limit: Option<usize>,
 }
 
 async fn list(
     State(state): State<AppState>,
     principal: Principal,
-    Parameters(filter): Parameters<Filter>,
+    QueryParameters(filter): QueryParameters<Filter>,
 ) -> Result<Json<Tokens>, Problem> {
     let (limit, account) = (paging::limit(filter.limit)?, principal.account_filter(filter.account)?);
     let matching = tokens::list(&state.tables, &principal, (filter.after.as_deref(), limit + 1), |token| {
@@ -54,7 +54,7 @@ async fn list(
 async fn create(
     State(state): State<AppState>,
     principal: Principal,
-    Body(request): Body<NewToken>,
+    JsonBody(request): JsonBody<NewToken>,
 ) -> Result<impl IntoResponse, Problem> {
     let mut created = tokens::create(&state.tables, &principal, request, |name| state.guard.has_name(name)).await?;
     let open =

@@ -1,8 +1,8 @@
 //! Vendor statements and netting.
 
-use super::invoices::{Billing, StatementQuery};
+use super::invoices::{ScopedInvoicing, StatementQuery};
 use super::{IMPORT_TIMEOUT, Route};
-use crate::request::Parameters;
+use crate::request::QueryParameters;
 use api::{Problem, Scope};
 use axum::Json;
 use axum::extract::Path;
@@ -43,21 +43,24 @@ struct VendorPeriods {
 }
 
 async fn statement(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(name): Path<String>,
-    Parameters(query): Parameters<VendorStatementQuery>,
+    QueryParameters(query): QueryParameters<VendorStatementQuery>,
 ) -> Result<Json<VendorStatement>, Problem> {
     billing.vendor_statement(&name, &query.period, query.invoiced).await.map(Json)
 }
 
-async fn periods(Billing(billing): Billing, Path(name): Path<String>) -> Result<Json<VendorPeriods>, Problem> {
+async fn periods(
+    ScopedInvoicing(billing): ScopedInvoicing,
+    Path(name): Path<String>,
+) -> Result<Json<VendorPeriods>, Problem> {
     Ok(Json(VendorPeriods { periods: billing.vendor_periods(&name).await? }))
 }
 
 async fn netting(
-    Billing(billing): Billing,
+    ScopedInvoicing(billing): ScopedInvoicing,
     Path(name): Path<String>,
-    Parameters(query): Parameters<StatementQuery>,
+    QueryParameters(query): QueryParameters<StatementQuery>,
 ) -> Result<Json<Netting>, Problem> {
     billing.netting(&name, &query.period).await.map(Json)
 }

@@ -1,13 +1,13 @@
 //! HTTPS: who asks in the clear, and a certificate that is renewed.
 
 use crate::server::{TestServer, problem};
-use http_server::{Tls, Token};
+use http_server::{TlsOptions, Token};
 use std::path::Path;
 use std::sync::Arc;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 /// Writes a certificate that stands for itself; answers it.
-fn certificate(files: &Tls) -> Certificate<'static> {
+fn certificate(files: &TlsOptions) -> Certificate<'static> {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     std::fs::write(&files.cert, cert.pem()).unwrap();
@@ -15,8 +15,8 @@ fn certificate(files: &Tls) -> Certificate<'static> {
     Certificate::from_der(cert.der()).to_owned()
 }
 
-fn files(folder: &Path) -> Tls {
-    Tls { cert: folder.join("http.pem"), key: folder.join("http.key"), cluster: None }
+fn files(folder: &Path) -> TlsOptions {
+    TlsOptions { cert: folder.join("http.pem"), key: folder.join("http.key"), cluster: None }
 }
 
 /// The status, for somebody who trusts this certificate; nothing if the other side does not show it.

@@ -2,7 +2,7 @@
 
 use crate::rows::{Reply, ask, send, send_with, two_customers};
 use crate::server::{CALL, TestServer};
-use access::receipts::{Receipt, ReceiptChange, ReceiptOwner, RequestProgress};
+use access::receipts::{IdempotencyReceipt, IdempotentRequestState, ReceiptChange, ReceiptOwner};
 use primitives::clock::Wall;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
@@ -80,11 +80,12 @@ fn dry_runs_and_refusals_leave_the_key_free_and_secrets_are_not_stored() {
 fn interrupted_request_is_run_again_only_if_that_is_safe() {
     let server = two_customers();
     for (key, progress, status, code) in [
-        ("running", RequestProgress::RunningUntil(Wall(u64::MAX)), 503, "unavailable"),
-        ("node failed", RequestProgress::RunningUntil(Wall(1)), 409, "outcome_unknown"),
-        ("timed out", RequestProgress::Unknown, 409, "outcome_unknown"),
+        ("running", IdempotentRequestState::RunningUntil(Wall(u64::MAX)), 503, "unavailable"),
+        ("node failed", IdempotentRequestState::RunningUntil(Wall(1)), 409, "outcome_unknown"),
+        ("timed out", IdempotentRequestState::Unknown, 409, "outcome_unknown"),
     ] {
-        let receipt = Receipt { key: stored(key), owner: ReceiptOwner::Token(String::new()), attempt: 0, progress };
+        let receipt =
+            IdempotencyReceipt { key: stored(key), owner: ReceiptOwner::Token(String::new()), attempt: 0, progress };
         server.runtime.block_on(server.tables.submit(ReceiptChange::Put(receipt))).unwrap();
         keyed(&server, &format!("DELETE calls/{CALL}"), key, &Value::Null).fails(status, code, "");
         keyed(&server, "POST accounts/a/suspend", key, &json!({})).is(200);

@@ -1,8 +1,8 @@
 //! A server that runs, and the shortest way to ask it for things.
 
 use api::Problem;
-use control::{ControlPlane, Import, ReplyFuture, Sample};
-use http_server::{Listener, Options, Recorder, ReloadHandle, Tls, Token};
+use control::{ControlPlane, Import, MetricSample, ReplyFuture};
+use http_server::{Listener, MetricsRecorder, Options, ReloadHandle, TlsOptions, Token};
 use ractor::{Actor, ActorCell};
 use schema::Destination;
 use serde_json::Value;
@@ -58,8 +58,8 @@ impl ControlPlane for FakeControl {
         Ok(())
     }
 
-    fn samples(&self) -> Vec<Sample> {
-        vec![Sample::new("tandem_node_up", &[("peer", "n2")], 1.0)]
+    fn samples(&self) -> Vec<MetricSample> {
+        vec![MetricSample::new("tandem_node_up", &[("peer", "n2")], 1.0)]
     }
 
     fn calls(&self, filter: api::CallFilter) -> ReplyFuture<'_, api::Calls> {
@@ -82,7 +82,7 @@ impl ControlPlane for FakeControl {
         answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
     }
 
-    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> ReplyFuture<'_, events::Subscription> {
+    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> ReplyFuture<'_, events::StreamSubscription> {
         Box::pin(async { Err(api::Problem::new(503, "this server has no event log")) })
     }
 
@@ -222,9 +222,9 @@ impl Drop for TestServer {
     }
 }
 
-pub(crate) fn recorder() -> Recorder {
-    static RECORDER: OnceLock<Recorder> = OnceLock::new();
-    RECORDER.get_or_init(|| Recorder::install("n1", "s1").unwrap()).clone()
+pub(crate) fn recorder() -> MetricsRecorder {
+    static RECORDER: OnceLock<MetricsRecorder> = OnceLock::new();
+    RECORDER.get_or_init(|| MetricsRecorder::install("n1", "s1").unwrap()).clone()
 }
 
 impl TestServer {
@@ -236,7 +236,7 @@ impl TestServer {
         Self::serving(tokens, None)
     }
 
-    pub(crate) fn serving(tokens: Vec<Token>, tls: Option<Tls>) -> Self {
+    pub(crate) fn serving(tokens: Vec<Token>, tls: Option<TlsOptions>) -> Self {
         let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
         let control = Arc::new(FakeControl::default());
         // Before the tables are opened: what is set without a recorder is set nowhere.

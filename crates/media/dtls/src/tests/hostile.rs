@@ -24,11 +24,11 @@ fn begun() -> (Endpoint, Vec<u8>) {
     ours.handle_datagram(Instant::ORIGIN, at, &check(&credentials(1)));
     let mut theirs = Endpoint::new(&browser, &terms(&node, true, None), Some(at));
     theirs.expect(Instant::ORIGIN);
-    let Some(Output::Send { bytes, .. }) = theirs.poll_output() else { panic!("an active side begins") };
+    let Some(EndpointOutput::Send { bytes, .. }) = theirs.poll_output() else { panic!("an active side begins") };
     (ours, bytes)
 }
 
-fn outputs(endpoint: &mut Endpoint) -> Vec<Output> {
+fn outputs(endpoint: &mut Endpoint) -> Vec<EndpointOutput> {
     std::iter::from_fn(|| endpoint.poll_output()).collect()
 }
 
@@ -49,7 +49,9 @@ fn error_response_is_no_longer_than_its_request() {
     let asked = check(&credentials(2));
     ours.handle_datagram(Instant::ORIGIN, stranger(), &asked);
     let output = outputs(&mut ours);
-    assert!(matches!(&output[..], [Output::Send { to, bytes }] if *to == stranger() && bytes.len() <= asked.len()));
+    assert!(
+        matches!(&output[..], [EndpointOutput::Send { to, bytes }] if *to == stranger() && bytes.len() <= asked.len())
+    );
 }
 
 /// Input from a port scanner: non-handshake data, truncated records, and other peers' first flights with one byte
@@ -94,7 +96,7 @@ fn foreign_handshake_and_close_do_not_end_a_secured_call() {
     let mut neighbour = Endpoint::new(&theirs, &phone.terms, Some(ours.at));
     neighbour.expect_as_browser(network.now);
     let from = SocketAddr::new(phone.at.ip(), 9100);
-    let Some(Output::Send { bytes: hello, .. }) = neighbour.poll_output() else { panic!("it begins") };
+    let Some(EndpointOutput::Send { bytes: hello, .. }) = neighbour.poll_output() else { panic!("it begins") };
     ours.endpoint.handle_datagram(network.now, from, &hello);
     assert!(!outputs(&mut ours.endpoint).is_empty(), "it is answered, for the phone may have moved");
     ours.endpoint.handle_datagram(network.now, from, &CLOSE_NOTIFY_ALERT);
@@ -163,7 +165,7 @@ proptest! {
         ours.handle_datagram(Instant::ORIGIN, stranger(), &bytes);
         prop_assert_eq!(outputs(&mut ours), []);
         ours.handle_datagram(Instant::ORIGIN, "203.0.113.9:9000".parse().expect("an address"), &bytes);
-        let unreadable = Output::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
+        let unreadable = EndpointOutput::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
         prop_assert!(!outputs(&mut ours).contains(&unreadable));
     }
 
@@ -181,7 +183,7 @@ proptest! {
         }
         bytes.truncate(bytes.len() - cut % bytes.len());
         ours.handle_datagram(Instant::ORIGIN, "203.0.113.9:9000".parse().expect("an address"), &bytes);
-        let unreadable = Output::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
+        let unreadable = EndpointOutput::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
         prop_assert!(!outputs(&mut ours).contains(&unreadable));
     }
 }

@@ -1,6 +1,6 @@
 //! Two parties, the datagrams between them, and a clock that jumps to whatever is next.
 
-use crate::{Endpoint, IceCredentials, Identity, KeyExchangeError, Keys, Output, SdpParameters};
+use crate::{Endpoint, EndpointOutput, IceCredentials, Identity, KeyExchangeError, SdpParameters, SrtpMasterKeys};
 use primitives::clock::Instant;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -35,7 +35,7 @@ pub(super) struct Party {
     /// The browser's copy of our ICE credentials, and the time of its next check.
     checks: Option<(IceCredentials, Instant)>,
     pub(super) selected: Vec<SocketAddr>,
-    pub(super) keys: Vec<Keys>,
+    pub(super) keys: Vec<SrtpMasterKeys>,
     pub(super) secured: Option<Instant>,
     /// How often it was notified that the peer starts a new handshake.
     pub(super) renewals: usize,
@@ -147,14 +147,14 @@ impl Network {
     fn collect(&mut self, party: &mut Party) {
         while let Some(output) = party.endpoint.poll_output() {
             match output {
-                Output::Send { to, bytes } => self.send(party.at, to, bytes),
-                Output::Selected(at) => party.selected.push(at),
-                Output::Keys(keys) => {
+                EndpointOutput::Send { to, bytes } => self.send(party.at, to, bytes),
+                EndpointOutput::Selected(at) => party.selected.push(at),
+                EndpointOutput::Keys(keys) => {
                     party.keys.push(keys);
                     party.secured = Some(self.now);
                 }
-                Output::Renews => party.renewals += 1,
-                Output::Failed(failure) => party.failure = Some(failure),
+                EndpointOutput::Renews => party.renewals += 1,
+                EndpointOutput::Failed(failure) => party.failure = Some(failure),
             }
         }
     }

@@ -16,7 +16,7 @@ pub(super) enum CredentialSource {
 /// The output of an AWS `credential_process`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct ExportedCredentials {
+struct CredentialProcessOutput {
     access_key_id: String,
     secret_access_key: String,
     session_token: Option<String>,
@@ -41,7 +41,7 @@ impl CredentialSource {
         let unusable = |what: &str| io::Error::other(format!("`credentials_file` {}: {what}", path.display()));
         let json = std::fs::read(path).map_err(|error| unusable(&error.to_string()))?;
         // The parser's message could quote a secret.
-        let keys: ExportedCredentials = serde_json::from_slice(&json)
+        let keys: CredentialProcessOutput = serde_json::from_slice(&json)
             .map_err(|_| unusable("must be JSON with AccessKeyId, SecretAccessKey and optionally SessionToken"))?;
         Ok(credentials(&keys.access_key_id, &keys.secret_access_key, keys.session_token.as_deref()))
     }

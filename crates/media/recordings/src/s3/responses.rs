@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 /// A version of an object, or a delete marker.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Version {
+pub struct S3ObjectVersion {
     /// The object's key.
     pub key: String,
     /// It has no content, and hides the older versions.
@@ -20,7 +20,7 @@ pub struct Version {
     pub(super) is_latest: Option<bool>,
 }
 
-impl Version {
+impl S3ObjectVersion {
     /// Whether it shows that the bucket keeps versions.
     pub(super) fn is_versioned(&self) -> bool {
         self.is_marker || self.id.as_deref().is_some_and(|id| !matches!(id, "" | "null"))
@@ -30,21 +30,21 @@ impl Version {
 /// A page of ListObjectsV2 or ListObjectVersions.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Listing {
+pub(super) struct S3ListPage {
     /// Required, so that no other document passes for an empty listing.
     is_truncated: bool,
     #[serde(default)]
-    contents: Vec<Version>,
+    contents: Vec<S3ObjectVersion>,
     #[serde(default)]
-    version: Vec<Version>,
+    version: Vec<S3ObjectVersion>,
     #[serde(default)]
-    delete_marker: Vec<Version>,
+    delete_marker: Vec<S3ObjectVersion>,
     next_continuation_token: Option<String>,
     next_key_marker: Option<String>,
     next_version_id_marker: Option<String>,
 }
 
-impl Listing {
+impl S3ListPage {
     /// The query parameters of the next page; `None` after the last.
     pub(super) fn next_position(&self) -> Option<Vec<(&'static str, String)>> {
         let token = self.next_continuation_token.as_ref().filter(|token| !token.is_empty());
@@ -60,10 +60,10 @@ impl Listing {
     }
 
     /// The entries, with their keys relative to `prefix`.
-    pub(super) fn entries(self, prefix: &str) -> impl Iterator<Item = Version> {
-        let markers = self.delete_marker.into_iter().map(|it| Version { is_marker: true, ..it });
+    pub(super) fn entries(self, prefix: &str) -> impl Iterator<Item = S3ObjectVersion> {
+        let markers = self.delete_marker.into_iter().map(|it| S3ObjectVersion { is_marker: true, ..it });
         let all = self.contents.into_iter().chain(self.version).chain(markers);
-        all.filter_map(move |it| Some(Version { key: it.key.strip_prefix(prefix)?.to_owned(), ..it }))
+        all.filter_map(move |it| Some(S3ObjectVersion { key: it.key.strip_prefix(prefix)?.to_owned(), ..it }))
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
             <NextVersionIdMarker/><Version><Key>p&#x2F;a</Key><VersionId>null</VersionId></Version>
             <DeleteMarker><Key>p/b</Key><VersionId>2</VersionId><IsLatest>true</IsLatest></DeleteMarker>
             <Version><Key>p/b</Key><VersionId>1</VersionId><Owner><ID>x</ID></Owner></Version></R>"#;
-        let page: Listing = parse(xml).unwrap();
+        let page: S3ListPage = parse(xml).unwrap();
         assert_eq!(page.next_position().unwrap(), [("key-marker", "p/b".to_owned())]);
         let entries = page.entries("p/").map(|it| format!("{} {} {}", it.key, it.is_versioned(), it.is_marker));
         assert_eq!(Vec::from_iter(entries), ["a false false", "b true false", "b true true"]);
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn truncated_or_unrelated_xml_is_not_a_listing() {
         for xml in ["", "<ListAllMyBucketsResult/>", "<R><IsTruncated>false</IsTruncated><Contents><Key>days/2026"] {
-            assert!(parse::<Listing>(xml.as_bytes()).is_err(), "{xml}");
+            assert!(parse::<S3ListPage>(xml.as_bytes()).is_err(), "{xml}");
         }
     }
 }

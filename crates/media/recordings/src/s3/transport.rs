@@ -13,10 +13,10 @@ use std::time::Duration;
 use ureq::http::{self, Request};
 
 /// The most requests at the same time.
-pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 64;
+pub(crate) const MAX_CONCURRENT_S3_REQUESTS: usize = 64;
 /// How long a signature is valid. S3 tolerates the same difference between clocks.
-const SIGNATURE_VALIDITY: Duration = Duration::from_secs(15 * 60);
-const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+const S3_SIGNATURE_VALIDITY: Duration = Duration::from_secs(15 * 60);
+const S3_RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// How long a request is tried.
 #[derive(Clone, Copy)]
@@ -52,16 +52,16 @@ pub(super) fn signed<'a, 'b, A: S3Action<'a>>(mut action: A, body: &'b [u8]) -> 
         request = request.header("content-md5", &checksum);
         action.headers_mut().insert("content-md5", checksum);
     }
-    request.uri(action.sign(SIGNATURE_VALIDITY).as_str()).body(body)
+    request.uri(action.sign(S3_SIGNATURE_VALIDITY).as_str()).body(body)
 }
 
 /// The connections to a server, and the keys for it.
-pub(super) struct Transport {
+pub(super) struct S3Transport {
     agent: ureq::Agent,
     keys: CredentialSource,
 }
 
-impl Transport {
+impl S3Transport {
     pub(super) fn new(config: &S3Config) -> Result<Self, (&'static str, String)> {
         let keys = CredentialSource::of(config).ok_or_else(|| {
             let what = "write either `access_key` and `secret_key`, with any `session_token`, or `credentials_file`";
@@ -74,8 +74,8 @@ impl Transport {
         };
         let ca = config.ca.as_ref().map(read).transpose()?;
         let agent = net::http::config(RetryPolicy::STANDARD.each)
-            .max_idle_connections(MAX_CONCURRENT_REQUESTS)
-            .max_idle_connections_per_host(MAX_CONCURRENT_REQUESTS);
+            .max_idle_connections(MAX_CONCURRENT_S3_REQUESTS)
+            .max_idle_connections_per_host(MAX_CONCURRENT_S3_REQUESTS);
         Ok(Self { agent: net::http::client(agent, ca.as_ref()), keys })
     }
 
@@ -87,7 +87,7 @@ impl Transport {
         read: impl Fn(Vec<u8>) -> io::Result<T>,
     ) -> io::Result<T> {
         let began = supervise::now().mono;
-        let (mut backoff, mut left) = (RETRY_BACKOFF.with_jitter(began.as_micros()), total);
+        let (mut backoff, mut left) = (S3_RETRY_BACKOFF.with_jitter(began.as_micros()), total);
         loop {
             let request = self.keys.current().and_then(|keys| request(&keys).map_err(io::Error::other));
             let result = request.and_then(|request| self.attempt(request, each.min(left))).and_then(&read);

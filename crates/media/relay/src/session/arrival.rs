@@ -5,20 +5,20 @@
 //! parties keep each other there, and lose their audio when that relay stops.
 
 use super::Session;
-use crate::Event;
+use crate::SessionEvent;
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// A party that has sent this many packets here stays, and draws the other one over. PJSIP follows after ten.
-const MIN_ARRIVED_PACKETS: u64 = 25;
+const TAKEOVER_MIN_ARRIVED_PACKETS: u64 = 25;
 
 /// The silence before each report. It is repeated because the call may have been busy.
-const SILENCE_REPORT_DELAYS: [Duration; 4] =
+const TAKEOVER_SILENCE_REPORT_DELAYS: [Duration; 4] =
     [Duration::from_secs(1), Duration::from_secs(3), Duration::from_secs(9), Duration::from_secs(27)];
 
 /// The wait for the parties' media after a takeover.
 #[derive(Clone, Copy, Default)]
-pub(super) struct ArrivalCheck {
+pub(super) struct TakeoverMediaCheck {
     /// Since when the number of packets from both parties together has been `packets`.
     silence: Option<Instant>,
     packets: u64,
@@ -26,14 +26,15 @@ pub(super) struct ArrivalCheck {
 }
 
 impl Session {
-    /// Returns [`Event::Missing`] if a party has contacted this relay after a takeover, but neither sends its RTP here.
-    pub fn poll_missing(&mut self, now: Instant) -> Option<Event> {
+    /// Returns [`SessionEvent::Missing`] if a party has contacted this relay after a takeover, but neither sends its
+    /// RTP here.
+    pub fn poll_missing(&mut self, now: Instant) -> Option<SessionEvent> {
         let mut arrival = self.arrival.take()?;
-        let limit = *SILENCE_REPORT_DELAYS.get(usize::from(arrival.reports))?;
+        let limit = *TAKEOVER_SILENCE_REPORT_DELAYS.get(usize::from(arrival.reports))?;
         let stream = self.streams.get(self.audio())?;
         let [a, b] = stream.received();
         // Parties that alternate between the two relays seem to lose half of their packets.
-        if a.max(b) >= MIN_ARRIVED_PACKETS + 2 * stream.lost() {
+        if a.max(b) >= TAKEOVER_MIN_ARRIVED_PACKETS + 2 * stream.lost() {
             return None;
         }
         if std::mem::replace(&mut arrival.packets, a + b) != a + b {
@@ -43,6 +44,6 @@ impl Session {
         let is_due = arrival.silence.take_if(|since| now.since(*since) >= limit).is_some();
         arrival.reports += u8::from(is_due);
         self.arrival = Some(arrival);
-        is_due.then_some(Event::Missing)
+        is_due.then_some(SessionEvent::Missing)
     }
 }

@@ -2,27 +2,28 @@
 //!
 //! It reads only RTP headers, packet lengths and RTCP, so it works for encrypted and kernel-forwarded streams too.
 
-use super::rtp::Header;
+use super::rtp::RtpHeader;
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// An interval without packets that is longer than any packet time, in microseconds.
-const MIN_PAUSE_US: u64 = 200_000;
+const MIN_AUDIO_PAUSE_US: u64 = 200_000;
 /// The shortest gap that counts. Shorter ones show as loss or jitter.
-const MIN_GAP: Duration = Duration::from_secs(2);
-/// The shortest gap that counts if a hold or the end of the call follows, because parties stop sending before they signal.
-const MIN_FINAL_GAP: Duration = Duration::from_secs(4);
+const MIN_AUDIO_GAP: Duration = Duration::from_secs(2);
+/// The shortest gap that counts if a hold or the end of the call follows, because parties stop sending before they
+/// signal.
+const MIN_FINAL_AUDIO_GAP: Duration = Duration::from_secs(4);
 /// The longest usual interval between RTCP reports (RFC 3550 §6.2).
-const REPORT_INTERVAL: Duration = Duration::from_millis(7_500);
+const MAX_USUAL_RTCP_INTERVAL: Duration = Duration::from_millis(7_500);
 /// A party whose RTCP has stopped for five report intervals is gone (RFC 3550 §6.3.5).
-const REPORT_TIMEOUT: Duration = Duration::from_secs(25);
+const RTCP_SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
 /// So many packets that were sent and did not arrive are an outage, and not occasional loss.
-const OUTAGE_PACKETS: u16 = 25;
+const OUTAGE_MIN_LOST_PACKETS: u16 = 25;
 
-const COMFORT_NOISE: u8 = 13;
-const G729: u8 = 18;
+const COMFORT_NOISE_PAYLOAD_TYPE: u8 = 13;
+const G729_PAYLOAD_TYPE: u8 = 18;
 /// The length of a G.729 frame. No codec's speech is shorter, but silence descriptors are.
-const MIN_SPEECH_BYTES: u16 = 10;
+const MIN_SPEECH_PAYLOAD_BYTES: u16 = 10;
 
 /// Whether a party must send audio.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(super) enum AudioExpectation {
 
 /// The gaps in one party's audio.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Continuity {
+pub(super) struct AudioGapDetector {
     expected: AudioExpectation,
     /// The arrival of the last packet, or the time since which audio is expected if that is later.
     last: Instant,
@@ -61,13 +62,13 @@ pub(super) struct Continuity {
     ended_muted_ms: u32,
 }
 
-impl Continuity {
+impl AudioGapDetector {
     /// Whether a packet that arrives now ends a pause, and must first be given to [`Self::end_pause`].
     pub(super) const fn has_paused(&self, now: Instant) -> bool {
-        now.as_micros() > self.last.as_micros() + MIN_PAUSE_US
+        now.as_micros() > self.last.as_micros() + MIN_AUDIO_PAUSE_US
     }
 
-    pub(super) const fn record(&mut self, now: Instant, header: &Header, is_event: bool) {
+    pub(super) const fn record(&mut self, now: Instant, header: &RtpHeader, is_event: bool) {
         self.last = now;
         if !is_event {
             self.last_payload = Some((header.payload_type, header.payload.1 - header.payload.0));
@@ -79,7 +80,7 @@ impl Continuity {
     /// numbers `missing` before it.
     #[cold]
     pub(super) fn end_pause(&mut self, now: Instant, has_marker: bool, missing: u16) {
-        self.is_cut_off |= self.is_heard && missing >= OUTAGE_PACKETS;
+        self.is_cut_off |= self.is_heard && missing >= OUTAGE_MIN_LOST_PACKETS;
         let is_talkspurt = has_marker && self.is_heard && !self.is_cut_off && self.expected != AudioExpectation::No;
         self.suppresses |= is_talkspurt && !self.has_announced_silence();
         if let Some(gap) = self.gap(now).filter(|_| !is_talkspurt && !self.is_moving && !self.may_be_muted(now)) {
@@ -93,7 +94,8 @@ impl Continuity {
     pub(super) fn record_report(&mut self, now: Instant, sent: Option<u32>) {
         self.reported = now;
         if let Some(sent) = sent.filter(|_| self.has_paused(now)) {
-            self.is_cut_off |= sent.saturating_sub(*self.sent.get_or_insert(sent)) >= u32::from(OUTAGE_PACKETS);
+            self.is_cut_off |=
+                sent.saturating_sub(*self.sent.get_or_insert(sent)) >= u32::from(OUTAGE_MIN_LOST_PACKETS);
         }
     }
 
@@ -136,12 +138,12 @@ impl Continuity {
     }
 
     fn open_pause(&self, now: Instant) -> Option<Duration> {
-        self.gap(now).filter(|gap| !self.is_heard || *gap >= MIN_FINAL_GAP)
+        self.gap(now).filter(|gap| !self.is_heard || *gap >= MIN_FINAL_AUDIO_GAP)
     }
 
     /// Whether the party may be muted, or the report that would show it is not due yet.
     fn is_in_doubt(&self, now: Instant) -> bool {
-        let is_reporting = self.reported != Instant::ORIGIN && now.since(self.reported) <= REPORT_INTERVAL;
+        let is_reporting = self.reported != Instant::ORIGIN && now.since(self.reported) <= MAX_USUAL_RTCP_INTERVAL;
         self.may_be_muted(now) || (is_reporting && self.is_heard && !self.is_cut_off)
     }
 
@@ -158,7 +160,7 @@ impl Continuity {
     fn gap(&self, now: Instant) -> Option<Duration> {
         let is_expected =
             self.expected == AudioExpectation::Yes || (self.expected == AudioExpectation::OnceHeard && self.is_heard);
-        Some(now.since(self.last)).filter(|gap| is_expected && *gap >= MIN_GAP && !self.is_deliberate(now))
+        Some(now.since(self.last)).filter(|gap| is_expected && *gap >= MIN_AUDIO_GAP && !self.is_deliberate(now))
     }
 
     /// Whether the party has gone over to sending only RTCP. A muted phone may do that, but so does a gateway that has
@@ -176,15 +178,15 @@ impl Continuity {
 
     /// Whether the party's packets are known to be missing, or its RTCP has stopped too.
     fn has_failed(&self, now: Instant) -> bool {
-        self.is_cut_off || (self.reported != Instant::ORIGIN && now.since(self.reported) > REPORT_TIMEOUT)
+        self.is_cut_off || (self.reported != Instant::ORIGIN && now.since(self.reported) > RTCP_SILENCE_TIMEOUT)
     }
 
     /// Whether the last packet was comfort noise (RFC 3389), or ended in a codec's own silence descriptor.
     fn has_announced_silence(&self) -> bool {
         self.last_payload.is_some_and(|(payload_type, length)| {
             // Annex B appends two bytes to any speech frames (RFC 3551 §4.5.6).
-            let is_annex_b = payload_type == G729 && length % MIN_SPEECH_BYTES == 2;
-            payload_type == COMFORT_NOISE || length < MIN_SPEECH_BYTES || is_annex_b
+            let is_annex_b = payload_type == G729_PAYLOAD_TYPE && length % MIN_SPEECH_PAYLOAD_BYTES == 2;
+            payload_type == COMFORT_NOISE_PAYLOAD_TYPE || length < MIN_SPEECH_PAYLOAD_BYTES || is_annex_b
         })
     }
 

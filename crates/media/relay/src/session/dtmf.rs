@@ -4,7 +4,7 @@ use super::rtp::u32_at;
 use primitives::clock::Instant;
 
 /// The highest event code that is a DTMF digit. Higher codes are flash hook and other signals (RFC 4733 §3.2).
-const MAX_DIGIT_EVENT: u8 = 15;
+const MAX_DTMF_EVENT_CODE: u8 = 15;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DtmfTracker {
@@ -19,7 +19,7 @@ pub(super) struct DtmfTracker {
 impl DtmfTracker {
     /// Processes one telephone-event packet. One digit consists of several packets, including retransmissions.
     pub(super) fn record(&mut self, now: Instant, timestamp: u32, payload: &[u8]) {
-        let Some(code @ ..=MAX_DIGIT_EVENT) = u32_at(payload, 0).map(|word| (word >> 24) as u8) else { return };
+        let Some(code @ ..=MAX_DTMF_EVENT_CODE) = u32_at(payload, 0).map(|word| (word >> 24) as u8) else { return };
         if self.last.replace((now, code, timestamp)).is_none_or(|(.., last)| last != timestamp) {
             self.count = self.count.saturating_add(1);
         }

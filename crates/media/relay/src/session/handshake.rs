@@ -2,16 +2,16 @@
 
 use super::SessionContext;
 use super::latch::RtpLatch;
-use super::srtp_guard::SrtpGuard;
-use crate::{Protection, RemoteAddress, Update};
-use dtls::{Endpoint, KeyExchangeError, Output};
+use super::srtp_guard::SideSrtpState;
+use crate::{RemoteAddress, SrtpProtection, StreamSdpUpdate};
+use dtls::{Endpoint, EndpointOutput, KeyExchangeError};
 use primitives::clock::Instant;
 use srtp::Keys;
 use std::net::{IpAddr, SocketAddr};
 
 /// A side's ICE/DTLS endpoint, if it has one.
 #[derive(Default)]
-pub(super) struct Handshake {
+pub(super) struct IceDtlsHandshake {
     endpoint: Option<Box<Endpoint>>,
     /// The handshake result that is still to be reported. It is boxed because most sessions have none.
     outcome: Option<Box<HandshakeOutcome>>,
@@ -26,17 +26,17 @@ pub(super) enum HandshakeOutcome {
     Failed(KeyExchangeError),
 }
 
-impl Handshake {
+impl IceDtlsHandshake {
     /// Applies a side's negotiated ICE and DTLS parameters. The handshake timeout does not start before the call is
     /// answered, because many browsers ignore SDP until then.
-    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, update: &Update) {
+    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, update: &StreamSdpUpdate) {
         let (Some(terms), Some(identity)) = (&update.handshake, &own.identity) else {
             self.endpoint = None;
             return;
         };
         let remote = if let RemoteAddress::At(address) = update.remote { Some(address) } else { None };
         if let Some(endpoint) = &mut self.endpoint {
-            if endpoint.is_foreign() && update.protection == Protection::Awaited {
+            if endpoint.is_foreign() && update.protection == SrtpProtection::Awaited {
                 endpoint.renew(now, terms, remote);
             } else {
                 endpoint.update(now, terms, remote);
@@ -44,8 +44,10 @@ impl Handshake {
             return;
         }
         let mut endpoint = match update.protection {
-            Protection::Keys { .. } => Endpoint::resumed(now, identity, terms, remote),
-            Protection::Clear | Protection::Passed | Protection::Awaited => Endpoint::new(identity, terms, remote),
+            SrtpProtection::Keys { .. } => Endpoint::resumed(now, identity, terms, remote),
+            SrtpProtection::Clear | SrtpProtection::Passed | SrtpProtection::Awaited => {
+                Endpoint::new(identity, terms, remote)
+            }
         };
         if own.is_answered {
             endpoint.expect(now);
@@ -108,20 +110,20 @@ impl Handshake {
         &mut self,
         now: Instant,
         own: &SessionContext,
-        guard: &mut SrtpGuard,
+        guard: &mut SideSrtpState,
         place: &mut RtpLatch,
     ) -> Option<(SocketAddr, Vec<u8>)> {
         while let Some(output) = self.endpoint.as_mut()?.poll_output() {
             match output {
-                Output::Send { to, bytes } => return Some((to, bytes)),
-                Output::Selected(address) => place.choose(Some(address)),
-                Output::Keys(found) => {
+                EndpointOutput::Send { to, bytes } => return Some((to, bytes)),
+                EndpointOutput::Selected(address) => place.choose(Some(address)),
+                EndpointOutput::Keys(found) => {
                     let Some([ours, theirs]) = srtp_keys(&found) else { continue };
                     self.outcome = Some(Box::new(HandshakeOutcome::Secured([ours.clone(), theirs.clone()])));
-                    guard.set(now, own.wall(now), Protection::Keys { ours, theirs }, None);
+                    guard.set(now, own.wall(now), SrtpProtection::Keys { ours, theirs }, None);
                 }
-                Output::Renews => self.outcome = Some(Box::new(HandshakeOutcome::Renews)),
-                Output::Failed(failure) => self.outcome = Some(Box::new(HandshakeOutcome::Failed(failure))),
+                EndpointOutput::Renews => self.outcome = Some(Box::new(HandshakeOutcome::Renews)),
+                EndpointOutput::Failed(failure) => self.outcome = Some(Box::new(HandshakeOutcome::Failed(failure))),
             }
         }
         None
@@ -134,7 +136,7 @@ impl Handshake {
 
 /// Converts the keys that a DTLS handshake exported to SRTP keys: ours, then the peer's. They always have the right
 /// lengths for their suite.
-pub(super) fn srtp_keys(found: &dtls::Keys) -> Option<[Keys; 2]> {
+pub(super) fn srtp_keys(found: &dtls::SrtpMasterKeys) -> Option<[Keys; 2]> {
     let suite = found.suite.name().parse().ok()?;
     Some([Keys::from_bytes(suite, &found.ours).ok()?, Keys::from_bytes(suite, &found.theirs).ok()?])
 }

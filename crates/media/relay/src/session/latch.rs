@@ -1,8 +1,8 @@
 //! Latching (symmetric RTP, RFC 4961): decides which source a side's packets are accepted from and where we send, while
 //! resisting hijacking.
 //!
-//! The SDP address ranks highest, then the host of the party's SIP: see [`SourceMatch`]. A better-ranked source replaces a
-//! worse one; among equals, the first stays latched. It is replaced only by:
+//! The SDP address ranks highest, then the host of the party's SIP: see [`SourceMatch`]. A better-ranked source
+//! replaces a worse one; among equals, the first stays latched. It is replaced only by:
 //!
 //! - its own stream: the same SSRC continues from another address with the next sequence numbers, which only an
 //!   observer of the stream can know;
@@ -13,8 +13,8 @@
 //! A new stream from an unknown host is never accepted, unless the host is in one of the operator's `latch_from`
 //! networks. There it must first send two consecutive packets of one SSRC, so a port scan never latches.
 
-use crate::Network;
-use crate::ended_streams::EndedStreams;
+use crate::IpNetwork;
+use crate::ended_streams::PreviousCallStreams;
 use primitives::clock::Instant;
 use primitives::ip::AddressScope;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -24,29 +24,29 @@ use std::time::Duration;
 /// How long after an SDP change or the answer a side may still latch to another source address.
 const RELATCH_WINDOW: Duration = Duration::from_secs(3);
 /// How long the latched source must be silent before the same RTP stream is accepted from another address.
-const STREAM_MOVE_SILENCE: Duration = Duration::from_millis(100);
+const SAME_STREAM_RELATCH_SILENCE: Duration = Duration::from_millis(100);
 /// How long the latched source must be silent before another port of the same host is accepted.
-const PORT_CHANGE_SILENCE: Duration = Duration::from_millis(500);
+const SAME_HOST_RELATCH_SILENCE: Duration = Duration::from_millis(500);
 /// How long the latched RTCP source must be silent before RTCP is accepted from another port. The usual report interval
 /// is 5 s (RFC 3550 §6.2).
 const RTCP_RELATCH_SILENCE: Duration = Duration::from_secs(15);
 /// The number of duplicates in a party's RTCP reports from which it is assumed to receive our packets at both addresses
 /// that we send to. The value equals half a second of audio.
-const DUPLICATE_THRESHOLD: i32 = 25;
+const DUAL_SEND_DUPLICATE_THRESHOLD: i32 = 25;
 /// Maximum sequence gap for a stream that continues from another address.
-const MAX_SEQUENCE_GAP: u16 = 3000;
+const MAX_RELATCH_SEQUENCE_GAP: u16 = 3000;
 
 /// The address to send a party's media to, plus a second one if it is unknown which of the two the party listens on.
 pub(super) type SendTargets = (SocketAddr, Option<SocketAddr>);
 
 /// The SSRC and sequence number that tie a packet to its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StreamPosition {
+pub(super) struct SsrcAndSequence {
     pub(super) ssrc: u32,
     pub(super) sequence: u16,
 }
 
-impl StreamPosition {
+impl SsrcAndSequence {
     const fn next(self) -> Self {
         Self { sequence: self.sequence.wrapping_add(1), ..self }
     }
@@ -57,18 +57,18 @@ impl StreamPosition {
 
     /// Whether this packet continues the stream after `last`.
     fn follows(self, last: Self) -> bool {
-        self.ssrc == last.ssrc && (1..=MAX_SEQUENCE_GAP).contains(&self.sequence.wrapping_sub(last.sequence))
+        self.ssrc == last.ssrc && (1..=MAX_RELATCH_SEQUENCE_GAP).contains(&self.sequence.wrapping_sub(last.sequence))
     }
 }
 
 /// The state for confirming a new media source address, which must send two consecutive packets before it is latched.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Probation {
+pub(super) struct NewSourceProbation {
     /// The networks from which media is accepted even if the source host is not known to be the party's.
-    latch_from: Arc<[Network]>,
+    latch_from: Arc<[IpNetwork]>,
     /// An unverified source address, and the SSRC and sequence number of the packet that would confirm it. Non-RTP
     /// datagrams have neither.
-    expected: Option<(SocketAddr, Option<StreamPosition>)>,
+    expected: Option<(SocketAddr, Option<SsrcAndSequence>)>,
 }
 
 /// How well a source matches the side's known addresses.
@@ -99,24 +99,24 @@ pub(super) struct RtpLatch {
     is_reached: bool,
     /// The highest cumulative packet loss that the party has reported by RTCP since latching.
     lost: i32,
-    last: Option<StreamPosition>,
+    last: Option<SsrcAndSequence>,
     heard: Instant,
     /// The time of the last SDP change or of the answer.
     signalled_at: Instant,
-    extra: Option<Box<ExtraAddresses>>,
-    pub(super) ended: EndedStreams,
+    extra: Option<Box<ExtraLatchAddresses>>,
+    pub(super) ended: PreviousCallStreams,
 }
 
 /// The addresses that most parties never have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ExtraAddresses {
+struct ExtraLatchAddresses {
     /// The public address of the host in the party's SDP, as seen from here. It was learnt by latching before the party
     /// signalled another port.
     outside: Option<IpAddr>,
     /// The destination selected by ICE. The party may send from other addresses.
     chosen: Option<SocketAddr>,
-    /// The previously latched source address, while [`RtpLatch::source`] is only a provisional replacement. The next packet from it
-    /// latches it again.
+    /// The previously latched source address, while [`RtpLatch::source`] is only a provisional replacement. The next
+    /// packet from it latches it again.
     former: Option<SocketAddr>,
     /// The source before the SDP address changed. Its packets still in flight are forwarded but do not latch.
     left: Option<SocketAddr>,
@@ -125,20 +125,20 @@ struct ExtraAddresses {
     sign: Option<SocketAddr>,
 }
 
-impl ExtraAddresses {
+impl ExtraLatchAddresses {
     const NONE: Self = Self { outside: None, chosen: None, former: None, left: None, sign: None };
 }
 
 impl RtpLatch {
-    fn extra(&self) -> &ExtraAddresses {
-        self.extra.as_deref().unwrap_or(&ExtraAddresses::NONE)
+    fn extra(&self) -> &ExtraLatchAddresses {
+        self.extra.as_deref().unwrap_or(&ExtraLatchAddresses::NONE)
     }
 
     /// Allocates only for the first address.
-    fn set_extra(&mut self, extra: ExtraAddresses) {
+    fn set_extra(&mut self, extra: ExtraLatchAddresses) {
         match &mut self.extra {
             Some(held) => **held = extra,
-            None => self.extra = (extra != ExtraAddresses::NONE).then(|| Box::new(extra)),
+            None => self.extra = (extra != ExtraLatchAddresses::NONE).then(|| Box::new(extra)),
         }
     }
 
@@ -152,7 +152,7 @@ impl RtpLatch {
     /// Sets the source host of the party's SIP. A different host means that it has changed networks.
     pub(super) fn meet(&mut self, host: IpAddr) {
         if self.sip.replace(host).is_some_and(|former| former != host) {
-            self.set_extra(ExtraAddresses { outside: None, ..*self.extra() });
+            self.set_extra(ExtraLatchAddresses { outside: None, ..*self.extra() });
         }
     }
 
@@ -169,7 +169,7 @@ impl RtpLatch {
             let left = self.source.or(self.extra().chosen).filter(|source| *source != address);
             let source = self.source.filter(|source| *source == address);
             *self = Self { signalled: Some(address), source, ..self.restarted(now) };
-            self.set_extra(ExtraAddresses { outside, left, ..ExtraAddresses::NONE });
+            self.set_extra(ExtraLatchAddresses { outside, left, ..ExtraLatchAddresses::NONE });
         }
     }
 
@@ -198,7 +198,7 @@ impl RtpLatch {
 
     /// Sets the destination selected by ICE (RFC 8445 §8.1.1).
     pub(super) fn choose(&mut self, address: Option<SocketAddr>) {
-        self.set_extra(ExtraAddresses { chosen: address, ..*self.extra() });
+        self.set_extra(ExtraLatchAddresses { chosen: address, ..*self.extra() });
     }
 
     /// Whether `source` is on one of the party's known hosts.
@@ -222,7 +222,7 @@ impl RtpLatch {
         self.lost = self.lost.max(lost);
         // Late packets or a new source also lower the count, but never below zero.
         self.is_reached |=
-            lost <= self.lost.min(0) - DUPLICATE_THRESHOLD && matches!(self.places(), Some((_, Some(_))));
+            lost <= self.lost.min(0) - DUAL_SEND_DUPLICATE_THRESHOLD && matches!(self.places(), Some((_, Some(_))));
     }
 
     /// The latched source.
@@ -231,7 +231,7 @@ impl RtpLatch {
     }
 
     /// The streams that the port's next call must ignore.
-    pub(super) fn streams_after_release(&self) -> EndedStreams {
+    pub(super) fn streams_after_release(&self) -> PreviousCallStreams {
         self.source.zip(self.last).map_or(self.ended, |(source, last)| self.ended.with(source, last.ssrc))
     }
 
@@ -283,8 +283,8 @@ impl RtpLatch {
         &mut self,
         now: Instant,
         source: SocketAddr,
-        numbers: StreamPosition,
-        probation: &mut Probation,
+        numbers: SsrcAndSequence,
+        probation: &mut NewSourceProbation,
     ) -> bool {
         // With ICE, the packet has already been authenticated with the party's keys.
         let is_its = self.extra().chosen.is_some() || self.accept(now, source, Some(numbers), probation);
@@ -296,19 +296,24 @@ impl RtpLatch {
 
     /// Marks the packet with this SSRC and sequence number as authenticated by the party's SRTP keys. It then needs
     /// neither a known source host nor confirmation by a second packet.
-    pub(super) const fn prove(&mut self, numbers: StreamPosition) {
+    pub(super) const fn prove(&mut self, numbers: SsrcAndSequence) {
         self.last = Some(numbers.former());
     }
 
     /// Whether a non-RTP datagram from `source` belongs to this side, latching onto that source if it may. Two
     /// datagrams from one source count as a stream.
-    pub(super) fn accept_datagram(&mut self, now: Instant, source: SocketAddr, probation: &mut Probation) -> bool {
+    pub(super) fn accept_datagram(
+        &mut self,
+        now: Instant,
+        source: SocketAddr,
+        probation: &mut NewSourceProbation,
+    ) -> bool {
         self.accept(now, source, None, probation)
     }
 
     /// Whether an RTCP report or keepalive (RFC 6263 §4) comes from the party. Such packets only locate a party that
     /// has not sent media yet.
-    pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut Probation) -> bool {
+    pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut NewSourceProbation) -> bool {
         if self.extra().chosen.is_some() {
             return true;
         }
@@ -319,7 +324,7 @@ impl RtpLatch {
         let is_its =
             self.extra().sign == Some(source) || fit > SourceMatch::Stranger || probation.confirms(source, fit, None);
         if is_its {
-            self.set_extra(ExtraAddresses { sign: Some(source), ..*self.extra() });
+            self.set_extra(ExtraLatchAddresses { sign: Some(source), ..*self.extra() });
         }
         is_its
     }
@@ -328,8 +333,8 @@ impl RtpLatch {
         &mut self,
         now: Instant,
         source: SocketAddr,
-        numbers: Option<StreamPosition>,
-        probation: &mut Probation,
+        numbers: Option<SsrcAndSequence>,
+        probation: &mut NewSourceProbation,
     ) -> bool {
         if self.source != Some(source) {
             let is_late =
@@ -347,8 +352,8 @@ impl RtpLatch {
         &mut self,
         now: Instant,
         source: SocketAddr,
-        numbers: Option<StreamPosition>,
-        probation: &mut Probation,
+        numbers: Option<SsrcAndSequence>,
+        probation: &mut NewSourceProbation,
     ) -> bool {
         let fit = self.fit(source);
         let goes_on = numbers.zip(self.last).is_some_and(|(numbers, last)| numbers.follows(last));
@@ -357,7 +362,10 @@ impl RtpLatch {
             && numbers.is_some_and(|numbers| self.ended.recognise(source, numbers.ssrc))
         {
             // Its RTCP may have come first.
-            self.set_extra(ExtraAddresses { sign: self.extra().sign.filter(|sign| *sign != source), ..*self.extra() });
+            self.set_extra(ExtraLatchAddresses {
+                sign: self.extra().sign.filter(|sign| *sign != source),
+                ..*self.extra()
+            });
             return false;
         }
         let Some(bound) = self.source else {
@@ -368,7 +376,7 @@ impl RtpLatch {
         if fit == SourceMatch::Exact || self.extra().former == Some(source) {
             return self.bind(source, None);
         }
-        if goes_on && quiet >= STREAM_MOVE_SILENCE {
+        if goes_on && quiet >= SAME_STREAM_RELATCH_SILENCE {
             // The party's SIP will also come from the new host, or not at all.
             self.sip = Some(source.ip());
             return self.bind(source, None);
@@ -376,7 +384,7 @@ impl RtpLatch {
         if fit > self.fit(bound) {
             return probation.confirms(source, fit, numbers) && self.bind(source, None);
         }
-        let is_there = (source.ip() == bound.ip() || fit > SourceMatch::Stranger) && quiet >= PORT_CHANGE_SILENCE;
+        let is_there = (source.ip() == bound.ip() || fit > SourceMatch::Stranger) && quiet >= SAME_HOST_RELATCH_SILENCE;
         let is_signalled = self.heard < self.signalled_at && now < self.signalled_at + RELATCH_WINDOW;
         (is_there || is_signalled)
             && probation.confirms(source, fit, numbers)
@@ -390,7 +398,7 @@ impl RtpLatch {
             (self.is_reached, self.lost) = (false, i32::MIN);
         }
         self.source = Some(source);
-        self.set_extra(ExtraAddresses { former, ..*self.extra() });
+        self.set_extra(ExtraLatchAddresses { former, ..*self.extra() });
         true
     }
 
@@ -415,8 +423,8 @@ fn is_unbound(named: SocketAddr, source: SocketAddr) -> bool {
     source.ip().is_loopback() && named.port() == source.port() && has_default
 }
 
-impl Probation {
-    pub(super) fn new(latch_from: &Arc<[Network]>) -> Self {
+impl NewSourceProbation {
+    pub(super) fn new(latch_from: &Arc<[IpNetwork]>) -> Self {
         Self { latch_from: Arc::clone(latch_from), expected: None }
     }
 
@@ -427,12 +435,12 @@ impl Probation {
 
     /// Whether a packet confirms `source` as a new source, because it continues the stream of the previous packet from
     /// there.
-    fn confirms(&mut self, source: SocketAddr, fit: SourceMatch, numbers: Option<StreamPosition>) -> bool {
+    fn confirms(&mut self, source: SocketAddr, fit: SourceMatch, numbers: Option<SsrcAndSequence>) -> bool {
         if fit == SourceMatch::Stranger && !self.permits(source) {
             return false;
         }
         let is_confirmed = self.expected == Some((source, numbers));
-        self.expected = (!is_confirmed).then(|| (source, numbers.map(StreamPosition::next)));
+        self.expected = (!is_confirmed).then(|| (source, numbers.map(SsrcAndSequence::next)));
         is_confirmed
     }
 }

@@ -3,12 +3,12 @@
 use super::Session;
 use super::continuity::millis;
 use super::stream::Stream;
-use crate::{AudioGaps, Event, Side, Stats};
+use crate::{AudioGaps, FinalSessionStats, SessionEvent, Side};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The number of undecryptable packets from a side that indicates a key mismatch. It equals one second of audio.
-const KEY_MISMATCH_PACKETS: u32 = 50;
+const SRTP_KEY_MISMATCH_PACKETS: u32 = 50;
 
 /// The state of a session's audio monitoring.
 #[derive(Default)]
@@ -19,12 +19,12 @@ pub(super) struct AudioMonitor {
     reported: [(u32, bool); 2],
     stalled_ms: u32,
     /// `None` before the answer, and once the keys have been checked.
-    key_check: Option<KeyCheck>,
+    key_check: Option<SrtpKeyMismatchCheck>,
 }
 
 /// The packet counts of both sides when the check for a key mismatch started.
 #[derive(Clone, Copy)]
-struct KeyCheck {
+struct SrtpKeyMismatchCheck {
     since: Instant,
     received: [u64; 2],
     foreign: [u32; 2],
@@ -65,8 +65,8 @@ impl Session {
         self.monitor.stalled_ms = self.monitor.stalled_ms.saturating_add(millis(held_up.unwrap_or_default()));
     }
 
-    /// Returns [`Event::Gaps`] if a gap has ended, or has lasted for `timeout`, which is zero at the release.
-    pub fn poll_gaps(&mut self, now: Instant, timeout: Duration) -> Option<Event> {
+    /// Returns [`SessionEvent::Gaps`] if a gap has ended, or has lasted for `timeout`, which is zero at the release.
+    pub fn poll_gaps(&mut self, now: Instant, timeout: Duration) -> Option<SessionEvent> {
         let mut gaps = Side::BOTH.map(|side| self.gaps(now, side));
         // When both sides stop together, neither must be reported as one-way audio for being a moment ahead.
         let is_due = gaps.iter().any(|side| side.open_ms >= millis(timeout));
@@ -76,25 +76,26 @@ impl Session {
             }
         }
         let state = gaps.map(|side| (side.ended_ms, side.open_ms > 0));
-        (std::mem::replace(&mut self.monitor.reported, state) != state).then_some(Event::Gaps(gaps))
+        (std::mem::replace(&mut self.monitor.reported, state) != state).then_some(SessionEvent::Gaps(gaps))
     }
 
-    /// Returns [`Event::Unreadable`] if a side has sent only undecryptable packets for the first `timeout` of the call.
-    pub fn poll_unreadable(&mut self, now: Instant, timeout: Duration) -> Option<Event> {
+    /// Returns [`SessionEvent::Unreadable`] if a side has sent only undecryptable packets for the first `timeout` of
+    /// the call.
+    pub fn poll_unreadable(&mut self, now: Instant, timeout: Duration) -> Option<SessionEvent> {
         let before = self.monitor.key_check.filter(|check| now.since(check.since) >= timeout && self.expects_both())?;
         self.monitor.key_check = None;
         let stream = self.streams.get(self.audio())?;
         let is_unreadable = |at: usize| {
             stream.received()[at] == before.received[at]
-                && stream.foreign()[at].saturating_sub(before.foreign[at]) >= KEY_MISMATCH_PACKETS
+                && stream.foreign()[at].saturating_sub(before.foreign[at]) >= SRTP_KEY_MISMATCH_PACKETS
         };
-        Side::BOTH.into_iter().find(|side| is_unreadable(side.index())).map(|side| Event::Unreadable { side })
+        Side::BOTH.into_iter().find(|side| is_unreadable(side.index())).map(|side| SessionEvent::Unreadable { side })
     }
 
     /// The statistics as of `now`.
     #[must_use]
-    pub fn stats(&self, now: Instant) -> Stats {
-        Stats {
+    pub fn stats(&self, now: Instant) -> FinalSessionStats {
+        FinalSessionStats {
             streams: self.streams.iter().map(Stream::stats).collect(),
             gaps: Side::BOTH.map(|side| self.gaps(now, side)),
             muted_ms: Side::BOTH.map(|side| {
@@ -116,7 +117,8 @@ impl Session {
     }
 
     fn start_key_check(&mut self, since: Instant) {
-        let counts = |stream: &Stream| KeyCheck { since, received: stream.received(), foreign: stream.foreign() };
+        let counts =
+            |stream: &Stream| SrtpKeyMismatchCheck { since, received: stream.received(), foreign: stream.foreign() };
         self.monitor.key_check = self.streams.get(self.audio()).map(counts);
     }
 

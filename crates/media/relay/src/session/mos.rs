@@ -3,7 +3,7 @@
 /// The E-model rating R of an undisturbed connection with default values (G.107 §7.7).
 const BASE_R_FACTOR: f32 = 93.2;
 /// Delay added by the receiver's buffer and one frame, in milliseconds, on top of twice the jitter.
-const RECEIVER_DELAY_MS: f32 = 40.0;
+const MOS_RECEIVER_DELAY_MS: f32 = 40.0;
 
 /// A codec's equipment impairment and packet-loss robustness factors (ITU-T G.113 appendix I).
 const fn impairment(payload_type: u8) -> (f32, f32) {
@@ -21,7 +21,7 @@ const fn impairment(payload_type: u8) -> (f32, f32) {
 
 /// Estimates the mean opinion score, 1.0–4.5. `one_way_ms` is the delay of the network from mouth to ear.
 pub(super) fn estimate(payload_type: u8, loss_percent: f32, jitter_ms: f32, one_way_ms: f32) -> f32 {
-    let delay = one_way_ms + RECEIVER_DELAY_MS + 2.0 * jitter_ms;
+    let delay = one_way_ms + MOS_RECEIVER_DELAY_MS + 2.0 * jitter_ms;
     let delay_impairment = 0.024 * delay + 0.11 * (delay - 177.3).max(0.0);
     let (own, robustness) = impairment(payload_type);
     let loss_impairment = own + (95.0 - own) * loss_percent / (loss_percent + robustness);

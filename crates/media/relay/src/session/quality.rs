@@ -1,6 +1,6 @@
 //! Measures loss and jitter from one side (RFC 3550 A.3 and A.8), and counts packets too late for playout.
 
-use super::rtp::Header;
+use super::rtp::RtpHeader;
 use primitives::clock::Instant;
 
 /// A forward jump in RTP sequence numbers of up to this many counts as packet loss, and a larger one as a restart of
@@ -9,10 +9,10 @@ const MAX_DROPOUT: u16 = 3000;
 /// A packet whose sequence number is up to this far behind counts as reordered, not as a restart of the sender.
 const MAX_MISORDER: u16 = 100;
 /// A gap of more than a second between two packets is a pause in speech or a new clock, and is not counted as jitter.
-const MAX_STEP_S: f32 = 1.0;
+const MAX_JITTER_SAMPLE_GAP_S: f32 = 1.0;
 /// The longest packet delay that most jitter buffers tolerate, in seconds. Later packets count as missed in the MOS
 /// estimate.
-const JITTER_BUFFER_S: f32 = 0.2;
+const ASSUMED_JITTER_BUFFER_S: f32 = 0.2;
 
 /// The statistics of the RTP received from one side, over all the SSRCs that it has used.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,7 +49,7 @@ struct SequenceState {
 }
 
 impl SequenceState {
-    const fn new(now: Instant, header: &Header) -> Self {
+    const fn new(now: Instant, header: &RtpHeader) -> Self {
         let (ssrc, timestamp) = (header.ssrc, header.timestamp);
         let (base, highest) = (header.sequence, header.sequence);
         Self { ssrc, base, highest, cycles: 0, restart: None, timestamp, arrived: now, behind_s: 0.0 }
@@ -62,7 +62,7 @@ impl SequenceState {
 
 impl ReceptionStats {
     /// Counts a valid packet. `clock_hz` is 0 for payloads whose timestamps do not give jitter.
-    pub(super) fn record(&mut self, now: Instant, header: &Header, length: usize, clock_hz: u32) {
+    pub(super) fn record(&mut self, now: Instant, header: &RtpHeader, length: usize, clock_hz: u32) {
         self.received += 1;
         self.bytes += length as u64;
         self.last = Some(now);
@@ -113,13 +113,13 @@ impl ReceptionStats {
     }
 
     /// How many packets count as lost if this one is recorded next.
-    pub(super) fn missing_before(&self, header: &Header) -> u16 {
+    pub(super) fn missing_before(&self, header: &RtpHeader) -> u16 {
         let source = self.source.filter(|source| source.ssrc == header.ssrc && !self.has_skipped);
         let missing = source.map(|source| header.sequence.wrapping_sub(source.highest).wrapping_sub(1));
         missing.filter(|missing| *missing < MAX_DROPOUT).unwrap_or(0)
     }
 
-    fn begin_again(&mut self, now: Instant, header: &Header, earlier: u64) {
+    fn begin_again(&mut self, now: Instant, header: &RtpHeader, earlier: u64) {
         let counted = self.source.filter(|_| self.received > 1);
         self.expected_before += counted.map_or(0, |source| source.expected()) + earlier;
         self.source = Some(SequenceState::new(now, header));
@@ -127,7 +127,7 @@ impl ReceptionStats {
 
     /// Updates the interarrival jitter: J += (|D| − J) / 16, where D is how much the spacing of two packets changed in
     /// transit.
-    fn jitter(&mut self, source: &mut SequenceState, now: Instant, header: &Header, clock_hz: u32) {
+    fn jitter(&mut self, source: &mut SequenceState, now: Instant, header: &RtpHeader, clock_hz: u32) {
         if clock_hz == 0 {
             return;
         }
@@ -137,7 +137,7 @@ impl ReceptionStats {
         (source.timestamp, source.arrived) = (header.timestamp, now);
         self.note_late(source, came_s, sent_s);
         let step = (came_s - sent_s).abs();
-        if sent == 0 || step > MAX_STEP_S {
+        if sent == 0 || step > MAX_JITTER_SAMPLE_GAP_S {
             return;
         }
         self.jitter_s += (step - self.jitter_s) / 16.0;
@@ -151,7 +151,7 @@ impl ReceptionStats {
         let makes_up = came_s < sent_s / 2.0;
         let before = if makes_up { source.behind_s } else { 0.0 };
         source.behind_s = (before + came_s - sent_s).max(0.0);
-        self.late += u64::from(makes_up && source.behind_s > JITTER_BUFFER_S);
+        self.late += u64::from(makes_up && source.behind_s > ASSUMED_JITTER_BUFFER_S);
     }
 
     pub(super) const fn received(&self) -> u64 {
@@ -222,8 +222,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn header(ssrc: u32, sequence: u16, timestamp: u32) -> Header {
-        Header { payload_type: 0, sequence, timestamp, ssrc, payload: (12, 172) }
+    fn header(ssrc: u32, sequence: u16, timestamp: u32) -> RtpHeader {
+        RtpHeader { payload_type: 0, sequence, timestamp, ssrc, payload: (12, 172) }
     }
 
     /// Feeds 20 ms packets that arrive on time except for the delay `late_us`.

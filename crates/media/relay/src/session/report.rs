@@ -7,11 +7,11 @@ use primitives::clock::Instant;
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
 /// The most packets between two comparable reports. A larger step is a restart of the sequence (RFC 3550 A.1).
-const MAX_REPORT_GAP_PACKETS: u32 = 3000;
+const MAX_PACKETS_BETWEEN_RTCP_REPORTS: u32 = 3000;
 
 /// A side that reports none of so many packets does not receive them. They last longer than the longest usual report
 /// interval (RFC 3550 §6.2), because some stacks put their blocks into only one kind of report.
-const MAX_UNREPORTED_PACKETS: u32 = 400;
+const MAX_RTCP_UNREPORTED_PACKETS: u32 = 400;
 
 /// The last sender reports for the other side, kept to time the matching receiver report (RFC 3550 §6.4.1). There are
 /// two, because the media engine may send its own instead of the party's.
@@ -34,7 +34,7 @@ impl RecentSenderReports {
 
 /// The counters of a report block.
 #[derive(Clone, Copy, Debug)]
-struct ReportCounters {
+struct RtcpReportBlockCounters {
     ssrc: u32,
     highest: u32,
     /// Without the packets that never left the relay.
@@ -47,7 +47,7 @@ struct ReportCounters {
 pub(super) struct RtcpMeasurements {
     packets: u32,
     round_trip_s: Option<f32>,
-    last: Option<ReportCounters>,
+    last: Option<RtcpReportBlockCounters>,
     /// Sums over the intervals between reports. A first report's own totals may date from before a takeover.
     expected: u32,
     lost: i32,
@@ -61,8 +61,9 @@ impl RtcpMeasurements {
         self.packets = self.packets.saturating_add(1);
     }
 
-    /// Checks that a report, before it is [recorded](Self::record), shows progress in the stream `ssrc`, of which `sent`
-    /// packets have left. RTCP counts no loss after the last packet received, so audio that stops shows only here.
+    /// Checks that a report, before it is [recorded](Self::record), shows progress in the stream `ssrc`, of which
+    /// `sent` packets have left. RTCP counts no loss after the last packet received, so audio that stops shows only
+    /// here.
     pub(super) fn check_progress(&mut self, heard: Option<ReportBlock>, ssrc: Option<u32>, sent: u32) {
         // Before their first packet, some peers send a block of zeros instead of none.
         let positions = [self.last.map(|it| (it.ssrc, it.highest)), heard.map(|it| (it.ssrc, it.highest))];
@@ -85,9 +86,9 @@ impl RtcpMeasurements {
     pub(super) fn record(&mut self, now: Instant, heard: ReportBlock, sent: &RecentSenderReports, unsent: u32) {
         let ReportBlock { ssrc, highest, jitter, .. } = heard;
         let lost = heard.lost.wrapping_sub(unsent.cast_signed());
-        if let Some(last) = self.last.replace(ReportCounters { ssrc, highest, lost, jitter })
+        if let Some(last) = self.last.replace(RtcpReportBlockCounters { ssrc, highest, lost, jitter })
             && last.ssrc == ssrc
-            && let expected @ ..=MAX_REPORT_GAP_PACKETS = highest.wrapping_sub(last.highest)
+            && let expected @ ..=MAX_PACKETS_BETWEEN_RTCP_REPORTS = highest.wrapping_sub(last.highest)
         {
             self.expected = self.expected.saturating_add(expected);
             self.lost = self.lost.saturating_add(lost.wrapping_sub(last.lost));
@@ -107,16 +108,16 @@ impl RtcpMeasurements {
         self.round_trip_s.map(|s| s * 1000.0)
     }
 
-    /// Whether the side has never reported on the audio sent to it. By RFC 3550 §6.4 it has then received none, but some
-    /// stacks never fill in a report block, and their packets look the same.
+    /// Whether the side has never reported on the audio sent to it. By RFC 3550 §6.4 it has then received none, but
+    /// some stacks never fill in a report block, and their packets look the same.
     pub(super) fn acknowledges_nothing(&self) -> bool {
         let has_reported = self.expected > 0 || self.last.is_some_and(|last| (last.ssrc, last.highest) != (0, 0));
-        self.unheard >= MAX_UNREPORTED_PACKETS && !has_reported
+        self.unheard >= MAX_RTCP_UNREPORTED_PACKETS && !has_reported
     }
 
     /// The loss between the relay and the side; `None` until it has sent two reports, and a report block.
     pub(super) fn loss_percent(&self) -> Option<f32> {
-        let unheard = if self.unheard >= MAX_UNREPORTED_PACKETS { self.unheard as f32 } else { 0.0 };
+        let unheard = if self.unheard >= MAX_RTCP_UNREPORTED_PACKETS { self.unheard as f32 } else { 0.0 };
         let expected = self.expected as f32 + unheard;
         (expected > 0.0 && !self.acknowledges_nothing())
             .then(|| ((self.lost as f32 + unheard) * 100.0 / expected).clamp(0.0, 100.0))

@@ -4,10 +4,10 @@ use super::rtp::{u16_at, u32_at};
 
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
-const BYE: u8 = 203;
-const PAYLOAD_FEEDBACK: u8 = 206;
+const RTCP_BYE: u8 = 203;
+const RTCP_PAYLOAD_FEEDBACK: u8 = 206;
 /// The RTCP packet types, which RFC 5761 §4 keeps distinct from RTP payload types.
-const PACKET_TYPES: std::ops::RangeInclusive<u8> = 192..=223;
+const RTCP_PACKET_TYPES: std::ops::RangeInclusive<u8> = 192..=223;
 const REPORT_BLOCK_BYTES: usize = 24;
 
 /// The fields that the relay reads from a compound packet. If there are several reports, the last one wins.
@@ -46,7 +46,7 @@ pub(super) struct ReportBlock {
 
 /// Whether a packet on the RTP port is RTCP, judging by its second byte (RFC 5761 §4).
 pub(super) fn is_muxed(packet: &[u8]) -> bool {
-    packet.get(1).is_some_and(|second| PACKET_TYPES.contains(second))
+    packet.get(1).is_some_and(|second| RTCP_PACKET_TYPES.contains(second))
 }
 
 /// Whether a packet looks like SRTCP, of which only the first eight bytes are readable (RFC 3711 §3.4).
@@ -60,7 +60,7 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<CompoundReport> {
     let mut reports = CompoundReport::default();
     loop {
         let (&[first, kind], words) = (packet.first_chunk::<2>()?, u16_at(packet, 2)?);
-        if first >> 6 != 2 || !PACKET_TYPES.contains(&kind) {
+        if first >> 6 != 2 || !RTCP_PACKET_TYPES.contains(&kind) {
             return None;
         }
         let (one, rest) = packet.split_at_checked(4 + 4 * usize::from(words))?;
@@ -73,8 +73,8 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<CompoundReport> {
                 reports.heard = last_block(one, 28, count)?.or(reports.heard);
             }
             RECEIVER_REPORT => reports.heard = last_block(one, 8, count)?.or(reports.heard),
-            PAYLOAD_FEEDBACK => reports.has_feedback = true,
-            BYE => reports.has_bye = true,
+            RTCP_PAYLOAD_FEEDBACK => reports.has_feedback = true,
+            RTCP_BYE => reports.has_bye = true,
             _ => {}
         }
         if rest.is_empty() {

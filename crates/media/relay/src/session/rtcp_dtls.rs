@@ -5,16 +5,16 @@
 
 use super::SessionContext;
 use super::handshake::srtp_keys;
-use super::srtp_guard::SrtpGuard;
-use crate::{Protection, RemoteAddress, Update};
-use dtls::{Endpoint, Output, SdpParameters};
+use super::srtp_guard::SideSrtpState;
+use crate::{RemoteAddress, SrtpProtection, StreamSdpUpdate};
+use dtls::{Endpoint, EndpointOutput, SdpParameters};
 use primitives::clock::Instant;
 use std::net::{IpAddr, SocketAddr};
 
 /// DTLS on the RTCP port of one side.
 pub(super) struct RtcpDtls {
     endpoint: Endpoint,
-    guard: SrtpGuard,
+    guard: SideSrtpState,
 }
 
 impl RtcpDtls {
@@ -24,7 +24,7 @@ impl RtcpDtls {
         former: Option<Box<Self>>,
         now: Instant,
         own: &SessionContext,
-        update: &Update,
+        update: &StreamSdpUpdate,
     ) -> Option<Box<Self>> {
         let terms = update.handshake.as_deref().filter(|_| !update.rtcp_mux)?;
         // We offer no ICE candidate for this port, so with ICE its address is unverified and we send nothing first.
@@ -40,12 +40,12 @@ impl RtcpDtls {
             return Some(dtls);
         }
         // With keys from another node the peer expects that node's certificate.
-        let identity = own.identity.as_ref().filter(|_| update.protection == Protection::Awaited)?;
+        let identity = own.identity.as_ref().filter(|_| update.protection == SrtpProtection::Awaited)?;
         let mut endpoint = Endpoint::new(identity, &terms, remote);
         if own.is_answered {
             endpoint.expect(now);
         }
-        Some(Box::new(Self { endpoint, guard: SrtpGuard::default() }))
+        Some(Box::new(Self { endpoint, guard: SideSrtpState::default() }))
     }
 
     /// Signals that the call is answered, so the handshake may start.
@@ -83,18 +83,18 @@ impl RtcpDtls {
     pub(super) fn poll_transmit(&mut self, now: Instant, own: &SessionContext) -> Option<(SocketAddr, Vec<u8>)> {
         loop {
             match self.endpoint.poll_output()? {
-                Output::Send { to, bytes } => return Some((to, bytes)),
-                Output::Keys(found) => {
+                EndpointOutput::Send { to, bytes } => return Some((to, bytes)),
+                EndpointOutput::Keys(found) => {
                     let Some([ours, theirs]) = srtp_keys(&found) else { continue };
-                    self.guard.set(now, own.wall(now), Protection::Keys { ours, theirs }, None);
+                    self.guard.set(now, own.wall(now), SrtpProtection::Keys { ours, theirs }, None);
                 }
-                Output::Selected(_) | Output::Renews | Output::Failed(_) => {}
+                EndpointOutput::Selected(_) | EndpointOutput::Renews | EndpointOutput::Failed(_) => {}
             }
         }
     }
 
     /// The SRTP state with the keys from the RTCP port's own DTLS handshake; `None` until that handshake is complete.
-    pub(super) fn guard(&mut self) -> Option<&mut SrtpGuard> {
+    pub(super) fn guard(&mut self) -> Option<&mut SideSrtpState> {
         Some(&mut self.guard).filter(|guard| guard.has_keys())
     }
 }

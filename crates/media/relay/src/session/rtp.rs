@@ -12,7 +12,7 @@ pub(super) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
 
 /// The header fields that the relay uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
+pub(super) struct RtpHeader {
     pub(super) payload_type: u8,
     pub(super) sequence: u16,
     pub(super) timestamp: u32,
@@ -21,7 +21,7 @@ pub(super) struct Header {
     pub(super) payload: (u16, u16),
 }
 
-impl Header {
+impl RtpHeader {
     /// Returns `None` unless the packet is RTP version 2 and contains everything its first byte declares (RFC 3550
     /// A.1).
     pub(super) fn parse(packet: &[u8]) -> Option<Self> {
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn plain_header_is_parsed() {
         let bytes = packet(0x80, &[1, 2, 3]);
-        let header = Header::parse(&bytes).expect("valid");
+        let header = RtpHeader::parse(&bytes).expect("valid");
         assert_eq!((header.payload_type, header.sequence), (8, 0x1234));
         assert_eq!((header.timestamp, header.ssrc), (160, 0xcafe_babe));
         assert_eq!(header.payload_of(&bytes), [1, 2, 3]);
@@ -76,23 +76,23 @@ mod tests {
     #[test]
     fn sources_extension_and_padding_are_not_payload() {
         let bytes = packet(0xb1, &[9, 9, 9, 9, 0xbe, 0xde, 0, 1, 7, 7, 7, 7, 1, 2, 0, 2]);
-        assert_eq!(Header::parse(&bytes).expect("valid").payload_of(&bytes), [1, 2]);
+        assert_eq!(RtpHeader::parse(&bytes).expect("valid").payload_of(&bytes), [1, 2]);
     }
 
     #[test]
     fn malformed_headers_are_rejected() {
-        assert_eq!(Header::parse(&packet(0x80, &[])[..11]), None, "short");
-        assert_eq!(Header::parse(&packet(0x40, &[])), None, "version 1");
-        assert_eq!(Header::parse(&packet(0x81, &[1, 2])), None, "a source is missing");
-        assert_eq!(Header::parse(&packet(0x90, &[0, 0, 0, 5])), None, "the extension is missing");
-        assert_eq!(Header::parse(&packet(0xa0, &[0])), None, "no padding where some is announced");
-        assert_eq!(Header::parse(&packet(0xa0, &[0, 9])), None, "more padding than payload");
+        assert_eq!(RtpHeader::parse(&packet(0x80, &[])[..11]), None, "short");
+        assert_eq!(RtpHeader::parse(&packet(0x40, &[])), None, "version 1");
+        assert_eq!(RtpHeader::parse(&packet(0x81, &[1, 2])), None, "a source is missing");
+        assert_eq!(RtpHeader::parse(&packet(0x90, &[0, 0, 0, 5])), None, "the extension is missing");
+        assert_eq!(RtpHeader::parse(&packet(0xa0, &[0])), None, "no padding where some is announced");
+        assert_eq!(RtpHeader::parse(&packet(0xa0, &[0, 9])), None, "more padding than payload");
     }
 
     proptest! {
         #[test]
         fn any_bytes_are_parsed_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            if let Some(header) = Header::parse(&bytes) {
+            if let Some(header) = RtpHeader::parse(&bytes) {
                 prop_assert!(header.payload.0 <= header.payload.1);
                 prop_assert!(usize::from(header.payload.1) <= bytes.len());
             }
@@ -101,7 +101,7 @@ mod tests {
         #[test]
         fn any_first_byte_is_parsed_or_rejected(first in any::<u8>(), rest in proptest::collection::vec(any::<u8>(), 0..90)) {
             let bytes = packet(first, &rest);
-            let _ = Header::parse(&bytes).map(|header| header.payload_of(&bytes).len());
+            let _ = RtpHeader::parse(&bytes).map(|header| header.payload_of(&bytes).len());
         }
     }
 }

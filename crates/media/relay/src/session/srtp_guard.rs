@@ -1,6 +1,6 @@
 //! SRTP state for one side of a stream. Blocks packets while keys are pending.
 
-use crate::{DropReason, Protection};
+use crate::{DropReason, SrtpProtection};
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
 use srtp::{IndexSnapshot, Keys, PacketError, Protector, Unprotector};
@@ -11,15 +11,15 @@ use std::time::Duration;
 const REKEY_GRACE: Duration = Duration::from_secs(3);
 /// The delay after new SRTP keys are installed until the packet indices are first reported to the call for replication.
 /// By then the stream's sequence numbers are known.
-const FIRST_REPORT_DELAY: Duration = Duration::from_secs(3);
+const FIRST_SRTP_INDEX_REPORT_DELAY: Duration = Duration::from_secs(3);
 /// The interval between reports of the SRTP packet indices to the call, after the first. A reported [`IndexSnapshot`] can be
 /// used for a takeover for ten minutes.
-const REPORT_INTERVAL: Duration = Duration::from_secs(300);
+const SRTP_INDEX_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The SRTP state of one side.
 #[derive(Default)]
-pub(super) struct SrtpGuard {
-    state: SrtpState,
+pub(super) struct SideSrtpState {
+    state: SrtpKeyingState,
     /// How many SRTP sending contexts this side has had.
     sealers: u64,
     /// The next keys may already have encrypted packets, so their streams need new SSRCs.
@@ -29,7 +29,7 @@ pub(super) struct SrtpGuard {
 }
 
 #[derive(Default)]
-enum SrtpState {
+enum SrtpKeyingState {
     /// We do not encrypt; packets pass unchanged.
     #[default]
     Open,
@@ -57,7 +57,7 @@ struct SrtpContexts {
     next_report: Instant,
 }
 
-impl SrtpGuard {
+impl SideSrtpState {
     /// Records that the next SRTP keys may already have been used on another node or stream, so that sending with them
     /// must use new SSRCs.
     pub(super) const fn expect_used_keys(&mut self) {
@@ -69,34 +69,34 @@ impl SrtpGuard {
         &mut self,
         now: Instant,
         wall: Wall,
-        protection: Protection,
+        protection: SrtpProtection,
         progress: Option<Arc<[IndexSnapshot; 2]>>,
     ) {
         let former = std::mem::take(&mut self.state);
         // A key can come back: after T.38, after a failed transfer, or when an earlier fork answers.
-        self.may_reuse_keys |= matches!(&former, SrtpState::Keyed(keyed) if keyed.protector.is_used());
-        let was_passed = std::mem::replace(&mut self.is_passed, matches!(protection, Protection::Passed));
+        self.may_reuse_keys |= matches!(&former, SrtpKeyingState::Keyed(keyed) if keyed.protector.is_used());
+        let was_passed = std::mem::replace(&mut self.is_passed, matches!(protection, SrtpProtection::Passed));
         self.may_reuse_keys |= was_passed;
         self.state = match (protection, former) {
-            (Protection::Clear | Protection::Passed, _) => SrtpState::Open,
-            (Protection::Awaited, _) => SrtpState::Shut,
-            (Protection::Keys { ours, theirs }, SrtpState::Keyed(mut keyed)) => {
+            (SrtpProtection::Clear | SrtpProtection::Passed, _) => SrtpKeyingState::Open,
+            (SrtpProtection::Awaited, _) => SrtpKeyingState::Shut,
+            (SrtpProtection::Keys { ours, theirs }, SrtpKeyingState::Keyed(mut keyed)) => {
                 // A peer with a new key may have reset its receiving context too. A new SSRC works either way.
                 if ours != keyed.ours || (theirs != keyed.theirs && keyed.protector.has_rolled_over()) {
                     keyed.protector = self.protector(now, wall, &ours);
                     keyed.inherited.take_if(|_| ours != keyed.ours);
-                    (keyed.ours, keyed.next_report) = (ours, now + FIRST_REPORT_DELAY);
+                    (keyed.ours, keyed.next_report) = (ours, now + FIRST_SRTP_INDEX_REPORT_DELAY);
                 }
                 keyed.expect(now, theirs);
-                SrtpState::Keyed(keyed)
+                SrtpKeyingState::Keyed(keyed)
             }
-            (Protection::Keys { ours, theirs }, SrtpState::Open | SrtpState::Shut) => {
+            (SrtpProtection::Keys { ours, theirs }, SrtpKeyingState::Open | SrtpKeyingState::Shut) => {
                 let [sealed, opened] = progress.map_or_else(Default::default, |progress| (*progress).clone());
                 let mut unprotector = Unprotector::new(&theirs, &opened, wall);
                 if was_passed {
                     unprotector.search_rollover();
                 }
-                SrtpState::Keyed(Box::new(SrtpContexts {
+                SrtpKeyingState::Keyed(Box::new(SrtpContexts {
                     protector: self.protector(now, wall, &ours),
                     unprotector,
                     inherited: Some(sealed).filter(|sealed| !sealed.is_empty()),
@@ -104,7 +104,7 @@ impl SrtpGuard {
                     theirs,
                     former: None,
                     is_current: false,
-                    next_report: now + FIRST_REPORT_DELAY,
+                    next_report: now + FIRST_SRTP_INDEX_REPORT_DELAY,
                 }))
             }
         };
@@ -121,25 +121,25 @@ impl SrtpGuard {
     }
 
     pub(super) const fn has_keys(&self) -> bool {
-        matches!(self.state, SrtpState::Keyed(_))
+        matches!(self.state, SrtpKeyingState::Keyed(_))
     }
 
     pub(super) const fn is_open(&self) -> bool {
-        matches!(self.state, SrtpState::Open)
+        matches!(self.state, SrtpKeyingState::Open)
     }
 
     /// Whether the last packet was decrypted with the current keys, which proves that it came from the party in the
     /// current SDP.
     pub(super) fn proves(&self) -> bool {
-        matches!(&self.state, SrtpState::Keyed(keyed) if keyed.is_current)
+        matches!(&self.state, SrtpKeyingState::Keyed(keyed) if keyed.is_current)
     }
 
     /// Decrypts a packet in place and returns its new length.
     pub(super) fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, DropReason> {
         match &mut self.state {
-            SrtpState::Open => Ok(packet.len()),
-            SrtpState::Shut => Err(DropReason::Keyless),
-            SrtpState::Keyed(keyed) => {
+            SrtpKeyingState::Open => Ok(packet.len()),
+            SrtpKeyingState::Shut => Err(DropReason::Keyless),
+            SrtpKeyingState::Keyed(keyed) => {
                 let length = keyed.open(now, is_rtcp, packet).map_err(reason)?;
                 if is_rtcp {
                     keyed.protector.restore_ssrcs(&mut packet[..length]);
@@ -152,17 +152,17 @@ impl SrtpGuard {
     /// Encrypts the first `length` bytes and returns the new length.
     pub(super) fn seal(&mut self, is_rtcp: bool, buffer: &mut [u8], length: usize) -> Result<usize, DropReason> {
         match &mut self.state {
-            SrtpState::Open => Ok(length),
-            SrtpState::Shut => Err(DropReason::Keyless),
-            SrtpState::Keyed(keyed) if is_rtcp => keyed.protector.seal_rtcp(buffer, length).map_err(reason),
-            SrtpState::Keyed(keyed) => keyed.protector.seal_rtp(buffer, length).map_err(reason),
+            SrtpKeyingState::Open => Ok(length),
+            SrtpKeyingState::Shut => Err(DropReason::Keyless),
+            SrtpKeyingState::Keyed(keyed) if is_rtcp => keyed.protector.seal_rtcp(buffer, length).map_err(reason),
+            SrtpKeyingState::Keyed(keyed) => keyed.protector.seal_rtp(buffer, length).map_err(reason),
         }
     }
 
     /// Restarts our stream under a new SSRC after the peer has reset its own roll-over counter, because it has then
     /// also reset the one for our stream.
     pub(super) fn follow_reset(&mut self, now: Instant, wall: Wall) {
-        let SrtpState::Keyed(keyed) = &mut self.state else { return };
+        let SrtpKeyingState::Keyed(keyed) = &mut self.state else { return };
         if keyed.unprotector.take_reset() && keyed.protector.has_rolled_over() {
             self.sealers += 1;
             keyed.protector = Protector::with_new_ssrcs(&keyed.ours, &[wall.0, now.as_micros(), self.sealers]);
@@ -172,10 +172,10 @@ impl SrtpGuard {
 
     /// The SRTP indices for sent and received packets, if a report is due.
     pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<Box<[IndexSnapshot; 2]>> {
-        let SrtpState::Keyed(keyed) = &mut self.state else { return None };
+        let SrtpKeyingState::Keyed(keyed) = &mut self.state else { return None };
         // A new source has appeared, which a node taking over would need to know.
         if keyed.protector.has_news() || keyed.unprotector.has_news() {
-            keyed.next_report = keyed.next_report.min(now + FIRST_REPORT_DELAY);
+            keyed.next_report = keyed.next_report.min(now + FIRST_SRTP_INDEX_REPORT_DELAY);
         }
         if now < keyed.next_report {
             return None;
@@ -183,7 +183,7 @@ impl SrtpGuard {
         let sealed = keyed.protector.progress(wall);
         let progress = [keyed.inherited.clone().unwrap_or(sealed), keyed.unprotector.progress(wall)];
         let has_begun = !progress.iter().all(IndexSnapshot::is_empty);
-        keyed.next_report = now + if has_begun { REPORT_INTERVAL } else { FIRST_REPORT_DELAY };
+        keyed.next_report = now + if has_begun { SRTP_INDEX_REPORT_INTERVAL } else { FIRST_SRTP_INDEX_REPORT_DELAY };
         has_begun.then(|| Box::new(progress))
     }
 }
@@ -197,7 +197,7 @@ impl SrtpContexts {
         } else {
             let unprotector = self.unprotector.rekeyed(&theirs);
             self.former = Some((std::mem::replace(&mut self.unprotector, unprotector), now));
-            (self.theirs, self.next_report) = (theirs, now + FIRST_REPORT_DELAY);
+            (self.theirs, self.next_report) = (theirs, now + FIRST_SRTP_INDEX_REPORT_DELAY);
         }
     }
 

@@ -4,19 +4,19 @@ mod bundle;
 mod direct;
 mod stats;
 
-use super::continuity::Continuity;
+use super::continuity::AudioGapDetector;
 use super::dtmf::DtmfTracker;
-use super::handshake::{Handshake, HandshakeOutcome};
-use super::latch::{Probation, RtcpLatch, RtpLatch, SendTargets, StreamPosition};
+use super::handshake::{HandshakeOutcome, IceDtlsHandshake};
+use super::latch::{NewSourceProbation, RtcpLatch, RtpLatch, SendTargets, SsrcAndSequence};
 use super::quality::ReceptionStats;
 use super::report::{RecentSenderReports, RtcpMeasurements};
 use super::rtcp_dtls::RtcpDtls;
-use super::rtp::Header;
-use super::srtp_guard::SrtpGuard;
-use super::{Route, SessionContext, Verdict, keepalive, rtcp};
+use super::rtp::RtpHeader;
+use super::srtp_guard::SideSrtpState;
+use super::{GeneratedPacketRoute, PacketVerdict, SessionContext, keepalive, rtcp};
 use crate::{
-    Component, DropCounts, DropReason, NegotiationStage, Payload, PayloadKind, Protection, Protocol, RemoteAddress,
-    Side, Update,
+    Component, DropCounts, DropReason, NegotiatedPayloadType, NegotiationStage, PayloadKind, RemoteAddress, Side,
+    SrtpProtection, StreamProtocol, StreamSdpUpdate,
 };
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
@@ -29,7 +29,7 @@ const DEFAULT_CLOCK_HZ: u32 = 8000;
 
 /// Counters for a side's non-RTP datagrams.
 #[derive(Clone, Copy, Default)]
-struct DatagramCounters {
+struct NonRtpDatagramCounters {
     packets: u64,
     bytes: u64,
     last: Option<Instant>,
@@ -37,10 +37,10 @@ struct DatagramCounters {
 
 /// The state of one side of a stream: its SDP parameters, latched addresses, encryption and statistics.
 #[derive(Default)]
-struct Party {
+struct StreamSideState {
     rtp: RtpLatch,
     rtcp: RtcpLatch,
-    probation: Probation,
+    probation: NewSourceProbation,
     /// Whether this side's offer/answer exchange is complete.
     is_described: bool,
     /// The host and port in this side's SDP, if the host was unresolved at the time.
@@ -51,17 +51,17 @@ struct Party {
     receives: bool,
     sends: bool,
     /// The format of this side's packets after decryption.
-    protocol: Protocol,
-    guard: SrtpGuard,
-    handshake: Handshake,
+    protocol: StreamProtocol,
+    guard: SideSrtpState,
+    handshake: IceDtlsHandshake,
     rtcp_dtls: Option<Box<RtcpDtls>>,
     /// The stream whose port and keys this side uses.
     bundle: Option<u8>,
-    payloads: SmallVec<[Payload; 8]>,
+    payloads: SmallVec<[NegotiatedPayloadType; 8]>,
     reception: ReceptionStats,
-    continuity: Continuity,
+    continuity: AudioGapDetector,
     dscp: Option<u8>,
-    datagrams: DatagramCounters,
+    datagrams: NonRtpDatagramCounters,
     digits: DtmfTracker,
     sent: RecentSenderReports,
     reported: RtcpMeasurements,
@@ -77,17 +77,17 @@ struct Party {
 /// A stream of a session.
 #[derive(Default)]
 pub(super) struct Stream {
-    parties: [Party; 2],
+    parties: [StreamSideState; 2],
     /// The side whose first packet is waiting to be reported.
     first: Option<Side>,
 }
 
 impl Stream {
-    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, mut update: Update) {
-        self.parties.iter_mut().for_each(|party| party.probation = Probation::new(&own.latch_from));
+    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, mut update: StreamSdpUpdate) {
+        self.parties.iter_mut().for_each(|party| party.probation = NewSourceProbation::new(&own.latch_from));
         let (party, other) = self.of(update.side);
         // DTLS keys that did not come from this stream's own handshake have been used before.
-        let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, Protection::Keys { .. });
+        let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, SrtpProtection::Keys { .. });
         if own.is_resumed || has_dtls_keys {
             party.guard.expect_used_keys();
         }
@@ -144,7 +144,7 @@ impl Stream {
 
     /// The next handshake deadline.
     pub(super) fn next_handshake(&self) -> Option<Instant> {
-        let timers = |party: &Party| {
+        let timers = |party: &StreamSideState| {
             [party.handshake.poll_timeout(), party.rtcp_dtls.as_ref().and_then(|dtls| dtls.poll_timeout())]
         };
         self.parties.iter().flat_map(timers).flatten().min()
@@ -242,9 +242,9 @@ impl Stream {
         component: Component,
         source: SocketAddr,
         packet: &[u8],
-    ) -> Verdict {
+    ) -> PacketVerdict {
         let (from, to) = self.of(side);
-        let decided = if from.protocol == Protocol::Srtp && !to.guard.is_open() {
+        let decided = if from.protocol == StreamProtocol::Srtp && !to.guard.is_open() {
             // An end-to-end encrypted packet cannot be re-encrypted for the other side.
             Err(DropReason::Keyless)
         } else if component == Component::Rtcp || from.multiplexes(packet) {
@@ -252,8 +252,8 @@ impl Stream {
         } else {
             let first = from.received() == 0;
             let decided = match from.protocol {
-                Protocol::Rtp | Protocol::Srtp => from.handle_rtp(now, source, packet, to),
-                Protocol::Datagrams => from.handle_datagram(now, source, packet, to),
+                StreamProtocol::Rtp | StreamProtocol::Srtp => from.handle_rtp(now, source, packet, to),
+                StreamProtocol::Datagrams => from.handle_datagram(now, source, packet, to),
             };
             if first && from.received() > 0 {
                 self.first = Some(side);
@@ -263,14 +263,14 @@ impl Stream {
         decided.unwrap_or_else(|reason| {
             self.drop_packet(side, reason);
             self.note_dropped(side, source, reason);
-            Verdict::Drop(reason)
+            PacketVerdict::Drop(reason)
         })
     }
 
-    pub(super) fn route(&self, side: Side, is_rtcp: bool) -> Option<Route> {
-        let party = Some(&self.parties[side.index()]).filter(|party| party.protocol == Protocol::Rtp)?;
+    pub(super) fn route(&self, side: Side, is_rtcp: bool) -> Option<GeneratedPacketRoute> {
+        let party = Some(&self.parties[side.index()]).filter(|party| party.protocol == StreamProtocol::Rtp)?;
         let (component, places) = if is_rtcp { party.rtcp_places() } else { (Component::Rtp, party.places().ok()) };
-        places.map(|(to, also)| Route { component, to, also })
+        places.map(|(to, also)| GeneratedPacketRoute { component, to, also })
     }
 
     pub(super) const fn last_event(&self, side: Side) -> Option<(Instant, u8, u32)> {
@@ -290,7 +290,7 @@ impl Stream {
     }
 
     /// The given side's state and the opposite side's.
-    fn of(&mut self, side: Side) -> (&mut Party, &mut Party) {
+    fn of(&mut self, side: Side) -> (&mut StreamSideState, &mut StreamSideState) {
         let [a, b] = &mut self.parties;
         if side == Side::A { (a, b) } else { (b, a) }
     }
@@ -315,7 +315,7 @@ impl Stream {
 
     /// Media packets received from each side so far.
     pub(super) fn received(&self) -> [u64; 2] {
-        self.parties.each_ref().map(Party::received)
+        self.parties.each_ref().map(StreamSideState::received)
     }
 
     /// The number of packets from each party's known hosts that failed to decrypt. Packets from other sources are not
@@ -349,16 +349,16 @@ impl Stream {
 
 /// The packet format after any decryption by the relay: RTP if the relay terminates SRTP, and SRTP if the keys pass end
 /// to end.
-const fn readable(protocol: Protocol, protection: &Protection) -> Protocol {
+const fn readable(protocol: StreamProtocol, protection: &SrtpProtection) -> StreamProtocol {
     match (protocol, protection) {
-        (Protocol::Srtp, Protection::Awaited | Protection::Keys { .. }) => Protocol::Rtp,
-        (Protocol::Rtp, Protection::Passed) => Protocol::Srtp,
+        (StreamProtocol::Srtp, SrtpProtection::Awaited | SrtpProtection::Keys { .. }) => StreamProtocol::Rtp,
+        (StreamProtocol::Rtp, SrtpProtection::Passed) => StreamProtocol::Srtp,
         (protocol, _) => protocol,
     }
 }
 
-impl Party {
-    fn update(&mut self, now: Instant, own: &SessionContext, update: Update) {
+impl StreamSideState {
+    fn update(&mut self, now: Instant, own: &SessionContext, update: StreamSdpUpdate) {
         let has_shaken = self.handshake.is_some() && self.guard.has_keys();
         self.handshake.update(now, own, &update);
         self.rtcp_dtls = RtcpDtls::updated(self.rtcp_dtls.take(), now, own, &update);
@@ -386,7 +386,7 @@ impl Party {
         (self.sends, self.receives) = flows;
         self.protocol = update.protocol;
         // Keep the handshake's keys, which the call may not know about yet.
-        if !(has_shaken && self.handshake.is_some() && update.protection == Protection::Awaited) {
+        if !(has_shaken && self.handshake.is_some() && update.protection == SrtpProtection::Awaited) {
             self.guard.set(now, own.wall(now), update.protection, update.progress);
         }
         self.payloads = update.payloads;
@@ -417,21 +417,21 @@ impl Party {
     }
 
     /// Resets this side for a new party, keeping its statistics.
-    fn leave(&mut self, now: Instant, own: &SessionContext, protocol: Protocol) {
+    fn leave(&mut self, now: Instant, own: &SessionContext, protocol: StreamProtocol) {
         self.rtp.forget();
         self.rtcp = RtcpLatch::default();
-        (self.probation, self.host) = (Probation::new(&own.latch_from), None);
+        (self.probation, self.host) = (NewSourceProbation::new(&own.latch_from), None);
         (self.is_described, self.receives_nothing, self.rtcp_mux) = (false, false, false);
         (self.sends, self.receives) = (false, false);
-        (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);
-        self.guard.set(now, own.wall(now), Protection::Clear, None);
+        (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, IceDtlsHandshake::default(), None);
+        self.guard.set(now, own.wall(now), SrtpProtection::Clear, None);
         self.payloads.clear();
         self.bundle = None;
     }
 
     /// Decrypts a packet. NAT keepalives are never encrypted.
     fn open(&mut self, now: Instant, component: Component, packet: &mut [u8]) -> Result<usize, DropReason> {
-        if self.protocol != Protocol::Datagrams && keepalive::is_one(packet) {
+        if self.protocol != StreamProtocol::Datagrams && keepalive::is_one(packet) {
             return Ok(packet.len());
         }
         let is_rtcp = component == Component::Rtcp || self.multiplexes(packet);
@@ -440,7 +440,7 @@ impl Party {
 
     /// The SRTP state for packets on the RTP port or, with `is_rtcp_port`, on the RTCP port. The latter has its own
     /// keys if it had its own DTLS handshake.
-    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut SrtpGuard {
+    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut SideSrtpState {
         let own = self.rtcp_dtls.as_mut().filter(|_| is_rtcp_port).and_then(|dtls| dtls.guard());
         own.unwrap_or(&mut self.guard)
     }
@@ -453,8 +453,8 @@ impl Party {
         source: SocketAddr,
         packet: &[u8],
         to: &Self,
-    ) -> Result<Verdict, DropReason> {
-        let Some(header) = Header::parse(packet) else {
+    ) -> Result<PacketVerdict, DropReason> {
+        let Some(header) = RtpHeader::parse(packet) else {
             if keepalive::is_one(packet) && self.is_awaited() {
                 self.rtp.accept_sign(source, &mut self.probation);
             }
@@ -463,7 +463,7 @@ impl Party {
         if !self.is_awaited() {
             return Err(DropReason::Early);
         }
-        let numbers = StreamPosition { ssrc: header.ssrc, sequence: header.sequence };
+        let numbers = SsrcAndSequence { ssrc: header.ssrc, sequence: header.sequence };
         if self.guard.proves() {
             self.rtp.prove(numbers);
         }
@@ -497,8 +497,9 @@ impl Party {
         }
         let (to, also) = to.places()?;
         let known_as = payload.map(|payload| payload.forward_as);
-        let payload_type = known_as.filter(|known| self.protocol == Protocol::Rtp && *known != header.payload_type);
-        Ok(Verdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type })
+        let payload_type =
+            known_as.filter(|known| self.protocol == StreamProtocol::Rtp && *known != header.payload_type);
+        Ok(PacketVerdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type })
     }
 
     fn handle_datagram(
@@ -507,7 +508,7 @@ impl Party {
         source: SocketAddr,
         packet: &[u8],
         to: &Self,
-    ) -> Result<Verdict, DropReason> {
+    ) -> Result<PacketVerdict, DropReason> {
         if packet.is_empty() {
             return Err(DropReason::Malformed);
         }
@@ -516,8 +517,8 @@ impl Party {
         }
         // Drop late audio after a switch to fax; the receiver would read it as a fax packet with a wrong sequence
         // number.
-        let is_late = |header: Header| Some(header.ssrc) == self.reception.ssrc();
-        if self.reception.ssrc().is_some() && Header::parse(packet).is_some_and(is_late) {
+        let is_late = |header: RtpHeader| Some(header.ssrc) == self.reception.ssrc();
+        if self.reception.ssrc().is_some() && RtpHeader::parse(packet).is_some_and(is_late) {
             return Err(DropReason::Payload);
         }
         if !self.rtp.accept_datagram(now, source, &mut self.probation) {
@@ -531,7 +532,7 @@ impl Party {
         self.datagrams.bytes += packet.len() as u64;
         self.datagrams.last = Some(now);
         let (to, also) = to.places()?;
-        Ok(Verdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type: None })
+        Ok(PacketVerdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type: None })
     }
 
     /// Whether packets are expected from this side: its SDP is negotiated, or it may answer an offer.
@@ -569,8 +570,8 @@ impl Party {
         source: SocketAddr,
         packet: &[u8],
         to: &mut Self,
-    ) -> Result<Verdict, DropReason> {
-        let is_readable = self.protocol != Protocol::Srtp;
+    ) -> Result<PacketVerdict, DropReason> {
+        let is_readable = self.protocol != StreamProtocol::Srtp;
         let reports = match is_readable {
             true => rtcp::parse(packet).ok_or(DropReason::Malformed)?,
             false if rtcp::is_encrypted(packet) => rtcp::CompoundReport::default(),
@@ -605,21 +606,21 @@ impl Party {
         if let Some(ntp_middle) = reports.sent {
             self.sent.record(now, ntp_middle);
         }
-        Ok(Verdict::Forward { component, to, also, is_rtcp: is_readable, payload_type: None })
+        Ok(PacketVerdict::Forward { component, to, also, is_rtcp: is_readable, payload_type: None })
     }
 
     /// Whether a packet on the RTP port is RTCP: rtcp-mux was negotiated, or its type matches no payload (RFC 5761 §4).
     /// Some peers multiplex without negotiating, and may send nothing else while muted.
     fn multiplexes(&self, packet: &[u8]) -> bool {
         let is_payload = || packet.get(1).is_some_and(|second| self.payload(second & 0x7f).is_some());
-        self.protocol != Protocol::Datagrams && rtcp::is_muxed(packet) && (self.rtcp_mux || !is_payload())
+        self.protocol != StreamProtocol::Datagrams && rtcp::is_muxed(packet) && (self.rtcp_mux || !is_payload())
     }
 
     /// Looks up a negotiated payload type. Without a list, every type is treated as audio.
-    fn payload(&self, number: u8) -> Option<Payload> {
+    fn payload(&self, number: u8) -> Option<NegotiatedPayloadType> {
         if self.payloads.is_empty() {
             let (kind, clock_hz) = (PayloadKind::Audio, DEFAULT_CLOCK_HZ);
-            return Some(Payload { number, forward_as: number, kind, clock_hz });
+            return Some(NegotiatedPayloadType { number, forward_as: number, kind, clock_hz });
         }
         self.payloads.iter().find(|payload| payload.number == number).copied()
     }

@@ -2,10 +2,10 @@
 
 #![allow(unsafe_code, reason = "the safe wrappers allocate, or give all packets the same control messages")]
 
-use super::wire::{self, CONTROL_BYTES, Envelope};
-use super::{SharedPort, SharedSockets};
+use super::wire::{self, CMSG_BUFFER_BYTES, RawSocketSendHeaders};
+use super::{SharedSocketPortPair, SharedSockets};
 use crate::Component;
-use crate::socket::PACKET_BYTES;
+use crate::socket::PACKET_BUFFER_BYTES;
 use socket2::Socket;
 use std::io;
 use std::net::SocketAddr;
@@ -13,32 +13,32 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 
 /// The most packets per system call.
-pub(crate) const MAX_BATCH_PACKETS: usize = 64;
+pub(crate) const MAX_PACKETS_PER_SYSCALL: usize = 64;
 
 /// The buffers for one batch of incoming packets.
-pub(crate) struct Inbox(Vec<IncomingPacket>);
+pub(crate) struct PacketReceiveBatch(Vec<IncomingPacket>);
 
 #[derive(Clone)]
 #[repr(C)]
 pub(crate) struct IncomingPacket {
-    /// [`PACKET_BYTES`] if the packet was truncated.
+    /// [`PACKET_BUFFER_BYTES`] if the packet was truncated.
     pub(crate) length: usize,
     control_length: usize,
-    control: [u8; CONTROL_BYTES],
+    control: [u8; CMSG_BUFFER_BYTES],
     source: [u8; size_of::<libc::sockaddr_in6>()],
     /// Last, so that a small packet is next to the other fields in the cache.
-    pub(crate) buffer: [u8; PACKET_BYTES + srtp::MAX_TRAILER_BYTES],
+    pub(crate) buffer: [u8; PACKET_BUFFER_BYTES + srtp::MAX_TRAILER_BYTES],
 }
 
 /// The forwarded packets that wait to be sent together. `T` identifies where each arrived.
-pub(crate) struct Outbox<T> {
+pub(crate) struct PacketSendBatch<T> {
     packets: Vec<OutgoingPacket<T>>,
     bytes: Vec<u8>,
 }
 
 struct OutgoingPacket<T> {
-    envelope: Envelope,
-    /// The UDP header and the packet, in [`Outbox::bytes`].
+    envelope: RawSocketSendHeaders,
+    /// The UDP header and the packet, in [`PacketSendBatch::bytes`].
     bytes: Range<usize>,
     origin: T,
 }
@@ -51,28 +51,35 @@ impl IncomingPacket {
     }
 }
 
-impl Inbox {
+impl PacketReceiveBatch {
     pub(crate) fn new() -> Self {
         Self(vec![
             IncomingPacket { length: 0, control_length: 0, control: [0; _], source: [0; _], buffer: [0; _] };
-            MAX_BATCH_PACKETS
+            MAX_PACKETS_PER_SYSCALL
         ])
     }
 
-    /// Reads up to [`MAX_BATCH_PACKETS`] packets without waiting.
+    /// Reads up to [`MAX_PACKETS_PER_SYSCALL`] packets without waiting.
     pub(crate) fn receive(&mut self, socket: &Socket) -> &mut [IncomingPacket] {
         let (mut headers, mut parts) = empty();
         for ((header, part), incoming) in headers.iter_mut().zip(&mut parts).zip(&mut self.0) {
-            *part = libc::iovec { iov_base: incoming.buffer.as_mut_ptr().cast(), iov_len: PACKET_BYTES };
+            *part = libc::iovec { iov_base: incoming.buffer.as_mut_ptr().cast(), iov_len: PACKET_BUFFER_BYTES };
             let message = &mut header.msg_hdr;
             (message.msg_iov, message.msg_iovlen) = (std::ptr::from_mut(part), 1);
             message.msg_namelen = incoming.source.len() as _;
             message.msg_name = incoming.source.as_mut_ptr().cast();
-            (message.msg_control, message.msg_controllen) = (incoming.control.as_mut_ptr().cast(), CONTROL_BYTES as _);
+            (message.msg_control, message.msg_controllen) =
+                (incoming.control.as_mut_ptr().cast(), CMSG_BUFFER_BYTES as _);
         }
         // SAFETY: each header points to buffers of the stated lengths, which nothing else uses during the call.
         let count = unsafe {
-            libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), MAX_BATCH_PACKETS as _, 0, std::ptr::null_mut())
+            libc::recvmmsg(
+                socket.as_raw_fd(),
+                headers.as_mut_ptr(),
+                MAX_PACKETS_PER_SYSCALL as _,
+                0,
+                std::ptr::null_mut(),
+            )
         };
         let received = &mut self.0[..usize::try_from(count).unwrap_or(0)];
         for (incoming, header) in received.iter_mut().zip(&headers) {
@@ -82,7 +89,7 @@ impl Inbox {
     }
 }
 
-impl<T: Copy> Outbox<T> {
+impl<T: Copy> PacketSendBatch<T> {
     pub(crate) const fn new() -> Self {
         Self { packets: Vec::new(), bytes: Vec::new() }
     }
@@ -91,11 +98,12 @@ impl<T: Copy> Outbox<T> {
     pub(crate) fn push(
         &mut self,
         origin: T,
-        (from, component): (&SharedPort, Component),
+        (from, component): (&SharedSocketPortPair, Component),
         packet: &[u8],
         to: SocketAddr,
     ) -> io::Result<()> {
-        let (envelope, start) = (Envelope::new(from.local(component), to, from.dscp, packet)?, self.bytes.len());
+        let (envelope, start) =
+            (RawSocketSendHeaders::new(from.local(component), to, from.dscp, packet)?, self.bytes.len());
         self.bytes.extend_from_slice(&envelope.udp);
         self.bytes.extend_from_slice(packet);
         self.packets.push(OutgoingPacket { envelope, bytes: start..self.bytes.len(), origin });
@@ -121,7 +129,8 @@ impl<T: Copy> Outbox<T> {
         self.bytes.clear();
     }
 
-    /// Sends up to [`MAX_BATCH_PACKETS`] packets, as far as the first that the kernel refuses. Returns their number.
+    /// Sends up to [`MAX_PACKETS_PER_SYSCALL`] packets, as far as the first that the kernel refuses. Returns their
+    /// number.
     fn send(&self, socket: &Socket, packets: &[OutgoingPacket<T>]) -> usize {
         let (mut headers, mut parts) = empty();
         for ((header, part), OutgoingPacket { envelope, bytes, .. }) in headers.iter_mut().zip(&mut parts).zip(packets)
@@ -134,13 +143,13 @@ impl<T: Copy> Outbox<T> {
         }
         // SAFETY: so many headers point to live buffers of the stated lengths, which the kernel only reads.
         let sent = unsafe {
-            libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), packets.len().min(MAX_BATCH_PACKETS) as _, 0)
+            libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), packets.len().min(MAX_PACKETS_PER_SYSCALL) as _, 0)
         };
         usize::try_from(sent).unwrap_or(0)
     }
 }
 
-const fn empty() -> ([libc::mmsghdr; MAX_BATCH_PACKETS], [libc::iovec; MAX_BATCH_PACKETS]) {
+const fn empty() -> ([libc::mmsghdr; MAX_PACKETS_PER_SYSCALL], [libc::iovec; MAX_PACKETS_PER_SYSCALL]) {
     // SAFETY: both consist of integers and raw pointers.
     unsafe { std::mem::zeroed() }
 }

@@ -7,28 +7,28 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 /// Room for a packet's two control messages.
-pub(super) const CONTROL_BYTES: usize = 72;
+pub(super) const CMSG_BUFFER_BYTES: usize = 72;
 /// The alignment of a control message, and the size of its length field. Its level and type follow.
-const WORD_BYTES: usize = size_of::<usize>();
+const CMSG_ALIGN_BYTES: usize = size_of::<usize>();
 const CMSG_HEADER_BYTES: usize = size_of::<libc::cmsghdr>();
 
 /// What a raw socket needs to send a packet.
-pub(super) struct Envelope {
+pub(super) struct RawSocketSendHeaders {
     pub(super) udp: [u8; 8],
     /// The destination without its port, which a raw socket would read as a protocol number.
     pub(super) host: SockAddr,
-    control: [u8; CONTROL_BYTES],
+    control: [u8; CMSG_BUFFER_BYTES],
     control_length: usize,
 }
 
-impl Envelope {
+impl RawSocketSendHeaders {
     /// Fails where a UDP socket would: for port 0 or the other address family.
     pub(super) fn new(from: SocketAddr, to: SocketAddr, dscp: u8, packet: &[u8]) -> io::Result<Self> {
         if to.port() == 0 {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let host = SocketAddr::new(to.ip(), 0).into();
-        let mut envelope = Self { udp: [0; 8], host, control: [0; CONTROL_BYTES], control_length: 0 };
+        let mut envelope = Self { udp: [0; 8], host, control: [0; CMSG_BUFFER_BYTES], control_length: 0 };
         let (class, mut info) = ((i32::from(dscp) << 2).to_ne_bytes(), [0; size_of::<libc::in6_pktinfo>()]);
         let addresses = match (from.ip(), to.ip()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => {
@@ -60,10 +60,11 @@ impl Envelope {
 
     fn add_control(&mut self, level: i32, kind: i32, data: &[u8]) {
         let message = &mut self.control[self.control_length..][..CMSG_HEADER_BYTES + data.len()];
-        message[..WORD_BYTES].copy_from_slice(&(CMSG_HEADER_BYTES + data.len()).to_ne_bytes());
-        message[WORD_BYTES..CMSG_HEADER_BYTES].copy_from_slice([level, kind].map(i32::to_ne_bytes).as_flattened());
+        message[..CMSG_ALIGN_BYTES].copy_from_slice(&(CMSG_HEADER_BYTES + data.len()).to_ne_bytes());
+        message[CMSG_ALIGN_BYTES..CMSG_HEADER_BYTES]
+            .copy_from_slice([level, kind].map(i32::to_ne_bytes).as_flattened());
         message[CMSG_HEADER_BYTES..].copy_from_slice(data);
-        self.control_length += message.len().next_multiple_of(WORD_BYTES);
+        self.control_length += message.len().next_multiple_of(CMSG_ALIGN_BYTES);
     }
 }
 
@@ -90,13 +91,13 @@ pub(super) fn details(mut control: &[u8]) -> Option<(SocketAddr, u8)> {
     let (mut destination, mut class) = (None, 0);
     while let Some(length) = field(control, 0).map(usize::from_ne_bytes) {
         let data = control.get(CMSG_HEADER_BYTES..length)?;
-        match [field(control, WORD_BYTES)?, field(control, WORD_BYTES + 4)?].map(i32::from_ne_bytes) {
+        match [field(control, CMSG_ALIGN_BYTES)?, field(control, CMSG_ALIGN_BYTES + 4)?].map(i32::from_ne_bytes) {
             [IPPROTO_IP, IP_ORIGDSTADDR] | [IPPROTO_IPV6, IPV6_ORIGDSTADDR] => destination = address(data),
             [IPPROTO_IP, IP_TOS] => class = *data.first()?,
             [IPPROTO_IPV6, IPV6_TCLASS] => class = i32::from_ne_bytes(field(data, 0)?) as u8,
             _ => {}
         }
-        control = control.get(length.next_multiple_of(WORD_BYTES)..).unwrap_or_default();
+        control = control.get(length.next_multiple_of(CMSG_ALIGN_BYTES)..).unwrap_or_default();
     }
     Some((destination?, class >> 2))
 }

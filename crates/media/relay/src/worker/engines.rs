@@ -4,25 +4,28 @@
 //! state, from its relay worker to an engine worker. That is the same loop on a thread of lower priority. Packets
 //! therefore never cross threads, and the relay worker only passes on the session's commands.
 
-use super::{PACKET_BYTES, Worker, calendar, release};
-use crate::command::Command;
-use crate::counters::LocalCounters;
-use crate::session::{Route, Session};
-use crate::slots::{Endpoint, Endpoints, SessionEngine, SessionSlot, SocketToken};
-use crate::{DropReason, EngineCommand, Event, EventSink, Listener, ListenerPurpose, SessionId, Side, Stats};
+use super::{PACKET_BUFFER_BYTES, Worker, calendar, release};
+use crate::command::WorkerCommand;
+use crate::counters::UnpublishedWorkerCounters;
+use crate::session::{GeneratedPacketRoute, Session};
+use crate::slots::{SessionMediaEngine, SessionSlot, SessionSockets, SideSockets, SocketToken};
+use crate::{
+    AudioTapListener, AudioTapPurpose, DropReason, EventSink, FinalSessionStats, MediaEngineCommand, SessionEvent,
+    SessionId, Side,
+};
 use primitives::clock::{Instant, Now};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use transcoder::{Engine, EnginePlan, Output};
+use transcoder::{Engine, EngineOutput, EnginePlan};
 
 /// The deadlines of a worker's engines. An entry is outdated unless it equals its session's `armed`.
 #[derive(Default)]
-pub(super) struct EngineTimers(BinaryHeap<Reverse<(Instant, SessionId)>>);
+pub(super) struct MediaEngineTimers(BinaryHeap<Reverse<(Instant, SessionId)>>);
 
-impl EngineTimers {
+impl MediaEngineTimers {
     /// Schedules a session's engine, if its deadline has moved forward.
     pub(super) fn arm(&mut self, slot: &mut SessionSlot) {
         let Some(service) = &mut slot.service else { return };
@@ -44,10 +47,10 @@ impl Worker {
     }
 
     /// Passes a command on if its session has moved to an engine worker, or has to move now. Returns any other command.
-    pub(super) fn redirect(&mut self, command: Command) -> Option<Command> {
+    pub(super) fn redirect(&mut self, command: WorkerCommand) -> Option<WorkerCommand> {
         let Some(id) = command.session().filter(|_| !self.is_engine_worker()) else { return Some(command) };
-        if let Command::Engine(_, request) = &command
-            && matches!(**request, EngineCommand::Configure(Some(_)))
+        if let WorkerCommand::Engine(_, request) = &command
+            && matches!(**request, MediaEngineCommand::Configure(Some(_)))
         {
             self.move_to_engine_worker(id);
         }
@@ -55,7 +58,7 @@ impl Worker {
             return Some(command);
         }
         let mut moved = self.shard().moved.lock();
-        let target = if let Command::Release(_) = command { moved.remove(&id) } else { moved.get(&id).copied() };
+        let target = if let WorkerCommand::Release(_) = command { moved.remove(&id) } else { moved.get(&id).copied() };
         let Some(target) = target else { return Some(command) };
         // A rejected command is counted, and then handled like one for an unknown session.
         self.handle.shared.shards[target].queue.push(command).err()
@@ -63,7 +66,7 @@ impl Worker {
 
     fn move_to_engine_worker(&mut self, id: SessionId) {
         let Some(mut slot) = self.slots.remove(id) else { return };
-        for (_, socket) in slot.endpoints.iter().flatten().flat_map(Endpoint::sockets) {
+        for (_, socket) in slot.endpoints.iter().flatten().flat_map(SideSockets::sockets) {
             self.poller.remove(socket);
         }
         let shared = &self.handle.shared;
@@ -75,7 +78,7 @@ impl Worker {
         shared.shards[target].counters.sessions.fetch_add(1, Ordering::Relaxed);
         self.shard().counters.sessions.fetch_sub(1, Ordering::Relaxed);
         // A session that moves is never rejected.
-        let _ = shared.shards[target].queue.push(Command::Adopt(slot));
+        let _ = shared.shards[target].queue.push(WorkerCommand::Adopt(slot));
     }
 
     /// Continues a session that a relay worker has handed over.
@@ -96,37 +99,37 @@ impl Worker {
         if let Err(error) = self.watch(index) {
             tracing::error!(%error, "relay: failed to poll a media session's sockets");
             if let Some(slot) = self.slots.remove(id) {
-                let stats = Stats { failed: true, ..Stats::default() };
+                let stats = FinalSessionStats { failed: true, ..FinalSessionStats::default() };
                 release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
             }
         }
     }
 
-    pub(super) fn command_engine(&mut self, now: Instant, id: SessionId, command: EngineCommand) {
+    pub(super) fn command_engine(&mut self, now: Instant, id: SessionId, command: MediaEngineCommand) {
         let Some(slot) = self.slots.by_id(id) else { return };
         let (mut load, served) = (self.load, slot.served_stream());
         match command {
-            EngineCommand::Configure(None) => {
+            MediaEngineCommand::Configure(None) => {
                 slot.flush_frames();
                 slot.service = None;
             }
-            EngineCommand::Configure(Some(plan)) => match &mut slot.service {
+            MediaEngineCommand::Configure(Some(plan)) => match &mut slot.service {
                 Some(service) => service.engine.set_plan(plan),
                 None => {
                     load = load.saturating_add(plan.estimated_load());
                     slot.start_engine(now, plan);
                 }
             },
-            EngineCommand::Info { from, digit } => {
+            MediaEngineCommand::Info { from, digit } => {
                 slot.drive(now, &mut self.tally, |engine, out| engine.handle_info(now, from.index(), digit, out));
             }
-            EngineCommand::Link(frame) => {
+            MediaEngineCommand::Link(frame) => {
                 slot.drive(now, &mut self.tally, |engine, _| engine.handle_link_frame(&frame))
             }
-            EngineCommand::PlayLive { to, playout } => {
+            MediaEngineCommand::PlayLive { to, playout } => {
                 slot.drive(now, &mut self.tally, |engine, _| engine.play_live(now, to.index(), playout));
             }
-            EngineCommand::Play { to, playback } => {
+            MediaEngineCommand::Play { to, playback } => {
                 slot.drive(now, &mut self.tally, |engine, _| engine.play(now, to.index(), playback));
             }
         }
@@ -140,7 +143,7 @@ impl Worker {
         &mut self,
         now: Instant,
         id: SessionId,
-        (purpose, listener): (ListenerPurpose, Option<Listener>),
+        (purpose, listener): (AudioTapPurpose, Option<AudioTapListener>),
     ) {
         let Some(slot) = self.slots.by_id(id) else { return };
         if listener.is_none() && slot.listeners.as_ref().is_some_and(|listeners| listeners.has_only(&purpose)) {
@@ -198,7 +201,7 @@ impl SessionSlot {
             }
         }
         engine.set_tapped(now, self.listeners.is_some());
-        self.service = Some(Box::new(SessionEngine { engine, armed: None, packet: Vec::new() }));
+        self.service = Some(Box::new(SessionMediaEngine { engine, armed: None, packet: Vec::new() }));
     }
 
     /// The stream whose packets the engine sends instead of the relay.
@@ -232,9 +235,9 @@ impl SessionSlot {
         token: SocketToken,
         packet: &[u8],
         is_rtcp: bool,
-        tally: &mut LocalCounters,
+        tally: &mut UnpublishedWorkerCounters,
     ) -> bool {
-        let is_served = |service: &SessionEngine| service.engine.plan().stream == token.stream;
+        let is_served = |service: &SessionMediaEngine| service.engine.plan().stream == token.stream;
         if !self.service.as_deref().is_some_and(is_served) {
             return false;
         }
@@ -250,37 +253,38 @@ impl SessionSlot {
     fn drive(
         &mut self,
         now: Instant,
-        tally: &mut LocalCounters,
-        act: impl FnOnce(&mut Engine, &mut dyn FnMut(usize, Output<'_>)),
+        tally: &mut UnpublishedWorkerCounters,
+        act: impl FnOnce(&mut Engine, &mut dyn FnMut(usize, EngineOutput<'_>)),
     ) {
         let Self { service: Some(service), session, endpoints, events, .. } = self else { return };
-        let SessionEngine { engine, packet, .. } = &mut **service;
-        let mut outlet = EngineOutlet { now, stream: engine.plan().stream, session, endpoints, events, packet, tally };
+        let SessionMediaEngine { engine, packet, .. } = &mut **service;
+        let mut outlet =
+            MediaEngineOutlet { now, stream: engine.plan().stream, session, endpoints, events, packet, tally };
         act(engine, &mut |to, output| outlet.deliver(Side::BOTH[to], output));
     }
 }
 
 /// The parts of a session through which an engine's output leaves.
-struct EngineOutlet<'s> {
+struct MediaEngineOutlet<'s> {
     now: Instant,
     stream: u8,
     session: &'s mut Session,
-    endpoints: &'s Endpoints,
+    endpoints: &'s SessionSockets,
     events: &'s EventSink,
     packet: &'s mut Vec<u8>,
-    tally: &'s mut LocalCounters,
+    tally: &'s mut UnpublishedWorkerCounters,
 }
 
-impl EngineOutlet<'_> {
-    fn deliver(&mut self, to: Side, output: Output<'_>) {
+impl MediaEngineOutlet<'_> {
+    fn deliver(&mut self, to: Side, output: EngineOutput<'_>) {
         let sent = match output {
-            Output::Rtp(packet) => self.send(to, false, packet),
-            Output::Rtcp(packet) => {
+            EngineOutput::Rtp(packet) => self.send(to, false, packet),
+            EngineOutput::Rtcp(packet) => {
                 self.session.note_engine_report(self.now, to, self.stream, packet);
                 self.send(to, true, packet)
             }
-            Output::Digit(digit) => return (self.events)(Event::Digit { to, digit }),
-            Output::Undecodable => Err(DropReason::Undecodable),
+            EngineOutput::Digit(digit) => return (self.events)(SessionEvent::Digit { to, digit }),
+            EngineOutput::Undecodable => Err(DropReason::Undecodable),
         };
         if let Err(reason) = sent {
             self.session.handle_drop(to.other(), self.stream, reason);
@@ -290,8 +294,10 @@ impl EngineOutlet<'_> {
 
     /// Encrypts and sends a packet. A party that receives nothing at present is skipped.
     fn send(&mut self, side: Side, is_rtcp: bool, packet: &[u8]) -> Result<(), DropReason> {
-        let Some(Route { component, to, also }) = self.session.route(side, self.stream, is_rtcp) else { return Ok(()) };
-        if packet.len() > PACKET_BYTES {
+        let Some(GeneratedPacketRoute { component, to, also }) = self.session.route(side, self.stream, is_rtcp) else {
+            return Ok(());
+        };
+        if packet.len() > PACKET_BUFFER_BYTES {
             return Err(DropReason::Malformed);
         }
         packet.clone_into(self.packet);

@@ -4,11 +4,11 @@
 //! itself hands them over again. The kernel's record of each packet runs through the same session code as a packet
 //! from the socket, so statistics, latching and timeouts do not depend on the path.
 
-use super::{PACKET_BYTES, Worker};
+use super::{PACKET_BUFFER_BYTES, Worker};
 use crate::handle::RelayState;
-use crate::slots::{Endpoint, OffloadedRule, SessionSlot, SocketToken};
+use crate::slots::{OffloadedRule, SessionSlot, SideSockets, SocketToken};
 use crate::{Component, SessionId, Side};
-use fastpath::{AddressPair, Rule};
+use fastpath::{AddressPair, ForwardingRule};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -16,14 +16,14 @@ use std::time::Duration;
 
 /// The sessions whose routes are checked within the same packet interval, so that their packets share the worker's
 /// wakeups. More would make them wait for each other.
-const ROUTE_CHECK_BATCH: u32 = 128;
+const FAST_PATH_ROUTE_CHECK_BATCH: u32 = 128;
 const PACKET_INTERVAL_MS: u32 = 20;
 
 impl Worker {
     /// When the kernel's records must next be read; `None` if it forwards nothing for this worker.
     pub(super) fn next_drain(&self, now: Instant) -> Option<Instant> {
         let kernel = self.handle.shared.options.kernel.as_ref()?;
-        (kernel.flows(self.index) > 0).then(|| now + fastpath::DRAIN_INTERVAL)
+        (kernel.flows(self.index) > 0).then(|| now + fastpath::RING_DRAIN_INTERVAL)
     }
 
     /// Passes the packets that the kernel has forwarded to their sessions.
@@ -32,8 +32,8 @@ impl Worker {
         let Some(kernel) = &handle.shared.options.kernel else { return };
         let mut started = None;
         kernel.drain(*index, |forwarded| {
-            let (ours, kernels, packet) =
-                started.get_or_insert_with(|| ((handle.shared.options.clock)(), fastpath::now(), [0; PACKET_BYTES]));
+            let (ours, kernels, packet) = started
+                .get_or_insert_with(|| ((handle.shared.options.clock)(), fastpath::now(), [0; PACKET_BUFFER_BYTES]));
             tally.forwarded_by_kernel(forwarded.length);
             let token = SocketToken::unpack(forwarded.cookie[1]);
             let Some(slot) = slots.at(token.slot).filter(|slot| slot.id.bits() == forwarded.cookie[0]) else { return };
@@ -82,25 +82,25 @@ impl SessionSlot {
         static HAS_CRASH_GUARD: LazyLock<bool> = LazyLock::new(|| std::process::id() != 1);
         // A rule is replaced after each command, which does not change what the kernel can do.
         let is_forwarded =
-            |side: &Endpoint| side.offloaded.as_ref().is_some_and(|it| it.is_used || self.survives_crash);
+            |side: &SideSockets| side.offloaded.as_ref().is_some_and(|it| it.is_used || self.survives_crash);
         let survives = self.endpoints.first().is_some_and(|sides| sides.iter().all(is_forwarded)) && *HAS_CRASH_GUARD;
         if std::mem::replace(&mut self.survives_crash, survives) != survives {
-            (self.events)(crate::Event::SurvivesCrash(survives));
+            (self.events)(crate::SessionEvent::SurvivesCrash(survives));
         }
     }
 
     /// How the kernel may forward the RTP that arrives at a socket, if at all.
-    fn rule(&self, shared: &RelayState, SocketToken { slot, stream, side, .. }: SocketToken) -> Option<Rule> {
+    fn rule(&self, shared: &RelayState, SocketToken { slot, stream, side, .. }: SocketToken) -> Option<ForwardingRule> {
         let direct = self.session.direct(side, stream).filter(|_| self.service.is_none())?;
-        let ends = |Endpoint { rtp, pair, .. }: &Endpoint, remote| {
+        let ends = |SideSockets { rtp, pair, .. }: &SideSockets, remote| {
             let bound = shared.options.addresses[usize::from(pair.address)];
             let ip = if bound.is_unspecified() { rtp.as_ref()?.confirmed()? } else { bound };
             Some(AddressPair { local: SocketAddr::new(ip, pair.port), remote })
         };
         let sides = self.endpoints.get(usize::from(stream))?;
         let (from, to) = (ends(&sides[side.index()], direct.source)?, ends(&sides[side.other().index()], direct.to)?);
-        let phase_ms = (slot / ROUTE_CHECK_BATCH * PACKET_INTERVAL_MS % 1000) as u16;
-        (from.local.is_ipv4() == to.local.is_ipv4()).then_some(Rule {
+        let phase_ms = (slot / FAST_PATH_ROUTE_CHECK_BATCH * PACKET_INTERVAL_MS % 1000) as u16;
+        (from.local.is_ipv4() == to.local.is_ipv4()).then_some(ForwardingRule {
             from,
             to,
             payload_types: direct.payload_types,

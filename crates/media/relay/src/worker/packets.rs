@@ -1,24 +1,25 @@
 //! The packet path of one session: reads its sockets, asks the session core, and sends.
 
-use super::PACKET_BYTES;
-use crate::counters::LocalCounters;
-use crate::session::{Session, Transmit, Verdict};
-use crate::shared_sockets::Outbox;
+use super::PACKET_BUFFER_BYTES;
+use crate::counters::UnpublishedWorkerCounters;
+use crate::session::{OutgoingHandshakeDatagram, PacketVerdict, Session};
+use crate::shared_sockets::PacketSendBatch;
 use crate::slots::{SessionSlot, SocketToken};
 use crate::{Component, DropReason, RtcpPacket, Side};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 
 /// The most packets read from one socket in one iteration of the worker's loop.
-const MAX_BURST_PACKETS: usize = 16;
-/// The most packets skipped on one socket after a pause: over a minute of audio. It keeps a flood from holding the worker.
-const MAX_SKIPPED_PACKETS: usize = 4096;
+const MAX_SOCKET_READ_BURST_PACKETS: usize = 16;
+/// The most packets skipped on one socket after a pause: over a minute of audio. It keeps a flood from holding the
+/// worker.
+const MAX_PACKETS_SKIPPED_AFTER_STALL: usize = 4096;
 
 /// Where the outcome of a packet goes.
-pub(super) struct PacketOutput<'w> {
-    pub(super) tally: &'w mut LocalCounters,
+pub(super) struct PacketOutcomeSink<'w> {
+    pub(super) tally: &'w mut UnpublishedWorkerCounters,
     /// Takes a packet that leaves through a shared socket. The worker counts it when flushing.
-    pub(super) outbox: Option<&'w mut Outbox<SocketToken>>,
+    pub(super) outbox: Option<&'w mut PacketSendBatch<SocketToken>>,
 }
 
 /// Shows a session a packet that is not forwarded.
@@ -45,12 +46,12 @@ impl SessionSlot {
         round: u16,
         token: SocketToken,
         buffer: &mut [u8],
-        tally: &mut LocalCounters,
+        tally: &mut UnpublishedWorkerCounters,
     ) {
         let (stream, side) = (usize::from(token.stream), token.side.index());
         let Some(sides) = self.ready.get_mut(stream) else { return };
         let last = std::mem::replace(&mut sides[side][token.component as usize], round);
-        let burst = if last == round.wrapping_sub(1) { MAX_BURST_PACKETS } else { 1 };
+        let burst = if last == round.wrapping_sub(1) { MAX_SOCKET_READ_BURST_PACKETS } else { 1 };
         if self.service.is_some() && token.component == Component::Rtp {
             self.session
                 .sample_dscp(token.side, token.stream, || self.endpoints[stream][side].rtp.as_ref()?.peek_dscp());
@@ -64,13 +65,13 @@ impl SessionSlot {
         burst: usize,
         token: SocketToken,
         buffer: &mut [u8],
-        tally: &mut LocalCounters,
+        tally: &mut UnpublishedWorkerCounters,
     ) {
         for _ in 0..burst {
             let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
             let Some(socket) = endpoint.socket(token.component) else { break };
-            let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
-            self.pass(now, token, source, buffer, length, PacketOutput { tally, outbox: None });
+            let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BUFFER_BYTES]) else { break };
+            self.pass(now, token, source, buffer, length, PacketOutcomeSink { tally, outbox: None });
         }
     }
 
@@ -80,17 +81,17 @@ impl SessionSlot {
         now: Instant,
         token: SocketToken,
         buffer: &mut [u8],
-        tally: &mut LocalCounters,
+        tally: &mut UnpublishedWorkerCounters,
     ) {
         for component in [Component::Rtp, Component::Rtcp] {
-            self.read_burst(now, MAX_SKIPPED_PACKETS, SocketToken { component, ..token }, buffer, tally);
+            self.read_burst(now, MAX_PACKETS_SKIPPED_AFTER_STALL, SocketToken { component, ..token }, buffer, tally);
         }
         let endpoint = &mut self.endpoints[usize::from(token.stream)][token.side.index()];
         (endpoint.rtp, endpoint.rtcp) = (None, None);
     }
 
     /// Counts a packet that the worker dropped without the session's verdict.
-    pub(super) fn count_drop(&mut self, token: SocketToken, reason: DropReason, tally: &mut LocalCounters) {
+    pub(super) fn count_drop(&mut self, token: SocketToken, reason: DropReason, tally: &mut UnpublishedWorkerCounters) {
         self.session.handle_drop(token.side, token.stream, reason);
         tally.dropped(reason);
     }
@@ -100,8 +101,8 @@ impl SessionSlot {
         for (stream, sides) in (0_u8..).zip(&self.endpoints) {
             for (side, endpoint) in Side::BOTH.into_iter().zip(sides) {
                 for (component, socket) in endpoint.sockets() {
-                    for _ in 0..MAX_SKIPPED_PACKETS {
-                        let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
+                    for _ in 0..MAX_PACKETS_SKIPPED_AFTER_STALL {
+                        let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BUFFER_BYTES]) else { break };
                         skip(&mut self.session, now, (side, stream, component), source, &mut buffer[..length]);
                     }
                 }
@@ -117,9 +118,9 @@ impl SessionSlot {
         source: SocketAddr,
         buffer: &mut [u8],
         length: usize,
-        PacketOutput { tally, outbox }: PacketOutput<'_>,
+        PacketOutcomeSink { tally, outbox }: PacketOutcomeSink<'_>,
     ) {
-        if length == PACKET_BYTES {
+        if length == PACKET_BUFFER_BYTES {
             return self.count_drop(token, DropReason::Malformed, tally);
         }
         let SocketToken { stream, side, component, .. } = token;
@@ -137,7 +138,7 @@ impl SessionSlot {
         let stream = self.session.demultiplex(side, stream, &buffer[..length]);
         let token = SocketToken { stream, ..token };
         match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
-            Verdict::Forward { is_rtcp, .. }
+            PacketVerdict::Forward { is_rtcp, .. }
                 if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
             {
                 self.endpoints[usize::from(stream)][side.index()].confirm(component);
@@ -145,7 +146,7 @@ impl SessionSlot {
                     self.mirror_rtcp(token, source, &buffer[..length]);
                 }
             }
-            Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
+            PacketVerdict::Forward { component, to, also, is_rtcp, payload_type } => {
                 self.endpoints[usize::from(stream)][side.index()].confirm(token.component);
                 if let (Some(number), Some(byte)) = (payload_type, buffer.get_mut(1)) {
                     // Preserve the marker bit (RFC 3550 §5.1).
@@ -170,13 +171,13 @@ impl SessionSlot {
                 });
                 sent.unwrap_or_else(|reason| self.count_drop(token, reason, tally));
             }
-            Verdict::Drop(reason)
+            PacketVerdict::Drop(reason)
                 if self.is_for_engine(token, reason)
                     && self.serve(now, token, &buffer[..length], Session::is_rtcp(&buffer[..length]), tally) =>
             {
                 self.endpoints[usize::from(stream)][side.index()].confirm(component);
             }
-            Verdict::Drop(reason) => tally.dropped(reason),
+            PacketVerdict::Drop(reason) => tally.dropped(reason),
         }
         if let Some(event) = self.session.poll_event() {
             (self.events)(event);
@@ -199,7 +200,9 @@ impl SessionSlot {
 
     /// Sends pending handshake datagrams and emits the resulting events.
     pub(super) fn answer(&mut self, now: Instant) {
-        while let Some(Transmit { side, stream, component, to, bytes }) = self.session.poll_transmit(now) {
+        while let Some(OutgoingHandshakeDatagram { side, stream, component, to, bytes }) =
+            self.session.poll_transmit(now)
+        {
             let endpoint = &self.endpoints[usize::from(stream)][side.index()];
             // Lost datagrams are retransmitted.
             let _ = endpoint.send_to(component, &bytes, to);

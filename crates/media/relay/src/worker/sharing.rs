@@ -3,9 +3,9 @@
 //! A new port starts with sockets of its own, because binding them proves that no other program uses it.
 
 use super::Worker;
-use super::packets::PacketOutput;
+use super::packets::PacketOutcomeSink;
 use crate::port_pool::PortPair;
-use crate::shared_sockets::{Inbox, MAX_BATCH_PACKETS, Outbox, SharedSockets};
+use crate::shared_sockets::{MAX_PACKETS_PER_SYSCALL, PacketReceiveBatch, PacketSendBatch, SharedSockets};
 use crate::slots::{SessionSlot, SessionSlots, SocketToken};
 use crate::sys::{Poller, ReadyEvents};
 use crate::{Component, DropReason, SessionId, Side};
@@ -18,15 +18,15 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 /// The most batches per round from each of a group's receivers. Flooded ports thus get little of a busy worker.
-const MAX_BATCHES_PER_ROUND: [usize; 2] = [8, 1];
+const MAX_RECEIVE_BATCHES_PER_ROUND: [usize; 2] = [8, 1];
 /// The most batches skipped on one socket after a pause: more than its buffer holds.
-const MAX_SKIPPED_BATCHES: usize = 512;
+const MAX_BATCHES_SKIPPED_AFTER_STALL: usize = 512;
 
 /// A worker's state for its shared sockets.
 pub(super) struct SharedSocketState {
     sockets: Arc<SharedSockets>,
-    inbox: Inbox,
-    outbox: Outbox<SocketToken>,
+    inbox: PacketReceiveBatch,
+    outbox: PacketSendBatch<SocketToken>,
     owners: PortOwners,
     /// The sessions that have changed in this round.
     changed: Vec<SessionId>,
@@ -50,7 +50,13 @@ impl PortOwners {
 impl SharedSocketState {
     pub(super) fn new(sockets: Arc<SharedSockets>, worker: usize, poller: &Poller) -> io::Result<Self> {
         receivers(&sockets, worker).try_for_each(|(token, (socket, _))| poller.add(socket.as_fd(), token))?;
-        Ok(Self { sockets, inbox: Inbox::new(), outbox: Outbox::new(), owners: PortOwners::default(), changed: vec![] })
+        Ok(Self {
+            sockets,
+            inbox: PacketReceiveBatch::new(),
+            outbox: PacketSendBatch::new(),
+            owners: PortOwners::default(),
+            changed: vec![],
+        })
     }
 }
 
@@ -58,7 +64,7 @@ impl SharedSocketState {
 fn receivers(sockets: &SharedSockets, worker: usize) -> impl Iterator<Item = (u64, (&Socket, usize))> {
     (0..SocketToken::WAKEUP)
         .rev()
-        .zip(sockets.groups(worker).iter().flat_map(|group| group.receivers.iter().zip(MAX_BATCHES_PER_ROUND)))
+        .zip(sockets.groups(worker).iter().flat_map(|group| group.receivers.iter().zip(MAX_RECEIVE_BATCHES_PER_ROUND)))
 }
 
 impl Worker {
@@ -111,7 +117,7 @@ impl Worker {
                 if slot.service.is_some() && token.component == Component::Rtp {
                     slot.session.sample_dscp(token.side, token.stream, || Some((source, dscp)));
                 }
-                let output = PacketOutput { tally: &mut self.tally, outbox: Some(&mut *outbox) };
+                let output = PacketOutcomeSink { tally: &mut self.tally, outbox: Some(&mut *outbox) };
                 slot.pass(now, token, source, &mut packet.buffer, packet.length, output);
                 slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
@@ -122,7 +128,7 @@ impl Worker {
                 (None, Some(slot)) => slot.count_drop(origin, DropReason::Send, &mut self.tally),
                 (None, None) => {}
             });
-            batch.len() == MAX_BATCH_PACKETS
+            batch.len() == MAX_PACKETS_PER_SYSCALL
         };
         let mut has_more = false;
         for (token, (socket, batches)) in receivers(sockets, self.index) {
@@ -135,7 +141,7 @@ impl Worker {
     pub(super) fn skip_shared_backlog(&mut self, now: Instant) {
         let Some(SharedSocketState { sockets, inbox, owners, .. }) = &mut self.sharing else { return };
         for (_, (socket, _)) in receivers(sockets, self.index) {
-            for _ in 0..MAX_SKIPPED_BATCHES {
+            for _ in 0..MAX_BATCHES_SKIPPED_AFTER_STALL {
                 let batch = inbox.receive(socket);
                 for packet in batch.iter_mut() {
                     let Some((source, local, _)) = packet.details() else { continue };
@@ -143,7 +149,7 @@ impl Worker {
                     let port = (token.side, token.stream, token.component);
                     super::packets::skip(&mut slot.session, now, port, source, &mut packet.buffer[..packet.length]);
                 }
-                if batch.len() < MAX_BATCH_PACKETS {
+                if batch.len() < MAX_PACKETS_PER_SYSCALL {
                     break;
                 }
             }

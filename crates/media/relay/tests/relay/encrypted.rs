@@ -1,10 +1,10 @@
 //! SRTP termination: what each side sends and receives, what is dropped, and how another node continues the streams.
 
 use primitives::clock::{Instant, Wall};
-use relay::session::{Session, Verdict};
+use relay::session::{PacketVerdict, Session};
 use relay::{
-    Component, DropReason, Event, Options, Payload, PayloadKind, PortRequest, Protection, Protocol, Relay, RtcpPacket,
-    Side, Update,
+    Component, DropReason, NegotiatedPayloadType, Options, PayloadKind, PortRequest, RtcpPacket, SessionEvent, Side,
+    SrtpProtection, StandaloneRelay, StreamProtocol, StreamSdpUpdate,
 };
 use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, Protector, Suite, Unprotector};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -29,8 +29,8 @@ fn keys(suite: Suite, byte: u8) -> Keys {
     Keys::from_bytes(suite, &vec![byte; suite.key_len() + suite.salt_len()]).expect("as long as the suite wants it")
 }
 
-fn protected(suite: Suite, byte: u8) -> Protection {
-    Protection::Keys { ours: keys(suite, byte), theirs: keys(suite, byte + 1) }
+fn protected(suite: Suite, byte: u8) -> SrtpProtection {
+    SrtpProtection::Keys { ours: keys(suite, byte), theirs: keys(suite, byte + 1) }
 }
 
 /// A party's own end of its keys.
@@ -40,8 +40,8 @@ struct Phone {
 }
 
 impl Phone {
-    fn new(protection: &Protection) -> Self {
-        let Protection::Keys { ours, theirs } = protection else { panic!("a phone with keys") };
+    fn new(protection: &SrtpProtection) -> Self {
+        let SrtpProtection::Keys { ours, theirs } = protection else { panic!("a phone with keys") };
         let begin = IndexSnapshot::default();
         Self { protector: Protector::new(theirs), unprotector: Unprotector::new(ours, &begin, TODAY) }
     }
@@ -82,18 +82,18 @@ fn rtp(payload_type: u8, sequence: u16) -> Vec<u8> {
 
 const RECEIVER_REPORT: [u8; 8] = [0x80, 201, 0, 1, 0, 0, 0, 7];
 
-fn update(side: Side, protection: Protection) -> Update {
+fn update(side: Side, protection: SrtpProtection) -> StreamSdpUpdate {
     let remote = if side == Side::A { A } else { B };
-    let payload = |number, kind| Payload { number, forward_as: number, kind, clock_hz: 8000 };
-    Update {
+    let payload = |number, kind| NegotiatedPayloadType { number, forward_as: number, kind, clock_hz: 8000 };
+    StreamSdpUpdate {
         payloads: [payload(8, PayloadKind::Audio), payload(101, PayloadKind::TelephoneEvent)].into_iter().collect(),
-        protocol: if protection == Protection::Clear { Protocol::Rtp } else { Protocol::Srtp },
+        protocol: if protection == SrtpProtection::Clear { StreamProtocol::Rtp } else { StreamProtocol::Srtp },
         protection,
-        ..Update::new(0, side, Some(address(remote)))
+        ..StreamSdpUpdate::new(0, side, Some(address(remote)))
     }
 }
 
-fn session(a: Protection, b: Protection) -> Session {
+fn session(a: SrtpProtection, b: SrtpProtection) -> Session {
     let mut session = Session::new(at(0), 1, Duration::from_secs(60));
     session.introduce(at(0), TODAY, None);
     session.handle_update(at(0), update(Side::A, a));
@@ -106,7 +106,7 @@ fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8])
     let mut buffer = [packet, &[0; MAX_TRAILER_BYTES]].concat();
     let length = session.open(at(ms), side, 0, Component::Rtp, &mut buffer[..packet.len()])?;
     match session.handle_packet(at(ms), side, 0, Component::Rtp, address(source), &buffer[..length]) {
-        Verdict::Forward { payload_type, is_rtcp, .. } => {
+        PacketVerdict::Forward { payload_type, is_rtcp, .. } => {
             if let Some(number) = payload_type {
                 buffer[1] = buffer[1] & 0x80 | number;
             }
@@ -114,7 +114,7 @@ fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8])
             buffer.truncate(length);
             Ok(buffer)
         }
-        Verdict::Drop(reason) => Err(reason),
+        PacketVerdict::Drop(reason) => Err(reason),
     }
 }
 
@@ -122,7 +122,7 @@ fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8])
 fn an_encrypted_side_and_a_plain_one_hear_each_other() {
     for suite in Suite::ALL {
         let protection = protected(suite, 1);
-        let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
+        let (mut phone, mut session) = (Phone::new(&protection), session(protection, SrtpProtection::Clear));
         assert_eq!(pass(&mut session, 1, Side::A, A, &phone.seal(&rtp(8, 1))), Ok(rtp(8, 1)), "{suite}");
         let sealed = pass(&mut session, 1, Side::B, B, &rtp(8, 1)).expect("forwarded");
         assert_ne!(sealed[12..172], rtp(8, 1)[12..]);
@@ -160,7 +160,12 @@ fn digits_are_counted_and_renumbered_before_encryption() {
     let mut phones = both.each_ref().map(Phone::new);
     let [a, b] = both;
     let mut own = update(Side::A, a.clone());
-    own.payloads.push(Payload { number: 96, forward_as: 101, kind: PayloadKind::TelephoneEvent, clock_hz: 8000 });
+    own.payloads.push(NegotiatedPayloadType {
+        number: 96,
+        forward_as: 101,
+        kind: PayloadKind::TelephoneEvent,
+        clock_hz: 8000,
+    });
     let mut session = session(a, b);
     session.handle_update(at(0), own);
     let digit = |payload_type| [&rtp(payload_type, 5)[..12], &[5, 0x80, 0, 160]].concat();
@@ -172,8 +177,8 @@ fn digits_are_counted_and_renumbered_before_encryption() {
 #[test]
 fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    for (source, reported) in [(A, Some(Event::Unreadable { side: Side::A })), (OTHER_ADDRESS, None)] {
-        let mut session = session(protection.clone(), Protection::Clear);
+    for (source, reported) in [(A, Some(SessionEvent::Unreadable { side: Side::A })), (OTHER_ADDRESS, None)] {
+        let mut session = session(protection.clone(), SrtpProtection::Clear);
         session.handle_answer(at(0));
         let mut foreign = Phone::new(&protected(Suite::AesCm128HmacSha1_80, 7));
         for n in 1..=100 {
@@ -190,7 +195,7 @@ fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
 fn side_awaiting_keys_neither_sends_nor_receives_plain_rtp() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
     let mut phone = Phone::new(&protection);
-    let mut session = session(Protection::Awaited, Protection::Clear);
+    let mut session = session(SrtpProtection::Awaited, SrtpProtection::Clear);
     assert_eq!(pass(&mut session, 1, Side::A, A, &rtp(8, 1)), Err(DropReason::Keyless));
     assert_eq!(pass(&mut session, 1, Side::B, B, &rtp(8, 1)), Err(DropReason::Keyless));
     session.handle_update(at(2), update(Side::A, protection));
@@ -202,14 +207,14 @@ fn side_awaiting_keys_neither_sends_nor_receives_plain_rtp() {
     let a = session.stats(at(0)).side(Side::A).expect("one stream").clone();
     assert_eq!((a.packets, a.dropped.of(DropReason::Forged), a.dropped.of(DropReason::Repeated)), (1, 1, 1));
     // An end-to-end encrypted packet cannot be forwarded to a side that uses our keys.
-    session.handle_update(at(5), update(Side::B, Protection::Passed));
+    session.handle_update(at(5), update(Side::B, SrtpProtection::Passed));
     assert_eq!(pass(&mut session, 6, Side::B, B, &rtp(8, 2)), Err(DropReason::Keyless));
 }
 
 #[test]
 fn nat_keepalives_need_no_keys() {
     let protection = protected(Suite::AeadAes128Gcm, 1);
-    let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection, SrtpProtection::Clear));
     session.expect([address(OTHER_ADDRESS).ip(), address(B).ip()]);
     assert_eq!(
         pass(&mut session, 1, Side::A, OTHER_ADDRESS, b"\r\n"),
@@ -224,8 +229,8 @@ fn nat_keepalives_need_no_keys() {
         address(B),
         &rtp(8, 1),
     ) {
-        Verdict::Forward { to, .. } => Some(to),
-        Verdict::Drop(_) => None,
+        PacketVerdict::Forward { to, .. } => Some(to),
+        PacketVerdict::Drop(_) => None,
     };
     assert_eq!(to(&mut session), Some(address(OTHER_ADDRESS)), "and tells where the party is");
     // One authenticated packet outweighs two unauthenticated ones.
@@ -239,7 +244,7 @@ fn packets_under_the_former_keys_may_come_late() {
     let former = protected(Suite::AeadAes128Gcm, 1);
     let next = protected(Suite::AesCm128HmacSha1_80, 11);
     let (mut old, mut new) = (Phone::new(&former), Phone::new(&next));
-    let mut session = session(former, Protection::Clear);
+    let mut session = session(former, SrtpProtection::Clear);
     assert_eq!(pass(&mut session, 1, Side::A, A, &old.seal(&rtp(8, 1))), Ok(rtp(8, 1)));
     session.handle_update(at(1_000), update(Side::A, next));
     assert_eq!(pass(&mut session, 1_001, Side::A, A, &old.seal(&rtp(8, 2))), Ok(rtp(8, 2)));
@@ -252,13 +257,13 @@ fn packets_under_the_former_keys_may_come_late() {
 #[test]
 fn another_node_goes_on_with_the_keys_of_a_call() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    let (mut phone, mut first) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+    let (mut phone, mut first) = (Phone::new(&protection), session(protection.clone(), SrtpProtection::Clear));
     assert_eq!(first.poll_progress(at(60_000)), None, "nothing has passed");
     for sequence in 65_500..=65_535 {
         assert!(pass(&mut first, 60_000, Side::A, A, &phone.seal(&rtp(8, sequence))).is_ok());
         phone.open(&pass(&mut first, 60_000, Side::B, B, &rtp(8, sequence)).expect("forwarded"));
     }
-    let Some(Event::Progress { side: Side::A, stream: 0, progress }) = first.poll_progress(at(64_000)) else {
+    let Some(SessionEvent::Progress { side: Side::A, stream: 0, progress }) = first.poll_progress(at(64_000)) else {
         panic!("it is told soon after the first packets");
     };
     assert_eq!(first.poll_progress(at(64_000)), None, "once");
@@ -269,9 +274,9 @@ fn another_node_goes_on_with_the_keys_of_a_call() {
     next.introduce(at(7), Wall(TODAY.0 + 70_000), None);
     next.handle_update(
         at(7),
-        Update { progress: Some(Arc::from(progress)), resumes: true, ..update(Side::A, protection) },
+        StreamSdpUpdate { progress: Some(Arc::from(progress)), resumes: true, ..update(Side::A, protection) },
     );
-    next.handle_update(at(7), update(Side::B, Protection::Clear));
+    next.handle_update(at(7), update(Side::B, SrtpProtection::Clear));
     for sequence in 250..260 {
         assert_eq!(pass(&mut next, 8, Side::A, A, &phone.seal(&rtp(8, sequence))), Ok(rtp(8, sequence)));
         let sealed = pass(&mut next, 8, Side::B, B, &rtp(8, sequence)).expect("forwarded");
@@ -287,11 +292,11 @@ fn play(session: &mut Session, phone: &mut Phone, sequences: impl IntoIterator<I
 }
 
 /// The session of a node that takes the call over `ms` after [`TODAY`].
-fn take_over(protection: &Protection, progress: Option<Arc<[IndexSnapshot; 2]>>, ms: u64) -> Session {
+fn take_over(protection: &SrtpProtection, progress: Option<Arc<[IndexSnapshot; 2]>>, ms: u64) -> Session {
     let mut next = Session::new(at(7), 1, Duration::from_secs(60));
     next.introduce(at(7), Wall(TODAY.0 + ms), None);
-    next.handle_update(at(7), Update { progress, resumes: true, ..update(Side::A, protection.clone()) });
-    next.handle_update(at(7), Update { resumes: true, ..update(Side::B, Protection::Clear) });
+    next.handle_update(at(7), StreamSdpUpdate { progress, resumes: true, ..update(Side::A, protection.clone()) });
+    next.handle_update(at(7), StreamSdpUpdate { resumes: true, ..update(Side::B, SrtpProtection::Clear) });
     next
 }
 
@@ -299,9 +304,11 @@ fn take_over(protection: &Protection, progress: Option<Arc<[IndexSnapshot; 2]>>,
 fn no_index_is_reused_over_several_takeovers_whatever_the_checkpoint_has() {
     for has_progress in [true, false] {
         let protection = protected(Suite::AeadAes128Gcm, 1);
-        let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+        let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), SrtpProtection::Clear));
         play(&mut session, &mut phone, 900..910);
-        let Some(Event::Progress { progress, .. }) = session.poll_progress(at(4_000)) else { panic!("progress") };
+        let Some(SessionEvent::Progress { progress, .. }) = session.poll_progress(at(4_000)) else {
+            panic!("progress")
+        };
         let progress = has_progress.then(|| Arc::from(progress));
         play(&mut session, &mut phone, 910..1_200);
         // The sender restarts its sequence at each takeover, and every node starts from the same checkpoint.
@@ -317,8 +324,10 @@ fn no_index_is_reused_over_several_takeovers_whatever_the_checkpoint_has() {
 #[test]
 fn no_index_is_reused_when_a_key_comes_back() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
-    for between in [Protection::Awaited, Protection::Clear, protected(Suite::AeadAes256Gcm, 5), Protection::Awaited] {
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), SrtpProtection::Clear));
+    for between in
+        [SrtpProtection::Awaited, SrtpProtection::Clear, protected(Suite::AeadAes256Gcm, 5), SrtpProtection::Awaited]
+    {
         assert_eq!(play(&mut session, &mut phone, 300..350), 50);
         session.handle_update(at(10), update(Side::A, between));
         session.handle_update(at(10), update(Side::A, protection.clone()));
@@ -348,10 +357,10 @@ fn a_new_key_of_the_phone_works_whether_it_keeps_or_resets_its_roll_over_counter
     for keeps in [true, false] {
         let suite = Suite::AesCm128HmacSha1_80;
         let (mut phone, mut session) =
-            (Phone::new(&protected(suite, 1)), session(protected(suite, 1), Protection::Clear));
+            (Phone::new(&protected(suite, 1)), session(protected(suite, 1), SrtpProtection::Clear));
         play(&mut session, &mut phone, leaps());
         assert!(leaps().all(|sequence| pass(&mut session, 10, Side::A, A, &phone.seal(&rtp(8, sequence))).is_ok()));
-        let rekeyed = Protection::Keys { ours: keys(suite, 1), theirs: keys(suite, 9) };
+        let rekeyed = SrtpProtection::Keys { ours: keys(suite, 1), theirs: keys(suite, 9) };
         session.handle_update(at(10), update(Side::A, rekeyed.clone()));
         let mut next = Phone::new(&rekeyed);
         if keeps {
@@ -368,7 +377,7 @@ fn a_new_key_of_the_phone_works_whether_it_keeps_or_resets_its_roll_over_counter
 #[test]
 fn a_phone_that_resets_its_counters_under_the_same_key_gets_a_new_ssrc() {
     let protection = protected(Suite::AeadAes128Gcm, 1);
-    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), SrtpProtection::Clear));
     play(&mut session, &mut phone, leaps());
     assert!(leaps().all(|sequence| pass(&mut session, 10, Side::A, A, &phone.seal(&rtp(8, sequence))).is_ok()));
     session.handle_update(at(10), update(Side::A, protection.clone()));
@@ -381,7 +390,7 @@ fn a_phone_that_resets_its_counters_under_the_same_key_gets_a_new_ssrc() {
 #[test]
 fn a_late_stream_is_reported_soon_too() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection, SrtpProtection::Clear));
     assert!(pass(&mut session, 1, Side::A, A, &phone.seal(&rtp(8, 1))).is_ok());
     assert!(session.poll_progress(at(4_000)).is_some());
     // The callee has sent nothing so far, or an announcement is replaced by a person.
@@ -408,7 +417,7 @@ fn hear(party: &UdpSocket) -> Vec<u8> {
 fn srtp_works_on_sockets_and_tapped_rtcp_is_decrypted() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 30).into()], 30000..=30099);
     options.workers = 1;
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let (sender, copies) = channel();
     let tap = move |rtcp: RtcpPacket<'_>| sender.send(rtcp.packet.to_vec()).expect("the test listens");
     let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
@@ -419,7 +428,12 @@ fn srtp_works_on_sockets_and_tapped_rtcp_is_decrypted() {
     for (side, protection) in Side::BOTH.into_iter().zip(both) {
         let remote = parties[side.index()].local_addr().expect("bound");
         let rtcp = (side == Side::B).then(|| reports.local_addr().expect("bound"));
-        let update = Update { protection, rtcp, rtcp_mux: side == Side::A, ..Update::new(0, side, Some(remote)) };
+        let update = StreamSdpUpdate {
+            protection,
+            rtcp,
+            rtcp_mux: side == Side::A,
+            ..StreamSdpUpdate::new(0, side, Some(remote))
+        };
         relay.handle().update(call.id, update).expect("queued");
     }
     let local = call.local[0];

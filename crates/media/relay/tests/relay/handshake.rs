@@ -1,9 +1,11 @@
 //! A side that gets its keys by a handshake of DTLS on the port of its audio.
 
-use dtls::{Endpoint, Identity, KeyExchangeError, Output, SdpParameters};
+use dtls::{Endpoint, EndpointOutput, Identity, KeyExchangeError, SdpParameters};
 use primitives::clock::{Instant, Wall};
-use relay::session::{Session, Transmit, Verdict};
-use relay::{Component, DropReason, Event, Options, Protection, Relay, RemoteAddress, Side, Update};
+use relay::session::{OutgoingHandshakeDatagram, PacketVerdict, Session};
+use relay::{
+    Component, DropReason, Options, RemoteAddress, SessionEvent, Side, SrtpProtection, StandaloneRelay, StreamSdpUpdate,
+};
 use srtp::{Keys, MAX_TRAILER_BYTES, Protector};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -32,7 +34,7 @@ struct Call {
     phone: Endpoint,
     now: Instant,
     /// The keys that the phone has derived.
-    keys: Option<dtls::Keys>,
+    keys: Option<dtls::SrtpMasterKeys>,
 }
 
 impl Call {
@@ -41,24 +43,24 @@ impl Call {
         let (ours, now) = (identity(), Instant::from_micros(1_000_000));
         let mut session = Session::new(now, 1, Duration::from_secs(60));
         session.introduce(now, Wall::default(), Some(Arc::clone(&ours)));
-        let secured = Update {
-            protection: Protection::Awaited,
+        let secured = StreamSdpUpdate {
+            protection: SrtpProtection::Awaited,
             handshake: Some(Arc::new(terms(false, declared))),
-            ..Update::new(0, Side::A, Some(address(PHONE)))
+            ..StreamSdpUpdate::new(0, Side::A, Some(address(PHONE)))
         };
         session.handle_update(now, secured);
-        session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
+        session.handle_update(now, StreamSdpUpdate::new(0, Side::B, Some(address(OTHER))));
         let mut phone = Endpoint::new(phone, &terms(true, &ours), Some(address(RELAY_ADDRESS)));
         phone.expect(now);
         Self { session, ours, phone, now, keys: None }
     }
 
     /// Relays datagrams until the relay emits an event.
-    fn shake(&mut self) -> Event {
+    fn shake(&mut self) -> SessionEvent {
         for _ in 0..400 {
             while let Some(output) = self.phone.poll_output() {
                 match output {
-                    Output::Send { to, bytes } => {
+                    EndpointOutput::Send { to, bytes } => {
                         assert_eq!(to, address(RELAY_ADDRESS));
                         assert!(self.session.handle_handshake(
                             self.now,
@@ -69,11 +71,13 @@ impl Call {
                             &bytes
                         ));
                     }
-                    Output::Keys(keys) => self.keys = Some(keys),
-                    Output::Selected(_) | Output::Renews | Output::Failed(_) => {}
+                    EndpointOutput::Keys(keys) => self.keys = Some(keys),
+                    EndpointOutput::Selected(_) | EndpointOutput::Renews | EndpointOutput::Failed(_) => {}
                 }
             }
-            while let Some(Transmit { side: Side::A, to, bytes, .. }) = self.session.poll_transmit(self.now) {
+            while let Some(OutgoingHandshakeDatagram { side: Side::A, to, bytes, .. }) =
+                self.session.poll_transmit(self.now)
+            {
                 assert_eq!(to, address(PHONE));
                 self.phone.handle_datagram(self.now, address(RELAY_ADDRESS), &bytes);
             }
@@ -92,8 +96,8 @@ impl Call {
         let length = self.session.open(self.now, Side::A, 0, Component::Rtp, &mut packet)?;
         packet.truncate(length);
         match self.session.handle_packet(self.now, Side::A, 0, Component::Rtp, address(PHONE), &packet) {
-            Verdict::Forward { .. } => Ok(packet),
-            Verdict::Drop(reason) => Err(reason),
+            PacketVerdict::Forward { .. } => Ok(packet),
+            PacketVerdict::Drop(reason) => Err(reason),
         }
     }
 }
@@ -110,7 +114,7 @@ fn plain(sequence: u8) -> Vec<u8> {
 fn a_handshake_from_an_unknown_host_is_not_answered() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
-    let Some(Output::Send { bytes: hello, .. }) = call.phone.poll_output() else { panic!("no ClientHello") };
+    let Some(EndpointOutput::Send { bytes: hello, .. }) = call.phone.poll_output() else { panic!("no ClientHello") };
     for (source, is_answered) in [("203.0.113.66:4000", false), (PHONE, true)] {
         call.session.handle_handshake(call.now, Side::A, 0, Component::Rtp, address(source), &hello);
         assert_eq!(call.session.poll_transmit(call.now).is_some(), is_answered, "{source}");
@@ -122,10 +126,13 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
     assert_eq!(call.pass(&rtp()), Err(DropReason::Keyless), "nothing passes before");
-    let Event::Secured { side: Side::A, stream: 0, ours, theirs } = call.shake() else { panic!("keys") };
+    let SessionEvent::Secured { side: Side::A, stream: 0, ours, theirs } = call.shake() else { panic!("keys") };
     let keys = std::iter::from_fn(|| call.phone.poll_output()).find_map(|output| match output {
-        Output::Keys(keys) => Some(keys),
-        Output::Send { .. } | Output::Selected(_) | Output::Renews | Output::Failed(_) => None,
+        EndpointOutput::Keys(keys) => Some(keys),
+        EndpointOutput::Send { .. }
+        | EndpointOutput::Selected(_)
+        | EndpointOutput::Renews
+        | EndpointOutput::Failed(_) => None,
     });
     let keys = call.keys.take().or(keys).expect("the phone has them too");
     let suite = keys.suite.name().parse().expect("one of ours");
@@ -137,10 +144,10 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
     assert_eq!(call.pass(&plain(2)), Err(DropReason::Forged), "and nothing plain after");
     // A refresh that arrives before the call knows the keys does not remove them.
-    let refresh = Update {
-        protection: Protection::Awaited,
+    let refresh = StreamSdpUpdate {
+        protection: SrtpProtection::Awaited,
         handshake: Some(Arc::new(terms(false, &phone))),
-        ..Update::new(0, Side::A, Some(address(PHONE)))
+        ..StreamSdpUpdate::new(0, Side::A, Some(address(PHONE)))
     };
     call.session.handle_update(call.now, refresh);
     assert_eq!(call.pass(&buffer[..length]), Err(DropReason::Repeated));
@@ -150,19 +157,19 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
 fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
-    assert!(matches!(call.shake(), Event::Secured { .. }));
+    assert!(matches!(call.shake(), SessionEvent::Secured { .. }));
     let (now, source) = (call.now, address("192.0.2.1:4001"));
     let mut second = Endpoint::new(&phone, &terms(true, &call.ours), Some(address(RELAY_ADDRESS)));
     second.expect(now);
     let keys = loop {
         match second.poll_output().expect("the handshake goes on") {
-            Output::Send { bytes, .. } => {
+            EndpointOutput::Send { bytes, .. } => {
                 assert!(call.session.handle_handshake(now, Side::A, 0, Component::Rtcp, source, &bytes));
             }
-            Output::Keys(keys) => break keys,
-            Output::Selected(_) | Output::Renews | Output::Failed(_) => panic!("no keys"),
+            EndpointOutput::Keys(keys) => break keys,
+            EndpointOutput::Selected(_) | EndpointOutput::Renews | EndpointOutput::Failed(_) => panic!("no keys"),
         }
-        while let Some(Transmit { component, to, bytes, .. }) = call.session.poll_transmit(now) {
+        while let Some(OutgoingHandshakeDatagram { component, to, bytes, .. }) = call.session.poll_transmit(now) {
             assert_eq!((component, to), (Component::Rtcp, source));
             second.handle_datagram(now, address(RELAY_ADDRESS), &bytes);
         }
@@ -179,7 +186,7 @@ fn a_peer_that_does_not_match_the_sdp_gets_no_keys() {
     let (phone, stranger) = (identity(), identity());
     let mut call = Call::new(&phone, &stranger);
     call.session.handle_answer(call.now);
-    let Event::Insecure { side: Side::A, reason, .. } = call.shake() else { panic!("a failure") };
+    let SessionEvent::Insecure { side: Side::A, reason, .. } = call.shake() else { panic!("a failure") };
     assert_eq!(reason, KeyExchangeError::WrongCertificate);
     assert_eq!(call.pass(&rtp()), Err(DropReason::Keyless));
 }
@@ -196,34 +203,37 @@ fn a_party_that_begins_no_handshake_is_reported() {
     call.session.drive_handshakes(call.now);
     assert_eq!(call.session.poll_transmit(call.now), None);
     let reported = call.session.poll_event();
-    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake }));
+    assert_eq!(
+        reported,
+        Some(SessionEvent::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake })
+    );
 }
 
 #[test]
 fn after_a_takeover_a_new_handshake_yields_keys_once_our_certificate_is_signalled() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
-    let Event::Secured { ours, theirs, .. } = call.shake() else { panic!("keys") };
+    let SessionEvent::Secured { ours, theirs, .. } = call.shake() else { panic!("keys") };
     // Another node goes on with them, and the phone does not.
     let (node, now) = (identity(), call.now);
     call.session = Session::new(now, 1, Duration::from_secs(60));
     call.session.introduce(now, Wall::default(), Some(Arc::clone(&node)));
-    let update = |protection| Update {
+    let update = |protection| StreamSdpUpdate {
         protection,
         handshake: Some(Arc::new(terms(false, &phone))),
         resumes: true,
-        ..Update::new(0, Side::A, Some(address(PHONE)))
+        ..StreamSdpUpdate::new(0, Side::A, Some(address(PHONE)))
     };
-    call.session.handle_update(now, update(Protection::Keys { ours: ours.clone(), theirs }));
-    call.session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
+    call.session.handle_update(now, update(SrtpProtection::Keys { ours: ours.clone(), theirs }));
+    call.session.handle_update(now, StreamSdpUpdate::new(0, Side::B, Some(address(OTHER))));
     let begin = |call: &mut Call| {
         call.phone = Endpoint::new(&phone, &terms(true, &node), Some(address(RELAY_ADDRESS)));
         call.phone.expect(call.now);
         call.shake()
     };
-    assert_eq!(begin(&mut call), Event::Renews { side: Side::A, stream: 0 });
-    call.session.handle_update(call.now, update(Protection::Awaited));
-    let Event::Secured { side: Side::A, ours: others, .. } = begin(&mut call) else { panic!("other keys") };
+    assert_eq!(begin(&mut call), SessionEvent::Renews { side: Side::A, stream: 0 });
+    call.session.handle_update(call.now, update(SrtpProtection::Awaited));
+    let SessionEvent::Secured { side: Side::A, ours: others, .. } = begin(&mut call) else { panic!("other keys") };
     assert_ne!(others, ours);
 }
 
@@ -233,11 +243,11 @@ fn handshake_times_out_after_a_takeover_too() {
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     session.introduce(now, Wall::default(), Some(ours));
     // The call was answered on another node, so there is no answer here.
-    let goes_on = Update {
-        protection: Protection::Awaited,
+    let goes_on = StreamSdpUpdate {
+        protection: SrtpProtection::Awaited,
         handshake: Some(Arc::new(terms(false, &phone))),
         resumes: true,
-        ..Update::new(0, Side::A, Some(address(PHONE)))
+        ..StreamSdpUpdate::new(0, Side::A, Some(address(PHONE)))
     };
     session.handle_update(now, goes_on);
     let late = now + dtls::SETUP_TIMEOUT;
@@ -245,7 +255,10 @@ fn handshake_times_out_after_a_takeover_too() {
     session.drive_handshakes(late);
     assert_eq!(session.poll_transmit(late), None);
     let reported = session.poll_event();
-    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake }));
+    assert_eq!(
+        reported,
+        Some(SessionEvent::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake })
+    );
 }
 
 #[test]
@@ -253,11 +266,11 @@ fn handshake_goes_to_a_named_host_once_it_is_resolved() {
     let (phone, now) = (identity(), Instant::from_micros(1_000_000));
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     session.introduce(now, Wall::default(), Some(identity()));
-    let named = Update {
-        protection: Protection::Awaited,
+    let named = StreamSdpUpdate {
+        protection: SrtpProtection::Awaited,
         handshake: Some(Arc::new(terms(true, &phone))),
         remote: RemoteAddress::Unknown { host: Some("phone.example".into()), port: 4000 },
-        ..Update::new(0, Side::A, None)
+        ..StreamSdpUpdate::new(0, Side::A, None)
     };
     session.handle_update(now, named);
     session.handle_answer(now);
@@ -272,16 +285,16 @@ fn handshake_goes_to_a_named_host_once_it_is_resolved() {
 fn an_unanswered_handshake_is_repeated_in_time() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 31).into()], 30000..=30099);
     (options.workers, options.identity) = (1, Some(identity()));
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let phone = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     phone.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
     let pause = || {
         let call = relay.handle().allocate(1, Box::new(|_| {})).expect("ports");
-        let begins = Update {
-            protection: Protection::Awaited,
+        let begins = StreamSdpUpdate {
+            protection: SrtpProtection::Awaited,
             handshake: Some(Arc::new(terms(true, &identity()))),
             rtcp_mux: true,
-            ..Update::new(0, Side::A, Some(phone.local_addr().expect("bound")))
+            ..StreamSdpUpdate::new(0, Side::A, Some(phone.local_addr().expect("bound")))
         };
         relay.handle().update(call.id, begins).expect("queued");
         relay.handle().watch(call.id);

@@ -2,7 +2,10 @@
 
 mod shared;
 
-use relay::{DropReason, Event, Options, Payload, PayloadKind, PortRequest, Relay, Side, SideStats, Update};
+use relay::{
+    DropReason, NegotiatedPayloadType, Options, PayloadKind, PortRequest, SessionEvent, Side, SideStats,
+    StandaloneRelay, StreamSdpUpdate,
+};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -43,11 +46,11 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 struct Call {
-    relay: Relay,
+    relay: StandaloneRelay,
     id: relay::SessionId,
     local: [SocketAddr; 2],
     parties: [UdpSocket; 2],
-    events: Receiver<Event>,
+    events: Receiver<SessionEvent>,
     sequence: u16,
 }
 
@@ -64,7 +67,7 @@ impl Call {
 
     fn start(options: Options) -> Self {
         let ip = options.addresses[0];
-        let relay = Relay::start(options).expect("started");
+        let relay = StandaloneRelay::start(options).expect("started");
         relay.handle().follow_lease(|| Some(Duration::from_secs(60)));
         let (sender, events) = channel();
         let sink = Box::new(move |event| drop(sender.send(event)));
@@ -92,9 +95,9 @@ impl Call {
         });
     }
 
-    fn update(&self, side: Side, change: impl FnOnce(&mut Update)) {
-        let mut update = Update::new(0, side, self.parties[side.index()].local_addr().ok());
-        let payload = |number, kind| Payload { number, forward_as: number, kind, clock_hz: 8000 };
+    fn update(&self, side: Side, change: impl FnOnce(&mut StreamSdpUpdate)) {
+        let mut update = StreamSdpUpdate::new(0, side, self.parties[side.index()].local_addr().ok());
+        let payload = |number, kind| NegotiatedPayloadType { number, forward_as: number, kind, clock_hz: 8000 };
         update
             .payloads
             .extend([payload(0, PayloadKind::Audio), payload(DTMF_PAYLOAD_TYPE, PayloadKind::TelephoneEvent)]);
@@ -142,7 +145,7 @@ impl Call {
     fn end(&self) -> SideStats {
         self.relay.handle().release(self.id);
         loop {
-            if let Event::Released(stats) = self.events.recv_timeout(WAIT_TIMEOUT).expect("an event") {
+            if let SessionEvent::Released(stats) = self.events.recv_timeout(WAIT_TIMEOUT).expect("an event") {
                 return stats.side(Side::A).expect("one stream").clone();
             }
         }
@@ -245,7 +248,7 @@ fn packets_in_the_kernel_keep_their_code_point_and_hold_off_the_media_timeout() 
         std::thread::sleep(Duration::from_millis(20));
         longest = longest.max(sent.elapsed());
     }
-    let is_silence = |event: Event| matches!(event, Event::Silence { .. });
+    let is_silence = |event: SessionEvent| matches!(event, SessionEvent::Silence { .. });
     assert!(longest > silence / 2 || !call.events.try_iter().any(is_silence), "the audio was not noticed");
     until("the silence is noticed", || call.events.try_iter().any(is_silence));
 }
@@ -297,7 +300,7 @@ fn audio_that_stops_in_the_kernel_is_a_gap() {
     let stopped = Instant::now();
     call.talk(1);
     loop {
-        if let Event::Gaps([a, _]) = call.events.recv_timeout(WAIT_TIMEOUT).expect("an event")
+        if let SessionEvent::Gaps([a, _]) = call.events.recv_timeout(WAIT_TIMEOUT).expect("an event")
             && a.open_ms > 0
         {
             // The kernel's time of arrival is converted to the relay's clock.

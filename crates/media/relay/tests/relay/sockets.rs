@@ -1,7 +1,8 @@
 //! The relay on real sockets: audio passes, ports are freed, silence is detected, and a stranger's packets are dropped.
 
 use relay::{
-    DropReason, Error, Event, Options, PortRequest, Ports, Relay, RemoteAddress, RtcpPacket, RtcpTap, Side, Update,
+    DropReason, Error, Options, PortRequest, RemoteAddress, RtcpPacket, RtcpTap, SessionEvent, Side, StandaloneRelay,
+    StreamRtpAddresses, StreamSdpUpdate,
 };
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
@@ -35,14 +36,14 @@ struct Call {
     id: relay::SessionId,
     local: [SocketAddr; 2],
     parties: [UdpSocket; 2],
-    events: Receiver<Event>,
+    events: Receiver<SessionEvent>,
 }
 
-fn call(relay: &Relay) -> Call {
+fn call(relay: &StandaloneRelay) -> Call {
     tapped(relay, None)
 }
 
-fn tapped(relay: &Relay, tap: Option<RtcpTap>) -> Call {
+fn tapped(relay: &StandaloneRelay, tap: Option<RtcpTap>) -> Call {
     let (sender, events) = channel();
     let sink = move |event| sender.send(event).expect("the test listens");
     let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
@@ -50,7 +51,7 @@ fn tapped(relay: &Relay, tap: Option<RtcpTap>) -> Call {
     let parties = [party(), party()];
     for side in Side::BOTH {
         let remote = parties[side.index()].local_addr().expect("bound");
-        relay.handle().update(allocation.id, Update::new(0, side, Some(remote))).expect("queued");
+        relay.handle().update(allocation.id, StreamSdpUpdate::new(0, side, Some(remote))).expect("queued");
     }
     Call { id: allocation.id, local: allocation.local[0], parties, events }
 }
@@ -64,7 +65,7 @@ impl Call {
         (buffer[..length].to_vec(), source)
     }
 
-    fn event(&self) -> Event {
+    fn event(&self) -> SessionEvent {
         self.events.recv_timeout(WAIT_TIMEOUT).expect("an event")
     }
 }
@@ -79,7 +80,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 
 #[test]
 fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
-    let relay = Relay::start(options(1, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(1, 30000..=30099)).expect("started");
     let call = call(&relay);
     assert!(call.local.iter().all(|local| local.port() % 2 == 0));
     for n in 0..50 {
@@ -88,10 +89,10 @@ fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
         let (heard, source) = call.send_media(Side::B, &rtp(n, b"from b"));
         assert_eq!((heard, source), (rtp(n, b"from b"), call.local[0]));
     }
-    assert_eq!(call.event(), Event::FirstPacket { side: Side::A, stream: 0 });
-    assert_eq!(call.event(), Event::FirstPacket { side: Side::B, stream: 0 });
+    assert_eq!(call.event(), SessionEvent::FirstPacket { side: Side::A, stream: 0 });
+    assert_eq!(call.event(), SessionEvent::FirstPacket { side: Side::B, stream: 0 });
     relay.handle().release(call.id);
-    let Event::Released(stats) = call.event() else { panic!("released") };
+    let SessionEvent::Released(stats) = call.event() else { panic!("released") };
     let a = stats.side(Side::A).expect("one stream");
     assert_eq!((a.packets, a.lost, stats.failed), (50, 0, false));
     until("the counters are published", || relay.handle().gauges().packets == 100);
@@ -99,7 +100,7 @@ fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
 
 #[test]
 fn packets_from_an_unknown_source_are_dropped_and_counted() {
-    let relay = Relay::start(options(2, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(2, 30000..=30099)).expect("started");
     let call = call(&relay);
     call.send_media(Side::A, &rtp(1, b"mine"));
     let mut injected = rtp(2, b"injected");
@@ -111,7 +112,7 @@ fn packets_from_an_unknown_source_are_dropped_and_counted() {
 
 #[test]
 fn oversized_datagram_is_dropped_and_not_truncated() {
-    let relay = Relay::start(options(10, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(10, 30000..=30099)).expect("started");
     let call = call(&relay);
     call.parties[0].send_to(&rtp(1, &[0x55; 3000]), call.local[0]).expect("sent");
     assert_eq!(call.send_media(Side::A, &rtp(2, b"next")).0, rtp(2, b"next"));
@@ -120,14 +121,14 @@ fn oversized_datagram_is_dropped_and_not_truncated() {
 
 #[test]
 fn only_rtcp_is_copied_to_a_session_tap() {
-    let relay = Relay::start(options(11, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(11, 30000..=30099)).expect("started");
     let (sender, copies) = channel();
     let tap = move |rtcp: RtcpPacket<'_>| {
         sender.send((rtcp.from, rtcp.to, rtcp.packet.to_vec())).expect("the test listens");
     };
     let call = tapped(&relay, Some(Box::new(tap)));
     // Side A puts both on one port.
-    let mut muxed = Update::new(0, Side::A, Some(call.parties[0].local_addr().expect("bound")));
+    let mut muxed = StreamSdpUpdate::new(0, Side::A, Some(call.parties[0].local_addr().expect("bound")));
     muxed.rtcp_mux = true;
     relay.handle().update(call.id, muxed).expect("queued");
     call.send_media(Side::A, &rtp(1, b"audio"));
@@ -144,13 +145,13 @@ fn only_rtcp_is_copied_to_a_session_tap() {
     assert_eq!(copy, (call.parties[1].local_addr().expect("bound"), beside(call.local[1]), report(8).to_vec()));
     until("both pieces of junk are counted", || relay.handle().gauges().dropped(DropReason::Malformed) == 2);
     relay.handle().release(call.id);
-    while !matches!(call.event(), Event::Released(_)) {}
+    while !matches!(call.event(), SessionEvent::Released(_)) {}
     assert!(copies.recv_timeout(WAIT_TIMEOUT).is_err(), "no audio and no junk, and the tap goes with its session");
 }
 
 #[test]
 fn a_burst_passes_whole() {
-    let relay = Relay::start(options(3, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(3, 30000..=30099)).expect("started");
     let call = call(&relay);
     for n in 0..100 {
         call.parties[0].send_to(&rtp(n, b"burst"), call.local[0]).expect("sent");
@@ -164,7 +165,7 @@ fn a_burst_passes_whole() {
 
 #[test]
 fn ports_come_back_after_many_rounds() {
-    let relay = Relay::start(options(4, 30000..=30039)).expect("started");
+    let relay = StandaloneRelay::start(options(4, 30000..=30039)).expect("started");
     let handle = relay.handle();
     let start = handle.gauges();
     assert_eq!((start.free_pairs, start.sessions), (20, 0));
@@ -174,7 +175,7 @@ fn ports_come_back_after_many_rounds() {
         assert_ne!(Some(call.local), last, "a pair rests before it is used again");
         last = Some(call.local);
         handle.release(call.id);
-        assert!(matches!(call.event(), Event::Released(_)));
+        assert!(matches!(call.event(), SessionEvent::Released(_)));
     }
     let end = handle.gauges();
     assert_eq!((end.free_pairs, end.sessions, end.exhausted), (20, 0, 0));
@@ -182,7 +183,7 @@ fn ports_come_back_after_many_rounds() {
 
 #[test]
 fn exhaustion_is_an_error_and_leaves_nothing_reserved() {
-    let relay = Relay::start(options(5, 30000..=30011)).expect("started");
+    let relay = StandaloneRelay::start(options(5, 30000..=30011)).expect("started");
     let handle = relay.handle();
     let calls: Vec<_> = (0..3).map(|_| call(&relay)).collect();
     assert!(matches!(handle.allocate(1, Box::new(|_| {})), Err(Error::PortsExhausted)));
@@ -190,7 +191,7 @@ fn exhaustion_is_an_error_and_leaves_nothing_reserved() {
     assert_eq!(handle.gauges().exhausted, 1);
     for call in &calls {
         handle.release(call.id);
-        assert!(matches!(call.event(), Event::Released(_)));
+        assert!(matches!(call.event(), SessionEvent::Released(_)));
     }
     assert!(matches!(handle.allocate(4, Box::new(|_| {})), Err(Error::PortsExhausted)));
     assert_eq!(handle.gauges().free_pairs, 6);
@@ -200,7 +201,7 @@ fn exhaustion_is_an_error_and_leaves_nothing_reserved() {
 #[test]
 fn a_port_in_use_is_skipped() {
     let _taken = UdpSocket::bind((Ipv4Addr::new(127, 0, 7, 6), 30001)).expect("free");
-    let relay = Relay::start(options(6, 30000..=30007)).expect("started");
+    let relay = StandaloneRelay::start(options(6, 30000..=30007)).expect("started");
     let allocation = relay.handle().allocate(1, Box::new(|_| {})).expect("others are free");
     assert_eq!(allocation.local[0].map(|local| local.port()), [30002, 30004]);
     assert_eq!(relay.handle().gauges().free_pairs, 2);
@@ -210,22 +211,22 @@ fn a_port_in_use_is_skipped() {
 fn the_media_timeout_fires() {
     let mut options = options(7, 30000..=30099);
     options.silence = Duration::from_millis(500);
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let call = call(&relay);
     call.send_media(Side::A, &rtp(1, b"the last"));
     let began = Instant::now();
-    assert!(matches!(call.event(), Event::FirstPacket { .. }));
-    assert!(matches!(call.event(), Event::Silence { .. }));
+    assert!(matches!(call.event(), SessionEvent::FirstPacket { .. }));
+    assert!(matches!(call.event(), SessionEvent::Silence { .. }));
     assert!(began.elapsed() >= Duration::from_millis(400));
 }
 
 #[test]
 fn a_stop_releases_every_session() {
-    let relay = Relay::start(options(8, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(8, 30000..=30099)).expect("started");
     let (handle, calls) = (relay.handle(), [call(&relay), call(&relay), call(&relay)]);
     until("the workers have them", || handle.gauges().sessions == 3);
     relay.stop();
-    assert!(calls.iter().all(|call| matches!(call.event(), Event::Released(_))));
+    assert!(calls.iter().all(|call| matches!(call.event(), SessionEvent::Released(_))));
     assert_eq!(handle.gauges().free_pairs, 25 * 2);
 }
 
@@ -233,14 +234,14 @@ fn a_stop_releases_every_session() {
 fn the_advertised_address_is_the_one_of_its_family() {
     let mut options = options(9, 30000..=30099);
     options.advertise = vec!["203.0.113.1".parse().expect("an address")];
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let allocation = relay.handle().allocate(1, Box::new(|_| {})).expect("ports");
     assert!(allocation.local[0].iter().all(|local| local.ip().to_string() == "203.0.113.1"));
 }
 
 #[test]
 fn a_gateway_that_sends_from_another_port_receives_at_its_signalled_one() {
-    let relay = Relay::start(options(14, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(14, 30000..=30099)).expect("started");
     let call = call(&relay);
     let sends = party();
     sends.send_to(&rtp(1, b"gateway"), call.local[1]).expect("sent");
@@ -257,11 +258,11 @@ fn a_gateway_that_sends_from_another_port_receives_at_its_signalled_one() {
 fn hairpinned_audio_stays_within_the_node() {
     let mut options = options(15, 30000..=30099);
     options.advertise = vec!["203.0.113.1".parse().expect("an address")];
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let (comes, goes) = (call(&relay), call(&relay));
     assert_eq!(comes.local[1].ip().to_string(), "203.0.113.1");
-    relay.handle().update(comes.id, Update::new(0, Side::B, Some(goes.local[0]))).expect("queued");
-    relay.handle().update(goes.id, Update::new(0, Side::A, Some(comes.local[1]))).expect("queued");
+    relay.handle().update(comes.id, StreamSdpUpdate::new(0, Side::B, Some(goes.local[0]))).expect("queued");
+    relay.handle().update(goes.id, StreamSdpUpdate::new(0, Side::A, Some(comes.local[1]))).expect("queued");
     let bound = |reported: SocketAddr| SocketAddr::from((Ipv4Addr::new(127, 0, 7, 15), reported.port()));
     let mut buffer = [0; 2048];
     for (from, at, to) in
@@ -275,12 +276,15 @@ fn hairpinned_audio_stays_within_the_node() {
 
 #[test]
 fn host_name_resolves_to_an_address_of_the_matching_family() {
-    let relay = Relay::start(options(16, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(16, 30000..=30099)).expect("started");
     let call = call(&relay);
     let host: std::sync::Arc<str> = "media.example".into();
     let port = call.parties[1].local_addr().expect("bound").port();
     let remote = RemoteAddress::Unknown { host: Some(host.clone()), port };
-    relay.handle().update(call.id, Update { remote, ..Update::new(0, Side::B, None) }).expect("queued");
+    relay
+        .handle()
+        .update(call.id, StreamSdpUpdate { remote, ..StreamSdpUpdate::new(0, Side::B, None) })
+        .expect("queued");
     let addresses = [IpAddr::from(Ipv6Addr::LOCALHOST), Ipv4Addr::LOCALHOST.into()];
     relay.handle().locate(call.id, Side::B, host, addresses.into_iter().collect());
     assert_eq!(call.send_media(Side::A, &rtp(1, b"found")).0, rtp(1, b"found"));
@@ -290,7 +294,7 @@ fn host_name_resolves_to_an_address_of_the_matching_family() {
 fn wildcard_socket_replies_from_the_address_that_the_party_sent_to() {
     let mut options = Options::new(vec![Ipv4Addr::UNSPECIFIED.into()], 31000..=31099);
     (options.workers, options.advertise) = (1, vec![Ipv4Addr::new(127, 0, 7, 17).into()]);
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let call = call(&relay);
     call.send_media(Side::A, &rtp(1, b"from a"));
     for n in 1..4 {
@@ -300,7 +304,7 @@ fn wildcard_socket_replies_from_the_address_that_the_party_sent_to() {
 }
 
 /// The port request of a session that holds `ports` and whose parties are at these addresses.
-fn held(ports: &Ports, peers: [IpAddr; 2]) -> Vec<[PortRequest; 2]> {
+fn held(ports: &StreamRtpAddresses, peers: [IpAddr; 2]) -> Vec<[PortRequest; 2]> {
     let port = |local: SocketAddr, peer| PortRequest { peer, held: Some(local) };
     ports.iter().map(|[a, b]| [port(*a, peers[0]), port(*b, peers[1])]).collect()
 }
@@ -309,11 +313,11 @@ fn held(ports: &Ports, peers: [IpAddr; 2]) -> Vec<[PortRequest; 2]> {
 fn a_session_gets_a_second_stream_and_another_family() {
     let mut options = options(12, 30000..=30099);
     options.addresses.push(Ipv6Addr::LOCALHOST.into());
-    let relay = Relay::start(options).expect("started");
+    let relay = StandaloneRelay::start(options).expect("started");
     let handle = relay.handle();
     let call = call(&relay);
     let (v4, v6) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
-    let begun: Ports = [call.local].into_iter().collect();
+    let begun: StreamRtpAddresses = [call.local].into_iter().collect();
     assert_eq!(handle.reallocate(call.id, &held(&begun, [v4; 2])).expect("nothing to do"), begun);
 
     let mut ports = held(&begun, [v4, v6]);
@@ -326,7 +330,7 @@ fn a_session_gets_a_second_stream_and_another_family() {
     callee.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     for stream in 0..2 {
         for (side, party) in [(Side::A, &call.parties[0]), (Side::B, &callee)] {
-            let update = Update::new(stream, side, Some(party.local_addr().expect("bound")));
+            let update = StreamSdpUpdate::new(stream, side, Some(party.local_addr().expect("bound")));
             handle.update(call.id, update).expect("queued");
         }
         let sides = local[usize::from(stream)];
@@ -339,13 +343,13 @@ fn a_session_gets_a_second_stream_and_another_family() {
         assert_eq!((&buffer[..length], source), (&*rtp(1, b"from b"), sides[0]));
     }
     handle.release(call.id);
-    while !matches!(call.event(), Event::Released(_)) {}
+    while !matches!(call.event(), SessionEvent::Released(_)) {}
     assert_eq!(handle.gauges().free_pairs, 100);
 }
 
 #[test]
 fn failed_reallocation_changes_nothing() {
-    let relay = Relay::start(options(13, 30000..=30005)).expect("started");
+    let relay = StandaloneRelay::start(options(13, 30000..=30005)).expect("started");
     let call = call(&relay);
     let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
     let mut ports = held(&[call.local].into_iter().collect(), [port.peer; 2]);
@@ -357,35 +361,40 @@ fn failed_reallocation_changes_nothing() {
 
 #[test]
 fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
-    use transcoder::{Codec, Encoding, EnginePlan, Format, Leg, PayloadContent};
-    let leg = |codec, number| Leg {
-        formats: vec![Format { number, clock_hz: 8000, content: PayloadContent::Audio(codec), forward_as: None }],
+    use transcoder::{Codec, Encoding, EnginePlan, NegotiatedLeg, PayloadContent, PayloadFormat};
+    let leg = |codec, number| NegotiatedLeg {
+        formats: vec![PayloadFormat {
+            number,
+            clock_hz: 8000,
+            content: PayloadContent::Audio(codec),
+            forward_as: None,
+        }],
         encoding: Some(Encoding { codec, number, ptime_ms: 20, max_bitrate: None }),
-        ..Leg::default()
+        ..NegotiatedLeg::default()
     };
-    let relay = Relay::start(options(53, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(53, 30000..=30099)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
     let plan = EnginePlan { legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)], ..EnginePlan::default() };
-    handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
+    handle.command_engine(call.id, relay::MediaEngineCommand::Configure(Some(plan)));
     until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
     let (heard, source) = call.send_media(Side::A, &rtp(1, &[0xff; 160]));
     assert_eq!((heard[1] & 0x7f, &heard[12..], source), (8, &[0xd5; 160][..], call.local[1]), "silence as A-law");
     assert_eq!((handle.engine_sessions(), handle.gauges().sessions), (1, 1));
     handle.release(call.id);
-    while !matches!(call.event(), Event::Released(_)) {}
+    while !matches!(call.event(), SessionEvent::Released(_)) {}
     until("the budget is free again", || handle.budget().utilisation() == 0.0);
     assert_eq!((handle.gauges().sessions, handle.gauges().free_pairs), (0, 50));
 }
 
 #[test]
 fn listener_gets_the_audio_and_changes_no_packet() {
-    let relay = Relay::start(options(53, 30100..=30199)).expect("started");
+    let relay = StandaloneRelay::start(options(53, 30100..=30199)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
     let plan = transcoder::EnginePlan { is_passive: true, ..transcoder::EnginePlan::default() };
-    handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
+    handle.command_engine(call.id, relay::MediaEngineCommand::Configure(Some(plan)));
     let (sender, levels) = std::sync::mpsc::channel();
-    let listener = move |frame: &transcoder::Frame| _ = sender.send(frame.samples[0][0]);
-    handle.listen(call.id, relay::ListenerPurpose::Recording, Some(Box::new(listener)));
+    let listener = move |frame: &transcoder::TapFrame| _ = sender.send(frame.samples[0][0]);
+    handle.listen(call.id, relay::AudioTapPurpose::Recording, Some(Box::new(listener)));
     until("the tap runs", || levels.try_recv().is_ok());
     for packet in [5, 6, 6, 2].map(|sequence| rtp(sequence, &[0x90; 160])) {
         assert_eq!(call.send_media(Side::A, &packet).0, packet);
@@ -395,11 +404,12 @@ fn listener_gets_the_audio_and_changes_no_packet() {
 
 #[test]
 fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
-    let relay = Relay::start(options(90, 30000..=30099)).expect("started");
+    let relay = StandaloneRelay::start(options(90, 30000..=30099)).expect("started");
     let call = call(&relay);
     let is_free = || UdpSocket::bind((call.local[0].ip(), call.local[0].port() + 1)).is_ok();
     let set_mux = |rtcp_mux| {
-        let update = Update { rtcp_mux, ..Update::new(0, Side::A, call.parties[0].local_addr().ok()) };
+        let update =
+            StreamSdpUpdate { rtcp_mux, ..StreamSdpUpdate::new(0, Side::A, call.parties[0].local_addr().ok()) };
         relay.handle().update(call.id, update).expect("queued");
     };
     assert!(!is_free());
@@ -421,11 +431,11 @@ fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
     use std::sync::atomic::{AtomicU64, Ordering};
     static CLOCK_SECONDS: AtomicU64 = AtomicU64::new(1);
     let clock = || primitives::clock::Instant::ORIGIN + Duration::from_secs(CLOCK_SECONDS.load(Ordering::SeqCst));
-    let relay = Relay::start(Options { workers: 1, clock, ..options(60, 30000..=30999) }).expect("started");
+    let relay = StandaloneRelay::start(Options { workers: 1, clock, ..options(60, 30000..=30999) }).expect("started");
     let is_closed = |port: SocketAddr| UdpSocket::bind(port).is_ok();
     let ended = call(&relay);
     relay.handle().release(ended.id);
-    assert!(matches!(ended.event(), Event::Released(_)));
+    assert!(matches!(ended.event(), SessionEvent::Released(_)));
     assert_eq!(relay.handle().gauges().free_pairs, 500);
     let early = call(&relay);
     assert!(early.local.iter().all(|port| !ended.local.contains(port)));
@@ -441,17 +451,17 @@ fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
     assert_eq!(next.send_media(Side::A, &rtp(1, b"new")).0, rtp(1, b"new"));
 
     relay.handle().release(next.id);
-    while !matches!(next.event(), Event::Released(_)) {}
+    while !matches!(next.event(), SessionEvent::Released(_)) {}
     CLOCK_SECONDS.store(24, Ordering::SeqCst);
     until("unused ports are closed", || next.local.into_iter().all(is_closed));
 }
 
 #[test]
 fn parked_ports_are_given_up_when_the_others_run_out() {
-    let relay = Relay::start(options(61, 30000..=30519)).expect("started");
+    let relay = StandaloneRelay::start(options(61, 30000..=30519)).expect("started");
     let ended = call(&relay);
     relay.handle().release(ended.id);
-    assert!(matches!(ended.event(), Event::Released(_)));
+    assert!(matches!(ended.event(), SessionEvent::Released(_)));
     assert!(UdpSocket::bind(ended.local[0]).is_err(), "it is parked");
     let sessions = std::iter::from_fn(|| relay.handle().allocate(1, Box::new(drop)).ok());
     assert_eq!(sessions.count(), 130);
@@ -459,10 +469,10 @@ fn parked_ports_are_given_up_when_the_others_run_out() {
 
 #[test]
 fn stream_of_an_ended_call_never_latches_in_later_calls_on_its_port() {
-    let relay = Relay::start(options(62, 30000..=30003)).expect("started");
+    let relay = StandaloneRelay::start(options(62, 30000..=30003)).expect("started");
     let end = |call: &Call| {
         relay.handle().release(call.id);
-        while !matches!(call.event(), Event::Released(_)) {}
+        while !matches!(call.event(), SessionEvent::Released(_)) {}
     };
     let ended = call(&relay);
     ended.send_media(Side::A, &rtp(1, b"private"));

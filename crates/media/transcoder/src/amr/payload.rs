@@ -1,29 +1,29 @@
 //! The RTP payload format of AMR and AMR-WB (RFC 4867 §4.3 and §4.4), for one channel.
 
 /// The frame type that carries nothing.
-const NO_DATA: u8 = 15;
+const AMR_NO_DATA_FRAME_TYPE: u8 = 15;
 /// The codec mode request that requests nothing.
-const NO_MODE_REQUEST: u8 = 15;
+const AMR_NO_MODE_REQUEST: u8 = 15;
 
 /// A frame in the storage format that the libraries use (RFC 4867 §5.3): a header byte, then at most 477 bits.
-pub(super) type Frame = [u8; 64];
+pub(super) type AmrFrame = [u8; 64];
 /// A frame that the decoder conceals.
-pub(super) const LOST_FRAME: Frame = {
+pub(super) const AMR_LOST_FRAME: AmrFrame = {
     let mut frame = [0; 64];
-    frame[0] = NO_DATA << 3;
+    frame[0] = AMR_NO_DATA_FRAME_TYPE << 3;
     frame
 };
 
 /// Which of the two codecs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Band {
+pub enum AmrBand {
     /// AMR, at 8 kHz.
     Narrow,
     /// AMR-WB, at 16 kHz.
     Wide,
 }
 
-impl Band {
+impl AmrBand {
     /// The bits in a speech frame of each mode (3GPP TS 26.101 and TS 26.201).
     pub(crate) const fn modes(self) -> &'static [u32] {
         match self {
@@ -38,7 +38,7 @@ impl Band {
             // Comfort noise.
             (Self::Narrow, 8) => Some(39),
             (Self::Wide, 9) => Some(40),
-            (Self::Wide, 14) | (_, NO_DATA) => Some(0),
+            (Self::Wide, 14) | (_, AMR_NO_DATA_FRAME_TYPE) => Some(0),
             _ => self.modes().get(usize::from(frame_type)).copied(),
         }
     }
@@ -48,12 +48,12 @@ impl Band {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AmrFormat {
     /// The codec.
-    pub band: Band,
+    pub band: AmrBand,
     /// Whether fields are padded to whole bytes (`octet-align=1`), as opposed to bandwidth-efficient.
     pub is_octet_aligned: bool,
 }
 
-pub(super) const fn type_of(frame: &Frame) -> u8 {
+pub(super) const fn type_of(frame: &AmrFrame) -> u8 {
     frame[0] >> 3 & 15
 }
 
@@ -68,8 +68,9 @@ impl AmrFormat {
         if self.is_octet_aligned { 8 } else { width as usize }
     }
 
-    /// The frames of a payload, with damaged ones as [`LOST_FRAME`]; `None` if it is malformed or has more than `limit`.
-    pub(super) fn unpack(self, payload: &[u8], limit: usize) -> Option<Vec<Frame>> {
+    /// The frames of a payload, with damaged ones as [`AMR_LOST_FRAME`]; `None` if it is malformed or has more than
+    /// `limit`.
+    pub(super) fn unpack(self, payload: &[u8], limit: usize) -> Option<Vec<AmrFrame>> {
         let mut position = self.padded(4);
         // Returns a field in the highest bits of a byte.
         let mut read = |width: u32| {
@@ -81,7 +82,7 @@ impl AmrFormat {
         let (mut frames, mut has_more) = (Vec::new(), true);
         while has_more {
             let entry = read(6).filter(|_| frames.len() < limit)?;
-            let mut frame = LOST_FRAME;
+            let mut frame = AMR_LOST_FRAME;
             (has_more, frame[0]) = (entry & 0x80 != 0, entry & 0x7f);
             frames.push(frame);
         }
@@ -91,7 +92,7 @@ impl AmrFormat {
                 *byte = read(width)?;
             }
             if frame[0] & 4 == 0 || bits == 0 {
-                *frame = LOST_FRAME;
+                *frame = AMR_LOST_FRAME;
             }
         }
         // The length also reveals a peer that uses the other framing (RFC 4867 §4.5.1).
@@ -99,7 +100,7 @@ impl AmrFormat {
     }
 
     /// Writes frames to `payload` and returns its length; `None` if they do not fit.
-    pub(super) fn pack(self, frames: &[Frame], payload: &mut [u8]) -> Option<usize> {
+    pub(super) fn pack(self, frames: &[AmrFrame], payload: &mut [u8]) -> Option<usize> {
         let mut position = 0;
         // Appends the highest bits of a byte.
         let mut write = |field: u8, width: u32| {
@@ -110,7 +111,7 @@ impl AmrFormat {
             position += self.padded(width);
             Some(())
         };
-        write(NO_MODE_REQUEST << 4, 4)?;
+        write(AMR_NO_MODE_REQUEST << 4, 4)?;
         for (index, frame) in frames.iter().enumerate() {
             write(u8::from(index + 1 < frames.len()) << 7 | type_of(frame) << 3 | 4, 6)?;
         }
@@ -127,8 +128,8 @@ mod tests {
     use super::*;
 
     /// A frame of AMR at 7.4 kbit/s whose 148 bits are all set.
-    fn frame() -> Frame {
-        let mut frame = LOST_FRAME;
+    fn frame() -> AmrFrame {
+        let mut frame = AMR_LOST_FRAME;
         frame[1..19].fill(0xff);
         (frame[0], frame[19]) = (4 << 3 | 4, 0xf0);
         frame
@@ -142,7 +143,7 @@ mod tests {
         for (is_octet_aligned, frames, expected) in
             [(false, vec![frame()], efficient), (true, vec![frame(); 2], aligned)]
         {
-            let (format, mut payload) = (AmrFormat { band: Band::Narrow, is_octet_aligned }, [0xaa; 64]);
+            let (format, mut payload) = (AmrFormat { band: AmrBand::Narrow, is_octet_aligned }, [0xaa; 64]);
             let length = format.pack(&frames, &mut payload).unwrap();
             assert_eq!(payload[..length], expected);
             assert_eq!(format.unpack(&expected, 2), Some(frames));

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The attempts kept per webhook and outcome. Failures are kept apart, so that successes do not displace them.
-const MAX_LOGGED_ATTEMPTS: usize = 500;
+const MAX_LOGGED_WEBHOOK_ATTEMPTS: usize = 500;
 
 /// One HTTP request to a webhook.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Attempt {
+pub struct WebhookAttempt {
     /// The webhook's name.
     pub webhook: String,
     /// The event's ID.
@@ -31,13 +31,13 @@ pub struct Attempt {
 
 /// The attempts by webhook and by whether they failed.
 #[derive(Default)]
-pub(crate) struct Attempts(Mutex<BTreeMap<(String, bool), VecDeque<Attempt>>>);
+pub(crate) struct WebhookAttemptLog(Mutex<BTreeMap<(String, bool), VecDeque<WebhookAttempt>>>);
 
-impl Attempts {
-    pub(super) fn add(&self, attempt: Attempt) {
+impl WebhookAttemptLog {
+    pub(super) fn add(&self, attempt: WebhookAttempt) {
         let mut all = self.0.lock();
         let kept = all.entry((attempt.webhook.clone(), attempt.error.is_some())).or_default();
-        if kept.len() == MAX_LOGGED_ATTEMPTS {
+        if kept.len() == MAX_LOGGED_WEBHOOK_ATTEMPTS {
             kept.pop_front();
         }
         kept.push_back(attempt);
@@ -47,7 +47,7 @@ impl Attempts {
         self.0.lock().retain(|(webhook, _), _| exists(webhook));
     }
 
-    pub(crate) fn list(&self, wanted: impl Fn(&Attempt) -> bool) -> Vec<Attempt> {
+    pub(crate) fn list(&self, wanted: impl Fn(&WebhookAttempt) -> bool) -> Vec<WebhookAttempt> {
         self.0.lock().values().flatten().filter(|attempt| wanted(attempt)).cloned().collect()
     }
 }

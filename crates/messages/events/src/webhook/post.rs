@@ -1,6 +1,6 @@
 //! One webhook request, and its signature according to the Standard Webhooks specification 1.0.
 
-use crate::event::Message;
+use crate::event::SubscriberMessage;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use net::http::basic_credentials;
 use primitives::clock::Wall;
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a whole request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+const WEBHOOK_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most bytes read of a response. Reading it to its end lets the connection be reused.
-const RESPONSE_BYTES: u64 = 64 << 10;
+const MAX_WEBHOOK_RESPONSE_BYTES: u64 = 64 << 10;
 
 type Headers = Vec<(&'static str, String)>;
 
 /// What matters of a receiver's response.
-pub(crate) struct Response {
+pub(crate) struct WebhookResponse {
     pub(super) status: u16,
     /// The `Retry-After` of a failure.
     pub(super) retry_after: Option<Duration>,
@@ -25,17 +25,17 @@ pub(crate) struct Response {
 
 /// Posts JSON to one URL. It follows no redirect and uses no proxy, since the operator has approved only that URL.
 #[derive(Clone)]
-pub struct Client {
+pub struct JsonPostClient {
     agent: ureq::Agent,
     url: Arc<str>,
 }
 
-impl Client {
+impl JsonPostClient {
     /// A client that trusts the system's and the node's private CAs.
     #[must_use]
     pub fn new(url: &str) -> Self {
-        let config =
-            net::http::config(REQUEST_TIMEOUT).max_idle_connections_per_host(super::window::MAX_CONCURRENT_REQUESTS);
+        let config = net::http::config(WEBHOOK_REQUEST_TIMEOUT)
+            .max_idle_connections_per_host(super::window::CONCURRENCY_PER_WEBHOOK);
         Self { agent: net::http::client(config, None), url: url.into() }
     }
 
@@ -54,18 +54,21 @@ impl Client {
         slot: impl Send + 'static,
         mut headers: Headers,
         body: String,
-    ) -> Result<Response, String> {
+    ) -> Result<WebhookResponse, String> {
         let Self { agent, url } = self.clone();
         headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
         supervise::blocking(move || {
             let request = agent.post(&*url).header("content-type", "application/json");
             let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
             let mut response = request.send(body).map_err(|error| error.to_string())?;
-            let _ = std::io::copy(&mut response.body_mut().as_reader().take(RESPONSE_BYTES), &mut std::io::sink());
+            let _ = std::io::copy(
+                &mut response.body_mut().as_reader().take(MAX_WEBHOOK_RESPONSE_BYTES),
+                &mut std::io::sink(),
+            );
             drop(slot);
             let header = response.headers().get("retry-after").filter(|_| !response.status().is_success());
             let retry_after = header.and_then(|value| delay(value.to_str().ok()?, supervise::now().wall));
-            Ok(Response { status: response.status().as_u16(), retry_after })
+            Ok(WebhookResponse { status: response.status().as_u16(), retry_after })
         })
         .await
     }
@@ -80,7 +83,7 @@ fn delay(value: &str, now: Wall) -> Option<Duration> {
     u64::try_from(date.as_millisecond()).ok()?.checked_sub(now.0).map(Duration::from_millis)
 }
 
-pub(crate) fn accepted(response: Result<Response, String>) -> Result<(), String> {
+pub(crate) fn accepted(response: Result<WebhookResponse, String>) -> Result<(), String> {
     match response?.status {
         200..300 => Ok(()),
         status => Err(format!("HTTP status {status}")),
@@ -89,7 +92,7 @@ pub(crate) fn accepted(response: Result<Response, String>) -> Result<(), String>
 
 /// The headers for a message that is sent at `timestamp`, in Unix seconds.
 #[must_use]
-pub fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> Vec<(&'static str, String)> {
+pub fn signed_headers(key: &[u8], message: &SubscriberMessage, timestamp: u64) -> Vec<(&'static str, String)> {
     let signed = format!("{}.{timestamp}.{}", message.id, message.body);
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
     vec![
@@ -110,7 +113,7 @@ mod tests {
     fn signature_matches_the_standard_webhooks_test_vector() {
         let secret = schema::WebhookSecret::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("valid");
         let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(), r#"{"test": 2432232314}"#.to_owned());
-        let headers = signed_headers(secret.key(), &Message { id, kind: String::new(), body }, 1_614_265_330);
+        let headers = signed_headers(secret.key(), &SubscriberMessage { id, kind: String::new(), body }, 1_614_265_330);
         assert_eq!(headers[2], ("webhook-signature", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=".to_owned()));
     }
 
@@ -124,7 +127,8 @@ mod tests {
     #[tokio::test]
     async fn credentials_are_percent_decoded_and_a_redirect_is_a_failure() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let client = Client::new(&format!("http://ops%40acme:a%3Ab%25@{}/low", listener.local_addr().expect("bound")));
+        let client =
+            JsonPostClient::new(&format!("http://ops%40acme:a%3Ab%25@{}/low", listener.local_addr().expect("bound")));
         let served = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
             let (mut request, mut piece) = (Vec::new(), [0; 1024]);

@@ -4,7 +4,7 @@
 
 use crate::EVENT_RETENTION;
 use crate::cursor::Cursor;
-use crate::event::{Event, Message};
+use crate::event::{Event, SubscriberMessage};
 use primitives::backoff::Backoff;
 use primitives::clock::{Instant, Now, Wall};
 use std::collections::{BTreeMap, HashSet};
@@ -12,21 +12,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most undelivered events in memory. Later ones wait in the log.
-const MAX_PENDING_EVENTS: usize = 1000;
+const MAX_PENDING_WEBHOOK_EVENTS: usize = 1000;
 /// The most concurrent requests to one webhook.
-pub(super) const MAX_CONCURRENT_REQUESTS: usize = 16;
+pub(super) const CONCURRENCY_PER_WEBHOOK: usize = 16;
 /// The delay before the first retry. It doubles with each further one.
-const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(1);
+const INITIAL_WEBHOOK_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest delay between retries.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+const MAX_WEBHOOK_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The longest `Retry-After` that is obeyed, so that a wrong one does not let events expire.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// After this many failures in a row, the receiver gets one request at a time and at most one per second.
-const FAILURE_THRESHOLD: u32 = 5;
+const WEBHOOK_THROTTLE_AFTER_FAILURES: u32 = 5;
 
 /// What to send. An event becomes a message for each attempt, because a number may have been erased since the last.
-pub(super) enum Payload {
-    Gap(Message),
+pub(super) enum WebhookPayload {
+    Gap(SubscriberMessage),
     Event { event: Event, shown: String },
 }
 
@@ -37,21 +37,21 @@ pub(super) struct PendingEvent {
     before: Cursor,
     subject: String,
     stored: Wall,
-    payload: Arc<Payload>,
+    payload: Arc<WebhookPayload>,
     attempts: u32,
     /// When to send the event next; `None` while a request is in progress.
     due: Option<Instant>,
 }
 
 impl PendingEvent {
-    pub(super) fn new(before: Cursor, subject: String, stored: Wall, payload: Payload) -> Self {
+    pub(super) fn new(before: Cursor, subject: String, stored: Wall, payload: WebhookPayload) -> Self {
         Self { before, subject, stored, payload: Arc::new(payload), attempts: 0, due: Some(Instant::default()) }
     }
 }
 
 /// A webhook's undelivered events, numbered in the order of reading.
 #[derive(Default)]
-pub(super) struct DeliveryWindow {
+pub(super) struct WebhookDeliveryWindow {
     pending: BTreeMap<u64, PendingEvent>,
     pushed: u64,
     in_progress: usize,
@@ -60,9 +60,9 @@ pub(super) struct DeliveryWindow {
     paused_until: Instant,
 }
 
-impl DeliveryWindow {
+impl WebhookDeliveryWindow {
     pub(super) fn room(&self) -> usize {
-        MAX_PENDING_EVENTS.saturating_sub(self.pending.len())
+        MAX_PENDING_WEBHOOK_EVENTS.saturating_sub(self.pending.len())
     }
 
     pub(super) fn push(&mut self, pending: PendingEvent) {
@@ -71,7 +71,7 @@ impl DeliveryWindow {
     }
 
     pub(super) const fn is_failing(&self) -> bool {
-        self.failures >= FAILURE_THRESHOLD
+        self.failures >= WEBHOOK_THROTTLE_AFTER_FAILURES
     }
 
     /// Starts no request for this long, as the receiver has asked.
@@ -80,15 +80,15 @@ impl DeliveryWindow {
     }
 
     /// The events to send now, each with its number and the number of the attempt.
-    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Arc<Payload>)> {
+    pub(super) fn start_due(&mut self, now: Instant) -> Vec<(u64, u32, Arc<WebhookPayload>)> {
         if now < self.paused_until {
             return Vec::new();
         }
         let is_failing = self.is_failing();
         let allowed = if is_failing {
-            usize::from(now >= self.last_failure + INITIAL_RETRY_DELAY)
+            usize::from(now >= self.last_failure + INITIAL_WEBHOOK_RETRY_DELAY)
         } else {
-            MAX_CONCURRENT_REQUESTS
+            CONCURRENCY_PER_WEBHOOK
         };
         let free = allowed.saturating_sub(self.in_progress);
         let mut subjects = HashSet::new();
@@ -119,7 +119,7 @@ impl DeliveryWindow {
         if age(pending.stored, now.wall) >= EVENT_RETENTION {
             return true;
         }
-        let delay = Backoff::new(INITIAL_RETRY_DELAY, MAX_RETRY_DELAY).delay_after(pending.attempts);
+        let delay = Backoff::new(INITIAL_WEBHOOK_RETRY_DELAY, MAX_WEBHOOK_RETRY_DELAY).delay_after(pending.attempts);
         // Up to 15 % less, so that events which failed together are not retried together.
         let jitter = delay / 100 * u32::try_from(number % 16).unwrap_or(0);
         pending.due = Some(now.mono + (delay - jitter));
@@ -161,20 +161,20 @@ mod tests {
     }
 
     /// Events with the sequence numbers 1, 2, … and these subjects.
-    fn window(subjects: impl IntoIterator<Item = impl ToString>) -> DeliveryWindow {
-        let mut window = DeliveryWindow::default();
+    fn window(subjects: impl IntoIterator<Item = impl ToString>) -> WebhookDeliveryWindow {
+        let mut window = WebhookDeliveryWindow::default();
         for (before, subject) in (0..).zip(subjects) {
             window.push(PendingEvent::new(
                 position(before),
                 subject.to_string(),
                 Wall(0),
-                Payload::Gap(Message::gap(Wall(0))),
+                WebhookPayload::Gap(SubscriberMessage::gap(Wall(0))),
             ));
         }
         window
     }
 
-    fn started(window: &mut DeliveryWindow, seconds: u64) -> Vec<u64> {
+    fn started(window: &mut WebhookDeliveryWindow, seconds: u64) -> Vec<u64> {
         window.start_due(at(seconds).mono).into_iter().map(|(number, ..)| number).collect()
     }
 
@@ -221,10 +221,10 @@ mod tests {
     fn failing_receiver_gets_one_request_per_second_until_it_accepts_one() {
         let mut window = window(0..100);
         let first = started(&mut window, 0);
-        assert_eq!(first.len(), MAX_CONCURRENT_REQUESTS);
+        assert_eq!(first.len(), CONCURRENCY_PER_WEBHOOK);
         first.into_iter().for_each(|number| assert!(!window.finish(number, false, at(0))));
         assert_eq!((started(&mut window, 0), started(&mut window, 1)), (vec![], vec![17]));
         window.finish(17, true, at(1));
-        assert_eq!(started(&mut window, 1).len(), MAX_CONCURRENT_REQUESTS);
+        assert_eq!(started(&mut window, 1).len(), CONCURRENCY_PER_WEBHOOK);
     }
 }

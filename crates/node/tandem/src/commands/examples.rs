@@ -3,7 +3,7 @@
 use clap::Command;
 
 /// Each line is shown for the command that it runs, and for that command's parent group.
-const EXAMPLES: &[&str] = &[
+const COMMAND_HELP_EXAMPLES: &[&str] = &[
     "tandem init --name fra-1 --site fra",
     "tandem join TOKEN --name lon-1 --site lon",
     "tandem doctor --json",
@@ -144,7 +144,7 @@ const EXAMPLES: &[&str] = &[
 pub(super) fn add(command: Command, path: &str) -> Command {
     command.mut_subcommands(|inner| {
         let path = format!("{path} {} ", inner.get_name());
-        let lines = EXAMPLES.iter().filter(|example| format!("{example} ").starts_with(&path));
+        let lines = COMMAND_HELP_EXAMPLES.iter().filter(|example| format!("{example} ").starts_with(&path));
         let text = lines.fold("Examples:".to_owned(), |text, line| format!("{text}\n  {line}"));
         add(inner.after_help(text), path.trim_end())
     })
@@ -166,7 +166,7 @@ mod tests {
     fn every_command_has_an_example_that_parses() {
         let command = crate::commands::command();
         assert_has_examples(&command);
-        for example in EXAMPLES {
+        for example in COMMAND_HELP_EXAMPLES {
             command
                 .clone()
                 .try_get_matches_from(example.split(' '))

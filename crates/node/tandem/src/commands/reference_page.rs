@@ -5,7 +5,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use std::path::{Path, PathBuf};
 use testenv::reference::{codes, generate, table};
 
-const TABLE_HEADER: [&str; 3] = ["option", "default", "meaning"];
+const OPTION_DOCS_TABLE_HEADER: [&str; 3] = ["option", "default", "meaning"];
 
 /// Whether all client commands have the option, so that the page lists it once.
 fn is_common(arg: &Arg) -> bool {
@@ -29,7 +29,7 @@ fn row(arg: &Arg) -> [String; 3] {
 fn collect(path: &str, command: &Command, sections: &mut Vec<(String, String)>) {
     if !command.is_subcommand_required_set() {
         let about = command.get_about().expect("a command has a doc comment");
-        let options = table(TABLE_HEADER, command.get_arguments().filter(|arg| !is_common(arg)).map(row));
+        let options = table(OPTION_DOCS_TABLE_HEADER, command.get_arguments().filter(|arg| !is_common(arg)).map(row));
         sections.push((format!("`{path}`"), format!("{about}.\n\n{options}")));
     }
     for inner in command.get_subcommands() {
@@ -41,7 +41,8 @@ fn collect(path: &str, command: &Command, sections: &mut Vec<(String, String)>) 
 fn reference_page_has_every_command() {
     let root = Cli::command();
     let common = root.find_subcommand("export").unwrap().get_arguments().filter(|arg| is_common(arg));
-    let mut sections = vec![("Options of commands that ask a node".to_owned(), table(TABLE_HEADER, common.map(row)))];
+    let mut sections =
+        vec![("Options of commands that ask a node".to_owned(), table(OPTION_DOCS_TABLE_HEADER, common.map(row)))];
     collect("tandem", &root, &mut sections);
     generate("commands.md", &sections);
 }

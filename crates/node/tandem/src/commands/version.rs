@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 /// The version of everything that a node stores; see `docs/internals/formats.md`.
-const DATA_FORMAT: u32 = 16;
+const DATA_FORMAT_VERSION: u32 = 16;
 
 /// One line that begins with the version, where scripts expect it.
 pub(super) static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
     let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TANDEM_BUILT_FROM"));
-    format!("{version} (commit {commit}, protocol {}, data format {DATA_FORMAT})", placement::PROTOCOL_VERSION)
+    format!("{version} (commit {commit}, protocol {}, data format {DATA_FORMAT_VERSION})", placement::PROTOCOL_VERSION)
 });
 
 #[cfg(test)]

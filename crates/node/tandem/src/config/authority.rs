@@ -1,9 +1,9 @@
 //! What follows from `[cluster.tls] ca_key`: the node issues its own certificate, and admits new hosts.
 
 use super::Config;
-use control::Admission;
+use control::NodeAdmissionSettings;
 use enrolment::NodeCertificate;
-use mesh::certs::Subject;
+use mesh::certs::CertificateSubject;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
@@ -19,7 +19,7 @@ impl Config {
         Some(NodeCertificate {
             files: mesh::TlsFiles { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() },
             ca_key: tls.ca_key.clone()?,
-            subject: Subject { name: self.node.name.clone(), hosts: hosts.into_iter().collect() },
+            subject: CertificateSubject { name: self.node.name.clone(), hosts: hosts.into_iter().collect() },
         })
     }
 
@@ -43,17 +43,17 @@ impl Config {
     }
 
     /// `None` also without HTTPS, because admitting a host sends keys.
-    pub(crate) fn admission(&self) -> Option<Admission> {
+    pub(crate) fn admission(&self) -> Option<NodeAdmissionSettings> {
         let (tls, mesh, api) = (self.cluster.tls.as_ref()?, self.cluster.listen?, self.http.listen);
         let shares_host = api.ip().is_unspecified() || api.ip() == mesh.ip();
         let address = match &self.cluster.advertise {
             Some(public) if shares_host => {
-                super::Endpoint { host: public.host.clone(), port: None }.or_port(api.port())
+                super::MeshEndpoint { host: public.host.clone(), port: None }.or_port(api.port())
             }
             None if shares_host => SocketAddr::new(mesh.ip(), api.port()).to_string(),
             Some(_) | None => api.to_string(),
         };
-        Some(Admission {
+        Some(NodeAdmissionSettings {
             node: self.node.name.clone(),
             address,
             ca: tls.ca.clone(),

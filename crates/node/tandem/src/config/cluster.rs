@@ -8,23 +8,23 @@ use std::path::PathBuf;
 /// The `[cluster]` section: the gRPC connections between nodes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Cluster {
+pub(crate) struct ClusterConfig {
     /// Address on which this node accepts gRPC connections from other nodes.
     /// Type: address. Default: none.
     pub listen: Option<SocketAddr>,
     /// Where other nodes connect, for example when this node is behind 1:1 NAT. They resolve a name for each
     /// connection. The port defaults to that of `listen`. Required if `listen` is `0.0.0.0` or `[::]`.
     /// Type: host name or IP address, with optional port. Default: none.
-    pub advertise: Option<Endpoint>,
+    pub advertise: Option<MeshEndpoint>,
     /// Existing cluster members. If empty, the node creates a new cluster.
     /// Type: list of host names or IP addresses, with optional ports. Default: `[]`.
-    pub join: Vec<Endpoint>,
+    pub join: Vec<MeshEndpoint>,
     /// Certificates for connections between nodes.
     /// Type: [table](#clustertls). Default: none.
-    pub tls: Option<Tls>,
+    pub tls: Option<ClusterTlsConfig>,
 }
 
-impl Cluster {
+impl ClusterConfig {
     /// The address that other nodes connect to; `None` for a standalone node.
     pub(crate) fn advertised(&self) -> Option<String> {
         let listen = self.listen?;
@@ -61,13 +61,13 @@ impl Cluster {
 /// A host name or IP address with an optional port. The mesh resolves a name whenever it connects.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Endpoint {
+pub(crate) struct MeshEndpoint {
     /// An IPv6 address has no brackets here.
     pub host: String,
     pub port: Option<u16>,
 }
 
-impl Endpoint {
+impl MeshEndpoint {
     /// As `host:port`.
     pub(crate) fn or_port(&self, default: u16) -> String {
         let (host, port) = (&self.host, self.port.unwrap_or(default));
@@ -93,7 +93,7 @@ impl Endpoint {
     }
 }
 
-impl TryFrom<String> for Endpoint {
+impl TryFrom<String> for MeshEndpoint {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -106,7 +106,7 @@ impl TryFrom<String> for Endpoint {
 /// The `[cluster.tls]` section: the certificates for mutual TLS between nodes.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Tls {
+pub(crate) struct ClusterTlsConfig {
     /// The cluster's CA certificate. The file may contain several.
     /// Type: path, PEM. Default: required.
     pub ca: PathBuf,

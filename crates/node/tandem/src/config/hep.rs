@@ -5,7 +5,7 @@ use serde::Deserialize;
 /// The `[hep]` section: SIP capture to a collector, as HEP3 over UDP.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Hep {
+pub(crate) struct HepConfig {
     /// Address of the HEP collector.
     /// Type: `host:port`. Default: required.
     pub collector: String,
@@ -24,7 +24,7 @@ pub(crate) struct Hep {
 }
 
 /// Never shows the password.
-impl std::fmt::Debug for Hep {
+impl std::fmt::Debug for HepConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { collector, id, percent, .. } = self;
         write!(f, "Hep({collector}, {id}, {percent} %)")
@@ -39,7 +39,7 @@ const fn all() -> u8 {
     100
 }
 
-impl Hep {
+impl HepConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if !is_host_and_port(&self.collector) {
             return Err((

@@ -7,24 +7,24 @@ use std::path::PathBuf;
 /// The HTTP listener.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Http {
+pub(crate) struct HttpConfig {
     /// Listen address for the API, metrics and health checks.
     /// Type: address. Default: `"127.0.0.1:8060"`.
     pub listen: SocketAddr,
     /// API bearer tokens, each at least 16 characters long, with their [scopes](tokens.md#roles-and-scopes) and an
     /// optional `name` for the audit trail. Required unless `listen` is a loopback address.
     /// Type: list of `{ name = "…", token = "…", scopes = ["…"] }`. Default: `[]`.
-    pub tokens: Vec<Token>,
+    pub tokens: Vec<ApiTokenConfig>,
     /// Serve HTTPS instead of HTTP.
     /// Type: [table](#httptls). Default: none.
-    pub tls: Option<Tls>,
+    pub tls: Option<HttpTlsConfig>,
     /// [Reverse proxies](../deploy/reverse-proxy.md#other-proxies) whose `X-Forwarded-For` names the client, on both
     /// listeners.
     /// Type: list of networks. Default: `[]`.
     pub trusted_proxies: Vec<super::networks::CidrBlock>,
     /// A second listener, for customers only.
     /// Type: [table](#httpportal). Default: none.
-    pub portal: Option<Portal>,
+    pub portal: Option<PortalConfig>,
     /// Single sign-on for staff.
     /// Type: [table](#httpoidc). Default: none.
     pub oidc: Option<console::OidcOptions>,
@@ -33,7 +33,7 @@ pub(crate) struct Http {
 /// The `[http.portal]` section.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Portal {
+pub(crate) struct PortalConfig {
     /// Listen address.
     /// Type: address. Default: required.
     pub listen: SocketAddr,
@@ -42,13 +42,13 @@ pub(crate) struct Portal {
     pub url: Option<String>,
     /// Serve HTTPS instead of HTTP. `[http.tls]` does not apply here.
     /// Type: [table](#httpportaltls). Default: none.
-    pub tls: Option<Tls>,
+    pub tls: Option<HttpTlsConfig>,
 }
 
 /// The `[http.tls]` section: the certificate and key for HTTPS.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Tls {
+pub(crate) struct HttpTlsConfig {
     /// The certificate followed by any intermediate certificates.
     /// Type: path, PEM. Default: required.
     pub cert: PathBuf,
@@ -60,7 +60,7 @@ pub(crate) struct Tls {
 /// A bearer token.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Token {
+pub(crate) struct ApiTokenConfig {
     /// The token's name in the audit trail.
     pub name: Option<String>,
     /// The secret.
@@ -71,13 +71,13 @@ pub(crate) struct Token {
 }
 
 /// Never shows the secret.
-impl std::fmt::Debug for Token {
+impl std::fmt::Debug for ApiTokenConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Token({})", self.scopes.join(","))
     }
 }
 
-impl Default for Http {
+impl Default for HttpConfig {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 8060)),
@@ -90,7 +90,7 @@ impl Default for Http {
     }
 }
 
-impl Http {
+impl HttpConfig {
     pub(crate) fn portal_listen(&self) -> Option<SocketAddr> {
         self.portal.as_ref().map(|portal| portal.listen)
     }
@@ -99,7 +99,7 @@ impl Http {
         self.portal.as_ref()?.url.as_deref()
     }
 
-    pub(crate) fn portal_tls(&self) -> Option<&Tls> {
+    pub(crate) fn portal_tls(&self) -> Option<&HttpTlsConfig> {
         self.portal.as_ref()?.tls.as_ref()
     }
 

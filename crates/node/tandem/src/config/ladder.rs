@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The `[ladder]` section: how much of the SIP traces is kept, and for how long.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Ladder {
+pub(crate) struct SipTraceConfig {
     /// Maximum number of SIP messages and routing decisions traced per call. 0 disables tracing.
     /// Type: number, 16 to 256, or 0. Default: `96`.
     pub messages: usize,
@@ -29,15 +29,15 @@ pub(crate) struct Ladder {
 }
 
 /// The minimum for `messages`: enough for a trace to show a call's start and its current state.
-const MIN_MESSAGES: usize = 16;
-const MAX_MESSAGES: usize = 256;
+const MIN_SIP_TRACE_MESSAGES: usize = 16;
+const MAX_SIP_TRACE_MESSAGES: usize = 256;
 /// Upper limit for `megabytes`: one terabyte.
-const MAX_MEGABYTES: usize = 1 << 20;
+const MAX_SIP_TRACE_MEGABYTES: usize = 1 << 20;
 const WEEK_MINUTES: u64 = 7 * 24 * 60;
 
-impl Default for Ladder {
+impl Default for SipTraceConfig {
     fn default() -> Self {
-        let usual = switch::trace::Options::default();
+        let usual = switch::trace::RetentionOptions::default();
         Self {
             messages: usual.messages,
             megabytes: usual.kept_bytes >> 20,
@@ -49,19 +49,22 @@ impl Default for Ladder {
     }
 }
 
-impl Ladder {
+impl SipTraceConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if self.messages != 0 && !(MIN_MESSAGES..=MAX_MESSAGES).contains(&self.messages) {
-            return Err(("ladder.messages", format!("must be {MIN_MESSAGES} to {MAX_MESSAGES}, or 0 to keep none")));
+        if self.messages != 0 && !(MIN_SIP_TRACE_MESSAGES..=MAX_SIP_TRACE_MESSAGES).contains(&self.messages) {
+            return Err((
+                "ladder.messages",
+                format!("must be {MIN_SIP_TRACE_MESSAGES} to {MAX_SIP_TRACE_MESSAGES}, or 0 to keep none"),
+            ));
         }
-        if self.megabytes > MAX_MEGABYTES {
-            return Err(("ladder.megabytes", format!("must be at most {MAX_MEGABYTES}")));
+        if self.megabytes > MAX_SIP_TRACE_MEGABYTES {
+            return Err(("ladder.megabytes", format!("must be at most {MAX_SIP_TRACE_MEGABYTES}")));
         }
         if self.minutes > WEEK_MINUTES {
             return Err(("ladder.minutes", format!("must be at most {WEEK_MINUTES}, which is a week")));
         }
-        if self.disk_megabytes > MAX_MEGABYTES {
-            return Err(("ladder.disk_megabytes", format!("must be at most {MAX_MEGABYTES}")));
+        if self.disk_megabytes > MAX_SIP_TRACE_MEGABYTES {
+            return Err(("ladder.disk_megabytes", format!("must be at most {MAX_SIP_TRACE_MEGABYTES}")));
         }
         if self.disk_days == 0 {
             return Err(("ladder.disk_days", "must be at least 1; set disk_megabytes = 0 to keep none".to_owned()));
@@ -85,8 +88,8 @@ impl Ladder {
 
     /// Converts the section to the switch's options.
     #[must_use]
-    pub(crate) fn options(&self) -> switch::trace::Options {
-        switch::trace::Options {
+    pub(crate) fn options(&self) -> switch::trace::RetentionOptions {
+        switch::trace::RetentionOptions {
             messages: self.messages,
             kept_bytes: self.megabytes << 20,
             kept_for: Duration::from_secs(self.minutes * 60),

@@ -8,16 +8,16 @@ use std::net::IpAddr;
 /// The settings of the RTP relay.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Media {
+pub(crate) struct MediaConfig {
     /// Local addresses for relaying RTP. Each address provides the full port range. With both IPv4 and IPv6 configured,
     /// each party is offered an address of its own family.
     /// Type: IP address, or a list of them. Default: required.
-    pub address: Addresses,
+    pub address: MediaAddresses,
     /// Public address to put in SDP when the node is behind NAT. Required with `0.0.0.0`. If one public address covers
     /// several local addresses of a family, only one of them is used.
     /// Type: IP address, or a list: one per address family, or one per `address`. Default: none.
     #[serde(default)]
-    pub advertise: Option<Addresses>,
+    pub advertise: Option<MediaAddresses>,
     /// RTP port range: 1024 or higher, at least four ports. A call with one audio stream uses four.
     /// Type: first and last UDP port. Default: `[20000, 29999]`.
     #[serde(default = "default_ports")]
@@ -30,12 +30,12 @@ pub(crate) struct Media {
     /// userspace if capabilities or kernel support are missing; with `"required"` the node then does not start.
     /// Type: `"auto"`, `"off"` or `"required"`. Default: `"auto"`.
     #[serde(default)]
-    pub kernel: KernelMode,
+    pub kernel: KernelFeatureMode,
     /// Whether calls use [shared sockets](../operate/kernel-forwarding.md#shared-sockets), which save CPU time and open
     /// files. `"auto"` uses them if the host allows it; with `true` the node does not start otherwise.
     /// Type: true, false or `"auto"`. Default: `false`.
     #[serde(default = "off", deserialize_with = "flag_or_auto")]
-    pub shared_sockets: KernelMode,
+    pub shared_sockets: KernelFeatureMode,
     /// CPU budget of the [media engine](../media/media-services.md#cpu-budget), in cores, such as `1.5`. While it is
     /// used up, new calls are not transcoded.
     /// Type: number. Default: half of the cores.
@@ -63,14 +63,14 @@ pub(crate) struct Media {
 /// Whether a feature of the kernel is used: if possible, never, or as a condition for starting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum KernelMode {
+pub(crate) enum KernelFeatureMode {
     #[default]
     Auto,
     Off,
     Required,
 }
 
-impl TryFrom<String> for KernelMode {
+impl TryFrom<String> for KernelFeatureMode {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -83,16 +83,16 @@ impl TryFrom<String> for KernelMode {
     }
 }
 
-const fn off() -> KernelMode {
-    KernelMode::Off
+const fn off() -> KernelFeatureMode {
+    KernelFeatureMode::Off
 }
 
-fn flag_or_auto<'de, D: serde::Deserializer<'de>>(value: D) -> Result<KernelMode, D::Error> {
+fn flag_or_auto<'de, D: serde::Deserializer<'de>>(value: D) -> Result<KernelFeatureMode, D::Error> {
     let value = serde_json::Value::deserialize(value)?;
     match (value.as_bool(), value.as_str()) {
-        (Some(true), _) => Ok(KernelMode::Required),
-        (Some(false), _) => Ok(KernelMode::Off),
-        (_, Some("auto")) => Ok(KernelMode::Auto),
+        (Some(true), _) => Ok(KernelFeatureMode::Required),
+        (Some(false), _) => Ok(KernelFeatureMode::Off),
+        (_, Some("auto")) => Ok(KernelFeatureMode::Auto),
         _ => Err(serde::de::Error::custom(format!("{value} is not a mode; write true, false or \"auto\""))),
     }
 }
@@ -104,22 +104,22 @@ const fn yes() -> bool {
 /// `address = "127.0.1.1"`, or `["127.0.1.1", "127.0.1.2"]`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Addresses(Vec<IpAddr>);
+pub(crate) struct MediaAddresses(Vec<IpAddr>);
 
 const fn default_ports() -> [u16; 2] {
     [20_000, 29_999]
 }
 
-impl Media {
+impl MediaConfig {
     /// The media settings of a witness node without `[media]`. They have no address, so nothing is relayed.
     pub(super) const fn none() -> Self {
         Self {
-            address: Addresses(Vec::new()),
+            address: MediaAddresses(Vec::new()),
             advertise: None,
             ports: default_ports(),
             workers: None,
-            kernel: KernelMode::Off,
-            shared_sockets: KernelMode::Off,
+            kernel: KernelFeatureMode::Off,
+            shared_sockets: KernelFeatureMode::Off,
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),

@@ -23,32 +23,32 @@ impl TryFrom<String> for CidrBlock {
     }
 }
 
-fn network(CidrBlock(block): CidrBlock) -> primitives::ip::Network {
-    primitives::ip::Network { address: block.network(), bits: block.length() }
+fn network(CidrBlock(block): CidrBlock) -> primitives::ip::IpNetwork {
+    primitives::ip::IpNetwork { address: block.network(), bits: block.length() }
 }
 
 impl Config {
     /// The networks in `[media] latch_from`, from which a party may send media although neither its SDP nor its SIP
     /// names them.
-    pub(crate) fn latch_from(&self) -> std::sync::Arc<[primitives::ip::Network]> {
+    pub(crate) fn latch_from(&self) -> std::sync::Arc<[primitives::ip::IpNetwork]> {
         self.media.latch_from.iter().copied().map(network).collect()
     }
 
     /// The networks in `[sip] proxy_protocol_from`.
-    pub(crate) fn balancers(&self) -> Vec<primitives::ip::Network> {
+    pub(crate) fn balancers(&self) -> Vec<primitives::ip::IpNetwork> {
         self.sip.proxy_protocol_from.iter().copied().map(network).collect()
     }
 
     /// The networks in `[http] trusted_proxies`.
-    pub(crate) fn trusted_proxies(&self) -> Vec<primitives::ip::Network> {
+    pub(crate) fn trusted_proxies(&self) -> Vec<primitives::ip::IpNetwork> {
         self.http.trusted_proxies.iter().copied().map(network).collect()
     }
 
     /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
     /// networks only if `[node] allow_destinations` lists them.
-    pub(crate) fn destinations(&self) -> switch::DestinationPolicy {
+    pub(crate) fn destinations(&self) -> switch::OutboundAddressPolicy {
         let listeners = [Some(self.http.listen), self.http.portal_listen(), self.cluster.listen];
-        switch::DestinationPolicy {
+        switch::OutboundAddressPolicy {
             allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
             closed: listeners.into_iter().flatten().chain(self.public_cluster_addresses()).collect(),
             own: Vec::new(),
@@ -64,7 +64,7 @@ impl Config {
 
     /// The configured local networks. By default, all private ranges if this node has both private and public
     /// addresses, so that each peer gets the address on its own side.
-    pub(crate) fn local_networks(&self) -> Vec<primitives::ip::Network> {
+    pub(crate) fn local_networks(&self) -> Vec<primitives::ip::IpNetwork> {
         match &self.node.local_networks {
             Some(blocks) => blocks.iter().copied().map(network).collect(),
             None if self.stands_between() => {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 /// This node's identity.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Node {
+pub(crate) struct NodeIdentityConfig {
     /// Node name, unique in the cluster: 1 to 63 letters, digits, `-`, `_` or `.`.
     /// Type: text. Default: required.
     pub name: String,
@@ -57,7 +57,7 @@ pub(crate) struct Node {
 }
 
 const fn default_store_megabytes() -> usize {
-    kv_store::budget::DEFAULT_MEGABYTES
+    kv_store::budget::DEFAULT_BUDGET_MEGABYTES
 }
 
 const fn default_drain_seconds() -> u32 {
@@ -67,7 +67,7 @@ const fn default_drain_seconds() -> u32 {
 /// The longest drain: two hours.
 const MAX_DRAIN_SECONDS: u32 = 7_200;
 
-impl Node {
+impl NodeIdentityConfig {
     /// The file with the private CAs.
     pub(crate) fn ca_file(&self) -> Option<ConfiguredFile<'_>> {
         self.ca.as_deref().map(|path| ConfiguredFile { section: "node", key: "ca", path })

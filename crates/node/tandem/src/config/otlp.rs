@@ -6,7 +6,7 @@ use serde::Deserialize;
 /// The `[otlp]` section: export of call traces as OTLP over gRPC.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Otlp {
+pub(crate) struct OtlpConfig {
     /// URL of the collector, such as `http://127.0.0.1:4317`.
     /// Type: `http://host:port`. Default: required.
     pub endpoint: String,
@@ -20,7 +20,7 @@ const fn few() -> u8 {
     1
 }
 
-impl Otlp {
+impl OtlpConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         let endpoint = &self.endpoint;
         if endpoint.starts_with("https://") {

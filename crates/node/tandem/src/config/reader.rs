@@ -14,21 +14,21 @@ use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 /// Maximum errors reported per section.
-const MAX_SECTION_ERRORS: usize = 20;
+const MAX_CONFIG_SECTION_ERRORS: usize = 20;
 
 /// A byte offset and an error message.
-pub(super) type LocatedMessage = (usize, String);
+pub(super) type ErrorMessageAtOffset = (usize, String);
 
 /// The sections of a file.
-pub(super) struct SectionReader<'t, 'i> {
+pub(super) struct ConfigSectionReader<'t, 'i> {
     tables: &'t DeTable<'i>,
     asked: Vec<&'static str>,
     /// Missing required sections, each with an example.
     missing: Vec<(&'static str, &'static str)>,
-    messages: Vec<LocatedMessage>,
+    messages: Vec<ErrorMessageAtOffset>,
 }
 
-impl<'t, 'i> SectionReader<'t, 'i> {
+impl<'t, 'i> ConfigSectionReader<'t, 'i> {
     pub(super) const fn new(tables: &'t DeTable<'i>) -> Self {
         Self { tables, asked: Vec::new(), missing: Vec::new(), messages: Vec::new() }
     }
@@ -53,20 +53,22 @@ impl<'t, 'i> SectionReader<'t, 'i> {
         };
         let (mut passed, mut is_misspelt) = (Vec::<String>::new(), false);
         loop {
-            let keys = TableAccess::of(table, &passed);
-            match T::deserialize(TableDeserializer(keys)) {
+            let keys = TomlTableAccess::of(table, &passed);
+            match T::deserialize(TomlTableDeserializer(keys)) {
                 Ok(read) if passed.is_empty() => return Some(read),
                 Ok(_) => return None,
                 Err(error) => {
                     let key = error.keys.last().cloned();
                     // Do not report a key as missing if it was already reported as misspelt or invalid.
                     let is_reported = |key: &str| is_misspelt || passed.iter().any(|passed| passed == key);
-                    let is_known = matches!(&error.what, ErrorDetail::Missing(key) if is_reported(key));
-                    is_misspelt |= matches!(error.what, ErrorDetail::Unknown(..)) && error.keys.len() == 1;
+                    let is_known = matches!(&error.what, ConfigErrorDetail::Missing(key) if is_reported(key));
+                    is_misspelt |= matches!(error.what, ConfigErrorDetail::Unknown(..)) && error.keys.len() == 1;
                     if !is_known {
                         self.messages.push(error.describe(name, section.span().start));
                     }
-                    match key.filter(|key| !is_known && !passed.contains(key) && passed.len() < MAX_SECTION_ERRORS) {
+                    match key
+                        .filter(|key| !is_known && !passed.contains(key) && passed.len() < MAX_CONFIG_SECTION_ERRORS)
+                    {
                         Some(key) => passed.push(key),
                         None => return None,
                     }
@@ -76,7 +78,7 @@ impl<'t, 'i> SectionReader<'t, 'i> {
     }
 
     /// Returns all errors, including unknown sections.
-    pub(super) fn finish(self) -> Vec<LocatedMessage> {
+    pub(super) fn finish(self) -> Vec<ErrorMessageAtOffset> {
         let Self { tables, asked, mut missing, mut messages } = self;
         for (key, _) in tables.iter().filter(|(key, _)| !asked.contains(&&**key.get_ref())) {
             let name: &str = key.get_ref();
@@ -101,14 +103,14 @@ impl<'t, 'i> SectionReader<'t, 'i> {
 /// A deserialisation error with its position.
 #[derive(Debug)]
 pub(super) struct ConfigError {
-    what: ErrorDetail,
+    what: ConfigErrorDetail,
     at: Option<usize>,
     /// The key path, innermost first.
     keys: Vec<String>,
 }
 
 #[derive(Debug)]
-enum ErrorDetail {
+enum ConfigErrorDetail {
     /// A complete message with a hint.
     Complete(String),
     /// The value has the wrong type or form.
@@ -118,7 +120,7 @@ enum ErrorDetail {
 }
 
 impl ConfigError {
-    const fn new(what: ErrorDetail) -> Self {
+    const fn new(what: ConfigErrorDetail) -> Self {
         Self { what, at: None, keys: Vec::new() }
     }
 
@@ -132,20 +134,20 @@ impl ConfigError {
         self
     }
 
-    fn describe(self, section: &str, begin: usize) -> LocatedMessage {
+    fn describe(self, section: &str, begin: usize) -> ErrorMessageAtOffset {
         let Self { what, at, mut keys } = self;
-        if let ErrorDetail::Unknown(..) = what {
+        if let ConfigErrorDetail::Unknown(..) = what {
             keys.remove(0);
         }
         keys.reverse();
         let below = || std::iter::once(section).chain(keys.iter().map(String::as_str)).collect::<Vec<_>>().join(".");
         let text = match what {
-            ErrorDetail::Complete(text) => {
+            ConfigErrorDetail::Complete(text) => {
                 format!("[{section}] {}: {}", keys.join("."), text.replace(PORT_PLACEHOLDER, usual_port(section)))
             }
-            ErrorDetail::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
-            ErrorDetail::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
-            ErrorDetail::Unknown(key, known) => match meant(&key, known) {
+            ConfigErrorDetail::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
+            ConfigErrorDetail::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
+            ConfigErrorDetail::Unknown(key, known) => match meant(&key, known) {
                 Some(near) => format!("[{}] has no key `{key}`; did you mean `{near}`?", below()),
                 None => format!("[{}] has no key `{key}`; it has {}", below(), known.join(", ")),
             },
@@ -156,27 +158,27 @@ impl ConfigError {
 
 impl serde::de::Error for ConfigError {
     fn custom<T: Display>(text: T) -> Self {
-        Self::new(ErrorDetail::Complete(text.to_string()))
+        Self::new(ConfigErrorDetail::Complete(text.to_string()))
     }
 
     fn invalid_type(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
-        Self::new(ErrorDetail::Unfit)
+        Self::new(ConfigErrorDetail::Unfit)
     }
 
     fn invalid_value(_: serde::de::Unexpected<'_>, _: &dyn serde::de::Expected) -> Self {
-        Self::new(ErrorDetail::Unfit)
+        Self::new(ConfigErrorDetail::Unfit)
     }
 
     fn invalid_length(_: usize, _: &dyn serde::de::Expected) -> Self {
-        Self::new(ErrorDetail::Unfit)
+        Self::new(ConfigErrorDetail::Unfit)
     }
 
     fn unknown_field(key: &str, known: &'static [&'static str]) -> Self {
-        Self::new(ErrorDetail::Unknown(key.to_owned(), known))
+        Self::new(ConfigErrorDetail::Unknown(key.to_owned(), known))
     }
 
     fn missing_field(key: &'static str) -> Self {
-        Self::new(ErrorDetail::Missing(key))
+        Self::new(ConfigErrorDetail::Missing(key))
     }
 }
 
@@ -189,9 +191,9 @@ impl Display for ConfigError {
 impl std::error::Error for ConfigError {}
 
 /// A section, or a table within one.
-struct TableDeserializer<'t, 'i>(TableAccess<'t, 'i>);
+struct TomlTableDeserializer<'t, 'i>(TomlTableAccess<'t, 'i>);
 
-impl<'de> Deserializer<'de> for TableDeserializer<'_, '_> {
+impl<'de> Deserializer<'de> for TomlTableDeserializer<'_, '_> {
     type Error = ConfigError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
@@ -204,13 +206,13 @@ impl<'de> Deserializer<'de> for TableDeserializer<'_, '_> {
     }
 }
 
-struct TableAccess<'t, 'i> {
+struct TomlTableAccess<'t, 'i> {
     rest: Vec<(&'t Spanned<DeString<'i>>, &'t Spanned<DeValue<'i>>)>,
     /// The value of the last key returned.
     value: Option<(&'t str, &'t Spanned<DeValue<'i>>)>,
 }
 
-impl<'t, 'i> TableAccess<'t, 'i> {
+impl<'t, 'i> TomlTableAccess<'t, 'i> {
     fn of(table: &'t DeTable<'i>, passed: &[String]) -> Self {
         let is_left = |key: &Spanned<DeString<'i>>| passed.iter().any(|passed| *passed == **key.get_ref());
         let mut rest: Vec<_> = table.iter().filter(|(key, _)| !is_left(key)).collect();
@@ -220,7 +222,7 @@ impl<'t, 'i> TableAccess<'t, 'i> {
     }
 }
 
-impl<'de> MapAccess<'de> for TableAccess<'_, '_> {
+impl<'de> MapAccess<'de> for TomlTableAccess<'_, '_> {
     type Error = ConfigError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ConfigError> {
@@ -233,14 +235,14 @@ impl<'de> MapAccess<'de> for TableAccess<'_, '_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ConfigError> {
         let Some((key, value)) = self.value.take() else { return Err(ConfigError::custom("it has no value")) };
-        seed.deserialize(ValueDeserializer(value)).map_err(|error| error.at(&value.span()).below(key))
+        seed.deserialize(TomlValueDeserializer(value)).map_err(|error| error.at(&value.span()).below(key))
     }
 }
 
 /// A deserializer for one value.
-struct ValueDeserializer<'t, 'i>(&'t Spanned<DeValue<'i>>);
+struct TomlValueDeserializer<'t, 'i>(&'t Spanned<DeValue<'i>>);
 
-impl ValueDeserializer<'_, '_> {
+impl TomlValueDeserializer<'_, '_> {
     /// Passes the value to the visitor. On a mismatch, describes what was expected.
     fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         let (value, wanted) = (self.0.get_ref(), (&visitor as &dyn Expected).to_string());
@@ -250,34 +252,35 @@ impl ValueDeserializer<'_, '_> {
             DeValue::String(text) => visitor.visit_str(text),
             DeValue::Integer(number) => match i64::from_str_radix(number.as_str(), number.radix()) {
                 Ok(number) => visitor.visit_i64(number),
-                Err(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
+                Err(_) => Err(ConfigError::new(ConfigErrorDetail::Unfit)),
             },
             DeValue::Float(number) => match number.as_str().parse() {
                 Ok(number) => visitor.visit_f64(number),
-                Err(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
+                Err(_) => Err(ConfigError::new(ConfigErrorDetail::Unfit)),
             },
             DeValue::Boolean(is) => visitor.visit_bool(*is),
-            DeValue::Datetime(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
+            DeValue::Datetime(_) => Err(ConfigError::new(ConfigErrorDetail::Unfit)),
             DeValue::Array(items) => {
-                let mut items = ArrayAccess(items.iter());
+                let mut items = TomlArrayAccess(items.iter());
                 visitor.visit_seq(&mut items).and_then(|read| match items.0.next() {
                     None => Ok(read),
-                    Some(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
+                    Some(_) => Err(ConfigError::new(ConfigErrorDetail::Unfit)),
                 })
             }
-            DeValue::Table(table) => visitor.visit_map(TableAccess::of(table, &[])),
+            DeValue::Table(table) => visitor.visit_map(TomlTableAccess::of(table, &[])),
         };
         read.map_err(|ConfigError { what, at, keys }| {
             // Keep nested errors, which already have a position, and our own types' messages.
-            let is_foreign = matches!(what, ErrorDetail::Unfit)
-                || matches!(what, ErrorDetail::Complete(_)) && is_of_library(&wanted);
-            let what = if at.is_none() && is_foreign { ErrorDetail::Complete(unfit(value, &wanted)) } else { what };
+            let is_foreign = matches!(what, ConfigErrorDetail::Unfit)
+                || matches!(what, ConfigErrorDetail::Complete(_)) && is_of_library(&wanted);
+            let what =
+                if at.is_none() && is_foreign { ConfigErrorDetail::Complete(unfit(value, &wanted)) } else { what };
             ConfigError { what, at, keys }.at(&self.0.span())
         })
     }
 }
 
-impl<'de> Deserializer<'de> for ValueDeserializer<'_, '_> {
+impl<'de> Deserializer<'de> for TomlValueDeserializer<'_, '_> {
     type Error = ConfigError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
@@ -299,7 +302,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_, '_> {
                 let what = "one string contains several values; write each in quotes of its own: [\"…\", \"…\"]";
                 Err(ConfigError::custom(what).at(&self.0.span()))
             }
-            DeValue::String(_) => visitor.visit_seq(ArrayAccess(std::slice::from_ref(self.0).iter())),
+            DeValue::String(_) => visitor.visit_seq(TomlArrayAccess(std::slice::from_ref(self.0).iter())),
             DeValue::Integer(_)
             | DeValue::Float(_)
             | DeValue::Boolean(_)
@@ -315,13 +318,13 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_, '_> {
     }
 }
 
-struct ArrayAccess<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
+struct TomlArrayAccess<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
 
-impl<'de> SeqAccess<'de> for ArrayAccess<'_, '_> {
+impl<'de> SeqAccess<'de> for TomlArrayAccess<'_, '_> {
     type Error = ConfigError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ConfigError> {
         let Some(item) = self.0.next() else { return Ok(None) };
-        seed.deserialize(ValueDeserializer(item)).map(Some).map_err(|error| error.at(&item.span()))
+        seed.deserialize(TomlValueDeserializer(item)).map(Some).map_err(|error| error.at(&item.span()))
     }
 }

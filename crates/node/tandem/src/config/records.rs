@@ -7,7 +7,7 @@ use std::time::Duration;
 /// CDR output settings.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Records {
+pub(crate) struct CdrConfig {
     /// Interval at which completed [CDRs](records.md) are written to a new CSV file.
     /// Type: seconds, 0.1 to 60. Default: `5`.
     pub file_seconds: f64,
@@ -30,11 +30,11 @@ pub(crate) struct Records {
 }
 
 /// Minimum `file_seconds`, since each file costs two disk syncs.
-const MIN_FILE_SECONDS: f64 = 0.1;
+const MIN_CDR_FILE_SECONDS: f64 = 0.1;
 /// Maximum `file_seconds`, since the CDR backlog alert uses a two-minute window.
-const MAX_FILE_SECONDS: f64 = 60.0;
+const MAX_CDR_FILE_SECONDS: f64 = 60.0;
 
-impl Default for Records {
+impl Default for CdrConfig {
     fn default() -> Self {
         Self {
             file_seconds: cdr_log::DEFAULT_EXPORT_INTERVAL.as_secs_f64(),
@@ -47,10 +47,10 @@ impl Default for Records {
     }
 }
 
-impl Records {
+impl CdrConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if !(MIN_FILE_SECONDS..=MAX_FILE_SECONDS).contains(&self.file_seconds) {
-            return Err(("records.file_seconds", format!("must be {MIN_FILE_SECONDS} to {MAX_FILE_SECONDS}")));
+        if !(MIN_CDR_FILE_SECONDS..=MAX_CDR_FILE_SECONDS).contains(&self.file_seconds) {
+            return Err(("records.file_seconds", format!("must be {MIN_CDR_FILE_SECONDS} to {MAX_CDR_FILE_SECONDS}")));
         }
         if let Some(keep_days) = self.keep_days.filter(|days| *days > 0 && self.mask_days >= Some(*days)) {
             return Err(("records.mask_days", format!("must be less than `keep_days`, which is {keep_days}")));

@@ -7,28 +7,28 @@ use std::path::Path;
 use testenv::reference::{generate, table};
 
 /// Each section with the file, below `crates/`, and the name of its struct.
-const SECTIONS: &[(&str, &str, &str)] = &[
-    ("[node]", "node/tandem/src/config/node.rs", "Node"),
-    ("[sip]", "node/tandem/src/config/sip_section.rs", "Sip"),
-    ("[sip.tls]", "node/tandem/src/config/sip_section.rs", "Tls"),
-    ("[media]", "node/tandem/src/config/media.rs", "Media"),
-    ("[cluster]", "node/tandem/src/config/cluster.rs", "Cluster"),
-    ("[cluster.tls]", "node/tandem/src/config/cluster.rs", "Tls"),
-    ("[http]", "node/tandem/src/config/http.rs", "Http"),
-    ("[http.tls]", "node/tandem/src/config/http.rs", "Tls"),
-    ("[http.portal]", "node/tandem/src/config/http.rs", "Portal"),
-    ("[http.portal.tls]", "node/tandem/src/config/http.rs", "Tls"),
+const DOCUMENTED_CONFIG_SECTIONS: &[(&str, &str, &str)] = &[
+    ("[node]", "node/tandem/src/config/node.rs", "NodeIdentityConfig"),
+    ("[sip]", "node/tandem/src/config/sip_section.rs", "SipConfig"),
+    ("[sip.tls]", "node/tandem/src/config/sip_section.rs", "SipTlsConfig"),
+    ("[media]", "node/tandem/src/config/media.rs", "MediaConfig"),
+    ("[cluster]", "node/tandem/src/config/cluster.rs", "ClusterConfig"),
+    ("[cluster.tls]", "node/tandem/src/config/cluster.rs", "ClusterTlsConfig"),
+    ("[http]", "node/tandem/src/config/http.rs", "HttpConfig"),
+    ("[http.tls]", "node/tandem/src/config/http.rs", "HttpTlsConfig"),
+    ("[http.portal]", "node/tandem/src/config/http.rs", "PortalConfig"),
+    ("[http.portal.tls]", "node/tandem/src/config/http.rs", "HttpTlsConfig"),
     ("[http.oidc]", "management/console/src/oidc/options.rs", "OidcOptions"),
-    ("[ladder]", "node/tandem/src/config/ladder.rs", "Ladder"),
-    ("[records]", "node/tandem/src/config/records.rs", "Records"),
+    ("[ladder]", "node/tandem/src/config/ladder.rs", "SipTraceConfig"),
+    ("[records]", "node/tandem/src/config/records.rs", "CdrConfig"),
     ("[[records.sink]]", "cdr/cdr-sinks/src/config.rs", "SinkConfig"),
     ("[recording]", "media/recordings/src/config.rs", "Config"),
     ("[recording.s3]", "media/recordings/src/config.rs", "S3Config"),
     ("[backup]", "management/backups/src/config.rs", "Config"),
     ("[backup.s3]", "media/recordings/src/config.rs", "S3Config"),
-    ("[stir]", "node/tandem/src/config/stir.rs", "Stir"),
-    ("[hep]", "node/tandem/src/config/hep.rs", "Hep"),
-    ("[otlp]", "node/tandem/src/config/otlp.rs", "Otlp"),
+    ("[stir]", "node/tandem/src/config/stir.rs", "StirConfig"),
+    ("[hep]", "node/tandem/src/config/hep.rs", "HepConfig"),
+    ("[otlp]", "node/tandem/src/config/otlp.rs", "OtlpConfig"),
 ];
 
 /// A minimal node.toml that has every section with its required keys.
@@ -66,7 +66,7 @@ fn keys(file: &str, name: &str) -> Vec<[String; 4]> {
 
 #[test]
 fn reference_page_has_every_key() {
-    let sections = SECTIONS.iter().map(|(section, file, name)| {
+    let sections = DOCUMENTED_CONFIG_SECTIONS.iter().map(|(section, file, name)| {
         (format!("`{section}`"), table(["key", "type", "default", "meaning"], keys(file, name)))
     });
     generate("node-toml.md", &sections.collect::<Vec<_>>());
@@ -75,7 +75,7 @@ fn reference_page_has_every_key() {
 #[test]
 fn documented_keys_and_defaults_are_those_of_the_parser() {
     let usual = read(MINIMAL_CONFIG).expect("valid");
-    for (section, file, name) in SECTIONS {
+    for (section, file, name) in DOCUMENTED_CONFIG_SECTIONS {
         let with = |line: &str| read(&MINIMAL_CONFIG.replace(&format!("{section}\n"), &format!("{section}\n{line}\n")));
         let rows = keys(file, name);
         let documented: BTreeSet<&str> = rows.iter().map(|[key, ..]| key.trim_matches('`')).collect();

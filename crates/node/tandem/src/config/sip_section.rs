@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// The SIP listeners.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Sip {
+pub(crate) struct SipConfig {
     /// Listen addresses for SIP over UDP.
     /// Type: list of addresses. Default: `[]`.
     pub udp: Vec<SocketAddr>,
@@ -20,7 +20,7 @@ pub(crate) struct Sip {
     pub tcp: Vec<SocketAddr>,
     /// SIP over TLS. A plain list of addresses is accepted here, but opens no listener because it has no certificate.
     /// Type: [table](#siptls). Default: none.
-    pub tls: ListOrTable,
+    pub tls: SipTlsListOrTable,
     /// Listen addresses for SIP over WebSocket (RFC 7118). Clients must request the subprotocol `sip`.
     /// Type: list of addresses. Default: `[]`.
     pub ws: Vec<SocketAddr>,
@@ -57,17 +57,17 @@ impl AdvertisedAddresses {
 /// `tls` is a list of addresses, or the table `[sip.tls]` with certificate and key; TOML cannot hold both under one
 /// name, so the table may carry `listen` as well.
 #[derive(Clone, Debug)]
-pub(crate) enum ListOrTable {
+pub(crate) enum SipTlsListOrTable {
     /// `tls = ["127.0.1.1:5061"]`
     Addresses(Vec<SocketAddr>),
     /// The `[sip.tls]` table, with certificate and key.
-    Table(Box<Tls>),
+    Table(Box<SipTlsConfig>),
 }
 
 /// The `[sip.tls]` section: the listeners and certificates for SIP over TLS.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Tls {
+pub(crate) struct SipTlsConfig {
     /// Listen addresses for SIP over TLS, usually on port 5061.
     /// Type: list of addresses. Default: `[]`.
     #[serde(default)]
@@ -100,7 +100,7 @@ pub(crate) struct Tls {
     pub name: Option<String>,
 }
 
-impl Tls {
+impl SipTlsConfig {
     /// The files with other parties' certificates.
     pub(crate) fn trusted_files(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
         let cas = [("client_ca", &self.client_ca), ("gateway_ca", &self.gateway_ca)];
@@ -124,38 +124,38 @@ impl Tls {
     }
 }
 
-impl<'de> Deserialize<'de> for ListOrTable {
+impl<'de> Deserialize<'de> for SipTlsListOrTable {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct ListOrTableVisitor;
-        impl<'de> Visitor<'de> for ListOrTableVisitor {
-            type Value = ListOrTable;
+        struct SipTlsSettingVisitor;
+        impl<'de> Visitor<'de> for SipTlsSettingVisitor {
+            type Value = SipTlsListOrTable;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a list of addresses, or the section [sip.tls]")
             }
 
-            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<ListOrTable, A::Error> {
-                Vec::deserialize(SeqAccessDeserializer::new(items)).map(ListOrTable::Addresses)
+            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<SipTlsListOrTable, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(items)).map(SipTlsListOrTable::Addresses)
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, keys: A) -> Result<ListOrTable, A::Error> {
-                Box::deserialize(MapAccessDeserializer::new(keys)).map(ListOrTable::Table)
+            fn visit_map<A: MapAccess<'de>>(self, keys: A) -> Result<SipTlsListOrTable, A::Error> {
+                Box::deserialize(MapAccessDeserializer::new(keys)).map(SipTlsListOrTable::Table)
             }
         }
-        deserializer.deserialize_any(ListOrTableVisitor)
+        deserializer.deserialize_any(SipTlsSettingVisitor)
     }
 }
 
-impl Default for ListOrTable {
+impl Default for SipTlsListOrTable {
     fn default() -> Self {
         Self::Addresses(Vec::new())
     }
 }
 
-impl ListOrTable {
+impl SipTlsListOrTable {
     /// The `[sip.tls]` table. TLS listeners need its certificate.
     #[must_use]
-    pub(crate) fn table(&self) -> Option<&Tls> {
+    pub(crate) fn table(&self) -> Option<&SipTlsConfig> {
         match self {
             Self::Addresses(_) => None,
             Self::Table(tls) => Some(tls),
@@ -172,7 +172,7 @@ impl ListOrTable {
     }
 }
 
-impl Sip {
+impl SipConfig {
     /// The secure WebSocket addresses to listen on; none without a certificate.
     pub(super) fn opened_wss(&self) -> &[SocketAddr] {
         if self.tls.table().is_some() { &self.wss } else { &[] }

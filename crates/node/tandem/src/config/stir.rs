@@ -7,24 +7,24 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stir::{Key, ListKind, LoadError, TrustList};
+use stir::{LoadError, PassportSigningKey, TrustList, TrustListKind};
 use ureq::http::Uri;
 
 /// The `[stir]` section.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct Stir {
+pub(crate) struct StirConfig {
     /// Signing keys. Each has a `name` for the trunks' `sign`, the PEM files `cert` and `key` (ECDSA P-256), and the
     /// `url` at which the certificate is published.
     /// Type: list of tables. Default: `[]`.
-    pub keys: Vec<SigningKey>,
+    pub keys: Vec<StirSigningKeyConfig>,
     /// The [list of trusted STI-CAs](../routing/stir-shaken.md#lists-of-cas-and-revocations), in PEM or as a signed
     /// JWT. Without it, no signature passes verification.
     /// Type: path or URL. Default: none.
-    pub ca: Option<Location>,
+    pub ca: Option<StirListLocation>,
     /// Certificate revocation lists (CRLs), in PEM or DER.
     /// Type: list of paths or URLs. Default: `[]`.
-    pub crl: Vec<Location>,
+    pub crl: Vec<StirListLocation>,
     /// PEM file with the certificates that sign those lists, or with their root.
     /// Type: path. Default: none.
     pub list_signers: Option<PathBuf>,
@@ -40,7 +40,7 @@ pub(crate) struct Stir {
     pub private_networks: Vec<CidrBlock>,
 }
 
-impl Default for Stir {
+impl Default for StirConfig {
     fn default() -> Self {
         let (keys, crl, private_networks) = Default::default();
         Self {
@@ -58,12 +58,12 @@ impl Default for Stir {
 /// Where a list is.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Location {
+pub(crate) enum StirListLocation {
     File(PathBuf),
     Url(Uri),
 }
 
-impl TryFrom<String> for Location {
+impl TryFrom<String> for StirListLocation {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -78,10 +78,10 @@ impl TryFrom<String> for Location {
 /// The contents of the files that `[stir]` names.
 #[derive(Default)]
 pub(crate) struct StirFiles {
-    pub keys: BTreeMap<String, Arc<Key>>,
+    pub keys: BTreeMap<String, Arc<PassportSigningKey>>,
     pub signers: Option<TrustList>,
     /// Each list with its path.
-    pub lists: Vec<(ListKind, String, TrustList)>,
+    pub lists: Vec<(TrustListKind, String, TrustList)>,
     /// What has expired or cannot be verified. That is no error, because the node must still start and carry calls.
     pub warnings: Vec<String>,
 }
@@ -89,7 +89,7 @@ pub(crate) struct StirFiles {
 impl StirFiles {
     /// The trusted CAs, if they are in a file.
     pub(crate) fn authorities(&self) -> Option<&TrustList> {
-        self.lists.iter().find(|(kind, ..)| *kind == ListKind::Authorities).map(|(.., list)| list)
+        self.lists.iter().find(|(kind, ..)| *kind == TrustListKind::Authorities).map(|(.., list)| list)
     }
 
     /// A warning for each signing key that the list from `source` revokes.
@@ -101,13 +101,13 @@ impl StirFiles {
             .collect()
     }
 
-    fn add_list(&mut self, kind: ListKind, path: &Path, now: Wall) -> Result<(), PemFileError> {
-        let file = named(if kind == ListKind::Authorities { "ca" } else { "crl" }, path);
+    fn add_list(&mut self, kind: TrustListKind, path: &Path, now: Wall) -> Result<(), PemFileError> {
+        let file = named(if kind == TrustListKind::Authorities { "ca" } else { "crl" }, path);
         let (list, name) = (read_list(kind, file)?, path.display().to_string());
         match list.verify(self.signers.as_ref(), self.authorities(), None) {
             Ok(()) => {}
             // The operator has supplied this file, and ignoring it would accept the certificates that it revokes.
-            Err(fault @ LoadError::UnknownSigner) if kind == ListKind::Revocations && self.signers.is_none() => {
+            Err(fault @ LoadError::UnknownSigner) if kind == TrustListKind::Revocations && self.signers.is_none() => {
                 self.warnings.push(format!("{name}: the CRL is used unverified, because it {fault}"));
             }
             Err(fault) => return Err(file.unfit(fault.to_string())),
@@ -125,7 +125,7 @@ impl StirFiles {
 /// A signing key with its certificate.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct SigningKey {
+pub(crate) struct StirSigningKeyConfig {
     pub name: String,
     pub cert: PathBuf,
     pub key: PathBuf,
@@ -133,9 +133,9 @@ pub(crate) struct SigningKey {
     pub url: String,
 }
 
-impl Stir {
+impl StirConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        for (at, SigningKey { name, url, .. }) in self.keys.iter().enumerate() {
+        for (at, StirSigningKeyConfig { name, url, .. }) in self.keys.iter().enumerate() {
             if self.keys[..at].iter().any(|earlier| earlier.name == *name) {
                 return Err(("stir.keys", format!("two keys are named `{name}`; rename one")));
             }
@@ -157,18 +157,19 @@ impl Stir {
     }
 
     /// All lists, beginning with the CAs.
-    fn lists(&self) -> impl Iterator<Item = (ListKind, &Location)> {
-        let authorities = self.ca.iter().map(|location| (ListKind::Authorities, location));
-        authorities.chain(self.crl.iter().map(|location| (ListKind::Revocations, location)))
+    fn lists(&self) -> impl Iterator<Item = (TrustListKind, &StirListLocation)> {
+        let authorities = self.ca.iter().map(|location| (TrustListKind::Authorities, location));
+        authorities.chain(self.crl.iter().map(|location| (TrustListKind::Revocations, location)))
     }
 
     /// The lists to download, beginning with the CAs.
-    pub(crate) fn urls(&self) -> impl Iterator<Item = (ListKind, &Uri)> {
-        self.lists().filter_map(|(kind, at)| if let Location::Url(url) = at { Some((kind, url)) } else { None })
+    pub(crate) fn urls(&self) -> impl Iterator<Item = (TrustListKind, &Uri)> {
+        self.lists().filter_map(|(kind, at)| if let StirListLocation::Url(url) = at { Some((kind, url)) } else { None })
     }
 
-    fn paths(&self) -> impl Iterator<Item = (ListKind, &PathBuf)> {
-        self.lists().filter_map(|(kind, at)| if let Location::File(path) = at { Some((kind, path)) } else { None })
+    fn paths(&self) -> impl Iterator<Item = (TrustListKind, &PathBuf)> {
+        self.lists()
+            .filter_map(|(kind, at)| if let StirListLocation::File(path) = at { Some((kind, path)) } else { None })
     }
 
     /// The files with lists and their signers.
@@ -179,10 +180,10 @@ impl Stir {
     /// Reads and checks all files.
     pub(crate) fn read(&self) -> Result<StirFiles, PemFileError> {
         let (mut files, now) = (StirFiles::default(), supervise::now().wall);
-        for SigningKey { name, cert, key, url } in &self.keys {
+        for StirSigningKeyConfig { name, cert, key, url } in &self.keys {
             let (cert, key) = (named("keys", cert), named("keys", key));
             let blame = |fault: LoadError| (if fault == LoadError::Key { key } else { cert }).unfit(fault.to_string());
-            let signer = Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
+            let signer = PassportSigningKey::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
             if signer.expires() < now {
                 let hint = "verifiers reject the calls that it signs; renew it";
                 files.warnings.push(format!(
@@ -193,7 +194,7 @@ impl Stir {
             files.keys.insert(name.clone(), Arc::new(signer));
         }
         if let Some(path) = &self.list_signers {
-            files.signers = Some(read_list(ListKind::Authorities, named("list_signers", path))?);
+            files.signers = Some(read_list(TrustListKind::Authorities, named("list_signers", path))?);
         }
         for (kind, path) in self.paths() {
             files.add_list(kind, path, now)?;
@@ -206,14 +207,14 @@ impl Stir {
         self.read().unwrap_or_default().warnings
     }
 
-    /// Converts the section to the switch's options. [`crate::stir_lists::StirLists`] supplies their keys and lists.
+    /// Converts the section to the switch's options. [`crate::stir_lists::StirTrustLists`] supplies their keys and lists.
     pub(crate) fn options(&self) -> switch::StirOptions {
         let private_networks = self.private_networks.iter().map(|block| block.0).collect();
         switch::StirOptions { service: Arc::default(), private_networks }
     }
 }
 
-fn read_list(kind: ListKind, file: ConfiguredFile<'_>) -> Result<TrustList, PemFileError> {
+fn read_list(kind: TrustListKind, file: ConfiguredFile<'_>) -> Result<TrustList, PemFileError> {
     TrustList::parse(kind, &file.read()?).map_err(|fault| file.unfit(fault.to_string()))
 }
 
@@ -223,7 +224,7 @@ const fn named<'p>(key: &'static str, path: &'p Path) -> ConfiguredFile<'p> {
 
 #[cfg(test)]
 mod tests {
-    use super::{SigningKey, Stir};
+    use super::{StirConfig, StirSigningKeyConfig};
 
     #[test]
     fn crl_file_is_checked_for_its_signature_and_age() {
@@ -246,7 +247,7 @@ mod tests {
                 key_identifier_method: rcgen::KeyIdMethod::Sha256,
             };
             std::fs::write(&crl, list.signed_by(issuer).expect("signed").der()).expect("written");
-            let stir: Stir = toml::from_str(&format!("ca = {ca:?}\ncrl = [{crl:?}]\n{more}")).expect("valid");
+            let stir: StirConfig = toml::from_str(&format!("ca = {ca:?}\ncrl = [{crl:?}]\n{more}")).expect("valid");
             stir.read().map(|files| files.warnings.concat()).map_err(|unfit| unfit.what)
         };
         assert_eq!(read(&root, 2200, ""), Ok(String::new()));
@@ -269,8 +270,9 @@ mod tests {
             let (cert, key) = (folder.path().join("stir.pem"), folder.path().join("stir.key"));
             std::fs::write(&cert, params.self_signed(&pair).expect("signed").pem()).expect("written");
             std::fs::write(&key, pair.serialize_pem()).expect("written");
-            let keys = vec![SigningKey { name: "main".into(), cert, key, url: "https://cr.example/1".into() }];
-            Stir { keys, ..Stir::default() }.warnings().concat()
+            let keys =
+                vec![StirSigningKeyConfig { name: "main".into(), cert, key, url: "https://cr.example/1".into() }];
+            StirConfig { keys, ..StirConfig::default() }.warnings().concat()
         };
         assert!(warnings(2020).contains("stir.pem: the certificate of [stir] key `main` has expired"));
         assert_eq!(warnings(2200), "");

@@ -1,6 +1,6 @@
 //! The example of the documentation, and every mistake with its line.
 
-use super::{Config, ConfigFileError, KernelMode};
+use super::{Config, ConfigFileError, KernelFeatureMode};
 use std::path::Path;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ fn the_documented_file_is_read_whole_and_reports_what_is_not_done_yet() {
     assert_eq!(parse(&secure).expect("valid").not_yet(), Vec::<String>::new());
     let twice = parse(&secure.replace(":5061", ":5060")).expect_err("TCP has it").what;
     assert!(twice.contains("127.0.1.1:5060 is already used by [sip] tcp"), "{twice}");
-    assert_eq!(config.ladder.options(), switch::trace::Options::default());
+    assert_eq!(config.ladder.options(), switch::trace::RetentionOptions::default());
     assert!(!format!("{config:?}").contains("a-secret"));
     let otlp = config.otlp.as_ref().expect("there").options();
     assert_eq!((otlp.endpoint.as_str(), otlp.percent), ("http://otel.example:4317", 1));
@@ -87,9 +87,11 @@ fn several_media_addresses_are_a_list() {
 
 #[test]
 fn the_kernel_mode_is_read() {
-    for (line, mode) in
-        [("", KernelMode::Auto), ("kernel = \"off\"", KernelMode::Off), ("kernel = \"required\"", KernelMode::Required)]
-    {
+    for (line, mode) in [
+        ("", KernelFeatureMode::Auto),
+        ("kernel = \"off\"", KernelFeatureMode::Off),
+        ("kernel = \"required\"", KernelFeatureMode::Required),
+    ] {
         let config = parse(&least("[media]", &format!("[media]\n{line}"))).expect("valid");
         assert_eq!(config.media.kernel, mode);
     }

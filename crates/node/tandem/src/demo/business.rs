@@ -4,18 +4,18 @@ mod past_cdrs;
 
 pub(super) use past_cdrs::write as write_past_calls;
 
-use super::network::Network;
-use super::partners::{Partners, TrafficFlow};
+use super::network::DemoLoopbackNetwork;
+use super::partners::{DemoLoadRun, DemoTrafficFlow};
 use cli::Client;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-const TABLES: &str = include_str!("business.toml");
+const DEMO_BUSINESS_TABLES_TOML: &str = include_str!("business.toml");
 
 /// A destination with its prices.
-struct Destination {
+struct DemoDestination {
     name: &'static str,
     prefix: &'static str,
     /// Its numbers without their last four digits.
@@ -31,20 +31,20 @@ struct Destination {
 }
 
 #[rustfmt::skip]
-const DESTINATIONS: [Destination; 9] = [
-    Destination { name: "United Kingdom mobile", prefix: "447", numbers: "+44770090", route: ("alpha", "44"), cost: 21_000, price: 39_000, weight: 26 },
-    Destination { name: "United Kingdom", prefix: "44", numbers: "+44207946", route: ("alpha", "44"), cost: 4_500, price: 12_000, weight: 16 },
-    Destination { name: "Germany mobile", prefix: "4915", numbers: "+49151000", route: ("beta", "49"), cost: 32_000, price: 58_000, weight: 14 },
-    Destination { name: "Germany", prefix: "49", numbers: "+49302312", route: ("beta", "49"), cost: 5_500, price: 14_000, weight: 8 },
-    Destination { name: "France", prefix: "33", numbers: "+3319900", route: ("beta", "33"), cost: 8_000, price: 19_000, weight: 7 },
-    Destination { name: "United States", prefix: "1", numbers: "+1202555", route: ("gamma", ""), cost: 4_000, price: 11_000, weight: 14 },
-    Destination { name: "Nigeria mobile", prefix: "23480", numbers: "+234800000", route: ("gamma", ""), cost: 98_000, price: 145_000, weight: 21 },
+const DEMO_DESTINATIONS: [DemoDestination; 9] = [
+    DemoDestination { name: "United Kingdom mobile", prefix: "447", numbers: "+44770090", route: ("alpha", "44"), cost: 21_000, price: 39_000, weight: 26 },
+    DemoDestination { name: "United Kingdom", prefix: "44", numbers: "+44207946", route: ("alpha", "44"), cost: 4_500, price: 12_000, weight: 16 },
+    DemoDestination { name: "Germany mobile", prefix: "4915", numbers: "+49151000", route: ("beta", "49"), cost: 32_000, price: 58_000, weight: 14 },
+    DemoDestination { name: "Germany", prefix: "49", numbers: "+49302312", route: ("beta", "49"), cost: 5_500, price: 14_000, weight: 8 },
+    DemoDestination { name: "France", prefix: "33", numbers: "+3319900", route: ("beta", "33"), cost: 8_000, price: 19_000, weight: 7 },
+    DemoDestination { name: "United States", prefix: "1", numbers: "+1202555", route: ("gamma", ""), cost: 4_000, price: 11_000, weight: 14 },
+    DemoDestination { name: "Nigeria mobile", prefix: "23480", numbers: "+234800000", route: ("gamma", ""), cost: 98_000, price: 145_000, weight: 21 },
     // Sold below cost, for the profit report to find.
-    Destination { name: "Pakistan mobile", prefix: "923", numbers: "+92300000", route: ("gamma", ""), cost: 61_000, price: 55_000, weight: 5 },
-    Destination { name: "International networks", prefix: "882", numbers: "+8821600", route: ("delta", "882"), cost: 900_000, price: 1_400_000, weight: 0 },
+    DemoDestination { name: "Pakistan mobile", prefix: "923", numbers: "+92300000", route: ("gamma", ""), cost: 61_000, price: 55_000, weight: 5 },
+    DemoDestination { name: "International networks", prefix: "882", numbers: "+8821600", route: ("delta", "882"), cost: 900_000, price: 1_400_000, weight: 0 },
 ];
 
-impl Destination {
+impl DemoDestination {
     /// The price per minute in a deck.
     fn rate(&self, deck: &str) -> u64 {
         match deck {
@@ -65,8 +65,8 @@ fn decks() -> String {
     let mut text = String::new();
     for deck in ["retail", "wholesale", "alpha", "beta", "gamma", "delta"] {
         let _ = writeln!(text, "[[deck]]\nname = \"{deck}\"\ncurrency = \"EUR\"");
-        for destination in &DESTINATIONS {
-            let (Destination { prefix, name, .. }, rate) = (destination, decimal(destination.rate(deck)));
+        for destination in &DEMO_DESTINATIONS {
+            let (DemoDestination { prefix, name, .. }, rate) = (destination, decimal(destination.rate(deck)));
             let rate = rate.trim_end_matches('0');
             let _ = writeln!(text, "[[deck.rate]]\nprefix = \"{prefix}\"\nrate = \"{rate}\"\ndestination = \"{name}\"");
         }
@@ -78,8 +78,8 @@ fn decks() -> String {
 ///
 /// # Errors
 /// The node is unreachable or rejects a change.
-pub(super) fn configure(client: &Client, network: Network) -> anyhow::Result<()> {
-    let file = json!({ "name": "business.toml", "text": network.text(TABLES) + &decks() });
+pub(super) fn configure(client: &Client, network: DemoLoopbackNetwork) -> anyhow::Result<()> {
+    let file = json!({ "name": "business.toml", "text": network.text(DEMO_BUSINESS_TABLES_TOML) + &decks() });
     client.send(
         "PUT",
         "tables",
@@ -101,11 +101,11 @@ pub(super) fn configure(client: &Client, network: Network) -> anyhow::Result<()>
 ///
 /// # Errors
 /// Fails if a thread cannot be started.
-pub(super) fn traffic(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Vec<Partners>> {
-    let flow = |pbx, carrier, destination: usize, rate, hold_seconds, most| TrafficFlow {
+pub(super) fn traffic(network: DemoLoopbackNetwork, ingresses: &[SocketAddr]) -> anyhow::Result<Vec<DemoLoadRun>> {
+    let flow = |pbx, carrier, destination: usize, rate, hold_seconds, most| DemoTrafficFlow {
         caller: network.partner((pbx, 5060)),
         callee: network.partner((carrier, 5080)),
-        first_number: format!("{}0000", DESTINATIONS[destination].numbers),
+        first_number: format!("{}0000", DEMO_DESTINATIONS[destination].numbers),
         rate,
         hold: Duration::from_secs(hold_seconds),
         most,
@@ -116,5 +116,5 @@ pub(super) fn traffic(network: Network, ingresses: &[SocketAddr]) -> anyhow::Res
         flow(4, 30, 5, 0.3, 35, 100),
         flow(5, 40, 8, 1.0, 1800, 4),
     ];
-    flows.into_iter().map(|flow| Partners::endless(flow, ingresses)).collect()
+    flows.into_iter().map(|flow| DemoLoadRun::endless(flow, ingresses)).collect()
 }

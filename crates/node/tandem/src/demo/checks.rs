@@ -1,17 +1,17 @@
 //! The demo's checks, evaluated against the partners' measurements and the nodes' CDRs.
 
-use super::records::FinalRow;
-use super::scene::SiteFailure;
+use super::records::FinalCdrRow;
+use super::scene::DemoSiteFailure;
 use load::Report;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The SIP status code of a call that is rejected because no channel is free.
-const NO_CHANNEL: &str = "503";
+const NO_CHANNEL_STATUS_CODE: &str = "503";
 
 /// The demo's measurements.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Measurements {
+pub(super) struct DemoMeasurements {
     /// Number of regular calls requested.
     pub calls: u64,
     /// The report of the regular calls.
@@ -23,9 +23,9 @@ pub(super) struct Measurements {
     /// The time that a change to the tables took to become active on all nodes.
     pub visible: Duration,
     /// Final CDRs of all nodes, by call.
-    pub finals: BTreeMap<String, Vec<FinalRow>>,
+    pub finals: BTreeMap<String, Vec<FinalCdrRow>>,
     /// The site that was killed.
-    pub death: SiteFailure,
+    pub death: DemoSiteFailure,
     /// Time from the killed node's restart until it rejoined.
     pub back: Duration,
     /// Whether no trunk has a channel in use anywhere.
@@ -45,7 +45,7 @@ fn promise(held: bool, text: String) -> DemoCheck {
 }
 
 /// Evaluates all checks.
-pub(super) fn of(facts: &Measurements) -> Vec<DemoCheck> {
+pub(super) fn of(facts: &DemoMeasurements) -> Vec<DemoCheck> {
     let mut promises = vec![as_meant(facts), limit(facts), survival(facts)];
     promises.extend(records(facts));
     promises.extend(audio(facts));
@@ -54,7 +54,7 @@ pub(super) fn of(facts: &Measurements) -> Vec<DemoCheck> {
 }
 
 /// The measurements that depend on the load of the machine, and so are reported but not checked.
-pub(super) fn timings(facts: &Measurements) -> [String; 3] {
+pub(super) fn timings(facts: &DemoMeasurements) -> [String; 3] {
     let gap = facts.usual.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
     let audio = facts.usual.audio.iter().chain(&facts.burst.audio);
     let lost: u64 = audio.map(|audio| audio.packets_lost - audio.moved_lost).sum();
@@ -65,7 +65,7 @@ pub(super) fn timings(facts: &Measurements) -> [String; 3] {
     ]
 }
 
-fn as_meant(facts: &Measurements) -> DemoCheck {
+fn as_meant(facts: &DemoMeasurements) -> DemoCheck {
     let Report { offered, completed, busy, cancelled, not_answered, .. } = facts.usual;
     // This includes calls that still wait for a response when the run ends.
     let failed = offered - (completed + busy + cancelled + not_answered);
@@ -74,8 +74,8 @@ fn as_meant(facts: &Measurements) -> DemoCheck {
 }
 
 /// Checks that the failed site's calls were taken over.
-fn survival(facts: &Measurements) -> DemoCheck {
-    let SiteFailure { node, calls, .. } = &facts.death;
+fn survival(facts: &DemoMeasurements) -> DemoCheck {
+    let DemoSiteFailure { node, calls, .. } = &facts.death;
     let (usual, burst) = (&facts.usual, &facts.burst);
     let (callers, callees) = (usual.moved + burst.moved, usual.callee.moved + burst.callee.moved);
     let text = format!(
@@ -84,9 +84,9 @@ fn survival(facts: &Measurements) -> DemoCheck {
     promise(*calls > 0 && callers > 0 && callees > 0, text)
 }
 
-fn limit(facts: &Measurements) -> DemoCheck {
+fn limit(facts: &DemoMeasurements) -> DemoCheck {
     let Report { offered, answered, .. } = facts.burst;
-    let refused = facts.burst.failures.get(NO_CHANNEL).copied().unwrap_or(0);
+    let refused = facts.burst.failures.get(NO_CHANNEL_STATUS_CODE).copied().unwrap_or(0);
     let held = answered == facts.limit && answered + refused == offered && offered > facts.limit;
     let text = format!(
         "the limit of {} channels held: of {offered} calls at once over all sites {answered} admitted, {refused} refused",
@@ -95,7 +95,7 @@ fn limit(facts: &Measurements) -> DemoCheck {
     promise(held, text)
 }
 
-fn records(facts: &Measurements) -> [DemoCheck; 2] {
+fn records(facts: &DemoMeasurements) -> [DemoCheck; 2] {
     let offered = facts.usual.offered + facts.burst.offered;
     let heard = facts.usual.answered + facts.burst.answered;
     let once = facts.finals.values().filter(|rows| rows.len() == 1).count() as u64;
@@ -112,7 +112,7 @@ fn records(facts: &Measurements) -> [DemoCheck; 2] {
     ]
 }
 
-fn audio(facts: &Measurements) -> [DemoCheck; 2] {
+fn audio(facts: &DemoMeasurements) -> [DemoCheck; 2] {
     let reports = [&facts.usual, &facts.burst].map(|report| report.audio.clone().unwrap_or_default());
     let sum = |figure: fn(&load::AudioReport) -> u64| reports.iter().map(figure).sum::<u64>();
     let heard = sum(|audio| audio.legs - audio.silent_legs);
@@ -141,24 +141,24 @@ mod tests {
         Report { offered, answered, completed, busy, moved: 3, callee, audio: Some(audio), ..Report::default() }
     }
 
-    fn facts() -> Measurements {
+    fn facts() -> DemoMeasurements {
         let names = ["fra-1", "lon-1", "ams-1"];
-        let row = |call: usize| FinalRow { node: names[call % 3].to_owned(), answered: call < 34 };
-        Measurements {
+        let row = |call: usize| FinalCdrRow { node: names[call % 3].to_owned(), answered: call < 34 };
+        DemoMeasurements {
             calls: 30,
             usual: report(30, 24),
             burst: Report { failures: BTreeMap::from([("503".to_owned(), 50)]), ..report(60, 10) },
             limit: 10,
             visible: Duration::from_millis(40),
             finals: (0..90).map(|call| (format!("c{call}"), vec![row(call)])).collect(),
-            death: SiteFailure { node: "lon-1".to_owned(), calls: 6, at: Duration::from_secs(9) },
+            death: DemoSiteFailure { node: "lon-1".to_owned(), calls: 6, at: Duration::from_secs(9) },
             back: Duration::from_secs(2),
             idle: true,
         }
     }
 
     /// The descriptions of the failed checks.
-    fn broken(change: impl FnOnce(&mut Measurements)) -> Vec<String> {
+    fn broken(change: impl FnOnce(&mut DemoMeasurements)) -> Vec<String> {
         let mut facts = facts();
         change(&mut facts);
         of(&facts).into_iter().filter(|promise| !promise.held).map(|promise| promise.text).collect()
@@ -181,13 +181,13 @@ mod tests {
         assert!(first(broken(|facts| facts.usual.completed -= 1)).contains("1 failed"));
         assert!(first(broken(|facts| facts.calls = 31)).contains("30 placed"));
         assert!(first(broken(|facts| facts.idle = false)).contains("was released"));
-        let eleven = |facts: &mut Measurements| facts.burst.failures = BTreeMap::from([("503".to_owned(), 49)]);
+        let eleven = |facts: &mut DemoMeasurements| facts.burst.failures = BTreeMap::from([("503".to_owned(), 49)]);
         assert!(first(broken(eleven)).contains("49 refused"));
         assert!(first(broken(|facts| facts.limit = 11)).contains("10 admitted"));
         assert!(first(broken(|facts| facts.death.calls = 0)).contains("with 0 calls"));
-        let silent = |facts: &mut Measurements| facts.burst.audio.get_or_insert_default().silent_legs = 1;
+        let silent = |facts: &mut DemoMeasurements| facts.burst.audio.get_or_insert_default().silent_legs = 1;
         assert!(first(broken(silent)).contains("67 of 68"));
-        let unheard = |facts: &mut Measurements| {
+        let unheard = |facts: &mut DemoMeasurements| {
             facts.usual.answered = 25;
             facts.usual.audio.get_or_insert_default().legs += 2;
         };
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_slow_machine_is_reported_and_fails_no_check() {
-        let mut facts = Measurements { visible: Duration::from_secs(7), ..facts() };
+        let mut facts = DemoMeasurements { visible: Duration::from_secs(7), ..facts() };
         let audio = facts.usual.audio.get_or_insert_default();
         (audio.moved_gap_ms.p99, audio.packets_lost) = (6_000, 12);
         assert!(of(&facts).iter().all(|promise| promise.held));
@@ -206,9 +206,9 @@ mod tests {
 
     #[test]
     fn a_call_that_two_nodes_recorded_is_found() {
-        let twice = |facts: &mut Measurements| {
+        let twice = |facts: &mut DemoMeasurements| {
             let row = facts.finals["c0"][0].clone();
-            facts.finals.entry("c0".to_owned()).or_default().push(FinalRow { node: "ams-1".to_owned(), ..row });
+            facts.finals.entry("c0".to_owned()).or_default().push(FinalCdrRow { node: "ams-1".to_owned(), ..row });
         };
         let texts = broken(twice);
         assert!(texts.iter().any(|text| text.contains("exactly one final CDR in the cluster: 89 of 90")), "{texts:?}");

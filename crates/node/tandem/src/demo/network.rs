@@ -4,13 +4,13 @@ use local_cluster::Topology;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// How the addresses of the simulated peers start in the demo's tables.
-const PARTNER_IP_PREFIX: &str = "127.0.9.";
+const DEMO_PEER_IP_PREFIX: &str = "127.0.9.";
 
 /// The /24 into which all addresses are moved; by default they are used as they are written.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Network(Option<[u8; 3]>);
+pub(super) struct DemoLoopbackNetwork(Option<[u8; 3]>);
 
-impl Network {
+impl DemoLoopbackNetwork {
     /// Parses the value of `--network`.
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         match text.trim_end_matches("/24").parse::<Ipv4Addr>().map(|address| address.octets()) {
@@ -45,7 +45,7 @@ impl Network {
 
     /// Moves the addresses of the simulated peers in a text.
     pub(super) fn text(self, text: &str) -> String {
-        let mut parts = text.split(PARTNER_IP_PREFIX);
+        let mut parts = text.split(DEMO_PEER_IP_PREFIX);
         let first = parts.next().unwrap_or_default().to_owned();
         parts.fold(first, |text, part| {
             let (host, rest) = part.split_at(part.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(part.len()));

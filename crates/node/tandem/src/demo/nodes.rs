@@ -1,30 +1,30 @@
 //! The demo's nodes: real processes with a directory each, started from the three-site topology and stopped by PID.
 
-use super::network::Network;
-use super::scene::NodeResponses;
+use super::network::DemoLoopbackNetwork;
+use super::scene::DemoNodeResponses;
 use super::{business, signals};
 use anyhow::{Context as _, bail};
 use api::{Cluster, Trunk};
 use cli::Client;
 use cli::output::print_line;
-use local_cluster::{HANG_TIMEOUT, Launcher, Node, Topology, formation, holds_within};
+use local_cluster::{HANG_TIMEOUT, Node, NodeLauncher, Topology, formation, holds_within};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The name of the file of made-up CDRs.
-const PAST_CALLS: &str = "past.csv";
+const DEMO_PAST_CDRS_FILE: &str = "past.csv";
 /// How often the console's buttons are checked.
-const BUTTON_POLL: Duration = Duration::from_millis(100);
+const DEMO_BUTTON_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One node of the demo.
-struct Site {
+struct DemoNode {
     node: Node,
-    launcher: Launcher,
+    launcher: NodeLauncher,
 }
 
-impl Site {
+impl DemoNode {
     /// The cluster as this node sees it; `None` if it does not respond.
     fn cluster(&self) -> Option<Cluster> {
         serde_json::from_value(self.launcher.api.cluster()?).ok()
@@ -39,7 +39,7 @@ impl Site {
 
 /// The running nodes. Dropping it kills them and removes their directory.
 pub(super) struct DemoCluster {
-    sites: Vec<Site>,
+    sites: Vec<DemoNode>,
     topology: Topology,
     folder: PathBuf,
     began: Instant,
@@ -50,7 +50,7 @@ impl DemoCluster {
     ///
     /// # Errors
     /// Fails if a file or process cannot be created.
-    pub(super) fn start(network: Network, has_past: bool) -> anyhow::Result<Self> {
+    pub(super) fn start(network: DemoLoopbackNetwork, has_past: bool) -> anyhow::Result<Self> {
         let began = Instant::now();
         let folder = std::path::absolute(std::env::temp_dir())?.join(format!("tandem-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder).with_context(|| format!("{}: cannot be created", folder.display()))?;
@@ -61,14 +61,14 @@ impl DemoCluster {
             std::fs::create_dir_all(&records).with_context(|| format!("{}: cannot be created", records.display()))?;
             let nodes: Vec<_> =
                 stage.topology.nodes.iter().map(|node| (node.site.clone(), node.name.clone())).collect();
-            business::write_past_calls(&records.join(PAST_CALLS), &nodes, api::now())?;
+            business::write_past_calls(&records.join(DEMO_PAST_CDRS_FILE), &nodes, api::now())?;
         }
         for node in &stage.topology.nodes {
-            let mut launcher = Launcher::new(&std::env::current_exe()?, &stage.folder, &node.name, node.http);
+            let mut launcher = NodeLauncher::new(&std::env::current_exe()?, &stage.folder, &node.name, node.http);
             launcher.environment.push(("TANDEM_DEMO_DIR".to_owned(), stage.folder.display().to_string()));
             launcher.configure(&node.to_toml())?;
             launcher.start()?;
-            stage.sites.push(Site { node: node.clone(), launcher });
+            stage.sites.push(DemoNode { node: node.clone(), launcher });
         }
         Ok(stage)
     }
@@ -91,7 +91,7 @@ impl DemoCluster {
     }
 
     /// Waits for a condition while the demo can continue. Returns `false` on timeout.
-    fn wait_until(&mut self, mut condition: impl FnMut(&[Site]) -> bool) -> anyhow::Result<bool> {
+    fn wait_until(&mut self, mut condition: impl FnMut(&[DemoNode]) -> bool) -> anyhow::Result<bool> {
         let holds = holds_within(HANG_TIMEOUT, || self.check_alive().is_err() || condition(&self.sites));
         self.check_alive().map(|()| holds)
     }
@@ -105,7 +105,7 @@ impl DemoCluster {
         if !self.wait_until(|sites| sites[0].launcher.api.json("cdrs/search?limit=1").is_some_and(is_loaded))? {
             bail!("the past CDRs were not loaded within {} s", HANG_TIMEOUT.as_secs());
         }
-        Ok(std::fs::remove_file(self.records()[0].join(PAST_CALLS))?)
+        Ok(std::fs::remove_file(self.records()[0].join(DEMO_PAST_CDRS_FILE))?)
     }
 
     /// The API of the node through which the demo applies changes.
@@ -162,7 +162,7 @@ impl DemoCluster {
             status = sites[index].cluster().filter(|cluster| cluster.missing.is_empty());
             status.is_some()
         })?;
-        let Site { node, launcher } = &mut self.sites[index];
+        let DemoNode { node, launcher } = &mut self.sites[index];
         let status = status.with_context(|| format!("{} does not reach the other nodes", node.name))?;
         launcher.kill();
         let member = status.nodes.iter().find(|member| member.name == node.name);
@@ -180,8 +180,8 @@ impl DemoCluster {
     }
 
     /// Queries each node, in the order of [`DemoCluster::names`].
-    pub(super) fn ask(&self) -> Vec<NodeResponses> {
-        self.sites.iter().map(|site| NodeResponses { cluster: site.cluster(), trunks: site.trunks() }).collect()
+    pub(super) fn ask(&self) -> Vec<DemoNodeResponses> {
+        self.sites.iter().map(|site| DemoNodeResponses { cluster: site.cluster(), trunks: site.trunks() }).collect()
     }
 
     /// Site and name of each node.
@@ -191,7 +191,7 @@ impl DemoCluster {
 
     /// The sites with their addresses, as text.
     pub(super) fn sites(&self) -> String {
-        let site = |site: &Site| format!("{} {}", site.node.site, site.node.ip());
+        let site = |site: &DemoNode| format!("{} {}", site.node.site, site.node.ip());
         self.sites.iter().map(site).collect::<Vec<_>>().join(", ")
     }
 
@@ -207,13 +207,13 @@ impl DemoCluster {
 
     /// The ingress address of each node that takes calls.
     pub(super) fn ingresses_by_node(&self) -> Vec<(String, SocketAddr)> {
-        let udp = |site: &Site| Some((site.node.name.clone(), *site.node.udp.first()?));
+        let udp = |site: &DemoNode| Some((site.node.name.clone(), *site.node.udp.first()?));
         self.sites.iter().filter_map(udp).collect()
     }
 
     /// A trunk's cluster-wide channel limit, according to the first node.
     pub(super) fn limit_of(&self, trunk: &str) -> u64 {
-        let trunks: Vec<Trunk> = self.sites.first().map(Site::trunks).unwrap_or_default();
+        let trunks: Vec<Trunk> = self.sites.first().map(DemoNode::trunks).unwrap_or_default();
         let found = trunks.into_iter().find(|row| row.name == trunk);
         found.and_then(|row| row.channels_limit).map_or(0, u64::from)
     }
@@ -228,7 +228,7 @@ impl DemoCluster {
     /// # Errors
     /// Fails if the demo cannot continue.
     pub(super) fn wait_idle(&mut self) -> anyhow::Result<bool> {
-        let idle = |site: &Site| {
+        let idle = |site: &DemoNode| {
             let trunks = site.trunks();
             !trunks.is_empty() && trunks.iter().all(|trunk| trunk.channels_used == 0)
         };
@@ -257,7 +257,7 @@ impl DemoCluster {
                     site.launcher.start()?;
                 }
             }
-            std::thread::sleep(BUTTON_POLL);
+            std::thread::sleep(DEMO_BUTTON_POLL_INTERVAL);
         }
         Ok(())
     }

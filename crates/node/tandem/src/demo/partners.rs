@@ -1,33 +1,33 @@
 //! The demo's simulated peers: a PBX that places calls, and carriers that answer with their own audio.
 
-use super::network::Network;
+use super::network::DemoLoopbackNetwork;
 use anyhow::{Context as _, anyhow};
-use load::{NumberRange, Options, Progress, Report, ScenarioMix, Snapshot};
+use load::{NumberRange, Options, Progress, ProgressSnapshot, Report, ScenarioMix};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The simulated PBX's host and port. It and the carriers below also appear in the demo's tables.
-const PBX: (u8, u16) = (1, 5060);
-const PBX_SECOND: (u8, u16) = (2, 5060);
-const ALPHA: (u8, u16) = (10, 5080);
-const BETA: (u8, u16) = (20, 5080);
+const DEMO_PBX_ADDRESS: (u8, u16) = (1, 5060);
+const DEMO_BURST_PBX_ADDRESS: (u8, u16) = (2, 5060);
+const DEMO_ALPHA_CARRIER_ADDRESS: (u8, u16) = (10, 5080);
+const DEMO_BETA_CARRIER_ADDRESS: (u8, u16) = (20, 5080);
 /// The name of the demo's trunk with a low channel limit.
-pub(super) const SMALL_TRUNK: &str = "beta";
+pub(super) const DEMO_SMALL_TRUNK_NAME: &str = "beta";
 /// Interval between calls in milliseconds, slow enough to follow on screen.
-const CALL_INTERVAL_MS: u32 = 50;
+const DEMO_CALL_INTERVAL_MS: u32 = 50;
 /// Number of simultaneous burst calls to the small trunk, across all sites.
-pub(super) const BURST_CALLS: u64 = 60;
+pub(super) const DEMO_BURST_CALLS: u64 = 60;
 /// Duration of admitted burst calls, which outlasts the rest of the burst.
-const BURST_CALL_DURATION: Duration = Duration::from_secs(6);
+const DEMO_BURST_CALL_DURATION: Duration = Duration::from_secs(6);
 
 /// Timeout after which a partner fails over to the next ingress node. Only endless calls do: failing over from a node
 /// that is merely slow creates a second call with its own CDR, which the checks would count.
-const FAILOVER_TIMEOUT: Duration = Duration::from_millis(500);
+const DEMO_PEER_FAILOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One customer's calls to one carrier.
-pub(super) struct TrafficFlow {
+pub(super) struct DemoTrafficFlow {
     pub caller: SocketAddr,
     pub callee: SocketAddr,
     /// The first of 10,000 called numbers.
@@ -40,19 +40,20 @@ pub(super) struct TrafficFlow {
 }
 
 /// A load generator run on its own thread.
-pub(super) struct Partners {
+pub(super) struct DemoLoadRun {
     progress: Arc<Progress>,
     thread: Option<JoinHandle<Result<Report, load::Error>>>,
 }
 
-impl Partners {
+impl DemoLoadRun {
     /// Starts the demo's regular calls, which enter at each site in turn and go to the carrier `alpha`.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn usual(calls: u64, network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(network.partner(PBX), network.partner(ALPHA), ingresses)?;
-        options.rate = 1_000.0 / f64::from(CALL_INTERVAL_MS);
+    pub(super) fn usual(calls: u64, network: DemoLoopbackNetwork, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options =
+            options(network.partner(DEMO_PBX_ADDRESS), network.partner(DEMO_ALPHA_CARRIER_ADDRESS), ingresses)?;
+        options.rate = 1_000.0 / f64::from(DEMO_CALL_INTERVAL_MS);
         options.calls = Some(calls);
         // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
         // clock.
@@ -69,11 +70,12 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn burst(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
-        let mut options = options(network.partner(PBX_SECOND), network.partner(BETA), ingresses)?;
+    pub(super) fn burst(network: DemoLoopbackNetwork, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+        let mut options =
+            options(network.partner(DEMO_BURST_PBX_ADDRESS), network.partner(DEMO_BETA_CARRIER_ADDRESS), ingresses)?;
         options.rate = 1_000.0;
-        options.calls = Some(BURST_CALLS);
-        options.hold = BURST_CALL_DURATION;
+        options.calls = Some(DEMO_BURST_CALLS);
+        options.hold = DEMO_BURST_CALL_DURATION;
         options.called_numbers = NumberRange { first: "+491510000000".into(), count: 10_000 };
         Self::start("burst", options)
     }
@@ -82,11 +84,11 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn endless(flow: TrafficFlow, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+    pub(super) fn endless(flow: DemoTrafficFlow, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(flow.caller, flow.callee, ingresses)?;
         (options.rate, options.hold, options.max_in_flight) = (flow.rate, flow.hold, flow.most);
         options.duration = Duration::from_secs(30 * 24 * 3600);
-        options.failover = Some(FAILOVER_TIMEOUT);
+        options.failover = Some(DEMO_PEER_FAILOVER_TIMEOUT);
         options.ring = Duration::from_millis(900);
         options.mix = ScenarioMix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
         options.called_numbers = NumberRange { first: flow.first_number, count: 10_000 };
@@ -112,13 +114,13 @@ impl Partners {
     }
 
     /// The current progress.
-    pub(super) fn snapshot(&self) -> Snapshot {
+    pub(super) fn snapshot(&self) -> ProgressSnapshot {
         self.progress.snapshot()
     }
 
     /// Whether `calls` calls have been answered or have ended, or the run is over.
     pub(super) fn has_set_up(&self, calls: u64) -> bool {
-        let Snapshot { answered, refused, failed, .. } = self.snapshot();
+        let ProgressSnapshot { answered, refused, failed, .. } = self.snapshot();
         answered + refused + failed >= calls || self.finished()
     }
 
@@ -142,7 +144,7 @@ fn options(caller: SocketAddr, callee: SocketAddr, ingresses: &[SocketAddr]) -> 
     Ok(options)
 }
 
-impl Drop for Partners {
+impl Drop for DemoLoadRun {
     fn drop(&mut self) {
         self.progress.stop();
         if let Some(thread) = self.thread.take() {

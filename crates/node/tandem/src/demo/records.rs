@@ -1,6 +1,6 @@
 //! Reads the CDRs in all nodes' closed files.
 
-use cdr_log::read::{Columns, Filter, rows};
+use cdr_log::read::{Filter, RowByColumnName, rows};
 use local_cluster::HANG_TIMEOUT;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// The final CDR row of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct FinalRow {
+pub(super) struct FinalCdrRow {
     /// The row's `node` column.
     pub node: String,
     /// Whether the call was answered.
@@ -16,13 +16,13 @@ pub(super) struct FinalRow {
 }
 
 /// Final CDR rows by call. Waits until `calls` calls have one, or until the timeout.
-pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<FinalRow>> {
+pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<FinalCdrRow>> {
     let deadline = Instant::now() + HANG_TIMEOUT;
     loop {
-        let mut by_call: BTreeMap<String, Vec<FinalRow>> = BTreeMap::new();
+        let mut by_call: BTreeMap<String, Vec<FinalCdrRow>> = BTreeMap::new();
         for row in folders.iter().flat_map(|folder| all(folder)).filter(|row| column(row, "final") == "true") {
             let last =
-                FinalRow { node: column(&row, "node").to_owned(), answered: !column(&row, "answered").is_empty() };
+                FinalCdrRow { node: column(&row, "node").to_owned(), answered: !column(&row, "answered").is_empty() };
             by_call.entry(column(&row, "call_id").to_owned()).or_default().push(last);
         }
         if by_call.len() as u64 >= calls || Instant::now() > deadline || super::signals::to_end() {
@@ -33,10 +33,10 @@ pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Fi
 }
 
 /// A missing directory yields no rows; the call count reveals any shortfall.
-fn all(folder: &Path) -> Vec<Columns> {
+fn all(folder: &Path) -> Vec<RowByColumnName> {
     rows(folder, &Filter { limit: 1_000_000, ..Filter::default() }).unwrap_or_default()
 }
 
-fn column<'a>(row: &'a Columns, name: &str) -> &'a str {
+fn column<'a>(row: &'a RowByColumnName, name: &str) -> &'a str {
     row.get(name).map_or("", String::as_str)
 }

@@ -1,12 +1,12 @@
 //! One frame of the demo's live view, assembled from each node's report about itself.
 
 use api::{Cluster, Member, Trunk};
-use load::Snapshot;
+use load::ProgressSnapshot;
 use std::time::Duration;
 
 /// One node's responses; empty while it does not respond.
 #[derive(Clone, Debug, Default)]
-pub(super) struct NodeResponses {
+pub(super) struct DemoNodeResponses {
     /// The cluster as the node sees it.
     pub cluster: Option<Cluster>,
     /// The trunks as the node reports them.
@@ -15,13 +15,13 @@ pub(super) struct NodeResponses {
 
 /// One frame of the demo's live view.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Scene {
+pub(super) struct DemoViewFrame {
     /// Time since the first call.
     pub elapsed: Duration,
     /// The sites, in the order of the topology.
-    pub sites: Vec<Site>,
+    pub sites: Vec<DemoSiteStatus>,
     /// The trunks over the whole cluster, by name.
-    pub trunks: Vec<TrunkLine>,
+    pub trunks: Vec<DemoTrunkUsage>,
     /// The Raft leader, according to most nodes.
     pub leader: Option<String>,
     /// The highest Raft term that any node reports.
@@ -29,16 +29,16 @@ pub(super) struct Scene {
     /// The revision of the tables.
     pub revision: u64,
     /// The progress of the demo's regular calls.
-    pub usual: Snapshot,
+    pub usual: ProgressSnapshot,
     /// The progress of the burst of calls to the trunk with a low channel limit, once started.
-    pub burst: Option<Snapshot>,
+    pub burst: Option<ProgressSnapshot>,
     /// The site failure, once it has happened.
-    pub death: Option<SiteFailure>,
+    pub death: Option<DemoSiteFailure>,
 }
 
 /// A simulated site failure.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct SiteFailure {
+pub(super) struct DemoSiteFailure {
     /// The name of the node that was killed.
     pub node: String,
     /// The number of calls that the node carried when it was killed.
@@ -49,7 +49,7 @@ pub(super) struct SiteFailure {
 
 /// A node and its site.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Site {
+pub(super) struct DemoSiteStatus {
     /// The site's name.
     pub site: String,
     /// The node's name.
@@ -70,7 +70,7 @@ pub(super) struct Site {
 
 /// A trunk's channel usage across the cluster, as one line of the demo's view.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct TrunkLine {
+pub(super) struct DemoTrunkUsage {
     /// The trunk's name.
     pub name: String,
     /// Channels in use.
@@ -81,15 +81,15 @@ pub(super) struct TrunkLine {
     pub by_node: Vec<(String, u64)>,
 }
 
-impl Scene {
+impl DemoViewFrame {
     /// Builds a frame from the nodes' responses, which are in the order of `names` (site and node).
     pub(super) fn of(
         names: &[(String, String)],
-        answers: &[NodeResponses],
+        answers: &[DemoNodeResponses],
         elapsed: Duration,
-        usual: Snapshot,
-        burst: Option<Snapshot>,
-        death: Option<SiteFailure>,
+        usual: ProgressSnapshot,
+        burst: Option<ProgressSnapshot>,
+        death: Option<DemoSiteFailure>,
     ) -> Self {
         let clusters: Vec<&Cluster> = answers.iter().filter_map(|answer| answer.cluster.as_ref()).collect();
         Self {
@@ -107,7 +107,7 @@ impl Scene {
 }
 
 /// Builds a site's status from its node's own report if that node responds, otherwise from another node's.
-fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
+fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> DemoSiteStatus {
     let member = |cluster: &&&Cluster| cluster.nodes.iter().any(|member| member.name == node);
     let own = clusters.iter().find(|cluster| cluster.me == node);
     let from = own.or_else(|| clusters.iter().find(member));
@@ -115,9 +115,14 @@ fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
     let Some(Member { state, role, shards_owned, lease_remaining_ms, calls, relay_sessions, .. }) =
         from.and_then(|cluster| cluster.nodes.iter().find(|member| member.name == node))
     else {
-        return Site { site: named.0, node: named.1, state: "silent".to_owned(), ..Site::default() };
+        return DemoSiteStatus {
+            site: named.0,
+            node: named.1,
+            state: "silent".to_owned(),
+            ..DemoSiteStatus::default()
+        };
     };
-    Site {
+    DemoSiteStatus {
         site: named.0,
         node: named.1,
         state: state.clone(),
@@ -130,13 +135,13 @@ fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
 }
 
 /// Builds each trunk's channel usage by summing what each node reports about itself, so that nothing is counted twice.
-fn of_trunks(names: &[(String, String)], answers: &[NodeResponses]) -> Vec<TrunkLine> {
-    let mut lines: Vec<TrunkLine> = Vec::new();
+fn of_trunks(names: &[(String, String)], answers: &[DemoNodeResponses]) -> Vec<DemoTrunkUsage> {
+    let mut lines: Vec<DemoTrunkUsage> = Vec::new();
     for ((_, node), answer) in names.iter().zip(answers) {
         for trunk in &answer.trunks {
             let used = trunk.nodes.iter().find(|share| share.node == *node).map_or(0, |share| share.channels_used);
             let at = lines.iter().position(|line| line.name == trunk.name).unwrap_or_else(|| {
-                lines.push(TrunkLine { name: trunk.name.clone(), ..TrunkLine::default() });
+                lines.push(DemoTrunkUsage { name: trunk.name.clone(), ..DemoTrunkUsage::default() });
                 lines.len() - 1
             });
             let line = &mut lines[at];
@@ -191,25 +196,25 @@ mod tests {
     fn node_status_comes_from_the_node_itself_or_from_its_peers_if_it_is_silent() {
         let fra = cluster("fra-1", &[("fra-1", 5), ("lon-1", 9), ("ams-1", 2)]);
         let lon = cluster("lon-1", &[("fra-1", 0), ("lon-1", 7)]);
-        let answers = [Some(fra), Some(lon), None].map(|cluster| NodeResponses { cluster, trunks: vec![] });
-        let scene = Scene::of(&names(), &answers, Duration::ZERO, Snapshot::default(), None, None);
+        let answers = [Some(fra), Some(lon), None].map(|cluster| DemoNodeResponses { cluster, trunks: vec![] });
+        let scene = DemoViewFrame::of(&names(), &answers, Duration::ZERO, ProgressSnapshot::default(), None, None);
         let seen: Vec<_> = scene.sites.iter().map(|site| (&*site.node, &*site.state, site.calls, site.legs)).collect();
         assert_eq!(seen, [("fra-1", "up", 5, 10), ("lon-1", "up", 7, 14), ("ams-1", "up", 2, 4)]);
         assert_eq!(scene.leader.as_deref(), Some("fra-1"));
-        let nothing = Scene::of(&names(), &[], Duration::ZERO, Snapshot::default(), None, None);
+        let nothing = DemoViewFrame::of(&names(), &[], Duration::ZERO, ProgressSnapshot::default(), None, None);
         assert!(nothing.sites.iter().all(|site| site.state == "silent"));
     }
 
     #[test]
     fn channels_are_summed_over_the_nodes_however_much_each_knows() {
         let all = [("fra-1", 4), ("lon-1", 3), ("ams-1", 3)];
-        let answer = |trunks| NodeResponses { cluster: None, trunks };
+        let answer = |trunks| DemoNodeResponses { cluster: None, trunks };
         let answers = [
             answer(vec![trunk("beta", &all), trunk("alpha", &[("fra-1", 1)])]),
             answer(vec![trunk("beta", &all)]),
             answer(vec![trunk("beta", &all)]),
         ];
-        let scene = Scene::of(&names(), &answers, Duration::ZERO, Snapshot::default(), None, None);
+        let scene = DemoViewFrame::of(&names(), &answers, Duration::ZERO, ProgressSnapshot::default(), None, None);
         let lines: Vec<_> = scene.trunks.iter().map(|line| (&*line.name, line.used, line.limit)).collect();
         assert_eq!(lines, [("alpha", 1, Some(10)), ("beta", 10, Some(10))]);
         assert_eq!(scene.trunks[1].by_node[2], ("ams-1".to_owned(), 3));

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{SignalKind, signal};
 
-static SIGNALLED: AtomicBool = AtomicBool::new(false);
+static GOT_TERMINATION_SIGNAL: AtomicBool = AtomicBool::new(false);
 
 /// Installs handlers for Ctrl-C, SIGTERM and SIGHUP. A second signal exits immediately.
 ///
@@ -25,7 +25,7 @@ pub(super) fn listen() -> std::io::Result<()> {
     };
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
         runtime.block_on(next());
-        SIGNALLED.store(true, Ordering::Relaxed);
+        GOT_TERMINATION_SIGNAL.store(true, Ordering::Relaxed);
         runtime.block_on(next());
         std::process::exit(1);
     })?;
@@ -34,5 +34,5 @@ pub(super) fn listen() -> std::io::Result<()> {
 
 /// Whether a termination signal has arrived.
 pub(super) fn to_end() -> bool {
-    SIGNALLED.load(Ordering::Relaxed)
+    GOT_TERMINATION_SIGNAL.load(Ordering::Relaxed)
 }

@@ -1,7 +1,7 @@
 //! A vendor fails for one country, and only that country's traffic moves.
 
 use super::checks::DemoCheck;
-use super::network::Network;
+use super::network::DemoLoopbackNetwork;
 use super::nodes::DemoCluster;
 use anyhow::Context;
 use load::{NumberRange, Options};
@@ -10,15 +10,15 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const CUSTOMER: (u8, u16) = (6, 5060);
-const BUDGET_VENDOR: (u8, u16) = (50, 5080);
-const PREMIUM_VENDOR: (u8, u16) = (60, 5080);
-const GHANA: &str = "+233240000000";
-const BRITAIN: &str = "+442079460000";
+const DEMO_CUSTOMER_ADDRESS: (u8, u16) = (6, 5060);
+const DEMO_BUDGET_VENDOR_ADDRESS: (u8, u16) = (50, 5080);
+const DEMO_PREMIUM_VENDOR_ADDRESS: (u8, u16) = (60, 5080);
+const DEMO_GHANA_NUMBER: &str = "+233240000000";
+const DEMO_BRITAIN_NUMBER: &str = "+442079460000";
 /// The calls from which Tandem learns, and those that then show the result.
-const LEARNING_CALLS: u64 = 80;
-const CHECKED_CALLS: u64 = 20;
-const TABLES: &str = r#"
+const DEMO_ROUTE_LEARNING_CALLS: u64 = 80;
+const DEMO_REROUTE_CHECK_CALLS: u64 = 20;
+const DEMO_VENDOR_TABLES_TOML: &str = r#"
 trunk = [
     { name = "reseller", ingress = { from = ["127.0.9.6/32"], plan = "a-z" } },
     { name = "budget", egress = { gateways = ["127.0.9.50:5080"] } },
@@ -27,31 +27,37 @@ trunk = [
 plan = [{ name = "a-z", health = true, route = [{ prefix = "", trunks = ["budget", "premium"] }] }]
 "#;
 
-pub(super) fn show(stage: &mut DemoCluster, network: Network) -> anyhow::Result<DemoCheck> {
-    stage.apply("vendors.toml", &network.text(TABLES), "Wholesale vendors")?;
+pub(super) fn show(stage: &mut DemoCluster, network: DemoLoopbackNetwork) -> anyhow::Result<DemoCheck> {
+    stage.apply("vendors.toml", &network.text(DEMO_VENDOR_TABLES_TOML), "Wholesale vendors")?;
     let ingresses = stage.ingresses();
     let answered = |first: &str, vendor, calls| -> anyhow::Result<u64> {
-        let mut options = Options::new(network.partner(CUSTOMER), Some(network.partner(vendor)), ingresses[0]);
+        let mut options =
+            Options::new(network.partner(DEMO_CUSTOMER_ADDRESS), Some(network.partner(vendor)), ingresses[0]);
         options.more_targets = ingresses[1..].to_vec();
         (options.rate, options.calls, options.hold) = (30.0, Some(calls), Duration::from_millis(50));
         options.called_numbers = NumberRange { first: first.into(), count: 1_000 };
         Ok(load::run(&options, &Default::default()).context("the reseller could not call")?.answered)
     };
-    let (socket, is_done) = (UdpSocket::bind(network.partner(BUDGET_VENDOR))?, &AtomicBool::new(false));
+    let (socket, is_done) = (UdpSocket::bind(network.partner(DEMO_BUDGET_VENDOR_ADDRESS))?, &AtomicBool::new(false));
     socket.set_read_timeout(Some(Duration::from_millis(50)))?;
     let [learning, ghana] = std::thread::scope(|scope| {
         scope.spawn(move || reject_calls(&socket, is_done));
-        let results = [LEARNING_CALLS, CHECKED_CALLS].map(|calls| answered(GHANA, PREMIUM_VENDOR, calls));
+        let results = [DEMO_ROUTE_LEARNING_CALLS, DEMO_REROUTE_CHECK_CALLS]
+            .map(|calls| answered(DEMO_GHANA_NUMBER, DEMO_PREMIUM_VENDOR_ADDRESS, calls));
         is_done.store(true, Ordering::Relaxed);
         results
     });
-    let (lost, ghana, britain) = (LEARNING_CALLS - learning?, ghana?, answered(BRITAIN, BUDGET_VENDOR, CHECKED_CALLS)?);
+    let (lost, ghana, britain) = (
+        DEMO_ROUTE_LEARNING_CALLS - learning?,
+        ghana?,
+        answered(DEMO_BRITAIN_NUMBER, DEMO_BUDGET_VENDOR_ADDRESS, DEMO_REROUTE_CHECK_CALLS)?,
+    );
     Ok(DemoCheck {
         // A few calls still test the failing vendor.
-        held: ghana > CHECKED_CALLS / 2 && britain == CHECKED_CALLS,
+        held: ghana > DEMO_REROUTE_CHECK_CALLS / 2 && britain == DEMO_REROUTE_CHECK_CALLS,
         text: format!(
-            "a vendor failed {lost} calls to Ghana; then {ghana} of {CHECKED_CALLS} went through another, and it kept \
-             {britain} of {CHECKED_CALLS} to Britain"
+            "a vendor failed {lost} calls to Ghana; then {ghana} of {DEMO_REROUTE_CHECK_CALLS} went through another, and it kept \
+             {britain} of {DEMO_REROUTE_CHECK_CALLS} to Britain"
         ),
     })
 }

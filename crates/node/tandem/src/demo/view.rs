@@ -2,7 +2,7 @@
 
 mod panel;
 
-use super::scene::Scene;
+use super::scene::DemoViewFrame;
 use cli::output::print_line;
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Position;
@@ -11,36 +11,36 @@ use std::io::{IsTerminal as _, Stdout, stdout};
 use std::time::Duration;
 
 /// The panel's height. With the output above it, it fits a 30-line screen.
-const PANEL_HEIGHT: u16 = 18;
+const DEMO_PANEL_HEIGHT_LINES: u16 = 18;
 /// Interval between status lines if there is no terminal.
-const STATUS_LINE_INTERVAL: Duration = Duration::from_secs(2);
+const DEMO_STATUS_LINE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The demo's live view, which draws one `Scene` at a time.
-pub(super) enum View {
+/// The demo's live view, which draws one `DemoViewFrame` at a time.
+pub(super) enum DemoView {
     /// A panel that is redrawn in place on a terminal.
     Panel(Terminal<CrosstermBackend<Stdout>>),
     /// Plain lines for any other output, with the time they were last printed.
     Lines(Option<Duration>),
 }
 
-impl View {
+impl DemoView {
     /// Opens the view on standard output. Falls back to lines if the terminal does not report its cursor position.
     pub(super) fn open() -> Self {
         if !stdout().is_terminal() {
             return Self::Lines(None);
         }
-        let options = TerminalOptions { viewport: Viewport::Inline(PANEL_HEIGHT) };
+        let options = TerminalOptions { viewport: Viewport::Inline(DEMO_PANEL_HEIGHT_LINES) };
         Terminal::with_options(CrosstermBackend::new(stdout()), options).map_or(Self::Lines(None), Self::Panel)
     }
 
     /// Draws a scene, ignoring terminal errors.
-    pub(super) fn draw(&mut self, scene: &Scene) {
+    pub(super) fn draw(&mut self, scene: &DemoViewFrame) {
         match self {
             Self::Panel(terminal) => {
                 let _ = terminal.draw(|frame| frame.render_widget(panel::of(scene, frame.area().width), frame.area()));
             }
             Self::Lines(last) => {
-                if last.is_none_or(|last| scene.elapsed >= last + STATUS_LINE_INTERVAL) {
+                if last.is_none_or(|last| scene.elapsed >= last + DEMO_STATUS_LINE_INTERVAL) {
                     *last = Some(scene.elapsed);
                     lines(scene).iter().for_each(|line| print_line(line));
                 }
@@ -60,8 +60,8 @@ impl View {
 }
 
 /// Formats a frame of the demo's view as two lines of plain text.
-fn lines(scene: &Scene) -> Vec<String> {
-    let site = |site: &super::scene::Site| format!("{} {} calls", site.node, site.calls);
+fn lines(scene: &DemoViewFrame) -> Vec<String> {
+    let site = |site: &super::scene::DemoSiteStatus| format!("{} {} calls", site.node, site.calls);
     let sites: Vec<String> = scene.sites.iter().map(site).collect();
     let usual = &scene.usual;
     let mut lines = vec![

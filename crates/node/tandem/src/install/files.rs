@@ -2,7 +2,7 @@
 //!
 //! A cluster's key is never overwritten, and node.toml comes last, so an interrupted command can be repeated.
 
-use super::host::{HTTP_PORT, Host, MESH_PORT, SIP_PORT};
+use super::host::{HTTP_PORT, InstallHost, MESH_PORT, SIP_PORT};
 use crate::config::Config;
 use anyhow::{Context as _, anyhow, ensure};
 use api::Enrolment;
@@ -16,7 +16,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown, fchown};
 use std::path::{Path, PathBuf};
 use toml::Value;
 
-pub(super) const CLIENT_FILE: &str = "client.toml";
+pub(super) const CLIENT_CONFIG_FILE: &str = "client.toml";
 pub(super) const SECRETS_KEY_FILE: &str = "secrets.key";
 const CA_FILE: &str = "ca.pem";
 const CA_KEY_FILE: &str = "ca.key";
@@ -26,7 +26,7 @@ const NODE_KEY_FILE: &str = "node.key";
 ///
 /// # Errors
 /// An existing file is unusable.
-pub(super) fn founding_keys(host: &Host) -> anyhow::Result<Enrolment> {
+pub(super) fn founding_keys(host: &InstallHost) -> anyhow::Result<Enrolment> {
     let [ca, ca_key, secrets] = [CA_FILE, CA_KEY_FILE, SECRETS_KEY_FILE].map(|name| host.path(name));
     let authority = if ca_key.exists() { SigningCa::load(&ca, &ca_key)? } else { SigningCa::generate()? };
     let random = || BASE64_STANDARD.encode(rand::rngs::StdRng::from_os_rng().random::<[u8; 32]>()) + "\n";
@@ -40,7 +40,7 @@ pub(super) fn founding_keys(host: &Host) -> anyhow::Result<Enrolment> {
 ///
 /// # Errors
 /// An option is invalid, the directory has another cluster's keys, or a file cannot be written.
-pub(super) fn write(host: &Host, keys: &Enrolment, token: &str) -> anyhow::Result<()> {
+pub(super) fn write(host: &InstallHost, keys: &Enrolment, token: &str) -> anyhow::Result<()> {
     let (config, text) = (&host.options.config, node_toml(host, keys, token));
     Config::parse(config, &text).map_err(|problem| anyhow!("an option is invalid: {}", problem.what))?;
     let mut files = vec![(host.path(CA_FILE), keys.ca.clone()), (host.path(CA_KEY_FILE), keys.ca_key.clone())];
@@ -52,7 +52,7 @@ pub(super) fn write(host: &Host, keys: &Enrolment, token: &str) -> anyhow::Resul
     let ca = Some(host.path(CA_FILE).display().to_string());
     let client = cli::ClientConfig { node: host.local_url(), token: Some(token.to_owned()), ca };
     files.push((host.path(NODE_KEY_FILE), enrolment::generate_key()?));
-    files.push((host.path(CLIENT_FILE), toml::to_string(&client)?));
+    files.push((host.path(CLIENT_CONFIG_FILE), toml::to_string(&client)?));
     files.extend(existing(config)?.map(|example| (config.with_extension("toml.orig"), example)));
     files.push((config.clone(), text));
 
@@ -91,7 +91,7 @@ fn replace(folder: &Path, path: &Path, content: &str, group: Option<u32>) -> io:
     Ok(())
 }
 
-fn node_toml(host: &Host, keys: &Enrolment, token: &str) -> String {
+fn node_toml(host: &InstallHost, keys: &Enrolment, token: &str) -> String {
     let quoted = |path: PathBuf| Value::from(path.display().to_string());
     let [ca, ca_key, key, secrets] =
         [CA_FILE, CA_KEY_FILE, NODE_KEY_FILE, SECRETS_KEY_FILE].map(|name| quoted(host.path(name)));

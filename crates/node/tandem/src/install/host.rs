@@ -1,7 +1,7 @@
 //! The options of a new node, completed and checked against this host before anything is written.
 
 use super::address;
-use crate::config::{Config, Endpoint};
+use crate::config::{Config, MeshEndpoint};
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use primitives::ip::AddressScope;
@@ -18,7 +18,7 @@ const DATA_DIR: &str = "/var/lib/tandem";
 
 /// The options that `tandem init` and `tandem join` share.
 #[derive(Args)]
-pub(super) struct HostArguments {
+pub(super) struct InstallHostArguments {
     /// The node's name. By default the first part of the host name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -49,8 +49,8 @@ pub(super) struct HostArguments {
 }
 
 /// A host on which a node can be installed.
-pub(super) struct Host {
-    pub options: HostArguments,
+pub(super) struct InstallHost {
+    pub options: InstallHostArguments,
     pub name: String,
     pub site: String,
     pub address: IpAddr,
@@ -60,10 +60,10 @@ pub(super) struct Host {
     pub uses_systemd: bool,
 }
 
-impl Host {
+impl InstallHost {
     /// # Errors
     /// An option is invalid, the host already has a node, or a port is in use.
-    pub(super) fn examine(mut options: HostArguments, is_witness: bool) -> anyhow::Result<Self> {
+    pub(super) fn examine(mut options: InstallHostArguments, is_witness: bool) -> anyhow::Result<Self> {
         options.config = std::path::absolute(&options.config)?;
         options.data_dir = std::path::absolute(&options.data_dir)?;
         check_unused(&options.config, &options.data_dir)?;
@@ -114,7 +114,7 @@ impl Host {
     }
 
     fn public(&self, port: u16) -> String {
-        Endpoint { host: self.advertised().unwrap_or_else(|| self.address.to_string()), port: None }.or_port(port)
+        MeshEndpoint { host: self.advertised().unwrap_or_else(|| self.address.to_string()), port: None }.or_port(port)
     }
 
     /// Where other nodes connect.

@@ -1,7 +1,7 @@
 //! Keeps `TANDEM_LOG` filters working that name a crate or module as an earlier release called it.
 
 /// Released log targets and their next names, which apply in this order.
-const TARGET_ALIASES: &[(&str, &str)] = &[
+const LOG_TARGET_ALIASES: &[(&str, &str)] = &[
     ("history::node::upkeep", "cdr_store::node::maintenance"),
     ("history", "cdr_store"),
     ("records::legacy", "cdr_log::removed_nodes"),
@@ -39,7 +39,7 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
 /// Replaces the released targets in comma-separated filter directives.
 pub(super) fn resolve(directives: &str) -> String {
     let resolve_one = |directive: &str| {
-        TARGET_ALIASES.iter().fold(directive.to_owned(), |directive, (released, next)| {
+        LOG_TARGET_ALIASES.iter().fold(directive.to_owned(), |directive, (released, next)| {
             match directive.trim_start().strip_prefix(released) {
                 Some(rest) if rest.is_empty() || rest.starts_with([':', '=', '[']) => format!("{next}{rest}"),
                 _ => directive,

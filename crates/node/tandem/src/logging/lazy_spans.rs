@@ -11,7 +11,7 @@ use tracing_core::subscriber::Interest;
 use tracing_core::{Dispatch, Event, Kind, Level, LevelFilter, Metadata, Subscriber};
 
 /// The metadata of a call's span.
-static SPAN_METADATA: Metadata<'static> = tracing_core::metadata! {
+static CALL_SPAN_METADATA: Metadata<'static> = tracing_core::metadata! {
     name: "call",
     target: "switch::calls",
     level: Level::ERROR,
@@ -27,7 +27,7 @@ impl Callsite for SpanCallsite {
     fn set_interest(&self, _: Interest) {}
 
     fn metadata(&self) -> &Metadata<'_> {
-        &SPAN_METADATA
+        &CALL_SPAN_METADATA
     }
 }
 
@@ -37,9 +37,9 @@ pub(super) struct LazySpanSubscriber<S>(pub(super) S);
 impl<S: Subscriber> LazySpanSubscriber<S> {
     /// Enters the span of the call being processed; `None` if there is none.
     fn enter_span(&self) -> Option<Id> {
-        let (fields, call) = (SPAN_METADATA.fields(), display(switch::calls::span::turn()?));
+        let (fields, call) = (CALL_SPAN_METADATA.fields(), display(switch::calls::span::turn()?));
         let values = [(&fields.field("call")?, Some(&call as &dyn Value))];
-        let id = self.0.new_span(&Attributes::new_root(&SPAN_METADATA, &fields.value_set(&values)));
+        let id = self.0.new_span(&Attributes::new_root(&CALL_SPAN_METADATA, &fields.value_set(&values)));
         self.0.enter(&id);
         Some(id)
     }

@@ -9,50 +9,50 @@ use std::time::Duration;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 /// Queue capacity in lines: a few megabytes.
-const MAX_QUEUED_LINES: usize = 16_384;
+const MAX_QUEUED_LOG_LINES: usize = 16_384;
 /// Timeout for flushing at exit.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for counting and reporting dropped lines.
-const DROP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const LOG_DROP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-static WORKER_GUARD: Mutex<Option<WorkerGuard>> = Mutex::new(None);
-static DROPPED_LINES: OnceLock<ErrorCounter> = OnceLock::new();
+static LOG_WRITER_GUARD: Mutex<Option<WorkerGuard>> = Mutex::new(None);
+static DROPPED_LOG_LINES: OnceLock<ErrorCounter> = OnceLock::new();
 
 /// A guard that flushes the log on drop, however the process ends.
 #[must_use]
-pub(crate) struct FlushGuard;
+pub(crate) struct LogFlushGuard;
 
-impl Drop for FlushGuard {
+impl Drop for LogFlushGuard {
     fn drop(&mut self) {
         flush();
     }
 }
 
 /// Starts the process's log writer.
-pub(super) fn start() -> (NonBlocking, FlushGuard) {
+pub(super) fn start() -> (NonBlocking, LogFlushGuard) {
     let (writer, worker) = queue(std::io::stderr());
-    *WORKER_GUARD.lock() = Some(worker);
-    let _ = DROPPED_LINES.set(writer.error_counter());
-    (writer, FlushGuard)
+    *LOG_WRITER_GUARD.lock() = Some(worker);
+    let _ = DROPPED_LOG_LINES.set(writer.error_counter());
+    (writer, LogFlushGuard)
 }
 
 fn queue(to: impl Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
-    NonBlockingBuilder::default().lossy(true).buffered_lines_limit(MAX_QUEUED_LINES).thread_name("log").finish(to)
+    NonBlockingBuilder::default().lossy(true).buffered_lines_limit(MAX_QUEUED_LOG_LINES).thread_name("log").finish(to)
 }
 
 /// Flushes the log for up to a second and closes it, at process exit.
 pub(crate) fn flush() {
-    if let Some(worker) = WORKER_GUARD.lock().take() {
+    if let Some(worker) = LOG_WRITER_GUARD.lock().take() {
         // The worker reports a full queue on standard output, and may block there on the same reader.
-        within(FLUSH_TIMEOUT, move || drop(worker));
+        within(LOG_FLUSH_TIMEOUT, move || drop(worker));
     }
 }
 
 /// Counts dropped lines, and logs the count once the log accepts lines again.
 pub(crate) async fn watch() {
-    let Some(lost) = DROPPED_LINES.get() else { return };
+    let Some(lost) = DROPPED_LOG_LINES.get() else { return };
     let counter = metrics::counter!("tandem_queue_full_total", "queue" => "log");
-    let (mut last, mut logged, mut ticks) = (0, 0, tokio::time::interval(DROP_REPORT_INTERVAL));
+    let (mut last, mut logged, mut ticks) = (0, 0, tokio::time::interval(LOG_DROP_REPORT_INTERVAL));
     loop {
         ticks.tick().await;
         let now = lost.dropped_lines();
@@ -101,14 +101,18 @@ mod tests {
         let subscriber = fmt().with_writer(writer).with_ansi(false).finish();
         // This would hang if logging blocked.
         tracing::subscriber::with_default(subscriber, || {
-            (0..2 * MAX_QUEUED_LINES).for_each(|line| tracing::info!(line, "said"))
+            (0..2 * MAX_QUEUED_LOG_LINES).for_each(|line| tracing::info!(line, "said"))
         });
-        assert!((MAX_QUEUED_LINES - 1..=MAX_QUEUED_LINES).contains(&lost.dropped_lines()), "{}", lost.dropped_lines());
+        assert!(
+            (MAX_QUEUED_LOG_LINES - 1..=MAX_QUEUED_LOG_LINES).contains(&lost.dropped_lines()),
+            "{}",
+            lost.dropped_lines()
+        );
         within(Duration::from_millis(50), move || drop(worker));
         drop(go);
         assert!(lines.recv().expect("a line").contains("said line=0"));
         assert!(
-            (MAX_QUEUED_LINES..=MAX_QUEUED_LINES + 1).contains(&(1 + lines.iter().count())),
+            (MAX_QUEUED_LOG_LINES..=MAX_QUEUED_LOG_LINES + 1).contains(&(1 + lines.iter().count())),
             "what waited is written"
         );
     }

@@ -9,19 +9,19 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use stir::{ListKind, LoadError, TrustList};
+use stir::{LoadError, TrustList, TrustListKind};
 use ureq::http::Uri;
 
 /// The time limit of a download.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const STIR_LIST_DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest list, in bytes.
-const MAX_BYTES: u64 = 16_777_216;
+const MAX_STIR_LIST_BYTES: u64 = 16_777_216;
 /// How long after its download a list is due if it does not say so itself.
-const LIFETIME_MS: u64 = 86_400_000;
+const DEFAULT_STIR_LIST_LIFETIME_MS: u64 = 86_400_000;
 
 /// The URL of a list.
-pub(super) struct ListSource {
-    pub(super) kind: ListKind,
+pub(super) struct StirListSource {
+    pub(super) kind: TrustListKind,
     /// The URL without credentials and query, for logs and metrics.
     pub(super) name: String,
     url: Uri,
@@ -31,7 +31,7 @@ pub(super) struct ListSource {
 }
 
 /// An accepted list.
-pub(super) struct Download {
+pub(super) struct DownloadedStirList {
     pub(super) list: TrustList,
     /// When it should have been replaced.
     pub(super) due: Wall,
@@ -39,14 +39,14 @@ pub(super) struct Download {
 
 /// The copy on disk, as JSON. The list and its signer's certificates are in Base64, as they were received.
 #[derive(Serialize, Deserialize)]
-struct SavedList {
+struct SavedStirList {
     due: Wall,
     list: String,
     signer: String,
 }
 
-impl ListSource {
-    pub(super) fn new(config: &Config, kind: ListKind, url: &Uri) -> Self {
+impl StirListSource {
+    pub(super) fn new(config: &Config, kind: TrustListKind, url: &Uri) -> Self {
         let address = url.host().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         let is_private = address.is_some_and(|ip| config.stir.private_networks.iter().any(|block| block.0.holds(ip)));
         let file = format!("{:08x}.json", crc32fast::hash(url.to_string().as_bytes()));
@@ -65,7 +65,7 @@ impl ListSource {
         signers: Option<&TrustList>,
         authorities: Option<&TrustList>,
         current: Option<&TrustList>,
-    ) -> anyhow::Result<Download> {
+    ) -> anyhow::Result<DownloadedStirList> {
         let (body, now) = (get(&self.url)?, supervise::now().wall);
         let mut list = TrustList::parse(self.kind, &body).map_err(rejected)?;
         ensure!(list.is_signed() || self.is_protected, "the list has no signature; download it by HTTPS");
@@ -80,15 +80,15 @@ impl ListSource {
             list.verify(signers, authorities, Some(now)).map_err(rejected)?;
         }
         list.may_replace(current, now).map_err(rejected)?;
-        let due = list.next_update().unwrap_or(Wall(now.0 + LIFETIME_MS));
-        let saved = SavedList { due, list: BASE64_STANDARD.encode(body), signer: BASE64_STANDARD.encode(signer) };
+        let due = list.next_update().unwrap_or(Wall(now.0 + DEFAULT_STIR_LIST_LIFETIME_MS));
+        let saved = SavedStirList { due, list: BASE64_STANDARD.encode(body), signer: BASE64_STANDARD.encode(signer) };
         if let Err(error) = self.save(&saved) {
             tracing::warn!(list = %self.name, %error, "stir: failed to save a list; it is in use until the node stops");
         }
-        Ok(Download { list, due })
+        Ok(DownloadedStirList { list, due })
     }
 
-    fn save(&self, saved: &SavedList) -> anyhow::Result<()> {
+    fn save(&self, saved: &SavedStirList) -> anyhow::Result<()> {
         std::fs::create_dir_all(self.copy.with_file_name(""))?;
         Ok(state_file::save(&self.copy, saved)?)
     }
@@ -98,15 +98,15 @@ impl ListSource {
         &self,
         signers: Option<&TrustList>,
         authorities: Option<&TrustList>,
-    ) -> anyhow::Result<Option<Download>> {
-        let saved: SavedList = match std::fs::read(&self.copy) {
+    ) -> anyhow::Result<Option<DownloadedStirList>> {
+        let saved: SavedStirList = match std::fs::read(&self.copy) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => serde_json::from_slice(&read?)?,
         };
         let mut list = TrustList::parse(self.kind, &BASE64_STANDARD.decode(saved.list)?).map_err(rejected)?;
         list.attach(&BASE64_STANDARD.decode(saved.signer)?);
         list.verify(signers, authorities, None).map_err(rejected)?;
-        Ok(Some(Download { list, due: saved.due }))
+        Ok(Some(DownloadedStirList { list, due: saved.due }))
     }
 }
 
@@ -121,11 +121,11 @@ fn origin(url: &Uri) -> String {
 
 fn get(url: &Uri) -> anyhow::Result<Vec<u8>> {
     let url = url.to_string();
-    let mut request = net::http::client(net::http::config(DOWNLOAD_TIMEOUT), None).get(&url);
+    let mut request = net::http::client(net::http::config(STIR_LIST_DOWNLOAD_TIMEOUT), None).get(&url);
     if let Some(credentials) = net::http::basic_credentials(&url) {
         request = request.header("authorization", credentials);
     }
     let mut response = request.call()?;
     ensure!(response.status().is_success(), "the server responded with {}", response.status());
-    Ok(response.body_mut().with_config().limit(MAX_BYTES).read_to_vec()?)
+    Ok(response.body_mut().with_config().limit(MAX_STIR_LIST_BYTES).read_to_vec()?)
 }

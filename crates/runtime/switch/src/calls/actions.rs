@@ -1,7 +1,7 @@
 //! Places calls for the API, and passes it the actions of this node's calls.
 
 use super::call_ref::CallRef;
-use super::message::{ApiRequest, CallMessage, reply_of};
+use super::message::{CallApiRequest, CallMessage, reply_of};
 use super::{Calls, NewCallError};
 use crate::random;
 use ::call::{CallId, Input};
@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
-const STANDBY_TIMEOUT: Duration = Duration::from_millis(500);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const API_ACTION_REPLICATION_TIMEOUT: Duration = Duration::from_millis(500);
+const API_ACTION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Calls {
     /// Places a call from this node, and waits for its standby node. `None` if this node takes no new call.
@@ -41,15 +41,16 @@ impl Calls {
 
     async fn request(&self, id: CallId, call: &CallRef, input: Input) -> Option<CallControlReply> {
         let (before, (reply, answer)) = (call.slot.replica(|replica| replica.number()), oneshot::channel());
-        call.cast(CallMessage::Api(Box::new(ApiRequest { input, reply })));
+        call.cast(CallMessage::Api(Box::new(CallApiRequest { input, reply })));
         let reply = answer.await.ok()?;
         let is_needed = || self.replication.has_backup(id) && self.is_here(id) && !call.slot.has_ended();
         let replicated = async {
             while is_needed() && !call.slot.replica(|replica| replica.is_kept_after(before)) {
-                sleep(POLL_INTERVAL).await;
+                sleep(API_ACTION_POLL_INTERVAL).await;
             }
         };
-        let is_replicated = reply.refusal.is_none() && timeout(STANDBY_TIMEOUT, replicated).await.is_ok();
+        let is_replicated =
+            reply.refusal.is_none() && timeout(API_ACTION_REPLICATION_TIMEOUT, replicated).await.is_ok();
         Some(CallControlReply { is_replicated, ..reply })
     }
 }

@@ -7,7 +7,7 @@ use super::Calls;
 use super::call_ref::CallRef;
 use super::message::{CallActorMessage, CallMessage};
 use super::slot::CallSlot;
-use super::turn::{DeliveryOutcome, Turn, TurnRunner};
+use super::turn::{CallMessageOutcome, CallTurn, CallTurnRunner};
 use ::call::{Call, CallId, Input};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -75,12 +75,12 @@ impl Actor for CallActor {
     ) -> Result<(), ActorProcessingErr> {
         let taken = match mail {
             CallActorMessage::Call(message) => held.turns().take(*message),
-            CallActorMessage::Failed(why) => DeliveryOutcome::Failed(why),
+            CallActorMessage::Failed(why) => CallMessageOutcome::Failed(why),
         };
         held.me.slot.taken();
         match taken {
-            DeliveryOutcome::Failed(why) => Err(why.into()),
-            DeliveryOutcome::Done | DeliveryOutcome::Vacant(_) => Ok(()),
+            CallMessageOutcome::Failed(why) => Err(why.into()),
+            CallMessageOutcome::Done | CallMessageOutcome::Vacant(_) => Ok(()),
         }
     }
 }
@@ -88,12 +88,12 @@ impl Actor for CallActor {
 impl CallActorState {
     /// Lets `take` process the first input of a restored call. If that panics, the call is simply removed, because its
     /// supervisor has not seen it yet.
-    fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
+    fn begin(self, call: Box<Call>, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<Self, ActorProcessingErr> {
         self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
         Ok(self)
     }
 
-    fn turns(&self) -> TurnRunner<'_> {
-        TurnRunner { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
+    fn turns(&self) -> CallTurnRunner<'_> {
+        CallTurnRunner { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
     }
 }

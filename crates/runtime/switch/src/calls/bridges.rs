@@ -4,13 +4,13 @@
 
 use super::Calls;
 use super::message::CallMessage;
-use crate::cluster::ForwardedMessage;
+use crate::cluster::ForwardedSipMessage;
 use ::call::{CallId, Input};
 use mesh::{MessageKind, NodeMessage};
-use proto::{Body as _, BridgeMessage, BridgeReport};
-use relay::EngineCommand;
+use proto::{BridgeMessage, BridgeReport, FrameBody as _};
+use relay::MediaEngineCommand;
 use std::sync::Arc;
-use transcoder::LinkFrame;
+use transcoder::BridgeAudioFrame;
 
 /// The first inter-node protocol version with bridges. An older node could not take their calls over.
 const BRIDGE_PROTOCOL: u32 = 16;
@@ -20,7 +20,7 @@ pub(super) fn send(here: &Arc<Calls>, from: CallId, (to, report): (CallId, Bridg
     // Every call reports before it mixes.
     here.effects.media.relay.send_links_with(|| {
         let here = Arc::downgrade(here);
-        Box::new(move |frame: LinkFrame| here.upgrade().map_or((), |here| send_audio(&here, frame)))
+        Box::new(move |frame: BridgeAudioFrame| here.upgrade().map_or((), |here| send_audio(&here, frame)))
     });
     let has_older = || here.cluster.replicated().members().values().any(|member| member.protocol < BRIDGE_PROTOCOL);
     if !report.join.is_empty() && has_older() {
@@ -36,7 +36,7 @@ pub(crate) fn receive(here: &Calls, body: &[u8]) -> Option<()> {
     Some(())
 }
 
-fn send_audio(here: &Calls, frame: LinkFrame) {
+fn send_audio(here: &Calls, frame: BridgeAudioFrame) {
     let calls = frame.calls.map(CallId::of_bits);
     // A drained node goes on mixing for a moment, but the receiver can use only one stream.
     if here.directory.find(calls[0]).is_some_and(|call| !call.slot().has_left()) {
@@ -52,8 +52,8 @@ fn deliver(here: &Calls, calls: [CallId; 2], message: BridgeMessage) {
         if let Some(report) = message.report {
             call.cast(CallMessage::Input(Box::new(Input::Bridge(Box::new((from, report))))));
         } else if let Some(session) = call.slot.media() {
-            let frame = LinkFrame { calls: calls.map(CallId::to_bits), ulaw: message.audio.into() };
-            here.effects.media.relay.command_engine(session, EngineCommand::Link(frame));
+            let frame = BridgeAudioFrame { calls: calls.map(CallId::to_bits), ulaw: message.audio.into() };
+            here.effects.media.relay.command_engine(session, MediaEngineCommand::Link(frame));
         }
         return;
     }
@@ -67,7 +67,7 @@ fn deliver(here: &Calls, calls: [CallId; 2], message: BridgeMessage) {
 
 fn forward(here: &Calls, [from, to]: [CallId; 2], mut message: BridgeMessage) -> Option<()> {
     let node =
-        here.cluster.next_holder(to, &message.tried).filter(|_| message.tried.len() < ForwardedMessage::MAX_HOPS)?;
+        here.cluster.next_holder(to, &message.tried).filter(|_| message.tried.len() < ForwardedSipMessage::MAX_HOPS)?;
     message.tried.push(here.cluster.me());
     let body = BridgeMessage { from: from.to_string(), to: to.to_string(), ..message }.to_body();
     here.cluster.mesh()?.cast(node, NodeMessage { kind: MessageKind::Bridge, body }).ok()

@@ -8,7 +8,7 @@ use super::Calls;
 use super::lingering;
 use super::message::{CallActorMessage, CallMessage};
 use super::slot::CallSlot;
-use super::turn::{DeliveryOutcome, TurnRunner};
+use super::turn::{CallMessageOutcome, CallTurnRunner};
 use crate::transport::DispatchMode;
 use ::call::CallId;
 use ractor::{ActorRef, MessagingErr};
@@ -50,14 +50,14 @@ impl CallRef {
 
 /// A call's directory entry.
 #[derive(Clone)]
-pub enum DirectoryEntry {
+pub enum CallDirectoryEntry {
     /// A call with an actor.
     Actor(CallRef),
     /// An ended call without an actor, which only handles retransmissions.
     Lingering(Arc<CallSlot>),
 }
 
-impl DirectoryEntry {
+impl CallDirectoryEntry {
     /// The call's actor reference, if it has one.
     #[must_use]
     pub fn actor(&self) -> Option<&CallRef> {
@@ -96,7 +96,7 @@ impl DirectoryEntry {
 fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let Err(refused) = call.try_cast(message) else { return true };
     match (refused, here.directory.find(id)) {
-        (Some(message), Some(DirectoryEntry::Lingering(slot))) => {
+        (Some(message), Some(CallDirectoryEntry::Lingering(slot))) => {
             lingering::take(here, id, &slot, message);
             true
         }
@@ -107,13 +107,13 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
 /// Processes a message for an idle call on the current thread. The message must already be included in the call's count
 /// of pending messages.
 fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
-    let taken = TurnRunner { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
+    let taken = CallTurnRunner { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
     call.slot.taken();
     match taken {
-        DeliveryOutcome::Done => true,
+        CallMessageOutcome::Done => true,
         // The actor has not started the call yet, or it has just failed, ended or moved; leave it to the actor.
-        DeliveryOutcome::Vacant(message) => queue(here, id, call, message),
-        DeliveryOutcome::Failed(why) => {
+        CallMessageOutcome::Vacant(message) => queue(here, id, call, message),
+        CallMessageOutcome::Failed(why) => {
             let is_sent = call.slot.expect(false) && call.actor.cast(CallActorMessage::Failed(why)).is_ok();
             if !is_sent {
                 here.give_up(id, &call.slot);

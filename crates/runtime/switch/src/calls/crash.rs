@@ -7,7 +7,7 @@ use sip::Flow;
 
 /// The state from which a call can be restored after a panic, in order to end it.
 #[derive(Default)]
-pub(super) enum CrashState {
+pub(super) enum CallPanicRecoveryState {
     /// There is no state to restore, because the call had not started.
     #[default]
     Nothing,
@@ -23,7 +23,7 @@ pub(super) enum CrashState {
     Whole(Instant),
 }
 
-impl CrashState {
+impl CallPanicRecoveryState {
     /// The last checkpoint as bytes, serialising it if necessary.
     pub(super) fn checkpoint(&mut self) -> Option<(Bytes, Instant)> {
         if let Self::Snapshot(state, written) = self {

@@ -2,31 +2,32 @@
 
 use super::Calls;
 use crate::cluster::WireFormat;
-use ::call::EdgeDependence;
-use mesh::{MessageKind, Reply};
+use ::call::EdgeNodeDependence;
+use mesh::{MessageKind, ReplySender};
 use placement::NodeId;
-use proto::Encoding;
+use proto::BodyEncoding;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The first inter-node protocol version with [`MessageKind::Dependents`].
-const DEPENDENTS_PROTOCOL: u32 = 8;
+const DEPENDENT_CALLS_PROTOCOL: u32 = 8;
 /// The timeout for another node to report how many of its calls depend on this node. It must be shorter than the
 /// one-second timeout of the API query that triggers the count.
-const QUERY_TIMEOUT: Duration = Duration::from_millis(600);
+const DEPENDENT_CALLS_QUERY_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Counts of the calls on other nodes that signal through one node's sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Dependents {
+pub(crate) struct SocketDependentCalls {
     /// The total number of calls that signal through the node's sockets.
     pub(crate) calls: u64,
-    /// How many of the dependent calls a restart of the node would harm right now: see [`EdgeDependence::InProgress`].
+    /// How many of the dependent calls a restart of the node would harm right now: see
+    /// [`EdgeNodeDependence::InProgress`].
     pub(crate) in_progress: u64,
 }
 
-impl WireFormat for Dependents {
+impl WireFormat for SocketDependentCalls {
     type Protobuf = proto::DependentCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -38,11 +39,11 @@ impl WireFormat for Dependents {
     }
 }
 
-/// Asks for [`Dependents`]. Older nodes send an empty body, and ignore the one that they receive.
+/// Asks for [`SocketDependentCalls`]. Older nodes send an empty body, and ignore the one that they receive.
 #[derive(Serialize, Deserialize)]
-struct DependentsQuery;
+struct SocketDependentCallsQuery;
 
-impl WireFormat for DependentsQuery {
+impl WireFormat for SocketDependentCallsQuery {
     type Protobuf = proto::CountDependentCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -56,21 +57,24 @@ impl WireFormat for DependentsQuery {
 
 /// Asks every node that is up how many of its calls signal through this node's sockets. Returns the sum, and whether
 /// all have responded.
-pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
+pub(crate) async fn ask(here: &Calls) -> (SocketDependentCalls, bool) {
     let (peers, replicated) = (here.cluster.mesh().map(mesh::Handle::peers), here.cluster.replicated());
     let has_calls = |peer: &&mesh::Peer| peer.is_up() && replicated.member(peer.id).is_some_and(|it| !it.witness);
-    let (mut sum, mut is_complete, mut asked) = (Dependents::default(), true, JoinSet::new());
+    let (mut sum, mut is_complete, mut asked) = (SocketDependentCalls::default(), true, JoinSet::new());
     for peer in peers.iter().flatten().filter(has_calls) {
         let (cluster, node) = (Arc::clone(&here.cluster), peer.id);
-        if replicated.member(node).is_some_and(|member| member.protocol >= DEPENDENTS_PROTOCOL) {
-            asked
-                .spawn(async move { cluster.ask(node, MessageKind::Dependents, DependentsQuery, QUERY_TIMEOUT).await });
+        if replicated.member(node).is_some_and(|member| member.protocol >= DEPENDENT_CALLS_PROTOCOL) {
+            asked.spawn(async move {
+                cluster
+                    .ask(node, MessageKind::Dependents, SocketDependentCallsQuery, DEPENDENT_CALLS_QUERY_TIMEOUT)
+                    .await
+            });
         } else {
             is_complete = false;
         }
     }
     while let Some(answer) = asked.join_next().await {
-        match answer.ok().flatten().and_then(|answer| Dependents::decode(&answer)) {
+        match answer.ok().flatten().and_then(|answer| SocketDependentCalls::decode(&answer)) {
             Some(theirs) => {
                 sum.calls += theirs.calls;
                 sum.in_progress += theirs.in_progress;
@@ -82,17 +86,17 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
 }
 
 /// Counts the calls of this node that depend on `node`, and replies.
-pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: Encoding, reply: Reply) {
+pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: BodyEncoding, reply: ReplySender) {
     let here = Arc::clone(here);
     supervise::spawn(async move {
         // Calls queued for takeover may all have come from that node.
         let waiting = here.takeover.waiting() as u64;
-        let mut sum = Dependents { calls: waiting, in_progress: waiting };
+        let mut sum = SocketDependentCalls { calls: waiting, in_progress: waiting };
         for part in 0..here.directory.parts() {
             for (_, call) in here.directory.part(part).into_iter().filter(|(_, call)| !call.slot.has_left()) {
                 let dependence = call.slot.turn().dependence_on(node);
                 sum.calls += u64::from(dependence.is_some());
-                sum.in_progress += u64::from(dependence == Some(EdgeDependence::InProgress));
+                sum.in_progress += u64::from(dependence == Some(EdgeNodeDependence::InProgress));
             }
             tokio::task::yield_now().await;
         }
@@ -107,6 +111,6 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Dependents>(&[&[1, 7, 3]]);
+        assert_compatible::<SocketDependentCalls>(&[&[1, 7, 3]]);
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! Bounded by the live call limit in [`super::Calls`]. Lookups are always local.
 
-use super::call_ref::{CallRef, DirectoryEntry};
+use super::call_ref::{CallDirectoryEntry, CallRef};
 use super::slot::CallSlot;
 use crate::random;
 use ::call::CallId;
 use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::{FxBuildHasher, FxHashMap};
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use siphasher::sip128::{Hash128, Hasher128, SipHasher13};
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-const LOCK_STRIPES: usize = 64;
+const CALL_DIRECTORY_LOCK_STRIPES: usize = 64;
 
 /// Identifies an initial INVITE, its retransmissions and its CANCEL (RFC 3261 §17.2.3). A keyed hash, so that an
 /// attacker cannot force collisions.
@@ -31,7 +31,7 @@ impl InviteKey {
 
 /// The two keys under which the call directory finds an initial INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct DirectoryKeys {
+pub(super) struct InviteLookupKeys {
     /// The key of the INVITE's transaction.
     pub(super) invite: InviteKey,
     /// A key that is the same whichever way the INVITE was routed, because a proxy may send it over two paths (RFC 3261
@@ -39,42 +39,42 @@ pub(super) struct DirectoryKeys {
     pub(super) request: InviteKey,
 }
 
-type Map<K, V> = HashMap<K, V, FxBuildHasher>;
-type Stripe<K, V> = Mutex<Map<K, V>>;
+type CallDirectoryMap<K, V> = HashMap<K, V, FxBuildHasher>;
+type CallDirectoryStripe<K, V> = Mutex<CallDirectoryMap<K, V>>;
 
 /// The call directory. Lock order: INVITE key, request key, then call ID. No lock is held while a call processes an
 /// input.
-pub struct Directory {
-    by_id: Vec<Stripe<CallId, DirectoryEntry>>,
-    by_invite: Vec<Stripe<InviteKey, CallId>>,
-    by_request: Vec<Stripe<InviteKey, CallId>>,
+pub struct CallDirectory {
+    by_id: Vec<CallDirectoryStripe<CallId, CallDirectoryEntry>>,
+    by_invite: Vec<CallDirectoryStripe<InviteKey, CallId>>,
+    by_request: Vec<CallDirectoryStripe<InviteKey, CallId>>,
     /// The secret for the keyed hash from which INVITE keys are made.
     secret: [u64; 2],
     live: AtomicUsize,
 }
 
-impl Default for Directory {
+impl Default for CallDirectory {
     fn default() -> Self {
         Self {
-            by_id: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
-            by_invite: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
-            by_request: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_id: (0..CALL_DIRECTORY_LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_invite: (0..CALL_DIRECTORY_LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_request: (0..CALL_DIRECTORY_LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             secret: [random::seed(), random::seed()],
             live: AtomicUsize::new(0),
         }
     }
 }
 
-impl Directory {
+impl CallDirectory {
     /// The key of an INVITE, of its CANCEL and of the ACK to its failure.
     #[must_use]
-    pub fn key(&self, peek: &Peek<'_>) -> InviteKey {
+    pub fn key(&self, peek: &UnparsedMessagePeek<'_>) -> InviteKey {
         self.hashed((peek.branch(), peek.sent_by(), peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
     /// Computes the key that identifies an INVITE to `user` whichever proxies it came through. The user is included
     /// because a proxy that forks to two of our users sends otherwise identical INVITEs.
-    pub(crate) fn request_key(&self, peek: &Peek<'_>, user: &[u8]) -> InviteKey {
+    pub(crate) fn request_key(&self, peek: &UnparsedMessagePeek<'_>, user: &[u8]) -> InviteKey {
         self.hashed((user, peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
@@ -88,35 +88,35 @@ impl Directory {
 
     /// The call with this ID.
     #[must_use]
-    pub fn find(&self, id: CallId) -> Option<DirectoryEntry> {
+    pub fn find(&self, id: CallId) -> Option<CallDirectoryEntry> {
         self.stripe(id).lock().get(&id).cloned()
     }
 
     /// The call created by the INVITE with this key.
     #[must_use]
-    pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, DirectoryEntry)> {
+    pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, CallDirectoryEntry)> {
         let id = *self.by_invite[stripe_of(key.0)].lock().get(&key)?;
         Some((id, self.find(id)?))
     }
 
     /// The existing call for an initial INVITE, or a vacant entry for creating it.
-    pub(crate) fn entry(&self, key: InviteKey) -> InviteEntry<'_> {
+    pub(crate) fn entry(&self, key: InviteKey) -> InviteLookupResult<'_> {
         let invites = self.by_invite[stripe_of(key.0)].lock();
         let found = invites.get(&key).and_then(|id| Some((*id, self.find(*id)?)));
         match found {
-            Some((id, call)) => InviteEntry::Call(id, call),
-            None => InviteEntry::Vacant(VacantInvite { directory: self, invites, key }),
+            Some((id, call)) => InviteLookupResult::Call(id, call),
+            None => InviteLookupResult::Vacant(VacantInviteEntry { directory: self, invites, key }),
         }
     }
 
     /// Replaces a call's actor after the previous actor has failed.
     pub fn replace(&self, id: CallId, call: CallRef) {
-        self.stripe(id).lock().insert(id, DirectoryEntry::Actor(call));
+        self.stripe(id).lock().insert(id, CallDirectoryEntry::Actor(call));
     }
 
     /// Keeps the call in the directory without its actor.
     pub(super) fn linger(&self, id: CallId, slot: Arc<CallSlot>) {
-        self.stripe(id).lock().insert(id, DirectoryEntry::Lingering(slot));
+        self.stripe(id).lock().insert(id, CallDirectoryEntry::Lingering(slot));
     }
 
     /// Removes a call.
@@ -149,12 +149,12 @@ impl Directory {
 
     /// The number of separately locked partitions (stripes) of the directory.
     pub(crate) const fn parts(&self) -> usize {
-        LOCK_STRIPES
+        CALL_DIRECTORY_LOCK_STRIPES
     }
 
     /// The calls that have an actor in one partition of the directory.
     pub(crate) fn part(&self, part: usize) -> Vec<(CallId, CallRef)> {
-        let stripe = self.by_id[part % LOCK_STRIPES].lock();
+        let stripe = self.by_id[part % CALL_DIRECTORY_LOCK_STRIPES].lock();
         stripe.iter().filter_map(|(id, place)| Some((*id, place.actor()?.clone()))).collect()
     }
 
@@ -189,7 +189,7 @@ impl Directory {
             return Ok(None);
         }
         let call = spawn()?;
-        stripe.insert(id, DirectoryEntry::Actor(call.clone()));
+        stripe.insert(id, CallDirectoryEntry::Actor(call.clone()));
         drop(stripe);
         if let Some(key) = key {
             self.by_invite[stripe_of(key.0)].lock().insert(key, id);
@@ -213,28 +213,28 @@ impl Directory {
         out
     }
 
-    fn stripe(&self, id: CallId) -> &Stripe<CallId, DirectoryEntry> {
+    fn stripe(&self, id: CallId) -> &CallDirectoryStripe<CallId, CallDirectoryEntry> {
         &self.by_id[stripe_of(id.call)]
     }
 }
 
 /// The result of looking up an initial INVITE.
-pub(crate) enum InviteEntry<'d> {
+pub(crate) enum InviteLookupResult<'d> {
     /// The existing call.
-    Call(CallId, DirectoryEntry),
+    Call(CallId, CallDirectoryEntry),
     /// No call exists yet.
-    Vacant(VacantInvite<'d>),
+    Vacant(VacantInviteEntry<'d>),
 }
 
 /// A vacant entry for a new call. It holds a lock so that the call is created only once; do not keep it, or let any
 /// call process an input while holding it.
-pub(crate) struct VacantInvite<'d> {
-    directory: &'d Directory,
-    invites: MutexGuard<'d, Map<InviteKey, CallId>>,
+pub(crate) struct VacantInviteEntry<'d> {
+    directory: &'d CallDirectory,
+    invites: MutexGuard<'d, CallDirectoryMap<InviteKey, CallId>>,
     key: InviteKey,
 }
 
-impl VacantInvite<'_> {
+impl VacantInviteEntry<'_> {
     /// Creates the call with `spawn`, exactly once even if copies of its INVITE arrive concurrently or through
     /// different proxies. For a copy from another proxy it returns the existing call, which recognises and rejects that
     /// copy.
@@ -245,16 +245,16 @@ impl VacantInvite<'_> {
     pub(super) fn begin<E>(
         mut self,
         request: InviteKey,
-        spawn: impl FnOnce(DirectoryKeys) -> Result<(CallId, CallRef), E>,
-    ) -> Result<(CallId, DirectoryEntry), E> {
+        spawn: impl FnOnce(InviteLookupKeys) -> Result<(CallId, CallRef), E>,
+    ) -> Result<(CallId, CallDirectoryEntry), E> {
         let directory = self.directory;
         let mut requests = directory.by_request[stripe_of(request.0)].lock();
         let merged = requests.get(&request).and_then(|id| Some((*id, directory.find(*id)?)));
         if let Some(found) = merged.filter(|(_, call)| !call.slot().has_ended()) {
             return Ok(found);
         }
-        let (id, call) = spawn(DirectoryKeys { invite: self.key, request })?;
-        let call = DirectoryEntry::Actor(call);
+        let (id, call) = spawn(InviteLookupKeys { invite: self.key, request })?;
+        let call = CallDirectoryEntry::Actor(call);
         directory.stripe(id).lock().insert(id, call.clone());
         self.invites.insert(self.key, id);
         requests.insert(request, id);
@@ -265,5 +265,5 @@ impl VacantInvite<'_> {
 
 /// The directory partition for a key or call ID. Both are random, so their low bits are evenly distributed.
 fn stripe_of(bits: u64) -> usize {
-    usize::try_from(bits % LOCK_STRIPES as u64).unwrap_or(0)
+    usize::try_from(bits % CALL_DIRECTORY_LOCK_STRIPES as u64).unwrap_or(0)
 }

@@ -9,7 +9,7 @@ use ::call::CallId;
 use bytes::Bytes;
 use placement::NodeId;
 use sip::uri::Uri;
-use sip::{Builder, Flow, Message, Method};
+use sip::{Flow, Message, MessageBuilder, Method};
 use std::sync::Arc;
 
 /// Delivers a message from a separate task, because the sending call is locked while it processes its input.
@@ -34,7 +34,7 @@ pub(crate) fn deliver(here: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]) {
         // A dropped message is retransmitted.
         return;
     }
-    let gone = Builder::response(&message, 481, None, &format!("s{:x}", random::seed())).finish();
+    let gone = MessageBuilder::response(&message, 481, None, &format!("s{:x}", random::seed())).finish();
     send(here, gone);
 }
 

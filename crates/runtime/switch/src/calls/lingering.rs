@@ -7,8 +7,8 @@
 
 use super::Calls;
 use super::message::CallMessage;
-use super::slot::{CallSlot, TimerStatus};
-use super::turn::{DeliveryOutcome, TurnRunner};
+use super::slot::{CallSlot, CallTimerStatus};
+use super::turn::{CallMessageOutcome, CallTurnRunner};
 use crate::transport::DispatchMode;
 use ::call::CallId;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 ///
 /// A panic is contained, as it would be with an actor, and the call is removed. Its CDR is already closed.
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
-    if let DeliveryOutcome::Failed(why) = (TurnRunner { id, slot, actor: None, here }).take(message) {
+    if let CallMessageOutcome::Failed(why) = (CallTurnRunner { id, slot, actor: None, here }).take(message) {
         tracing::error!(call = %id, reason = %why, "call: panic in an ended call that was kept to answer retransmissions; its state is discarded");
         supervise::worker_failed("call");
     }
@@ -27,8 +27,8 @@ pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message:
 pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
     let Some(place) = here.directory.find(id) else { return };
     match place.slot().rung(supervise::now().mono) {
-        TimerStatus::Due => drop(place.hand(here, id, CallMessage::Timer, DispatchMode::Inline)),
-        TimerStatus::Later(at) => here.timers.arm(at, id),
-        TimerStatus::Never => {}
+        CallTimerStatus::Due => drop(place.hand(here, id, CallMessage::Timer, DispatchMode::Inline)),
+        CallTimerStatus::Later(at) => here.timers.arm(at, id),
+        CallTimerStatus::Never => {}
     }
 }

@@ -1,7 +1,7 @@
 //! The messages that a call receives, by sender.
 
 use crate::effects::AdmissionResult;
-use ::call::{Input, Summary};
+use ::call::{Input, LiveCallSummary};
 use bytes::Bytes;
 use proto::CallControlReply;
 use ractor::RpcReplyPort;
@@ -24,21 +24,21 @@ pub enum CallMessage {
     /// From the relay: how long each side has sent nothing.
     Quiet([Option<std::time::Duration>; 2]),
     /// From this node: a request for the call's summary.
-    Show(RpcReplyPort<Summary>),
+    Show(RpcReplyPort<LiveCallSummary>),
     /// From this node: a request to place the call, or to add an action.
-    Api(Box<ApiRequest>),
+    Api(Box<CallApiRequest>),
     /// From a trunk's or account's limits: the result of waiting for a channel.
     Channel(Box<AdmissionResult>),
     /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.
     Kept,
     /// From the task that moves the call to another node.
-    Move(MoveStep),
+    Move(CallHandoverStep),
     /// From a test: panic, to exercise the supervisor. No network input can trigger this.
     Fail,
 }
 
 /// An input for a call, whose sender needs to know whether it was accepted.
-pub struct ApiRequest {
+pub struct CallApiRequest {
     pub(super) input: Input,
     /// It is dropped, with nothing done, if another node may have the call.
     pub(super) reply: oneshot::Sender<CallControlReply>,
@@ -50,7 +50,7 @@ pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallContro
 }
 
 /// A step in moving a call to another node.
-pub enum MoveStep {
+pub enum CallHandoverStep {
     /// Asks the call for a checkpoint to hand to another node; the reply is `None` if it cannot move right now. After
     /// returning a checkpoint, the call sends no more SIP messages.
     Pack(RpcReplyPort<Option<Bytes>>),

@@ -4,20 +4,20 @@ use super::call_ref::CallRef;
 use super::message::CallMessage;
 use super::send_permission::SendPermission;
 use super::{Calls, ask};
-use crate::media::Media;
+use crate::media::MediaRelayControl;
 use ::call::{CallId, Input};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
-const STANDBY_TIMEOUT: Duration = Duration::from_millis(700);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const RECORDING_PAUSE_STANDBY_TIMEOUT: Duration = Duration::from_millis(700);
+const RECORDING_PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of a request to pause or resume a recording.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum PauseOutcome {
+pub enum RecordingPauseOutcome {
     /// The change is in effect, and survives a takeover.
     Done,
     /// The call is not being recorded, or not for that account.
@@ -26,9 +26,9 @@ pub enum PauseOutcome {
     NotReplicated,
 }
 
-proto::convert_enum!(PauseOutcome, PauseOutcome { Done, NotRecorded, NotReplicated });
+proto::convert_enum!(RecordingPauseOutcome, PauseOutcome { Done, NotRecorded, NotReplicated });
 
-impl Media {
+impl MediaRelayControl {
     /// Records a call's relay session.
     pub(crate) fn record(&self, id: CallId, me: CallRef, accounts: Vec<String>) {
         let (Some(session), media) = (me.slot.media(), self.clone()) else { return };
@@ -38,7 +38,7 @@ impl Media {
             let mut recorder = Arc::clone(media.recordings.wait().await).recorder(id.to_string(), accounts, on_loss);
             media.relay.listen(
                 session,
-                relay::ListenerPurpose::Recording,
+                relay::AudioTapPurpose::Recording,
                 Some(Box::new(move |frame| recorder.hear(frame))),
             );
         });
@@ -59,11 +59,16 @@ impl Calls {
 
     /// Pauses or resumes a call's recording, and waits until its standby nodes know. With an `account`, only that
     /// account's recording changes. Returns `None` if the call is not on this node.
-    pub async fn pause_recording(&self, id: CallId, is_paused: bool, account: Option<String>) -> Option<PauseOutcome> {
+    pub async fn pause_recording(
+        &self,
+        id: CallId,
+        is_paused: bool,
+        account: Option<String>,
+    ) -> Option<RecordingPauseOutcome> {
         let call = self.directory.find(id)?.actor().filter(|call| !call.slot.has_left())?.clone();
         let summary = ask(&call).await.filter(|summary| summary.state != "clearing")?;
         if summary.recording.is_none_or(|state| account.as_ref().is_some_and(|own| !state.accounts.contains(own))) {
-            return Some(PauseOutcome::NotRecorded);
+            return Some(RecordingPauseOutcome::NotRecorded);
         }
         let before = call.slot.replica(|replica| replica.number());
         let of_account = |account| Input::PauseAccountRecording { account, is_paused };
@@ -72,16 +77,16 @@ impl Calls {
         ask(&call).await?;
         let replicated = async {
             while ask(&call).await.and_then(|summary| summary.recording).is_some_and(|state| state.is_pending) {
-                sleep(POLL_INTERVAL).await;
+                sleep(RECORDING_PAUSE_POLL_INTERVAL).await;
             }
             while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
-                sleep(POLL_INTERVAL).await;
+                sleep(RECORDING_PAUSE_POLL_INTERVAL).await;
             }
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
         let is_safe = SendPermission::of(self, &call.slot, now, now) == SendPermission::Free
-            && timeout(STANDBY_TIMEOUT, replicated).await.is_ok();
-        Some(if is_safe { PauseOutcome::Done } else { PauseOutcome::NotReplicated })
+            && timeout(RECORDING_PAUSE_STANDBY_TIMEOUT, replicated).await.is_ok();
+        Some(if is_safe { RecordingPauseOutcome::Done } else { RecordingPauseOutcome::NotReplicated })
     }
 }

@@ -6,12 +6,12 @@
 use super::slot::CallSlot;
 use crate::calls::Calls;
 use ::call::{Call, CallId, Effect};
-use routing::Target;
+use routing::AttemptTarget;
 
 /// Forwards a new call to another node if `effect` requests a channel on a trunk that only other nodes can reach.
 /// Returns `true` if it did, and the call must then be dropped here.
 pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, effect: &Effect) -> bool {
-    let Effect::AcquireEgress { target: Target::Trunk(egress), .. } = effect else { return false };
+    let Effect::AcquireEgress { target: AttemptTarget::Trunk(egress), .. } = effect else { return false };
     let (cluster, reports) = (&here.cluster, here.cluster.reach.reports());
     if !reports.misses(cluster.me(), &egress.name) {
         return false;

@@ -5,7 +5,7 @@ use super::message::CallMessage;
 use super::slot::CallSlot;
 use crate::cluster::Cluster;
 use crate::replication::host::{ReplicatedCall, ReplicationHost, SharedCall};
-use crate::replication::{Replica, Replication};
+use crate::replication::{CallReplicaTracker, CallReplication};
 use crate::transport::DispatchMode;
 use call::CallId;
 use primitives::clock::{Instant, Now};
@@ -20,7 +20,7 @@ impl ReplicationHost for Arc<Calls> {
         &self.effects.records
     }
 
-    fn replication(&self) -> &Replication {
+    fn replication(&self) -> &CallReplication {
         &self.replication
     }
 
@@ -51,7 +51,7 @@ impl ReplicationHost for Arc<Calls> {
 }
 
 impl ReplicatedCall for CallSlot {
-    fn lock_replica(&self, work: &mut dyn FnMut(&mut Replica)) {
+    fn lock_replica(&self, work: &mut dyn FnMut(&mut CallReplicaTracker)) {
         self.replica(work);
     }
 

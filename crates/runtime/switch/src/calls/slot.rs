@@ -5,12 +5,12 @@
 //! channel, an account grants credit or a standby confirms a checkpoint. It is held briefly, and only a standby's queue
 //! and the unconfirmed releases may be locked under it. Values needed for every message are atomics.
 
-use super::crash::CrashState;
-use super::directory::{DirectoryKeys, InviteKey};
-use crate::credit::{Reservations, UnbilledLegs};
-use crate::replication::Replica;
+use super::crash::CallPanicRecoveryState;
+use super::directory::{InviteKey, InviteLookupKeys};
+use crate::credit::{CallCreditReservations, UnbilledLegs};
+use crate::replication::CallReplicaTracker;
 use ::call::record::CdrRow;
-use ::call::{BlfUsers, Call, EdgeDependence, Effect};
+use ::call::{BlfUsers, Call, EdgeNodeDependence, Effect};
 use bytes::Bytes;
 use ledger::credit::Reservation;
 use parking_lot::{Mutex, MutexGuard};
@@ -25,7 +25,7 @@ use trace::CallTrace;
 use tracing::Span;
 
 /// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
-const MAX_QUEUED_MESSAGES: u32 = 64;
+const MAX_QUEUED_MESSAGES_PER_CALL: u32 = 64;
 /// How long after it was written a call's serialised checkpoint is dropped from this node's memory. By then the call is
 /// most likely established and idle, and the checkpoint can be recreated from it.
 const CHECKPOINT_CACHE_TTL: Duration = Duration::from_secs(4);
@@ -67,7 +67,7 @@ pub struct CallSlot {
     is_replicated: AtomicBool,
     /// Whether the call has ever held an account's channel. If not, no turn needs the lock to look for a spare one.
     has_pool: AtomicBool,
-    turn: Mutex<TurnState>,
+    turn: Mutex<CallTurnState>,
     shared: Mutex<SharedCallState>,
     /// The key of the initial INVITE.
     pub(super) key: Option<InviteKey>,
@@ -77,7 +77,7 @@ pub struct CallSlot {
 
 /// State accessed only while the call processes an input.
 #[derive(Default)]
-pub(crate) struct TurnState {
+pub(crate) struct CallTurnState {
     /// The call's state machine. Absent before the call has begun, after it has failed, and once it is over.
     pub(super) call: Option<Box<Call>>,
     /// The call's tracing span, created at its first input if per-call spans are used.
@@ -110,7 +110,7 @@ pub(crate) struct CallData {
     pub(crate) trace: CallTrace,
 }
 
-impl TurnState {
+impl CallTurnState {
     /// The call, unless it has not begun or is over.
     pub(crate) fn call(&self) -> Option<&Call> {
         self.call.as_deref()
@@ -122,7 +122,7 @@ impl TurnState {
     }
 
     /// How the call depends on the sockets of another node.
-    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<EdgeDependence> {
+    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<EdgeNodeDependence> {
         self.call.as_ref()?.dependence_on(node)
     }
 
@@ -131,30 +131,31 @@ impl TurnState {
     ///
     /// The snapshot replaces that checkpoint, and restoring it adds the time since `written`. So its durations must be
     /// measured up to `written`, not up to `now`.
-    fn crash_state(&self, written: Instant, now: Now) -> CrashState {
+    fn crash_state(&self, written: Instant, now: Now) -> CallPanicRecoveryState {
         let state = self.call.as_ref().and_then(|call| call.snapshot(now.back_to(written)));
-        state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
+        state
+            .map_or(CallPanicRecoveryState::Nothing, |state| CallPanicRecoveryState::Snapshot(Box::new(state), written))
     }
 }
 
 /// The part of a call's state that other threads may access while the call processes an input.
 #[derive(Default)]
 struct SharedCallState {
-    crash: CrashState,
+    crash: CallPanicRecoveryState,
     /// The trunks on which the call holds a channel, one entry per channel. A channel not listed here is never
     /// released.
     channels: SmallVec<[Arc<str>; 2]>,
     /// The call has been removed, so a channel or credit reservation recorded now would never be released.
     is_forgotten: bool,
     /// The credit reserved by the call's legs.
-    reservations: Reservations,
+    reservations: CallCreditReservations,
     /// The call's answered, chargeable legs that have no final CDR yet.
     unbilled: UnbilledLegs,
     is_watched: bool,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
     timer: CallTimer,
-    replica: Replica,
+    replica: CallReplicaTracker,
 }
 
 /// A call's deadline and the state of its timer in the wheel.
@@ -168,7 +169,7 @@ struct CallTimer {
 
 /// What a call's timer means when it fires, given the call's current deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum TimerStatus {
+pub(super) enum CallTimerStatus {
     /// The deadline has passed.
     Due,
     /// The deadline has moved to this time.
@@ -185,8 +186,8 @@ impl CallSlot {
     }
 
     /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
-    pub(super) fn beginning(keys: Option<DirectoryKeys>, call: Call) -> Self {
-        let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
+    pub(super) fn beginning(keys: Option<InviteLookupKeys>, call: Call) -> Self {
+        let turn = CallTurnState { call: Some(Box::new(call)), ..CallTurnState::default() };
         let (key, request) = keys.map(|keys| (keys.invite, keys.request)).unzip();
         Self { key, request, turn: Mutex::new(turn), ..Self::default() }
     }
@@ -213,20 +214,20 @@ impl CallSlot {
     }
 
     /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
-    pub(crate) fn turn(&self) -> MutexGuard<'_, TurnState> {
+    pub(crate) fn turn(&self) -> MutexGuard<'_, CallTurnState> {
         self.turn.lock()
     }
 
     /// Locks the call to process one input, like `turn`, but returns `None` instead of waiting if the call is already
     /// locked.
-    pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, TurnState>> {
+    pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, CallTurnState>> {
         self.turn.try_lock()
     }
 
     /// Counts a message that is about to be queued for the call. Returns `false` if the message is subject to the queue
     /// limit (`is_bounded`) and the queue is full.
     pub(super) fn expect(&self, is_bounded: bool) -> bool {
-        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_MESSAGES || !is_bounded;
+        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_MESSAGES_PER_CALL || !is_bounded;
         if !fits {
             self.taken();
         }
@@ -250,7 +251,7 @@ impl CallSlot {
     }
 
     /// Accesses the call's replication state.
-    pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
+    pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> R) -> R {
         let mut shared = self.shared.lock();
         let result = work(&mut shared.replica);
         self.is_replicated.store(shared.replica.incarnation().is_some(), Ordering::Release);
@@ -258,7 +259,7 @@ impl CallSlot {
     }
 
     /// Runs `work` on the call's replication state. Returns `None` if the call was never replicated.
-    fn replicated<R>(&self, work: impl FnOnce(&mut Replica) -> Option<R>) -> Option<R> {
+    fn replicated<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> Option<R>) -> Option<R> {
         if self.is_replicated.load(Ordering::Acquire) { self.replica(work) } else { None }
     }
 
@@ -273,8 +274,8 @@ impl CallSlot {
     }
 
     /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
-    /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then confirm
-    /// that none of them has the call.
+    /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then
+    /// confirm that none of them has the call.
     pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
         matches!(self.stage(), CallStage::New | CallStage::Live | CallStage::Ended)
             && self.is_of_former_incarnation(incarnation)
@@ -295,38 +296,38 @@ impl CallSlot {
 /// Recovery after a panic.
 impl CallSlot {
     /// Stores the state from which the call is restored after a panic.
-    pub(super) fn set_crash(&self, crash: CrashState) {
+    pub(super) fn set_crash(&self, crash: CallPanicRecoveryState) {
         self.shared.lock().crash = crash;
     }
 
     /// Removes and returns the state from which the call is restored after a panic.
-    pub(super) fn take_crash(&self) -> CrashState {
+    pub(super) fn take_crash(&self) -> CallPanicRecoveryState {
         std::mem::take(&mut self.shared.lock().crash)
     }
 
     /// The initial INVITE and its flow, as long as the call has written no checkpoint.
     pub(super) fn fresh_invite(&self) -> Option<(Bytes, sip::Flow)> {
-        let CrashState::Invite(bytes, flow) = &self.shared.lock().crash else { return None };
+        let CallPanicRecoveryState::Invite(bytes, flow) = &self.shared.lock().crash else { return None };
         Some((bytes.clone(), *flow))
     }
 
     /// Whether no separate snapshot is kept for recovery from a panic, because the idle call itself serves as one.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        matches!(self.shared.lock().crash, CrashState::Whole(_))
+        matches!(self.shared.lock().crash, CallPanicRecoveryState::Whole(_))
     }
 
     /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
     /// a lock or be processing any call's input.
     pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
-        let is_whole = |shared: &SharedCallState| matches!(shared.crash, CrashState::Whole(_));
+        let is_whole = |shared: &SharedCallState| matches!(shared.crash, CallPanicRecoveryState::Whole(_));
         if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
             return shared.crash.checkpoint();
         }
         let turn = self.turn.lock();
         let mut shared = self.shared.lock();
         // The call may have processed an input meanwhile.
-        if let CrashState::Whole(written) = shared.crash {
+        if let CallPanicRecoveryState::Whole(written) = shared.crash {
             shared.crash = turn.crash_state(written, now);
         }
         shared.crash.checkpoint()
@@ -337,18 +338,18 @@ impl CallSlot {
         // Skip a call that is processing an input, since its state may be inconsistent.
         let Some(_idle) = self.try_turn() else { return };
         let mut shared = self.shared.lock();
-        if let CrashState::Checkpoint(_, written) = shared.crash
+        if let CallPanicRecoveryState::Checkpoint(_, written) = shared.crash
             && now.since(written) > CHECKPOINT_CACHE_TTL
         {
-            shared.crash = CrashState::Whole(written);
+            shared.crash = CallPanicRecoveryState::Whole(written);
         }
     }
 
     /// Takes a snapshot for recovery from a panic before the call processes an input, unless one already exists.
     /// Returns the time of the last checkpoint if it took one.
-    pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
+    pub(super) fn rise(&self, turn: &CallTurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
-        let CrashState::Whole(written) = shared.crash else { return None };
+        let CallPanicRecoveryState::Whole(written) = shared.crash else { return None };
         shared.crash = turn.crash_state(written, supervise::now());
         Some(written)
     }
@@ -357,15 +358,18 @@ impl CallSlot {
     /// that was serialised meanwhile is kept for a while ([`Self::let_go`]).
     pub(super) fn rest(&self, since: Instant) {
         let mut shared = self.shared.lock();
-        if !matches!(shared.crash, CrashState::Checkpoint(_, written) if written == since) {
-            shared.crash = CrashState::Whole(since);
+        if !matches!(shared.crash, CallPanicRecoveryState::Checkpoint(_, written) if written == since) {
+            shared.crash = CallPanicRecoveryState::Whole(since);
         }
     }
 
     /// Whether a snapshot or checkpoint exists from which the call can be restored after a panic, even if it is
     /// slightly out of date.
     pub(super) fn is_restorable(&self) -> bool {
-        matches!(self.shared.lock().crash, CrashState::Snapshot(..) | CrashState::Checkpoint(..))
+        matches!(
+            self.shared.lock().crash,
+            CallPanicRecoveryState::Snapshot(..) | CallPanicRecoveryState::Checkpoint(..)
+        )
     }
 }
 
@@ -443,7 +447,7 @@ impl CallSlot {
     }
 
     /// Accesses the legs' credit reservations.
-    pub(crate) fn reservations<R>(&self, work: impl FnOnce(&mut Reservations) -> R) -> R {
+    pub(crate) fn reservations<R>(&self, work: impl FnOnce(&mut CallCreditReservations) -> R) -> R {
         work(&mut self.shared.lock().reservations)
     }
 
@@ -493,13 +497,13 @@ impl CallSlot {
 
     /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
     /// exists.
-    pub(super) fn rung(&self, now: Instant) -> TimerStatus {
+    pub(super) fn rung(&self, now: Instant) -> CallTimerStatus {
         let timer = &mut self.shared.lock().timer;
         timer.armed = timer.deadline.filter(|deadline| *deadline > now);
         match (timer.armed, timer.deadline) {
-            (Some(later), _) => TimerStatus::Later(later),
-            (None, Some(_)) => TimerStatus::Due,
-            (None, None) => TimerStatus::Never,
+            (Some(later), _) => CallTimerStatus::Later(later),
+            (None, Some(_)) => CallTimerStatus::Due,
+            (None, None) => CallTimerStatus::Never,
         }
     }
 }
@@ -515,8 +519,8 @@ mod tests {
     #[test]
     fn cached_checkpoint_is_dropped_when_idle_but_never_during_a_turn() {
         let slot = CallSlot::default();
-        let is_written = || matches!(slot.shared.lock().crash, CrashState::Checkpoint(..));
-        slot.set_crash(CrashState::Checkpoint(Bytes::from_static(b"state"), at(10)));
+        let is_written = || matches!(slot.shared.lock().crash, CallPanicRecoveryState::Checkpoint(..));
+        slot.set_crash(CallPanicRecoveryState::Checkpoint(Bytes::from_static(b"state"), at(10)));
         slot.drop_cached_checkpoint(at(14));
         assert!(is_written(), "it has not been quiet for long");
         let turn = slot.turn();
@@ -524,9 +528,9 @@ mod tests {
         assert!(is_written(), "it may break in this turn");
         drop(turn);
         slot.drop_cached_checkpoint(at(15));
-        assert!(matches!(slot.shared.lock().crash, CrashState::Whole(written) if written == at(10)));
+        assert!(matches!(slot.shared.lock().crash, CallPanicRecoveryState::Whole(written) if written == at(10)));
         assert!(slot.checkpoint(supervise::now()).is_none(), "there is no call any more");
-        assert!(matches!(slot.shared.lock().crash, CrashState::Nothing));
+        assert!(matches!(slot.shared.lock().crash, CallPanicRecoveryState::Nothing));
     }
 
     #[test]
@@ -535,7 +539,7 @@ mod tests {
         assert!(slot.took(&trunk) && slot.add_reservation(1, &account, Reservation::default()).is_none());
         assert_eq!(slot.gave_all().len(), 1);
         assert!(!slot.took(&trunk) && slot.add_reservation(2, &account, Reservation::default()).is_some());
-        assert_eq!(slot.reservations(Reservations::take_all).len(), 1);
+        assert_eq!(slot.reservations(CallCreditReservations::take_all).len(), 1);
     }
 
     #[test]

@@ -55,15 +55,15 @@ impl Drop for CurrentCallGuard {
 /// A guard that attributes log lines to a call while it processes one input, through either its span or a thread-local
 /// call ID.
 #[expect(dead_code, reason = "what is in it ends as it is dropped")]
-pub(super) enum LogScope<'a> {
+pub(super) enum CallLogScope<'a> {
     Span(Entered<'a>),
     Named(CurrentCallGuard),
 }
 
 /// Enters a call's logging context. `span` caches its span, if it has one.
-pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> LogScope<'_> {
+pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> CallLogScope<'_> {
     if USES_LAZY_SPANS.load(Ordering::Relaxed) {
-        return LogScope::Named(CurrentCallGuard::of(id));
+        return CallLogScope::Named(CurrentCallGuard::of(id));
     }
-    LogScope::Span(span.get_or_insert_with(|| of(id)).enter())
+    CallLogScope::Span(span.get_or_insert_with(|| of(id)).enter())
 }

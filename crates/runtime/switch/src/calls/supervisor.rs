@@ -3,14 +3,14 @@
 use super::Calls;
 use super::actor::{CallActor, CallContext, CallStart};
 use super::call_ref::CallRef;
-use super::crash::CrashState;
+use super::crash::CallPanicRecoveryState;
 use super::lingering::ring;
-use super::{SpawnResult, install};
+use super::{CallSupervisorSpawnResult, install};
 use crate::random;
-use crate::timers::{IDLE_TICK, TICK_INTERVAL};
+use crate::timers::{TIMER_WHEEL_IDLE_TICK, TIMER_WHEEL_TICK};
 use ::call::CallId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
-use sip::{Builder, Message};
+use sip::{Message, MessageBuilder};
 use std::sync::Arc;
 
 /// The actor that supervises one share of the calls.
@@ -18,21 +18,21 @@ struct CallSupervisor;
 
 /// The message type of a call supervisor. It is empty because the supervisor only handles the exits of its calls'
 /// actors.
-enum NoMessage {}
+enum CallSupervisorMessage {}
 
-pub(super) async fn spawn(here: Arc<Calls>, index: usize, supervisor: ActorCell) -> SpawnResult {
+pub(super) async fn spawn(here: Arc<Calls>, index: usize, supervisor: ActorCell) -> CallSupervisorSpawnResult {
     let (actor, _) = Actor::spawn_linked(None, CallSupervisor, (here, index), supervisor).await?;
     Ok(actor.get_cell())
 }
 
 impl Actor for CallSupervisor {
-    type Msg = NoMessage;
+    type Msg = CallSupervisorMessage;
     type State = Arc<Calls>;
     type Arguments = (Arc<Calls>, usize);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<NoMessage>,
+        myself: ActorRef<CallSupervisorMessage>,
         (here, index): Self::Arguments,
     ) -> Result<Arc<Calls>, ActorProcessingErr> {
         install(&here, index, myself.get_cell());
@@ -47,7 +47,7 @@ impl Actor for CallSupervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<NoMessage>,
+        myself: ActorRef<CallSupervisorMessage>,
         event: SupervisionEvent,
         here: &mut Arc<Calls>,
     ) -> Result<(), ActorProcessingErr> {
@@ -64,7 +64,7 @@ impl Actor for CallSupervisor {
 /// Cleans up after a call's actor has failed, by restoring the call from its checkpoint in order to hang up both legs.
 /// This is tried once. Without a checkpoint, or after a second failure, the call is simply removed and its channels and
 /// ports are released.
-fn undertake(here: &Arc<Calls>, myself: &ActorRef<NoMessage>, id: CallId, call: &CallRef) {
+fn undertake(here: &Arc<Calls>, myself: &ActorRef<CallSupervisorMessage>, id: CallId, call: &CallRef) {
     let known = call.slot.checkpoint(supervise::now());
     let crash = call.slot.take_crash();
     if let Some((checkpoint, written)) = known {
@@ -77,17 +77,17 @@ fn undertake(here: &Arc<Calls>, myself: &ActorRef<NoMessage>, id: CallId, call: 
         };
     }
     here.give_up(id, &call.slot);
-    if let CrashState::Invite(bytes, flow) = crash
+    if let CallPanicRecoveryState::Invite(bytes, flow) = crash
         && let Ok(invite) = Message::parse(bytes)
     {
         let invite = invite.from_source(flow.remote);
         let tag = format!("s{:x}", random::seed());
-        here.effects.outlet.send_back(Builder::response(&invite, 500, None, &tag).finish(), &invite, &flow);
+        here.effects.outlet.send_back(MessageBuilder::response(&invite, 500, None, &tag).finish(), &invite, &flow);
     }
 }
 
 /// Starts the task that advances the timer wheel. It skips ticks while no timer is due and no request arrives.
-pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> SpawnResult {
+pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> CallSupervisorSpawnResult {
     let work = async move {
         loop {
             if here.stall.tick(supervise::now()) {
@@ -103,11 +103,11 @@ pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spaw
             for id in here.timers.turn(supervise::now().mono) {
                 ring(&here, id);
             }
-            let (idle, now) = (supervise::until_tick(IDLE_TICK), supervise::now().mono);
+            let (idle, now) = (supervise::until_tick(TIMER_WHEEL_IDLE_TICK), supervise::now().mono);
             let pause = if !is_busy && here.timers.may_sleep_until(now + idle) {
                 idle
             } else {
-                supervise::until_tick(TICK_INTERVAL)
+                supervise::until_tick(TIMER_WHEEL_TICK)
             };
             here.stall.expect_gap(pause);
             here.overload.expect_tick(now + pause);

@@ -12,12 +12,12 @@ mod trying;
 
 use super::Calls;
 use super::call_ref::CallRef;
-use super::crash::CrashState;
+use super::crash::CallPanicRecoveryState;
 use super::inter_call;
-use super::message::{CallActorMessage, CallMessage, MoveStep};
+use super::message::{CallActorMessage, CallHandoverStep, CallMessage};
 use super::redirect;
 use super::send_permission::SendPermission;
-use super::slot::{CallData, CallSlot, CallStage, TurnState};
+use super::slot::{CallData, CallSlot, CallStage, CallTurnState};
 use super::span;
 use crate::counters;
 use crate::effects::{AdmissionResult, EffectOutcome};
@@ -28,7 +28,7 @@ use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use ractor::{ActorRef, ActorStatus};
-use sip::{Builder, Flow, Message, Outline};
+use sip::{Flow, Message, MessageBuilder, OutgoingMessageSummary};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -36,10 +36,10 @@ use std::time::Duration;
 
 /// How often a call that may not send, for example while this node has no lease, checks whether it may again. Meanwhile
 /// its peers retransmit and its timers wait.
-const PERMISSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const SEND_PERMISSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of delivering a message to a call.
-pub(super) enum DeliveryOutcome {
+pub(super) enum CallMessageOutcome {
     /// The call has handled the message.
     Done,
     /// The call has not begun or is already over, so the message is returned.
@@ -50,7 +50,7 @@ pub(super) enum DeliveryOutcome {
 
 /// Processes the inputs of one call, one at a time.
 #[derive(Clone, Copy)]
-pub(super) struct TurnRunner<'a> {
+pub(super) struct CallTurnRunner<'a> {
     pub(super) id: CallId,
     pub(super) slot: &'a Arc<CallSlot>,
     /// The mailbox of the call's actor; `None` if the call no longer has an actor.
@@ -58,41 +58,44 @@ pub(super) struct TurnRunner<'a> {
     pub(super) here: &'a Arc<Calls>,
 }
 
-impl TurnRunner<'_> {
+impl CallTurnRunner<'_> {
     /// Puts a restored call into its slot and lets `take` process its first input.
     ///
     /// # Errors
     /// Returns the panic message if the call panics.
-    pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
+    pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<(), String> {
         let mut state = self.slot.turn();
         let trace = std::mem::take(&mut state.memory.trace);
-        *state =
-            TurnState { call: Some(call), span: state.span.take(), memory: CallData { trace, ..CallData::default() } };
+        *state = CallTurnState {
+            call: Some(call),
+            span: state.span.take(),
+            memory: CallData { trace, ..CallData::default() },
+        };
         self.slot.set_stage(CallStage::Live);
         self.guarded(&mut state, take)
     }
 
     /// Processes one message.
-    pub(super) fn take(&self, message: CallMessage) -> DeliveryOutcome {
+    pub(super) fn take(&self, message: CallMessage) -> CallMessageOutcome {
         let mut state = self.slot.turn();
         if state.call.is_none() {
-            return DeliveryOutcome::Vacant(message);
+            return CallMessageOutcome::Vacant(message);
         }
         match self.guarded(&mut state, |turn| turn.take(supervise::now(), message)) {
-            Ok(()) => DeliveryOutcome::Done,
-            Err(why) => DeliveryOutcome::Failed(why),
+            Ok(()) => CallMessageOutcome::Done,
+            Err(why) => CallMessageOutcome::Failed(why),
         }
     }
 
     /// Processes an input, catching panics, and cleans up if the call has ended.
-    fn guarded(&self, state: &mut TurnState, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
+    fn guarded(&self, state: &mut CallTurnState, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<(), String> {
         state.memory.trace.fetch();
         let whole = self.slot.rise(state);
-        let TurnState { call: Some(call), span, memory } = state else { return Ok(()) };
+        let CallTurnState { call: Some(call), span, memory } = state else { return Ok(()) };
         let within = span::enter(span, self.id);
         let done = catch_unwind(AssertUnwindSafe(|| {
-            let TurnRunner { id, slot, actor, here } = *self;
-            let mut turn = Turn { id, call, slot, actor, here, memory, whole, asked: false, over: false };
+            let CallTurnRunner { id, slot, actor, here } = *self;
+            let mut turn = CallTurn { id, call, slot, actor, here, memory, whole, asked: false, over: false };
             take(&mut turn);
             (turn.over, turn.whole)
         }));
@@ -117,7 +120,7 @@ impl TurnRunner<'_> {
     /// Marks the call as failed after a panic. In two cases it is also removed at once, without sending its parties
     /// anything. One is an ended call that only answers retransmissions, because it holds nothing and its CDR is
     /// closed. The other is a call that another node may have, because this node must not contact its parties.
-    fn fail(&self, state: &mut TurnState) {
+    fn fail(&self, state: &mut CallTurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = matches!(stage, CallStage::Leaving | CallStage::Left);
         if is_elsewhere || stage == CallStage::Lingering {
@@ -131,7 +134,7 @@ impl TurnRunner<'_> {
     }
 
     /// Removes a finished call, or stops the actor of one that only has retransmissions left to answer.
-    fn end(&self, state: &mut TurnState, over: bool) {
+    fn end(&self, state: &mut CallTurnState, over: bool) {
         if over {
             (state.call, state.span) = (None, None);
             self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
@@ -172,7 +175,7 @@ fn words(panic: &(dyn Any + Send)) -> String {
 }
 
 /// The context in which a call processes one input (a turn): its state machine, its slot and the node's components.
-pub(super) struct Turn<'a> {
+pub(super) struct CallTurn<'a> {
     id: CallId,
     call: &'a mut Call,
     slot: &'a Arc<CallSlot>,
@@ -187,7 +190,7 @@ pub(super) struct Turn<'a> {
     over: bool,
 }
 
-impl Turn<'_> {
+impl CallTurn<'_> {
     /// Processes one message for the call, and executes the resulting effects.
     pub(super) fn take(&mut self, now: Now, message: CallMessage) {
         if self.awaits_owner(now, &message) {
@@ -204,11 +207,11 @@ impl Turn<'_> {
                 if self.slot.stage() == CallStage::Leaving
                     && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
             SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
-                return self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
+                return self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             // Timers are suspended while an effect is held back.
             SendPermission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
-                return self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
+                return self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             SendPermission::Mute | SendPermission::Restricted | SendPermission::Free => {}
         }
@@ -251,8 +254,8 @@ impl Turn<'_> {
             CallMessage::Channel(waited) => self.channel(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
-            CallMessage::Move(MoveStep::GiveUp) if self.is_in_doubt() => return self.give_up(now),
-            CallMessage::Move(MoveStep::Yield) if self.is_tentative() => return self.yield_call(),
+            CallMessage::Move(CallHandoverStep::GiveUp) if self.is_in_doubt() => return self.give_up(now),
+            CallMessage::Move(CallHandoverStep::Yield) if self.is_tentative() => return self.yield_call(),
             CallMessage::Move(step) => self.move_on(now, step),
             CallMessage::Fail => panic!("a test asked for it"),
         }
@@ -288,7 +291,7 @@ impl Turn<'_> {
     fn log_undecryptable(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
-        if reason == ::call::record::UNDECRYPTABLE_MEDIA {
+        if reason == ::call::record::CDR_REASON_UNDECRYPTABLE_MEDIA {
             tracing::info!(%trunk, ?side, reason, "call: failed to decrypt a party's audio");
         } else {
             tracing::info!(%trunk, ?side, reason, "media: ICE or DTLS with a party failed; ending the call");
@@ -314,7 +317,7 @@ impl Turn<'_> {
             return;
         };
         if is_new {
-            self.slot.set_crash(CrashState::Invite(message.bytes().clone(), flow));
+            self.slot.set_crash(CallPanicRecoveryState::Invite(message.bytes().clone(), flow));
         }
         let names = || self.here.effects.outlet.transports.names(&flow);
         let message = if message.is_request() { message.from_source(flow.remote).proven_by(names()) } else { message };
@@ -322,8 +325,8 @@ impl Turn<'_> {
             counters::reject("malformed");
             let wants_answer = message.is_request() && message.method() != sip::Method::Ack;
             if wants_answer {
-                let bytes = Builder::response(&message, refusal.code, Some(refusal.reason), "").finish();
-                let outline = Outline::response(message.method(), refusal.code, &bytes);
+                let bytes = MessageBuilder::response(&message, refusal.code, Some(refusal.reason), "").finish();
+                let outline = OutgoingMessageSummary::response(message.method(), refusal.code, &bytes);
                 let sent = trace::OutgoingMessage { bytes: &bytes, to: &flow, outline, handed: true };
                 self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
                 self.here.effects.outlet.send_back(bytes, &message, &flow);
@@ -480,13 +483,13 @@ impl Turn<'_> {
 
     fn arm_next(&self, now: Now, waits: bool) {
         let look = (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty())
-            .then(|| now.mono + PERMISSION_POLL_INTERVAL);
+            .then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
         let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 
     fn perform(&mut self, now: Now, effect: Effect) -> EffectOutcome {
-        if let Effect::Event(MetricEvent::Attempt { direction: ::call::effect::Direction::Egress, .. }) = effect {
+        if let Effect::Event(MetricEvent::Attempt { direction: ::call::effect::TrunkDirection::Egress, .. }) = effect {
             let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
             self.here.effects.feed.report(|| row().map(Box::new).map(EventReport::Offered));
         }

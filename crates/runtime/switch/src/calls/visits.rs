@@ -7,31 +7,31 @@ use super::message::CallMessage;
 use crate::cluster::ShardOwner;
 use crate::{registrations, subscriptions};
 use ::call::{CallId, Input};
-use coordinator::{Coordinator, PhoneState, PhoneStates, Verdicts};
-use mesh::{MessageKind, NodeMessage, Reply};
+use coordinator::{Coordinator, PhoneState, PhoneStates, VisitVerdictsWithNode};
+use mesh::{MessageKind, NodeMessage, ReplySender};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use primitives::clock::Instant;
 use proto::visit_message::Content;
-use proto::{Body as _, RoomAudio, VisitMessage, VisitQuery, VisitReport, VisitStatus};
+use proto::{FrameBody as _, RoomAudio, VisitMessage, VisitQuery, VisitReport, VisitStatus};
 use schema::{Name, Tables};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use transcoder::RoomFrame;
+use transcoder::InterNodeRoomFrame;
 
 /// The pause between two looks at the agents' lines, while callers wait.
-const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const QUEUE_AGENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long calls may take to be restored and to report, after a node has gone or shards have moved. Until then, a
 /// caller could be overtaken, and an agent in a call could appear idle.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+const CALL_QUEUE_FAILOVER_SETTLE_TIME: Duration = Duration::from_secs(3);
+const QUEUE_AND_ROOM_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This node's part in queues and rooms.
 #[derive(Default)]
-pub(crate) struct Visits {
+pub(crate) struct QueuesAndRooms {
     coordinator: Mutex<Coordinator>,
     reported: Notify,
 }
@@ -55,7 +55,7 @@ pub(super) fn report(here: &Calls, from: NodeId, report: VisitReport) {
     let (view, now) = (here.contexts.tables.view(), supervise::now().mono);
     match owner(here, view.tables(), &report.venue) {
         ShardOwner::Ours => {
-            let is_settled = report.is_admitted || !here.cluster.has_moved_shards(now, SETTLE_TIME);
+            let is_settled = report.is_admitted || !here.cluster.has_moved_shards(now, CALL_QUEUE_FAILOVER_SETTLE_TIME);
             let verdicts = here.visits.coordinator.lock().handle_report(now, view.tables(), (from, report), is_settled);
             deliver(here, verdicts);
             here.visits.reported.notify_one();
@@ -65,7 +65,7 @@ pub(super) fn report(here: &Calls, from: NodeId, report: VisitReport) {
     }
 }
 
-fn deliver(here: &Calls, verdicts: Verdicts) {
+fn deliver(here: &Calls, verdicts: VisitVerdictsWithNode) {
     for (node, verdict) in verdicts {
         if node != here.cluster.me() {
             cast(here, node, message(Content::Verdict(verdict)));
@@ -79,7 +79,7 @@ fn deliver(here: &Calls, verdicts: Verdicts) {
 }
 
 /// Handles a message from another node; `None` if it cannot be decoded.
-pub(crate) fn receive(here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> Option<()> {
+pub(crate) fn receive(here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<ReplySender>) -> Option<()> {
     match VisitMessage::from_body(body)?.content? {
         Content::Report(it) => report(here, from, it),
         Content::Verdict(verdict) => deliver(here, vec![(here.cluster.me(), verdict)]),
@@ -92,7 +92,7 @@ pub(crate) fn receive(here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Optio
     Some(())
 }
 
-fn send_audio(here: &Calls, RoomFrame { room, to, ulaw }: RoomFrame) {
+fn send_audio(here: &Calls, InterNodeRoomFrame { room, to, ulaw }: InterNodeRoomFrame) {
     // A draining node is included, because it may still have participants.
     let all = || here.cluster.replicated().members().values().filter(|it| !it.witness).map(|it| it.id).collect();
     let audio = message(Content::Audio(RoomAudio { room, ulaw: ulaw.into() }));
@@ -110,7 +110,8 @@ impl Calls {
         match owner(self, view.tables(), &query.venue) {
             ShardOwner::Ours => Some(answer(self, &query).await),
             ShardOwner::Of(node) => {
-                let status = self.cluster.mesh()?.ask(node, message(Content::Query(query)), QUERY_TIMEOUT).await;
+                let status =
+                    self.cluster.mesh()?.ask(node, message(Content::Query(query)), QUEUE_AND_ROOM_QUERY_TIMEOUT).await;
                 VisitStatus::from_body(&status.ok()?)
             }
             ShardOwner::Unavailable => None,
@@ -149,7 +150,7 @@ async fn lines(here: &Arc<Calls>, users: Vec<Name>) -> PhoneStates {
 }
 
 /// The service that gives agents to waiting callers. It sleeps while this node coordinates no call.
-pub(crate) fn service(here: &Arc<Calls>) -> Service {
+pub(crate) fn service(here: &Arc<Calls>) -> ServiceSpec {
     metrics::gauge!("tandem_coordinated_calls").set(0.0);
     let calls = Arc::downgrade(here);
     here.effects
@@ -157,7 +158,7 @@ pub(crate) fn service(here: &Arc<Calls>) -> Service {
         .relay
         .rooms()
         .send_with(move |frame| calls.upgrade().map_or((), |here| send_audio(&here, frame)));
-    Service::new("queues", Arc::clone(here), |here| async move {
+    ServiceSpec::new("queues", Arc::clone(here), |here| async move {
         loop {
             here.visits.reported.notified().await;
             distribute(&here).await;
@@ -178,13 +179,13 @@ async fn distribute(here: &Arc<Calls>) {
         let watched = here.visits.coordinator.lock().watched(view.tables());
         let (lines, now) = (lines(here, Vec::from_iter(watched)).await, supervise::now().mono);
         if std::mem::replace(&mut nodes, here.cluster.in_service().len()) > nodes {
-            paused_until = now + SETTLE_TIME;
+            paused_until = now + CALL_QUEUE_FAILOVER_SETTLE_TIME;
         }
         let may_decide = here.cluster.holds_lease(now) || here.cluster.is_alone();
-        if may_decide && now >= paused_until && !here.cluster.has_moved_shards(now, SETTLE_TIME) {
+        if may_decide && now >= paused_until && !here.cluster.has_moved_shards(now, CALL_QUEUE_FAILOVER_SETTLE_TIME) {
             let verdicts = here.visits.coordinator.lock().distribute(now, view.tables(), (asked, &lines));
             deliver(here, verdicts);
         }
-        tokio::time::sleep(AGENT_POLL_INTERVAL).await;
+        tokio::time::sleep(QUEUE_AGENT_POLL_INTERVAL).await;
     }
 }

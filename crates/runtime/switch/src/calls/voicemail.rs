@@ -4,24 +4,24 @@ use super::Calls;
 use super::call_ref::CallRef;
 use super::message::CallMessage;
 use super::slot::CallSlot;
-use crate::media::Media;
+use crate::media::MediaRelayControl;
 use ::call::Input;
 use ::call::effect::voicemail::{VoicemailAction, VoicemailReply, VoicemailRequest};
-use recordings::{Object, Store, voice};
+use recordings::{Store, StoredObject, voice};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, mpsc};
 
 /// The most requests that wait for the service.
-const MAX_QUEUED_REQUESTS: usize = 4096;
+const MAX_QUEUED_VOICEMAIL_REQUESTS: usize = 4096;
 /// The most objects of a recording that wait for the service: more than the longest one has.
-const MAX_QUEUED_SEGMENTS: usize = 2 * schema::Voicemail::MAX_SECONDS as usize;
+const MAX_QUEUED_VOICEMAIL_SEGMENTS: usize = 2 * schema::Voicemail::MAX_SECONDS as usize;
 
 /// A call's request. The call gets `reply` when the job is dropped, so it gets one whatever happens to the service.
 pub struct VoicemailJob {
     /// The request.
     pub request: VoicemailRequest,
     /// The audio of an [`VoicemailAction::Record`]. It is closed when the recording stops on this node.
-    pub audio: Option<mpsc::Receiver<Object>>,
+    pub audio: Option<mpsc::Receiver<StoredObject>>,
     /// The result; [`VoicemailReply::Failed`] at first.
     pub reply: VoicemailReply,
     call: Option<CallRef>,
@@ -47,7 +47,7 @@ pub struct Voicemail {
 
 impl Default for Voicemail {
     fn default() -> Self {
-        let (sender, jobs) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        let (sender, jobs) = mpsc::channel(MAX_QUEUED_VOICEMAIL_REQUESTS);
         Self { store: OnceLock::new(), jobs: Mutex::new(jobs), sender }
     }
 }
@@ -60,7 +60,7 @@ impl Calls {
     }
 }
 
-impl Media {
+impl MediaRelayControl {
     /// Executes [`call::Effect::Voicemail`].
     pub(crate) fn ask_mailbox(&self, slot: &CallSlot, call: Option<CallRef>, request: VoicemailRequest) {
         // The call's new node continues the recording, which must not be delivered before it is complete.
@@ -68,13 +68,13 @@ impl Media {
             return;
         }
         let (purpose, speaker) =
-            (relay::ListenerPurpose::Voicemail(request.side.index()), request.side.other().index());
+            (relay::AudioTapPurpose::Voicemail(request.side.index()), request.side.other().index());
         let mut audio = None;
         match (&request.action, slot.media()) {
             (VoicemailAction::Record(take), Some(session)) => {
-                let (sender, receiver) = mpsc::channel(MAX_QUEUED_SEGMENTS);
+                let (sender, receiver) = mpsc::channel(MAX_QUEUED_VOICEMAIL_SEGMENTS);
                 let mut recorder =
-                    voice::VoiceRecorder::new(take.id.clone(), Box::new(move |it| drop(sender.try_send(it))));
+                    voice::VoicemailRecorder::new(take.id.clone(), Box::new(move |it| drop(sender.try_send(it))));
                 self.relay.listen(
                     session,
                     purpose,

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 /// The time allowed for a shard's calls to be handed over after the shard moves to this node. Until it has passed, an
 /// unknown call of that shard may still arrive.
-const HANDOVER_GRACE: Duration = Duration::from_secs(10);
+const SHARD_HANDOVER_GRACE: Duration = Duration::from_secs(10);
 
 /// For each shard, when this node first saw its current epoch, which changes with the shard's owner.
-pub(super) struct ShardEpochs(ArcSwap<Vec<ObservedEpoch>>);
+pub(super) struct ShardEpochs(ArcSwap<Vec<ObservedShardEpoch>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct ObservedEpoch {
+struct ObservedShardEpoch {
     epoch: u32,
     /// When this node first saw the shard's current epoch; `None` if no calls from before that time can exist.
     since: Option<Instant>,
@@ -26,21 +26,21 @@ impl ShardEpochs {
     /// calls back.
     pub(super) fn new(cluster: &Cluster, returned: bool, now: Instant) -> Self {
         let since = returned.then_some(now);
-        let seen = (0..SHARD_COUNT).map(|number| ObservedEpoch { epoch: cluster.shard(number).epoch, since });
+        let seen = (0..SHARD_COUNT).map(|number| ObservedShardEpoch { epoch: cluster.shard(number).epoch, since });
         Self(ArcSwap::from_pointee(seen.collect()))
     }
 
     /// Records the shards whose epoch has changed in the cluster state.
     pub(super) fn follow(&self, cluster: &Cluster, now: Instant) {
         let before = self.0.load();
-        let moved = |number: u16, was: ObservedEpoch| cluster.shard(number).epoch != was.epoch;
+        let moved = |number: u16, was: ObservedShardEpoch| cluster.shard(number).epoch != was.epoch;
         if !(0..SHARD_COUNT).zip(before.iter()).any(|(number, was)| moved(number, *was)) {
             return;
         }
         let seen = (0..SHARD_COUNT).zip(before.iter()).map(|(number, was)| match moved(number, *was) {
             // A shard's first owner has no calls to take over.
-            true if was.epoch == 0 => ObservedEpoch { epoch: cluster.shard(number).epoch, since: was.since },
-            true => ObservedEpoch { epoch: cluster.shard(number).epoch, since: Some(now) },
+            true if was.epoch == 0 => ObservedShardEpoch { epoch: cluster.shard(number).epoch, since: was.since },
+            true => ObservedShardEpoch { epoch: cluster.shard(number).epoch, since: Some(now) },
             false => *was,
         });
         self.0.store(Arc::new(seen.collect()));
@@ -55,21 +55,21 @@ impl ShardEpochs {
     /// ID from `epoch` means that the call does not exist.
     pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
         let Some(seen) = self.0.load().get(usize::from(shard)).copied() else { return true };
-        epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > HANDOVER_GRACE)
+        epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > SHARD_HANDOVER_GRACE)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use placement::{ClusterChange, Move, Outcome};
+    use placement::{ClusterChange, ClusterChangeOutcome, ShardMove};
 
     fn after(seconds: u64) -> Instant {
         Instant::from_micros(seconds * 1_000_000)
     }
 
     fn change(cluster: &mut Cluster, change: ClusterChange) {
-        assert!(matches!(cluster.apply(&change), Outcome::Done { .. }), "{change:?}");
+        assert!(matches!(cluster.apply(&change), ClusterChangeOutcome::Done { .. }), "{change:?}");
     }
 
     fn founded() -> Cluster {
@@ -81,7 +81,7 @@ mod tests {
 
     fn move_first(cluster: &mut Cluster, owner: Option<u64>) {
         let epoch = cluster.shard(0).epoch;
-        change(cluster, ClusterChange::Place(vec![Move { shard: 0, epoch, owner, backup: None }]));
+        change(cluster, ClusterChange::Place(vec![ShardMove { shard: 0, epoch, owner, backup: None }]));
     }
 
     #[test]

@@ -5,17 +5,17 @@ mod wire;
 use super::{Cluster, WireFormat as _};
 use mesh::MessageKind;
 use placement::NodeId;
-use protection::auth::{BanCause, BanSubject, Event, Monitor, MonitorOutput, Notice};
+use protection::auth::{AuthLogNotice, AuthMonitor, AuthMonitorOutput, BanCause, BanSubject, ClusterAuthEvent};
 use std::collections::{BTreeMap, VecDeque};
 use wire::AuthEventBatch;
 
 /// The first inter-node protocol version that supports the exchange of authentication events.
 const AUTH_EVENTS_PROTOCOL: u32 = 9;
 /// The most authentication events per inter-node message.
-const MAX_BATCH_EVENTS: usize = 2_048;
+const MAX_AUTH_EVENTS_PER_BATCH: usize = 2_048;
 /// The most messages of an authentication state snapshot that are sent to one node at a time, so that they do not fill
 /// the link to it.
-const SNAPSHOT_BATCHES: usize = 16;
+const MAX_AUTH_SNAPSHOT_BATCH_BURST: usize = 16;
 
 /// Sends this node's authentication events, such as failed passwords and bans, to the other nodes.
 #[derive(Default)]
@@ -28,7 +28,7 @@ pub(crate) struct AuthEventSender {
 impl AuthEventSender {
     /// Sends the new authentication events to all reachable nodes, and a snapshot of the authentication state to those
     /// that have just become reachable. A lost message only makes its recipient more lenient.
-    pub(crate) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
+    pub(crate) fn follow(&mut self, cluster: &Cluster, monitor: &AuthMonitor) {
         let output = monitor.take_output();
         report(&output);
         let mut former = std::mem::take(&mut self.peers);
@@ -38,7 +38,7 @@ impl AuthEventSender {
             let key = (peer.id, peer.incarnation);
             let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
             let send = |batch: &AuthEventBatch| cluster.cast(peer.id, MessageKind::Auth, batch.clone());
-            let sent = snapshot.iter().take(SNAPSHOT_BATCHES).take_while(|batch| send(batch)).count();
+            let sent = snapshot.iter().take(MAX_AUTH_SNAPSHOT_BATCH_BURST).take_while(|batch| send(batch)).count();
             snapshot.drain(..sent);
             news.iter().for_each(|batch| _ = send(batch));
             self.peers.insert(key, snapshot);
@@ -47,15 +47,15 @@ impl AuthEventSender {
 }
 
 /// Applies another node's authentication events; `false` if they cannot be decoded.
-pub(crate) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
+pub(crate) fn receive(monitor: &AuthMonitor, message: &[u8]) -> bool {
     AuthEventBatch::decode(message).map(|AuthEventBatch(events)| monitor.apply(supervise::now().mono, events)).is_some()
 }
 
-fn batches(events: &[Event]) -> VecDeque<AuthEventBatch> {
-    events.chunks(MAX_BATCH_EVENTS).map(|batch| AuthEventBatch(batch.to_vec())).collect()
+fn batches(events: &[ClusterAuthEvent]) -> VecDeque<AuthEventBatch> {
+    events.chunks(MAX_AUTH_EVENTS_PER_BATCH).map(|batch| AuthEventBatch(batch.to_vec())).collect()
 }
 
-fn report(output: &MonitorOutput) {
+fn report(output: &AuthMonitorOutput) {
     if output.replays > 0 {
         metrics::counter!("tandem_sip_rejected_total", "reason" => "replayed").increment(output.replays);
     }
@@ -64,11 +64,11 @@ fn report(output: &MonitorOutput) {
     }
     for notice in &output.notices {
         match notice {
-            Notice::Failing { source, user } => {
+            AuthLogNotice::Failing { source, user } => {
                 let line = user.as_deref().unwrap_or_default();
                 tracing::info!(%source, line, "auth: repeated wrong passwords from this address");
             }
-            Notice::Banned(ban) => {
+            AuthLogNotice::Banned(ban) => {
                 let (subject, seconds) = (&ban.subject, ban.remaining.as_secs());
                 match subject {
                     BanSubject::Source(_) => metrics::counter!("tandem_sources_banned_total").increment(1),

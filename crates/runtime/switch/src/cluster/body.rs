@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use proto::legacy::binary;
-use proto::{Body, Encoding};
+use proto::{BodyEncoding, FrameBody};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A message or an answer. Its serde form is what older nodes read, and must not change.
 pub(crate) trait WireFormat: Serialize + DeserializeOwned {
     /// Its definition in `proto/`.
-    type Protobuf: Body;
+    type Protobuf: FrameBody;
 
     fn into_protobuf(self) -> Self::Protobuf;
 
@@ -26,18 +26,18 @@ pub(crate) trait WireFormat: Serialize + DeserializeOwned {
         self
     }
 
-    fn encode(self, encoding: Encoding) -> Bytes {
+    fn encode(self, encoding: BodyEncoding) -> Bytes {
         match encoding {
-            Encoding::Legacy if self.has_legacy_form() => binary::encode(&self),
-            Encoding::Legacy | Encoding::Protobuf => self.into_protobuf().to_body(),
+            BodyEncoding::Legacy if self.has_legacy_form() => binary::encode(&self),
+            BodyEncoding::Legacy | BodyEncoding::Protobuf => self.into_protobuf().to_body(),
         }
     }
 
     /// Decodes either encoding; `None` if the body is corrupt or has an unknown version.
     fn decode(body: &[u8]) -> Option<Self> {
-        match Encoding::of(body) {
-            Encoding::Legacy => binary::decode(body).map(Self::after_postcard),
-            Encoding::Protobuf => Self::from_protobuf(Body::from_body(body)?),
+        match BodyEncoding::of(body) {
+            BodyEncoding::Legacy => binary::decode(body).map(Self::after_postcard),
+            BodyEncoding::Protobuf => Self::from_protobuf(FrameBody::from_body(body)?),
         }
     }
 }
@@ -46,8 +46,9 @@ pub(crate) trait WireFormat: Serialize + DeserializeOwned {
 #[cfg(test)]
 pub(crate) fn assert_compatible<T: WireFormat>(released: &[&[u8]]) {
     for body in released {
-        let protobuf = T::decode(body).unwrap_or_else(|| panic!("{body:?} is unreadable")).encode(Encoding::Protobuf);
-        assert_eq!(Encoding::of(&protobuf), Encoding::Protobuf);
-        assert_eq!(T::decode(&protobuf).expect("it is readable").encode(Encoding::Legacy), *body);
+        let protobuf =
+            T::decode(body).unwrap_or_else(|| panic!("{body:?} is unreadable")).encode(BodyEncoding::Protobuf);
+        assert_eq!(BodyEncoding::of(&protobuf), BodyEncoding::Protobuf);
+        assert_eq!(T::decode(&protobuf).expect("it is readable").encode(BodyEncoding::Legacy), *body);
     }
 }

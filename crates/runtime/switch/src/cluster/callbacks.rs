@@ -14,15 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first inter-node protocol version that supports the list.
-const CALLBACKS_PROTOCOL: u32 = 12;
+const EMERGENCY_CALLBACKS_PROTOCOL: u32 = 12;
 /// The interval at which a list that is not empty is sent.
-const SEND_INTERVAL: Duration = Duration::from_secs(5);
+const EMERGENCY_CALLBACKS_SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// DIDs, each with the seconds that are left.
 #[derive(Clone, Serialize, Deserialize)]
-struct CallbacksMessage(Vec<(EmergencyCaller, u32)>);
+struct EmergencyCallbacksMessage(Vec<(EmergencyCaller, u32)>);
 
-impl WireFormat for CallbacksMessage {
+impl WireFormat for EmergencyCallbacksMessage {
     type Protobuf = proto::EmergencyCallbacks;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -50,12 +50,12 @@ impl WireFormat for CallbacksMessage {
 
 /// This node's list.
 #[derive(Default)]
-pub(crate) struct SharedCallbacks {
+pub(crate) struct SharedEmergencyCallbacks {
     pub(crate) list: Arc<EmergencyCallbacks>,
     next_round: parking_lot::Mutex<Instant>,
 }
 
-impl SharedCallbacks {
+impl SharedEmergencyCallbacks {
     /// Adds a DID here and on the other nodes.
     pub(crate) fn expect(&self, cluster: &Cluster, now: Instant, caller: EmergencyCaller, period: Duration) {
         count(self.list.expect(now, [(caller.clone(), period)]));
@@ -66,14 +66,14 @@ impl SharedCallbacks {
     pub(crate) fn follow(&self, cluster: &Cluster) {
         let (now, mut next_round) = (supervise::now().mono, self.next_round.lock());
         if now >= *next_round {
-            *next_round = now + SEND_INTERVAL;
+            *next_round = now + EMERGENCY_CALLBACKS_SYNC_INTERVAL;
             send(cluster, &self.list.all(now));
         }
     }
 
     /// Merges another node's list; `false` if it cannot be decoded.
     pub(crate) fn receive(&self, message: &[u8]) -> bool {
-        let Some(CallbacksMessage(list)) = CallbacksMessage::decode(message) else { return false };
+        let Some(EmergencyCallbacksMessage(list)) = EmergencyCallbacksMessage::decode(message) else { return false };
         let list = list.into_iter().map(|(caller, seconds)| (caller, Duration::from_secs(seconds.into())));
         count(self.list.expect(supervise::now().mono, list));
         true
@@ -86,9 +86,10 @@ fn send(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
     }
     // One second less makes up for the time in transit, so that nodes do not keep extending each other's periods.
     let seconds = |left: &Duration| u32::try_from(left.as_secs().saturating_sub(1)).unwrap_or(u32::MAX);
-    let message = CallbacksMessage(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
+    let message =
+        EmergencyCallbacksMessage(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= CALLBACKS_PROTOCOL) {
+    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= EMERGENCY_CALLBACKS_PROTOCOL) {
         cluster.cast(peer.id, MessageKind::Callbacks, message.clone());
     }
 }
@@ -106,6 +107,6 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<CallbacksMessage>(&[b"\x01\x01\x0c+14155550100\x09"]);
+        assert_compatible::<EmergencyCallbacksMessage>(&[b"\x01\x01\x0c+14155550100\x09"]);
     }
 }

@@ -4,11 +4,11 @@
 //! Each node remembers its own deliveries. A PBX may forward through any node, which then queries the others.
 
 use crate::cluster::{Cluster, WireFormat};
-use ::call::effect::CallDelivery;
-use mesh::{MessageKind, Reply};
+use ::call::effect::DeliveredCallerId;
+use mesh::{MessageKind, ReplySender};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
-use proto::Encoding;
+use proto::BodyEncoding;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,33 +17,33 @@ use tokio::task::JoinSet;
 
 /// How long a call that was delivered to a customer's PBX is remembered at least, so that the PBX may forward it. This
 /// covers an IVR menu and a ring timeout. The call is forgotten after twice this time at the latest.
-const RETENTION_WINDOW: Duration = Duration::from_secs(300);
+const DELIVERED_CALLER_RETENTION: Duration = Duration::from_secs(300);
 /// The most delivered calls remembered per time window. Beyond that they are forgotten sooner.
-const MAX_CALLS_PER_WINDOW: usize = 100_000;
+const MAX_DELIVERED_CALLERS_PER_WINDOW: usize = 100_000;
 /// How long a forwarded call waits for other nodes to confirm its original caller ID before it proceeds with the
 /// trunk's default caller ID.
-const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+const DELIVERED_CALLER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The first inter-node protocol version that supports the query for delivered calls.
-const DELIVERIES_PROTOCOL: u32 = 8;
+const DELIVERED_CALLERS_PROTOCOL: u32 = 8;
 
 /// The calls that this node recently delivered to customers, by caller ID and account.
 #[derive(Default)]
-pub(crate) struct Deliveries(Mutex<Generations>);
+pub(crate) struct DeliveredCallerIds(Mutex<DeliveredCallerWindows>);
 
 #[derive(Default)]
-struct Generations {
+struct DeliveredCallerWindows {
     started: Instant,
-    current: HashSet<CallDelivery>,
-    previous: HashSet<CallDelivery>,
+    current: HashSet<DeliveredCallerId>,
+    previous: HashSet<DeliveredCallerId>,
 }
 
-impl Generations {
+impl DeliveredCallerWindows {
     fn expire(&mut self, now: Instant) {
         let age = now.since(self.started);
-        if age >= 2 * RETENTION_WINDOW {
+        if age >= 2 * DELIVERED_CALLER_RETENTION {
             *self = Self { started: now, ..Self::default() };
-        } else if age >= RETENTION_WINDOW {
-            self.rotate(self.started + RETENTION_WINDOW);
+        } else if age >= DELIVERED_CALLER_RETENTION {
+            self.rotate(self.started + DELIVERED_CALLER_RETENTION);
         }
     }
 
@@ -53,18 +53,18 @@ impl Generations {
     }
 }
 
-impl Deliveries {
-    pub(crate) fn remember(&self, now: Instant, delivery: CallDelivery) {
+impl DeliveredCallerIds {
+    pub(crate) fn remember(&self, now: Instant, delivery: DeliveredCallerId) {
         let mut generations = self.0.lock();
         generations.expire(now);
-        if generations.current.len() >= MAX_CALLS_PER_WINDOW {
+        if generations.current.len() >= MAX_DELIVERED_CALLERS_PER_WINDOW {
             metrics::counter!("tandem_queue_full_total", "queue" => "deliveries").increment(1);
             generations.rotate(now);
         }
         generations.current.insert(delivery);
     }
 
-    pub(crate) fn contains(&self, now: Instant, delivery: &CallDelivery) -> bool {
+    pub(crate) fn contains(&self, now: Instant, delivery: &DeliveredCallerId) -> bool {
         let mut generations = self.0.lock();
         generations.expire(now);
         generations.current.contains(delivery) || generations.previous.contains(delivery)
@@ -72,30 +72,34 @@ impl Deliveries {
 
     /// Answers another node's query whether this node recently delivered a caller to an account; `false` if the query
     /// cannot be decoded.
-    pub(crate) fn answer(&self, query: &[u8], reply: Option<Reply>) -> bool {
-        let (Some(delivery), Some(reply)) = (CallDelivery::decode(query), reply) else { return false };
-        reply.send(DeliveryAnswer(self.contains(supervise::now().mono, &delivery)).encode(Encoding::of(query)));
+    pub(crate) fn answer(&self, query: &[u8], reply: Option<ReplySender>) -> bool {
+        let (Some(delivery), Some(reply)) = (DeliveredCallerId::decode(query), reply) else { return false };
+        reply.send(
+            DeliveredCallerReply(self.contains(supervise::now().mono, &delivery)).encode(BodyEncoding::of(query)),
+        );
         true
     }
 }
 
 /// Whether any other node recently delivered a call from this caller to this account.
-pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &CallDelivery) -> bool {
+pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &DeliveredCallerId) -> bool {
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     let mut queries = JoinSet::new();
-    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= DELIVERIES_PROTOCOL) {
+    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= DELIVERED_CALLERS_PROTOCOL) {
         let (cluster, query, node) = (Arc::clone(&cluster), delivery.clone(), peer.id);
-        queries.spawn(async move { cluster.ask(node, MessageKind::Call, query, QUERY_TIMEOUT).await });
+        queries.spawn(async move { cluster.ask(node, MessageKind::Call, query, DELIVERED_CALLER_QUERY_TIMEOUT).await });
     }
     while let Some(answer) = queries.join_next().await {
-        if let Some(DeliveryAnswer(true)) = answer.ok().flatten().and_then(|answer| DeliveryAnswer::decode(&answer)) {
+        if let Some(DeliveredCallerReply(true)) =
+            answer.ok().flatten().and_then(|answer| DeliveredCallerReply::decode(&answer))
+        {
             return true;
         }
     }
     false
 }
 
-impl WireFormat for CallDelivery {
+impl WireFormat for DeliveredCallerId {
     type Protobuf = proto::FindDeliveredCall;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -109,9 +113,9 @@ impl WireFormat for CallDelivery {
 
 /// The answer to a query.
 #[derive(Serialize, Deserialize)]
-struct DeliveryAnswer(bool);
+struct DeliveredCallerReply(bool);
 
-impl WireFormat for DeliveryAnswer {
+impl WireFormat for DeliveredCallerReply {
     type Protobuf = proto::DeliveredCall;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -130,18 +134,20 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<CallDelivery>(&[b"\x01\x04acme\x0c+14155550100"]);
-        assert_compatible::<DeliveryAnswer>(&[&[1, 0], &[1, 1]]);
+        assert_compatible::<DeliveredCallerId>(&[b"\x01\x04acme\x0c+14155550100"]);
+        assert_compatible::<DeliveredCallerReply>(&[&[1, 0], &[1, 1]]);
     }
 
     #[test]
     fn delivery_is_remembered_for_its_account_for_one_to_two_windows() {
-        let to =
-            |account: &str| CallDelivery { account: account.into(), caller: "+14155550100".parse().expect("a number") };
-        let (deliveries, start) = (Deliveries::default(), Instant::default() + 10 * RETENTION_WINDOW);
+        let to = |account: &str| DeliveredCallerId {
+            account: account.into(),
+            caller: "+14155550100".parse().expect("a number"),
+        };
+        let (deliveries, start) = (DeliveredCallerIds::default(), Instant::default() + 10 * DELIVERED_CALLER_RETENTION);
         deliveries.remember(start, to("acme"));
         assert!(!deliveries.contains(start, &to("other")));
-        assert!(deliveries.contains(start + RETENTION_WINDOW, &to("acme")));
-        assert!(!deliveries.contains(start + 2 * RETENTION_WINDOW, &to("acme")));
+        assert!(deliveries.contains(start + DELIVERED_CALLER_RETENTION, &to("acme")));
+        assert!(!deliveries.contains(start + 2 * DELIVERED_CALLER_RETENTION, &to("acme")));
     }
 }

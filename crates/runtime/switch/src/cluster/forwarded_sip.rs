@@ -10,7 +10,7 @@ use sip::{Flow, Transport};
 
 /// A SIP message for another node's call, registration or socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ForwardedMessage {
+pub(crate) struct ForwardedSipMessage {
     /// The complete SIP message.
     pub(crate) bytes: Bytes,
     /// The flow on which the message arrived or must be sent. It always names the node that holds the socket.
@@ -19,13 +19,13 @@ pub(crate) struct ForwardedMessage {
     pub(crate) tried: Vec<NodeId>,
 }
 
-impl ForwardedMessage {
+impl ForwardedSipMessage {
     /// The most nodes that may forward one SIP message: every remembered owner of its call's shard, plus the current
     /// owner again for the final response.
     pub(crate) const MAX_HOPS: usize = MAX_PAST_OWNERS + 2;
 }
 
-impl WireFormat for ForwardedMessage {
+impl WireFormat for ForwardedSipMessage {
     type Protobuf = ForwardedSip;
 
     fn into_protobuf(self) -> ForwardedSip {
@@ -58,22 +58,22 @@ impl WireFormat for ForwardedMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::Encoding;
+    use proto::BodyEncoding;
 
     #[test]
     fn forwarded_message_round_trips_and_garbage_is_rejected() {
         let (local, remote) = (([127, 0, 0, 1], 5060).into(), "[2001:db8::1]:5062".parse().unwrap());
         let flow = Flow { edge: 7, ..Flow::new(Transport::Udp, local, remote) };
         let carried =
-            ForwardedMessage { bytes: Bytes::from_static(b"BYE sip:x SIP/2.0\r\n\r\n"), flow, tried: vec![1] };
-        for encoding in [Encoding::Legacy, Encoding::Protobuf] {
+            ForwardedSipMessage { bytes: Bytes::from_static(b"BYE sip:x SIP/2.0\r\n\r\n"), flow, tried: vec![1] };
+        for encoding in [BodyEncoding::Legacy, BodyEncoding::Protobuf] {
             let encoded = carried.clone().encode(encoding);
-            assert_eq!(ForwardedMessage::decode(&encoded), Some(carried.clone()));
-            assert_eq!(ForwardedMessage::decode(&encoded[..5]), None);
-            assert_eq!(ForwardedMessage::decode(b""), None);
+            assert_eq!(ForwardedSipMessage::decode(&encoded), Some(carried.clone()));
+            assert_eq!(ForwardedSipMessage::decode(&encoded[..5]), None);
+            assert_eq!(ForwardedSipMessage::decode(b""), None);
             let mut foreign = encoded.to_vec();
             foreign[0] = 200;
-            assert_eq!(ForwardedMessage::decode(&foreign), None, "a version that nobody knows is refused");
+            assert_eq!(ForwardedSipMessage::decode(&foreign), None, "a version that nobody knows is refused");
         }
     }
 }

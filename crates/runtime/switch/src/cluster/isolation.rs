@@ -11,7 +11,7 @@ use std::time::Duration;
 const ISOLATION_THRESHOLD: Duration = Duration::from_secs(2);
 /// The most time without a lease that is counted between two checks. This keeps a stalled process from counting as
 /// isolated: it has no lease when it resumes, but regains one immediately.
-const MAX_COUNTED_GAP: Duration = Duration::from_millis(400);
+const MAX_LEASELESS_TIME_PER_CHECK: Duration = Duration::from_millis(400);
 
 /// Detects that this node is isolated, by tracking how long it has been without a lease (its permission to serve
 /// shards).
@@ -37,7 +37,11 @@ impl IsolationDetector {
             }
             return;
         }
-        let step = if before == Instant::ORIGIN { Duration::ZERO } else { now.since(before).min(MAX_COUNTED_GAP) };
+        let step = if before == Instant::ORIGIN {
+            Duration::ZERO
+        } else {
+            now.since(before).min(MAX_LEASELESS_TIME_PER_CHECK)
+        };
         let step = u64::try_from(step.as_micros()).unwrap_or(0);
         let lasts = self.lasts.fetch_add(step, Ordering::Relaxed) + step;
         if u128::from(lasts) >= ISOLATION_THRESHOLD.as_micros() && !self.is_long.swap(true, Ordering::Relaxed) {

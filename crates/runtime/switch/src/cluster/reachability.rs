@@ -2,7 +2,7 @@
 //! monitor.
 
 use ::call::{Call, CallId, LocalListeners};
-use ::trunk::reachability::{Report, Reports};
+use ::trunk::reachability::{NodeReachabilityReport, NodeReachabilityReports};
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use placement::NodeId;
@@ -16,21 +16,21 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// How long a node's reachability report stays valid.
-const REPORT_TTL: Duration = Duration::from_secs(6);
+const REACHABILITY_REPORT_TTL: Duration = Duration::from_secs(6);
 /// How many SIP messages are examined between two samples. With only one, a gateway's responses could hide the peer
 /// whose answer shows that the uplink works.
-const MESSAGES_PER_SAMPLE: usize = 8;
+const SIP_MESSAGES_PER_UPLINK_SAMPLE: usize = 8;
 
 /// The reachability reports of all nodes, and this node's recent SIP activity.
 #[derive(Default)]
 pub(crate) struct ReachabilityState {
-    /// The SIP messages since the last sample, up to about [`MESSAGES_PER_SAMPLE`].
+    /// The SIP messages since the last sample, up to about [`SIP_MESSAGES_PER_UPLINK_SAMPLE`].
     heard: AtomicUsize,
     /// A response or an ACK has arrived, so SIP passes in both directions.
     is_answered: AtomicBool,
     /// The flows of those whose senders may be probed with OPTIONS.
     senders: Mutex<Vec<Flow>>,
-    reports: ArcSwap<Reports>,
+    reports: ArcSwap<NodeReachabilityReports>,
     /// When each node's reachability report arrived. This lock also orders the writers of `reports`.
     received: Mutex<BTreeMap<NodeId, Instant>>,
     /// Calls taken over here although another node owns their shard.
@@ -46,17 +46,17 @@ pub(crate) struct ReachabilityState {
 impl ReachabilityState {
     /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After the first few,
     /// further ones cost two atomic loads until the next [`Self::take_heard`].
-    pub(crate) fn hear(&self, bytes: &[u8], classify: impl FnOnce() -> SenderKind) {
+    pub(crate) fn hear(&self, bytes: &[u8], classify: impl FnOnce() -> UplinkEvidence) {
         if !self.is_answered.load(Ordering::Relaxed) && (bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ")) {
             self.is_answered.store(true, Ordering::Relaxed);
         }
-        if self.heard.load(Ordering::Relaxed) >= MESSAGES_PER_SAMPLE {
+        if self.heard.load(Ordering::Relaxed) >= SIP_MESSAGES_PER_UPLINK_SAMPLE {
             return;
         }
         match classify() {
-            SenderKind::Irrelevant => return,
-            SenderKind::Unknown => {}
-            SenderKind::Partner(flow) => self.senders.lock().push(flow),
+            UplinkEvidence::Irrelevant => return,
+            UplinkEvidence::Unknown => {}
+            UplinkEvidence::Partner(flow) => self.senders.lock().push(flow),
         }
         self.heard.fetch_add(1, Ordering::Relaxed);
     }
@@ -73,12 +73,12 @@ impl ReachabilityState {
     }
 
     /// The current reachability reports of all nodes, including this node's.
-    pub(crate) fn reports(&self) -> Guard<Arc<Reports>> {
+    pub(crate) fn reports(&self) -> Guard<Arc<NodeReachabilityReports>> {
         self.reports.load()
     }
 
     /// Whether a node's reachability report satisfies a predicate; `false` if it has no report.
-    pub(crate) fn report_matches(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
+    pub(crate) fn report_matches(&self, node: NodeId, what: impl FnOnce(&NodeReachabilityReport) -> bool) -> bool {
         self.reports.load().0.get(&node).is_some_and(|report| what(report))
     }
 
@@ -102,11 +102,11 @@ impl ReachabilityState {
     }
 
     /// Stores a node's reachability report and drops the expired reports.
-    pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<Report>) {
+    pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<NodeReachabilityReport>) {
         let mut received = self.received.lock();
         received.insert(node, now);
-        received.retain(|_, at| now.since(*at) < REPORT_TTL);
-        let mut reports = Reports::clone(&self.reports.load());
+        received.retain(|_, at| now.since(*at) < REACHABILITY_REPORT_TTL);
+        let mut reports = NodeReachabilityReports::clone(&self.reports.load());
         reports.0.insert(node, report);
         reports.0.retain(|node, _| received.contains_key(node));
         self.reports.store(Arc::new(reports));
@@ -135,7 +135,7 @@ impl ReachabilityState {
 }
 
 /// What an incoming SIP message proves about the uplink, this node's connectivity to its SIP peers.
-pub(crate) enum SenderKind {
+pub(crate) enum UplinkEvidence {
     /// The message does not prove that SIP peers reach this node: it is an OPTIONS from outside any trunk, which is
     /// usually a health check from within the site.
     Irrelevant,

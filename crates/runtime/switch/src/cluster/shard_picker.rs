@@ -10,7 +10,7 @@ use std::time::Duration;
 /// How long new calls get IDs in the shards that share one standby node, before those of the next standby are used.
 /// This is long compared with the time to answer, so that the checkpoints at a call's setup and answer can both be
 /// batched with others.
-const ROTATION_INTERVAL: Duration = Duration::from_millis(500);
+const NEW_CALL_STANDBY_ROTATION_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A shard number, and the epoch (ownership period) in which this node owns that shard.
 pub(super) type ShardEpoch = (u16, u32);
@@ -46,7 +46,7 @@ impl ShardPicker {
     pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<ShardEpoch> {
         /// 2^64 divided by the golden ratio, whose multiples are spread as evenly as possible.
         const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-        let turn = now.as_micros() / u64::try_from(ROTATION_INTERVAL.as_micros()).unwrap_or(u64::MAX);
+        let turn = now.as_micros() / u64::try_from(NEW_CALL_STANDBY_ROTATION_INTERVAL.as_micros()).unwrap_or(u64::MAX);
         let part = u128::from(turn.wrapping_mul(GOLDEN_GAMMA));
         let place = usize::try_from((part * self.shards.len() as u128) >> u64::BITS).ok()?;
         let group = self.ends.partition_point(|end| *end <= place);

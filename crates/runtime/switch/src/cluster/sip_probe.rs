@@ -1,9 +1,9 @@
 //! Probes the SIP address of a node that is unreachable over the mesh (RFC 3261 §11). A site that has only lost its
 //! inter-site links still carries its calls, which must not be taken over.
 
-use crate::transport::net::{DatagramSocket, Net, readable};
+use crate::transport::net::{DatagramSocket, UdpSocketFactory, readable};
 use mesh::SipProbe;
-use sip::{Builder, Method, Name};
+use sip::{MessageBuilder, Method, Name};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -12,27 +12,27 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 
 /// The timeout for the OPTIONS probe of another node's SIP address.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const NODE_SIP_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The retransmission interval, in case a datagram is lost.
-const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
+const NODE_PROBE_RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Probes another node's SIP address with OPTIONS, over UDP from a dedicated port.
-pub(crate) struct OptionsProbe(pub(crate) Arc<dyn Net>);
+pub(crate) struct NodeSipProbe(pub(crate) Arc<dyn UdpSocketFactory>);
 
-impl SipProbe for OptionsProbe {
+impl SipProbe for NodeSipProbe {
     fn answers<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
         Box::pin(async move { self.is_running(address).await == Some(true) })
     }
 }
 
-impl OptionsProbe {
+impl NodeSipProbe {
     /// Whether a node responds at `address` or its port is closed; `None` if neither is known.
     pub(crate) async fn is_running(&self, address: &str) -> Option<bool> {
-        tokio::time::timeout(PROBE_TIMEOUT, ask(&*self.0, address)).await.ok()?
+        tokio::time::timeout(NODE_SIP_PROBE_TIMEOUT, ask(&*self.0, address)).await.ok()?
     }
 }
 
-async fn ask(net: &dyn Net, address: &str) -> Option<bool> {
+async fn ask(net: &dyn UdpSocketFactory, address: &str) -> Option<bool> {
     let to = lookup_host(address).await.ok()?.next()?;
     let socket = net.connect(to).ok()?;
     let request = request(to, socket.local().ok()?);
@@ -42,7 +42,7 @@ async fn ask(net: &dyn Net, address: &str) -> Option<bool> {
         if let Err(error) = socket.try_send(&request, to) {
             return failed(error);
         }
-        match tokio::time::timeout(RETRANSMIT_INTERVAL, receive(&*socket, &mut buffer)).await {
+        match tokio::time::timeout(NODE_PROBE_RETRANSMIT_INTERVAL, receive(&*socket, &mut buffer)).await {
             Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 ").then_some(true),
             Ok(Err(error)) => return failed(error),
             Err(_) => {}
@@ -64,7 +64,7 @@ async fn receive(socket: &dyn DatagramSocket, buffer: &mut [u8]) -> io::Result<u
 pub(crate) fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
     // Each probe has its own port, which therefore serves as a unique ID.
     let own = local.port();
-    Builder::request(Method::Options, &format!("sip:{to}"))
+    MessageBuilder::request(Method::Options, &format!("sip:{to}"))
         .header(Name::Via, format_args!("SIP/2.0/UDP {local};branch=z9hG4bKprobe{own:x};rport"))
         .header(Name::MaxForwards, 1)
         .header(Name::From, format_args!("<sip:tandem@{local}>;tag=probe{own:x}"))
@@ -77,12 +77,12 @@ pub(crate) fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::SystemNet;
+    use crate::transport::OsUdpSocketFactory;
     use tokio::net::UdpSocket;
 
     #[tokio::test]
     async fn probe_succeeds_only_if_the_address_responds() {
-        let probe = OptionsProbe(Arc::new(SystemNet));
+        let probe = NodeSipProbe(Arc::new(OsUdpSocketFactory));
         let there = UdpSocket::bind("127.0.75.1:0").await.expect("free");
         let address = there.local_addr().expect("bound").to_string();
         let answering = supervise::spawn(async move {

@@ -4,19 +4,19 @@
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::credit::{CreditWaiter, Reservations, ReserveOutcome};
-use crate::effects::{AdmissionResult, AdmissionStage, CallEffects, ChannelPurpose, EffectOutcome};
-use ::call::effect::Reservation as RequiredCredit;
+use crate::credit::{CallCreditReservations, CreditReserveOutcome, CreditWaiter};
+use crate::effects::{AdmissionResult, AdmissionStage, CallEffectExecutor, ChannelPurpose, EffectOutcome};
+use ::call::effect::CreditReservation as RequiredCredit;
 use ::call::input::ChannelRefusal;
-use ::call::record::{CdrOperation, CdrRow, NO_CREDIT};
+use ::call::record::{CDR_REASON_NO_CREDIT, CdrOperation, CdrRow};
 use ::call::{Call, Input};
-use ledger::bundle_book::{BundleBook, units};
+use ledger::bundle_book::{BundleBookName, units};
 use ledger::credit::{CreditRefusal, CreditTerms, LimitScope, Money, Reservation, ReservationRequest};
 use schema::{Account, Name};
 use std::ops::ControlFlow;
 
 /// An attempt waiting for credit.
-struct AttemptWaiter {
+struct AttemptCreditWaiter {
     call: CallRef,
     purpose: ChannelPurpose,
     number: u32,
@@ -25,13 +25,13 @@ struct AttemptWaiter {
 }
 
 /// An answered leg waiting for more credit.
-struct AnsweredLegWaiter {
+struct AnsweredLegCreditWaiter {
     call: CallRef,
     attempt: u32,
     account: Name,
 }
 
-impl CreditWaiter for AttemptWaiter {
+impl CreditWaiter for AttemptCreditWaiter {
     fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let Self { call, purpose, number, account, .. } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
@@ -49,7 +49,7 @@ impl CreditWaiter for AttemptWaiter {
     }
 }
 
-impl CreditWaiter for AnsweredLegWaiter {
+impl CreditWaiter for AnsweredLegCreditWaiter {
     fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let unclaimed = self.call.slot.add_reservation(self.attempt, &self.account, reservation);
         self.notify();
@@ -62,7 +62,7 @@ impl CreditWaiter for AnsweredLegWaiter {
     }
 }
 
-impl AnsweredLegWaiter {
+impl AnsweredLegCreditWaiter {
     /// Reports the leg's total credit reservation to its call, which then computes how long it may continue.
     fn notify(&self) {
         self.call.cast(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
@@ -90,7 +90,7 @@ fn refused(why: CreditRefusal) -> ChannelRefusal {
 
 /// A call that a bundle refuses continues with money.
 fn count_unless_bundle(book: &str, why: CreditRefusal) {
-    if BundleBook::named(book).is_none() {
+    if BundleBookName::named(book).is_none() {
         count(why);
     }
 }
@@ -104,7 +104,7 @@ fn count(why: CreditRefusal) {
     metrics::counter!("tandem_credit_refused_total", "reason" => reason).increment(1);
 }
 
-impl CallEffects {
+impl CallEffectExecutor {
     /// Reserves credit from each paying account, once an attempt has all its channels. Returns `Continue` if all of it
     /// is granted immediately. Otherwise returns `Break`, with a refusal or with `Done` if the call must wait. After a
     /// refusal, closing the attempt's CDR releases the reservations already made.
@@ -118,7 +118,7 @@ impl CallEffects {
         {
             let number = *attempt;
             let wait = || -> Box<dyn CreditWaiter> {
-                Box::new(AttemptWaiter {
+                Box::new(AttemptCreditWaiter {
                     call: me.clone(),
                     purpose: purpose.clone(),
                     number,
@@ -127,19 +127,19 @@ impl CallEffects {
                 })
             };
             match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
-                ReserveOutcome::Now(reservation) => {
+                CreditReserveOutcome::Now(reservation) => {
                     self.credit.begun.kept.increment(1);
                     self.note_reservation(&me.slot, number, &wants.account, reservation);
                 }
-                ReserveOutcome::Uncounted => {}
-                ReserveOutcome::Refused(why) => {
+                CreditReserveOutcome::Uncounted => {}
+                CreditReserveOutcome::Refused(why) => {
                     if fall_back(&mut purpose, wants.fallback) {
                         continue;
                     }
                     self.leave(&me.slot, purpose.leg(), false);
                     return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().input(refused(why))));
                 }
-                ReserveOutcome::Later => {
+                CreditReserveOutcome::Later => {
                     self.credit.begun.asked.increment(1);
                     return ControlFlow::Break(EffectOutcome::Done);
                 }
@@ -159,17 +159,19 @@ impl CallEffects {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
             let wait = || -> Box<dyn CreditWaiter> {
-                Box::new(AnsweredLegWaiter { call: me, attempt, account: wants.account.clone() })
+                Box::new(AnsweredLegCreditWaiter { call: me, attempt, account: wants.account.clone() })
             };
             match self.credit.reserve(&wants.account, want, wait) {
-                ReserveOutcome::Now(reservation) => self.note_reservation(slot, attempt, &wants.account, reservation),
+                CreditReserveOutcome::Now(reservation) => {
+                    self.note_reservation(slot, attempt, &wants.account, reservation)
+                }
                 // Report enough for the next period; with nothing, the call would end immediately.
-                ReserveOutcome::Uncounted => {
+                CreditReserveOutcome::Uncounted => {
                     let account = wants.account.clone();
                     return EffectOutcome::Answer(Input::Reserved { attempt, account, total: wants.amount.most });
                 }
-                ReserveOutcome::Refused(why) => count_unless_bundle(&wants.account, why),
-                ReserveOutcome::Later => return EffectOutcome::Done,
+                CreditReserveOutcome::Refused(why) => count_unless_bundle(&wants.account, why),
+                CreditReserveOutcome::Later => return EffectOutcome::Done,
             }
         }
         EffectOutcome::Answer(reserved(slot, attempt, &wants.account))
@@ -185,7 +187,7 @@ impl CallEffects {
     /// reservations is released.
     pub(crate) fn charge(&self, slot: &CallSlot, record: &CdrOperation) {
         let CdrOperation::Close(row) = record else { return };
-        if row.answered.is_some() && *row.reason == *NO_CREDIT {
+        if row.answered.is_some() && *row.reason == *CDR_REASON_NO_CREDIT {
             metrics::counter!("tandem_credit_ended_total").increment(1);
         }
         if let Some(deal) = row.deal.as_deref().filter(|_| row.answered.is_some()) {
@@ -208,7 +210,7 @@ impl CallEffects {
     /// Counts a leg's billed seconds against an account's bundles, also those for which it has reserved money.
     fn charge_bundles(&self, slot: &CallSlot, row: &CdrRow, account: &Account) {
         for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(&account.name)) {
-            let Some(bundle) = BundleBook::of(account, tariff, row.ended) else { continue };
+            let Some(bundle) = BundleBookName::of(account, tariff, row.ended) else { continue };
             let (book, billed) = (bundle.name(), tariff.charge(row.duration_ms));
             let reservation = slot.reservations(|reservations| reservations.take(row.attempt, &book));
             let left = self.credit.tables.ledger().bundle_left(account, bundle);
@@ -225,7 +227,7 @@ impl CallEffects {
 
     /// Gives up the credit reservations that a call still has when it is removed from this node.
     pub(crate) fn return_reservations(&self, slot: &CallSlot) {
-        for (account, reservation) in slot.reservations(Reservations::take_all) {
+        for (account, reservation) in slot.reservations(CallCreditReservations::take_all) {
             self.credit.surrender(&account, reservation);
         }
     }
@@ -236,7 +238,8 @@ impl CallEffects {
         }
     }
 
-    /// Recreates the credit reservations of a call taken over from another node. `failed` is that node if it has failed.
+    /// Recreates the credit reservations of a call taken over from another node. `failed` is that node if it has
+    /// failed.
     pub(crate) fn adopt_reservations(&self, slot: &CallSlot, call: &Call, failed: Option<u64>) {
         let all = call.reservations();
         for (attempt, account, amount) in all.iter().cloned() {

@@ -1,8 +1,8 @@
 //! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
 
-use super::{BUNDLE_TAKEOVER_PROTOCOL, Credit, Wallet};
+use super::{BUNDLE_TAKEOVER_PROTOCOL, CreditAllocations, Wallet};
 use crate::error::Error;
-use ledger::credit::{BalanceOperation, CreditRequest, REVIEW_INTERVAL};
+use ledger::credit::{BalanceOperation, CreditRequest, SPARE_CREDIT_REVIEW_INTERVAL};
 use primitives::clock::Instant;
 use ractor::ActorCell;
 use std::sync::Arc;
@@ -11,35 +11,35 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// The longest that the task that submits credit requests sleeps when nothing wakes it.
-const MAX_SLEEP: Duration = Duration::from_secs(5);
+const MAX_CREDIT_TASK_SLEEP: Duration = Duration::from_secs(5);
 
 /// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest
 /// go in the next entry.
-const MAX_BATCH_ACCOUNTS: usize = 2_048;
+const MAX_CREDIT_BATCH_ACCOUNTS: usize = 2_048;
 
 /// The credit requests currently being proposed to the ledger, and the pending result.
-struct InFlightRequests {
+struct InFlightCreditRequests {
     requests: Vec<(Arc<Wallet>, CreditRequest)>,
-    ended: JoinHandle<Result<(), raft_store::Error>>,
+    ended: JoinHandle<Result<(), raft_store::TableStoreError>>,
 }
 
 /// Starts the task that submits this node's credit requests to the ledger.
 ///
 /// # Errors
 /// [`Error::Spawn`].
-pub(crate) async fn spawn(credit: Arc<Credit>, supervisor: ActorCell) -> Result<ActorCell, Error> {
+pub(crate) async fn spawn(credit: Arc<CreditAllocations>, supervisor: ActorCell) -> Result<ActorCell, Error> {
     Ok(supervise::tasked(Box::pin(serve(credit)), supervisor).await?)
 }
 
-async fn serve(credit: Arc<Credit>) -> String {
+async fn serve(credit: Arc<CreditAllocations>) -> String {
     let mut changes = credit.tables.books_watch();
     let mut seen = credit.tables.books().version();
-    let mut entering: Option<InFlightRequests> = None;
+    let mut entering: Option<InFlightCreditRequests> = None;
     credit.restart();
     let mut reviewed_at = supervise::now().mono;
     loop {
         let now = supervise::now().mono;
-        if now.since(reviewed_at) >= REVIEW_INTERVAL {
+        if now.since(reviewed_at) >= SPARE_CREDIT_REVIEW_INTERVAL {
             reviewed_at = now;
             credit.review();
         }
@@ -47,7 +47,8 @@ async fn serve(credit: Arc<Credit>) -> String {
         if entering.is_none() {
             entering = credit.enter();
         }
-        let pause = next.map_or(MAX_SLEEP, |next| next.since(supervise::now().mono).min(MAX_SLEEP));
+        let pause =
+            next.map_or(MAX_CREDIT_TASK_SLEEP, |next| next.since(supervise::now().mono).min(MAX_CREDIT_TASK_SLEEP));
         tokio::select! {
             () = credit.wake.notified() => {}
             is_there = changed(&mut changes) => {
@@ -57,7 +58,7 @@ async fn serve(credit: Arc<Credit>) -> String {
                 seen = credit.read_changed(seen);
             }
             entered = ended(&mut entering) => {
-                if let Some(InFlightRequests { requests, .. }) = entering.take() {
+                if let Some(InFlightCreditRequests { requests, .. }) = entering.take() {
                     credit.entered(&requests, entered);
                 }
             }
@@ -71,17 +72,17 @@ async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
 }
 
 /// Waits for the result of the credit requests being proposed to the ledger; never returns if there are none.
-async fn ended(entering: &mut Option<InFlightRequests>) -> Result<(), raft_store::Error> {
+async fn ended(entering: &mut Option<InFlightCreditRequests>) -> Result<(), raft_store::TableStoreError> {
     match entering {
         Some(entering) => match (&mut entering.ended).await {
             Ok(entered) => entered,
-            Err(stopped) => Err(raft_store::Error::Fault(stopped.to_string())),
+            Err(stopped) => Err(raft_store::TableStoreError::Fault(stopped.to_string())),
         },
         None => std::future::pending().await,
     }
 }
 
-impl Credit {
+impl CreditAllocations {
     /// Marks all outstanding credit requests as failed, because after a restart this task does not know which of them
     /// were already submitted.
     fn restart(&self) {
@@ -116,10 +117,10 @@ impl Credit {
     }
 
     /// Submits the pending credit requests to the ledger, if there are any.
-    fn enter(&self) -> Option<InFlightRequests> {
+    fn enter(&self) -> Option<InFlightCreditRequests> {
         let mut requests: Vec<(Arc<Wallet>, CreditRequest)> = {
             let mut waiting = self.requests.lock();
-            let some = waiting.len().min(MAX_BATCH_ACCOUNTS);
+            let some = waiting.len().min(MAX_CREDIT_BATCH_ACCOUNTS);
             waiting.drain(..some).collect()
         };
         if requests.is_empty() {
@@ -137,10 +138,10 @@ impl Credit {
             requests.iter().flat_map(|(wallet, request)| ledger.credit_entries(&wallet.name, request.clone())).collect()
         };
         let tables = self.tables.clone();
-        Some(InFlightRequests { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
+        Some(InFlightCreditRequests { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
     }
 
-    fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::Error>) {
+    fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::TableStoreError>) {
         match entered {
             Ok(()) => self.read(requests.iter().map(|(wallet, _)| Arc::clone(wallet)).collect()),
             Err(error) => {

@@ -6,10 +6,10 @@ use schema::Name;
 
 /// A call's credit reservations, by leg and account.
 #[derive(Default)]
-pub(crate) struct Reservations(Vec<LegReservation>);
+pub(crate) struct CallCreditReservations(Vec<LegCreditReservation>);
 
 /// One leg's credit reservation from one account. The attempt number identifies the leg.
-struct LegReservation {
+struct LegCreditReservation {
     attempt: u32,
     account: Name,
     reservation: Reservation,
@@ -17,19 +17,21 @@ struct LegReservation {
     is_kept: bool,
 }
 
-impl LegReservation {
+impl LegCreditReservation {
     fn is(&self, attempt: u32, account: &str) -> bool {
         self.attempt == attempt && *self.account == *account
     }
 }
 
-impl Reservations {
-    /// Adds to a leg's reservation. [`CallSlot::reservation`](crate::calls::slot::CallSlot::stake) first checks that the call
-    /// still exists.
+impl CallCreditReservations {
+    /// Adds to a leg's reservation. [`CallSlot::reservation`](crate::calls::slot::CallSlot::stake) first checks that
+    /// the call still exists.
     pub(crate) fn add(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
         match self.0.iter_mut().find(|leg| leg.is(attempt, account)) {
             Some(leg) => leg.reservation = leg.reservation.with(reservation),
-            None => self.0.push(LegReservation { attempt, account: account.clone(), reservation, is_kept: false }),
+            None => {
+                self.0.push(LegCreditReservation { attempt, account: account.clone(), reservation, is_kept: false })
+            }
         }
     }
 
@@ -66,7 +68,7 @@ impl Reservations {
         self.take_if(|leg| leg.is_kept && is_over(leg.attempt))
     }
 
-    fn take_if(&mut self, selects: impl FnMut(&mut LegReservation) -> bool) -> Vec<(Name, Reservation)> {
+    fn take_if(&mut self, selects: impl FnMut(&mut LegCreditReservation) -> bool) -> Vec<(Name, Reservation)> {
         self.0.extract_if(.., selects).map(|leg| (leg.account, leg.reservation)).collect()
     }
 
@@ -79,20 +81,20 @@ impl Reservations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::credit::{CreditTerms, Day, Funds, NodeCredit, NodeRun};
+    use ledger::credit::{BalanceAndDailyAmounts, CreditTerms, Day, NodeCredit, NodeRun};
     use primitives::clock::Instant;
 
     fn reservation(amount: i64) -> Reservation {
         NodeCredit::new(NodeRun::default(), CreditTerms::default(), false).adopt(
             Instant::ORIGIN,
             Day(1),
-            Funds::both(Money(amount)),
+            BalanceAndDailyAmounts::both(Money(amount)),
         )
     }
 
     #[test]
     fn kept_reservation_outlasts_the_final_row_until_its_invite_is_over() {
-        let (mut reservations, account) = (Reservations::default(), Name::from("a"));
+        let (mut reservations, account) = (CallCreditReservations::default(), Name::from("a"));
         reservations.add(1, &account, reservation(5));
         reservations.add(2, &account, reservation(7));
         reservations.keep(1);
@@ -103,7 +105,7 @@ mod tests {
 
     #[test]
     fn leg_releases_its_reservation_once() {
-        let (mut reservations, account) = (Reservations::default(), Name::from("a"));
+        let (mut reservations, account) = (CallCreditReservations::default(), Name::from("a"));
         [(1, 5), (1, 2), (2, 1)]
             .into_iter()
             .for_each(|(leg, amount)| reservations.add(leg, &account, reservation(amount)));

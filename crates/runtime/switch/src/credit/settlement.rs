@@ -3,13 +3,13 @@
 
 use crate::calls::Calls;
 use crate::cluster::WireFormat as _;
-use crate::replication::wire::{ClaimsAnswer, Message, NodeIncarnation};
+use crate::replication::wire::{NodeIncarnation, ReplicationMessage, TakeoverClaimsReply};
 use mesh::MessageKind;
 use placement::NodeId;
 use std::time::Duration;
 
 /// The timeout for asking another node whether it has credit reservations that the ledger lacks.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+const CREDIT_SETTLEMENT_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether this node may have credit reservations or call costs that the ledger does not know yet. They can come from
 /// calls just taken over, from calls being handed to their new owners, and from calls that ended with an earlier
@@ -40,14 +40,17 @@ pub(crate) async fn is_reported(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     if !others.iter().all(|node| here.cluster.is_up(*node)) {
         return false;
     }
-    let question = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() };
+    let question = ReplicationMessage::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: Vec::new() };
     for _ in 0..2 {
         if owes(here) {
             return false;
         }
         for node in &others {
-            let answer = here.cluster.ask(*node, MessageKind::Checkpoint, question.clone(), QUERY_TIMEOUT).await;
-            if answer.as_deref().and_then(ClaimsAnswer::decode).is_none_or(|known| known.owes) {
+            let answer = here
+                .cluster
+                .ask(*node, MessageKind::Checkpoint, question.clone(), CREDIT_SETTLEMENT_QUERY_TIMEOUT)
+                .await;
+            if answer.as_deref().and_then(TakeoverClaimsReply::decode).is_none_or(|known| known.owes) {
                 return false;
             }
         }

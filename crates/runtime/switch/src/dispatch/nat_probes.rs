@@ -1,10 +1,10 @@
 //! Stateless responses with which a peer examines its NAT: to STUN Binding requests, and to the test for a SIP ALG.
 //! Like OPTIONS, they are subject to the bans and the rate limit.
 
-use super::{Dispatcher, shedding};
-use sip::{Builder, Flow, alg};
+use super::{SipDispatcher, shedding};
+use sip::{Flow, MessageBuilder, alg};
 
-impl Dispatcher {
+impl SipDispatcher {
     /// Responds to a STUN keep-alive (RFC 5626 §8). Returns `false` if the message is none.
     pub(super) fn answer_stun(&self, bytes: &[u8], flow: Flow) -> bool {
         let is_stun = !flow.transport.is_reliable() && bytes.starts_with(&[0, 1]);
@@ -21,8 +21,9 @@ impl Dispatcher {
         if self.admit(flow) {
             self.answer(bytes, flow, |request| {
                 // The ACK for this tag is dropped.
-                let mut response = Builder::response(request, 480, Some("Test Complete"), shedding::TO_TAG_PREFIX);
-                response.add_as(alg::CHECKSUM_HEADER, alg::checksums(request));
+                let mut response =
+                    MessageBuilder::response(request, 480, Some("Test Complete"), shedding::OVERLOAD_TO_TAG_PREFIX);
+                response.add_as(alg::ALG_TEST_CHECKSUM_HEADER, alg::checksums(request));
                 response.finish()
             });
         }

@@ -8,21 +8,21 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// The most concurrent requests per lookup, each on a blocking thread. Further ones wait within their timeout.
-const MAX_CONCURRENT_REQUESTS: usize = 64;
+const MAX_CONCURRENT_HTTP_LOOKUPS: usize = 64;
 
 /// The connections to one server. It follows no redirect and uses no proxy, since the operator has approved only that
 /// URL.
-pub(super) struct Pool {
+pub(super) struct HttpLookupPool {
     agent: ureq::Agent,
     slots: Arc<Semaphore>,
 }
 
-impl Pool {
+impl HttpLookupPool {
     pub(super) fn new(row: &Lookup) -> Self {
         let config = net::http::config(Duration::from_millis(row.timeout_ms.into()))
-            .max_idle_connections(MAX_CONCURRENT_REQUESTS)
-            .max_idle_connections_per_host(MAX_CONCURRENT_REQUESTS);
-        Self { agent: net::http::client(config, None), slots: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)) }
+            .max_idle_connections(MAX_CONCURRENT_HTTP_LOOKUPS)
+            .max_idle_connections_per_host(MAX_CONCURRENT_HTTP_LOOKUPS);
+        Self { agent: net::http::client(config, None), slots: Arc::new(Semaphore::new(MAX_CONCURRENT_HTTP_LOOKUPS)) }
     }
 
     pub(super) async fn query(&self, request: &Request) -> Result<Answer, Failure> {

@@ -6,8 +6,8 @@ use crate::{hops, random};
 use ::lookup::{Answer, Failure, Request, redirect};
 use bytes::Bytes;
 use schema::Gateway;
-use sip::transaction::{Action, ClientInvite};
-use sip::{Builder, Flow, Message, Method, Name, Transport};
+use sip::transaction::{ClientInvite, TransactionAction};
+use sip::{Flow, Message, MessageBuilder, Method, Name, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use transport::resolver::Resolver;
 
 /// How long after the deadline a response is still acknowledged.
-const LATE_RESPONSE_GRACE: Duration = Duration::from_secs(2);
+const LATE_LOOKUP_RESPONSE_GRACE: Duration = Duration::from_secs(2);
 
 /// Queries a redirect server. The caller enforces the deadline `until`.
 pub(super) async fn query(
@@ -29,23 +29,24 @@ pub(super) async fn query(
     let hop = hops.first().ok_or(Failure::Unreachable)?;
     let local = clients.outlet.locals.pick(hop.transport, hop.remote).ok_or(Failure::Unreachable)?;
     let flow = Flow::new(hop.transport, local.bound, hop.remote);
-    let transaction = Transaction { clients: Arc::clone(clients), flow, branch: clients.branch(random::seed()), until };
+    let transaction =
+        SipLookupTransaction { clients: Arc::clone(clients), flow, branch: clients.branch(random::seed()), until };
     let (invite, (reply, response)) = (transaction.invite(server, request), oneshot::channel());
     supervise::spawn(supervise::catch_panic("lookup", transaction.run(invite, reply)));
     redirect::answer(request, &response.await.map_err(|_| Failure::Unreachable)?)
 }
 
-struct Transaction {
+struct SipLookupTransaction {
     clients: Arc<ClientTransactions>,
     flow: Flow,
     branch: String,
     until: Instant,
 }
 
-impl Transaction {
-    fn head(&self, method: Method, uri: &str, branch: &str) -> Builder {
+impl SipLookupTransaction {
+    fn head(&self, method: Method, uri: &str, branch: &str) -> MessageBuilder {
         let (transport, here) = (self.flow.transport.via_token(), self.clients.outlet.locals.advertised(&self.flow));
-        Builder::request(method, uri)
+        MessageBuilder::request(method, uri)
             .header(Name::Via, format_args!("SIP/2.0/{transport} {here};branch={branch};rport"))
             .header(Name::MaxForwards, 70)
             .header(Name::UserAgent, "Tandem")
@@ -103,11 +104,11 @@ impl Transaction {
                         return;
                     }
                 }
-                () = sleep_until(if is_late { self.until + LATE_RESPONSE_GRACE } else { resend }) => {
+                () = sleep_until(if is_late { self.until + LATE_LOOKUP_RESPONSE_GRACE } else { resend }) => {
                     if is_late {
                         return;
                     }
-                    if let Action::Send(again) = machine.handle_timeout(supervise::now().mono) {
+                    if let TransactionAction::Send(again) = machine.handle_timeout(supervise::now().mono) {
                         self.send(again);
                     }
                 }
@@ -117,7 +118,7 @@ impl Transaction {
 
     /// Whether a response is final. If so it is acknowledged, and a session that the server wrongly accepted is ended.
     fn is_final(&self, machine: &mut ClientInvite, response: &Message) -> bool {
-        if let Action::SendAndDeliver(ack) = machine.handle_response(supervise::now().mono, response) {
+        if let TransactionAction::SendAndDeliver(ack) = machine.handle_response(supervise::now().mono, response) {
             self.send(ack);
         }
         let code = response.code().unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Reserves ports for the calls of a draining or failed node, from their acceptance until they have moved. A call
 //! without a reservation is refused, and stays where it is or goes to another node.
 
-use super::Media;
+use super::MediaRelayControl;
 use ::call::CallId;
-use ::call::effect::PortRequests;
+use ::call::effect::RelayPortRequests;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// How long ports stay reserved for a call that never asks for them, because it ended on the way.
-const RESERVATION_TTL: Duration = Duration::from_secs(10);
+const PORT_RESERVATION_TTL: Duration = Duration::from_secs(10);
 /// The port pairs of a call with one stream.
-const PLAIN_CALL_PAIRS: usize = 2;
+const SINGLE_STREAM_PORT_PAIRS: usize = 2;
 
 /// The port pairs reserved for each call, and until when.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct PortReservations {
     pairs: AtomicUsize,
 }
 
-impl Media {
+impl MediaRelayControl {
     /// Reserves port pairs for a call. Returns `false` if there are too few.
     pub(crate) fn reserve(&self, id: CallId, pairs: usize) -> bool {
         let mut calls = self.reservations.calls.lock();
@@ -32,7 +32,7 @@ impl Media {
         }
         let fits = pairs <= self.unreserved();
         if fits {
-            calls.insert(id, (pairs, supervise::now().mono + RESERVATION_TTL));
+            calls.insert(id, (pairs, supervise::now().mono + PORT_RESERVATION_TTL));
             self.reservations.pairs.fetch_add(pairs, Relaxed);
         }
         fits
@@ -41,7 +41,7 @@ impl Media {
     /// Keeps a call's reservation, if it has one, while its move is delayed by up to `delay`.
     pub(crate) fn extend_reservation(&self, id: CallId, delay: Duration) {
         if let Some((_, until)) = self.reservations.calls.lock().get_mut(&id) {
-            *until = supervise::now().mono + delay + RESERVATION_TTL;
+            *until = supervise::now().mono + delay + PORT_RESERVATION_TTL;
         }
     }
 
@@ -55,7 +55,7 @@ impl Media {
     }
 
     /// Whether a call can have these ports without taking those reserved for others.
-    pub(crate) fn may_allocate(&self, id: CallId, wanted: &PortRequests) -> bool {
+    pub(crate) fn may_allocate(&self, id: CallId, wanted: &RelayPortRequests) -> bool {
         self.reservations.pairs.load(Relaxed) == 0
             || wanted.iter().flatten().filter(|port| port.held.is_none()).count() <= self.unreserved()
             || self.reservations.calls.lock().contains_key(&id)
@@ -66,7 +66,7 @@ impl Media {
         let (now, mut calls) = (supervise::now().mono, self.reservations.calls.lock());
         calls.retain(|_, (_, until)| now < *until);
         self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
-        self.unreserved() < PLAIN_CALL_PAIRS
+        self.unreserved() < SINGLE_STREAM_PORT_PAIRS
     }
 
     fn unreserved(&self) -> usize {

@@ -2,23 +2,23 @@
 
 use super::{ClusterServices, enter};
 use crate::components::Components;
-use crate::dispatch::Dispatcher;
+use crate::dispatch::SipDispatcher;
 use crate::error::Error;
 use crate::registrations::{self, Registrations};
-use crate::transport::{self, Inbox};
+use crate::transport::{self, IncomingMessageHandler};
 use crate::{calls, cluster, credit, trunks};
 use placement::NodeId;
 use ractor::{Actor, ActorCell};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Child, Strategy, Supervisor, SupervisorSpec};
+use supervise::{ChildSpec, RestartStrategy, Supervisor, SupervisorSpec};
 use trace::{hep, otlp};
 
-type StartResult = Result<ActorCell, Error>;
+type ActorStartResult = Result<ActorCell, Error>;
 
 /// The tables run on the mesh's runtime, because the leader's lease depends on Raft's heartbeats.
-fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::Service>) -> Child {
-    Child::new("tables", move |up| {
+fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::SpawnableService>) -> ChildSpec {
+    ChildSpec::new("tables", move |up| {
         let (keeper, mesh) = (keeper.clone(), mesh.clone());
         async move {
             Ok::<_, Error>(match mesh {
@@ -34,13 +34,13 @@ pub(super) fn plan(
     parts: &Arc<Components>,
     names: (String, String),
     registrations: &Registrations,
-    inbox: Arc<Dispatcher>,
+    inbox: Arc<SipDispatcher>,
     others: ClusterServices,
 ) -> SupervisorSpec {
     let ClusterServices { keeper, mesh, .. } = others;
     let tables = tables_child(keeper, mesh.clone());
     let mesh = mesh.map(|service| {
-        Child::new("mesh", move |up| {
+        ChildSpec::new("mesh", move |up| {
             let service = service.clone();
             async move { Ok::<_, Error>(service.spawn(up).await?) }
         })
@@ -55,7 +55,7 @@ pub(super) fn plan(
             super::cluster_watcher::spawn(Arc::clone(&parts.calls), registrations, up).await
         }
     });
-    let registrations_child = Child::new("registrations", move |up| {
+    let registrations_child = ChildSpec::new("registrations", move |up| {
         let shared = shared.clone();
         async move { supervised(registrations::plan(&shared), up).await }
     });
@@ -70,11 +70,11 @@ pub(super) fn plan(
     let cdrs =
         child(parts, "cdrs", |parts, up| async move { Ok(parts.cdr.spawn(Some(parts.calls.clone()), up).await?) });
     let hep = parts.traces.hep().cloned();
-    let hep = hep.map(|queue| Child::new("hep", move |up| hep::spawn(queue.clone(), up)));
+    let hep = hep.map(|queue| ChildSpec::new("hep", move |up| hep::spawn(queue.clone(), up)));
     let otlp = parts.traces.otlp().cloned().map(|queue| traces(parts, names, queue));
     let calls = child(parts, "calls", |parts, up| async move { supervised(calls::plan(&parts.calls), up).await });
     let events = Arc::clone(&inbox.subscriptions);
-    let events = Child::new("dialog_events", move |up| {
+    let events = ChildSpec::new("dialog_events", move |up| {
         let work = Box::pin(Arc::clone(&events).run());
         async move { Ok::<_, Error>(supervise::tasked(work, up).await?) }
     });
@@ -98,10 +98,14 @@ pub(super) fn plan(
         Some(events),
         Some(transports(parts, inbox)),
     ];
-    SupervisorSpec { name: "node", strategy: Strategy::RestForOne, children: children.into_iter().flatten().collect() }
+    SupervisorSpec {
+        name: "node",
+        strategy: RestartStrategy::RestForOne,
+        children: children.into_iter().flatten().collect(),
+    }
 }
 
-fn transports(parts: &Arc<Components>, inbox: Arc<Dispatcher>) -> Child {
+fn transports(parts: &Arc<Components>, inbox: Arc<SipDispatcher>) -> ChildSpec {
     child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
@@ -116,7 +120,7 @@ fn transports(parts: &Arc<Components>, inbox: Arc<Dispatcher>) -> Child {
             parts.transports.discard_queued();
             parts.calls.takeover.recall_invites(&parts.calls, &inbox);
             crate::takeover::crashed::end_calls(&parts.calls);
-            let inbox: Arc<dyn Inbox> = inbox;
+            let inbox: Arc<dyn IncomingMessageHandler> = inbox;
             supervised(transport::plan(&parts.transports, &inbox), up).await
         }
     })
@@ -127,26 +131,26 @@ fn queue(parts: &Arc<Components>, length: fn(&Components) -> u64) -> impl Fn() -
     move || length(&parts)
 }
 
-fn child<F, R>(parts: &Arc<Components>, name: &'static str, start: F) -> Child
+fn child<F, R>(parts: &Arc<Components>, name: &'static str, start: F) -> ChildSpec
 where
     F: Fn(Arc<Components>, ActorCell) -> R + Send + Sync + 'static,
-    R: Future<Output = StartResult> + Send + 'static,
+    R: Future<Output = ActorStartResult> + Send + 'static,
 {
     let parts = Arc::clone(parts);
-    Child::new(name, move |up| start(Arc::clone(&parts), up))
+    ChildSpec::new(name, move |up| start(Arc::clone(&parts), up))
 }
 
-async fn supervised(plan: SupervisorSpec, up: ActorCell) -> StartResult {
+async fn supervised(plan: SupervisorSpec, up: ActorCell) -> ActorStartResult {
     let (actor, _) = Actor::spawn_linked(None, Supervisor, plan, up).await?;
     Ok(actor.get_cell())
 }
 
 /// Builds the supervision tree entry for the actor that exports this node's call traces over OTLP.
-fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::SpanQueue) -> Child {
+fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::SpanQueue) -> ChildSpec {
     child(parts, "otlp", move |parts, up| {
         let (queue, node, site) = (queue.clone(), node.clone(), site.clone());
         async move {
-            let origin = otlp::OriginNode { node, site, number: parts.cluster.me() };
+            let origin = otlp::SpanOriginNode { node, site, number: parts.cluster.me() };
             let name_of = move |node: NodeId| {
                 let replicated = parts.cluster.replicated();
                 replicated.member(node).map_or_else(|| node.to_string(), |member| member.name.to_string())
@@ -160,10 +164,10 @@ fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::
 fn relay_plan(parts: &Arc<Components>) -> SupervisorSpec {
     let shards = (0..parts.relay.shards()).map(|index| {
         let relay = parts.relay.clone();
-        Child::new("relay_shard", move |up| {
+        ChildSpec::new("relay_shard", move |up| {
             let relay = relay.clone();
             async move { Ok::<_, Error>(relay::spawn_shard(&relay, index, up).await?.get_cell()) }
         })
     });
-    SupervisorSpec { name: "relay", strategy: Strategy::OneForOne, children: shards.collect() }
+    SupervisorSpec { name: "relay", strategy: RestartStrategy::OneForOne, children: shards.collect() }
 }

@@ -7,26 +7,26 @@ use crate::registrations::Registrations;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Task;
+use supervise::AbortOnDropTask;
 
 /// How often the cluster state is checked when no change is notified. This catches changes that only the passing of
 /// time causes.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const CLUSTER_WATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 struct ClusterWatcher;
 
-enum WatcherMessage {
+enum ClusterWatcherMessage {
     /// The members, shards or liveness of nodes may have changed.
     Look,
     /// The task that watches for cluster changes has ended, for this reason.
     Ended(String),
 }
 
-struct WatcherState {
+struct ClusterWatcherState {
     calls: Arc<Calls>,
     registrations: Registrations,
     auth_events: auth_events::AuthEventSender,
-    _watching: Task,
+    _watching: AbortOnDropTask,
 }
 
 /// Starts the actor that watches the cluster's members, shards and liveness.
@@ -43,15 +43,15 @@ pub(crate) async fn spawn(
 }
 
 impl Actor for ClusterWatcher {
-    type Msg = WatcherMessage;
-    type State = WatcherState;
+    type Msg = ClusterWatcherMessage;
+    type State = ClusterWatcherState;
     type Arguments = (Arc<Calls>, Registrations);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<WatcherMessage>,
+        myself: ActorRef<ClusterWatcherMessage>,
         (calls, registrations): Self::Arguments,
-    ) -> Result<WatcherState, ActorProcessingErr> {
+    ) -> Result<ClusterWatcherState, ActorProcessingErr> {
         let mut changes = calls.cluster.mesh().map(mesh::Handle::watch);
         let notify = myself.clone();
         let watching = async move {
@@ -63,17 +63,19 @@ impl Actor for ClusterWatcher {
                     }
                 };
                 // Several changes in a row are coalesced into one update.
-                let has_changed = tokio::time::timeout(supervise::until_tick(POLL_INTERVAL), changed).await.is_ok();
-                if myself.cast(WatcherMessage::Look).is_err() {
+                let has_changed =
+                    tokio::time::timeout(supervise::until_tick(CLUSTER_WATCH_POLL_INTERVAL), changed).await.is_ok();
+                if myself.cast(ClusterWatcherMessage::Look).is_err() {
                     return "its actor is gone".to_owned();
                 }
                 if has_changed {
-                    tokio::time::sleep(POLL_INTERVAL / 20).await;
+                    tokio::time::sleep(CLUSTER_WATCH_POLL_INTERVAL / 20).await;
                 }
             }
         };
-        let watching = Task::spawn(watching, move |why| drop(notify.cast(WatcherMessage::Ended(why))));
-        Ok(WatcherState {
+        let watching =
+            AbortOnDropTask::spawn(watching, move |why| drop(notify.cast(ClusterWatcherMessage::Ended(why))));
+        Ok(ClusterWatcherState {
             calls,
             registrations,
             auth_events: auth_events::AuthEventSender::default(),
@@ -83,11 +85,11 @@ impl Actor for ClusterWatcher {
 
     async fn handle(
         &self,
-        _: ActorRef<WatcherMessage>,
-        message: WatcherMessage,
-        state: &mut WatcherState,
+        _: ActorRef<ClusterWatcherMessage>,
+        message: ClusterWatcherMessage,
+        state: &mut ClusterWatcherState,
     ) -> Result<(), ActorProcessingErr> {
-        if let WatcherMessage::Ended(why) = message {
+        if let ClusterWatcherMessage::Ended(why) = message {
             return Err(why.into());
         }
         let calls = &state.calls;

@@ -2,55 +2,55 @@
 //! and dropped.
 
 use crate::calls::{Calls, bridges, dependents, visits};
-use crate::cluster::forwarded_sip::ForwardedMessage;
+use crate::cluster::forwarded_sip::ForwardedSipMessage;
 use crate::cluster::{WireFormat as _, auth_events};
-use crate::dispatch::Dispatcher;
+use crate::dispatch::SipDispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;
-use mesh::{MessageKind, NodeMessage, Receiver, Reply, RpcReply};
+use mesh::{MessageKind, NodeMessage, NodeMessageHandler, ReplySender, RpcReplySender};
 use placement::NodeId;
-use proto::{Encoding, Method};
+use proto::{BodyEncoding, GrpcMethod};
 use sip::Flow;
 use std::sync::{Arc, OnceLock};
 
 /// Answers other nodes' queries about this node's live state. The executable supplies the implementation.
-pub trait QueryHandler: Send + Sync + 'static {
+pub trait NodeQueryHandler: Send + Sync + 'static {
     /// Responds through `reply` when ready. Must not block, because it runs on a task that receives from other nodes.
-    fn call(&self, method: Method, request: Bytes, reply: RpcReply);
+    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender);
 
     /// Like `call`, for a query in the form that nodes before protocol 14 use.
-    fn handle_legacy(&self, query: Bytes, reply: Reply);
+    fn handle_legacy(&self, query: Bytes, reply: ReplySender);
 }
 
 /// Receives the messages from other nodes and dispatches them to this node's components. It is created before those
 /// components, and drops messages until they exist.
 #[derive(Default)]
-pub(crate) struct MessageReceiver {
-    inside: OnceLock<Recipients>,
-    handler: OnceLock<Arc<dyn QueryHandler>>,
+pub(crate) struct MeshMessageReceiver {
+    inside: OnceLock<MeshMessageRecipients>,
+    handler: OnceLock<Arc<dyn NodeQueryHandler>>,
 }
 
-struct Recipients {
+struct MeshMessageRecipients {
     calls: Arc<Calls>,
-    dispatcher: Arc<Dispatcher>,
+    dispatcher: Arc<SipDispatcher>,
     registrations: Registrations,
 }
 
-impl MessageReceiver {
+impl MeshMessageReceiver {
     /// Starts dispatching messages to these components.
-    pub(crate) fn open(&self, calls: Arc<Calls>, dispatcher: Arc<Dispatcher>, registrations: Registrations) {
+    pub(crate) fn open(&self, calls: Arc<Calls>, dispatcher: Arc<SipDispatcher>, registrations: Registrations) {
         // Called only once, by the node that created it.
-        let _ = self.inside.set(Recipients { calls, dispatcher, registrations });
+        let _ = self.inside.set(MeshMessageRecipients { calls, dispatcher, registrations });
     }
 
     /// Sets the handler for queries about this node.
-    pub(crate) fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
+    pub(crate) fn answer_with(&self, handler: Arc<dyn NodeQueryHandler>) {
         let _ = self.handler.set(handler);
     }
 }
 
-impl Receiver for MessageReceiver {
-    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
+impl NodeMessageHandler for MeshMessageReceiver {
+    fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<ReplySender>) {
         let Some(inside) = self.inside.get() else { return };
         let read = match message.kind {
             MessageKind::Sip => inside.sip(&message),
@@ -78,32 +78,32 @@ impl Receiver for MessageReceiver {
             MessageKind::Lines => inside.dispatcher.subscriptions.answer(&message.body, reply),
             MessageKind::Subscriptions => inside.dispatcher.subscriptions.receive(&message.body, reply),
             MessageKind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
-            MessageKind::Dependents => {
-                reply.map(|reply| dependents::answer(&inside.calls, from, Encoding::of(&message.body), reply)).is_some()
-            }
+            MessageKind::Dependents => reply
+                .map(|reply| dependents::answer(&inside.calls, from, BodyEncoding::of(&message.body), reply))
+                .is_some(),
         };
         if !read {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
         }
     }
 
-    fn call(&self, method: Method, request: Bytes, reply: RpcReply) {
+    fn call(&self, method: GrpcMethod, request: Bytes, reply: RpcReplySender) {
         if let Some(handler) = self.handler.get() {
             handler.call(method, request, reply);
         }
     }
 }
 
-impl Recipients {
+impl MeshMessageRecipients {
     fn sip(&self, message: &NodeMessage) -> bool {
-        let Some(carried) = ForwardedMessage::decode(&message.body) else { return false };
+        let Some(carried) = ForwardedSipMessage::decode(&message.body) else { return false };
         self.dispatcher.carried(carried);
         true
     }
 
     /// Sends a SIP message through a local socket on behalf of another node.
     fn send(&self, message: &NodeMessage) -> bool {
-        let Some(carried) = ForwardedMessage::decode(&message.body) else { return false };
+        let Some(carried) = ForwardedSipMessage::decode(&message.body) else { return false };
         let outlet = &self.calls.effects.outlet;
         outlet.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };

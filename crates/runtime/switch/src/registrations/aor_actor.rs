@@ -7,7 +7,7 @@ use crate::{counters, random};
 use ::registrar::{Aor, Limits, RegisterResponse, Reject};
 use bytes::Bytes;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -15,11 +15,11 @@ use tokio::task::JoinHandle;
 
 /// The idle time after which an AoR's actor stops. The actor lives from a digest challenge to its response, but not
 /// until a refresh an hour later.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const AOR_ACTOR_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most by which a registration's expiry is shortened, in thousandths. It is small because some phones ignore the
 /// granted expiry, and refresh shortly before the one that they requested.
-const SPREAD_PERMILLE: u64 = 100;
+const REGISTER_EXPIRY_JITTER_PERMILLE: u64 = 100;
 
 pub(super) struct AorActor;
 
@@ -96,10 +96,12 @@ impl AorActorState {
         }
         let response = match reader::authenticate(&self.registrar, request, flow) {
             RegisterAuth::Challenge(value) => {
-                Builder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
+                MessageBuilder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
             }
             RegisterAuth::Refuse(403, _) if self.registrar.contexts.auth.is_throttled(source) => return,
-            RegisterAuth::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
+            RegisterAuth::Refuse(code, reason) => {
+                MessageBuilder::response(request, code, Some(reason), &self.tag()).finish()
+            }
             RegisterAuth::User { name, grant } => {
                 // The AoR's other phones may have registered with the shard's previous owner.
                 distributed::gather(&self.registrar, self.aor.name()).await;
@@ -111,10 +113,13 @@ impl AorActorState {
                 let flow = distributed::absolute(&self.registrar.cluster, *flow);
                 let mut services = Vec::new();
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
-                    let shorten_permille = (random::seed() % (SPREAD_PERMILLE + 1)) as u16;
+                    let shorten_permille = (random::seed() % (REGISTER_EXPIRY_JITTER_PERMILLE + 1)) as u16;
                     services = push::services(&self.registrar, self.aor.name(), request)?;
-                    let max_expires =
-                        if services.is_empty() { Limits::default().max_expires } else { push::MAX_EXPIRES };
+                    let max_expires = if services.is_empty() {
+                        Limits::default().max_expires
+                    } else {
+                        push::MAX_PUSH_REGISTRATION_SECONDS
+                    };
                     self.aor.register(now, register, &Limits { shorten_permille, max_expires, ..Limits::default() })
                 });
                 let turn = distributed::turn(&self.registrar.cluster, self.aor.name());
@@ -129,7 +134,7 @@ impl AorActorState {
                         self.accept(request, &accepted, &services)
                     }
                     (Ok(_), Err(_)) => {
-                        Builder::response(request, 503, Some("Too many registrations"), &self.tag()).finish()
+                        MessageBuilder::response(request, 503, Some("Too many registrations"), &self.tag()).finish()
                     }
                     (Err(reject), _) => self.refuse(request, reject),
                 }
@@ -139,7 +144,7 @@ impl AorActorState {
         self.registrar.outlet.send_back(response, request, flow);
         if is_accepted && self.aor.name().ends_with("@user.invalid") {
             let user = ::registrar::owner_of(self.aor.name());
-            self.registrar.updates.check(&self.registrar.contexts.tables, user, super::Mwi::At(flow.remote));
+            self.registrar.updates.check(&self.registrar.contexts.tables, user, super::MwiRecipients::At(flow.remote));
         }
     }
 
@@ -172,20 +177,20 @@ impl AorActorState {
         true
     }
 
-    /// Restarts the [`IDLE_TIMEOUT`] timer, after which the actor stops.
+    /// Restarts the [`AOR_ACTOR_IDLE_TIMEOUT`] timer, after which the actor stops.
     fn rest(&mut self, myself: &ActorRef<AorMessage>) {
         if let Some(idle) = self.idle.take() {
             idle.abort();
         }
         let myself = myself.clone();
         self.idle = Some(supervise::spawn(async move {
-            tokio::time::sleep(IDLE_TIMEOUT).await;
+            tokio::time::sleep(AOR_ACTOR_IDLE_TIMEOUT).await;
             let _ = myself.cast(AorMessage::Sleep);
         }));
     }
 
     fn refuse(&self, request: &Message, reject: Reject) -> Bytes {
-        let mut builder = Builder::response(request, reject.code, Some(reject.reason), &self.tag());
+        let mut builder = MessageBuilder::response(request, reject.code, Some(reject.reason), &self.tag());
         if let Some(seconds) = reject.min_expires {
             builder.add(Name::MinExpires, seconds);
         }
@@ -193,7 +198,7 @@ impl AorActorState {
     }
 
     fn accept(&self, request: &Message, accepted: &RegisterResponse, push_services: &[schema::Name]) -> Bytes {
-        let mut builder = Builder::response(request, 200, None, &self.tag());
+        let mut builder = MessageBuilder::response(request, 200, None, &self.tag());
         builder.copy_ref(request, &[Name::Path]);
         if reader::uses_outbound(request) {
             builder.add(Name::Require, "outbound");

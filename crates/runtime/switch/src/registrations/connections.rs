@@ -11,9 +11,9 @@ const MAX_AORS_PER_CONNECTION: usize = 16;
 
 /// The AoRs registered over each connection, with at most one entry per open connection.
 #[derive(Default)]
-pub(super) struct Connections(Mutex<FxHashMap<u64, SmallVec<[Arc<str>; 1]>>>);
+pub(super) struct AorsByConnection(Mutex<FxHashMap<u64, SmallVec<[Arc<str>; 1]>>>);
 
-impl Connections {
+impl AorsByConnection {
     pub(super) fn add(&self, connection: u64, aor: &Arc<str>) {
         let mut connections = self.0.lock();
         let aors = connections.entry(connection).or_default();

@@ -1,12 +1,12 @@
 //! This node's registration bindings: the rows of the AoRs that it owns or is standby for. Calls read them, and the AoR
 //! actors write them.
 
-use super::disk::DiskStore;
-use super::wire::{AorReplicas, MAX_PAGE_AORS, PAGE_BYTES, UNSTAMPED};
+use super::disk::RegistrationDiskStore;
+use super::wire::{AOR_PAGE_BYTES, AorReplicas, LEGACY_AOR_VERSION_STAMP, MAX_PAGE_AORS};
 use crate::error::Error;
 use crate::feed::{EventFeed, EventReport};
-use crate::hops::Hops;
-use ::call::input::Hop;
+use crate::hops::NextHops;
+use ::call::input::NextHop;
 use ::registrar::{Aor, Binding, Registrar, Row, VersionStamp};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
@@ -24,15 +24,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 const MAX_AORS_PER_SHARD: usize = 8_000;
 /// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half of this capacity is
 /// reserved for updates to standbys and owners.
-const MAX_PENDING_UPDATES: usize = 100_000;
+const MAX_UNREPLICATED_AORS: usize = 100_000;
 
 /// A pending replication update: the node that lacks an AoR's latest state, and the AoR. The node is one that the AoR's
 /// phones registered through, or `None` for the standby or owner of the AoR's shard.
-pub(super) type PendingUpdate = (Option<NodeId>, Box<str>);
+pub(super) type PendingAorReplication = (Option<NodeId>, Box<str>);
 
 /// This node's registration bindings.
 #[derive(Clone)]
-pub struct Contacts {
+pub struct RegisteredContacts {
     /// One store per cluster shard, so that taking over or dropping a shard touches no other.
     shards: Arc<Vec<Mutex<Registrar>>>,
     /// For each cluster shard, the epoch (ownership period) in which this node finished fetching the shard's
@@ -40,9 +40,9 @@ pub struct Contacts {
     whole: Arc<Vec<AtomicU32>>,
     /// The AoRs whose latest state must still be sent to other nodes, each with a counter that increases on every
     /// change.
-    lacking: Arc<Mutex<BTreeMap<PendingUpdate, u64>>>,
+    lacking: Arc<Mutex<BTreeMap<PendingAorReplication, u64>>>,
     /// Persistent storage; `None` in simulations.
-    disk: Option<Arc<DiskStore>>,
+    disk: Option<Arc<RegistrationDiskStore>>,
     /// Where added and lost bindings are reported.
     pub(crate) feed: Arc<EventFeed>,
 }
@@ -50,12 +50,12 @@ pub struct Contacts {
 /// The values that version a write to an AoR: the epoch (ownership period) of its shard and the incarnation (membership
 /// period) of the shard's owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct WriteEpoch {
+pub(super) struct AorWriteEpoch {
     pub(super) epoch: u32,
     pub(super) incarnation: u64,
 }
 
-impl Default for Contacts {
+impl Default for RegisteredContacts {
     fn default() -> Self {
         let now = steady(supervise::now());
         let shards = (0..placement::SHARD_COUNT).map(|_| Mutex::new(Registrar::new(now, MAX_AORS_PER_SHARD))).collect();
@@ -104,20 +104,20 @@ fn steady(now: Now) -> Now {
     Now { wall: Wall(now.mono.as_micros() / 1000), ..now }
 }
 
-impl Contacts {
+impl RegisteredContacts {
     /// Loads the registrations that an earlier process stored in `folder`. Reads every row, which may take seconds.
     ///
     /// # Errors
     /// [`Error::DataDir`].
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
-        let disk = Arc::new(DiskStore::open(folder)?);
+        let disk = Arc::new(RegistrationDiskStore::open(folder)?);
         let contacts = Self { disk: Some(Arc::clone(&disk)), ..Self::default() };
         disk.load(&contacts);
         Ok(contacts)
     }
 
     /// The persistent storage, if any.
-    pub(super) const fn disk(&self) -> Option<&Arc<DiskStore>> {
+    pub(super) const fn disk(&self) -> Option<&Arc<RegistrationDiskStore>> {
         self.disk.as_ref()
     }
 
@@ -177,8 +177,8 @@ impl Contacts {
 
     /// Where calls to `aor` go, preferred contacts first; empty if nothing is registered here.
     #[must_use]
-    pub fn hops(&self, aor: &str, now: Now) -> Hops {
-        self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now, |_| true))
+    pub fn hops(&self, aor: &str, now: Now) -> NextHops {
+        self.find(aor, now).map_or_else(NextHops::new, |aor| hops_of(&aor, now, |_| true))
     }
 
     /// The bindings that this node stores for an address of record, if any.
@@ -221,9 +221,9 @@ impl Contacts {
     }
 
     /// Records that another node lacks an AoR's latest state.
-    pub(super) fn lacks(&self, lack: PendingUpdate) {
+    pub(super) fn lacks(&self, lack: PendingAorReplication) {
         let mut lacking = self.lacking.lock();
-        let is_full = lacking.len() >= if lack.0.is_none() { MAX_PENDING_UPDATES } else { MAX_PENDING_UPDATES / 2 };
+        let is_full = lacking.len() >= if lack.0.is_none() { MAX_UNREPLICATED_AORS } else { MAX_UNREPLICATED_AORS / 2 };
         match lacking.entry(lack) {
             Entry::Occupied(mut known) => *known.get_mut() += 1,
             Entry::Vacant(new) if !is_full => {
@@ -234,13 +234,13 @@ impl Contacts {
     }
 
     /// The AoRs whose latest state must still be sent to other nodes, each with its change counter.
-    pub(super) fn lacking(&self) -> BTreeMap<PendingUpdate, u64> {
+    pub(super) fn lacking(&self) -> BTreeMap<PendingAorReplication, u64> {
         self.lacking.lock().clone()
     }
 
     /// Removes a pending replication update that was delivered or is unnecessary. It stays if the AoR has changed since
     /// its change counter was `number`.
-    pub(super) fn lacks_nothing(&self, lack: &PendingUpdate, number: u64) {
+    pub(super) fn lacks_nothing(&self, lack: &PendingAorReplication, number: u64) {
         let mut lacking = self.lacking.lock();
         if lacking.get(lack) == Some(&number) {
             lacking.remove(lack);
@@ -253,7 +253,7 @@ impl Contacts {
     }
 
     /// Stores the current bindings of an AoR's state machine.
-    pub(super) fn store(&self, aor: &Aor, turn: WriteEpoch, now: Now) -> Result<(), ::registrar::Error> {
+    pub(super) fn store(&self, aor: &Aor, turn: AorWriteEpoch, now: Now) -> Result<(), ::registrar::Error> {
         let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
         let row = aor.checkpoint(now);
         if row.is_none() && !rows.contains(aor.name()) {
@@ -323,7 +323,7 @@ impl Contacts {
         let woken = row.map(|row| Aor::wake(Arc::clone(&aor), row, Now { wall: sent, ..now })).transpose()?;
         let mut rows = self.rows(name).lock();
         let before = rows.stamp(name);
-        let is_news = stamp > before || stamp == UNSTAMPED && before == UNSTAMPED;
+        let is_news = stamp > before || stamp == LEGACY_AOR_VERSION_STAMP && before == LEGACY_AOR_VERSION_STAMP;
         if is_news {
             rows.write(here, &aor, woken.and_then(|aor| aor.checkpoint(here)), stamp)?;
             drop(rows);
@@ -345,7 +345,7 @@ impl Contacts {
                 rows.writings().filter(|(name, ..)| after.is_none_or(|after| &***name > after)).collect();
             found.sort_unstable_by(|a, b| a.0.cmp(b.0));
             for (name, row, stamp) in found {
-                if page.rows.len() == MAX_PAGE_AORS || bytes > PAGE_BYTES {
+                if page.rows.len() == MAX_PAGE_AORS || bytes > AOR_PAGE_BYTES {
                     page.more = true;
                     return page;
                 }
@@ -429,7 +429,7 @@ impl Contacts {
         self.list_matching(after, limit, now, shows, |_| true)
     }
 
-    /// Lists one page of AoRs like [`Contacts::list`], but only those for which `matches` is true.
+    /// Lists one page of AoRs like [`RegisteredContacts::list`], but only those for which `matches` is true.
     #[must_use]
     pub fn list_matching(
         &self,
@@ -479,7 +479,7 @@ pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
 }
 
 /// The next hops for a call to an AoR: one binding per device, preferring those whose flow passes `is_usable`.
-pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> Hops {
+pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> NextHops {
     aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
 }
 
@@ -498,12 +498,12 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> ListedBinding {
 /// Builds the next hop for calling a binding, on the flow of its REGISTER so that it passes the phone's NAT or uses its
 /// connection. A PBX that registered all its numbers with one Contact (RFC 6140 §7.1) is addressed by the called
 /// number.
-pub(super) fn hop(binding: &Binding) -> Option<Hop> {
+pub(super) fn hop(binding: &Binding) -> Option<NextHop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
     let host = uri.port.map_or_else(|| uri.host.to_owned(), |port| format!("{}:{port}", uri.host));
     let remote = listens_at(binding).unwrap_or(binding.flow.remote);
-    Some(Hop {
+    Some(NextHop {
         gateway: None,
         host: host.into(),
         uri: (!holds_numbers).then(|| Arc::from(&*binding.contact)),

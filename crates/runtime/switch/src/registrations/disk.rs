@@ -7,7 +7,7 @@
 //! After a failed write or sync, the files' content is unknown: RocksDB accepts no further writes, and Linux has
 //! discarded the unwritten data. The database is therefore reopened and all registrations are rewritten.
 
-use super::contacts::Contacts;
+use super::contacts::RegisteredContacts;
 use super::wire::AorReplicas;
 use crate::error::Error;
 use kv_store::{Change, DEFAULT_FAMILY, Database, keys_from, uncached};
@@ -26,17 +26,17 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
 /// The most AoRs written to disk in one batch.
-const MAX_BATCH_AORS: usize = 1_000;
+const MAX_AORS_PER_DISK_WRITE: usize = 1_000;
 /// The longest that the 200 to a REGISTER waits for the binding to be written to disk. The wait for the standby's
 /// confirmation has the same limit.
-const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
+const REGISTRATION_DISK_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The backoff after a failed disk operation.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const REGISTRATION_DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The disk sync interval.
-const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+const REGISTRATION_DISK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The on-disk store of registrations.
-pub(super) struct DiskStore {
+pub(super) struct RegistrationDiskStore {
     folder: PathBuf,
     /// The database; `None` after a failure, until it is reopened.
     db: Mutex<Option<Database>>,
@@ -67,7 +67,7 @@ struct StoredAor {
     copies: AorReplicas,
 }
 
-impl DiskStore {
+impl RegistrationDiskStore {
     /// Opens the store. An unreadable one is moved aside, and phones register again.
     ///
     /// # Errors
@@ -93,7 +93,7 @@ impl DiskStore {
 
     /// Reopens the database after a failure and marks all stored and current AoRs for rewriting. Returns whether that
     /// succeeded.
-    fn renew(&self, contacts: &Contacts) -> bool {
+    fn renew(&self, contacts: &RegisteredContacts) -> bool {
         let mut db = self.db.lock();
         // Release its directory lock first.
         *db = None;
@@ -118,7 +118,7 @@ impl DiskStore {
     }
 
     /// Loads an earlier process's registrations and deletes those that have expired.
-    pub(super) fn load(&self, contacts: &Contacts) {
+    pub(super) fn load(&self, contacts: &RegisteredContacts) {
         let now = supervise::now();
         let (db, mut gone) = (self.db.lock(), Vec::new());
         for entry in db.iter().flat_map(entries) {
@@ -155,27 +155,28 @@ impl DiskStore {
     pub(super) async fn written(&self) {
         let number = self.noted.lock().number;
         let mut written = self.written.subscribe();
-        let _ = tokio::time::timeout(WRITE_TIMEOUT, written.wait_for(|written| *written >= number)).await;
+        let _ =
+            tokio::time::timeout(REGISTRATION_DISK_WRITE_TIMEOUT, written.wait_for(|written| *written >= number)).await;
     }
 
     /// Writes changed AoRs to disk for as long as this future runs.
-    pub(super) async fn keep(self: Arc<Self>, contacts: Contacts, me: impl Fn() -> NodeId) -> String {
+    pub(super) async fn keep(self: Arc<Self>, contacts: RegisteredContacts, me: impl Fn() -> NodeId) -> String {
         loop {
             // Wake up even when idle, so that the last writes are synced within a second or so.
-            let _ = tokio::time::timeout(SYNC_INTERVAL, self.wake.notified()).await;
+            let _ = tokio::time::timeout(REGISTRATION_DISK_SYNC_INTERVAL, self.wake.notified()).await;
             let (disk, contacts, edge) = (Arc::clone(&self), contacts.clone(), me());
             let is_written = tokio::task::spawn_blocking(move || disk.write(&contacts, edge) && disk.sync());
             if !is_written.await.unwrap_or(false) {
-                tokio::time::sleep(RETRY_DELAY).await;
+                tokio::time::sleep(REGISTRATION_DISK_RETRY_DELAY).await;
                 self.wake.notify_one();
             }
         }
     }
 
-    /// Syncs written data, at most once per [`SYNC_INTERVAL`]. Returns whether that succeeded.
+    /// Syncs written data, at most once per [`REGISTRATION_DISK_SYNC_INTERVAL`]. Returns whether that succeeded.
     fn sync(&self) -> bool {
         let mut unsynced = self.unsynced.lock();
-        if unsynced.is_none_or(|since| since.elapsed() < SYNC_INTERVAL) {
+        if unsynced.is_none_or(|since| since.elapsed() < REGISTRATION_DISK_SYNC_INTERVAL) {
             return true;
         }
         *unsynced = None;
@@ -184,7 +185,7 @@ impl DiskStore {
     }
 
     /// Writes the changed AoRs and returns whether that succeeded. Unwritten ones stay marked.
-    pub(super) fn write(&self, contacts: &Contacts, edge: NodeId) -> bool {
+    pub(super) fn write(&self, contacts: &RegisteredContacts, edge: NodeId) -> bool {
         if self.fails.load(Ordering::Relaxed) && !self.renew(contacts) {
             return false;
         }
@@ -193,7 +194,7 @@ impl DiskStore {
             DirtyAors { names: std::mem::take(&mut noted.names), number: noted.number }
         };
         let names: Vec<Arc<str>> = names.into_iter().collect();
-        for (at, some) in names.chunks(MAX_BATCH_AORS).enumerate() {
+        for (at, some) in names.chunks(MAX_AORS_PER_DISK_WRITE).enumerate() {
             let mut batch = Vec::new();
             for name in some {
                 let now = supervise::now();
@@ -207,7 +208,7 @@ impl DiskStore {
             }
             self.unsynced.lock().get_or_insert_with(Instant::now);
             if !self.with_db(|db| db.write(DEFAULT_FAMILY, batch, false)) {
-                self.noted.lock().names.extend(names[at * MAX_BATCH_AORS..].iter().cloned());
+                self.noted.lock().names.extend(names[at * MAX_AORS_PER_DISK_WRITE..].iter().cloned());
                 return false;
             }
         }
@@ -231,7 +232,7 @@ impl DiskStore {
 }
 
 fn db(folder: &Path) -> Result<Database, kv_store::Error> {
-    let mut settings = kv_store::budget::Store::Registrations.options();
+    let mut settings = kv_store::budget::RocksDbStoreKind::Registrations.options();
     settings.set_max_background_jobs(1);
     settings.set_max_total_wal_size(32 << 20);
     Ok(Database::open(folder, |_| settings.clone())?.0)

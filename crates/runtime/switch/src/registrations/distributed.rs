@@ -2,11 +2,11 @@
 //! REGISTER is forwarded to the owner from any node, and calls query the owner. The nodes that an AoR's phones
 //! registered through also hold replicas, for use when they are isolated.
 
-use super::contacts::{WriteEpoch, aor_in, hops_of};
-use super::wire::{AorReplicas, Message};
+use super::contacts::{AorWriteEpoch, aor_in, hops_of};
+use super::wire::{AorReplicas, RegistrationMeshMessage};
 use super::{Registrar, grant};
 use crate::cluster::{Cluster, ShardOwner, WireFormat as _};
-use crate::hops::Hops;
+use crate::hops::NextHops;
 use ::registrar::{Aor, Binding};
 use mesh::MessageKind;
 use placement::{NodeId, shard_of};
@@ -17,15 +17,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for looking up an AoR at its shard's owner or standby, short enough for call setup.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+const AOR_LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout when an AoR's owner asks other nodes for their bindings. It is short enough that the node that queried
 /// the owner is still waiting.
-const PEER_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
+const PEER_BINDINGS_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long the 200 to a REGISTER waits for the standby to store its replica.
-const REPLICATION_TIMEOUT: Duration = Duration::from_millis(500);
+const AOR_REPLICATION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The next hops for a call to an AoR; `None` if another node must be asked for them.
-pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
+pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<NextHops> {
     let now = supervise::now();
     let (cluster, shard) = (&registrar.cluster, shard_of(aor));
     let ours = match cluster.shard_owner(shard, now.mono) {
@@ -43,7 +43,7 @@ pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
 
 /// Looks up the next hops for a call to an AoR at the node that owns it, or at its standby if the owner does not
 /// respond.
-pub(crate) async fn find(registrar: &Arc<Registrar>, aor: &str) -> Hops {
+pub(crate) async fn find(registrar: &Arc<Registrar>, aor: &str) -> NextHops {
     reachable(registrar, look_up(registrar, aor).await)
 }
 
@@ -64,8 +64,8 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
         if node == cluster.me() {
             return registrar.contacts.find(aor, supervise::now());
         }
-        let question = Message::Lookup(aor.into());
-        let answer = cluster.ask(node, MessageKind::Registration, question, LOOKUP_TIMEOUT).await;
+        let question = RegistrationMeshMessage::Lookup(aor.into());
+        let answer = cluster.ask(node, MessageKind::Registration, question, AOR_LOOKUP_TIMEOUT).await;
         if let Some(copies) = answer.and_then(|answer| AorReplicas::decode(&answer)) {
             return aor_in(&copies, supervise::now());
         }
@@ -90,10 +90,10 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     let (me, replicated, mut asked) = (registrar.cluster.me(), registrar.cluster.replicated(), JoinSet::new());
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     for node in others.map(|member| member.id).filter(|node| registrar.cluster.is_up(*node)) {
-        let question = Message::Held(aor.into());
+        let question = RegistrationMeshMessage::Held(aor.into());
         let registrar = Arc::clone(registrar);
         asked.spawn(async move {
-            registrar.cluster.ask(node, MessageKind::Registration, question, PEER_QUERY_TIMEOUT).await
+            registrar.cluster.ask(node, MessageKind::Registration, question, PEER_BINDINGS_QUERY_TIMEOUT).await
         });
     }
     while let Some(answer) = asked.join_next().await {
@@ -116,8 +116,8 @@ fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
 
 /// Converts an AoR's bindings to next hops that this node can use. If the node that a phone registered through is gone,
 /// this node tries the phone's address directly.
-fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
-    let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
+fn reachable(registrar: &Registrar, aor: Option<Aor>) -> NextHops {
+    let Some(aor) = allowed(registrar, aor) else { return NextHops::new() };
     let mut hops = hops_of(&aor, supervise::now(), |flow| registrar.cluster.usable_flow(*flow).is_some());
     // A NAT mapping outlives a restart of its node: retransmissions go through that node again as soon as it is back.
     let kept = |flow: Flow| registrar.cluster.usable_flow(flow).or((!flow.transport.is_reliable()).then_some(flow));
@@ -131,12 +131,12 @@ pub(super) fn absolute(cluster: &Cluster, flow: Flow) -> Flow {
 }
 
 /// The shard epoch and owner incarnation with which a REGISTER's changes to this AoR are versioned.
-pub(super) fn turn(cluster: &Cluster, aor: &str) -> WriteEpoch {
+pub(super) fn turn(cluster: &Cluster, aor: &str) -> AorWriteEpoch {
     let replicated = cluster.replicated();
     let shard = replicated.shard(shard_of(aor));
     // An isolated node also writes for other owners. It uses the previous epoch, so that the owner's writes always win.
     let is_owner = shard.owner == Some(cluster.me());
-    WriteEpoch {
+    AorWriteEpoch {
         epoch: if is_owner { shard.epoch } else { shard.epoch.saturating_sub(1) },
         incarnation: cluster.incarnation(),
     }
@@ -150,8 +150,8 @@ pub(super) async fn protect(registrar: &Registrar, aor: &str) {
         registrar.contacts.lacks_copy(aor);
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
-    let copies = Message::Copy(registrar.contacts.copies([aor], supervise::now()));
-    if registrar.cluster.ask(backup, MessageKind::Registration, copies, REPLICATION_TIMEOUT).await.is_none() {
+    let copies = RegistrationMeshMessage::Copy(registrar.contacts.copies([aor], supervise::now()));
+    if registrar.cluster.ask(backup, MessageKind::Registration, copies, AOR_REPLICATION_TIMEOUT).await.is_none() {
         tracing::debug!(backup, "registrar: a registration is not replicated to a standby node");
         metrics::counter!("tandem_registrations_unprotected_total").increment(1);
         registrar.contacts.lacks_copy(aor);

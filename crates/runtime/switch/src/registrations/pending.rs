@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a REGISTER is held while waiting for its AoR's owner. A failed owner has been replaced by then.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(4);
+const REGISTER_HOLD_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum held REGISTERs; further ones are asked to retry.
 const MAX_HELD_REGISTERS: usize = 20_000;
 
@@ -60,7 +60,7 @@ impl HeldRegisters {
         let (mut due, mut late) = (Vec::new(), Vec::new());
         let mut waiting = self.0.lock();
         for pending in std::mem::take(&mut *waiting) {
-            if now.since(pending.at) >= HOLD_TIMEOUT {
+            if now.since(pending.at) >= REGISTER_HOLD_TIMEOUT {
                 late.extend(Some(pending).filter(|pending| pending.with.is_none()));
             } else if pending.is_due(shard_owner(shard_of(&pending.aor))) {
                 due.push(pending);
@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn only_an_unclaimed_register_is_rejected_at_the_timeout() {
-        assert_eq!(sorted(pending(None, false), HOLD_TIMEOUT, ShardOwner::Unavailable), [0, 1, 0]);
+        assert_eq!(sorted(pending(None, false), REGISTER_HOLD_TIMEOUT, ShardOwner::Unavailable), [0, 1, 0]);
         assert_eq!(
-            sorted(pending(Some(2), false), HOLD_TIMEOUT, ShardOwner::Of(2)),
+            sorted(pending(Some(2), false), REGISTER_HOLD_TIMEOUT, ShardOwner::Of(2)),
             [0, 0, 0],
             "it was answered long ago"
         );

@@ -2,7 +2,7 @@
 
 use super::{Registrar, contacts, distributed, user_aor};
 use crate::random;
-use ::call::input::Hop;
+use ::call::input::NextHop;
 use ::call::inquiry::PushRequest;
 use ::registrar::{Binding, Reject, owner_of};
 use primitives::clock::Instant;
@@ -17,13 +17,13 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest registration of an app that can be woken, in seconds. Phones drop many pushes that announce no call.
-pub(super) const MAX_EXPIRES: u32 = 30 * 86_400;
+pub(super) const MAX_PUSH_REGISTRATION_SECONDS: u32 = 30 * 86_400;
 /// How many seconds before its registration expires an app is woken at the latest (§5.5).
-const REFRESH_SECONDS: u32 = 120;
+const PUSH_BEFORE_EXPIRY_SECONDS: u32 = 120;
 /// How long a gateway may take to accept a push.
-const GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
+const PUSH_GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a call asks the registrar for the app, which may register at any node.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PUSH_REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The push services to confirm to a REGISTER for `aor` (§5.6.1); empty if it asks for none.
 ///
@@ -47,7 +47,7 @@ pub(super) fn services(registrar: &Registrar, aor: &str, request: &Message) -> R
 
 /// Wakes an app and returns the hop at which it has registered; `None` if it has not in time. If the gateway fails,
 /// the former hop is returned, because the app may be awake.
-pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Option<Hop> {
+pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Option<NextHop> {
     let (address, aor) = (PushAddress::of(push.hop.uri.as_deref()?)?, user_aor(&push.user));
     let began = supervise::now().mono;
     // The app may return with another push token.
@@ -56,7 +56,7 @@ pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Opti
     let instance = known.and_then(|(binding, _)| binding.instance);
     let registered = async {
         loop {
-            sleep(POLL_INTERVAL).await;
+            sleep(PUSH_REGISTRATION_POLL_INTERVAL).await;
             for (mut binding, flow) in distributed::bindings(registrar, &aor).await {
                 if let Some(flow) = flow.filter(|_| binding.refreshed_at >= began)
                     && (binding.push_address() == Some(address) || instance.is_some() && binding.instance == instance)
@@ -77,15 +77,15 @@ pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Opti
     };
     metrics::counter!("tandem_push_calls_total", "result" => result).increment(1);
     // Without its token, the call neither wakes the app again nor writes the token into its SIP trace.
-    hop.map(|hop| Hop { uri: hop.uri.as_deref().map(|uri| without_token(uri).into()), ..hop })
+    hop.map(|hop| NextHop { uri: hop.uri.as_deref().map(|uri| without_token(uri).into()), ..hop })
 }
 
 /// Whether an app must be woken to keep its registration. One with a short expiry refreshes by itself.
 ///
 /// A caller that asks every `interval` seconds gets `true` twice.
 pub(super) fn is_refresh_due(binding: &Binding, now: Instant, interval: u32) -> bool {
-    (REFRESH_SECONDS..REFRESH_SECONDS + 2 * interval).contains(&binding.seconds_left(now))
-        && now.since(binding.refreshed_at) > Duration::from_secs(REFRESH_SECONDS.into())
+    (PUSH_BEFORE_EXPIRY_SECONDS..PUSH_BEFORE_EXPIRY_SECONDS + 2 * interval).contains(&binding.seconds_left(now))
+        && now.since(binding.refreshed_at) > Duration::from_secs(PUSH_BEFORE_EXPIRY_SECONDS.into())
         && binding.push_address().is_some()
 }
 
@@ -93,7 +93,7 @@ pub(super) fn is_refresh_due(binding: &Binding, now: Instant, interval: u32) -> 
 pub(super) async fn refresh(registrar: Arc<Registrar>, aor: Arc<str>, contact: Box<str>) {
     let user = registrar.contexts.tables.view().user(owner_of(&aor)).cloned();
     if let Some((user, address)) = user.filter(|user| *user_aor(user) == *aor).zip(PushAddress::of(&contact)) {
-        send(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": REFRESH_SECONDS })).await;
+        send(&registrar, &user, address, "push.refresh", json!({ "ttl_seconds": PUSH_BEFORE_EXPIRY_SECONDS })).await;
     }
 }
 
@@ -106,7 +106,7 @@ async fn send(registrar: &Registrar, user: &User, address: PushAddress<'_>, kind
     }
     data["user"] = json!(&*user.name);
     data["account"] = json!(user.account.as_deref());
-    let sent = timeout(GATEWAY_TIMEOUT, registrar.push.send(&gateway, kind, &data, random::seed())).await;
+    let sent = timeout(PUSH_GATEWAY_TIMEOUT, registrar.push.send(&gateway, kind, &data, random::seed())).await;
     let sent = sent.unwrap_or_else(|_| Err("no response in time".to_owned()));
     if let Err(error) = &sent {
         tracing::warn!(webhook = &*gateway.name, %error, "push: the gateway failed; a sleeping app is not woken");

@@ -6,7 +6,7 @@ use ::registrar::{Contact, Contacts, Register, RegisterResponse, Reject};
 use routing::View;
 use routing::view::AuthDomain;
 use sip::addr::NameAddr;
-use sip::digest::{Ha1, Verdict};
+use sip::digest::{DigestVerdict, Ha1};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
 use sip::{Flow, Message, Name};
@@ -68,16 +68,16 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
         view.user(&user).map(|row| (row.name.to_string(), ::call::secret_of(row, &exchange, &credentials).clone()));
     let secret = of_user.or_else(|| trunk_secret(&view, &user)).filter(|_| is_owner);
     match (exchange.verify(&credentials, secret.as_ref().map(|(_, ha1)| (&*user, ha1)), algorithm), secret) {
-        (Verdict::Valid { .. }, Some((owner, ha1))) => {
+        (DigestVerdict::Valid { .. }, Some((owner, ha1))) => {
             RegisterAuth::User { name: owner, grant: grant::of_secret(&ha1) }
         }
-        (Verdict::Stale, _) => RegisterAuth::Challenge(exchange.challenge(algorithm, true)),
-        (Verdict::Wrong | Verdict::Valid { .. }, _) => {
+        (DigestVerdict::Stale, _) => RegisterAuth::Challenge(exchange.challenge(algorithm, true)),
+        (DigestVerdict::Wrong | DigestVerdict::Valid { .. }, _) => {
             counters::reject("wrong_digest");
             ::call::record_wrong_credentials(&view, &exchange, &user);
             RegisterAuth::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
         }
-        (Verdict::Malformed, _) => RegisterAuth::Refuse(400, "Malformed Authorization"),
+        (DigestVerdict::Malformed, _) => RegisterAuth::Refuse(400, "Malformed Authorization"),
     }
 }
 

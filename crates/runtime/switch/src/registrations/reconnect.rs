@@ -1,10 +1,10 @@
 //! Finds the party of a call by its registration, at any node, when an in-dialog request does not reach it.
 
 use super::{Registrar, distributed, trunk_aor, user_aor};
-use ::call::effect::AbsentParty;
+use ::call::effect::UnresponsiveRegisteredParty;
 use ::registrar::{Binding, same_uri};
 use primitives::clock::Instant;
-use routing::Target;
+use routing::AttemptTarget;
 use sip::Flow;
 use sip::uri::Uri;
 use std::sync::Arc;
@@ -12,35 +12,41 @@ use std::time::Duration;
 
 /// The minimum and maximum interval for polling the registrar for a party's new registration. The interval grows over
 /// time, because a failed site leaves thousands of parties to wait for.
-const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
+const REREGISTRATION_POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
 /// After waiting this long for a party to register again, its older registrations are tried too, because a connection
 /// may have broken long before the call needed it.
-const OLD_BINDING_DELAY: Duration = Duration::from_secs(10);
+const OLD_BINDING_FALLBACK_DELAY: Duration = Duration::from_secs(10);
 /// The maximum age of a registration that still counts as a call's party reconnecting. When SIP peers can no longer
 /// reach a node, its phones register elsewhere about 10 s before its calls move.
-const MAX_BINDING_AGE: Duration = Duration::from_secs(20);
+const MAX_RECONNECT_BINDING_AGE: Duration = Duration::from_secs(20);
 
 /// Waits for a flow to the party that was not tried yet; `None` if none appears in time.
-pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &AbsentParty) -> Option<Flow> {
+pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &UnresponsiveRegisteredParty) -> Option<Flow> {
     let aor = match &absent.party {
-        Target::User(user) => user_aor(user),
-        Target::Registered(trunk) | Target::Trunk(trunk) => trunk_aor(trunk),
+        AttemptTarget::User(user) => user_aor(user),
+        AttemptTarget::Registered(trunk) | AttemptTarget::Trunk(trunk) => trunk_aor(trunk),
     };
     // In a call, a PBX may put the caller's number in its Contact.
-    let is_line = matches!(absent.party, Target::User(_));
+    let is_line = matches!(absent.party, AttemptTarget::User(_));
     let (me, now) = (registrar.cluster.me(), supervise::now().mono);
     // A leg may give this node's ID as its edge node, whereas the flows of bindings never do.
     let own = |flow: &Flow| Flow { edge: if flow.edge == me { 0 } else { flow.edge }, ..*flow };
     let tried: Vec<Flow> = absent.tried.iter().map(own).collect();
-    let mut search =
-        PhoneSearch { contact: &absent.contact, tried: &tried, is_line, began: now, is_late: false, instance: None };
+    let mut search = ReconnectedPhoneSearch {
+        contact: &absent.contact,
+        tried: &tried,
+        is_line,
+        began: now,
+        is_late: false,
+        instance: None,
+    };
     loop {
         let searched = supervise::now().mono.since(now);
         let waited = absent.waited + searched;
-        search.is_late = waited >= OLD_BINDING_DELAY;
+        search.is_late = waited >= OLD_BINDING_FALLBACK_DELAY;
         let flow = search.way(&distributed::bindings(registrar, &aor).await);
-        let pause = (waited / 4).clamp(POLL_INTERVAL_RANGE[0], POLL_INTERVAL_RANGE[1]);
+        let pause = (waited / 4).clamp(REREGISTRATION_POLL_INTERVAL_RANGE[0], REREGISTRATION_POLL_INTERVAL_RANGE[1]);
         if flow.is_some() || searched + pause >= absent.timeout {
             let result = if flow.is_some() { "found" } else { "none" };
             metrics::counter!("tandem_flow_searches_total", "result" => result).increment(1);
@@ -51,7 +57,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &AbsentParty) -
 }
 
 /// Determines which of a SIP user's phones is the one in the call.
-struct PhoneSearch<'a> {
+struct ReconnectedPhoneSearch<'a> {
     contact: &'a str,
     /// The flows already tried, starting with the one that the party's leg was using.
     tried: &'a [Flow],
@@ -64,7 +70,7 @@ struct PhoneSearch<'a> {
     instance: Option<Box<str>>,
 }
 
-impl PhoneSearch<'_> {
+impl ReconnectedPhoneSearch<'_> {
     /// Picks from `bindings` the best flow that belongs to the phone in the call and has not been tried yet.
     fn way(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
         let lost = *self.tried.first()?;
@@ -112,7 +118,7 @@ impl PhoneSearch<'_> {
     /// often contains the port of its connection and so changes on reconnecting. A sole binding must have replaced the
     /// previous one. A similar phone that registered long before is the last resort.
     fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
-        if !self.is_late && self.began.since(binding.refreshed_at) > MAX_BINDING_AGE {
+        if !self.is_late && self.began.since(binding.refreshed_at) > MAX_RECONNECT_BINDING_AGE {
             return false;
         }
         // Over UDP a phone may call without registering, while another phone of the same SIP user is registered.
@@ -187,8 +193,14 @@ mod tests {
     /// The port at which the phone is found after each poll of the registrations.
     fn found(is_line: bool, looks: &[&[TestBinding<'_>]]) -> Vec<Option<u16>> {
         let tried = &[flow(Transport::Tls, 40_000)];
-        let mut search =
-            PhoneSearch { contact: OWN_CONTACT, tried, is_line, began: SEARCH_START, is_late: false, instance: None };
+        let mut search = ReconnectedPhoneSearch {
+            contact: OWN_CONTACT,
+            tried,
+            is_line,
+            began: SEARCH_START,
+            is_late: false,
+            instance: None,
+        };
         looks.iter().map(|look| search.way(&bindings(look)).map(|flow| flow.remote.port())).collect()
     }
 
@@ -210,7 +222,7 @@ mod tests {
         let (like, other) = ((new, None, OLD_BINDING_PORT), ("sip:alice@10.0.0.6:5061", None, OLD_BINDING_PORT));
         assert_eq!(found(true, &[&[gone, like], &[like], &[other]]), [None; 3], "these were never away");
         let tried = &[flow(Transport::Tls, 40_000)];
-        let mut search = PhoneSearch {
+        let mut search = ReconnectedPhoneSearch {
             contact: OWN_CONTACT,
             tried,
             is_line: true,
@@ -236,7 +248,7 @@ mod tests {
         let found = |edge: u64, all: &[TestBinding<'_>]| {
             let mut bindings = bindings_over(Transport::Udp, all);
             bindings.iter_mut().flat_map(|(_, way)| way).for_each(|way| way.edge = edge);
-            let mut search = PhoneSearch {
+            let mut search = ReconnectedPhoneSearch {
                 contact: OWN_CONTACT,
                 tried,
                 is_line: true,

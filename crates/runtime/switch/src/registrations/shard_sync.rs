@@ -3,9 +3,9 @@
 //! updates it missed.
 
 use super::Registrar;
-use super::contacts::{PendingUpdate, is_over};
-use super::sync_plan::{ReadyTransfers, SyncPlan};
-use super::wire::{AorReplicas, Message};
+use super::contacts::{PendingAorReplication, is_over};
+use super::sync_plan::{ReadyAorTransfers, RegistrationSyncPlan};
+use super::wire::{AorReplicas, RegistrationMeshMessage};
 use crate::cluster::WireFormat as _;
 use mesh::MessageKind;
 use parking_lot::Mutex;
@@ -17,17 +17,17 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for transferring one page of registrations to or from another node.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+const AOR_PAGE_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most AoRs per message when a node is sent the registration updates that it missed.
 const MAX_CATCH_UP_AORS: usize = 256;
 /// The most shards whose leftover registrations are dropped at a time after the shards have moved to other nodes. It is
 /// limited because each of their rows must be read.
-const MAX_DROPPED_SHARDS: usize = 16;
+const MAX_SHARDS_PER_AOR_CLEANUP: usize = 16;
 
 /// Transfers registrations between nodes when shards move, and sends other nodes the updates that they missed.
 #[derive(Default)]
-pub(super) struct ShardSync {
-    work: Mutex<SyncPlan>,
+pub(super) struct RegistrationShardSync {
+    work: Mutex<RegistrationSyncPlan>,
     /// Held by the single task that transfers registrations between nodes. Remaining or new work is done after the next
     /// check.
     moving: Arc<tokio::sync::Mutex<()>>,
@@ -35,10 +35,11 @@ pub(super) struct ShardSync {
     sending: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The pending registration updates for each reachable node, with their change counters from [`super::Contacts`].
-type MissedUpdates = BTreeMap<NodeId, Vec<(PendingUpdate, u64)>>;
+/// The pending registration updates for each reachable node, with their change counters from
+/// [`super::RegisteredContacts`].
+type MissedAorUpdates = BTreeMap<NodeId, Vec<(PendingAorReplication, u64)>>;
 
-impl ShardSync {
+impl RegistrationShardSync {
     /// Checks whether shards have moved, and transfers their registrations in the background.
     pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
         self.send_missed(registrar);
@@ -49,13 +50,13 @@ impl ShardSync {
             work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
         }
         if work.is_time(now) {
-            let forgotten = work.forgets(now, registrar.cluster.holds_lease(now)).take(MAX_DROPPED_SHARDS);
+            let forgotten = work.forgets(now, registrar.cluster.holds_lease(now)).take(MAX_SHARDS_PER_AOR_CLEANUP);
             forgotten.for_each(|shard| registrar.contacts.forget(shard, me));
             registrar.contacts.publish(&replicated, me);
         }
         let todo = work.todo(|node| registrar.cluster.is_up(node));
         drop(work);
-        if todo == ReadyTransfers::default() {
+        if todo == ReadyAorTransfers::default() {
             return;
         }
         let Ok(turn) = Arc::clone(&self.moving).try_lock_owned() else { return };
@@ -100,7 +101,7 @@ impl ShardSync {
 
     /// Performs the given transfers of registrations, with all nodes concurrently, so that the slowest node delays no
     /// other. Failures are retried next time.
-    async fn perform(&self, registrar: &Arc<Registrar>, todo: ReadyTransfers) {
+    async fn perform(&self, registrar: &Arc<Registrar>, todo: ReadyAorTransfers) {
         let mut asked = JoinSet::new();
         for (node, shards) in todo.ask {
             let registrar = Arc::clone(registrar);
@@ -127,18 +128,18 @@ impl ShardSync {
     }
 }
 
-async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingUpdate, u64)]) {
+async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingAorReplication, u64)]) {
     for page in lacks.chunks(MAX_CATCH_UP_AORS) {
         let copies = registrar.contacts.copies(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
-        if ask(registrar, node, Message::Copy(copies)).await.is_some() {
+        if ask(registrar, node, RegistrationMeshMessage::Copy(copies)).await.is_some() {
             page.iter().for_each(|(lack, number)| registrar.contacts.lacks_nothing(lack, *number));
         }
     }
 }
 
 /// The pending registration updates that can be sent now, by node. Updates that no node needs are discarded.
-fn missed(registrar: &Registrar) -> MissedUpdates {
-    let (mut missed, cluster) = (MissedUpdates::new(), &registrar.cluster);
+fn missed(registrar: &Registrar) -> MissedAorUpdates {
+    let (mut missed, cluster) = (MissedAorUpdates::new(), &registrar.cluster);
     if !cluster.holds_lease(supervise::now().mono) {
         // Other nodes may have taken over the shards without this node knowing.
         return missed;
@@ -157,7 +158,7 @@ fn missed(registrar: &Registrar) -> MissedUpdates {
 /// The node to which a pending registration update must be sent. If another node owns the AoR's shard, it is that
 /// owner, because this node accepted the REGISTER while isolated. Returns `None` if no node needs the update: the shard
 /// has no owner or standby (a new one gets a full copy), or the node that the phones registered through has failed.
-fn hearer((edge, aor): &PendingUpdate, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
+fn hearer((edge, aor): &PendingAorReplication, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
     let incarnations = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
     let hearer = match edge {
@@ -173,7 +174,7 @@ fn hearer((edge, aor): &PendingUpdate, cluster: &placement::Cluster, me: NodeId)
 async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
     let (mut after, mut news) = (None, BTreeSet::new());
     loop {
-        let question = Message::Fetch { shards: shards.to_vec(), after };
+        let question = RegistrationMeshMessage::Fetch { shards: shards.to_vec(), after };
         let page = AorReplicas::decode(&ask(registrar, node, question).await?)?;
         match registrar.contacts.adopt(&page, supervise::now()) {
             Ok(of) => news.extend(of),
@@ -196,7 +197,7 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
         if after.is_none() {
             return true;
         }
-        if ask(registrar, node, Message::Copy(page)).await.is_none() {
+        if ask(registrar, node, RegistrationMeshMessage::Copy(page)).await.is_none() {
             return false;
         }
         if !more {
@@ -205,6 +206,6 @@ async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     }
 }
 
-async fn ask(registrar: &Registrar, node: NodeId, question: Message) -> Option<bytes::Bytes> {
-    registrar.cluster.ask(node, MessageKind::Registration, question, PAGE_TIMEOUT).await
+async fn ask(registrar: &Registrar, node: NodeId, question: RegistrationMeshMessage) -> Option<bytes::Bytes> {
+    registrar.cluster.ask(node, MessageKind::Registration, question, AOR_PAGE_TRANSFER_TIMEOUT).await
 }

@@ -1,7 +1,7 @@
 //! A registration supervisor shard: starts an AoR's actor on demand, supervises it, and expires rows.
 
 use super::aor_actor::{AorActor, AorArguments, AorMessage};
-use super::{Registrar, SUPERVISOR_COUNT, distributed, grant, keepalive};
+use super::{AOR_SUPERVISOR_COUNT, Registrar, distributed, grant, keepalive};
 use crate::error::Error;
 use crate::supervise::ActorHandle;
 use placement::shard_of;
@@ -14,15 +14,15 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const AOR_EXPIRY_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most AoR actors per registration supervisor. Each stops after a few idle seconds.
 const MAX_AOR_ACTORS: usize = 16_384;
 
 /// A slot in a registration supervisor's queue of REGISTERs, released on drop.
-pub(crate) struct QueuePermit(pub(super) Arc<AtomicUsize>);
+pub(crate) struct RegisterQueuePermit(pub(super) Arc<AtomicUsize>);
 
-impl Drop for QueuePermit {
+impl Drop for RegisterQueuePermit {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -34,7 +34,7 @@ pub(crate) struct QueuedRegister {
     pub(super) request: Message,
     pub(super) flow: Flow,
     #[allow(dead_code, reason = "held until the REGISTER is answered")]
-    pub(super) permit: QueuePermit,
+    pub(super) permit: RegisterQueuePermit,
 }
 
 /// A message to a registration supervisor.
@@ -84,7 +84,7 @@ impl Actor for AorSupervisor {
         myself: ActorRef<AorSupervisorMessage>,
         (registrar, index): Self::Arguments,
     ) -> Result<AorSupervisorState, ActorProcessingErr> {
-        myself.send_interval(SWEEP_INTERVAL, || AorSupervisorMessage::Sweep);
+        myself.send_interval(AOR_EXPIRY_SWEEP_INTERVAL, || AorSupervisorMessage::Sweep);
         Ok(AorSupervisorState {
             registrar,
             index,
@@ -104,9 +104,9 @@ impl Actor for AorSupervisor {
         match ask {
             AorSupervisorMessage::Sweep => {
                 let (registrar, now) = (&state.registrar, supervise::now());
-                registrar
-                    .contacts
-                    .expire(state.index, SUPERVISOR_COUNT, now, |shard| registrar.cluster.acts_for(shard, now.mono));
+                registrar.contacts.expire(state.index, AOR_SUPERVISOR_COUNT, now, |shard| {
+                    registrar.cluster.acts_for(shard, now.mono)
+                });
                 state.revoke();
                 keepalive::send(&state.registrar, state.index, state.round);
                 state.round += 1;
@@ -159,7 +159,7 @@ impl AorSupervisorState {
             return;
         }
         for name in
-            registrar.contacts.revoked(self.index, SUPERVISOR_COUNT, |name, grant| grant::holds(&view, name, grant))
+            registrar.contacts.revoked(self.index, AOR_SUPERVISOR_COUNT, |name, grant| grant::holds(&view, name, grant))
         {
             if !registrar.cluster.acts_for(shard_of(&name), now.mono) {
                 // The owner revokes it; this node checks again if it becomes the owner.

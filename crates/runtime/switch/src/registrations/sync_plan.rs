@@ -8,22 +8,22 @@ use std::time::Duration;
 
 /// How long a shard's new owner waits for an unreachable node before it gives up fetching that node's registrations. It
 /// must wait because a node that has just started cannot reach any other yet.
-const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+const AOR_FETCH_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node keeps the registrations of a shard that has moved away, since the new owner may die before its
 /// standby has a replica.
-const MOVED_SHARD_RETENTION: Duration = Duration::from_secs(60);
+const MOVED_SHARD_AOR_RETENTION: Duration = Duration::from_secs(60);
 /// The interval for dropping the registrations of shards that have moved away and for updating the registration
 /// metrics.
-const CLEANUP_INTERVAL: Duration = Duration::from_millis(500);
+const MOVED_AOR_CLEANUP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pending transfers of registrations between this node and others.
 #[derive(Debug)]
-pub(super) struct SyncPlan {
+pub(super) struct RegistrationSyncPlan {
     /// The cluster version and this node's ID at the last check. Just after startup it has no ID and so owns no shards.
     seen: Option<(u64, NodeId)>,
     shards: Vec<ShardRole>,
     /// The nodes whose registrations are still to be fetched, each with the shards to fetch.
-    ask: BTreeMap<NodeId, PendingFetch>,
+    ask: BTreeMap<NodeId, PendingAorFetch>,
     /// The standbys that still need a full copy of some shards' registrations, each with those shards.
     copy: BTreeMap<NodeId, BTreeSet<u16>>,
     looked: Instant,
@@ -40,19 +40,19 @@ struct ShardRole {
 }
 
 #[derive(Debug)]
-struct PendingFetch {
+struct PendingAorFetch {
     since: Instant,
     shards: BTreeSet<u16>,
 }
 
 /// The transfers of registrations that can start now, by node to fetch from or copy to.
 #[derive(Default, Debug, PartialEq, Eq)]
-pub(super) struct ReadyTransfers {
+pub(super) struct ReadyAorTransfers {
     pub(super) ask: BTreeMap<NodeId, Vec<u16>>,
     pub(super) copy: BTreeMap<NodeId, Vec<u16>>,
 }
 
-impl Default for SyncPlan {
+impl Default for RegistrationSyncPlan {
     fn default() -> Self {
         Self {
             seen: None,
@@ -64,7 +64,7 @@ impl Default for SyncPlan {
     }
 }
 
-impl SyncPlan {
+impl RegistrationSyncPlan {
     /// Updates the pending transfers from the current shard placement, and returns whether anything may have changed. A
     /// new owner fetches from all nodes, because if the owner died before the next one had the registrations, only a
     /// former standby may have them.
@@ -103,7 +103,7 @@ impl SyncPlan {
     /// Whether it is time to drop the registrations of moved shards and update the metrics again. If so, restarts the
     /// interval.
     pub(super) fn is_time(&mut self, now: Instant) -> bool {
-        let is_time = now.since(self.looked) >= CLEANUP_INTERVAL;
+        let is_time = now.since(self.looked) >= MOVED_AOR_CLEANUP_INTERVAL;
         if is_time {
             self.looked = now;
         }
@@ -111,7 +111,7 @@ impl SyncPlan {
     }
 
     fn await_from(&mut self, node: NodeId, shard: u16, now: Instant) {
-        let waiting = self.ask.entry(node).or_insert_with(|| PendingFetch { since: now, shards: BTreeSet::new() });
+        let waiting = self.ask.entry(node).or_insert_with(|| PendingAorFetch { since: now, shards: BTreeSet::new() });
         waiting.since = now;
         waiting.shards.insert(shard);
     }
@@ -122,18 +122,18 @@ impl SyncPlan {
         self.ask.retain(|node, waiting| {
             let incarnations = cluster.member(*node).is_some_and(|member| member.liveness != Liveness::Fenced);
             !waiting.shards.is_empty()
-                && (is_up(*node) || incarnations && now.since(waiting.since) < UNREACHABLE_TIMEOUT)
+                && (is_up(*node) || incarnations && now.since(waiting.since) < AOR_FETCH_UNREACHABLE_TIMEOUT)
         });
         self.copy.retain(|_, shards| !shards.is_empty());
         self.ask.len() < before
     }
 
     /// The transfers of registrations that can start now, because the other node is up.
-    pub(super) fn todo(&self, is_up: impl Fn(NodeId) -> bool) -> ReadyTransfers {
+    pub(super) fn todo(&self, is_up: impl Fn(NodeId) -> bool) -> ReadyAorTransfers {
         let now = |(node, shards): (&NodeId, &BTreeSet<u16>)| {
             (is_up(*node) && !shards.is_empty()).then(|| (*node, shards.iter().copied().collect()))
         };
-        ReadyTransfers {
+        ReadyAorTransfers {
             ask: self.ask.iter().filter_map(|(node, waiting)| now((node, &waiting.shards))).collect(),
             copy: self.copy.iter().filter_map(now).collect(),
         }
@@ -189,9 +189,9 @@ impl SyncPlan {
             if !is_leased {
                 shard.left = shard.left.map(|_| now);
             }
-            let since = shard.left.filter(|left| now.since(*left) >= MOVED_SHARD_RETENTION)?;
+            let since = shard.left.filter(|left| now.since(*left) >= MOVED_SHARD_AOR_RETENTION)?;
             // Check again later, because rows may arrive late.
-            shard.left = Some(since + MOVED_SHARD_RETENTION);
+            shard.left = Some(since + MOVED_SHARD_AOR_RETENTION);
             Some(number)
         })
     }

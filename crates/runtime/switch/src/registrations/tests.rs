@@ -1,17 +1,17 @@
 //! The state that survives the failure of an AoR's actor, and the state after expiry.
 
 use super::aor_actor::AorMessage;
-use super::contacts::WriteEpoch;
+use super::contacts::AorWriteEpoch;
 use super::wire::AorReplicas;
 use super::*;
 use crate::cluster::WireFormat as _;
-use crate::node::{Node, Options};
+use crate::node::{Node, NodeOptions};
 use crate::transport;
 use ::registrar::Aor;
 use primitives::clock::{Now, Wall};
 use ractor::ActorCell;
 use sip::digest::Challenge;
-use sip::{Builder, Method, Name, Transport};
+use sip::{MessageBuilder, Method, Name, Transport};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,18 +28,23 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
     let at = SocketAddr::from(([127, 0, 74, 1], 0));
     let mut media = relay::Options::new(vec![at.ip()], 41_300..=41_315);
     media.workers = 1;
-    let options = Options {
+    let options = NodeOptions {
         name: "test-1".to_owned(),
         site: "test".to_owned(),
         data_dir: folder.to_owned(),
         keys: raft_store::Keyring::default(),
-        sip: transport::Options { udp: vec![at], tcp: Vec::new(), workers: 1, ..transport::Options::default() },
+        sip: transport::ListenerOptions {
+            udp: vec![at],
+            tcp: Vec::new(),
+            workers: 1,
+            ..transport::ListenerOptions::default()
+        },
         media,
         clear_keys: true,
         destinations: Default::default(),
         name_servers: Vec::new(),
         mesh: None,
-        ladder: trace::Options::default(),
+        ladder: trace::RetentionOptions::default(),
         file_every: cdr_log::DEFAULT_EXPORT_INTERVAL,
         hep: None,
         otlp: None,
@@ -57,7 +62,7 @@ async fn register(phone: &UdpSocket, to: SocketAddr, first: u32, contact: Option
     let uri = format!("sip:{to}");
     let mut challenge: Option<Challenge> = None;
     for cseq in first..first + 2 {
-        let mut request = Builder::request(Method::Register, &uri)
+        let mut request = MessageBuilder::request(Method::Register, &uri)
             .header(Name::Via, format_args!("SIP/2.0/UDP x;branch=z9hG4bKr{cseq};rport"))
             .header(Name::From, "<sip:alice@test>;tag=1")
             .header(Name::To, "<sip:alice@test>")
@@ -125,7 +130,7 @@ async fn a_killed_actor_loses_nothing() {
 async fn apply(node: &Node, text: &str, prune: bool) {
     let files = [(PathBuf::from("test.toml"), text.to_owned())];
     let document = schema::Document::parse(&files).expect("valid");
-    let apply = raft_store::ApplyOptions { prune, ..raft_store::ApplyOptions::default() };
+    let apply = raft_store::DocumentApplyOptions { prune, ..raft_store::DocumentApplyOptions::default() };
     node.parts().tables.apply(document, apply).await.expect("applied");
 }
 
@@ -162,8 +167,8 @@ async fn a_registration_ends_with_the_password_or_the_line_that_allowed_it() {
 }
 
 /// Written by the first owner of the address's shard, in the next turn, and by its second life.
-const FIRST_EPOCH: WriteEpoch = WriteEpoch { epoch: 1, incarnation: 1 };
-const SECOND_EPOCH: WriteEpoch = WriteEpoch { epoch: 2, incarnation: 1 };
+const FIRST_EPOCH: AorWriteEpoch = AorWriteEpoch { epoch: 1, incarnation: 1 };
+const SECOND_EPOCH: AorWriteEpoch = AorWriteEpoch { epoch: 2, incarnation: 1 };
 
 fn bound(name: &str, now: Now) -> Aor {
     bound_at(name, "sip:a@127.0.74.3", now)
@@ -196,20 +201,20 @@ fn bound_over(edge: NodeId, name: &str, uri: &str, now: Now) -> Aor {
 
 #[test]
 fn expired_binding_is_neither_called_nor_counted() {
-    let contacts = Contacts::default();
+    let contacts = RegisteredContacts::default();
     let now = supervise::now();
     contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     assert_eq!((contacts.len(), contacts.hops("sip:a@user.invalid", now).len()), (1, 1));
     let later = Now { mono: now.mono + Duration::from_secs(61), wall: Wall(now.wall.0 + 61_000) };
     assert!(contacts.hops("sip:a@user.invalid", later).is_empty(), "even before anything was swept");
     assert!(contacts.list(None, 10, later, |_| true).iter().all(|one| one.bindings.is_empty()));
-    (0..SUPERVISOR_COUNT).for_each(|share| contacts.expire(share, SUPERVISOR_COUNT, later, |_| true));
+    (0..AOR_SUPERVISOR_COUNT).for_each(|share| contacts.expire(share, AOR_SUPERVISOR_COUNT, later, |_| true));
     assert_eq!(contacts.len(), 0);
 }
 
 #[test]
 fn addresses_are_listed_by_name_and_page_by_page() {
-    let (contacts, now) = (Contacts::default(), supervise::now());
+    let (contacts, now) = (RegisteredContacts::default(), supervise::now());
     let names: Vec<String> = (0..25).map(|number| format!("sip:u{number:02}@user.invalid")).collect();
     names.iter().rev().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let (mut seen, mut after) = (Vec::new(), None::<Arc<str>>);
@@ -233,7 +238,7 @@ fn addresses_are_listed_by_name_and_page_by_page() {
 
 #[test]
 fn wall_clock_jump_does_not_change_registration_expiry() {
-    let contacts = Contacts::default();
+    let contacts = RegisteredContacts::default();
     let now = supervise::now();
     contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     for wall in [now.wall.0 + 3_600_000, now.wall.0 - 3_600_000] {
@@ -247,7 +252,7 @@ fn wall_clock_jump_does_not_change_registration_expiry() {
 /// Two nodes whose clocks have nothing in common.
 #[test]
 fn replica_keeps_the_remaining_expiry_on_another_nodes_clock() {
-    let (owner, backup) = (Contacts::default(), Contacts::default());
+    let (owner, backup) = (RegisteredContacts::default(), RegisteredContacts::default());
     let now = supervise::now();
     owner.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     let sent = Now { mono: now.mono + Duration::from_secs(20), wall: now.wall };
@@ -263,7 +268,7 @@ fn replica_keeps_the_remaining_expiry_on_another_nodes_clock() {
 
 const ALICE: &str = "sip:alice@user.invalid";
 
-fn contact_in(contacts: &Contacts, now: Now) -> Option<String> {
+fn contact_in(contacts: &RegisteredContacts, now: Now) -> Option<String> {
     contacts.list(None, 10, now, |_| true).first()?.bindings.first().map(|binding| binding.contact.clone())
 }
 
@@ -271,7 +276,8 @@ fn contact_in(contacts: &Contacts, now: Now) -> Option<String> {
 #[test]
 fn the_last_write_wins_in_any_arrival_order() {
     let now = supervise::now();
-    let (former, later, next) = (Contacts::default(), Contacts::default(), Contacts::default());
+    let (former, later, next) =
+        (RegisteredContacts::default(), RegisteredContacts::default(), RegisteredContacts::default());
     former.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
     later.adopt(&former.copies([ALICE], now), now).expect("room");
     later.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), SECOND_EPOCH, now).expect("room");
@@ -286,7 +292,8 @@ fn the_last_write_wins_in_any_arrival_order() {
 #[test]
 fn older_replica_does_not_revive_a_removed_binding() {
     let now = supervise::now();
-    let (former, owner, next) = (Contacts::default(), Contacts::default(), Contacts::default());
+    let (former, owner, next) =
+        (RegisteredContacts::default(), RegisteredContacts::default(), RegisteredContacts::default());
     owner.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
     former.adopt(&owner.copies([ALICE], now), now).expect("room");
     owner.store(&Aor::new(ALICE), FIRST_EPOCH, now).expect("room");
@@ -301,9 +308,9 @@ fn older_replica_does_not_revive_a_removed_binding() {
 #[test]
 fn a_second_incarnation_writes_later_than_the_first() {
     let now = supervise::now();
-    let (first, second) = (Contacts::default(), Contacts::default());
+    let (first, second) = (RegisteredContacts::default(), RegisteredContacts::default());
     (0..5).for_each(|_| first.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room"));
-    let again = WriteEpoch { incarnation: 2, ..FIRST_EPOCH };
+    let again = AorWriteEpoch { incarnation: 2, ..FIRST_EPOCH };
     second.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), again, now).expect("room");
     second.adopt(&first.copies([ALICE], now), now).expect("room");
     assert_eq!(contact_in(&second, now).as_deref(), Some("sip:new@127.0.74.3"));
@@ -312,7 +319,7 @@ fn a_second_incarnation_writes_later_than_the_first() {
 /// The node may be the only one that its phones have left one day.
 #[test]
 fn dropping_a_shard_keeps_only_phones_registered_through_this_node() {
-    let (contacts, now, shard) = (Contacts::default(), supervise::now(), shard_of(ALICE));
+    let (contacts, now, shard) = (RegisteredContacts::default(), supervise::now(), shard_of(ALICE));
     let mut beside = (0..).map(|number| format!("sip:u{number}@user.invalid")).filter(|name| shard_of(name) == shard);
     let [other, former] = [(); 2].map(|()| beside.next().expect("there are more names than shards"));
     for (edge, name) in [(3, ALICE), (2, &*other), (3, &*former)] {
@@ -331,7 +338,7 @@ fn dropping_a_shard_keeps_only_phones_registered_through_this_node() {
 
 #[test]
 fn pages_hold_every_row_of_the_shards_once_and_no_other() {
-    let (contacts, now) = (Contacts::default(), supervise::now());
+    let (contacts, now) = (RegisteredContacts::default(), supervise::now());
     let names: Vec<String> = (0..3000).map(|number| format!("sip:u{number}@user.invalid")).collect();
     names.iter().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let shards: Vec<u16> = (0..placement::SHARD_COUNT).filter(|shard| shard % 3 == 0).collect();
@@ -339,7 +346,7 @@ fn pages_hold_every_row_of_the_shards_once_and_no_other() {
     loop {
         let page = contacts.page(&shards, after.as_deref(), now);
         assert!(
-            page.clone().encode(proto::Encoding::Protobuf).len() < mesh::MAX_BODY_BYTES / 2,
+            page.clone().encode(proto::BodyEncoding::Protobuf).len() < mesh::MAX_BODY_BYTES / 2,
             "a page fits into a parcel"
         );
         after = page.rows.last().map(|(name, _)| name.clone());
@@ -364,12 +371,12 @@ fn rows_without_versions_from_an_older_node_are_accepted() {
         rows: Vec<(Box<str>, Option<::registrar::Row>)>,
         more: bool,
     }
-    let (now, here) = (supervise::now(), Contacts::default());
+    let (now, here) = (supervise::now(), RegisteredContacts::default());
     for uri in ["sip:old@127.0.74.3", "sip:new@127.0.74.3"] {
-        let there = Contacts::default();
+        let there = RegisteredContacts::default();
         there.store(&bound_at(ALICE, uri, now), FIRST_EPOCH, now).expect("room");
         let copies = there.copies([ALICE], now);
-        let before: Before = proto::legacy::binary::decode(&copies.clone().encode(proto::Encoding::Legacy))
+        let before: Before = proto::legacy::binary::decode(&copies.clone().encode(proto::BodyEncoding::Legacy))
             .expect("it reads what it knows");
         assert_eq!(before.rows.len(), 1);
         let copies = AorReplicas::decode(&proto::legacy::binary::encode(&before)).expect("it is read");
@@ -380,7 +387,7 @@ fn rows_without_versions_from_an_older_node_are_accepted() {
 
 #[test]
 fn a_row_that_cannot_be_read_keeps_no_other_out() {
-    let (now, there, here) = (supervise::now(), Contacts::default(), Contacts::default());
+    let (now, there, here) = (supervise::now(), RegisteredContacts::default(), RegisteredContacts::default());
     let names = ["sip:a@user.invalid", "sip:b@user.invalid"];
     names.iter().for_each(|name| there.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let mut copies = there.copies(names, now);

@@ -8,14 +8,14 @@ use tokio::sync::Notify;
 
 /// Which of a user's phones get an unsolicited MWI. Stored texts are always delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mwi {
+pub(crate) enum MwiRecipients {
     None,
     /// The phone that has just registered from this address.
     At(SocketAddr),
     All,
 }
 
-impl Mwi {
+impl MwiRecipients {
     /// At least the phones of both.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
@@ -27,28 +27,28 @@ impl Mwi {
 }
 
 #[derive(Default)]
-pub(crate) struct Updates {
-    due: Mutex<BTreeMap<Name, Mwi>>,
+pub(crate) struct PendingTextsAndMwi {
+    due: Mutex<BTreeMap<Name, MwiRecipients>>,
     pub(crate) added: Notify,
 }
 
-impl Updates {
-    pub(crate) fn add(&self, user: Name, mwi: Mwi) {
+impl PendingTextsAndMwi {
+    pub(crate) fn add(&self, user: Name, mwi: MwiRecipients) {
         self.due.lock().entry(user).and_modify(|known| *known = known.and(mwi)).or_insert(mwi);
         self.added.notify_one();
     }
 
     /// Adds a user if it has a mailbox or a stored text.
-    pub(crate) fn check(&self, tables: &raft_store::Handle, user: &str, mwi: Mwi) {
+    pub(crate) fn check(&self, tables: &raft_store::Handle, user: &str, mwi: MwiRecipients) {
         if tables.voicemail_counts(user).is_some() || tables.messaging().relayed(user).is_some() {
             self.add(user.into(), mwi);
         } else if tables.messaging().texts(user).next().is_some() {
-            self.add(user.into(), Mwi::None);
+            self.add(user.into(), MwiRecipients::None);
         }
     }
 
     /// Removes and returns a user that `is_free` accepts.
-    pub(crate) fn take(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, Mwi)> {
+    pub(crate) fn take(&self, is_free: impl Fn(&Name) -> bool) -> Option<(Name, MwiRecipients)> {
         let mut due = self.due.lock();
         let user = due.keys().find(|user| is_free(user))?.clone();
         due.remove_entry(&user)

@@ -2,25 +2,25 @@
 
 mod protobuf;
 
-use crate::cluster::ForwardedMessage;
+use crate::cluster::ForwardedSipMessage;
 use ::registrar::{Row, VersionStamp};
 use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
-/// holds 1 MB.
+/// The most AoRs in one response to [`RegistrationMeshMessage::Fetch`]. Its size in bytes is limited too, because an
+/// inter-node message holds 1 MB.
 pub(super) const MAX_PAGE_AORS: usize = 500;
-pub(super) const PAGE_BYTES: usize = 256 << 10;
+pub(super) const AOR_PAGE_BYTES: usize = 256 << 10;
 
 /// The version assumed for a registration row from an older node that sends no versions. Such a row replaces a missing
 /// row, and another row without a version.
-pub(super) const UNSTAMPED: VersionStamp = VersionStamp { epoch: 0, incarnation: 0, number: 1 };
+pub(super) const LEGACY_AOR_VERSION_STAMP: VersionStamp = VersionStamp { epoch: 0, incarnation: 0, number: 1 };
 
 /// An inter-node message about registrations.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Message {
+pub(super) enum RegistrationMeshMessage {
     /// A REGISTER for an address of record that the other node owns.
-    Register(ForwardedMessage),
+    Register(ForwardedSipMessage),
     /// The current state of some AoRs, for their standby. The response is empty.
     Copy(AorReplicas),
     /// A request from a shard's new owner for the receiver's registrations in these shards, one page at a time.
@@ -70,7 +70,7 @@ impl AorReplicas {
 
     /// Iterates over names, rows and versions.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, VersionStamp)> {
-        let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
+        let stamps = self.stamps.iter().copied().chain(std::iter::repeat(LEGACY_AOR_VERSION_STAMP));
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
     }
 

@@ -1,6 +1,6 @@
 //! All that replication needs from this node's calls and from takeover.
 
-use super::{Replica, Replication};
+use super::{CallReplicaTracker, CallReplication};
 use crate::cluster::Cluster;
 use bytes::Bytes;
 use call::CallId;
@@ -13,7 +13,7 @@ pub(crate) type SharedCall = Arc<dyn ReplicatedCall>;
 pub(crate) trait ReplicationHost: Clone + Send + Sync + 'static {
     fn cluster(&self) -> &Cluster;
     fn records(&self) -> &cdr_log::Handle;
-    fn replication(&self) -> &Replication;
+    fn replication(&self) -> &CallReplication;
     /// The number of partitions in which the calls are scanned.
     fn partitions(&self) -> usize;
     fn partition(&self, index: usize) -> Vec<(CallId, SharedCall)>;
@@ -28,7 +28,7 @@ pub(crate) trait ReplicationHost: Clone + Send + Sync + 'static {
 /// One call, as replication sees it.
 pub(crate) trait ReplicatedCall: Send + Sync {
     /// Runs `work` once, under the lock of the call's replication state.
-    fn lock_replica(&self, work: &mut dyn FnMut(&mut Replica));
+    fn lock_replica(&self, work: &mut dyn FnMut(&mut CallReplicaTracker));
     /// The latest checkpoint and its time. The caller must hold no lock.
     fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)>;
     fn is_of_former_incarnation(&self, incarnation: u64) -> bool;
@@ -37,7 +37,7 @@ pub(crate) trait ReplicatedCall: Send + Sync {
 }
 
 impl dyn ReplicatedCall + '_ {
-    pub(super) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
+    pub(super) fn replica<R>(&self, work: impl FnOnce(&mut CallReplicaTracker) -> R) -> R {
         let (mut work, mut result) = (Some(work), None);
         self.lock_replica(&mut |replica| result = work.take().map(|work| work(replica)));
         result.expect("the work runs once")

@@ -20,46 +20,46 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 /// Maximum number of calls with unconfirmed deletions: as many as a node carries.
-const MAX_UNCONFIRMED: usize = 200_000;
+const MAX_UNCONFIRMED_REPLICA_DELETIONS: usize = 200_000;
 
 /// Identifies one request to delete a checkpoint. A node may become a call's standby again, and the confirmation of an
 /// earlier request then says nothing about the checkpoints sent since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct ReleaseTicket(u64);
+pub(super) struct ReplicaDeletionTicket(u64);
 
 /// The checkpoint deletions that this node has requested since it last joined the cluster, and that standbys have not
 /// confirmed yet.
 #[derive(Default)]
-pub(crate) struct Releases(Mutex<ReleaseTable>);
+pub(crate) struct PendingReplicaDeletions(Mutex<ReplicaDeletionTable>);
 
 #[derive(Default)]
-struct ReleaseTable {
+struct ReplicaDeletionTable {
     incarnation: u64,
-    last: ReleaseTicket,
-    calls: FxHashMap<CallId, UnconfirmedRelease>,
+    last: ReplicaDeletionTicket,
+    calls: FxHashMap<CallId, UnconfirmedReplicaDeletion>,
 }
 
 #[derive(Default)]
-struct UnconfirmedRelease {
+struct UnconfirmedReplicaDeletion {
     /// The nodes that may still have a checkpoint of the call. Never empty.
-    holders: SmallVec<[(NodeId, ReleaseTicket); 2]>,
+    holders: SmallVec<[(NodeId, ReplicaDeletionTicket); 2]>,
     /// Whether the call's final CDR row is waiting for the `holders` to confirm deleting its checkpoint.
     has_row: bool,
     /// When the first of these deletions was requested.
     since: Instant,
 }
 
-impl ReleaseTable {
+impl ReplicaDeletionTable {
     /// Records that `node` must confirm deleting the call's checkpoint. Returns `None` if the table is full.
-    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<ReleaseTicket> {
-        if self.calls.len() >= MAX_UNCONFIRMED && !self.calls.contains_key(&call) {
+    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<ReplicaDeletionTicket> {
+        if self.calls.len() >= MAX_UNCONFIRMED_REPLICA_DELETIONS && !self.calls.contains_key(&call) {
             return None;
         }
         self.last.0 += 1;
         let holders = &mut self
             .calls
             .entry(call)
-            .or_insert_with(|| UnconfirmedRelease { since: now, ..UnconfirmedRelease::default() })
+            .or_insert_with(|| UnconfirmedReplicaDeletion { since: now, ..UnconfirmedReplicaDeletion::default() })
             .holders;
         holders.retain(|(holder, _)| *holder != node);
         holders.push((node, self.last));
@@ -68,7 +68,7 @@ impl ReleaseTable {
 
     /// Records a confirmed checkpoint deletion. Returns whether the call's final CDR row was waiting only for this
     /// confirmation.
-    fn confirm(&mut self, call: CallId, ticket: ReleaseTicket) -> bool {
+    fn confirm(&mut self, call: CallId, ticket: ReplicaDeletionTicket) -> bool {
         let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
         unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
         unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
@@ -88,7 +88,8 @@ impl ReleaseTable {
 
     fn watermark(&self, node: NodeId, now: Instant) -> Option<Instant> {
         let unconfirmed = self.calls.values().filter(|it| it.holders.iter().any(|(holder, _)| *holder == node));
-        (self.calls.len() < MAX_UNCONFIRMED).then(|| unconfirmed.map(|it| it.since).fold(now, Instant::min))
+        (self.calls.len() < MAX_UNCONFIRMED_REPLICA_DELETIONS)
+            .then(|| unconfirmed.map(|it| it.since).fold(now, Instant::min))
     }
 
     /// Clears the table because this node has rejoined the cluster as `incarnation`. Returns the calls whose final CDR
@@ -99,11 +100,11 @@ impl ReleaseTable {
     }
 }
 
-impl Releases {
+impl PendingReplicaDeletions {
     /// Locks the table of unconfirmed deletions. If this node has rejoined the cluster with a new incarnation, the
     /// waiting CDR rows are abandoned first: a deletion sent from now on would not reach the checkpoints of the earlier
     /// incarnation.
-    fn lock(&self, host: &impl ReplicationHost) -> MutexGuard<'_, ReleaseTable> {
+    fn lock(&self, host: &impl ReplicationHost) -> MutexGuard<'_, ReplicaDeletionTable> {
         let mut table = self.0.lock();
         let incarnation = host.cluster().incarnation();
         if table.incarnation != incarnation {
@@ -119,10 +120,10 @@ impl Releases {
         call: CallId,
         node: NodeId,
         now: Instant,
-    ) -> ReleaseTicket {
+    ) -> ReplicaDeletionTicket {
         self.lock(host).expect(call, node, now).unwrap_or_else(|| {
             metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
-            ReleaseTicket::default()
+            ReplicaDeletionTicket::default()
         })
     }
 
@@ -132,14 +133,19 @@ impl Releases {
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
-    pub(super) fn expected(&self, host: &impl ReplicationHost, call: CallId, node: NodeId) -> Option<ReleaseTicket> {
+    pub(super) fn expected(
+        &self,
+        host: &impl ReplicationHost,
+        call: CallId,
+        node: NodeId,
+    ) -> Option<ReplicaDeletionTicket> {
         let table = self.lock(host);
         table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
     }
 
     /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
     /// outstanding.
-    pub(super) fn confirm(&self, host: &impl ReplicationHost, call: CallId, ticket: ReleaseTicket) {
+    pub(super) fn confirm(&self, host: &impl ReplicationHost, call: CallId, ticket: ReplicaDeletionTicket) {
         let is_free = self.lock(host).confirm(call, ticket);
         if is_free {
             finalise(host, call);
@@ -195,8 +201,8 @@ mod tests {
     const ENDED_AT: Instant = Instant::from_micros(1_000);
 
     /// A table in which the row of `CALL` waits for these nodes.
-    fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (ReleaseTable, [ReleaseTicket; N]) {
-        let mut table = ReleaseTable::default();
+    fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (ReplicaDeletionTable, [ReplicaDeletionTicket; N]) {
+        let mut table = ReplicaDeletionTable::default();
         let tickets = nodes.map(|node| table.expect(CALL, node, ENDED_AT).expect("there is room"));
         table.calls.get_mut(&CALL).expect("it is there").has_row = true;
         (table, tickets)

@@ -4,7 +4,7 @@
 //! all calls sends a new standby whatever it lacks. Every message for a standby is therefore queued under the lock that
 //! guards this state, so no checkpoint is sent after the call's release, and no older checkpoint after a newer one.
 
-use super::stream::Urgency;
+use super::stream::StandbyUpdateUrgency;
 use ::call::effect::CheckpointKind;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Tracks which nodes hold which checkpoint of one call.
 #[derive(Default)]
-pub(crate) struct Replica {
+pub(crate) struct CallReplicaTracker {
     /// The number of the latest checkpoint, and whether the call still has one.
     number: u32,
     has_checkpoint: bool,
@@ -41,7 +41,7 @@ pub(crate) struct Replica {
 
 /// What must be sent to the standby for it to have a call's latest checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum PendingSync {
+pub(super) enum PendingStandbySync {
     /// The standby already has the latest checkpoint, so a keepalive is enough.
     Alive,
     /// The latest checkpoint must be resent. Holds its number.
@@ -66,7 +66,7 @@ pub(super) const fn is_awaited(point: CheckpointKind) -> bool {
     matches!(point, CheckpointKind::Inviting | CheckpointKind::Answered)
 }
 
-impl Replica {
+impl CallReplicaTracker {
     /// Whether the standby has acknowledged the checkpoint that precedes `number`.
     fn has_before(&self, backup: NodeId, number: u32) -> bool {
         self.backup == Some(backup) && self.kept.wrapping_add(1) == number && self.kept > 0
@@ -116,9 +116,9 @@ impl Replica {
         number
     }
 
-    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous
-    /// standby that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
-    /// which has already been sent.
+    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is a previous standby
+    /// that must delete its checkpoint. Does nothing if the call is no longer replicated, or if a newer checkpoint
+    /// exists, which has already been sent.
     pub(super) fn send(&mut self, backup: NodeId, incarnation: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.has_checkpoint && self.number == number {
             let former = self.go_to(backup, incarnation);
@@ -188,8 +188,8 @@ impl Replica {
 
     /// How urgently the call's checkpoint must be resent: at once if a SIP message is still waiting for a standby's
     /// acknowledgement.
-    pub(super) fn urgency(&self) -> Urgency {
-        if self.hold.is_some() { Urgency::Awaited } else { Urgency::Gathered }
+    pub(super) fn urgency(&self) -> StandbyUpdateUrgency {
+        if self.hold.is_some() { StandbyUpdateUrgency::Awaited } else { StandbyUpdateUrgency::Gathered }
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement.
@@ -216,16 +216,18 @@ impl Replica {
     }
 
     /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
-    pub(super) fn wants(&self, backup: NodeId) -> PendingSync {
+    pub(super) fn wants(&self, backup: NodeId) -> PendingStandbySync {
         match self.newest() {
-            PendingSync::State(_) if self.backup == Some(backup) && self.kept == self.number => PendingSync::Alive,
-            newest @ (PendingSync::Nothing | PendingSync::Alive | PendingSync::State(_)) => newest,
+            PendingStandbySync::State(_) if self.backup == Some(backup) && self.kept == self.number => {
+                PendingStandbySync::Alive
+            }
+            newest @ (PendingStandbySync::Nothing | PendingStandbySync::Alive | PendingStandbySync::State(_)) => newest,
         }
     }
 
     /// The latest checkpoint, regardless of which nodes hold it.
-    pub(super) fn newest(&self) -> PendingSync {
-        if self.has_checkpoint { PendingSync::State(self.number) } else { PendingSync::Nothing }
+    pub(super) fn newest(&self) -> PendingStandbySync {
+        if self.has_checkpoint { PendingStandbySync::State(self.number) } else { PendingStandbySync::Nothing }
     }
 
     /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
@@ -278,7 +280,7 @@ mod tests {
 
     /// Writes a checkpoint and returns the result.
     fn written(
-        replica: &mut Replica,
+        replica: &mut CallReplicaTracker,
         to: Option<(NodeId, u64)>,
         point: CheckpointKind,
         until: Instant,
@@ -291,8 +293,8 @@ mod tests {
     }
 
     /// Sends the newest state.
-    fn send(replica: &mut Replica, to: NodeId, incarnation: u64) {
-        let PendingSync::State(number) = replica.newest() else { panic!("there is none") };
+    fn send(replica: &mut CallReplicaTracker, to: NodeId, incarnation: u64) {
+        let PendingStandbySync::State(number) = replica.newest() else { panic!("there is none") };
         let mut is_sent = false;
         replica.send(to, incarnation, number, |_| is_sent = true);
         assert!(is_sent);
@@ -300,42 +302,45 @@ mod tests {
 
     #[test]
     fn effects_are_released_only_by_the_awaited_ack_or_the_timeout() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20)).number, 1);
         assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
         assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(21)).number, 2);
         assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
         assert_eq!(replica.held_until(), Some(ms(21)));
-        assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == PendingSync::Alive);
+        assert!(
+            replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == PendingStandbySync::Alive
+        );
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         assert!(!replica.stop_waiting(ms(21)) && replica.stop_waiting(ms(22)) && !replica.stop_waiting(ms(23)));
-        assert_eq!(replica.wants(2), PendingSync::State(3));
-        assert!(!replica.confirm(2, 3) && replica.wants(2) == PendingSync::Alive, "it came late");
+        assert_eq!(replica.wants(2), PendingStandbySync::State(3));
+        assert!(!replica.confirm(2, 3) && replica.wants(2) == PendingStandbySync::Alive, "it came late");
     }
 
     #[test]
     fn checkpoint_for_a_new_standby_is_urgent_while_a_message_waits_for_it() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         send(&mut replica, 3, 1);
-        assert_eq!(replica.urgency(), Urgency::Gathered, "nobody waits for a ringing to be kept");
+        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered, "nobody waits for a ringing to be kept");
         written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(21));
         send(&mut replica, 2, 1);
         assert!(!replica.confirm(3, 2), "the former backup");
-        assert_eq!(replica.urgency(), Urgency::Awaited);
+        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Awaited);
         assert!(replica.confirm(2, 2));
-        assert_eq!(replica.urgency(), Urgency::Gathered);
+        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered);
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         send(&mut replica, 3, 1);
-        assert_eq!((replica.urgency(), replica.stop_waiting(ms(22))), (Urgency::Awaited, true));
-        assert_eq!(replica.urgency(), Urgency::Gathered, "it has gone without");
+        assert_eq!((replica.urgency(), replica.stop_waiting(ms(22))), (StandbyUpdateUrgency::Awaited, true));
+        assert_eq!(replica.urgency(), StandbyUpdateUrgency::Gathered, "it has gone without");
     }
 
     #[test]
     fn a_standby_has_the_previous_state_from_its_ack_until_it_loses_it() {
-        let mut replica = Replica::default();
-        let has_before =
-            |replica: &mut Replica, to| written(replica, Some((to, 1)), CheckpointKind::SessionChanged, ms(0)).is_known;
+        let mut replica = CallReplicaTracker::default();
+        let has_before = |replica: &mut CallReplicaTracker, to| {
+            written(replica, Some((to, 1)), CheckpointKind::SessionChanged, ms(0)).is_known
+        };
         assert!(!has_before(&mut replica, 2), "there is none before the first");
         assert!(!has_before(&mut replica, 2));
         replica.confirm(2, 2);
@@ -349,44 +354,44 @@ mod tests {
 
     #[test]
     fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, None, CheckpointKind::Answered, ms(20));
         assert!(replica.held_until().is_none() && replica.incarnation().is_none());
-        assert_eq!(replica.wants(2), PendingSync::State(1));
+        assert_eq!(replica.wants(2), PendingStandbySync::State(1));
         send(&mut replica, 2, 7);
         replica.confirm(2, 1);
         assert_eq!(
             (replica.wants(2), replica.wants(3), replica.incarnation()),
-            (PendingSync::Alive, PendingSync::State(1), Some(7))
+            (PendingStandbySync::Alive, PendingStandbySync::State(1), Some(7))
         );
         send(&mut replica, 3, 7);
-        assert_eq!(replica.wants(3), PendingSync::State(1), "the new backup has not said so yet");
+        assert_eq!(replica.wants(3), PendingStandbySync::State(1), "the new backup has not said so yet");
         assert_eq!(released(&mut replica), [3, 2]);
         assert_eq!(
             (replica.wants(2), replica.backup, replica.incarnation()),
-            (PendingSync::Nothing, None, Some(7)),
+            (PendingStandbySync::Nothing, None, Some(7)),
             "it may not hear it"
         );
     }
 
     #[test]
     fn a_call_of_a_former_incarnation_belongs_to_the_new_one_only_when_it_resumes() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         written(&mut replica, Some((2, 2)), CheckpointKind::Answered, ms(20));
         replica.confirm(2, 2);
         assert_eq!(replica.incarnation(), Some(1));
         replica.resume(2);
-        assert_eq!((replica.incarnation(), replica.wants(2)), (Some(2), PendingSync::State(2)));
+        assert_eq!((replica.incarnation(), replica.wants(2)), (Some(2), PendingStandbySync::State(2)));
     }
 
-    fn released(replica: &mut Replica) -> Vec<NodeId> {
+    fn released(replica: &mut CallReplicaTracker) -> Vec<NodeId> {
         let mut reported = Vec::new();
         replica.release(|node| reported.push(node));
         reported
     }
 
-    fn dismissed(replica: &mut Replica) -> Option<NodeId> {
+    fn dismissed(replica: &mut CallReplicaTracker) -> Option<NodeId> {
         let mut dismissed = None;
         replica.dismiss_outgoing(|node| dismissed = node);
         dismissed
@@ -394,7 +399,7 @@ mod tests {
 
     #[test]
     fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         replica.confirm(2, 1);
         assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Provisional, ms(20)).former, None);
@@ -407,7 +412,7 @@ mod tests {
 
     #[test]
     fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         replica.confirm(2, 1);
         let mut former = |to| written(&mut replica, to, CheckpointKind::Provisional, ms(20)).former;
@@ -421,14 +426,14 @@ mod tests {
 
     #[test]
     fn scanned_checkpoint_is_not_sent_after_a_newer_one_or_the_end_of_the_call() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
-        let PendingSync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        let PendingStandbySync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
         written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(20));
         replica.send(3, 1, found, |_| panic!("an older state"));
         replica.send_second(Some(3), found, |_| panic!("an older state"));
         assert_eq!(replica.backup, Some(2));
-        let PendingSync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
+        let PendingStandbySync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
         assert_eq!(released(&mut replica), [2]);
         replica.send(3, 1, found, |_| panic!("it is over"));
         replica.send_second(Some(3), found, |_| panic!("it is over"));
@@ -437,7 +442,7 @@ mod tests {
 
     #[test]
     fn a_secondary_replica_holder_is_notified_of_its_release() {
-        let mut replica = Replica::default();
+        let mut replica = CallReplicaTracker::default();
         written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         let mut second = |to| {
             let mut former = None;

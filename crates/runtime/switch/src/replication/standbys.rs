@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time allowed for a standby to confirm a checkpoint, on top of the round trip.
-const ACK_MARGIN: Duration = Duration::from_millis(10);
+const CHECKPOINT_ACK_MARGIN: Duration = Duration::from_millis(10);
 /// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
-const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(20);
+const MIN_CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(20);
 /// The number of other nodes that this node's site must have before calls get a second replica within the site. The
 /// site can then lose one node and keep operating.
-const MIN_SITE_PEERS: usize = 2;
+const SECOND_REPLICA_MIN_SITE_PEERS: usize = 2;
 
 /// The standby nodes of each shard.
 pub(super) type StandbysByShard = Vec<Option<StandbyNodes>>;
@@ -39,7 +39,7 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
         .iter()
         .filter(|peer| peer.is_up() && peer.linked)
         .map(|peer| {
-            let timeout = (peer.rtt.unwrap_or_default() + ACK_MARGIN).max(MIN_ACK_TIMEOUT);
+            let timeout = (peer.rtt.unwrap_or_default() + CHECKPOINT_ACK_MARGIN).max(MIN_CHECKPOINT_ACK_TIMEOUT);
             (peer.id, (timeout, peer.protocol >= ACK_UPDATE_PROTOCOL))
         })
         .collect();
@@ -65,7 +65,7 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShar
 
 /// The second standby for a shard, among this site's other nodes. `None` in a site of fewer than three.
 fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-    if mates.len() < MIN_SITE_PEERS {
+    if mates.len() < SECOND_REPLICA_MIN_SITE_PEERS {
         return None;
     }
     let first = usize::from(shard) % mates.len();

@@ -1,8 +1,8 @@
 //! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
 //! it.
 
-use super::MAX_KEEPALIVE_INTERVAL;
-use super::wire::{NodeIncarnation, ReplicaUpdate, UpdateKind, before, millis};
+use super::MAX_REPLICA_KEEPALIVE_INTERVAL;
+use super::wire::{NodeIncarnation, ReplicaUpdate, ReplicaUpdateKind, before, millis};
 use crate::cluster::Cluster;
 use ::call::{CallId, Checkpoint};
 use bytes::Bytes;
@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most calls whose checkpoints this node stores for other nodes: the capacity of two nodes.
-const MAX_CALLS: usize = 400_000;
+const MAX_STORED_CALL_REPLICAS: usize = 400_000;
 /// Maximum total size of the checkpoints, in bytes.
-const MAX_TOTAL_BYTES: usize = 2 << 30;
+const MAX_REPLICA_STORE_BYTES: usize = 2 << 30;
 
 /// The replica of one call.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct ReplicaEntry {
 
 /// The longest that the reallocation of a failed node's trunk channels and credit is delayed while its calls are being
 /// taken over.
-const MAX_REALLOCATION_DELAY: Duration = Duration::from_secs(3);
+const MAX_QUOTA_REALLOCATION_DELAY: Duration = Duration::from_secs(3);
 
 /// All checkpoints that this node holds for other nodes' calls, grouped by owning node and its incarnation (membership
 /// period).
@@ -76,7 +76,7 @@ impl ReplicaStoreInner {
         }
         let before = known.map(|known| known.bytes.len());
         let (calls, bytes) = (self.calls + usize::from(before.is_none()), self.bytes + entry.bytes.len());
-        if calls > MAX_CALLS || bytes > MAX_TOTAL_BYTES {
+        if calls > MAX_STORED_CALL_REPLICAS || bytes > MAX_REPLICA_STORE_BYTES {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
             return false;
         }
@@ -94,21 +94,21 @@ impl ReplicaStore {
         let mut not = Vec::new();
         for ReplicaUpdate { call, what } in pieces {
             let kept = match what {
-                UpdateKind::State { .. } | UpdateKind::Second { .. } => {
+                ReplicaUpdateKind::State { .. } | ReplicaUpdateKind::Second { .. } => {
                     ReplicaEntry::read(what, sent).is_some_and(|entry| inside.keep(incarnation, call, entry))
                 }
-                UpdateKind::Alive => {
+                ReplicaUpdateKind::Alive => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| {
                         entry.alive = sent;
                         true
                     })
                 }
-                UpdateKind::Acknowledged { number } => {
+                ReplicaUpdateKind::Acknowledged { number } => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
                     entry.is_some_and(|entry| entry.acknowledge(number, sent))
                 }
-                UpdateKind::Forget => {
+                ReplicaUpdateKind::Forget => {
                     inside.remove(incarnation, call);
                     true
                 }
@@ -157,8 +157,8 @@ impl ReplicaStore {
         calls.map(|(call, entry)| (*call, entry.first)).collect()
     }
 
-    /// Whether this node is responsible for handing on any call of the node incarnation `incarnation`: it holds the call's
-    /// primary replica, or a secondary one while the node with the primary `is_gone`.
+    /// Whether this node is responsible for handing on any call of the node incarnation `incarnation`: it holds the
+    /// call's primary replica, or a secondary one while the node with the primary `is_gone`.
     pub(crate) fn is_first_of(&self, incarnation: NodeIncarnation, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inside.lock();
         inside
@@ -168,7 +168,8 @@ impl ReplicaStore {
     }
 
     /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
-    /// Ignores calls that could not be handed over within [`MAX_REALLOCATION_DELAY`], and those whose primary replica is elsewhere.
+    /// Ignores calls that could not be handed over within [`MAX_QUOTA_REALLOCATION_DELAY`], and those whose primary
+    /// replica is elsewhere.
     pub(crate) fn is_sharing_out(&self, cluster: &Cluster, now: Instant) -> bool {
         let (replicated, is_gone) = (cluster.replicated(), |node| !cluster.is_up(node));
         let incarnations = self.incarnations().into_iter().filter(|incarnation| incarnation.is_over(&replicated));
@@ -177,15 +178,15 @@ impl ReplicaStore {
         self.waits_for(&incarnations, now)
     }
 
-    /// Whether any of these ended node incarnations was first seen to have ended less than `MAX_REALLOCATION_DELAY` ago, so that its
-    /// calls may still be in the middle of a takeover.
+    /// Whether any of these ended node incarnations was first seen to have ended less than
+    /// `MAX_QUOTA_REALLOCATION_DELAY` ago, so that its calls may still be in the middle of a takeover.
     fn waits_for(&self, incarnations: &[NodeIncarnation], now: Instant) -> bool {
         let mut over = self.over.lock();
         over.retain(|incarnation, _| incarnations.contains(incarnation));
         for incarnation in incarnations {
             over.entry(*incarnation).or_insert(now);
         }
-        over.values().any(|since| now.since(*since) < MAX_REALLOCATION_DELAY)
+        over.values().any(|since| now.since(*since) < MAX_QUOTA_REALLOCATION_DELAY)
     }
 
     /// Removes and returns one replica.
@@ -200,7 +201,7 @@ impl ReplicaStore {
         let advanced = |entry: &ReplicaEntry| {
             // A call whose keepalives have stopped is no longer replicated to this node.
             let watermark =
-                inside.watermarks.get(&incarnation).filter(|at| **at <= entry.alive + MAX_KEEPALIVE_INTERVAL);
+                inside.watermarks.get(&incarnation).filter(|at| **at <= entry.alive + MAX_REPLICA_KEEPALIVE_INTERVAL);
             ReplicaEntry { alive: watermark.map_or(entry.alive, |at| entry.alive.max(*at)), ..entry.clone() }
         };
         calls.iter().filter_map(|call| Some((*call, advanced(kept.get(call)?)))).collect()
@@ -229,17 +230,17 @@ impl ReplicaStore {
 
 impl ReplicaEntry {
     /// Builds an entry from one update that a node sent at `sent`. Returns `None` if the update has no checkpoint.
-    pub(crate) fn read(what: UpdateKind, sent: Instant) -> Option<Self> {
+    pub(crate) fn read(what: ReplicaUpdateKind, sent: Instant) -> Option<Self> {
         match what {
-            UpdateKind::State { number, age_ms, silent_ms, bytes } => {
+            ReplicaUpdateKind::State { number, age_ms, silent_ms, bytes } => {
                 let (written, alive) = (before(sent, age_ms), before(sent, silent_ms));
                 Some(Self { number, written, alive, bytes, acknowledged: false, first: None })
             }
-            UpdateKind::Second { first, number, age_ms, bytes } => {
+            ReplicaUpdateKind::Second { first, number, age_ms, bytes } => {
                 let written = before(sent, age_ms);
                 Some(Self { number, written, alive: sent, bytes, acknowledged: false, first: Some(first) })
             }
-            UpdateKind::Alive | UpdateKind::Forget | UpdateKind::Acknowledged { .. } => None,
+            ReplicaUpdateKind::Alive | ReplicaUpdateKind::Forget | ReplicaUpdateKind::Acknowledged { .. } => None,
         }
     }
 
@@ -280,7 +281,7 @@ impl ReplicaEntry {
 
     /// Converts the stored checkpoint to the update message that forwards it to another node.
     pub(crate) fn piece(&self, call: CallId, now: Instant) -> ReplicaUpdate {
-        let what = UpdateKind::State {
+        let what = ReplicaUpdateKind::State {
             number: self.number,
             age_ms: millis(now.since(self.written)),
             silent_ms: millis(now.since(self.alive)),
@@ -305,7 +306,7 @@ mod tests {
     }
 
     fn state(call: u64, number: u32, bytes: &'static [u8]) -> ReplicaUpdate {
-        let what = UpdateKind::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
+        let what = ReplicaUpdateKind::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
         ReplicaUpdate { call: id(call), what }
     }
 
@@ -333,7 +334,9 @@ mod tests {
             (&b"new"[..], before(at(0), 100), before(at(0), 50))
         );
         assert!(
-            store.take(at(9), INCARNATION, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Alive }]).is_empty()
+            store
+                .take(at(9), INCARNATION, vec![ReplicaUpdate { call: id(1), what: ReplicaUpdateKind::Alive }])
+                .is_empty()
         );
         assert_eq!(store.some(INCARNATION, &[id(1)])[0].1.alive, at(9));
     }
@@ -341,7 +344,8 @@ mod tests {
     #[test]
     fn ack_update_applies_only_to_the_preceding_checkpoint() {
         let store = ReplicaStore::default();
-        let acknowledged = |number| vec![ReplicaUpdate { call: id(1), what: UpdateKind::Acknowledged { number } }];
+        let acknowledged =
+            |number| vec![ReplicaUpdate { call: id(1), what: ReplicaUpdateKind::Acknowledged { number } }];
         let kept = || {
             store.some(INCARNATION, &[id(1)]).pop().map(|(_, entry)| (entry.number, entry.acknowledged, entry.alive))
         };
@@ -371,15 +375,16 @@ mod tests {
     #[test]
     fn unknown_call_is_requested_and_ended_call_is_deleted() {
         let store = ReplicaStore::default();
-        let unknown = store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(5), what: UpdateKind::Alive }]);
+        let unknown =
+            store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(5), what: ReplicaUpdateKind::Alive }]);
         assert_eq!(unknown, [id(5)], "a state is wanted first");
         store.take(at(0), INCARNATION, vec![state(1, 1, b"a"), state(2, 1, b"bcd"), state(2, 2, b"b")]);
         assert_eq!((store.len(), store.inside.lock().bytes), (2, 2));
         let other = NodeIncarnation { incarnation: 4, ..INCARNATION };
-        store.take(at(0), other, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Forget }]);
+        store.take(at(0), other, vec![ReplicaUpdate { call: id(1), what: ReplicaUpdateKind::Forget }]);
         assert!(store.knows(id(1), other), "another life says nothing about it");
         assert!(!store.knows(id(1), INCARNATION), "nobody else can have it");
-        store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Forget }]);
+        store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(1), what: ReplicaUpdateKind::Forget }]);
         assert!(!store.knows(id(1), other) && store.remove(INCARNATION, id(2)).is_some());
         let rest = |store: &ReplicaStore| {
             let bytes = store.inside.lock().bytes;

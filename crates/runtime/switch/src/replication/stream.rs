@@ -4,10 +4,13 @@
 //!
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
-use super::MAX_KEEPALIVE_INTERVAL;
+use super::MAX_REPLICA_KEEPALIVE_INTERVAL;
 use super::host::{ReplicationHost, SharedCall};
-use super::releases::ReleaseTicket;
-use super::wire::{KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, UpdateKind, millis};
+use super::releases::ReplicaDeletionTicket;
+use super::wire::{
+    NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage,
+    TimedReplicationMessage, millis,
+};
 use crate::cluster::WireFormat as _;
 use ::call::CallId;
 use ::call::effect::CheckpointKind;
@@ -27,37 +30,37 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// The most calls that may have an update queued for one standby.
-const MAX_QUEUED_CALLS: usize = 200_000;
+const MAX_QUEUED_UPDATES_PER_STANDBY: usize = 200_000;
 /// The size limit of a batch of checkpoints, in bytes, well below the limit of an inter-node message.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+const MAX_CHECKPOINT_BATCH_BYTES: usize = 256 << 10;
 /// Assumed size of a checkpoint that is not serialised yet.
 const TYPICAL_CHECKPOINT_BYTES: usize = 2_048;
 /// Maximum number of items preallocated for a batch.
-const MAX_PREALLOCATED_ITEMS: usize = 64;
+const MAX_CHECKPOINT_BATCH_PREALLOCATION: usize = 64;
 /// The most unacknowledged batches of checkpoints in flight to one standby.
-const MAX_BATCHES_IN_FLIGHT: usize = 4;
+const MAX_CHECKPOINT_BATCHES_IN_FLIGHT: usize = 4;
 /// When a standby acknowledges a batch, this many of the waiting calls are resumed on the current thread instead of
 /// through their actors.
-const MAX_INLINE_RESUMES: usize = 8;
+const MAX_INLINE_CALL_RESUMES: usize = 8;
 /// Timeout after which a batch is assumed not to be stored by the standby.
-pub(super) const ACK_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CHECKPOINT_BATCH_ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
 /// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
 /// waited half this time.
-const BATCH_DELAY: Duration = Duration::from_millis(50);
+const CHECKPOINT_BATCH_DELAY: Duration = Duration::from_millis(50);
 /// The minimum interval after a batch of checkpoints before an urgent batch (one that a SIP message waits for) is sent.
 /// Callers do not notice this delay, and at 1,000 CPS it saves several batches.
-const URGENT_BATCH_INTERVAL: Duration = Duration::from_micros(2_500);
+const URGENT_CHECKPOINT_BATCH_INTERVAL: Duration = Duration::from_micros(2_500);
 
 /// How much longer a batch of checkpoints that timed out counts against the limit of batches in flight. This slows down
 /// retries.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+const CHECKPOINT_BATCH_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The queue of checkpoints for one standby.
 pub(super) struct CheckpointStream {
     node: NodeId,
-    waiting: Mutex<UpdateQueue>,
+    waiting: Mutex<StandbyUpdateQueue>,
     wake: Notify,
     /// A batch has been lost since the flag was last read.
     lost: AtomicBool,
@@ -68,8 +71,8 @@ pub(super) struct CheckpointStream {
 }
 
 #[derive(Default)]
-struct UpdateQueue {
-    items: FxHashMap<CallId, QueuedUpdate>,
+struct StandbyUpdateQueue {
+    items: FxHashMap<CallId, QueuedStandbyUpdate>,
     /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
     brief: VecDeque<CallId>,
     /// When the urgent checkpoints listed in `brief` must be sent.
@@ -86,7 +89,7 @@ struct UpdateQueue {
 }
 
 /// The queued update for one call.
-pub(super) struct QueuedUpdate {
+pub(super) struct QueuedStandbyUpdate {
     /// The call to notify on acknowledgement, if any.
     pub(super) waiter: Option<SharedCall>,
     /// The update to send to the standby.
@@ -94,16 +97,16 @@ pub(super) struct QueuedUpdate {
     /// When the update was queued.
     pub(super) since: Instant,
     /// How soon the update must be sent.
-    pub(super) urgency: Urgency,
+    pub(super) urgency: StandbyUpdateUrgency,
 }
 
 /// How soon an update must be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Urgency {
-    /// The update is sent as soon as [`URGENT_BATCH_INTERVAL`] has passed since the last batch, because a SIP message waits for the
-    /// acknowledgement.
+pub(super) enum StandbyUpdateUrgency {
+    /// The update is sent as soon as [`URGENT_CHECKPOINT_BATCH_INTERVAL`] has passed since the last batch, because a
+    /// SIP message waits for the acknowledgement.
     Awaited,
-    /// The update is batched with others and sent within [`BATCH_DELAY`].
+    /// The update is batched with others and sent within [`CHECKPOINT_BATCH_DELAY`].
     Gathered,
 }
 
@@ -118,7 +121,7 @@ pub(super) enum StandbyUpdate {
     /// Keepalive: the call is unchanged.
     Alive,
     /// Delete the replica.
-    Forget(ReleaseTicket),
+    Forget(ReplicaDeletionTicket),
 }
 
 impl StandbyUpdate {
@@ -159,19 +162,21 @@ impl CheckpointStream {
     }
 
     /// Queues an update. Returns `false` if the queue is full.
-    pub(super) fn put(&self, call: CallId, mut item: QueuedUpdate) -> bool {
+    pub(super) fn put(&self, call: CallId, mut item: QueuedStandbyUpdate) -> bool {
         let mut waiting = self.waiting.lock();
         let before = waiting.due();
         // The runtime's timers fire up to a millisecond late, so an update that arrives after the due time wakes the
         // sender.
-        let is_due = item.urgency == Urgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
+        let is_due =
+            item.urgency == StandbyUpdateUrgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
         let known = waiting.items.get(&call).map(|known| (known.urgency, known.since));
         if known.is_some() && matches!(item.what, StandbyUpdate::Alive) {
             return true;
         }
         // A CDR may be waiting for a release, and releases have their own limit.
-        let is_expected = matches!(item.what, StandbyUpdate::Forget(ticket) if ticket != ReleaseTicket::default());
-        if known.is_none() && waiting.items.len() >= MAX_QUEUED_CALLS && !is_expected {
+        let is_expected =
+            matches!(item.what, StandbyUpdate::Forget(ticket) if ticket != ReplicaDeletionTicket::default());
+        if known.is_none() && waiting.items.len() >= MAX_QUEUED_UPDATES_PER_STANDBY && !is_expected {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints").increment(1);
             return false;
         }
@@ -181,14 +186,19 @@ impl CheckpointStream {
         }
         match (known, item.urgency) {
             // Effects that waited for an earlier checkpoint now wait for this one.
-            (Some((Urgency::Awaited, since)), _) => (item.urgency, item.since) = (Urgency::Awaited, since),
-            (_, Urgency::Awaited) => {
-                let due = waiting.left.map_or(item.since, |left| item.since.max(left + URGENT_BATCH_INTERVAL));
+            (Some((StandbyUpdateUrgency::Awaited, since)), _) => {
+                (item.urgency, item.since) = (StandbyUpdateUrgency::Awaited, since)
+            }
+            (_, StandbyUpdateUrgency::Awaited) => {
+                let due =
+                    waiting.left.map_or(item.since, |left| item.since.max(left + URGENT_CHECKPOINT_BATCH_INTERVAL));
                 waiting.brief_due = waiting.brief_due.or(Some(due));
                 waiting.brief.push_back(call);
             }
-            (Some((Urgency::Gathered, _)), Urgency::Gathered) => {}
-            (None, Urgency::Gathered) => waiting.soon.push_back((call, item.since + BATCH_DELAY)),
+            (Some((StandbyUpdateUrgency::Gathered, _)), StandbyUpdateUrgency::Gathered) => {}
+            (None, StandbyUpdateUrgency::Gathered) => {
+                waiting.soon.push_back((call, item.since + CHECKPOINT_BATCH_DELAY))
+            }
         }
         waiting.updated = waiting.updated.max(item.since);
         waiting.items.insert(call, item);
@@ -204,11 +214,12 @@ impl CheckpointStream {
     /// no calls, and is sent nothing.
     pub(super) fn put_watermark(&self, watermark: Instant, now: Instant) {
         let mut waiting = self.waiting.lock();
-        if now.since(waiting.updated) <= MAX_KEEPALIVE_INTERVAL {
+        if now.since(waiting.updated) <= MAX_REPLICA_KEEPALIVE_INTERVAL {
             if waiting.due().is_none() {
                 self.wake.notify_one();
             }
-            waiting.watermark = Some((watermark, waiting.watermark.map_or(now + BATCH_DELAY, |(_, due)| due)));
+            waiting.watermark =
+                Some((watermark, waiting.watermark.map_or(now + CHECKPOINT_BATCH_DELAY, |(_, due)| due)));
         }
     }
 
@@ -223,13 +234,14 @@ impl CheckpointStream {
 
     /// Takes the next batch: the urgent updates, which SIP messages wait for, and other updates that have been queued
     /// long enough. If none is urgent, takes the others regardless of age.
-    fn batch(&self, now: Instant) -> Vec<(CallId, QueuedUpdate)> {
+    fn batch(&self, now: Instant) -> Vec<(CallId, QueuedStandbyUpdate)> {
         let mut waiting = self.waiting.lock();
-        let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(MAX_PREALLOCATED_ITEMS)), 0);
-        let mut add = |call, item: QueuedUpdate| {
+        let (mut batch, mut bytes) =
+            (Vec::with_capacity(waiting.items.len().min(MAX_CHECKPOINT_BATCH_PREALLOCATION)), 0);
+        let mut add = |call, item: QueuedStandbyUpdate| {
             bytes += 24 + item.what.bytes();
             batch.push((call, item));
-            bytes < MAX_BATCH_BYTES
+            bytes < MAX_CHECKPOINT_BATCH_BYTES
         };
         let mut has_room = true;
         let takes_all = waiting.brief.is_empty();
@@ -240,7 +252,8 @@ impl CheckpointStream {
             waiting.brief_due = None;
         }
         while has_room
-            && let Some((call, _)) = waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + BATCH_DELAY / 2)
+            && let Some((call, _)) =
+                waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + CHECKPOINT_BATCH_DELAY / 2)
         {
             has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
         }
@@ -256,7 +269,7 @@ impl CheckpointStream {
     }
 }
 
-impl UpdateQueue {
+impl StandbyUpdateQueue {
     fn due(&self) -> Option<Instant> {
         [self.brief_due, self.soon.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
             .into_iter()
@@ -273,12 +286,12 @@ pub(super) async fn run(host: impl ReplicationHost, stream: Arc<CheckpointStream
     // The timer's current deadline, which most iterations leave unchanged.
     let mut rings = None;
     loop {
-        let is_free = flights.len() < MAX_BATCHES_IN_FLIGHT;
+        let is_free = flights.len() < MAX_CHECKPOINT_BATCHES_IN_FLIGHT;
         let (now, due) = (supervise::now().mono, stream.due());
         if is_free && due.is_some_and(|due| due <= now) {
             let (batch, watermark) = (stream.batch(now), stream.take_watermark());
             // On a slow link, watermarks must leave room for checkpoints.
-            if !batch.is_empty() || watermark.is_some() && flights.len() < MAX_BATCHES_IN_FLIGHT / 2 {
+            if !batch.is_empty() || watermark.is_some() && flights.len() < MAX_CHECKPOINT_BATCHES_IN_FLIGHT / 2 {
                 launch(&mut flights, carry(host.clone(), Arc::clone(&stream), batch, watermark)).await;
             }
             continue;
@@ -309,7 +322,7 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
 async fn carry(
     host: impl ReplicationHost,
     stream: Arc<CheckpointStream>,
-    mut batch: Vec<(CallId, QueuedUpdate)>,
+    mut batch: Vec<(CallId, QueuedStandbyUpdate)>,
     watermark: Option<Instant>,
 ) {
     let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
@@ -322,23 +335,24 @@ async fn carry(
     if batch.is_empty() && watermark.is_none() {
         return;
     }
-    let message = Message::Keep { incarnation: NodeIncarnation::of(host.cluster()), pieces };
-    let message = TimedMessage::new(host.cluster(), now, message).with_watermark(watermark);
-    let answer = host.cluster().ask(stream.node, MessageKind::Checkpoint, message, ACK_TIMEOUT).await;
+    let message = ReplicationMessage::Keep { incarnation: NodeIncarnation::of(host.cluster()), pieces };
+    let message = TimedReplicationMessage::new(host.cluster(), now, message).with_watermark(watermark);
+    let answer = host.cluster().ask(stream.node, MessageKind::Checkpoint, message, CHECKPOINT_BATCH_ACK_TIMEOUT).await;
     if batch.is_empty() {
         return;
     }
-    let Some(KeepAnswer { not }) = answer.as_deref().and_then(KeepAnswer::decode) else {
+    let Some(RefusedCheckpointsReply { not }) = answer.as_deref().and_then(RefusedCheckpointsReply::decode) else {
         return lose(&host, &stream, batch).await;
     };
     let kept = supervise::now().mono;
-    let waited = |item: &QueuedUpdate| kept.since(item.since).as_secs_f64();
+    let waited = |item: &QueuedStandbyUpdate| kept.since(item.since).as_secs_f64();
     if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
         stream.lag.record(lag);
     }
     // No SIP message waits for a secondary replica, whatever its urgency.
-    let awaited =
-        |item: &QueuedUpdate| item.urgency == Urgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. });
+    let awaited = |item: &QueuedStandbyUpdate| {
+        item.urgency == StandbyUpdateUrgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. })
+    };
     let awaited = batch.iter().filter(|(_, item)| awaited(item));
     awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
     let mut driven = 0;
@@ -358,7 +372,7 @@ async fn carry(
                 if host.replication().confirm(&host, call, &*waiter, stream.node, number) {
                     // Waking an actor costs more than processing the input, but spreads the work.
                     driven += 1;
-                    host.resume(call, driven <= MAX_INLINE_RESUMES);
+                    host.resume(call, driven <= MAX_INLINE_CALL_RESUMES);
                 }
             }
             // The standby has lost the call or is full. The next scan resends it.
@@ -382,21 +396,21 @@ async fn carry(
 
 /// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
 /// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
-async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec<(CallId, QueuedUpdate)>) {
+async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec<(CallId, QueuedStandbyUpdate)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);
     for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, StandbyUpdate::Forget(_))) {
         // This replaces any later release in the queue, so it must carry the latest ticket.
         if let Some(ticket) = host.replication().releases.expected(host, call, stream.node) {
-            stream.put(call, QueuedUpdate { what: StandbyUpdate::Forget(ticket), ..item });
+            stream.put(call, QueuedStandbyUpdate { what: StandbyUpdate::Forget(ticket), ..item });
         }
     }
-    tokio::time::sleep(RETRY_DELAY).await;
+    tokio::time::sleep(CHECKPOINT_BATCH_RETRY_DELAY).await;
 }
 
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
-fn to_wire(item: &QueuedUpdate, now: Instant) -> Option<UpdateKind> {
+fn to_wire(item: &QueuedStandbyUpdate, now: Instant) -> Option<ReplicaUpdateKind> {
     let newest = || item.waiter.as_ref()?.checkpoint(supervise::now());
     // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
     let state = |bytes: &Option<Bytes>, written: Instant| {
@@ -406,182 +420,17 @@ fn to_wire(item: &QueuedUpdate, now: Instant) -> Option<UpdateKind> {
     Some(match &item.what {
         StandbyUpdate::State { number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
-            UpdateKind::State { number: *number, age_ms, silent_ms: 0, bytes }
+            ReplicaUpdateKind::State { number: *number, age_ms, silent_ms: 0, bytes }
         }
         StandbyUpdate::Second { first, number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
-            UpdateKind::Second { first: *first, number: *number, age_ms, bytes }
+            ReplicaUpdateKind::Second { first: *first, number: *number, age_ms, bytes }
         }
-        StandbyUpdate::Acknowledged { number, .. } => UpdateKind::Acknowledged { number: *number },
-        StandbyUpdate::Alive => UpdateKind::Alive,
-        StandbyUpdate::Forget(_) => UpdateKind::Forget,
+        StandbyUpdate::Acknowledged { number, .. } => ReplicaUpdateKind::Acknowledged { number: *number },
+        StandbyUpdate::Alive => ReplicaUpdateKind::Alive,
+        StandbyUpdate::Forget(_) => ReplicaUpdateKind::Forget,
     })
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn id(call: u64) -> CallId {
-        CallId { shard: 0, epoch: 0, call }
-    }
-
-    fn item(what: StandbyUpdate) -> QueuedUpdate {
-        QueuedUpdate { waiter: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
-    }
-
-    fn state(number: u32, bytes: usize) -> QueuedUpdate {
-        item(StandbyUpdate::State { number, written: Instant::ORIGIN, bytes: Some(vec![0; bytes].into()) })
-    }
-
-    #[test]
-    fn watermark_is_sent_between_keepalives_but_not_to_a_standby_without_calls() {
-        let (stream, now) = (CheckpointStream::new(2), Instant::ORIGIN + MAX_KEEPALIVE_INTERVAL);
-        assert!(stream.put(id(1), item(StandbyUpdate::Alive)) && stream.batch(Instant::ORIGIN).len() == 1);
-        stream.put_watermark(now, now);
-        assert_eq!((stream.due(), stream.take_watermark()), (Some(now + BATCH_DELAY), Some(now)));
-        stream.put_watermark(now + BATCH_DELAY, now + BATCH_DELAY);
-        assert_eq!((stream.due(), stream.take_watermark()), (None, None));
-    }
-
-    #[test]
-    fn newer_checkpoint_replaces_a_queued_one() {
-        let stream = CheckpointStream::new(2);
-        assert!(stream.put(id(1), state(1, 10)) && stream.put(id(2), state(1, 10)));
-        assert!(stream.put(id(1), state(2, 10)) && stream.put(id(1), item(StandbyUpdate::Alive)));
-        let batch = stream.batch(Instant::ORIGIN);
-        let numbers: Vec<_> = batch
-            .iter()
-            .map(|(call, item)| (call.call, matches!(item.what, StandbyUpdate::State { number: 2, .. })))
-            .collect();
-        assert_eq!(numbers, [(1, true), (2, false)], "in the order in which they came, each once");
-        assert!(stream.batch(Instant::ORIGIN).is_empty());
-        stream.put(id(1), state(3, 10));
-        stream.put(id(1), item(StandbyUpdate::Forget(ReleaseTicket::default())));
-        assert!(
-            matches!(stream.batch(Instant::ORIGIN)[..], [(_, QueuedUpdate { what: StandbyUpdate::Forget(_), .. })]),
-            "an end is never taken back"
-        );
-    }
-
-    #[test]
-    fn only_an_ack_is_sent_without_state_and_only_to_a_holder_of_the_previous_one() {
-        let whole = |point, is_known, bytes| {
-            let sent = StandbyUpdate::at(point, is_known, (3, Instant::ORIGIN, bytes));
-            assert!(matches!(
-                sent,
-                StandbyUpdate::State { number: 3, .. } | StandbyUpdate::Acknowledged { number: 3, .. }
-            ));
-            matches!(sent, StandbyUpdate::State { .. })
-        };
-        assert!(!whole(CheckpointKind::Acknowledged, true, None));
-        assert!(
-            whole(CheckpointKind::Acknowledged, false, None),
-            "it speaks an older protocol, or lacks the state before"
-        );
-        assert!(
-            whole(CheckpointKind::Acknowledged, true, Some(Bytes::from_static(b"state"))),
-            "it is written down already"
-        );
-        let others = [
-            CheckpointKind::Inviting,
-            CheckpointKind::Provisional,
-            CheckpointKind::Answered,
-            CheckpointKind::SessionChanged,
-        ];
-        assert!(others.into_iter().all(|point| whole(point, true, None)));
-    }
-
-    #[test]
-    fn ack_update_is_merged_into_a_queued_checkpoint() {
-        let stream = CheckpointStream::new(2);
-        let acknowledged = || item(StandbyUpdate::Acknowledged { number: 2, written: Instant::ORIGIN });
-        assert!(
-            stream.put(id(1), acknowledged()) && stream.put(id(2), state(1, 10)) && stream.put(id(2), acknowledged())
-        );
-        let batch = stream.batch(Instant::ORIGIN);
-        assert!(matches!(batch[0].1.what, StandbyUpdate::Acknowledged { number: 2, .. }));
-        assert!(
-            matches!(batch[1].1.what, StandbyUpdate::State { number: 2, bytes: None, .. }),
-            "the newest, as it leaves"
-        );
-        assert_eq!(batch.len(), 2);
-    }
-
-    #[test]
-    fn an_awaited_update_is_sent_promptly_with_the_queued_ones() {
-        let stream = CheckpointStream::new(2);
-        let at = |ms: u64| Instant::from_micros(ms * 1_000);
-        let put = |call, ms, urgency| {
-            let what = StandbyUpdate::State { number: 1, written: at(ms), bytes: None };
-            stream.put(id(call), QueuedUpdate { waiter: None, what, since: at(ms), urgency })
-        };
-        let calls = |ms| stream.batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
-        assert_eq!(stream.due(), None);
-        assert!(put(1, 0, Urgency::Gathered) && put(2, 35, Urgency::Gathered) && put(1, 36, Urgency::Gathered));
-        assert_eq!(stream.due(), Some(at(0) + BATCH_DELAY), "the oldest decides");
-        assert!(put(3, 37, Urgency::Awaited) && put(3, 38, Urgency::Gathered));
-        assert_eq!(stream.due(), Some(at(37)), "a newer state of that call is waited for as much");
-        assert_eq!(calls(38), [(3, at(37)), (1, at(36))], "what came a moment ago stays");
-        assert_eq!(stream.due(), Some(at(35) + BATCH_DELAY));
-        assert!(put(1, 39, Urgency::Awaited) && put(2, 39, Urgency::Awaited));
-        assert_eq!(stream.due(), Some(at(38) + URGENT_BATCH_INTERVAL), "behind the last batch it gathers others");
-        assert_eq!((calls(40), stream.due()), (vec![(1, at(39)), (2, at(39))], Some(at(35) + BATCH_DELAY)));
-        assert!(put(2, 42, Urgency::Gathered) && put(4, 60, Urgency::Gathered));
-        assert_eq!(calls(85), [(2, at(42)), (4, at(60))], "where nobody waits all go together");
-        assert_eq!((calls(86), stream.due()), (vec![], None));
-        assert!(put(1, 160, Urgency::Awaited));
-        assert_eq!(stream.due(), Some(at(160)), "long behind the last one nothing waits");
-    }
-
-    #[tokio::test]
-    async fn a_due_batch_is_flushed_by_the_next_sender() {
-        let stream = CheckpointStream::new(2);
-        let put = |call, us| {
-            let what = StandbyUpdate::State { number: 1, written: Instant::from_micros(us), bytes: None };
-            stream.put(
-                id(call),
-                QueuedUpdate { waiter: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited },
-            )
-        };
-        let is_woken = async || tokio::time::timeout(Duration::ZERO, stream.wake.notified()).await.is_ok();
-        assert!(put(1, 0) && is_woken().await && stream.batch(Instant::ORIGIN).len() == 1);
-        assert!(put(2, 1_000) && is_woken().await, "to be on time");
-        assert!(put(3, 2_000) && !is_woken().await, "it is not time yet");
-        assert!(put(4, 2_500) && is_woken().await);
-    }
-
-    #[test]
-    fn a_batch_is_bounded_and_nothing_is_left_behind() {
-        for urgency in [Urgency::Gathered, Urgency::Awaited] {
-            let stream = CheckpointStream::new(2);
-            (0..100).for_each(|call| assert!(stream.put(id(call), QueuedUpdate { urgency, ..state(1, 10_000) })));
-            let (mut batches, mut calls) = (0, 0);
-            while let Some(due) = stream.due() {
-                let batch = stream.batch(due);
-                assert!(batch.len() <= MAX_BATCH_BYTES / 10_000 + 1);
-                (batches, calls) = (batches + 1, calls + batch.len());
-            }
-            assert_eq!((batches, calls), (4, 100), "{urgency:?}");
-            assert!(stream.batch(Instant::ORIGIN).is_empty(), "nothing waits");
-        }
-    }
-
-    #[tokio::test]
-    async fn batches_are_sent_in_order_regardless_of_task_scheduling() {
-        let (message, mut heard) = tokio::sync::mpsc::unbounded_channel();
-        let mut flights = JoinSet::new();
-        for number in 0..3 {
-            let message = message.clone();
-            let flight = async move {
-                message.send(number).expect("it is heard");
-                if number > 0 {
-                    std::future::pending::<()>().await;
-                }
-            };
-            launch(&mut flights, flight).await;
-            assert_eq!(heard.try_recv(), Ok(number), "nothing else has run");
-        }
-        assert_eq!(flights.len(), 2, "the first is there already");
-    }
-}
+mod tests;

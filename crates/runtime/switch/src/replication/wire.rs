@@ -37,36 +37,37 @@ impl NodeIncarnation {
 
 /// A replication or takeover request. Each expects a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Message {
-    /// From the node that serves the calls to their standby. The reply is [`KeepAnswer`].
+pub(crate) enum ReplicationMessage {
+    /// From the node that serves the calls to their standby. The reply is [`RefusedCheckpointsReply`].
     Keep {
         /// The node that owns the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The updates to store.
         pieces: Vec<ReplicaUpdate>,
     },
-    /// Asks a shard's owner to take over the calls of a failed node. The reply is [`KeepAnswer`].
+    /// Asks a shard's owner to take over the calls of a failed node. The reply is [`RefusedCheckpointsReply`].
     Inherit {
         /// The node that owned the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The last checkpoints of the calls to take over.
         pieces: Vec<ReplicaUpdate>,
     },
-    /// From a draining node: asks the shard owner to take over these calls. The reply is [`KeepAnswer`].
+    /// From a draining node: asks the shard owner to take over these calls. The reply is [`RefusedCheckpointsReply`].
     Hand {
         /// The draining node, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The checkpoints of the calls to take over.
         pieces: Vec<ReplicaUpdate>,
     },
-    /// From the calls' former node to all others: the parties have ended the calls there. The reply is [`KeepAnswer`],
-    /// listing the calls that cannot be ended yet.
+    /// From the calls' former node to all others: the parties have ended the calls there. The reply is
+    /// [`RefusedCheckpointsReply`], listing the calls that cannot be ended yet.
     Over {
         /// The calls that the parties have ended.
         calls: Vec<CallId>,
     },
-    /// Asks which of these calls the receiving node has taken over or may still take over. The reply is [`ClaimsAnswer`]. With
-    /// an empty list, it asks for [`ClaimsAnswer::owes`] and [`ClaimsAnswer::censuses`].
+    /// Asks which of these calls the receiving node has taken over or may still take over. The reply is
+    /// [`TakeoverClaimsReply`]. With an empty list, it asks for [`TakeoverClaimsReply::owes`] and
+    /// [`TakeoverClaimsReply::censuses`].
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
@@ -75,7 +76,8 @@ pub(crate) enum Message {
         calls: Vec<CallId>,
     },
     /// Asks a node that does not own the calls' shards to take them over, because it reaches more of their trunks than
-    /// the owner does. Otherwise like [`Message::Inherit`] or [`Message::Hand`]. Since protocol 8.
+    /// the owner does. Otherwise like [`ReplicationMessage::Inherit`] or [`ReplicationMessage::Hand`]. Since protocol
+    /// 8.
     Substitute {
         /// The node that owns or owned the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
@@ -83,15 +85,16 @@ pub(crate) enum Message {
         pieces: Vec<ReplicaUpdate>,
     },
     /// Asks what the receiving node knows about calls that the sender still has after being fenced (excluded from the
-    /// cluster). The reply is [`LocateAnswer`]. Sent only to nodes that support protocol [`LOCATE_PROTOCOL`].
+    /// cluster). The reply is [`LocateCallsReply`]. Sent only to nodes that support protocol [`LOCATE_CALLS_PROTOCOL`].
     Locate {
-        /// The sender, with its current incarnation (membership period), as in [`Message::Ask`].
+        /// The sender, with its current incarnation (membership period), as in [`ReplicationMessage::Ask`].
         incarnation: NodeIncarnation,
         /// The calls that the sender asks about, each with the number of times it had been taken over when the sender
         /// had it.
         calls: Vec<(CallId, u32)>,
     },
-    /// From a node that has just started. The reply is [`TakenInvites`]. Since protocol [`POSTPONE_PROTOCOL`].
+    /// From a node that has just started. The reply is [`TakenOverInvites`]. Since protocol
+    /// [`POSTPONED_TAKEOVER_PROTOCOL`].
     FindInvites {
         /// The sender, with its new incarnation.
         incarnation: NodeIncarnation,
@@ -100,7 +103,7 @@ pub(crate) enum Message {
 
 /// The INVITEs of the calls that a node has recently taken over unanswered, or received through another node.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TakenInvites {
+pub(crate) struct TakenOverInvites {
     pub(crate) hashes: Vec<u64>,
     /// The node has no checkpoints of the sender's earlier incarnations left to hand on.
     pub(crate) is_complete: bool,
@@ -108,16 +111,16 @@ pub(crate) struct TakenInvites {
 
 /// A message with the times that let its recipient date the updates in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TimedMessage {
-    pub(crate) message: Message,
+pub(crate) struct TimedReplicationMessage {
+    pub(crate) message: ReplicationMessage,
     /// `None` from a node before protocol 16.
     #[serde(skip)]
     times: Option<UpdateTimes>,
 }
 
-impl TimedMessage {
+impl TimedReplicationMessage {
     /// A message whose ages count from `now`.
-    pub(crate) fn new(cluster: &Cluster, now: Instant, message: Message) -> Self {
+    pub(crate) fn new(cluster: &Cluster, now: Instant, message: ReplicationMessage) -> Self {
         let times = UpdateTimes { incarnation: cluster.incarnation(), sent_us: now.as_micros(), watermark_us: 0 };
         Self { message, times: Some(times) }
     }
@@ -143,12 +146,12 @@ impl TimedMessage {
     }
 }
 
-/// The first inter-node protocol version with [`Message::Locate`].
-pub(crate) const LOCATE_PROTOCOL: u32 = 8;
+/// The first inter-node protocol version with [`ReplicationMessage::Locate`].
+pub(crate) const LOCATE_CALLS_PROTOCOL: u32 = 8;
 
-/// The reply to [`Message::Locate`]: the receiving node's state of each call, in the order asked.
+/// The reply to [`ReplicationMessage::Locate`]: the receiving node's state of each call, in the order asked.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LocateAnswer(pub(crate) Vec<LocalCallStatus>);
+pub(crate) struct LocateCallsReply(pub(crate) Vec<LocalCallStatus>);
 
 /// A node's state of a call that another node is asking about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -163,7 +166,8 @@ pub(crate) enum LocalCallStatus {
     Connected([u64; 2]),
     /// The node took the call over and no longer has it.
     Ended,
-    /// The node has taken the call over but runs an older release, which reports only [`ClaimsAnswer::taken`] and no details.
+    /// The node has taken the call over but runs an older release, which reports only [`TakeoverClaimsReply::taken`]
+    /// and no details.
     Taken,
 }
 
@@ -173,12 +177,12 @@ pub(crate) struct ReplicaUpdate {
     /// The call.
     pub(crate) call: CallId,
     /// The update.
-    pub(crate) what: UpdateKind,
+    pub(crate) what: ReplicaUpdateKind,
 }
 
 /// The kinds of update that a [`ReplicaUpdate`] carries for a call's replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum UpdateKind {
+pub(crate) enum ReplicaUpdateKind {
     /// A checkpoint.
     State {
         /// Sequence number. A later checkpoint replaces an earlier one.
@@ -198,35 +202,36 @@ pub(crate) enum UpdateKind {
     Second {
         /// The standby that holds the primary replica.
         first: NodeId,
-        /// The checkpoint's sequence number, as in [`UpdateKind::State`].
+        /// The checkpoint's sequence number, as in [`ReplicaUpdateKind::State`].
         number: u32,
-        /// The checkpoint's age in milliseconds, as in [`UpdateKind::State`].
+        /// The checkpoint's age in milliseconds, as in [`ReplicaUpdateKind::State`].
         age_ms: u32,
-        /// The serialised checkpoint, as in [`UpdateKind::State`].
+        /// The serialised checkpoint, as in [`ReplicaUpdateKind::State`].
         bytes: Bytes,
     },
     /// The caller's ACK has arrived. The only change from checkpoint `number - 1` is that the 2xx is no longer pending.
     /// Sent only to nodes that support protocol [`ACK_UPDATE_PROTOCOL`].
     Acknowledged {
-        /// The sequence number of the checkpoint that results from applying the ACK, as in [`UpdateKind::State`].
+        /// The sequence number of the checkpoint that results from applying the ACK, as in
+        /// [`ReplicaUpdateKind::State`].
         number: u32,
     },
 }
 
-/// The first inter-node protocol version with [`UpdateKind::Acknowledged`].
+/// The first inter-node protocol version with [`ReplicaUpdateKind::Acknowledged`].
 pub(crate) const ACK_UPDATE_PROTOCOL: u32 = 2;
 
-/// The reply to [`Message::Keep`], [`Message::Inherit`] or [`Message::Hand`]. Lists calls that were not stored or taken
-/// over because they are unknown, exceed a limit or do not belong to this node.
+/// The reply to [`ReplicationMessage::Keep`], [`ReplicationMessage::Inherit`] or [`ReplicationMessage::Hand`]. Lists
+/// calls that were not stored or taken over because they are unknown, exceed a limit or do not belong to this node.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct KeepAnswer {
+pub(crate) struct RefusedCheckpointsReply {
     /// The rejected calls.
     pub(crate) not: Vec<CallId>,
 }
 
-/// The reply to [`Message::Ask`].
+/// The reply to [`ReplicationMessage::Ask`].
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ClaimsAnswer {
+pub(crate) struct TakeoverClaimsReply {
     /// Calls that the node has taken over. It writes their final CDRs.
     pub(crate) taken: Vec<CallId>,
     /// Calls that the node stores and may still take over.
@@ -235,8 +240,8 @@ pub(crate) struct ClaimsAnswer {
     /// read this field. If the query lists calls, from protocol 14: the node may have a pending CDR row of one of them.
     #[serde(deserialize_with = "or_no")]
     pub(crate) owes: bool,
-    /// The undecided calls that the node will take over once it reaches their parties. Since [`POSTPONE_PROTOCOL`], like the
-    /// rest.
+    /// The undecided calls that the node will take over once it reaches their parties. Since
+    /// [`POSTPONED_TAKEOVER_PROTOCOL`], like the rest.
     #[serde(skip)]
     pub(crate) postponed: Vec<CallId>,
     /// Calls that the node still has in memory, possibly from before it was fenced.
@@ -247,15 +252,15 @@ pub(crate) struct ClaimsAnswer {
     pub(crate) durations_ms: Vec<u64>,
     /// If the query lists no call: the parties that the node has searched for.
     #[serde(skip)]
-    pub(crate) censuses: Vec<Census>,
+    pub(crate) censuses: Vec<PartyFailoverSample>,
     /// The postponed calls that are linked to others.
     #[serde(skip)]
-    pub(crate) linked: Vec<LinkedCall>,
+    pub(crate) linked: Vec<LinkedPostponedCall>,
 }
 
 /// A postponed call that shares its conversation with others.
 #[derive(Debug, PartialEq)]
-pub(crate) struct LinkedCall {
+pub(crate) struct LinkedPostponedCall {
     pub(crate) call: CallId,
     pub(crate) links: Vec<CallId>,
     /// The number of its parties that the node reaches, and that it still searches for.
@@ -265,15 +270,15 @@ pub(crate) struct LinkedCall {
 
 /// A sample of the parties of a fenced node's postponed calls, as hashes.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Census {
+pub(crate) struct PartyFailoverSample {
     pub(crate) former: NodeIncarnation,
     pub(crate) missing: Vec<u64>,
     /// Those that have registered at another node during the search.
     pub(crate) failed_over: Vec<u64>,
 }
 
-/// The first inter-node protocol version with [`ClaimsAnswer::postponed`].
-pub(crate) const POSTPONE_PROTOCOL: u32 = 20;
+/// The first inter-node protocol version with [`TakeoverClaimsReply::postponed`].
+pub(crate) const POSTPONED_TAKEOVER_PROTOCOL: u32 = 20;
 
 fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
@@ -298,38 +303,43 @@ mod tests {
     #[test]
     fn messages_round_trip_and_garbage_is_rejected() {
         let call = CallId { shard: 1, epoch: 2, call: 3 };
-        let state = UpdateKind::State { number: 7, age_ms: 8, silent_ms: 9, bytes: Bytes::from_static(b"state") };
-        let second = UpdateKind::Second { first: 6, number: 7, age_ms: 8, bytes: Bytes::from_static(b"state") };
-        let acknowledged = UpdateKind::Acknowledged { number: 10 };
-        let pieces = [state, UpdateKind::Alive, UpdateKind::Forget, second, acknowledged]
+        let state =
+            ReplicaUpdateKind::State { number: 7, age_ms: 8, silent_ms: 9, bytes: Bytes::from_static(b"state") };
+        let second = ReplicaUpdateKind::Second { first: 6, number: 7, age_ms: 8, bytes: Bytes::from_static(b"state") };
+        let acknowledged = ReplicaUpdateKind::Acknowledged { number: 10 };
+        let pieces = [state, ReplicaUpdateKind::Alive, ReplicaUpdateKind::Forget, second, acknowledged]
             .map(|what| ReplicaUpdate { call, what })
             .to_vec();
-        let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces };
-        let encoded = message.clone().encode(proto::Encoding::Protobuf);
-        assert_eq!(Message::decode(&encoded), Some(message));
-        assert_eq!(Message::decode(&encoded[..9]), None);
-        assert_eq!(Message::decode(b""), None);
+        let message = ReplicationMessage::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces };
+        let encoded = message.clone().encode(proto::BodyEncoding::Protobuf);
+        assert_eq!(ReplicationMessage::decode(&encoded), Some(message));
+        assert_eq!(ReplicationMessage::decode(&encoded[..9]), None);
+        assert_eq!(ReplicationMessage::decode(b""), None);
     }
 
     #[test]
     fn watermark_is_converted_to_the_recipients_clock_and_hidden_from_older_nodes() {
-        let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces: Vec::new() };
+        let message =
+            ReplicationMessage::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces: Vec::new() };
         let times = Some(UpdateTimes { incarnation: 5, sent_us: 900, watermark_us: 0 });
-        let (timed, at) = (TimedMessage { message: message.clone(), times }, Instant::from_micros);
+        let (timed, at) = (TimedReplicationMessage { message: message.clone(), times }, Instant::from_micros);
         assert_eq!(timed.watermark(at(5_000)), None);
-        for (encoding, watermark) in [(proto::Encoding::Protobuf, Some(at(4_800))), (proto::Encoding::Legacy, None)] {
+        for (encoding, watermark) in
+            [(proto::BodyEncoding::Protobuf, Some(at(4_800))), (proto::BodyEncoding::Legacy, None)]
+        {
             let encoded = timed.clone().with_watermark(Some(at(700))).encode(encoding);
-            assert_eq!(TimedMessage::decode(&encoded).expect("readable").watermark(at(5_000)), watermark);
-            assert_eq!(Message::decode(&encoded).as_ref(), Some(&message));
+            assert_eq!(TimedReplicationMessage::decode(&encoded).expect("readable").watermark(at(5_000)), watermark);
+            assert_eq!(ReplicationMessage::decode(&encoded).as_ref(), Some(&message));
         }
     }
 
     #[test]
     fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
-        let known = ClaimsAnswer { taken: calls(3), undecided: calls(4), owes: true, ..ClaimsAnswer::default() };
+        let known =
+            TakeoverClaimsReply { taken: calls(3), undecided: calls(4), owes: true, ..TakeoverClaimsReply::default() };
         assert_eq!(binary::decode(&binary::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
         let message = binary::encode(&(calls(3), calls(4)));
-        assert_eq!(ClaimsAnswer::decode(&message), Some(ClaimsAnswer { owes: false, ..known }));
+        assert_eq!(TakeoverClaimsReply::decode(&message), Some(TakeoverClaimsReply { owes: false, ..known }));
     }
 }

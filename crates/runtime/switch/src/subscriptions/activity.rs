@@ -4,8 +4,8 @@
 use crate::calls::Calls;
 use crate::cluster::WireFormat;
 use crate::registrations::user_aor;
-use ::call::EngagementState;
-use mesh::{MessageKind, Reply};
+use ::call::BlfUserState;
+use mesh::{MessageKind, ReplySender};
 use messaging::Presence;
 use placement::{NodeId, shard_of};
 use primitives::clock::Instant;
@@ -16,18 +16,18 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The first inter-node protocol version that supports the query for SIP users' call state.
-const ACTIVITY_PROTOCOL: u32 = 7;
+const USER_ACTIVITY_PROTOCOL: u32 = 7;
 /// How long each node may take to report. This includes the local node, where a call may be blocked on the disk.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const USER_ACTIVITY_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node's report stays valid. If the node has died, its calls have been taken over by then.
-const REPORT_TTL: Duration = Duration::from_secs(3);
+const USER_ACTIVITY_REPORT_TTL: Duration = Duration::from_secs(3);
 
-type Users = FxHashSet<Box<str>>;
+type UserNameSet = FxHashSet<Box<str>>;
 
 /// What subscribers learn of a SIP user that is in a call. With several calls, the greatest value takes precedence.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct BlfState {
-    pub(super) engaged: EngagementState,
+    pub(super) engaged: BlfUserState,
     /// The Call-ID and our tag of the ringing INVITE, separated by a space. The postcard encoding has no room for them.
     #[serde(skip)]
     pub(super) pickup: Option<String>,
@@ -35,14 +35,14 @@ pub(super) struct BlfState {
 
 /// The users to report on.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct WatchList {
-    pub(super) users: Users,
+pub(super) struct UserWatchList {
+    pub(super) users: UserNameSet,
     /// Those whose registration matters too.
     #[serde(skip)]
-    pub(super) presence: Users,
+    pub(super) presence: UserNameSet,
 }
 
-impl WatchList {
+impl UserWatchList {
     pub(super) fn add(&mut self, user: &str, with_presence: bool) {
         self.users.insert(user.into());
         self.presence.extend(with_presence.then(|| Box::<str>::from(user)));
@@ -51,16 +51,16 @@ impl WatchList {
 
 /// The watched users that are in calls, and those that are registered.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Activity {
+pub(super) struct WatchedUserActivity {
     pub(super) calls: FxHashMap<Box<str>, BlfState>,
     #[serde(skip)]
-    registered: Users,
+    registered: UserNameSet,
 }
 
-impl Activity {
+impl WatchedUserActivity {
     /// A user's presence, given its latest publication.
     pub(super) fn presence(&self, user: &str, published: Option<(u64, &Presence)>) -> Presence {
-        let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != EngagementState::Rings);
+        let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != BlfUserState::Rings);
         Presence::compose(published.map(|(_, presence)| presence), self.registered.contains(user), is_in_call)
     }
 
@@ -73,26 +73,31 @@ impl Activity {
 
 /// Each node's last report, with its time.
 #[derive(Default)]
-pub(super) struct ActivityReports(FxHashMap<NodeId, (Instant, Activity)>);
+pub(super) struct UserActivityReports(FxHashMap<NodeId, (Instant, WatchedUserActivity)>);
 
-impl ActivityReports {
+impl UserActivityReports {
     /// Asks all nodes, and merges their reports.
-    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &WatchList) -> Activity {
-        let (cluster, mut merged, mut asked) = (&calls.cluster, Activity::default(), JoinSet::new());
+    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &UserWatchList) -> WatchedUserActivity {
+        let (cluster, mut merged, mut asked) = (&calls.cluster, WatchedUserActivity::default(), JoinSet::new());
         if watched.users.is_empty() {
             return merged;
         }
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= ACTIVITY_PROTOCOL) {
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= USER_ACTIVITY_PROTOCOL) {
             let (cluster, question, node) = (Arc::clone(cluster), watched.clone(), peer.id);
             asked.spawn(async move {
-                Some((node, Activity::decode(&cluster.ask(node, MessageKind::Lines, question, REPORT_TIMEOUT).await?)?))
+                Some((
+                    node,
+                    WatchedUserActivity::decode(
+                        &cluster.ask(node, MessageKind::Lines, question, USER_ACTIVITY_REPORT_TIMEOUT).await?,
+                    )?,
+                ))
             });
         }
         let here = local(calls, watched.clone()).await.map(|report| (cluster.me(), report));
         let (reports, now) = (asked.join_all().await, supervise::now().mono);
         self.0.extend(reports.into_iter().flatten().chain(here).map(|(node, report)| (node, (now, report))));
-        self.0.retain(|_, (at, _)| now.since(*at) < REPORT_TTL);
+        self.0.retain(|_, (at, _)| now.since(*at) < USER_ACTIVITY_REPORT_TTL);
         for (_, report) in self.0.values() {
             report.calls.iter().for_each(|(user, state)| merged.note(user, state.clone()));
             merged.registered.extend(report.registered.iter().cloned());
@@ -102,15 +107,16 @@ impl ActivityReports {
 }
 
 /// Those of `users` that are in a call on any node that responds in time.
-pub(crate) async fn busy_users(calls: &Arc<Calls>, users: Users) -> FxHashMap<Box<str>, EngagementState> {
-    let activity = ActivityReports::default().poll(calls, &WatchList { users, presence: Users::default() }).await;
+pub(crate) async fn busy_users(calls: &Arc<Calls>, users: UserNameSet) -> FxHashMap<Box<str>, BlfUserState> {
+    let activity =
+        UserActivityReports::default().poll(calls, &UserWatchList { users, presence: UserNameSet::default() }).await;
     activity.calls.into_iter().map(|(user, state)| (user, state.engaged)).collect()
 }
 
 /// Answers another node's poll; `None` if it cannot be decoded.
-pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<Reply>) -> Option<()> {
-    let (watched, reply) = WatchList::decode(question).zip(reply)?;
-    let (calls, encoding) = (Arc::clone(calls), proto::Encoding::of(question));
+pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<ReplySender>) -> Option<()> {
+    let (watched, reply) = UserWatchList::decode(question).zip(reply)?;
+    let (calls, encoding) = (Arc::clone(calls), proto::BodyEncoding::of(question));
     supervise::spawn(async move {
         // Without a response, the other node keeps using the last one for a while.
         if let Some(activity) = local(&calls, watched).await {
@@ -121,7 +127,10 @@ pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<Reply>) 
 }
 
 /// This node's report; `None` on timeout.
-async fn local(calls: &Arc<Calls>, WatchList { users, mut presence }: WatchList) -> Option<Activity> {
+async fn local(
+    calls: &Arc<Calls>,
+    UserWatchList { users, mut presence }: UserWatchList,
+) -> Option<WatchedUserActivity> {
     let here = Arc::clone(calls);
     let look = move || {
         let (view, replicated, now) = (here.contexts.tables.view(), here.cluster.replicated(), supervise::now());
@@ -132,7 +141,7 @@ async fn local(calls: &Arc<Calls>, WatchList { users, mut presence }: WatchList)
             is_current && !here.effects.registrar.contacts.hops(&aor, now).is_empty()
         };
         presence.retain(|name| view.user(name).is_some_and(|user| is_registered(user_aor(user))));
-        let mut activity = Activity { registered: presence, ..Activity::default() };
+        let mut activity = WatchedUserActivity { registered: presence, ..WatchedUserActivity::default() };
         here.lines(|line| {
             if users.contains(&*line.user) {
                 let pickup = line.pickup.map(|[call_id, tag]| format!("{call_id} {tag}"));
@@ -141,18 +150,18 @@ async fn local(calls: &Arc<Calls>, WatchList { users, mut presence }: WatchList)
         });
         activity
     };
-    calls.scanning.run(REPORT_TIMEOUT, look).await
+    calls.scanning.run(USER_ACTIVITY_REPORT_TIMEOUT, look).await
 }
 
-fn listed(users: Users) -> Vec<String> {
+fn listed(users: UserNameSet) -> Vec<String> {
     users.into_iter().map(String::from).collect()
 }
 
-fn set_of(users: Vec<String>) -> Users {
+fn set_of(users: Vec<String>) -> UserNameSet {
     users.into_iter().map(String::into_boxed_str).collect()
 }
 
-impl WireFormat for WatchList {
+impl WireFormat for UserWatchList {
     type Protobuf = proto::WatchedUsers;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -164,7 +173,7 @@ impl WireFormat for WatchList {
     }
 }
 
-impl WireFormat for Activity {
+impl WireFormat for WatchedUserActivity {
     type Protobuf = proto::BusyUsers;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -172,9 +181,9 @@ impl WireFormat for Activity {
         for (user, state) in self.calls {
             busy.pickups.extend(state.pickup.map(|pickup| (user.to_string(), pickup)));
             match state.engaged {
-                EngagementState::Calls => busy.calling.push(user.into()),
-                EngagementState::Rings => busy.ringing.push(user.into()),
-                EngagementState::Talks => busy.talking.push(user.into()),
+                BlfUserState::Calls => busy.calling.push(user.into()),
+                BlfUserState::Rings => busy.ringing.push(user.into()),
+                BlfUserState::Talks => busy.talking.push(user.into()),
             }
         }
         busy
@@ -182,9 +191,9 @@ impl WireFormat for Activity {
 
     fn from_protobuf(busy: Self::Protobuf) -> Option<Self> {
         let lists = [
-            (busy.calling, EngagementState::Calls),
-            (busy.ringing, EngagementState::Rings),
-            (busy.talking, EngagementState::Talks),
+            (busy.calling, BlfUserState::Calls),
+            (busy.ringing, BlfUserState::Rings),
+            (busy.talking, BlfUserState::Talks),
         ];
         let users = lists.into_iter().flat_map(|(users, engaged)| users.into_iter().map(move |user| (user, engaged)));
         let state = |user: &str, engaged| BlfState { engaged, pickup: busy.pickups.get(user).cloned() };
@@ -200,7 +209,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<WatchList>(&[&[1, 1, 1, b'a']]);
-        assert_compatible::<Activity>(&[&[1, 1, 1, b'a', 0], &[1, 1, 1, b'a', 1], &[1, 1, 1, b'a', 2]]);
+        assert_compatible::<UserWatchList>(&[&[1, 1, 1, b'a']]);
+        assert_compatible::<WatchedUserActivity>(&[&[1, 1, 1, b'a', 0], &[1, 1, 1, b'a', 1], &[1, 1, 1, b'a', 2]]);
     }
 }

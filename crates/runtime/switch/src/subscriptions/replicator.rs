@@ -1,7 +1,7 @@
 //! Sends each node the records that it has not acknowledged.
 
 use super::subscription::{EventPackage, Subscription};
-use super::table::{Record, RecordContent, SubscriptionTable};
+use super::table::{SubscriptionRecord, SubscriptionRecordContent, SubscriptionTable};
 use crate::cluster::Cluster;
 use mesh::MessageKind;
 use messaging::Presence;
@@ -9,23 +9,23 @@ use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
 use proto::event_record::Content as Wire;
-use proto::{Body as _, EventPublication, EventRecord, EventRecords, EventSubscription};
+use proto::{EventPublication, EventRecord, EventRecords, EventSubscription, FrameBody as _};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The most records per message, which keeps it below the limit of the mesh.
-const MAX_BATCH_RECORDS: usize = 100;
+const MAX_SUBSCRIPTIONS_PER_SYNC_BATCH: usize = 100;
 /// The most messages per node and round. Checkpoints share their link.
-const BATCHES_PER_ROUND: usize = 10;
-const ACK_TIMEOUT: Duration = Duration::from_secs(1);
+const SUBSCRIPTION_BATCHES_PER_ROUND: usize = 10;
+const SUBSCRIPTION_SYNC_ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For each node and incarnation, the last change of the table that it has acknowledged.
 #[derive(Default)]
-pub(super) struct RecordReplicator(FxHashMap<(NodeId, u64), u64>);
+pub(super) struct SubscriptionReplicator(FxHashMap<(NodeId, u64), u64>);
 
-impl RecordReplicator {
+impl SubscriptionReplicator {
     /// Sends each node the records that this node holds, and also its own, which it needs after a restart.
     pub(super) async fn send(&mut self, cluster: &Arc<Cluster>, table: &Mutex<SubscriptionTable>) {
         let (peers, now) = (cluster.mesh().map(mesh::Handle::peers).unwrap_or_default(), supervise::now().mono);
@@ -40,14 +40,14 @@ impl RecordReplicator {
                 if [me, peer.id].contains(&record.holder) {
                     records.extend(write(id, record, now));
                 }
-                if records.len() == MAX_BATCH_RECORDS * BATCHES_PER_ROUND {
+                if records.len() == MAX_SUBSCRIPTIONS_PER_SYNC_BATCH * SUBSCRIPTION_BATCHES_PER_ROUND {
                     break;
                 }
             }
             asked.spawn(async move {
-                for batch in records.chunks(MAX_BATCH_RECORDS) {
+                for batch in records.chunks(MAX_SUBSCRIPTIONS_PER_SYNC_BATCH) {
                     let body = EventRecords { records: batch.to_vec() }.to_body();
-                    cluster.ask_encoded(key.0, MessageKind::Subscriptions, body, ACK_TIMEOUT).await?;
+                    cluster.ask_encoded(key.0, MessageKind::Subscriptions, body, SUBSCRIPTION_SYNC_ACK_TIMEOUT).await?;
                 }
                 Some((key, last))
             });
@@ -56,15 +56,15 @@ impl RecordReplicator {
     }
 }
 
-fn write(id: u64, record: &Record, now: Instant) -> Option<EventRecord> {
+fn write(id: u64, record: &SubscriptionRecord, now: Instant) -> Option<EventRecord> {
     let content = match &record.content {
-        RecordContent::Subscription(it) => Wire::Subscription(EventSubscription {
+        SubscriptionRecordContent::Subscription(it) => Wire::Subscription(EventSubscription {
             user: it.user.to_string(),
             entity: it.entity.to_string(),
             event: it.event.to_string(),
             dialog: postcard::to_extend(&(&it.dialog, it.flow), Vec::<u8>::new()).ok()?.into(),
         }),
-        RecordContent::Publication { rank, presence } => {
+        SubscriptionRecordContent::Publication { rank, presence } => {
             Wire::Publication(EventPublication { rank: *rank, pidf: presence.document("") })
         }
     };
@@ -74,17 +74,17 @@ fn write(id: u64, record: &Record, now: Instant) -> Option<EventRecord> {
 }
 
 /// The records of a message, without those of a kind that only a later release knows.
-pub(super) fn decode(body: &[u8], now: Instant) -> Option<Vec<(u64, Record)>> {
+pub(super) fn decode(body: &[u8], now: Instant) -> Option<Vec<(u64, SubscriptionRecord)>> {
     Some(EventRecords::from_body(body)?.records.into_iter().filter_map(|record| read(record, now)).collect())
 }
 
-fn read(record: EventRecord, now: Instant) -> Option<(u64, Record)> {
+fn read(record: EventRecord, now: Instant) -> Option<(u64, SubscriptionRecord)> {
     let EventRecord { id, owner, generation, holder, remaining_ms, content } = record;
     let content = match content? {
         Wire::Subscription(it) => {
             let ((dialog, flow), package) = (postcard::from_bytes(&it.dialog).ok()?, EventPackage::of(&it.event)?);
             let (user, entity, event) = (it.user.into(), it.entity.into(), it.event.into());
-            RecordContent::Subscription(Box::new(Subscription {
+            SubscriptionRecordContent::Subscription(Box::new(Subscription {
                 user,
                 entity,
                 event,
@@ -94,10 +94,12 @@ fn read(record: EventRecord, now: Instant) -> Option<(u64, Record)> {
                 notifier: None,
             }))
         }
-        Wire::Publication(it) => RecordContent::Publication { rank: it.rank, presence: Presence::parse(&it.pidf)? },
+        Wire::Publication(it) => {
+            SubscriptionRecordContent::Publication { rank: it.rank, presence: Presence::parse(&it.pidf)? }
+        }
     };
     let until = now + Duration::from_millis(remaining_ms);
-    Some((id, Record { owner: owner.into(), generation, holder, until, content }))
+    Some((id, SubscriptionRecord { owner: owner.into(), generation, holder, until, content }))
 }
 
 #[cfg(test)]
@@ -110,11 +112,11 @@ mod tests {
     const SUBSCRIBE: &str = "SUBSCRIBE sip:101@h SIP/2.0\r\nVia: SIP/2.0/UDP p;branch=z9hG4bK1\r\nFrom: <sip:bob@h>;tag=1\r\n\
         To: <sip:101@h>\r\nCall-ID: c\r\nCSeq: 1 SUBSCRIBE\r\nContact: <sip:bob@p>\r\nEvent: dialog\r\n\r\n";
 
-    fn subscription() -> Record {
+    fn subscription() -> SubscriptionRecord {
         let flow = Flow::new(Transport::Udp, ([192, 0, 2, 1], 5060).into(), ([192, 0, 2, 2], 5060).into());
         let new = Subscription::new(&Message::parse(SUBSCRIBE.into()).unwrap(), flow, "t", "alice".into()).unwrap();
-        let (until, content) = (NOW + Duration::from_secs(300), RecordContent::Subscription(new.into()));
-        Record { owner: "bob".into(), generation: 0, holder: 1, until, content }
+        let (until, content) = (NOW + Duration::from_secs(300), SubscriptionRecordContent::Subscription(new.into()));
+        SubscriptionRecord { owner: "bob".into(), generation: 0, holder: 1, until, content }
     }
 
     fn copy(from: &SubscriptionTable, to: &mut SubscriptionTable) {
@@ -155,7 +157,7 @@ mod tests {
     fn one_user_cannot_fill_the_table_and_expiry_empties_it() {
         let mut table = SubscriptionTable::default();
         assert_eq!((1..2_000).filter(|id| table.create(*id, subscription())).count(), 1_000);
-        assert!(table.create(0, Record { owner: "carol".into(), ..subscription() }));
+        assert!(table.create(0, SubscriptionRecord { owner: "carol".into(), ..subscription() }));
         table.sweep((1, NOW + Duration::from_secs(400)), |_| false);
         assert!(table.is_empty() && table.create(1, subscription()));
     }

@@ -1,55 +1,59 @@
 //! Authenticates and answers SUBSCRIBE, PUBLISH, and the NOTIFY of an external voicemail server.
 
 use super::subscription::{EventPackage, Subscription, contact};
-use super::table::{Record, RecordContent, SubscriptionTable};
-use super::{Subscriptions, TAG_PREFIX, may_watch};
+use super::table::{SubscriptionRecord, SubscriptionRecordContent, SubscriptionTable};
+use super::{SUBSCRIPTION_TAG_PREFIX, Subscriptions, may_watch};
 use crate::{counters, random};
 use bytes::Bytes;
-use messaging::{Change, MwiSummary, Outcome, Presence};
+use messaging::{Change, ChangeOutcome, MwiSummary, Presence};
 use primitives::clock::Instant;
 use routing::view::ExtensionOwner;
-use routing::{Origin, View};
+use routing::{CallOrigin, View};
 use schema::{Destination, Trunk, User};
-use sip::digest::{Algorithm, Verdict};
+use sip::digest::{DigestAlgorithm, DigestVerdict};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The maximum expiry of a subscription or publication, in seconds.
-const MAX_EXPIRES_SECONDS: u32 = 300;
+const MAX_SUBSCRIPTION_EXPIRES_SECONDS: u32 = 300;
 /// The largest request, in bytes, because parts of it are copied to every node.
-const MAX_REQUEST_BYTES: usize = 4_096;
+const MAX_SUBSCRIPTION_REQUEST_BYTES: usize = 4_096;
 
 /// The response to a request that is not accepted at once, if any.
-type Refusal = Option<Bytes>;
+type SubscriptionRefusal = Option<Bytes>;
 /// A voicemail server's report, with the request to answer once it is committed.
 pub(super) type RelayedMwi = (Change, Message, Flow);
 
-fn response(request: &Message, code: u16, reason: Option<&str>) -> Builder {
-    Builder::response(request, code, reason, &format!("s{:x}", random::seed()))
+fn response(request: &Message, code: u16, reason: Option<&str>) -> MessageBuilder {
+    MessageBuilder::response(request, code, reason, &format!("s{:x}", random::seed()))
 }
 
-fn refuse(request: &Message, code: u16, reason: &str) -> Refusal {
+fn refuse(request: &Message, code: u16, reason: &str) -> SubscriptionRefusal {
     Some(response(request, code, Some(reason)).finish())
 }
 
-fn overloaded(request: &Message) -> Refusal {
+fn overloaded(request: &Message) -> SubscriptionRefusal {
     counters::reject("overload");
     Some(response(request, 503, None).header(Name::RetryAfter, 30).finish())
 }
 
 fn until(request: &Message, now: Instant) -> Instant {
     now + Duration::from_secs(
-        request.get(Name::Expires).map_or(MAX_EXPIRES_SECONDS, expires_seconds).min(MAX_EXPIRES_SECONDS).into(),
+        request
+            .get(Name::Expires)
+            .map_or(MAX_SUBSCRIPTION_EXPIRES_SECONDS, expires_seconds)
+            .min(MAX_SUBSCRIPTION_EXPIRES_SECONDS)
+            .into(),
     )
 }
 
 /// Reads a body that must have this content type.
-fn body<T>(request: &Message, content_type: &str, parse: fn(&str) -> Option<T>) -> Result<T, Refusal> {
+fn body<T>(request: &Message, content_type: &str, parse: fn(&str) -> Option<T>) -> Result<T, SubscriptionRefusal> {
     let declared = request.get(Name::ContentType).and_then(|value| value.split(';').next()).unwrap_or_default();
     if !declared.trim().eq_ignore_ascii_case(content_type) {
         return Err(Some(response(request, 415, None).header(Name::Accept, content_type).finish()));
@@ -70,7 +74,9 @@ impl Subscriptions {
         let is_ready = !self.calls.stopping.load(Ordering::Relaxed) && tables.is_whole();
         let (view, absolute) = (tables.view(), Flow { edge: self.calls.cluster.me(), ..flow });
         let outcome = match (request.method(), package) {
-            _ if request.bytes().len() > MAX_REQUEST_BYTES => Err(refuse(request, 513, "Message Too Large")),
+            _ if request.bytes().len() > MAX_SUBSCRIPTION_REQUEST_BYTES => {
+                Err(refuse(request, 513, "Message Too Large"))
+            }
             (Method::Subscribe, _) if request.to_tag().is_some() => self.refresh(request, absolute),
             _ if !is_ready => Err(refuse(request, 503, "Service Unavailable")),
             (Method::Subscribe, Some(package)) => self.subscribe(&view, request, absolute, package),
@@ -84,34 +90,48 @@ impl Subscriptions {
     }
 
     /// RFC 6665 §4.2.1.1.
-    fn subscribe(&self, view: &View, request: &Message, flow: Flow, package: EventPackage) -> Result<(), Refusal> {
+    fn subscribe(
+        &self,
+        view: &View,
+        request: &Message,
+        flow: Flow,
+        package: EventPackage,
+    ) -> Result<(), SubscriptionRefusal> {
         let (subscriber, called) = (self.identify(view, request, &flow)?, called(request));
         // Some phones subscribe to the number of their voicemail key.
         let is_own = package == EventPackage::MessageSummary && ["", Trunk::VOICEMAIL_NUMBER].contains(&&*called);
-        let watched = users_named(view, Origin::User(&subscriber), &called)
+        let watched = users_named(view, CallOrigin::User(&subscriber), &called)
             .find(|user| may_watch(view, &subscriber.name, &user.name))
             .or(is_own.then_some(&subscriber))
             .ok_or_else(|| refuse(request, 404, "Not Found"))?;
         let mut table = self.table.lock();
         // After a lost response, the phone still expects a single dialog.
-        let is_repeated = |record: &Record| record.subscription().is_some_and(|it| it.is_begun_by(request));
+        let is_repeated = |record: &SubscriptionRecord| record.subscription().is_some_and(|it| it.is_begun_by(request));
         if let Some((_, record)) = table.owned_by(&subscriber.name).find(|(_, record)| is_repeated(record)) {
             self.accept(record, request, &flow);
             return Ok(());
         }
         let id = random::seed();
-        let subscription = Subscription::new(request, flow, &format!("{TAG_PREFIX}{id:016x}"), watched.name.clone());
+        let subscription =
+            Subscription::new(request, flow, &format!("{SUBSCRIPTION_TAG_PREFIX}{id:016x}"), watched.name.clone());
         let subscription = subscription.ok_or_else(|| refuse(request, 400, "No Contact"))?;
-        self.create(&mut table, id, &subscriber, request, RecordContent::Subscription(Box::new(subscription)))?;
+        self.create(
+            &mut table,
+            id,
+            &subscriber,
+            request,
+            SubscriptionRecordContent::Subscription(Box::new(subscription)),
+        )?;
         table.get(id).into_iter().for_each(|record| self.accept(record, request, &flow));
         Ok(())
     }
 
     /// RFC 6665 §4.2.1.2. Our random tag authenticates the request.
-    fn refresh(&self, request: &Message, flow: Flow) -> Result<(), Refusal> {
-        let id = request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(TAG_PREFIX)?, 16).ok());
+    fn refresh(&self, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
+        let id =
+            request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(SUBSCRIPTION_TAG_PREFIX)?, 16).ok());
         let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
-        let refresh = |record: &mut Record| {
+        let refresh = |record: &mut SubscriptionRecord| {
             let known = record.subscription().filter(|it| now < record.until && it.dialog.matches(request))?;
             if tables.is_whole() && !may_watch(&tables.view(), &record.owner, &known.user) {
                 return None;
@@ -128,9 +148,9 @@ impl Subscriptions {
     }
 
     /// Sends the 200 while the table is locked, so that the NOTIFY cannot overtake it.
-    fn accept(&self, record: &Record, request: &Message, flow: &Flow) {
+    fn accept(&self, record: &SubscriptionRecord, request: &Message, flow: &Flow) {
         let tag = record.subscription().map_or("", |subscription| subscription.dialog.local_tag());
-        let answer = Builder::response(request, 200, None, tag)
+        let answer = MessageBuilder::response(request, 200, None, tag)
             .copy(request, &[Name::RecordRoute])
             .header(Name::Contact, contact(flow, &self.clients.host(flow)))
             .header(Name::Expires, record.seconds_left(supervise::now().mono));
@@ -143,10 +163,10 @@ impl Subscriptions {
         id: u64,
         owner: &User,
         request: &Message,
-        content: RecordContent,
-    ) -> Result<(), Refusal> {
+        content: SubscriptionRecordContent,
+    ) -> Result<(), SubscriptionRefusal> {
         let (holder, until) = (self.calls.cluster.me(), until(request, supervise::now().mono));
-        if !table.create(id, Record { owner: owner.name.clone(), generation: 0, holder, until, content }) {
+        if !table.create(id, SubscriptionRecord { owner: owner.name.clone(), generation: 0, holder, until, content }) {
             return Err(overloaded(request));
         }
         self.woken.notify_one();
@@ -155,19 +175,21 @@ impl Subscriptions {
 
     /// RFC 3903 §6. An entity-tag is the record's ID and generation. Only the ID has to match, so that a retransmission
     /// succeeds again.
-    fn publish(&self, view: &View, request: &Message, flow: Flow) -> Result<(), Refusal> {
+    fn publish(&self, view: &View, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
         let (user, now) = (self.identify(view, request, &flow)?, supervise::now().mono);
         let called = called(request);
-        if called != user.login() && !users_named(view, Origin::User(&user), &called).any(|it| it.name == user.name) {
+        if called != user.login() && !users_named(view, CallOrigin::User(&user), &called).any(|it| it.name == user.name)
+        {
             return Err(refuse(request, 403, "Not Your Address"));
         }
         let presence =
             request.has_body().then(|| body(request, Presence::CONTENT_TYPE, Presence::parse)).transpose()?;
         let mut table = self.table.lock();
         let rank = table.published(&user.name, now).map_or(0, |(rank, _)| rank + 1);
-        let content = presence.map(|presence| RecordContent::Publication { rank, presence });
+        let content = presence.map(|presence| SubscriptionRecordContent::Publication { rank, presence });
         let id = if let Some(tag) = request.get_other("SIP-If-Match") {
-            let is_own = |it: &Record| it.owner == user.name && it.subscription().is_none() && now < it.until;
+            let is_own =
+                |it: &SubscriptionRecord| it.owner == user.name && it.subscription().is_none() && now < it.until;
             let id = tag.split('.').next().and_then(|id| u64::from_str_radix(id, 16).ok());
             let id = id.filter(|id| table.get(*id).is_some_and(is_own));
             let id = id.ok_or_else(|| refuse(request, 412, "Conditional Request Failed"))?;
@@ -191,7 +213,7 @@ impl Subscriptions {
     }
 
     /// Queues the report of a voicemail server, which is authenticated like its calls.
-    fn relay_mwi(&self, view: &View, request: &Message, flow: Flow) -> Result<(), Refusal> {
+    fn relay_mwi(&self, view: &View, request: &Message, flow: Flow) -> Result<(), SubscriptionRefusal> {
         let proven = request.clone().proven_by(self.clients.outlet.transports.names(&flow));
         let trunk = match self.calls.contexts.with(|cx| ::call::identify_trunk(cx, supervise::now(), &proven, &flow)) {
             Ok(trunk) if trunk.mwi => trunk,
@@ -205,7 +227,7 @@ impl Subscriptions {
         let in_domain = Uri::parse(request.uri()).and_then(|uri| view.user(&format!("{called}@{}", uri.host)));
         let user = in_domain
             .into_iter()
-            .chain(users_named(view, Origin::Trunk(&trunk), &called))
+            .chain(users_named(view, CallOrigin::Trunk(&trunk), &called))
             .find(|user| trunk.account.is_none() || trunk.account == user.account)
             .ok_or_else(|| refuse(request, 404, "Not Found"))?;
         let summary = body(request, MwiSummary::CONTENT_TYPE, MwiSummary::parse)?;
@@ -217,7 +239,7 @@ impl Subscriptions {
     pub(super) async fn commit_relayed(&self) -> String {
         let mut queue = self.relayed.lock().await;
         while let Some((change, request, flow)) = queue.recv().await {
-            let is_done = matches!(self.calls.contexts.tables.submit(change).await, Ok(Outcome::Done));
+            let is_done = matches!(self.calls.contexts.tables.submit(change).await, Ok(ChangeOutcome::Done));
             let answer = response(&request, if is_done { 200 } else { 503 }, None);
             self.clients.outlet.send_back(answer.finish(), &request, &flow);
         }
@@ -225,13 +247,13 @@ impl Subscriptions {
     }
 
     /// Authenticates a phone by digest. An unknown username is treated like a wrong password.
-    fn identify(&self, view: &View, request: &Message, flow: &Flow) -> Result<Arc<User>, Refusal> {
+    fn identify(&self, view: &View, request: &Message, flow: &Flow) -> Result<Arc<User>, SubscriptionRefusal> {
         let uris = [request.from().and_then(|from| from.parsed_uri()), Uri::parse(request.uri())];
         let from = uris[0].as_ref().and_then(Uri::number).unwrap_or_default();
         let domain = view.auth_domain(&from, uris.iter().flatten().map(|uri| uri.host));
         let settings = self.calls.contexts.settings();
         let exchange = settings.authenticate(view, supervise::now(), request, flow.remote.ip(), domain.realm());
-        let ask = |algorithm: Algorithm, stale: bool| {
+        let ask = |algorithm: DigestAlgorithm, stale: bool| {
             let challenge = exchange.challenge(algorithm, stale);
             Some(response(request, 401, None).header(Name::WwwAuthenticate, challenge).finish())
         };
@@ -250,10 +272,10 @@ impl Subscriptions {
             ),
             user,
         ) {
-            (Verdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
-            (Verdict::Stale, Some(_)) => Err(ask(least, true)),
-            (Verdict::Malformed, _) => Err(refuse(400)),
-            (Verdict::Valid { .. } | Verdict::Stale | Verdict::Wrong, _) => {
+            (DigestVerdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
+            (DigestVerdict::Stale, Some(_)) => Err(ask(least, true)),
+            (DigestVerdict::Malformed, _) => Err(refuse(400)),
+            (DigestVerdict::Valid { .. } | DigestVerdict::Stale | DigestVerdict::Wrong, _) => {
                 counters::reject("wrong_digest");
                 ::call::record_wrong_credentials(view, &exchange, &name);
                 Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(403) })
@@ -267,7 +289,11 @@ fn called(request: &Message) -> String {
 }
 
 /// The users that `sender` may mean by a name, an extension or a DID. They may belong to any account.
-fn users_named<'v>(view: &'v View, sender: Origin<'_>, called: &str) -> impl Iterator<Item = &'v Arc<User>> + use<'v> {
+fn users_named<'v>(
+    view: &'v View,
+    sender: CallOrigin<'_>,
+    called: &str,
+) -> impl Iterator<Item = &'v Arc<User>> + use<'v> {
     let by_extension = || {
         let ExtensionOwner::User(name) = view.colleague(sender, called)? else { return None };
         view.user(name)

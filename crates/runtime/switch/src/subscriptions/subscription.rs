@@ -1,12 +1,12 @@
 //! One phone's subscription to one user: its dialog, and which NOTIFY is due.
 
 use super::activity::BlfState;
-use ::call::EngagementState;
+use ::call::BlfUserState;
 use bytes::Bytes;
 use messaging::{MwiSummary, Presence};
 use schema::Name as UserName;
 use sip::dialog::Dialog;
-use sip::dialog_info::{DIALOG_INFO, DialogState, dialog_info};
+use sip::dialog_info::{BlfDialogState, DIALOG_INFO_CONTENT_TYPE, dialog_info};
 use sip::message::Reject;
 use sip::{Flow, Message, Method, Name};
 
@@ -61,12 +61,12 @@ pub(super) struct Subscription {
     /// The flow of the phone's last request, the only way to reach it behind a NAT. It names its node.
     pub(super) flow: Flow,
     /// `None` unless this node sends the NOTIFYs.
-    pub(super) notifier: Option<Notifier>,
+    pub(super) notifier: Option<LocalSubscriptionState>,
 }
 
 /// The part of a subscription that is not replicated.
 #[derive(Default)]
-pub(super) struct Notifier {
+pub(super) struct LocalSubscriptionState {
     /// `None` if a NOTIFY is due even though nothing has changed.
     reported: Option<NotifyState>,
     is_sending: bool,
@@ -77,7 +77,7 @@ pub(super) struct Notifier {
 }
 
 /// A NOTIFY that has its CSeq, but not yet its flow.
-pub(super) struct Notification {
+pub(super) struct PreparedNotify {
     pub(super) subscriber: UserName,
     pub(super) flow: Flow,
     pub(super) is_adopted: bool,
@@ -95,7 +95,15 @@ impl Subscription {
         let (mut dialog, event) = (Dialog::uas(request, tag)?, request.get(Name::Event)?);
         dialog.confirm_as_uas();
         let (entity, package) = (request.uri().split([';', '?']).next()?.into(), EventPackage::of(event)?);
-        Some(Self { user, entity, event: event.into(), package, dialog, flow, notifier: Some(Notifier::default()) })
+        Some(Self {
+            user,
+            entity,
+            event: event.into(),
+            package,
+            dialog,
+            flow,
+            notifier: Some(LocalSubscriptionState::default()),
+        })
     }
 
     /// Whether this SUBSCRIBE without a To tag is the one that created the subscription.
@@ -113,14 +121,15 @@ impl Subscription {
             self.dialog.take_over(0);
         }
         let is_sending = self.notifier.as_ref().is_some_and(|notifier| notifier.is_sending);
-        (self.flow, self.notifier) = (flow, Some(Notifier { is_sending, ..Notifier::default() }));
+        (self.flow, self.notifier) =
+            (flow, Some(LocalSubscriptionState { is_sending, ..LocalSubscriptionState::default() }));
         Ok(())
     }
 
     /// Makes this node the notifier in place of one that has failed.
     pub(super) fn adopt(&mut self) {
         self.dialog.take_over(0);
-        self.notifier = Some(Notifier { is_adopted: true, ..Notifier::default() });
+        self.notifier = Some(LocalSubscriptionState { is_adopted: true, ..LocalSubscriptionState::default() });
     }
 
     /// Whether to send a NOTIFY now. Only one is sent at a time, so that they arrive in order.
@@ -134,13 +143,23 @@ impl Subscription {
         subscriber: UserName,
         state: NotifyState,
         seconds: u64,
-    ) -> Option<Notification> {
-        let Notifier { is_adopted, failures, .. } = self.notifier.take()?;
-        let notifier = Notifier { reported: Some(state.clone()), is_sending: true, is_adopted, failures };
+    ) -> Option<PreparedNotify> {
+        let LocalSubscriptionState { is_adopted, failures, .. } = self.notifier.take()?;
+        let notifier = LocalSubscriptionState { reported: Some(state.clone()), is_sending: true, is_adopted, failures };
         self.notifier = (seconds > 0).then_some(notifier);
         let (dialog, entity, event) = (self.dialog.clone(), self.entity.clone(), self.event.clone());
         self.dialog.next_seq();
-        Some(Notification { subscriber, flow: self.flow, is_adopted, failures, dialog, entity, event, state, seconds })
+        Some(PreparedNotify {
+            subscriber,
+            flow: self.flow,
+            is_adopted,
+            failures,
+            dialog,
+            entity,
+            event,
+            state,
+            seconds,
+        })
     }
 
     /// Handles the final status of a NOTIFY, or its timeout. Returns whether that ends the subscription (RFC 6665
@@ -161,7 +180,7 @@ impl Subscription {
     }
 }
 
-impl Notification {
+impl PreparedNotify {
     /// The phone's Contact.
     pub(super) fn target(&self) -> &str {
         self.dialog.remote_target()
@@ -181,7 +200,7 @@ impl Notification {
         };
         let request = request.header(Name::Event, &self.event).header(Name::SubscriptionState, standing);
         let (content_type, body) = match &self.state {
-            NotifyState::Dialog(state) => (DIALOG_INFO, lamp(&self.entity, version, state.as_ref(), host)),
+            NotifyState::Dialog(state) => (DIALOG_INFO_CONTENT_TYPE, lamp(&self.entity, version, state.as_ref(), host)),
             NotifyState::Mailbox(summary) => (MwiSummary::CONTENT_TYPE, summary.to_string()),
             NotifyState::Presence(presence) => (Presence::CONTENT_TYPE, presence.document(&self.entity)),
             NotifyState::Forbidden | NotifyState::Deactivated => return request.finish(),
@@ -192,10 +211,10 @@ impl Notification {
 
 fn lamp(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> String {
     let progress = match state.map(|state| state.engaged) {
-        None => DialogState::Terminated,
-        Some(EngagementState::Calls) => DialogState::Proceeding,
-        Some(EngagementState::Rings) => DialogState::Early,
-        Some(EngagementState::Talks) => DialogState::Confirmed,
+        None => BlfDialogState::Terminated,
+        Some(BlfUserState::Calls) => BlfDialogState::Proceeding,
+        Some(BlfUserState::Rings) => BlfDialogState::Early,
+        Some(BlfUserState::Talks) => BlfDialogState::Confirmed,
     };
     let body = dialog_info(entity, version, progress);
     let Some((call_id, tag)) = state.and_then(|state| state.pickup.as_ref()?.split_once(' ')) else { return body };

@@ -1,6 +1,6 @@
 //! The records of all subscriptions and publications. Any node may write one, and the highest version wins.
 
-use super::subscription::{Notification, NotifyState, Subscription};
+use super::subscription::{NotifyState, PreparedNotify, Subscription};
 use messaging::Presence;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -10,28 +10,28 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most records that phones may create at one node.
-const MAX_PER_NODE: usize = 20_000;
+const MAX_SUBSCRIPTIONS_PER_NODE: usize = 20_000;
 /// The most records of one user's phones, in the cluster.
-const MAX_PER_USER: usize = 1_000;
+const MAX_SUBSCRIPTIONS_PER_USER: usize = 1_000;
 /// The most records, including the copies.
-const MAX_RECORDS: usize = 200_000;
+const MAX_SUBSCRIPTION_RECORDS: usize = 200_000;
 /// How long an ended record is kept, so that other nodes learn of its end and no retransmission revives it.
-const TOMBSTONE_TTL: Duration = Duration::from_secs(32);
+const SUBSCRIPTION_TOMBSTONE_TTL: Duration = Duration::from_secs(32);
 /// A takeover outranks what the former node writes while it is cut off, such as the end after a failed NOTIFY.
-const TAKEOVER_GENERATIONS: u64 = 1_000;
+const SUBSCRIPTION_TAKEOVER_VERSION_STEP: u64 = 1_000;
 
 /// State that a phone has to refresh.
-pub(super) struct Record {
+pub(super) struct SubscriptionRecord {
     /// The user whose phone has created it.
     pub(super) owner: Name,
     pub(super) generation: u64,
     /// The node that wrote this generation.
     pub(super) holder: NodeId,
     pub(super) until: Instant,
-    pub(super) content: RecordContent,
+    pub(super) content: SubscriptionRecordContent,
 }
 
-pub(super) enum RecordContent {
+pub(super) enum SubscriptionRecordContent {
     Subscription(Box<Subscription>),
     /// Of a user's publications, the one that was modified last has the highest rank.
     Publication {
@@ -40,13 +40,21 @@ pub(super) enum RecordContent {
     },
 }
 
-impl Record {
+impl SubscriptionRecord {
     pub(super) fn subscription(&self) -> Option<&Subscription> {
-        if let RecordContent::Subscription(subscription) = &self.content { Some(subscription) } else { None }
+        if let SubscriptionRecordContent::Subscription(subscription) = &self.content {
+            Some(subscription)
+        } else {
+            None
+        }
     }
 
     pub(super) fn subscription_mut(&mut self) -> Option<&mut Subscription> {
-        if let RecordContent::Subscription(subscription) = &mut self.content { Some(subscription) } else { None }
+        if let SubscriptionRecordContent::Subscription(subscription) = &mut self.content {
+            Some(subscription)
+        } else {
+            None
+        }
     }
 
     /// The time until it expires, rounded up.
@@ -59,7 +67,7 @@ impl Record {
 #[derive(Default)]
 pub(super) struct SubscriptionTable {
     /// By ID, each with the number of its last change.
-    records: FxHashMap<u64, (u64, Record)>,
+    records: FxHashMap<u64, (u64, SubscriptionRecord)>,
     by_owner: FxHashMap<Name, Vec<u64>>,
     by_change: BTreeMap<u64, u64>,
     changes: u64,
@@ -72,17 +80,17 @@ impl SubscriptionTable {
         self.records.is_empty()
     }
 
-    pub(super) fn get(&self, id: u64) -> Option<&Record> {
+    pub(super) fn get(&self, id: u64) -> Option<&SubscriptionRecord> {
         self.records.get(&id).map(|(_, record)| record)
     }
 
     /// A user's records with their IDs, including those that have just ended.
-    pub(super) fn owned_by<'a>(&'a self, user: &str) -> impl Iterator<Item = (u64, &'a Record)> + use<'a> {
+    pub(super) fn owned_by<'a>(&'a self, user: &str) -> impl Iterator<Item = (u64, &'a SubscriptionRecord)> + use<'a> {
         self.by_owner.get(user).into_iter().flatten().filter_map(|id| Some((*id, self.get(*id)?)))
     }
 
     /// The subscriptions whose NOTIFYs this node sends.
-    pub(super) fn served(&self) -> impl Iterator<Item = (u64, &Record, &Subscription)> {
+    pub(super) fn served(&self) -> impl Iterator<Item = (u64, &SubscriptionRecord, &Subscription)> {
         let all = self.records.iter().filter_map(|(id, (_, record))| Some((*id, record, record.subscription()?)));
         all.filter(|(.., subscription)| subscription.notifier.is_some())
     }
@@ -91,30 +99,31 @@ impl SubscriptionTable {
     pub(super) fn published(&self, user: &str, now: Instant) -> Option<(u64, &Presence)> {
         // Publications come first, so the user's subscriptions are not visited.
         let all = self.owned_by(user).map_while(|(id, record)| match &record.content {
-            RecordContent::Publication { rank, presence } => {
+            SubscriptionRecordContent::Publication { rank, presence } => {
                 Some((now < record.until).then_some((*rank, id, presence)))
             }
-            RecordContent::Subscription(_) => None,
+            SubscriptionRecordContent::Subscription(_) => None,
         });
         all.flatten().max_by_key(|(rank, id, _)| (*rank, *id)).map(|(rank, _, presence)| (rank, presence))
     }
 
     /// The number, ID and record of each change after `change`, in order.
-    pub(super) fn changed_after(&self, change: u64) -> impl Iterator<Item = (u64, u64, &Record)> {
+    pub(super) fn changed_after(&self, change: u64) -> impl Iterator<Item = (u64, u64, &SubscriptionRecord)> {
         self.by_change.range(change + 1..).filter_map(|(change, id)| Some((*change, *id, self.get(*id)?)))
     }
 
     /// Adds a record for a phone's request; `false` if there is no room.
-    pub(super) fn create(&mut self, id: u64, record: Record) -> bool {
+    pub(super) fn create(&mut self, id: u64, record: SubscriptionRecord) -> bool {
         let of_user = self.by_owner.get(&record.owner).map_or(0, Vec::len);
-        let is_added = self.held < MAX_PER_NODE && of_user < MAX_PER_USER && self.merge(id, record);
+        let is_added =
+            self.held < MAX_SUBSCRIPTIONS_PER_NODE && of_user < MAX_SUBSCRIPTIONS_PER_USER && self.merge(id, record);
         self.held += usize::from(is_added);
         is_added
     }
 
     /// Stores a record unless a version at least as high is known; `false` if there is no room.
-    pub(super) fn merge(&mut self, id: u64, record: Record) -> bool {
-        let is_full = self.records.len() >= MAX_RECORDS;
+    pub(super) fn merge(&mut self, id: u64, record: SubscriptionRecord) -> bool {
+        let is_full = self.records.len() >= MAX_SUBSCRIPTION_RECORDS;
         match self.records.get_mut(&id) {
             Some((_, known)) if (known.generation, known.holder) >= (record.generation, record.holder) => return true,
             Some((_, known)) => *known = record,
@@ -130,9 +139,14 @@ impl SubscriptionTable {
     }
 
     /// Changes a record. It gets a new generation if other nodes need the change, which most NOTIFYs do not.
-    pub(super) fn update<T>(&mut self, id: u64, change: impl FnOnce(&mut Record) -> Option<T>) -> Option<T> {
+    pub(super) fn update<T>(
+        &mut self,
+        id: u64,
+        change: impl FnOnce(&mut SubscriptionRecord) -> Option<T>,
+    ) -> Option<T> {
         let (_, record) = self.records.get_mut(&id)?;
-        let replicated = |it: &Record| (it.holder, it.until, it.subscription().map(|it| it.dialog.ceiling()));
+        let replicated =
+            |it: &SubscriptionRecord| (it.holder, it.until, it.subscription().map(|it| it.dialog.ceiling()));
         let (before, result) = (replicated(record), change(record));
         if before != replicated(record) || record.subscription().is_none() {
             record.generation += 1;
@@ -148,7 +162,7 @@ impl SubscriptionTable {
         self.by_change.insert(self.changes, id);
     }
 
-    pub(super) fn begin_notify(&mut self, id: u64, state: NotifyState, now: Instant) -> Option<Notification> {
+    pub(super) fn begin_notify(&mut self, id: u64, state: NotifyState, now: Instant) -> Option<PreparedNotify> {
         self.update(id, |record| {
             if matches!(state, NotifyState::Forbidden | NotifyState::Deactivated) {
                 record.until = now;
@@ -168,11 +182,11 @@ impl SubscriptionTable {
     }
 
     /// Drops the records that ended long ago, and takes over the subscriptions that `is_orphan` selects.
-    pub(super) fn sweep(&mut self, (me, now): (NodeId, Instant), is_orphan: impl Fn(&Record) -> bool) {
+    pub(super) fn sweep(&mut self, (me, now): (NodeId, Instant), is_orphan: impl Fn(&SubscriptionRecord) -> bool) {
         let mut orphans = Vec::new();
         self.held = 0;
         self.records.retain(|id, (change, record)| {
-            if now.since(record.until) < TOMBSTONE_TTL {
+            if now.since(record.until) < SUBSCRIPTION_TOMBSTONE_TTL {
                 let is_copy = now < record.until && record.subscription().is_some_and(|it| it.notifier.is_none());
                 orphans.extend((is_copy && is_orphan(record)).then_some(*id));
                 self.held += usize::from(record.holder == me);
@@ -186,7 +200,7 @@ impl SubscriptionTable {
         });
         for id in orphans {
             self.update(id, |record| {
-                (record.holder, record.generation) = (me, record.generation + TAKEOVER_GENERATIONS);
+                (record.holder, record.generation) = (me, record.generation + SUBSCRIPTION_TAKEOVER_VERSION_STEP);
                 record.subscription_mut().map(Subscription::adopt)
             });
         }

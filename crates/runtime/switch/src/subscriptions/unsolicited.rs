@@ -6,33 +6,33 @@
 use super::subscription::{EventPackage, contact};
 use super::{Subscriptions, mailbox};
 use crate::cluster::ShardOwner;
-use crate::registrations::{self, Mwi, user_aor};
+use crate::registrations::{self, MwiRecipients, user_aor};
 use crate::{random, texts};
-use ::call::input::Hop;
-use messaging::{MwiSummary, Notice};
+use ::call::input::NextHop;
+use messaging::{MwiSummary, PhoneUpdateNotice};
 use placement::shard_of;
 use rustc_hash::{FxHashMap, FxHashSet};
 use schema::{Name as UserName, User};
-use sip::{Builder, Flow, Method, Name};
+use sip::{Flow, MessageBuilder, Method, Name};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The most users whose phones are updated at a time.
-const MAX_PARALLEL: usize = 1_000;
+const MAX_PARALLEL_TEXT_MWI_DELIVERIES: usize = 1_000;
 /// The delay before a failed update is repeated, and before a new shard is checked, so that its calls go first.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+const TEXT_MWI_DELIVERY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Subscriptions {
     pub(super) async fn update_phones(self: &Arc<Self>) -> String {
         let (tables, updates) = (&self.calls.contexts.tables, &self.calls.effects.registrar.updates);
         let (mut notices, mut shards) = (tables.notices(), tables.cluster_watch());
         let (mut running, mut busy) = (JoinSet::new(), FxHashSet::<UserName>::default());
-        let (mut checked, mut failed) = (FxHashMap::default(), FxHashMap::<UserName, Mwi>::default());
-        let mut retry_at = Some(Instant::now() + RETRY_DELAY);
+        let (mut checked, mut failed) = (FxHashMap::default(), FxHashMap::<UserName, MwiRecipients>::default());
+        let mut retry_at = Some(Instant::now() + TEXT_MWI_DELIVERY_RETRY_DELAY);
         loop {
-            while busy.len() < MAX_PARALLEL
+            while busy.len() < MAX_PARALLEL_TEXT_MWI_DELIVERIES
                 && let Some((user, mwi)) = updates.take(|user| !busy.contains(user))
             {
                 busy.insert(user.clone());
@@ -48,8 +48,8 @@ impl Subscriptions {
                     self.check_new_shards(&mut checked).await;
                 }
                 notice = notices.recv() => match notice {
-                    Ok(Notice::Text(user)) => updates.add(user, Mwi::None),
-                    Ok(Notice::Mailbox(user)) => updates.add(user, Mwi::All),
+                    Ok(PhoneUpdateNotice::Text(user)) => updates.add(user, MwiRecipients::None),
+                    Ok(PhoneUpdateNotice::Mailbox(user)) => updates.add(user, MwiRecipients::All),
                     Err(_) => (checked, needs_retry) = (FxHashMap::default(), true),
                 },
                 Ok(()) = shards.changed() => needs_retry = true,
@@ -63,7 +63,7 @@ impl Subscriptions {
                 }
                 () = updates.added.notified() => {}
             }
-            retry_at = retry_at.or_else(|| needs_retry.then(|| Instant::now() + RETRY_DELAY));
+            retry_at = retry_at.or_else(|| needs_retry.then(|| Instant::now() + TEXT_MWI_DELIVERY_RETRY_DELAY));
         }
     }
 
@@ -83,14 +83,14 @@ impl Subscriptions {
         let users: Vec<Arc<User>> = tables.view().tables().users().values().cloned().collect();
         for user in users {
             if new.contains(&shard_of(&user_aor(&user))) {
-                self.calls.effects.registrar.updates.check(tables, &user.name, Mwi::All);
+                self.calls.effects.registrar.updates.check(tables, &user.name, MwiRecipients::All);
             }
             tokio::task::coop::consume_budget().await;
         }
     }
 
     /// Updates a user's phones, and returns what has to be tried again.
-    async fn update(&self, name: &str, mwi: Mwi) -> Option<Mwi> {
+    async fn update(&self, name: &str, mwi: MwiRecipients) -> Option<MwiRecipients> {
         let (tables, cluster) = (&self.calls.contexts.tables, &self.calls.cluster);
         let user = Arc::clone(tables.view().user(name)?);
         let aor = user_aor(&user);
@@ -100,9 +100,11 @@ impl Subscriptions {
             ShardOwner::Unavailable => return Some(mwi),
         }
         let hops = registrations::find(&self.calls.effects.registrar, &aor).await;
-        if mwi != Mwi::None {
-            let is_due = |flow: Flow| [Mwi::All, Mwi::At(flow.remote)].contains(&mwi) && !self.has_mwi(name, &flow);
-            let phones: Vec<Hop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
+        if mwi != MwiRecipients::None {
+            let is_due = |flow: Flow| {
+                [MwiRecipients::All, MwiRecipients::At(flow.remote)].contains(&mwi) && !self.has_mwi(name, &flow)
+            };
+            let phones: Vec<NextHop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
             let body = mailbox(tables, name).unwrap_or_default().to_string();
             let mut sent =
                 self.notify_each(&user, &phones, "message-summary", Some((MwiSummary::CONTENT_TYPE, body.as_bytes())));
@@ -110,7 +112,7 @@ impl Subscriptions {
             sent.join_next().await;
             sent.detach_all();
         }
-        (!texts::deliver(&self.clients, &user, &hops).await).then_some(Mwi::None)
+        (!texts::deliver(&self.clients, &user, &hops).await).then_some(MwiRecipients::None)
     }
 
     /// Whether the phone at the end of a flow has subscribed to its own mailbox.
@@ -128,8 +130,14 @@ impl Subscriptions {
         codes.into_iter().filter(|code| matches!(code, Some(200..300))).count()
     }
 
-    fn notify_each(&self, user: &User, hops: &[Hop], event: &str, body: Option<(&str, &[u8])>) -> JoinSet<Option<u16>> {
-        self.clients.fork(Method::Notify, hops, |request: Builder, flow, host| {
+    fn notify_each(
+        &self,
+        user: &User,
+        hops: &[NextHop],
+        event: &str,
+        body: Option<(&str, &[u8])>,
+    ) -> JoinSet<Option<u16>> {
+        self.clients.fork(Method::Notify, hops, |request: MessageBuilder, flow, host| {
             let (address, seed) = (format!("<sip:{}@{}>", user.login(), user.domain().unwrap_or(host)), random::seed());
             let request = request
                 .header(Name::From, format_args!("{address};tag={seed:x}"))

@@ -1,19 +1,20 @@
 //! Asks the relay about the audio of calls whose end this node may miss; see [`::call::Call::watch_audio`].
 
 use crate::calls::Calls;
-use ::call::Connectivity;
+use ::call::NodeConnectivity;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+const AUDIO_WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The requests between two pauses, which leave room in the relay's queues for new calls.
-const REQUESTS_PER_BATCH: usize = 256;
-const BATCH_PAUSE: Duration = Duration::from_millis(5);
-/// How long calls are watched after a site has gone silent. By then, the media timeout has ended those that lost a party.
-const PARTITION_WATCH: Duration = Duration::from_secs(120);
+const AUDIO_WATCH_REQUESTS_PER_BATCH: usize = 256;
+const AUDIO_WATCH_BATCH_PAUSE: Duration = Duration::from_millis(5);
+/// How long calls are watched after a site has gone silent. By then, the media timeout has ended those that lost a
+/// party.
+const PARTITION_AUDIO_WATCH_PERIOD: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
 pub(crate) struct AudioWatch {
@@ -29,27 +30,27 @@ impl AudioWatch {
         self.is_due.store(true, Ordering::Release);
     }
 
-    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> Connectivity {
+    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> NodeConnectivity {
         let (silent_nodes, until) = *self.partition.lock();
         if !here.cluster.holds_lease(now) || here.cluster.has_lost_uplink() {
-            Connectivity::CutOff
+            NodeConnectivity::CutOff
         } else if silent_nodes > 0 && now < until {
-            Connectivity::Partitioned
+            NodeConnectivity::Partitioned
         } else {
-            Connectivity::Whole
+            NodeConnectivity::Whole
         }
     }
 
     fn count_silent_nodes(&self, count: usize, now: Instant) {
         let (known, until) = &mut *self.partition.lock();
         if count > std::mem::replace(known, count) {
-            *until = now + PARTITION_WATCH;
+            *until = now + PARTITION_AUDIO_WATCH_PERIOD;
         }
     }
 
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         self.count_silent_nodes(here.takeover.health.silent_nodes(), now);
-        if self.connectivity(here, now) == Connectivity::Whole && !self.is_due.load(Ordering::Acquire)
+        if self.connectivity(here, now) == NodeConnectivity::Whole && !self.is_due.load(Ordering::Acquire)
             || self.is_running.swap(true, Ordering::AcqRel)
         {
             return;
@@ -65,8 +66,8 @@ impl AudioWatch {
 
 /// Returns whether any call is watched.
 async fn request_reports(here: &Calls) -> bool {
-    tokio::time::sleep(REPORT_INTERVAL).await;
-    let watches_all = here.takeover.audio.connectivity(here, supervise::now().mono) != Connectivity::Whole;
+    tokio::time::sleep(AUDIO_WATCH_INTERVAL).await;
+    let watches_all = here.takeover.audio.connectivity(here, supervise::now().mono) != NodeConnectivity::Whole;
     let mut calls = here.directory.some(usize::MAX);
     calls.retain(|(_, call)| {
         watches_all
@@ -74,9 +75,9 @@ async fn request_reports(here: &Calls) -> bool {
             || call.slot.turn().call().is_some_and(::call::Call::watches_audio)
     });
     let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.media()));
-    for batch in sessions.chunks(REQUESTS_PER_BATCH) {
+    for batch in sessions.chunks(AUDIO_WATCH_REQUESTS_PER_BATCH) {
         batch.iter().for_each(|session| here.effects.media.relay.report_quiet(*session));
-        tokio::time::sleep(BATCH_PAUSE).await;
+        tokio::time::sleep(AUDIO_WATCH_BATCH_PAUSE).await;
     }
     !sessions.is_empty()
 }

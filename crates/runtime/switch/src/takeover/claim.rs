@@ -5,52 +5,55 @@
 //! call has two owners ([`super::successors`] has the one exception). Channels are counted at once, before the trunk's
 //! leader releases the failed node's quota; the re-INVITEs are paced.
 
-use super::secondary_replicas::{ReplicaVerdict, SecondaryReplicas, verdict_on_primary};
-use super::successors::{Successor, SuccessorChoices, SuccessorChooser};
-use super::{REQUEST_TIMEOUT, ports};
+use super::secondary_replicas::{SecondaryReplicaVerdict, ShardOwnersSinceFailure, verdict_on_primary};
+use super::successors::{TakeoverNode, TakeoverNodeChoices, TakeoverNodeChooser};
+use super::{TAKEOVER_REQUEST_TIMEOUT, ports};
 use crate::calls::Calls;
-use crate::calls::message::{CallMessage, MoveStep};
+use crate::calls::message::{CallHandoverStep, CallMessage};
 use crate::calls::slot::CallSlot;
 use crate::cluster::WireFormat as _;
 use crate::replication::store::ReplicaEntry;
-use crate::replication::wire::{ClaimsAnswer, KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage};
+use crate::replication::wire::{
+    NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicationMessage, TakeoverClaimsReply,
+    TimedReplicationMessage,
+};
 use crate::transport::DispatchMode;
-use ::call::effect::TakeoverResponse;
+use ::call::effect::TakeoverReinviteResponse;
 use ::call::{Call, CallId};
-use ::trunk::pacing::{self, Pacer, Priority, TakeoverRequests};
+use ::trunk::pacing::{self, TakeoverPacer, TakeoverPriority, TakeoverRequests};
 use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, NodeId};
 use primitives::clock::Instant;
 use rustc_hash::FxHashSet;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use trace::MoveReason;
+use trace::CallTakeoverReason;
 
 /// The target size of one inter-node message that hands over checkpoints, in bytes.
-const MESSAGE_BYTES: usize = 256 << 10;
+const CHECKPOINT_HANDOVER_MESSAGE_BYTES: usize = 256 << 10;
 /// The most calls listed in one query to another node.
-const CALLS_PER_QUERY: usize = 1_024;
+const CALLS_PER_TAKEOVER_QUERY: usize = 1_024;
 /// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
-const JITTER_MS: u64 = 40;
+const TAKEOVER_REINVITE_JITTER_MS: u64 = 40;
 /// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
-const PACER_INTERVAL: Duration = Duration::from_millis(10);
+const TAKEOVER_PACER_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A failed node's call is not taken over if its last checkpoint or keepalive is this much older than that node's last
 /// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
 /// the parties' responses decide.
-const MAX_CHECKPOINT_AGE: Duration = Duration::from_secs(15);
+const MAX_TAKEOVER_CHECKPOINT_AGE: Duration = Duration::from_secs(15);
 /// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
 /// answered or cancelled meanwhile.
-pub(super) const MAX_SETUP_AGE: Duration = Duration::from_secs(6);
+pub(super) const MAX_UNANSWERED_TAKEOVER_AGE: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ClaimOutcome {
+enum TakeoverClaimOutcome {
     /// The call was taken over.
     Now,
     /// This node already had the call.
@@ -79,7 +82,7 @@ impl RestoredCall {
 }
 
 pub(super) fn slot_for(here: &Calls, call: &Call) -> CallSlot {
-    CallSlot::new(call.invite().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole())))
+    CallSlot::new(call.invite().and_then(UnparsedMessagePeek::of).map(|peek| here.directory.key(&peek.whole())))
 }
 
 /// Counts the channels of a restored call, even above their limits, unless it holds them already.
@@ -95,7 +98,7 @@ pub(super) fn count_channels(here: &Calls, slot: &CallSlot, call: &Call) {
 }
 
 /// A taken-over call that is queued until the pacer lets it send its re-INVITEs.
-struct PacedCall {
+struct PacedTakeoverCall {
     id: CallId,
     call: Box<Call>,
     slot: Arc<CallSlot>,
@@ -107,7 +110,7 @@ struct PacedCall {
 
 /// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
 /// already taken it over.
-struct UncertainCall {
+struct PossiblyTakenOverCall {
     call: CallId,
     /// The epoch of the call's shard.
     epoch: u32,
@@ -115,8 +118,8 @@ struct UncertainCall {
 }
 
 /// Takeovers in progress on this node.
-pub(super) struct Claims {
-    waiting: Mutex<Pacer<PacedCall>>,
+pub(super) struct TakeoversInProgress {
+    waiting: Mutex<TakeoverPacer<PacedTakeoverCall>>,
     /// The IDs of the taken-over calls that are queued to send their re-INVITEs.
     names: Mutex<FxHashSet<CallId>>,
     is_pacing: AtomicBool,
@@ -124,25 +127,25 @@ pub(super) struct Claims {
     handing: Mutex<FxHashSet<NodeIncarnation>>,
     /// The failed nodes, by incarnation, about whose calls this node is currently querying other nodes.
     asking: Mutex<FxHashSet<NodeIncarnation>>,
-    second_copies: Mutex<SecondaryReplicas>,
-    choices: SuccessorChoices,
+    second_copies: Mutex<ShardOwnersSinceFailure>,
+    choices: TakeoverNodeChoices,
 }
 
-impl Default for Claims {
+impl Default for TakeoversInProgress {
     fn default() -> Self {
         Self {
-            waiting: Mutex::new(Pacer::new(supervise::now().mono)),
+            waiting: Mutex::new(TakeoverPacer::new(supervise::now().mono)),
             names: Mutex::default(),
             is_pacing: AtomicBool::new(false),
             handing: Mutex::default(),
             asking: Mutex::default(),
             second_copies: Mutex::default(),
-            choices: SuccessorChoices::default(),
+            choices: TakeoverNodeChoices::default(),
         }
     }
 }
 
-impl Claims {
+impl TakeoversInProgress {
     /// Whether a call has been taken over and is still queued to send its re-INVITEs.
     pub(super) fn has(&self, call: CallId) -> bool {
         self.names.lock().contains(&call)
@@ -177,11 +180,11 @@ impl Claims {
                     }),
                 };
                 match verdict {
-                    ReplicaVerdict::Wait => {}
-                    ReplicaVerdict::Give => due.push(call),
-                    ReplicaVerdict::Ask(mut nodes) => {
+                    SecondaryReplicaVerdict::Wait => {}
+                    SecondaryReplicaVerdict::Give => due.push(call),
+                    SecondaryReplicaVerdict::Ask(mut nodes) => {
                         nodes.extend(here.cluster.reach.hosts().into_iter().filter(|host| here.cluster.is_up(*host)));
-                        doubtful.push(UncertainCall { call, epoch: shard.epoch, nodes });
+                        doubtful.push(PossiblyTakenOverCall { call, epoch: shard.epoch, nodes });
                     }
                 }
             }
@@ -204,21 +207,21 @@ impl Claims {
     /// them, usually their shards' owners.
     fn give(&self, here: &Arc<Calls>, replicated: &Replicated, incarnation: NodeIncarnation, calls: Vec<CallId>) {
         let me = here.cluster.me();
-        let mut others: BTreeMap<Successor, Vec<CallId>> = BTreeMap::new();
-        let (chooser, mut taken) = (SuccessorChooser::new(here), 0_u64);
+        let mut others: BTreeMap<TakeoverNode, Vec<CallId>> = BTreeMap::new();
+        let (chooser, mut taken) = (TakeoverNodeChooser::new(here), 0_u64);
         for call in calls {
             match self.choices.successor(&chooser, incarnation, call) {
-                Some(Successor { node, is_substitute }) if node == me => {
+                Some(TakeoverNode { node, is_substitute }) if node == me => {
                     let kept = here.replication.kept.some(incarnation, &[call]).pop();
-                    let took = kept.map_or(ClaimOutcome::Never, |(_, entry)| {
+                    let took = kept.map_or(TakeoverClaimOutcome::Never, |(_, entry)| {
                         self.accept(here, incarnation, call, &entry, is_substitute)
                     });
-                    if took == ClaimOutcome::NotYet {
+                    if took == TakeoverClaimOutcome::NotYet {
                         self.choices.reopen(incarnation, call);
                     } else {
                         here.replication.kept.remove(incarnation, call);
                     }
-                    taken += u64::from(took == ClaimOutcome::Now);
+                    taken += u64::from(took == TakeoverClaimOutcome::Now);
                 }
                 Some(successor) if here.cluster.is_up(successor.node) => {
                     others.entry(successor).or_default().push(call)
@@ -252,7 +255,7 @@ impl Claims {
         let mut not = Vec::new();
         for (call, entry) in entries {
             // An unreadable checkpoint is not rejected, since resending it would not help.
-            if self.accept(here, incarnation, call, &entry, is_substitute) == ClaimOutcome::NotYet {
+            if self.accept(here, incarnation, call, &entry, is_substitute) == TakeoverClaimOutcome::NotYet {
                 not.push(call);
             }
         }
@@ -267,13 +270,16 @@ impl Claims {
         id: CallId,
         entry: &ReplicaEntry,
         is_substitute: bool,
-    ) -> ClaimOutcome {
+    ) -> TakeoverClaimOutcome {
         let now = supervise::now().mono;
         let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
         // The sender deletes the checkpoint of an accepted call, so a call that cannot start here would be lost.
-        let took =
-            if may && here.has_supervisor(id) { self.take(here, incarnation, id, entry) } else { ClaimOutcome::NotYet };
-        if is_substitute && took == ClaimOutcome::Now {
+        let took = if may && here.has_supervisor(id) {
+            self.take(here, incarnation, id, entry)
+        } else {
+            TakeoverClaimOutcome::NotYet
+        };
+        if is_substitute && took == TakeoverClaimOutcome::Now {
             here.cluster.reach.add_guest(id);
             metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
         }
@@ -281,7 +287,13 @@ impl Claims {
     }
 
     /// Takes over a call, unless this node already has it.
-    fn take(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, id: CallId, entry: &ReplicaEntry) -> ClaimOutcome {
+    fn take(
+        &self,
+        here: &Arc<Calls>,
+        incarnation: NodeIncarnation,
+        id: CallId,
+        entry: &ReplicaEntry,
+    ) -> TakeoverClaimOutcome {
         let now = supervise::now();
         let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
         // The failed node may itself only have waited for another.
@@ -290,54 +302,54 @@ impl Claims {
             // This node's own checkpoint has come back. The call that is still here is newer, and resumes once no
             // replica remains.
             if incarnation.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
-                return ClaimOutcome::Before;
+                return TakeoverClaimOutcome::Before;
             }
             // An instance from this node's previous incarnation must be dropped first.
             if place.slot().is_of_former_incarnation(here.cluster.incarnation()) {
-                place.hand(here, id, CallMessage::Move(MoveStep::GiveUp), DispatchMode::Queued);
-                return ClaimOutcome::NotYet;
+                place.hand(here, id, CallMessage::Move(CallHandoverStep::GiveUp), DispatchMode::Queued);
+                return TakeoverClaimOutcome::NotYet;
             }
             // A drained call is returning while this node still relays its media, which will end shortly.
-            return if place.slot().has_left() { ClaimOutcome::NotYet } else { ClaimOutcome::Before };
+            return if place.slot().has_left() { TakeoverClaimOutcome::NotYet } else { TakeoverClaimOutcome::Before };
         }
         // A call that has left the directory without being abandoned has ended here, so the checkpoint is outdated.
         let records = &here.effects.records;
         if here.takeover.postponed.has(id) || self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
-            return ClaimOutcome::Before;
+            return TakeoverClaimOutcome::Before;
         }
         let call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
                 metrics::counter!("tandem_takeover_calls_total", "result" => "unreadable").increment(1);
-                return ClaimOutcome::Never;
+                return TakeoverClaimOutcome::Never;
             }
         };
         let (age, is_ringing) = (now.mono.since(entry.alive), !call.is_answered());
         // This node has answered the call before its restart, with a callee that the checkpoint lacks.
         if is_ringing && !call.caller_has_dialog() && records.waiting_duration_ms(id) > Some(0) {
-            return ClaimOutcome::Never;
+            return TakeoverClaimOutcome::Never;
         }
-        let is_stale = silent > MAX_CHECKPOINT_AGE || is_ringing && age > MAX_SETUP_AGE;
+        let is_stale = silent > MAX_TAKEOVER_CHECKPOINT_AGE || is_ringing && age > MAX_UNANSWERED_TAKEOVER_AGE;
         if !is_stale && !ports::admit(here, incarnation, &call, age) {
-            return ClaimOutcome::NotYet;
+            return TakeoverClaimOutcome::NotYet;
         }
         call.invite().into_iter().for_each(|invite| here.takeover.invites.insert(invite));
         if is_stale {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
             if is_ringing
-                && silent <= MAX_CHECKPOINT_AGE
+                && silent <= MAX_TAKEOVER_CHECKPOINT_AGE
                 && !here.takeover.postponed.insert(here, incarnation, &call, entry)
             {
                 super::reclaim::end_unseen(here, *call, entry.alive);
             }
-            return ClaimOutcome::Never;
+            return TakeoverClaimOutcome::Never;
         }
         if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
             self.enqueue(here, incarnation, RestoredCall::new(here, call), entry, is_ringing);
         }
-        ClaimOutcome::Now
+        TakeoverClaimOutcome::Now
     }
 
     /// Counts a restored call's channels, replicates it, and queues it for the pacer.
@@ -353,9 +365,9 @@ impl Claims {
         count_channels(here, &slot, &call);
         let has_failed = incarnation.is_over(&here.cluster.replicated());
         here.effects.adopt_reservations(&slot, &call, has_failed.then_some(incarnation.node));
-        let why = if has_failed { MoveReason::NodeLost } else { MoveReason::Drain };
+        let why = if has_failed { CallTakeoverReason::NodeLost } else { CallTakeoverReason::Drain };
         if incarnation.node != here.cluster.me() {
-            call.leave_node(incarnation.node, matches!(why, MoveReason::Drain));
+            call.leave_node(incarnation.node, matches!(why, CallTakeoverReason::Drain));
         }
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (incarnation.node, why));
         // A node without an uplink is still reachable within the cluster, but may have missed hangups and audio.
@@ -370,17 +382,17 @@ impl Claims {
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &*slot, &entry.waiting_for(None), alive);
         slot.replica(|replica| replica.came(alive));
-        let not_before = since + Duration::from_millis(id.call % JITTER_MS);
+        let not_before = since + Duration::from_millis(id.call % TAKEOVER_REINVITE_JITTER_MS);
         let requests =
             TakeoverRequests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
         let is_silent = is_ringing || call.is_relayed() && (has_failed || reach.is_unreachable(incarnation.node));
         let priority = match (call.is_emergency(), is_silent) {
-            (true, _) => Priority::Emergency,
-            (false, true) => Priority::Silent,
-            (false, false) => Priority::Audible,
+            (true, _) => TakeoverPriority::Emergency,
+            (false, true) => TakeoverPriority::Silent,
+            (false, false) => TakeoverPriority::Audible,
         };
         self.names.lock().insert(id);
-        self.waiting.lock().push(PacedCall { id, call, slot, first, alive, is_ringing }, priority, requests);
+        self.waiting.lock().push(PacedTakeoverCall { id, call, slot, first, alive, is_ringing }, priority, requests);
         self.pace(here);
     }
 
@@ -393,7 +405,7 @@ impl Claims {
             here.takeover.postponed.remove(here, call);
             if self.has(call) {
                 not.push(call);
-            } else if here.hangup(call, ::call::record::ENDED_ELSEWHERE) {
+            } else if here.hangup(call, ::call::record::CDR_REASON_ENDED_ELSEWHERE) {
                 metrics::counter!("tandem_takeover_calls_total", "result" => "ended_elsewhere").increment(1);
             }
         }
@@ -412,7 +424,7 @@ impl Claims {
                 let now = supervise::now().mono;
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
-                    let PacedCall { id, call, slot, first, alive, is_ringing } = orphan;
+                    let PacedTakeoverCall { id, call, slot, first, alive, is_ringing } = orphan;
                     let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
                     if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
@@ -438,7 +450,7 @@ impl Claims {
                         return;
                     }
                 }
-                tokio::time::sleep(PACER_INTERVAL).await;
+                tokio::time::sleep(TAKEOVER_PACER_INTERVAL).await;
             }
         });
     }
@@ -449,10 +461,12 @@ impl Claims {
     }
 
     /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
-    pub(super) fn on_response(&self, now: Instant, id: CallId, peer: SocketAddr, outcome: TakeoverResponse) {
+    pub(super) fn on_response(&self, now: Instant, id: CallId, peer: SocketAddr, outcome: TakeoverReinviteResponse) {
         let response = match outcome {
-            TakeoverResponse::Answered | TakeoverResponse::Gone => pacing::PeerResponse::Success,
-            TakeoverResponse::Busy | TakeoverResponse::Silent => pacing::PeerResponse::Failure,
+            TakeoverReinviteResponse::Answered | TakeoverReinviteResponse::Gone => {
+                pacing::PeerTakeoverResponse::Success
+            }
+            TakeoverReinviteResponse::Busy | TakeoverReinviteResponse::Silent => pacing::PeerTakeoverResponse::Failure,
         };
         self.waiting.lock().on_response(now, id.call, peer, response);
     }
@@ -465,17 +479,24 @@ impl Claims {
 
 /// Queries other nodes about calls whose replicas here may be redundant. Drops the calls that a node has taken
 /// over, and returns those that none has. A node that does not reply is queried again on the next scan.
-async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: Vec<UncertainCall>) -> Vec<CallId> {
+async fn last_copies(
+    here: &Arc<Calls>,
+    incarnation: NodeIncarnation,
+    doubtful: Vec<PossiblyTakenOverCall>,
+) -> Vec<CallId> {
     let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
-    for UncertainCall { call, nodes, .. } in &doubtful {
+    for PossiblyTakenOverCall { call, nodes, .. } in &doubtful {
         nodes.iter().for_each(|node| questions.entry(*node).or_default().push(*call));
     }
     let mut stay = FxHashSet::default();
     for (node, calls) in questions {
-        for calls in calls.chunks(CALLS_PER_QUERY) {
-            let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-            let answer = here.cluster.ask(node, MessageKind::Checkpoint, message, REQUEST_TIMEOUT).await;
-            let Some(ClaimsAnswer { taken, postponed, .. }) = answer.as_deref().and_then(ClaimsAnswer::decode) else {
+        for calls in calls.chunks(CALLS_PER_TAKEOVER_QUERY) {
+            let message =
+                ReplicationMessage::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
+            let answer = here.cluster.ask(node, MessageKind::Checkpoint, message, TAKEOVER_REQUEST_TIMEOUT).await;
+            let Some(TakeoverClaimsReply { taken, postponed, .. }) =
+                answer.as_deref().and_then(TakeoverClaimsReply::decode)
+            else {
                 stay.extend(calls.iter().copied());
                 continue;
             };
@@ -487,19 +508,19 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
     }
     // If the shard has moved meanwhile, yet another node may have taken the call over.
     let replicated = here.cluster.replicated();
-    let is_last = |doubtful: &UncertainCall| {
+    let is_last = |doubtful: &PossiblyTakenOverCall| {
         !stay.contains(&doubtful.call) && replicated.shard(doubtful.call.shard).epoch == doubtful.epoch
     };
     doubtful.into_iter().filter(is_last).map(|doubtful| doubtful.call).collect()
 }
 
 /// Hands calls to the node that takes them over. Calls that it does not accept stay here and are retried.
-async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Successor, calls: Vec<CallId>) {
+async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: TakeoverNode, calls: Vec<CallId>) {
     let (mut rest, choices) = (&calls[..], &here.takeover.claims.choices);
     while !rest.is_empty() {
         let (mut bytes, mut count) = (0, 0);
         let (now, mut pieces) = (supervise::now().mono, Vec::new());
-        while bytes < MESSAGE_BYTES && count < rest.len() {
+        while bytes < CHECKPOINT_HANDOVER_MESSAGE_BYTES && count < rest.len() {
             for (call, entry) in here.replication.kept.some(incarnation, &rest[count..=count]) {
                 if choices.offer(incarnation, call, successor) {
                     bytes += entry.size();
@@ -510,13 +531,15 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
         }
         let sent: Vec<CallId> = pieces.iter().map(|piece: &ReplicaUpdate| piece.call).collect();
         let message = if successor.is_substitute {
-            Message::Substitute { incarnation, pieces }
+            ReplicationMessage::Substitute { incarnation, pieces }
         } else {
-            Message::Inherit { incarnation, pieces }
+            ReplicationMessage::Inherit { incarnation, pieces }
         };
-        let message = TimedMessage::new(&here.cluster, now, message);
-        let answer = here.cluster.ask(successor.node, MessageKind::Checkpoint, message, REQUEST_TIMEOUT).await;
-        let Some(KeepAnswer { not }) = answer.as_deref().and_then(KeepAnswer::decode) else { return };
+        let message = TimedReplicationMessage::new(&here.cluster, now, message);
+        let answer = here.cluster.ask(successor.node, MessageKind::Checkpoint, message, TAKEOVER_REQUEST_TIMEOUT).await;
+        let Some(RefusedCheckpointsReply { not }) = answer.as_deref().and_then(RefusedCheckpointsReply::decode) else {
+            return;
+        };
         for call in sent {
             if not.contains(&call) {
                 choices.refused(incarnation, call);

@@ -6,19 +6,19 @@
 
 use super::census::ask_all;
 use crate::calls::Calls;
-use crate::replication::wire::{ClaimsAnswer, LinkedCall, NodeIncarnation};
+use crate::replication::wire::{LinkedPostponedCall, NodeIncarnation, TakeoverClaimsReply};
 use ::call::CallId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The fewest reachable parties for which a takeover is worth losing the others.
-pub(super) const MIN_REACHABLE_PARTIES: u32 = 2;
+pub(super) const MIN_TAKEOVER_REACHABLE_PARTIES: u32 = 2;
 /// The most calls listed in one query. Each may have 64 links.
-const CALLS_PER_QUERY: usize = 256;
+const LINKED_CALLS_PER_QUERY: usize = 256;
 
 /// What a postponed call should do about its conversation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ConversationVerdict {
+pub(super) enum LinkedCallTakeoverVerdict {
     Wait,
     /// Enough parties are reachable, including all of its own, which can tell whether the conversation has ended.
     Lead,
@@ -30,29 +30,29 @@ pub(super) enum ConversationVerdict {
 
 /// The latest replies about linked calls.
 #[derive(Default)]
-pub(super) struct Conversations {
-    postponed: BTreeMap<CallId, LinkedCall>,
+pub(super) struct LinkedCallReports {
+    postponed: BTreeMap<CallId, LinkedPostponedCall>,
     running: BTreeSet<CallId>,
 }
 
-impl Conversations {
+impl LinkedCallReports {
     /// Asks about the calls that are linked to this node's `own`. Each refresh reaches one link further.
-    pub(super) async fn refresh(&mut self, here: &Arc<Calls>, own: &[LinkedCall]) {
+    pub(super) async fn refresh(&mut self, here: &Arc<Calls>, own: &[LinkedPostponedCall]) {
         let known = own.iter().chain(self.postponed.values());
         let wanted =
             Vec::from_iter(BTreeSet::from_iter(known.flat_map(|it| it.links.iter().copied().chain([it.call]))));
         *self = Self::default();
-        for calls in wanted.chunks(CALLS_PER_QUERY) {
+        for calls in wanted.chunks(LINKED_CALLS_PER_QUERY) {
             let mut replies = ask_all(here, calls).await;
             replies.push(here.takeover.known(here, NodeIncarnation::of(&here.cluster), calls));
-            for ClaimsAnswer { taken, linked, .. } in replies {
+            for TakeoverClaimsReply { taken, linked, .. } in replies {
                 self.running.extend(taken);
                 self.postponed.extend(linked.into_iter().map(|it| (it.call, it)));
             }
         }
     }
 
-    pub(super) fn verdict(&self, own: &LinkedCall) -> ConversationVerdict {
+    pub(super) fn verdict(&self, own: &LinkedPostponedCall) -> LinkedCallTakeoverVerdict {
         let (mut seen, mut unvisited) = (BTreeSet::from([own.call]), vec![own]);
         let (mut reachable, mut has_missing, mut is_complete) = (0_u32, false, true);
         while let Some(call) = unvisited.pop() {
@@ -61,36 +61,36 @@ impl Conversations {
             for link in call.links.iter().filter(|link| seen.insert(**link)) {
                 match self.postponed.get(link) {
                     Some(other) => unvisited.push(other),
-                    None if self.running.contains(link) => return ConversationVerdict::Follow,
+                    None if self.running.contains(link) => return LinkedCallTakeoverVerdict::Follow,
                     None => is_complete = false,
                 }
             }
         }
         let may_lead = own.missing == 0 && own.reachable > 0;
         match is_complete {
-            _ if may_lead && reachable >= MIN_REACHABLE_PARTIES => ConversationVerdict::Lead,
-            true if may_lead && !has_missing => ConversationVerdict::Lead,
-            true => ConversationVerdict::Wait,
-            false => ConversationVerdict::Unknown,
+            _ if may_lead && reachable >= MIN_TAKEOVER_REACHABLE_PARTIES => LinkedCallTakeoverVerdict::Lead,
+            true if may_lead && !has_missing => LinkedCallTakeoverVerdict::Lead,
+            true => LinkedCallTakeoverVerdict::Wait,
+            false => LinkedCallTakeoverVerdict::Unknown,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ConversationVerdict::{Follow, Lead, Unknown, Wait};
+    use super::LinkedCallTakeoverVerdict::{Follow, Lead, Unknown, Wait};
     use super::*;
 
     const RUNNING_CALL: u64 = 8;
     const LOST_CALL: u64 = 9;
 
     /// Takes the reachable and the missing parties of each call, and its links by index.
-    fn verdicts(calls: &[(u32, u32, &[u64])]) -> Vec<ConversationVerdict> {
+    fn verdicts(calls: &[(u32, u32, &[u64])]) -> Vec<LinkedCallTakeoverVerdict> {
         let id = |call| CallId { call, ..CallId::default() };
         let postponed = (0..).map(id).zip(calls).map(|(call, &(reachable, missing, links))| {
-            (call, LinkedCall { call, links: links.iter().copied().map(id).collect(), reachable, missing })
+            (call, LinkedPostponedCall { call, links: links.iter().copied().map(id).collect(), reachable, missing })
         });
-        let all = Conversations { postponed: postponed.collect(), running: [id(RUNNING_CALL)].into() };
+        let all = LinkedCallReports { postponed: postponed.collect(), running: [id(RUNNING_CALL)].into() };
         all.postponed.values().map(|call| all.verdict(call)).collect()
     }
 

@@ -6,16 +6,16 @@ use crate::calls::Calls;
 use crate::calls::slot::CallSlot;
 use crate::counters::check_stored;
 use ::call::{Call, CallId};
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How many calls are ended at a time.
-const CALLS_PER_BATCH: usize = 20;
+const CRASHED_CALLS_PER_BATCH: usize = 20;
 /// The pause before them, which limits the rate to 2,000 calls per second.
-const BATCH_PAUSE: Duration = Duration::from_millis(10);
+const CRASHED_CALL_BATCH_PAUSE: Duration = Duration::from_millis(10);
 /// The interval for asking the other nodes about the calls.
-const LOCATE_INTERVAL: Duration = Duration::from_millis(500);
+const CRASHED_CALL_LOCATE_INTERVAL: Duration = Duration::from_millis(500);
 
 struct CrashedCall {
     id: CallId,
@@ -54,7 +54,7 @@ pub(crate) fn end_calls(here: &Arc<Calls>) {
         while !calls.is_empty() {
             // After a panic, the remaining teardowns stay on disk for the next start.
             calls = supervise::catch_panic("takeover", end_decided(&here, calls)).await.unwrap_or_default();
-            tokio::time::sleep(LOCATE_INTERVAL).await;
+            tokio::time::sleep(CRASHED_CALL_LOCATE_INTERVAL).await;
         }
     });
 }
@@ -65,7 +65,7 @@ async fn end_decided(here: &Arc<Calls>, calls: Vec<CrashedCall>) -> Vec<CrashedC
     if here.cluster.parts() == 1 {
         statuses.resize(calls.len(), TakeoverStatus::Unclaimed);
     } else if here.cluster.holds_lease(supervise::now().mono) {
-        for page in calls.chunks(reclaim::CALLS_PER_QUERY) {
+        for page in calls.chunks(reclaim::CALLS_PER_RECLAIM_QUERY) {
             statuses.extend(reclaim::locate(here, &Vec::from_iter(page.iter().map(|it| (it.id, it.takeovers)))).await);
         }
     } else {
@@ -76,14 +76,14 @@ async fn end_decided(here: &Arc<Calls>, calls: Vec<CrashedCall>) -> Vec<CrashedC
             undecided.push(crashed);
             continue;
         }
-        if index % CALLS_PER_BATCH == 0 {
-            tokio::time::sleep(BATCH_PAUSE).await;
+        if index % CRASHED_CALLS_PER_BATCH == 0 {
+            tokio::time::sleep(CRASHED_CALL_BATCH_PAUSE).await;
         }
         let Ok((mut call, invite)) = restore(here, &crashed.teardown) else { continue };
         if matches!(status, TakeoverStatus::Unclaimed | TakeoverStatus::Over)
             && here.directory.find(crashed.id).is_none()
         {
-            let key = invite.as_deref().and_then(Peek::of).map(|peek| here.directory.key(&peek.whole()));
+            let key = invite.as_deref().and_then(UnparsedMessagePeek::of).map(|peek| here.directory.key(&peek.whole()));
             if here.adopt(crashed.id, Arc::new(CallSlot::new(key)), Box::new(call), supervise::now().mono).is_err() {
                 metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
             }

@@ -3,13 +3,13 @@
 use super::{StoredTeardown, Takeover};
 use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
-use crate::dispatch::Dispatcher;
+use crate::dispatch::SipDispatcher;
 use crate::replication::wire::NodeIncarnation;
 use bytes::Bytes;
-use call::{CallId, Connectivity, Summary};
+use call::{CallId, LiveCallSummary, NodeConnectivity};
 use primitives::clock::Instant;
 use sip::Flow;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use std::sync::Arc;
 
 impl Takeover {
@@ -17,7 +17,7 @@ impl Takeover {
         self.postponed.len()
     }
 
-    pub(crate) fn postponed_summary(&self, here: &Calls, id: CallId) -> Option<Summary> {
+    pub(crate) fn postponed_summary(&self, here: &Calls, id: CallId) -> Option<LiveCallSummary> {
         self.postponed.summary(here, id)
     }
 
@@ -57,11 +57,11 @@ impl Takeover {
         self.audio.wake();
     }
 
-    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> Connectivity {
+    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> NodeConnectivity {
         self.audio.connectivity(here, now)
     }
 
-    pub(crate) fn recall_invites(&self, here: &Arc<Calls>, dispatcher: &Arc<Dispatcher>) {
+    pub(crate) fn recall_invites(&self, here: &Arc<Calls>, dispatcher: &Arc<SipDispatcher>) {
         self.invites.recall(here, dispatcher);
     }
 
@@ -69,15 +69,15 @@ impl Takeover {
         self.invites.recall_from(here, failed).await;
     }
 
-    pub(crate) fn is_invite_taken(&self, peek: &Peek<'_>) -> bool {
+    pub(crate) fn is_invite_taken(&self, peek: &UnparsedMessagePeek<'_>) -> bool {
         self.invites.is_taken(peek)
     }
 
-    pub(crate) fn absorbs_invite(&self, peek: &Peek<'_>, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn absorbs_invite(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
         self.invites.absorbs(peek, bytes, flow)
     }
 
-    pub(crate) fn note_forwarded_invite(&self, key: InviteKey, peek: &Peek<'_>, flow: Flow) {
+    pub(crate) fn note_forwarded_invite(&self, key: InviteKey, peek: &UnparsedMessagePeek<'_>, flow: Flow) {
         self.invites.note_forwarded(key, peek, flow);
     }
 }

@@ -8,9 +8,9 @@
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
-use crate::cluster::{ForwardedMessage, WireFormat as _};
-use crate::dispatch::Dispatcher;
-use crate::replication::wire::{Message, NodeIncarnation, POSTPONE_PROTOCOL, TakenInvites};
+use crate::cluster::{ForwardedSipMessage, WireFormat as _};
+use crate::dispatch::SipDispatcher;
+use crate::replication::wire::{NodeIncarnation, POSTPONED_TAKEOVER_PROTOCOL, ReplicationMessage, TakenOverInvites};
 use bytes::Bytes;
 use mesh::MessageKind;
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use placement::Liveness;
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
 use sip::Flow;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use siphasher::sip::SipHasher13;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,40 +27,40 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// How long a caller retransmits: timer B (RFC 3261 §17.1.1.2).
-const RETRANSMISSION_WINDOW: Duration = Duration::from_secs(32);
+const INVITE_RETRANSMISSION_WINDOW: Duration = Duration::from_secs(32);
 /// The longest that a starting node holds INVITEs back.
-const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+const STARTUP_INVITE_HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before the other nodes are asked again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+const TAKEN_INVITES_QUERY_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The most INVITEs that are held back. Further ones are dropped, and retransmitted.
-const MAX_HELD: usize = 4_096;
+const MAX_HELD_STARTUP_INVITES: usize = 4_096;
 
 #[derive(Default)]
-struct InviteFilterState {
+struct DuplicateInviteFilterState {
     /// When each INVITE was taken over, by hash. The limit on stored checkpoints bounds it.
     taken: FxHashMap<u64, Instant>,
     /// Set while the other nodes are being asked.
-    held: Option<Vec<ForwardedMessage>>,
+    held: Option<Vec<ForwardedSipMessage>>,
 }
 
 /// The INVITEs that must not start a call on this node.
 #[derive(Default)]
-pub(crate) struct InviteFilter {
-    state: Mutex<InviteFilterState>,
+pub(crate) struct DuplicateInviteFilter {
+    state: Mutex<DuplicateInviteFilterState>,
     /// The arrival, key and hash of recent INVITEs from other nodes' sockets, oldest first. Overload control bounds it.
     forwarded: Mutex<VecDeque<(Instant, InviteKey, u64)>>,
     /// Spares new calls the lock while the state is empty.
     is_active: AtomicBool,
 }
 
-impl InviteFilter {
+impl DuplicateInviteFilter {
     /// Records the INVITE of a call that this node takes over.
     pub(super) fn insert(&self, invite: &[u8]) {
-        self.extend(Peek::of(invite).map(|peek| hash(&peek.whole())));
+        self.extend(UnparsedMessagePeek::of(invite).map(|peek| hash(&peek.whole())));
     }
 
     /// Records the INVITE of a new call if its caller would retransmit it to another node.
-    pub(crate) fn note_forwarded(&self, key: InviteKey, peek: &Peek<'_>, flow: Flow) {
+    pub(crate) fn note_forwarded(&self, key: InviteKey, peek: &UnparsedMessagePeek<'_>, flow: Flow) {
         if flow.edge != 0 && !flow.transport.is_reliable() {
             self.forwarded.lock().push_back((supervise::now().mono, key, hash(peek)));
         }
@@ -74,39 +74,41 @@ impl InviteFilter {
 
     pub(super) fn expire(&self, now: Instant) {
         let mut state = self.state.lock();
-        state.taken.retain(|_, since| now.since(*since) < RETRANSMISSION_WINDOW);
+        state.taken.retain(|_, since| now.since(*since) < INVITE_RETRANSMISSION_WINDOW);
         self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
         let mut forwarded = self.forwarded.lock();
-        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= RETRANSMISSION_WINDOW);
+        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= INVITE_RETRANSMISSION_WINDOW);
         forwarded.drain(..expired);
     }
 
     /// Whether a node is known to have taken over the call of an INVITE.
-    pub(crate) fn is_taken(&self, peek: &Peek<'_>) -> bool {
+    pub(crate) fn is_taken(&self, peek: &UnparsedMessagePeek<'_>) -> bool {
         self.state.lock().taken.contains_key(&hash(peek))
     }
 
     /// Whether an INVITE that matches no local call has been dropped or held back.
-    pub(crate) fn absorbs(&self, peek: &Peek<'_>, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn absorbs(&self, peek: &UnparsedMessagePeek<'_>, bytes: &[u8], flow: Flow) -> bool {
         if !self.is_active.load(Ordering::Acquire) || flow.transport.is_reliable() {
             return false;
         }
         let mut state = self.state.lock();
         match state.held.as_mut().filter(|_| flow.edge == 0) {
-            Some(held) if held.len() >= MAX_HELD => crate::counters::reject("not_back_yet"),
-            Some(held) => held.push(ForwardedMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() }),
+            Some(held) if held.len() >= MAX_HELD_STARTUP_INVITES => crate::counters::reject("not_back_yet"),
+            Some(held) => {
+                held.push(ForwardedSipMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() })
+            }
             None => return state.taken.contains_key(&hash(peek)),
         }
         true
     }
 
-    pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenInvites {
+    pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenOverInvites {
         let is_complete = has_passed_on(here, asker);
         let mut hashes: Vec<u64> = self.state.lock().taken.keys().copied().collect();
         // Without a call, as after a challenge, only a retransmission can replace a lost response.
         let forwarded = self.forwarded.lock().clone().into_iter();
         hashes.extend(forwarded.filter_map(|(_, key, hash)| here.directory.find_invite(key).map(|_| hash)));
-        TakenInvites { hashes, is_complete }
+        TakenOverInvites { hashes, is_complete }
     }
 
     /// Returns once `failed` is fenced or has restarted, and the INVITEs that were taken over from it are known here.
@@ -121,7 +123,7 @@ impl InviteFilter {
     }
 
     /// Holds INVITEs back until the other nodes have replied. Call it before the SIP sockets are read.
-    pub(crate) fn recall(&self, here: &Arc<Calls>, dispatcher: &Arc<Dispatcher>) {
+    pub(crate) fn recall(&self, here: &Arc<Calls>, dispatcher: &Arc<SipDispatcher>) {
         if here.cluster.parts() == 1 || !here.cluster.has_others() {
             return;
         }
@@ -130,7 +132,7 @@ impl InviteFilter {
         let (here, dispatcher) = (Arc::clone(here), Arc::clone(dispatcher));
         supervise::spawn(async move {
             let ask = collect(&here, || Some(NodeIncarnation::of(&here.cluster)));
-            supervise::catch_panic("takeover", tokio::time::timeout(HOLD_TIMEOUT, ask)).await;
+            supervise::catch_panic("takeover", tokio::time::timeout(STARTUP_INVITE_HOLD_TIMEOUT, ask)).await;
             let held = here.takeover.invites.state.lock().held.take();
             held.into_iter().flatten().for_each(|invite| dispatcher.carried(invite));
         });
@@ -154,20 +156,22 @@ async fn collect(here: &Calls, next: impl Fn() -> Option<NodeIncarnation>) {
             ask_all(here, next).await;
             return;
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(TAKEN_INVITES_QUERY_RETRY_INTERVAL).await;
     }
 }
 
 /// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
 async fn ask_all(here: &Calls, incarnation: NodeIncarnation) -> bool {
     let (replicated, mut asked, mut is_complete) = (here.cluster.replicated(), JoinSet::new(), true);
-    for member in
-        others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONE_PROTOCOL)
+    for member in others(here, &replicated)
+        .filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONED_TAKEOVER_PROTOCOL)
     {
         let (cluster, node) = (Arc::clone(&here.cluster), member.id);
-        let question = Message::FindInvites { incarnation };
+        let question = ReplicationMessage::FindInvites { incarnation };
         asked.spawn(async move {
-            TakenInvites::decode(&cluster.ask(node, MessageKind::Checkpoint, question, super::REQUEST_TIMEOUT).await?)
+            TakenOverInvites::decode(
+                &cluster.ask(node, MessageKind::Checkpoint, question, super::TAKEOVER_REQUEST_TIMEOUT).await?,
+            )
         });
     }
     while let Some(reply) = asked.join_next().await {
@@ -178,6 +182,6 @@ async fn ask_all(here: &Calls, incarnation: NodeIncarnation) -> bool {
     is_complete
 }
 
-fn hash(invite: &Peek<'_>) -> u64 {
+fn hash(invite: &UnparsedMessagePeek<'_>) -> u64 {
     SipHasher13::new().hash(&[invite.branch(), invite.call_id()].concat())
 }

@@ -1,8 +1,8 @@
 //! Postpones the takeover of a call until this node reaches all its parties, or its node is known to be down.
 //!
 //! A fenced node may only be partitioned, and still relay the call. Moving one leg would then silence it. A postponed
-//! call is only a checkpoint that holds channels and ports: it sends nothing in its dialogs and has no CDR row here. So if
-//! its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
+//! call is only a checkpoint that holds channels and ports: it sends nothing in its dialogs and has no CDR row here. So
+//! if its node returns with the call, dropping the checkpoint lets that node resume it and bill its true duration.
 //!
 //! The call may end there meanwhile. So parties that are found are first asked whether they still have it. A call
 //! that is linked to others also waits for their parties ([`super::conversations`]).
@@ -12,21 +12,23 @@
 
 mod former_node;
 
-use super::census::{self, MAX_SAMPLE_PARTIES};
-use super::claim::MAX_SETUP_AGE;
+use super::census::{self, MAX_FAILOVER_SAMPLE_PARTIES};
+use super::claim::MAX_UNANSWERED_TAKEOVER_AGE;
 use super::claim::{RestoredCall, count_channels};
-use super::conversations::MIN_REACHABLE_PARTIES;
-use super::probes::{self, PartyStatus};
+use super::conversations::MIN_TAKEOVER_REACHABLE_PARTIES;
+use super::probes::{self, PartyReachability};
 use super::reclaim::{self};
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
 use crate::replication::store::ReplicaEntry;
-use crate::replication::wire::{Census, LinkedCall, NodeIncarnation, POSTPONE_PROTOCOL};
-use ::call::Summary;
-use ::call::record::ENDED_ELSEWHERE;
-use ::call::{Call, CallId, Input, RemoteParty};
+use crate::replication::wire::{
+    LinkedPostponedCall, NodeIncarnation, POSTPONED_TAKEOVER_PROTOCOL, PartyFailoverSample,
+};
+use ::call::LiveCallSummary;
+use ::call::record::CDR_REASON_ENDED_ELSEWHERE;
+use ::call::{Call, CallId, Input, PartyToReachOnTakeover};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::Liveness;
@@ -38,24 +40,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most postponed calls: as many as a node carries.
-const MAX_CALLS: usize = 200_000;
+const MAX_POSTPONED_TAKEOVERS: usize = 200_000;
 /// How long parties are searched for, and channels and ports are held. After that, a call only waits for its node.
-const PARTY_SEARCH_TIMEOUT: Duration = Duration::from_secs(90);
+const TAKEOVER_PARTY_SEARCH_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long calls still wait once their node is known to be down. Its kernel may forward their audio meanwhile.
-const NODE_DOWN_GRACE: Duration = Duration::from_secs(5);
+const NODE_DOWN_TAKEOVER_GRACE: Duration = Duration::from_secs(5);
 /// How often a call is replicated again, so that its standby does not take it for ended.
-const REPLICA_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+const POSTPONED_REPLICA_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the fenced node's membership is checked.
-const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FENCED_MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between the first probes for two parties or calls.
-const PROBE_STAGGER: Duration = Duration::from_micros(250);
+const PARTY_PROBE_STAGGER: Duration = Duration::from_micros(250);
 /// Up to this time after a failure, the parties are not asked first. A dead site's calls are taken over sooner.
-const PROMPT_TAKEOVER_WINDOW: Duration = Duration::from_secs(3);
+const TAKEOVER_WITHOUT_ASKING_WINDOW: Duration = Duration::from_secs(3);
 /// How long an unanswered call waits for a party behind NAT.
-const NAT_SETUP_TIMEOUT: Duration = Duration::from_secs(32);
+const UNANSWERED_NAT_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(32);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum PostponedStage {
+enum PostponedTakeoverStage {
     /// A party is missing, possibly that of a linked call.
     Searching,
     /// The parties are being asked whether they still have the call.
@@ -68,8 +70,8 @@ enum PostponedStage {
     Outdated,
 }
 
-struct PostponedCall {
-    stage: PostponedStage,
+struct PostponedTakeoverCall {
+    stage: PostponedTakeoverStage,
     /// The node that may still have the call.
     former: NodeIncarnation,
     entry: ReplicaEntry,
@@ -96,17 +98,17 @@ struct PostponedCall {
     limit: Option<Instant>,
 }
 
-impl PostponedCall {
+impl PostponedTakeoverCall {
     /// Goes on with a call whose parties have all been found.
     fn ask_if_complete(&mut self, here: &Arc<Calls>, id: CallId, delay: Duration) {
-        if self.missing == 0 && self.links.is_empty() && self.stage == PostponedStage::Searching {
-            self.stage = PostponedStage::Asking;
+        if self.missing == 0 && self.links.is_empty() && self.stage == PostponedTakeoverStage::Searching {
+            self.stage = PostponedTakeoverStage::Asking;
             supervise::spawn(take_over_unless_ended(Arc::clone(here), id, delay));
         }
     }
 
     /// Leaves the call to its former node, and frees what a takeover would have needed.
-    fn stand_down(&mut self, here: &Calls, id: CallId, stage: PostponedStage) {
+    fn stand_down(&mut self, here: &Calls, id: CallId, stage: PostponedTakeoverStage) {
         (self.stage, self.limit) = (stage, None);
         here.effects.media.end_reservation(id);
         self.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
@@ -114,12 +116,13 @@ impl PostponedCall {
 
     /// The age up to which an unanswered call is routed again. A phone needs longer to fail over to another site.
     const fn setup_timeout(&self) -> Duration {
-        if self.has_tied_party { NAT_SETUP_TIMEOUT } else { MAX_SETUP_AGE }
+        if self.has_tied_party { UNANSWERED_NAT_TAKEOVER_TIMEOUT } else { MAX_UNANSWERED_TAKEOVER_AGE }
     }
 
-    fn linked(&self, call: CallId) -> Option<LinkedCall> {
-        let reachable = if self.stage == PostponedStage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
-        (!self.links.is_empty()).then(|| LinkedCall {
+    fn linked(&self, call: CallId) -> Option<LinkedPostponedCall> {
+        let reachable =
+            if self.stage == PostponedTakeoverStage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
+        (!self.links.is_empty()).then(|| LinkedPostponedCall {
             call,
             links: self.links.clone(),
             reachable,
@@ -129,8 +132,8 @@ impl PostponedCall {
 }
 
 #[derive(Default)]
-struct PostponedState {
-    calls: BTreeMap<CallId, PostponedCall>,
+struct PostponedTakeoverTable {
+    calls: BTreeMap<CallId, PostponedTakeoverCall>,
     /// For each fenced node, the calls of each missing party by [`census::hash`]. A PBX has many on one flow.
     searches: BTreeMap<NodeIncarnation, BTreeMap<u64, Vec<CallId>>>,
     /// The parties that have failed over. This outlasts a search, because other nodes may still be judging.
@@ -139,7 +142,7 @@ struct PostponedState {
 
 /// The postponed takeovers. A call is queued for takeover under this lock, so look for it here first.
 #[derive(Default)]
-pub(crate) struct PostponedTakeovers(Mutex<PostponedState>);
+pub(crate) struct PostponedTakeovers(Mutex<PostponedTakeoverTable>);
 
 impl PostponedTakeovers {
     pub(super) fn has(&self, id: CallId) -> bool {
@@ -156,13 +159,19 @@ impl PostponedTakeovers {
 
     /// The calls that may still be up.
     pub(crate) fn undecided(&self) -> Vec<CallId> {
-        self.0.lock().calls.iter().filter(|(_, call)| call.stage != PostponedStage::Ended).map(|(id, _)| *id).collect()
+        self.0
+            .lock()
+            .calls
+            .iter()
+            .filter(|(_, call)| call.stage != PostponedTakeoverStage::Ended)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The last known state of a call.
-    pub(crate) fn summary(&self, here: &Calls, id: CallId) -> Option<Summary> {
+    pub(crate) fn summary(&self, here: &Calls, id: CallId) -> Option<LiveCallSummary> {
         let (entry, now) = (self.0.lock().calls.get(&id)?.entry.clone(), supervise::now());
-        Some(Summary { state: "undecided", ..restore(here, &entry, now).summary(now) })
+        Some(LiveCallSummary { state: "undecided", ..restore(here, &entry, now).summary(now) })
     }
 
     /// Ends a call for the parties that this node reaches. Returns whether it was postponed.
@@ -176,23 +185,29 @@ impl PostponedTakeovers {
     }
 
     /// A call's part in its conversation, if it is postponed and linked to others.
-    pub(super) fn linked(&self, id: CallId) -> Option<LinkedCall> {
+    pub(super) fn linked(&self, id: CallId) -> Option<LinkedPostponedCall> {
         self.0.lock().calls.get(&id)?.linked(id)
     }
 
     /// What this node knows about the parties of each fenced node.
-    pub(super) fn censuses(&self) -> Vec<Census> {
-        let PostponedState { searches, failed_over, .. } = &*self.0.lock();
-        let census = |former: &NodeIncarnation| Census {
+    pub(super) fn censuses(&self) -> Vec<PartyFailoverSample> {
+        let PostponedTakeoverTable { searches, failed_over, .. } = &*self.0.lock();
+        let census = |former: &NodeIncarnation| PartyFailoverSample {
             former: *former,
             missing: searches
                 .get(former)
                 .into_iter()
                 .flat_map(BTreeMap::keys)
-                .take(MAX_SAMPLE_PARTIES)
+                .take(MAX_FAILOVER_SAMPLE_PARTIES)
                 .copied()
                 .collect(),
-            failed_over: failed_over.get(former).into_iter().flatten().take(MAX_SAMPLE_PARTIES).copied().collect(),
+            failed_over: failed_over
+                .get(former)
+                .into_iter()
+                .flatten()
+                .take(MAX_FAILOVER_SAMPLE_PARTIES)
+                .copied()
+                .collect(),
         };
         searches.keys().chain(failed_over.keys().filter(|former| !searches.contains_key(former))).map(census).collect()
     }
@@ -200,14 +215,15 @@ impl PostponedTakeovers {
     /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
     pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &ReplicaEntry) -> bool {
         let (id, now, is_ringing) = (call.id(), supervise::now().mono, !call.is_answered());
-        let (is_down, is_stale) = (is_down(here, former), is_ringing && now.since(entry.alive) > MAX_SETUP_AGE);
+        let (is_down, is_stale) =
+            (is_down(here, former), is_ringing && now.since(entry.alive) > MAX_UNANSWERED_TAKEOVER_AGE);
         let (mut awaited, links, parties) = (missing_parties(here, former, call), call.links(), call.party_count());
         // Those behind NAT are awaited even then, because the node's kernel may still forward their audio.
         awaited.retain(|party| !is_down || party.is_tied && !is_ringing);
         let is_due = if is_ringing {
             is_down
         } else {
-            awaited.is_empty() && (links.is_empty() || parties >= MIN_REACHABLE_PARTIES)
+            awaited.is_empty() && (links.is_empty() || parties >= MIN_TAKEOVER_REACHABLE_PARTIES)
         };
         let may_wait = may_postpone(here, former);
         let mut state = self.0.lock();
@@ -217,7 +233,7 @@ impl PostponedTakeovers {
         if !may_wait || is_due {
             return false;
         }
-        if state.calls.len() >= MAX_CALLS {
+        if state.calls.len() >= MAX_POSTPONED_TAKEOVERS {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
             return false;
         }
@@ -226,16 +242,17 @@ impl PostponedTakeovers {
             awaited.clear();
         } else {
             count_channels(here, &slot, call);
-            here.effects.media.extend_reservation(id, PARTY_SEARCH_TIMEOUT);
+            here.effects.media.extend_reservation(id, TAKEOVER_PARTY_SEARCH_TIMEOUT);
         }
         let (entry, limit) =
-            (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + NODE_DOWN_GRACE));
+            (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + NODE_DOWN_TAKEOVER_GRACE));
         here.replication.renew(here, id, &*slot, &entry, entry.alive);
-        let (stage, found) = (if is_stale { PostponedStage::Outdated } else { PostponedStage::Searching }, Vec::new());
+        let (stage, found) =
+            (if is_stale { PostponedTakeoverStage::Outdated } else { PostponedTakeoverStage::Searching }, Vec::new());
         let has_tied_party = awaited.iter().any(|party| party.is_tied);
         let has_peer = !call.party_flows(&here.contexts.locals).is_empty();
         let [since, renewed, links_seen] = [now; 3];
-        let waiting = PostponedCall {
+        let waiting = PostponedTakeoverCall {
             stage,
             former,
             entry,
@@ -259,7 +276,7 @@ impl PostponedTakeovers {
             BTreeMap::new()
         });
         for party in awaited {
-            let delay = PROBE_STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
+            let delay = PARTY_PROBE_STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
             let calls = search.entry(census::hash(party.flow)).or_default();
             if calls.is_empty() {
                 supervise::spawn(find(Arc::clone(here), former, party, delay));
@@ -274,10 +291,10 @@ impl PostponedTakeovers {
         let mut state = self.0.lock();
         let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // Later, only the fenced node knows whether the time since was silent or must be billed.
-        let may_move = |call: &PostponedCall| {
+        let may_move = |call: &PostponedTakeoverCall| {
             !call.is_ringing
-                && call.stage != PostponedStage::Ended
-                && supervise::now().mono.since(call.since) < PARTY_SEARCH_TIMEOUT
+                && call.stage != PostponedTakeoverStage::Ended
+                && supervise::now().mono.since(call.since) < TAKEOVER_PARTY_SEARCH_TIMEOUT
         };
         state.calls.get(&id).is_some_and(may_move) && state.take_over(here, id, Some(request()), 0)
     }
@@ -296,12 +313,17 @@ impl PostponedTakeovers {
         }
     }
 
-    fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&PostponedCall) -> bool) -> Vec<CallId> {
+    fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&PostponedTakeoverCall) -> bool) -> Vec<CallId> {
         let state = self.0.lock();
         state.calls.iter().filter(|(_, call)| call.former == former && is_wanted(call)).map(|(id, _)| *id).collect()
     }
 
-    fn take_over_all(&self, here: &Arc<Calls>, former: NodeIncarnation, is_due: impl Fn(&PostponedCall) -> bool) {
+    fn take_over_all(
+        &self,
+        here: &Arc<Calls>,
+        former: NodeIncarnation,
+        is_due: impl Fn(&PostponedTakeoverCall) -> bool,
+    ) {
         for id in self.select(former, is_due) {
             self.0.lock().take_over(here, id, None, 0);
         }
@@ -321,14 +343,14 @@ impl PostponedTakeovers {
         for (id, call) in state.calls.iter_mut().filter(|(_, call)| call.former == former) {
             has_calls = true;
             if call.is_ringing
-                && matches!(call.stage, PostponedStage::Searching | PostponedStage::Due)
+                && matches!(call.stage, PostponedTakeoverStage::Searching | PostponedTakeoverStage::Due)
                 && now.since(call.entry.alive) > call.setup_timeout()
             {
-                call.stand_down(here, *id, PostponedStage::Outdated);
+                call.stand_down(here, *id, PostponedTakeoverStage::Outdated);
             }
-            if now.since(call.since) >= PARTY_SEARCH_TIMEOUT {
+            if now.since(call.since) >= TAKEOVER_PARTY_SEARCH_TIMEOUT {
                 call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
-            } else if now.since(call.renewed) >= REPLICA_REFRESH_INTERVAL && here.cluster.holds_lease(now) {
+            } else if now.since(call.renewed) >= POSTPONED_REPLICA_REFRESH_INTERVAL && here.cluster.holds_lease(now) {
                 call.renewed = now;
                 here.replication.renew(here, *id, &*call.slot, &call.entry, call.entry.alive);
             }
@@ -340,7 +362,7 @@ impl PostponedTakeovers {
     }
 }
 
-impl PostponedState {
+impl PostponedTakeoverTable {
     fn remove(&mut self, here: &Arc<Calls>, id: CallId) {
         let Some(call) = self.calls.remove(&id) else { return };
         here.replication.release(here, id, &*call.slot);
@@ -359,24 +381,34 @@ impl PostponedState {
     /// is known to have carried it for `duration_ms`.
     fn take_over(&mut self, here: &Arc<Calls>, id: CallId, request: Option<CallMessage>, duration_ms: u64) -> bool {
         let now = supervise::now();
-        let is_stale = |call: &PostponedCall| call.slot.is_of_former_incarnation(here.cluster.incarnation());
+        let is_stale = |call: &PostponedTakeoverCall| call.slot.is_of_former_incarnation(here.cluster.incarnation());
         if !here.cluster.holds_lease(now.mono) || self.calls.get(&id).is_some_and(is_stale) {
             return false;
         }
         if self.calls.get(&id).is_some_and(|call| {
             call.is_ringing
-                && (call.stage == PostponedStage::Outdated || now.mono.since(call.entry.alive) > call.setup_timeout())
+                && (call.stage == PostponedTakeoverStage::Outdated
+                    || now.mono.since(call.entry.alive) > call.setup_timeout())
         }) {
             // Only the former node can tell whether it has connected the call.
-            return self.calls[&id].stage != PostponedStage::Due && self.end(here, id);
+            return self.calls[&id].stage != PostponedTakeoverStage::Due && self.end(here, id);
         }
-        let Some(PostponedCall { stage, former, mut entry, slot, since, is_ringing, has_tied_party, links, .. }) =
-            self.calls.remove(&id)
+        let Some(PostponedTakeoverCall {
+            stage,
+            former,
+            mut entry,
+            slot,
+            since,
+            is_ringing,
+            has_tied_party,
+            links,
+            ..
+        }) = self.calls.remove(&id)
         else {
             return false;
         };
         let (mut call, may_be_served) =
-            (restore(here, &entry, now), stage == PostponedStage::Due && !is_down(here, former));
+            (restore(here, &entry, now), stage == PostponedTakeoverStage::Due && !is_down(here, former));
         if has_tied_party || !links.is_empty() || is_ringing && may_be_served {
             call.mark_postponed(since);
         }
@@ -387,9 +419,10 @@ impl PostponedState {
             entry.alive = entry.alive.max(now.mono.min(answered + Duration::from_millis(duration_ms)));
         }
         // A call that continued after so long a silence would be billed for it.
-        let hang_up = || CallMessage::Input(Box::new(Input::Hangup { reason: ENDED_ELSEWHERE }));
+        let hang_up = || CallMessage::Input(Box::new(Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }));
         let first = request.or_else(|| {
-            (stage != PostponedStage::Due && now.mono.since(entry.alive.max(since)) > PARTY_SEARCH_TIMEOUT)
+            (stage != PostponedTakeoverStage::Due
+                && now.mono.since(entry.alive.max(since)) > TAKEOVER_PARTY_SEARCH_TIMEOUT)
                 .then(hang_up)
         });
         here.takeover.claims.enqueue(here, former, RestoredCall { call, slot, first, since }, &entry, is_ringing);
@@ -416,25 +449,27 @@ fn may_postpone(here: &Calls, former: NodeIncarnation) -> bool {
     let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
     let may_relay = former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
     // An older node would not see that the call is postponed here, and pass on another replica of it.
-    may_relay && former.is_over(&replicated) && others(here, &replicated).all(|it| it.protocol >= POSTPONE_PROTOCOL)
+    may_relay
+        && former.is_over(&replicated)
+        && others(here, &replicated).all(|it| it.protocol >= POSTPONED_TAKEOVER_PROTOCOL)
 }
 
 /// The parties of a call that this node cannot reach yet.
-fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<RemoteParty> {
+fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<PartyToReachOnTakeover> {
     let (cluster, mut parties) = (&here.cluster, call.remote_parties(&here.contexts.locals));
     parties.retain(|party| [0, former.node].contains(&party.flow.edge) || cluster.usable_flow(party.flow).is_none());
     parties
 }
 
 /// Searches for a party after `delay`, and checks the calls that wait only for it.
-async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, delay: Duration) {
+async fn find(here: Arc<Calls>, former: NodeIncarnation, party: PartyToReachOnTakeover, delay: Duration) {
     let (postponed, began) = (&here.takeover.postponed, supervise::now().mono);
     let waited = || supervise::now().mono.since(began);
-    let is_wanted = || waited() < PARTY_SEARCH_TIMEOUT && postponed.0.lock().searches.contains_key(&former);
+    let is_wanted = || waited() < TAKEOVER_PARTY_SEARCH_TIMEOUT && postponed.0.lock().searches.contains_key(&former);
     tokio::time::sleep(delay).await;
     // A node that has returned is asked instead.
     while is_wanted() && !is_fenced(&here, former) {
-        tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
+        tokio::time::sleep(FENCED_MEMBERSHIP_POLL_INTERVAL).await;
     }
     let hash = census::hash(party.flow);
     let is_waiting = || {
@@ -447,14 +482,14 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, del
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
     let calls = search.remove(&hash).unwrap_or_default();
-    if found == PartyStatus::FailedOver {
+    if found == PartyReachability::FailedOver {
         state.failed_over.entry(former).or_default().insert(hash);
     }
     for (index, id) in (0_u32..).zip(calls) {
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
         call.found.push((party.flow, flow));
-        call.ask_if_complete(&here, id, PROBE_STAGGER * index);
+        call.ask_if_complete(&here, id, PARTY_PROBE_STAGGER * index);
     }
 }
 
@@ -462,8 +497,8 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, del
 /// only until its node was last heard.
 async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
     let (postponed, now) = (&here.takeover.postponed, supervise::now());
-    let needs_asking = |call: &&PostponedCall| {
-        call.is_ringing || call.has_tied_party || now.mono.since(call.entry.alive) >= PROMPT_TAKEOVER_WINDOW
+    let needs_asking = |call: &&PostponedTakeoverCall| {
+        call.is_ringing || call.has_tied_party || now.mono.since(call.entry.alive) >= TAKEOVER_WITHOUT_ASKING_WINDOW
     };
     let waiting = postponed
         .0
@@ -480,22 +515,22 @@ async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
             // Its node may still dial or refuse it, and a caller without a dialog cannot be asked about that.
             let is_undialled = call.was_waiting_to_dial() && !call.caller_has_dialog();
             return (is_running || is_undialled || probes::has_progressed(&here, &call, &found).await)
-                .then_some(PostponedStage::Outdated);
+                .then_some(PostponedTakeoverStage::Outdated);
         }
         tokio::time::sleep(delay).await;
         (here.cluster.holds_lease(supervise::now().mono) && probes::has_ended(&here, &mut call, &found).await)
-            .then_some(PostponedStage::Ended)
+            .then_some(PostponedTakeoverStage::Ended)
     };
     let outcome = supervise::catch_panic("takeover", ask).await.flatten();
     let mut state = postponed.0.lock();
     let Some(call) = state.calls.get_mut(&id) else { return };
     if let Some(stage) = outcome {
         call.stand_down(&here, id, stage);
-        if stage == PostponedStage::Ended {
+        if stage == PostponedTakeoverStage::Ended {
             tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
         }
     } else {
-        call.stage = PostponedStage::Due;
+        call.stage = PostponedTakeoverStage::Due;
         state.take_over(&here, id, None, 0);
     }
 }

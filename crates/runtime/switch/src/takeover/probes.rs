@@ -4,16 +4,16 @@
 use crate::calls::Calls;
 use crate::clients::ClientTransactions;
 use crate::cluster::SipProbe;
-use crate::transport::net::Net;
+use crate::transport::net::UdpSocketFactory;
 use crate::{random, registrations};
-use ::call::effect::{AbsentParty, MediaSide};
-use ::call::{Call, RemoteParty};
+use ::call::effect::{MediaSide, UnresponsiveRegisteredParty};
+use ::call::{Call, PartyToReachOnTakeover};
 use parking_lot::Mutex;
 use placement::Liveness;
 use placement::{Member, NodeId};
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
-use sip::{Builder, Flow, Method, Name};
+use sip::{Flow, MessageBuilder, Method, Name};
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::pin;
@@ -21,32 +21,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a search checks that its party is still wanted.
-const SEARCH_CHECK_INTERVAL: Duration = Duration::from_secs(8);
+const PARTY_SEARCH_CHECK_INTERVAL: Duration = Duration::from_secs(8);
 /// How often a new OPTIONS is sent. Its retransmissions would soon be too rare to notice a reopened NAT.
-const OPTIONS_INTERVAL: Duration = Duration::from_secs(2);
+const PARTY_OPTIONS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a takeover waits for a party to say whether it still has the call: three transmissions over UDP.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
+const TAKEOVER_DIALOG_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The interval for probing a silent node. Linux sends one ICMP error per second.
-const NODE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const SILENT_NODE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time, a party that may ignore OPTIONS outside a dialog is also asked within its own.
 const DIALOG_PROBE_DELAY: Duration = Duration::from_millis(250);
 
 /// How a party was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum PartyStatus {
+pub(super) enum PartyReachability {
     /// It responds to this node, or was already registered at another one.
     Reachable,
     /// It has registered at another node during the search.
     FailedOver,
 }
 
-/// What the SIP addresses of silent nodes have shown. They are probed before the nodes are fenced, so that the calls of a
-/// crashed process move without any wait.
+/// What the SIP addresses of silent nodes have shown. They are probed before the nodes are fenced, so that the calls of
+/// a crashed process move without any wait.
 #[derive(Default)]
-pub(super) struct NodeHealth(Mutex<BTreeMap<NodeId, (Instant, Option<bool>)>>);
+pub(super) struct SilentNodeProbeResults(Mutex<BTreeMap<NodeId, (Instant, Option<bool>)>>);
 
-impl NodeHealth {
+impl SilentNodeProbeResults {
     /// Whether the node has responded or its port is closed; `None` if neither is known.
     pub(super) fn is_running(&self, node: NodeId) -> Option<bool> {
         self.0.lock().get(&node)?.1
@@ -76,7 +76,7 @@ impl NodeHealth {
             if now < *due {
                 continue;
             }
-            *due = now + NODE_PROBE_INTERVAL;
+            *due = now + SILENT_NODE_PROBE_INTERVAL;
             let (here, member) = (Arc::clone(here), member.clone());
             supervise::spawn(async move {
                 let is_running = here.effects.probes.is_running(&member).await;
@@ -87,13 +87,13 @@ impl NodeHealth {
 }
 
 /// Sends probes to parties and to other nodes.
-pub(crate) struct Probes {
+pub(crate) struct TakeoverProber {
     clients: Arc<ClientTransactions>,
     nodes: SipProbe,
 }
 
-impl Probes {
-    pub(crate) fn new(clients: &Arc<ClientTransactions>, net: &Arc<dyn Net>) -> Self {
+impl TakeoverProber {
+    pub(crate) fn new(clients: &Arc<ClientTransactions>, net: &Arc<dyn UdpSocketFactory>) -> Self {
         Self { clients: Arc::clone(clients), nodes: SipProbe(Arc::clone(net)) }
     }
 
@@ -102,16 +102,19 @@ impl Probes {
         self.nodes.is_running(member.sip.first()?).await
     }
 
-    /// Whether a party says that it has left the call. OPTIONS would not do: many answer it without regard to the dialog.
+    /// Whether a party says that it has left the call. OPTIONS would not do: many answer it without regard to the
+    /// dialog.
     async fn has_left(&self, call: &mut Call, side: MediaSide, flow: Flow) -> bool {
         let (us, branch, transport) =
             (self.clients.host(&flow), self.clients.routed_branch(), flow.transport.via_token());
         let via = format!("SIP/2.0/{transport} {us};branch={branch};rport");
         let contact = format!("<sip:{us};transport={}>", transport.to_ascii_lowercase());
         let Some(request) = call.session_probe(side, &via, &contact) else { return false };
-        let response = tokio::time::timeout(SESSION_TIMEOUT, self.clients.request(&branch, request, flow)).await;
+        let response =
+            tokio::time::timeout(TAKEOVER_DIALOG_CHECK_TIMEOUT, self.clients.request(&branch, request, flow)).await;
         let Ok(Ok(response)) = response else { return false };
-        // PJSIP sends 500 while its BYE transaction lingers. A party that is only busy adds Retry-After (RFC 3311 §5.2).
+        // PJSIP sends 500 while its BYE transaction lingers. A party that is only busy adds Retry-After (RFC 3311
+        // §5.2).
         matches!((response.code(), response.retry_after()), (Some(481), _) | (Some(500), None))
     }
 
@@ -120,12 +123,16 @@ impl Probes {
         let (us, branch, transport) =
             (self.clients.host(&flow), self.clients.routed_branch(), flow.transport.via_token());
         let request = dialog.probe(format!("SIP/2.0/{transport} {us};branch={branch};rport"), 70).finish();
-        tokio::time::timeout(SESSION_TIMEOUT, self.clients.request(&branch, request, flow)).await.ok()?.ok()?.code()
+        tokio::time::timeout(TAKEOVER_DIALOG_CHECK_TIMEOUT, self.clients.request(&branch, request, flow))
+            .await
+            .ok()?
+            .ok()?
+            .code()
     }
 
     /// Like [`Self::await_ping`], for a peer that responds only within its calls. Once no call `is_waiting`, the dialog
     /// has been taken over, and a probe would arrive out of sequence.
-    async fn await_response(&self, party: &RemoteParty, is_waiting: impl Fn() -> bool) -> Flow {
+    async fn await_response(&self, party: &PartyToReachOnTakeover, is_waiting: impl Fn() -> bool) -> Flow {
         let in_dialog = async {
             let Some(flow) = party.direct.filter(|_| !party.is_tied) else { return pending().await };
             loop {
@@ -140,12 +147,13 @@ impl Probes {
 
     /// Returns the flow once the party has responded. The request is outside its dialog, where a higher CSeq would make
     /// the party reject the requests that the fenced node forwards (RFC 3261 §12.2.2).
-    async fn await_ping(&self, party: &RemoteParty) -> Flow {
+    async fn await_ping(&self, party: &PartyToReachOnTakeover) -> Flow {
         let Some(flow) = party.direct else { return pending().await };
         let (us, transport) = (self.clients.outlet.locals.advertised(&flow), flow.transport.via_token());
         loop {
-            let (branch, next) = (self.clients.branch(random::seed()), tokio::time::Instant::now() + OPTIONS_INTERVAL);
-            let request = Builder::request(Method::Options, &party.contact)
+            let (branch, next) =
+                (self.clients.branch(random::seed()), tokio::time::Instant::now() + PARTY_OPTIONS_PROBE_INTERVAL);
+            let request = MessageBuilder::request(Method::Options, &party.contact)
                 .header(Name::Via, format!("SIP/2.0/{transport} {us};branch={branch};rport"))
                 .header(Name::MaxForwards, 70)
                 .header(Name::From, format!("<sip:ping@{us}>;tag={:x}", random::seed()))
@@ -192,29 +200,29 @@ pub(super) async fn has_progressed(here: &Calls, call: &Call, found: &[(Flow, Fl
 pub(super) async fn search(
     here: &Calls,
     fenced: NodeId,
-    party: &RemoteParty,
+    party: &PartyToReachOnTakeover,
     is_wanted: impl Fn() -> bool,
     is_waiting: impl Fn() -> bool,
-) -> Option<(PartyStatus, Flow)> {
+) -> Option<(PartyReachability, Flow)> {
     let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party, is_waiting)));
     let registered = |timeout| registration(here, fenced, party, supervise::now().mono.since(began), timeout);
     tokio::select! {
         biased;
         known = registered(Duration::ZERO) => if let Some(flow) = known {
-            return Some((PartyStatus::Reachable, flow));
+            return Some((PartyReachability::Reachable, flow));
         },
-        flow = &mut response => return Some((PartyStatus::Reachable, flow)),
+        flow = &mut response => return Some((PartyReachability::Reachable, flow)),
     }
     while is_wanted() {
         tokio::select! {
             biased;
-            Some(flow) = registered(SEARCH_CHECK_INTERVAL) => return Some((PartyStatus::FailedOver, flow)),
+            Some(flow) = registered(PARTY_SEARCH_CHECK_INTERVAL) => return Some((PartyReachability::FailedOver, flow)),
             flow = &mut response => {
                 // A REGISTER to this node may be what has opened the party's NAT.
                 let has_registered = registered(Duration::ZERO).await.is_some();
-                return Some((if has_registered { PartyStatus::FailedOver } else { PartyStatus::Reachable }, flow));
+                return Some((if has_registered { PartyReachability::FailedOver } else { PartyReachability::Reachable }, flow));
             }
-            () = tokio::time::sleep(SEARCH_CHECK_INTERVAL) => {}
+            () = tokio::time::sleep(PARTY_SEARCH_CHECK_INTERVAL) => {}
         }
     }
     None
@@ -225,12 +233,13 @@ pub(super) async fn search(
 async fn registration(
     here: &Calls,
     fenced: NodeId,
-    party: &RemoteParty,
+    party: &PartyToReachOnTakeover,
     waited: Duration,
     timeout: Duration,
 ) -> Option<Flow> {
     let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
     let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
-    let absent = AbsentParty { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout };
+    let absent =
+        UnresponsiveRegisteredParty { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout };
     registrations::returned(&here.effects.registrar, &absent).await.filter(|flow| flow.edge != fenced)
 }

@@ -5,14 +5,14 @@
 //! only the BYEs that would end it are kept, to be sent to each party that the new owner does not connect. Until then,
 //! a call is restricted as it is without a lease.
 
-use super::REQUEST_TIMEOUT;
+use super::TAKEOVER_REQUEST_TIMEOUT;
 use crate::calls::Calls;
-use crate::calls::message::{CallMessage, MoveStep};
+use crate::calls::message::{CallHandoverStep, CallMessage};
 use crate::calls::slot::CallSlot;
 use crate::cluster::WireFormat as _;
 use crate::counters::check_stored;
 use crate::replication::wire::{
-    ClaimsAnswer, LOCATE_PROTOCOL, LocalCallStatus, LocateAnswer, Message, NodeIncarnation,
+    LOCATE_CALLS_PROTOCOL, LocalCallStatus, LocateCallsReply, NodeIncarnation, ReplicationMessage, TakeoverClaimsReply,
 };
 use ::call::record::CdrOperation;
 use ::call::{Call, CallId, Effect};
@@ -30,22 +30,22 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The most calls listed in one query to another node.
-pub(super) const CALLS_PER_QUERY: usize = 1_024;
+pub(super) const CALLS_PER_RECLAIM_QUERY: usize = 1_024;
 /// The initial pause between query rounds. It doubles up to a maximum.
-const MIN_QUERY_PAUSE: Duration = Duration::from_millis(100);
-const MAX_QUERY_PAUSE: Duration = Duration::from_secs(1);
+const MIN_RECLAIM_QUERY_PAUSE: Duration = Duration::from_millis(100);
+const MAX_RECLAIM_QUERY_PAUSE: Duration = Duration::from_secs(1);
 /// The most calls for which this node stores BYEs after finding that other nodes took them over. It equals the most
 /// calls that a node carries.
 const MAX_CEDED_CALLS: usize = 200_000;
 /// How long this node stores the BYEs of a call that another node took over, in case that node does not reach both
 /// parties. No call rings for longer.
-const TEARDOWN_RETENTION: Duration = Duration::from_secs(300);
+const CEDED_CALL_BYE_RETENTION: Duration = Duration::from_secs(300);
 /// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
 const BYE_RETRANSMIT_INTERVALS: [Duration; 3] =
     [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 
 /// How long a takeover may try to reach a party once the former node is back: three transmissions over UDP.
-const YIELD_TIMEOUT: Duration = Duration::from_secs(2);
+const TAKEOVER_YIELD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
 pub(crate) struct StoredTeardown {
@@ -66,7 +66,7 @@ impl StoredTeardown {
 }
 
 /// A predicate that selects the cluster members whose response to a query about calls is not required.
-type ExemptMembers<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
+type QueryExemptMemberFilter<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
 
 struct CededCall {
     takeovers: u32,
@@ -115,22 +115,22 @@ impl TakeoverStatus {
     }
 }
 
-/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between [`TEARDOWN_RETENTION`]
-/// and twice that after the call's last input.
+/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between
+/// [`CEDED_CALL_BYE_RETENTION`] and twice that after the call's last input.
 #[derive(Default)]
-struct ConnectedLegs {
+struct ConnectedTakeoverLegs {
     recent: BTreeMap<CallId, [u64; 2]>,
     older: BTreeMap<CallId, [u64; 2]>,
     rotated: Option<Instant>,
 }
 
-impl ConnectedLegs {
+impl ConnectedTakeoverLegs {
     fn get(&self, call: CallId) -> Option<[u64; 2]> {
         self.recent.get(&call).or_else(|| self.older.get(&call)).copied()
     }
 
     fn expire(&mut self, now: Instant) {
-        if self.rotated.is_none_or(|rotated| now.since(rotated) >= TEARDOWN_RETENTION) {
+        if self.rotated.is_none_or(|rotated| now.since(rotated) >= CEDED_CALL_BYE_RETENTION) {
             self.older = std::mem::take(&mut self.recent);
             self.rotated = Some(now);
         }
@@ -140,7 +140,7 @@ impl ConnectedLegs {
 /// Determines what became of the calls that this node still has after it was fenced (excluded from the cluster), and
 /// resumes or drops them.
 #[derive(Default)]
-pub(crate) struct Reclaimer {
+pub(crate) struct FencedCallReclaimer {
     /// This node's incarnation (membership period) at the last check.
     incarnation: AtomicU64,
     is_due: AtomicBool,
@@ -149,10 +149,10 @@ pub(crate) struct Reclaimer {
     /// undecided calls. They cannot have taken its calls over.
     down: Mutex<Vec<NodeIncarnation>>,
     given_up: Mutex<BTreeMap<CallId, CededCall>>,
-    connected: Mutex<ConnectedLegs>,
+    connected: Mutex<ConnectedTakeoverLegs>,
 }
 
-impl Reclaimer {
+impl FencedCallReclaimer {
     /// Signals that a call from before this node was fenced has been found, so its owner must be determined.
     pub(crate) fn wake(&self) {
         self.is_due.store(true, Ordering::Release);
@@ -209,7 +209,8 @@ impl Reclaimer {
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let (reclaim, mut backoff) = (&here.takeover.reclaim, Backoff::new(MIN_QUERY_PAUSE, MAX_QUERY_PAUSE));
+            let (reclaim, mut backoff) =
+                (&here.takeover.reclaim, Backoff::new(MIN_RECLAIM_QUERY_PAUSE, MAX_RECLAIM_QUERY_PAUSE));
             while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
                 tokio::time::sleep(backoff.next_delay()).await;
             }
@@ -236,7 +237,7 @@ impl Reclaimer {
         let replicated = here.cluster.replicated();
         let waits_for_failed_node =
             replicated.members().values().any(|it| fenced_incarnation(it).is_some() && !self.was_down_throughout(it));
-        for page in in_doubt.chunks(CALLS_PER_QUERY) {
+        for page in in_doubt.chunks(CALLS_PER_RECLAIM_QUERY) {
             let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
             for ((_, call), status) in
                 page.iter().zip(statuses(here, instance, &calls, &|member| self.was_down_throughout(member)).await)
@@ -244,23 +245,25 @@ impl Reclaimer {
                 let step = match status {
                     // That node may never answer. An ended call must not hold its channels and ports until then, and
                     // its CDR can wait without it.
-                    TakeoverStatus::Undecided if waits_for_failed_node && call.slot.has_ended() => MoveStep::GiveUp,
+                    TakeoverStatus::Undecided if waits_for_failed_node && call.slot.has_ended() => {
+                        CallHandoverStep::GiveUp
+                    }
                     TakeoverStatus::Undecided => continue,
-                    TakeoverStatus::Unclaimed => MoveStep::Resume { incarnation: instance.incarnation },
+                    TakeoverStatus::Unclaimed => CallHandoverStep::Resume { incarnation: instance.incarnation },
                     TakeoverStatus::Connected(_)
                     | TakeoverStatus::Unsettled
                     | TakeoverStatus::Taken
-                    | TakeoverStatus::Over => MoveStep::GiveUp,
+                    | TakeoverStatus::Over => CallHandoverStep::GiveUp,
                 };
                 call.cast(CallMessage::Move(step));
             }
         }
         let given_up: Vec<_> = {
             let mut given_up = self.given_up.lock();
-            given_up.retain(|_, call| now.since(call.since) < TEARDOWN_RETENTION);
+            given_up.retain(|_, call| now.since(call.since) < CEDED_CALL_BYE_RETENTION);
             given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
         };
-        for page in given_up.chunks(CALLS_PER_QUERY) {
+        for page in given_up.chunks(CALLS_PER_RECLAIM_QUERY) {
             let due =
                 page.iter().zip(locate(here, page).await).flat_map(|((id, _), status)| self.take_due(*id, status));
             send(here, due.collect());
@@ -285,8 +288,8 @@ fn fenced_incarnation(member: &Member) -> Option<NodeIncarnation> {
         .then_some(NodeIncarnation { node: member.id, incarnation: member.incarnation })
 }
 
-/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `status`: it must if no
-/// other node has connected that leg.
+/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `status`: it must if
+/// no other node has connected that leg.
 fn is_due(message: &Bytes, status: TakeoverStatus) -> bool {
     match status {
         TakeoverStatus::Over | TakeoverStatus::Unclaimed => true,
@@ -341,8 +344,10 @@ pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (
             if let Some(since) = place.slot().replica(|replica| replica.tentative_since)
                 && asker.node != here.cluster.me()
             {
-                if let Some(actor) = place.actor().filter(|_| supervise::now().mono.since(since) >= YIELD_TIMEOUT) {
-                    actor.cast(CallMessage::Move(MoveStep::Yield));
+                if let Some(actor) =
+                    place.actor().filter(|_| supervise::now().mono.since(since) >= TAKEOVER_YIELD_TIMEOUT)
+                {
+                    actor.cast(CallMessage::Move(CallHandoverStep::Yield));
                 }
                 return LocalCallStatus::Checkpoint;
             }
@@ -377,7 +382,7 @@ async fn statuses(
     here: &Arc<Calls>,
     incarnation: NodeIncarnation,
     calls: &[(CallId, u32)],
-    is_excused: ExemptMembers<'_>,
+    is_excused: QueryExemptMemberFilter<'_>,
 ) -> Vec<TakeoverStatus> {
     let first = ask_all(here, incarnation, calls, is_excused).await;
     if !first.iter().any(|status| status.needs_second_round()) {
@@ -396,7 +401,7 @@ async fn ask_all(
     here: &Arc<Calls>,
     incarnation: NodeIncarnation,
     calls: &[(CallId, u32)],
-    is_excused: ExemptMembers<'_>,
+    is_excused: QueryExemptMemberFilter<'_>,
 ) -> Vec<TakeoverStatus> {
     let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, incarnation, *call))]).collect();
     let replicated = here.cluster.replicated();
@@ -418,14 +423,15 @@ async fn ask(
     calls: &[(CallId, u32)],
 ) -> Option<Vec<LocalCallStatus>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
-    if peer.protocol >= LOCATE_PROTOCOL {
-        let question = Message::Locate { incarnation, calls: calls.to_vec() };
-        let answer = here.cluster.ask(node, MessageKind::Checkpoint, question, REQUEST_TIMEOUT).await?;
-        return LocateAnswer::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
+    if peer.protocol >= LOCATE_CALLS_PROTOCOL {
+        let question = ReplicationMessage::Locate { incarnation, calls: calls.to_vec() };
+        let answer = here.cluster.ask(node, MessageKind::Checkpoint, question, TAKEOVER_REQUEST_TIMEOUT).await?;
+        return LocateCallsReply::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
     }
-    let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() };
-    let known =
-        ClaimsAnswer::decode(&here.cluster.ask(node, MessageKind::Checkpoint, question, REQUEST_TIMEOUT).await?)?;
+    let question = ReplicationMessage::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() };
+    let known = TakeoverClaimsReply::decode(
+        &here.cluster.ask(node, MessageKind::Checkpoint, question, TAKEOVER_REQUEST_TIMEOUT).await?,
+    )?;
     let holding = |(call, _): &(CallId, u32)| match call {
         _ if known.taken.contains(call) => LocalCallStatus::Taken,
         _ if known.undecided.contains(call) => LocalCallStatus::Checkpoint,
@@ -487,7 +493,7 @@ mod tests {
 
     #[test]
     fn no_second_bye_goes_to_a_party_that_hung_up_during_the_takeover() {
-        let (reclaim, call) = (Reclaimer::default(), CallId::of_bits(1));
+        let (reclaim, call) = (FencedCallReclaimer::default(), CallId::of_bits(1));
         let due = || {
             let status = reclaim.connected.lock().get(call).map_or(TakeoverStatus::Over, TakeoverStatus::Connected);
             ["caller", "callee"].map(|party| is_due(&bye(party), status))

@@ -2,10 +2,10 @@
 
 use crate::calls::Calls;
 use crate::cluster::WireFormat as _;
-use crate::replication::wire::{ClaimsAnswer, Message, NodeIncarnation};
+use crate::replication::wire::{NodeIncarnation, ReplicationMessage, TakeoverClaimsReply};
 use ::call::CallId;
 use bytes::Bytes;
-use cdr_log::{Cluster, Peer, ResponseFuture, TakeoverClaims};
+use cdr_log::{ClusterAccess, Peer, PeerResponseFuture, TakeoverClaims};
 use mesh::MessageKind;
 use placement::{Member, NodeId};
 use primitives::clock::Instant;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for asking another node whether it has taken over calls with pending CDRs.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const PENDING_CDR_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts merging the rows of the calls that this node has lost.
 pub(super) fn follow(here: &Arc<Calls>, now: Instant) {
@@ -36,7 +36,7 @@ pub(super) fn may_have_rows(here: &Calls, calls: &[CallId]) -> bool {
         || calls.iter().any(|call| records.is_deferred(*call) || records.waiting_takeovers(*call).is_some())
 }
 
-impl Cluster for Calls {
+impl ClusterAccess for Calls {
     fn me(&self) -> NodeId {
         self.cluster.me()
     }
@@ -59,16 +59,16 @@ impl Cluster for Calls {
         up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
     }
 
-    fn encoding(&self, node: NodeId) -> proto::Encoding {
+    fn encoding(&self, node: NodeId) -> proto::BodyEncoding {
         self.cluster.encoding(node)
     }
 
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> ResponseFuture<'_> {
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_> {
         Box::pin(self.cluster.ask_encoded(node, MessageKind::Records, question, timeout))
     }
 
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
-        let ClaimsAnswer { taken, mut undecided, .. } =
+        let TakeoverClaimsReply { taken, mut undecided, .. } =
             self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
         undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
         TakeoverClaims { taken, undecided, merge: None }
@@ -110,9 +110,10 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
     let mut answers = (FxHashSet::default(), FxHashSet::default());
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {
-        let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-        let known = here.cluster.ask(member.id, MessageKind::Checkpoint, message, QUERY_TIMEOUT).await?;
-        let known = ClaimsAnswer::decode(&known)?;
+        let message =
+            ReplicationMessage::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
+        let known = here.cluster.ask(member.id, MessageKind::Checkpoint, message, PENDING_CDR_QUERY_TIMEOUT).await?;
+        let known = TakeoverClaimsReply::decode(&known)?;
         answers.0.extend(known.taken);
         answers.1.extend(known.undecided);
     }

@@ -17,7 +17,7 @@ const PRIMARY_REPLICA_WAIT: Duration = Duration::from_secs(2);
 
 /// What to do now with the secondary replica of a failed node's call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum ReplicaVerdict {
+pub(super) enum SecondaryReplicaVerdict {
     /// Keep the secondary replica for now, because the primary one may still reach the shard's owner.
     Wait,
     /// Hand the secondary replica to the shard's owner.
@@ -29,7 +29,7 @@ pub(super) enum ReplicaVerdict {
 
 /// The owners of one shard that this node has observed since another node failed.
 #[derive(Clone, Copy, Debug)]
-struct ObservedOwners {
+struct ObservedShardOwners {
     owner: Option<NodeId>,
     epoch: u32,
     /// When the current owner was first seen.
@@ -40,7 +40,7 @@ struct ObservedOwners {
     after: u32,
 }
 
-impl ObservedOwners {
+impl ObservedShardOwners {
     fn new(now: Instant, incarnation: NodeIncarnation, shard: &Shard) -> Self {
         let all = shard.past.iter().copied().chain(shard.owner.map(|owner| (shard.epoch, owner)));
         let lost = all.filter(|(_, owner)| *owner == incarnation.node).map(|(epoch, _)| epoch).max();
@@ -50,11 +50,11 @@ impl ObservedOwners {
 
 /// The shard owners observed since each node failure, by failed incarnation and shard.
 #[derive(Default)]
-pub(super) struct SecondaryReplicas(BTreeMap<(NodeIncarnation, u16), ObservedOwners>);
+pub(super) struct ShardOwnersSinceFailure(BTreeMap<(NodeIncarnation, u16), ObservedShardOwners>);
 
-impl SecondaryReplicas {
-    /// Decides what to do with the secondary replica of a call of the failed node `incarnation`, whose primary replica is on
-    /// node `first`.
+impl ShardOwnersSinceFailure {
+    /// Decides what to do with the secondary replica of a call of the failed node `incarnation`, whose primary replica
+    /// is on node `first`.
     pub(super) fn verdict(
         &mut self,
         now: Instant,
@@ -62,24 +62,25 @@ impl SecondaryReplicas {
         (number, shard): (u16, &Shard),
         first: NodeId,
         is_up: impl Fn(NodeId) -> bool,
-    ) -> ReplicaVerdict {
-        let seen = self.0.entry((incarnation, number)).or_insert_with(|| ObservedOwners::new(now, incarnation, shard));
+    ) -> SecondaryReplicaVerdict {
+        let seen =
+            self.0.entry((incarnation, number)).or_insert_with(|| ObservedShardOwners::new(now, incarnation, shard));
         if (seen.owner, seen.epoch) != (shard.owner, shard.epoch) {
             (seen.owner, seen.epoch, seen.since) = (shard.owner, shard.epoch, now);
         }
         let between = || shard.past.iter().filter(|(epoch, _)| *epoch > seen.after).map(|(_, owner)| *owner);
         let is_direct = seen.lost.is_some() && shard.owner != Some(incarnation.node) && between().next().is_none();
         if is_direct && !is_up(first) {
-            return ReplicaVerdict::Give;
+            return SecondaryReplicaVerdict::Give;
         }
         if now.since(seen.since) < PRIMARY_REPLICA_WAIT {
-            return ReplicaVerdict::Wait;
+            return SecondaryReplicaVerdict::Wait;
         }
         // Calls taken over by owners that have since failed are stored under those owners' incarnations.
         let mut asked: Vec<NodeId> = between().filter(|node| is_up(*node)).collect();
         asked.sort_unstable();
         asked.dedup();
-        if asked.is_empty() { ReplicaVerdict::Give } else { ReplicaVerdict::Ask(asked) }
+        if asked.is_empty() { SecondaryReplicaVerdict::Give } else { SecondaryReplicaVerdict::Ask(asked) }
     }
 
     /// Keeps the observations only for the failed nodes for which `keep` is true.
@@ -88,7 +89,8 @@ impl SecondaryReplicas {
     }
 }
 
-/// Decides what to do with a primary replica of a call that began in the shard's `epoch`, on the failed node `incarnation`.
+/// Decides what to do with a primary replica of a call that began in the shard's `epoch`, on the failed node
+/// `incarnation`.
 ///
 /// While its standby changes, a call has two primary replicas. A node that learns of the failure late must therefore
 /// query the nodes that have owned the shard in between, as far as they `can_be_asked`.
@@ -97,10 +99,14 @@ pub(super) fn verdict_on_primary(
     epoch: u32,
     shard: &Shard,
     can_be_asked: impl Fn(NodeId) -> bool,
-) -> ReplicaVerdict {
+) -> SecondaryReplicaVerdict {
     let between = shard.past.iter().rev().take_while(|(since, owner)| *since > epoch && *owner != incarnation.node);
     let asked: BTreeSet<NodeId> = between.map(|(_, owner)| *owner).filter(|node| can_be_asked(*node)).collect();
-    if asked.is_empty() { ReplicaVerdict::Give } else { ReplicaVerdict::Ask(asked.into_iter().collect()) }
+    if asked.is_empty() {
+        SecondaryReplicaVerdict::Give
+    } else {
+        SecondaryReplicaVerdict::Ask(asked.into_iter().collect())
+    }
 }
 
 #[cfg(test)]
@@ -120,79 +126,103 @@ mod tests {
     }
 
     /// The verdict on a call of shard 7 while these nodes are up.
-    fn verdict(copies: &mut SecondaryReplicas, ms: u64, shard: &Shard, up: &[NodeId]) -> ReplicaVerdict {
+    fn verdict(copies: &mut ShardOwnersSinceFailure, ms: u64, shard: &Shard, up: &[NodeId]) -> SecondaryReplicaVerdict {
         copies.verdict(at(ms), INCARNATION, (7, shard), PRIMARY_NODE, |node| up.contains(&node))
     }
 
     #[test]
     fn a_primary_replica_waits_only_if_another_node_has_owned_the_shard_since() {
         let verdict = |epoch, shard: Shard| verdict_on_primary(INCARNATION, epoch, &shard, |node| node != 4);
-        assert_eq!(verdict(1, shard(2, &[(1, 1)])), ReplicaVerdict::Give, "an ordinary takeover");
-        assert_eq!(verdict(2, shard(1, &[(1, 2)])), ReplicaVerdict::Give, "a fast restart");
-        assert_eq!(verdict(1, shard(1, &[(1, 1), (2, 3)])), ReplicaVerdict::Ask(vec![3]), "the shard has returned");
-        assert_eq!(verdict(1, shard(2, &[(1, 1), (2, 4)])), ReplicaVerdict::Give, "that owner has failed too");
+        assert_eq!(verdict(1, shard(2, &[(1, 1)])), SecondaryReplicaVerdict::Give, "an ordinary takeover");
+        assert_eq!(verdict(2, shard(1, &[(1, 2)])), SecondaryReplicaVerdict::Give, "a fast restart");
+        assert_eq!(
+            verdict(1, shard(1, &[(1, 1), (2, 3)])),
+            SecondaryReplicaVerdict::Ask(vec![3]),
+            "the shard has returned"
+        );
+        assert_eq!(verdict(1, shard(2, &[(1, 1), (2, 4)])), SecondaryReplicaVerdict::Give, "that owner has failed too");
     }
 
     #[test]
     fn secondary_replica_waits_for_the_primary() {
-        let (mut copies, moved) = (SecondaryReplicas::default(), shard(2, &[(1, 1)]));
+        let (mut copies, moved) = (ShardOwnersSinceFailure::default(), shard(2, &[(1, 1)]));
         let up = [2, PRIMARY_NODE];
-        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &up), ReplicaVerdict::Wait, "nobody else owns it yet");
-        assert_eq!(verdict(&mut copies, 1_900, &moved, &up), ReplicaVerdict::Wait, "the first copy is on its way");
+        assert_eq!(
+            verdict(&mut copies, 0, &shard(1, &[]), &up),
+            SecondaryReplicaVerdict::Wait,
+            "nobody else owns it yet"
+        );
+        assert_eq!(
+            verdict(&mut copies, 1_900, &moved, &up),
+            SecondaryReplicaVerdict::Wait,
+            "the first copy is on its way"
+        );
         assert_eq!(
             verdict(&mut copies, 3_800, &moved, &up),
-            ReplicaVerdict::Wait,
+            SecondaryReplicaVerdict::Wait,
             "counted from the change of the owner"
         );
-        assert_eq!(verdict(&mut copies, 3_900, &moved, &up), ReplicaVerdict::Give, "it never came");
+        assert_eq!(verdict(&mut copies, 3_900, &moved, &up), SecondaryReplicaVerdict::Give, "it never came");
         copies.retain(|_| false);
-        assert_eq!(verdict(&mut copies, 9_000, &moved, &up), ReplicaVerdict::Wait, "the timer has been restarted");
+        assert_eq!(
+            verdict(&mut copies, 9_000, &moved, &up),
+            SecondaryReplicaVerdict::Wait,
+            "the timer has been restarted"
+        );
     }
 
     #[test]
     fn without_the_first_replica_the_second_goes_at_once_unless_the_shard_had_an_interim_owner() {
-        let (mut copies, moved) = (SecondaryReplicas::default(), shard(2, &[(1, 1)]));
-        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &[2, 3]), ReplicaVerdict::Wait, "it is its own still");
-        assert_eq!(verdict(&mut copies, 0, &moved, &[2, 3]), ReplicaVerdict::Give);
+        let (mut copies, moved) = (ShardOwnersSinceFailure::default(), shard(2, &[(1, 1)]));
+        assert_eq!(
+            verdict(&mut copies, 0, &shard(1, &[]), &[2, 3]),
+            SecondaryReplicaVerdict::Wait,
+            "it is its own still"
+        );
+        assert_eq!(verdict(&mut copies, 0, &moved, &[2, 3]), SecondaryReplicaVerdict::Give);
         let later = shard(3, &[(1, 1), (2, 2)]);
         assert_eq!(
             verdict(&mut copies, 1, &later, &[3]),
-            ReplicaVerdict::Wait,
+            SecondaryReplicaVerdict::Wait,
             "node 2 may have taken the call, and ended it"
         );
-        assert_eq!(verdict(&mut copies, 2_001, &later, &[3]), ReplicaVerdict::Give, "whatever it had has died with it");
+        assert_eq!(
+            verdict(&mut copies, 2_001, &later, &[3]),
+            SecondaryReplicaVerdict::Give,
+            "whatever it had has died with it"
+        );
     }
 
     #[test]
     fn a_live_interim_shard_owner_is_asked_for_the_call() {
-        let mut copies = SecondaryReplicas::default();
+        let mut copies = ShardOwnersSinceFailure::default();
         let later = shard(3, &[(1, 1), (2, 2)]);
-        assert_eq!(verdict(&mut copies, 0, &shard(2, &[(1, 1)]), &[2, 3, PRIMARY_NODE]), ReplicaVerdict::Wait);
-        assert_eq!(verdict(&mut copies, 100, &later, &[2, 3]), ReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 0, &shard(2, &[(1, 1)]), &[2, 3, PRIMARY_NODE]), SecondaryReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 100, &later, &[2, 3]), SecondaryReplicaVerdict::Wait);
         assert_eq!(
             verdict(&mut copies, 2_100, &later, &[2, 3]),
-            ReplicaVerdict::Ask(vec![2]),
+            SecondaryReplicaVerdict::Ask(vec![2]),
             "it took the first copy, or did not"
         );
         let back_and_forth = shard(3, &[(1, 1), (2, 2), (3, 4), (4, 2), (5, 5)]);
-        assert_eq!(verdict(&mut copies, 2_200, &back_and_forth, &[2, 3, 4]), ReplicaVerdict::Wait);
-        assert_eq!(verdict(&mut copies, 4_200, &back_and_forth, &[2, 3, 4]), ReplicaVerdict::Ask(vec![2, 4]));
+        assert_eq!(verdict(&mut copies, 2_200, &back_and_forth, &[2, 3, 4]), SecondaryReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 4_200, &back_and_forth, &[2, 3, 4]), SecondaryReplicaVerdict::Ask(vec![2, 4]));
     }
 
     #[test]
     fn shard_owner_before_the_dead_node_is_not_queried() {
-        let mut copies = SecondaryReplicas::default();
+        let mut copies = ShardOwnersSinceFailure::default();
         let moved = shard(3, &[(1, 2), (2, 1)]);
         assert_eq!(
             verdict(&mut copies, 0, &moved, &[2, 3]),
-            ReplicaVerdict::Give,
+            SecondaryReplicaVerdict::Give,
             "node 2 may have had the call, and given it away"
         );
         let returned = shard(1, &[(1, 2), (2, 1), (3, 3)]);
-        assert_eq!(verdict(&mut copies, 1, &returned, &[1, 2, 3]), ReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 1, &returned, &[1, 2, 3]), SecondaryReplicaVerdict::Wait);
         assert_eq!(
             verdict(&mut copies, 2_001, &returned, &[1, 2, 3]),
-            ReplicaVerdict::Ask(vec![3]),
+            SecondaryReplicaVerdict::Ask(vec![3]),
             "to a new life of the dead node"
         );
     }

@@ -14,21 +14,21 @@ use std::time::Duration;
 
 /// The node that takes a call over.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Successor {
+pub(super) struct TakeoverNode {
     pub(super) node: NodeId,
     /// The node was chosen in place of the shard's owner.
     pub(super) is_substitute: bool,
 }
 
 /// Chooses takeover nodes from a snapshot of the reachability reports.
-pub(super) struct SuccessorChooser<'a> {
+pub(super) struct TakeoverNodeChooser<'a> {
     here: &'a Calls,
     /// The nodes that could take a call over. Left empty if they all reach the same trunks, so that checkpoints need
     /// not be decoded to choose among them.
     candidates: Vec<NodeId>,
 }
 
-impl<'a> SuccessorChooser<'a> {
+impl<'a> TakeoverNodeChooser<'a> {
     pub(super) fn new(here: &'a Calls) -> Self {
         let nodes = here.cluster.in_service();
         let matters = here.cluster.has_lost_uplink() || here.cluster.reach.reports().differ(&nodes);
@@ -36,9 +36,9 @@ impl<'a> SuccessorChooser<'a> {
     }
 
     /// The node that should take over a call with this checkpoint, whose shard belongs to `owner`.
-    pub(super) fn successor(&self, owner: NodeId, id: CallId, state: &[u8]) -> Successor {
+    pub(super) fn successor(&self, owner: NodeId, id: CallId, state: &[u8]) -> TakeoverNode {
         let substitute = self.substitute(owner, id, state);
-        Successor { node: substitute.unwrap_or(owner), is_substitute: substitute.is_some() }
+        TakeoverNode { node: substitute.unwrap_or(owner), is_substitute: substitute.is_some() }
     }
 
     fn substitute(&self, owner: NodeId, id: CallId, state: &[u8]) -> Option<NodeId> {
@@ -51,7 +51,7 @@ impl<'a> SuccessorChooser<'a> {
 
 /// The takeover node chosen for a call.
 #[derive(Clone, Copy)]
-struct SuccessorChoice {
+struct TakeoverNodeChoice {
     /// `None` for the shard's owner.
     substitute: Option<NodeIncarnation>,
     /// The offers that were not refused. The chosen node may have accepted one whose reply is missing.
@@ -60,22 +60,22 @@ struct SuccessorChoice {
 
 /// The choice for each stored call of a failed node.
 #[derive(Default)]
-pub(super) struct SuccessorChoices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, SuccessorChoice>>>);
+pub(super) struct TakeoverNodeChoices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, TakeoverNodeChoice>>>);
 
-impl SuccessorChoices {
+impl TakeoverNodeChoices {
     /// Drops the failed nodes that no longer have calls stored here.
     pub(super) fn retain(&self, incarnations: &[NodeIncarnation]) {
         self.0.lock().retain(|incarnation, _| incarnations.contains(incarnation));
     }
 
-    /// The node that takes over a call of the failed node `incarnation`; `None` until the call's shard has an owner that is
-    /// up.
+    /// The node that takes over a call of the failed node `incarnation`; `None` until the call's shard has an owner
+    /// that is up.
     pub(super) fn successor(
         &self,
-        chooser: &SuccessorChooser<'_>,
+        chooser: &TakeoverNodeChooser<'_>,
         incarnation: NodeIncarnation,
         id: CallId,
-    ) -> Option<Successor> {
+    ) -> Option<TakeoverNode> {
         let (cluster, replicated) = (&chooser.here.cluster, chooser.here.cluster.replicated());
         let is_live =
             |node: &NodeId| replicated.member(*node).is_some_and(|member| member.liveness != Liveness::Fenced);
@@ -89,15 +89,15 @@ impl SuccessorChoices {
                 let (_, entry) = chooser.here.replication.kept.some(incarnation, &[id]).pop()?;
                 let member = chooser.substitute(owner, id, &entry.state()).and_then(|node| replicated.member(node));
                 let substitute = member.map(|it| NodeIncarnation { node: it.id, incarnation: it.incarnation });
-                choices.insert(id, SuccessorChoice { substitute, offers: 0 });
+                choices.insert(id, TakeoverNodeChoice { substitute, offers: 0 });
                 substitute
             }
         };
-        Some(Successor { node: substitute.map(|it| it.node).or(owner)?, is_substitute: substitute.is_some() })
+        Some(TakeoverNode { node: substitute.map(|it| it.node).or(owner)?, is_substitute: substitute.is_some() })
     }
 
     /// Records that a call is about to be sent to `successor`. Returns `false` if that is no longer its choice.
-    pub(super) fn offer(&self, incarnation: NodeIncarnation, id: CallId, successor: Successor) -> bool {
+    pub(super) fn offer(&self, incarnation: NodeIncarnation, id: CallId, successor: TakeoverNode) -> bool {
         let mut choices = self.0.lock();
         let choice = choices.get_mut(&incarnation).and_then(|choices| choices.get_mut(&id));
         let substitute = successor.is_substitute.then_some(successor.node);
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn a_call_goes_to_another_node_only_if_every_offer_was_refused() {
         let (failed, id) = (NodeIncarnation { node: 1, incarnation: 1 }, CallId::default());
-        let [owner, other] = [(2, false), (3, true)].map(|(node, is_substitute)| Successor { node, is_substitute });
+        let [owner, other] = [(2, false), (3, true)].map(|(node, is_substitute)| TakeoverNode { node, is_substitute });
         for unanswered in [0, 1] {
-            let choices = SuccessorChoices::default();
-            choices.0.lock().entry(failed).or_default().insert(id, SuccessorChoice { substitute: None, offers: 0 });
+            let choices = TakeoverNodeChoices::default();
+            choices.0.lock().entry(failed).or_default().insert(id, TakeoverNodeChoice { substitute: None, offers: 0 });
             assert!(!choices.offer(failed, id, other));
             (0..=unanswered).for_each(|_| assert!(choices.offer(failed, id, owner)));
             choices.refused(failed, id);

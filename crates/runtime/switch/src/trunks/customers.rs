@@ -2,14 +2,14 @@
 
 use ::call::rejection::SetupResult;
 use parking_lot::Mutex;
-use protection::rejections::Customer;
+use protection::rejections::CustomerMetricLabels;
 use routing::View;
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 
 /// The calls of one customer since the node started.
 #[derive(Clone, Debug, Default)]
-pub struct CustomerCalls {
+pub struct CustomerCallCounts {
     /// Answered calls.
     pub answered: u64,
     /// Calls whose callee was busy, absent or did not answer, and cancelled calls.
@@ -22,10 +22,10 @@ pub struct CustomerCalls {
 
 /// The counts of all customers that have placed a call on this node.
 #[derive(Default)]
-pub struct Customers(Mutex<FxHashMap<Customer, CustomerCalls>>);
+pub struct CallCountsByCustomer(Mutex<FxHashMap<CustomerMetricLabels, CustomerCallCounts>>);
 
-impl Customers {
-    pub(super) fn count(&self, customer: &Customer, result: SetupResult, rejected: Option<&'static str>) {
+impl CallCountsByCustomer {
+    pub(super) fn count(&self, customer: &CustomerMetricLabels, result: SetupResult, rejected: Option<&'static str>) {
         let mut all = self.0.lock();
         let calls = all.entry(customer.clone()).or_default();
         match result {
@@ -40,7 +40,7 @@ impl Customers {
 
     /// The counts so far. Customers that are no longer in the tables are forgotten.
     #[must_use]
-    pub fn calls(&self, view: &View) -> FxHashMap<Customer, CustomerCalls> {
+    pub fn calls(&self, view: &View) -> FxHashMap<CustomerMetricLabels, CustomerCallCounts> {
         let mut all = self.0.lock();
         all.retain(|customer, _| Self::exists(view, customer));
         all.clone()
@@ -48,7 +48,7 @@ impl Customers {
 
     /// Whether the tables still have this customer.
     #[must_use]
-    pub fn exists(view: &View, Customer { account, trunk }: &Customer) -> bool {
+    pub fn exists(view: &View, CustomerMetricLabels { account, trunk }: &CustomerMetricLabels) -> bool {
         match trunk {
             Some(trunk) => view.trunk(trunk).is_some_and(|trunk| trunk.account == *account),
             None => account.as_ref().is_none_or(|account| view.account(account).is_some()),

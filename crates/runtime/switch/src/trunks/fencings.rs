@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// How long a node's failure or restart is remembered, so that a trunk's new quota coordinator can be notified of it.
 /// The quota of nodes that failed earlier has already been reclaimed.
-const FENCING_RETENTION: Duration = ::trunk::quota::SETTLE_TIME;
+const FENCING_RETENTION: Duration = ::trunk::quota::FAILED_NODE_QUOTA_HOLD_TIME;
 
 /// The cluster membership as last observed, for detecting nodes that have failed or restarted.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 /// The waits after each transmission, in milliseconds (RFC 3261 §17.1.2.2).
-const RETRANSMIT_WAITS_MS: [u64; 3] = [500, 1000, 2000];
+const MEDIA_PROBE_RETRANSMIT_WAITS_MS: [u64; 3] = [500, 1000, 2000];
 
 /// Returns `Some` when the gateway responds, with any status.
 pub(super) async fn ping(resolver: &Resolver, relay: &relay::Handle, gateway: Gateway) -> Option<()> {
@@ -20,7 +20,7 @@ pub(super) async fn ping(resolver: &Resolver, relay: &relay::Handle, gateway: Ga
     let socket = UdpSocket::from_std(socket).ok()?;
     socket.connect(to).await.ok()?;
     let request = request(to, socket.local_addr().ok()?);
-    for wait in RETRANSMIT_WAITS_MS.map(Duration::from_millis) {
+    for wait in MEDIA_PROBE_RETRANSMIT_WAITS_MS.map(Duration::from_millis) {
         socket.send(&request).await.ok()?;
         if let Ok(received) = timeout(wait, socket.recv(&mut [0; 16])).await {
             return received.ok().map(drop);

@@ -2,7 +2,7 @@
 
 use super::quality_reports::is_of_callee;
 use ::call::record::{CallDirection, CdrOperation, CdrRow, EndedBy};
-use availability::{Condition, FailureTracker, Log, Subject};
+use availability::{FailedCallTracker, ServiceCondition, SpanLog, Subject};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use schema::Trunk;
@@ -14,15 +14,15 @@ const CUSTOMER_FAULT_REASONS: [&str; 5] =
 
 /// What this node has observed of availability.
 #[derive(Default)]
-pub struct Outages {
-    failures: Mutex<FailureTracker>,
+pub struct TrunkOutageTracker {
+    failures: Mutex<FailedCallTracker>,
     /// Whether there may be a run of failures. Otherwise a successful call takes no lock.
     has_failures: AtomicBool,
     /// The spans that are not yet replicated.
-    pub pending: Mutex<Log>,
+    pub pending: Mutex<SpanLog>,
 }
 
-impl Outages {
+impl TrunkOutageTracker {
     /// Counts an attempt when it is answered or fails.
     pub(crate) fn observe(&self, now: Wall, record: &CdrOperation) {
         let row = match record {
@@ -64,15 +64,15 @@ impl Outages {
 }
 
 /// The selected ones of a row's egress trunk, the account that calls an outside number, and the owner of the DID.
-fn subjects(row: &CdrRow, [trunk, caller, called]: [bool; 3]) -> impl Iterator<Item = (Subject, Condition)> {
+fn subjects(row: &CdrRow, [trunk, caller, called]: [bool; 3]) -> impl Iterator<Item = (Subject, ServiceCondition)> {
     let is_outbound = row.extension.destination.is_some_and(|to| to.direction() == CallDirection::Outbound);
     let trunk = trunk && !row.egress_trunk.is_empty() && !Trunk::names_local_party(&row.egress_trunk);
     let caller = caller && is_outbound && !row.ingress_account.is_empty();
     let called = called && !row.extension.did_account.is_empty();
     let all = [
-        trunk.then(|| (Subject::Trunk(row.egress_trunk.clone()), Condition::CallsFailed)),
-        caller.then(|| (Subject::Account(row.ingress_account.clone()), Condition::CallsFailed)),
-        called.then(|| (Subject::Account(row.extension.did_account.as_str().into()), Condition::IncomingFailed)),
+        trunk.then(|| (Subject::Trunk(row.egress_trunk.clone()), ServiceCondition::CallsFailed)),
+        caller.then(|| (Subject::Account(row.ingress_account.clone()), ServiceCondition::CallsFailed)),
+        called.then(|| (Subject::Account(row.extension.did_account.as_str().into()), ServiceCondition::IncomingFailed)),
     ];
     // A test call is aimed at one gateway, and says nothing about the trunk as a whole.
     let is_test = row.ingress_trunk.starts_with(Trunk::TEST_PREFIX);

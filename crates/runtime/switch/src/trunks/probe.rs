@@ -1,32 +1,32 @@
 //! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
 
 use super::faults::TrunkFault;
-use super::service_route::{self, Binding};
-use super::standby::RegistrarBindings;
+use super::service_route::{self, CarrierRegistrationRoute};
+use super::standby::CarrierRegistrarBindings;
 use crate::clients::ClientTransactions;
 use crate::transport::resolver::Resolver;
 use crate::{hops, random};
-use ::call::input::Hop;
+use ::call::input::NextHop;
 use ::call::rewrite_probe;
-use ::trunk::gateway::RequestOutcome;
-use ::trunk::registration::{MAX_CHALLENGES, RegisterOutcome};
+use ::trunk::gateway::GatewayRequestOutcome;
+use ::trunk::registration::{MAX_REGISTRATION_CHALLENGES, RegisterOutcome};
 use bytes::Bytes;
 use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
 use sip::digest::Challenge;
 use sip::header::expires_seconds;
-use sip::{Builder, Flow, Message, Method, Name, Transport};
+use sip::{Flow, Message, MessageBuilder, Method, Name, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for our REGISTER to one of a carrier's servers, after which the next server is tried.
-const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+const CARRIER_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registration state kept between REGISTER requests.
 #[derive(Clone, Debug)]
-pub(crate) struct RegisterSession {
+pub(crate) struct CarrierRegisterSession {
     call_id: String,
     cseq: u32,
     /// The latest challenges of a proxy and of the registrar.
@@ -41,10 +41,10 @@ pub(crate) struct RegisterSession {
     /// Another node's Contact URI, to remove before the next REGISTER.
     pub(super) replaces: Option<Arc<str>>,
     /// The bindings in the last 2xx response.
-    pub(super) listing: RegistrarBindings,
+    pub(super) listing: CarrierRegistrarBindings,
 }
 
-impl RegisterSession {
+impl CarrierRegisterSession {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             call_id: format!("r{seed:016x}"),
@@ -55,12 +55,12 @@ impl RegisterSession {
             flow: None,
             contact: None,
             replaces: None,
-            listing: RegistrarBindings::default(),
+            listing: CarrierRegistrarBindings::default(),
         }
     }
 
-    pub(super) fn binding(&self, node: placement::NodeId) -> Binding {
-        Binding {
+    pub(super) fn binding(&self, node: placement::NodeId) -> CarrierRegistrationRoute {
+        CarrierRegistrationRoute {
             route: self.way.clone(),
             server: self.flow.map(|flow| flow.remote),
             source: self.flow.map(|flow| (node, flow.local)),
@@ -70,7 +70,7 @@ impl RegisterSession {
 }
 
 /// The flow and advertised address for an outgoing request.
-struct RequestPath {
+struct OutgoingSipPath {
     flow: Flow,
     advertised: String,
     /// Our host in Contact.
@@ -79,7 +79,7 @@ struct RequestPath {
     route: Option<Arc<str>>,
 }
 
-impl RequestPath {
+impl OutgoingSipPath {
     /// The URI `transport` parameter; empty for UDP.
     fn uri_parameter(&self) -> String {
         match self.flow.transport {
@@ -92,22 +92,22 @@ impl RequestPath {
 }
 
 /// The outcome of a ping, and the cause of a failure.
-pub(super) type PingResult = (RequestOutcome, Option<TrunkFault>);
+pub(super) type GatewayPingResult = (GatewayRequestOutcome, Option<TrunkFault>);
 
 /// Resolves targets and sends OPTIONS and REGISTER requests.
 #[derive(Clone)]
-pub(super) struct Prober {
+pub(super) struct TrunkRequestSender {
     pub(super) clients: Arc<ClientTransactions>,
     pub(super) resolver: Resolver,
 }
 
-impl Prober {
-    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<RequestPath> {
+impl TrunkRequestSender {
+    fn way(&self, trunk: Option<&Trunk>, transport: Transport, remote: SocketAddr) -> Option<OutgoingSipPath> {
         let locals = self.clients.outlet.locals.for_trunk(trunk);
         let local = locals.pick(transport, remote)?;
         let flow = Flow::new(transport, local.bound, remote);
-        let route = trunk.and_then(hops::proxy_of).map(|proxy| Hop::route_through(proxy, transport));
-        Some(RequestPath {
+        let route = trunk.and_then(hops::proxy_of).map(|proxy| NextHop::route_through(proxy, transport));
+        Some(OutgoingSipPath {
             advertised: locals.advertised(&flow).into_owned(),
             contact: locals.advertised_to(&flow, trunk).into_owned(),
             route,
@@ -117,7 +117,7 @@ impl Prober {
 
     /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
     /// answers.
-    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> PingResult {
+    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> GatewayPingResult {
         let hops = match hops::find(
             &self.resolver,
             std::slice::from_ref(gateway),
@@ -127,7 +127,7 @@ impl Prober {
         .await
         {
             Ok(hops) => hops,
-            Err(why) => return (RequestOutcome::Silence, Some(TrunkFault::Unresolved(why))),
+            Err(why) => return (GatewayRequestOutcome::Silence, Some(TrunkFault::Unresolved(why))),
         };
         let mut asked = JoinSet::new();
         for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
@@ -135,17 +135,19 @@ impl Prober {
             let request = rewrite_probe(trunk, options(gateway, &way, &branch));
             asked.spawn(async move {
                 let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&branch, request, way.flow)).await;
-                shown.unwrap_or_else(|trouble| (RequestOutcome::Silence, Some(trouble)))
+                shown.unwrap_or_else(|trouble| (GatewayRequestOutcome::Silence, Some(trouble)))
             });
         }
-        let silent = (RequestOutcome::Silence, Some(TrunkFault::Silent));
+        let silent = (GatewayRequestOutcome::Silence, Some(TrunkFault::Silent));
         let mut shown = silent;
         while let Some(answered) = asked.join_next().await {
             match answered.unwrap_or(silent) {
-                well @ (RequestOutcome::Response, _) => return well,
-                unavailable @ (RequestOutcome::Unavailable { .. }, _) => shown = unavailable,
-                failed @ (RequestOutcome::Silence, Some(TrunkFault::Tls(_))) if shown == silent => shown = failed,
-                (RequestOutcome::Silence, _) => {}
+                well @ (GatewayRequestOutcome::Response, _) => return well,
+                unavailable @ (GatewayRequestOutcome::Unavailable { .. }, _) => shown = unavailable,
+                failed @ (GatewayRequestOutcome::Silence, Some(TrunkFault::Tls(_))) if shown == silent => {
+                    shown = failed
+                }
+                (GatewayRequestOutcome::Silence, _) => {}
             }
         }
         shown
@@ -161,14 +163,14 @@ impl Prober {
         }
     }
 
-    async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> PingResult {
+    async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> GatewayPingResult {
         match self.clients.request(branch, request, flow).await {
             Ok(response) => {
                 let code = response.code().unwrap_or(0);
-                let outcome = RequestOutcome::of(code, pause(&response));
-                (outcome, (outcome != RequestOutcome::Response).then_some(TrunkFault::Answers(code)))
+                let outcome = GatewayRequestOutcome::of(code, pause(&response));
+                (outcome, (outcome != GatewayRequestOutcome::Response).then_some(TrunkFault::Answers(code)))
             }
-            Err(_) => (RequestOutcome::Silence, Some(TrunkFault::Silent)),
+            Err(_) => (GatewayRequestOutcome::Silence, Some(TrunkFault::Silent)),
         }
     }
 
@@ -178,15 +180,16 @@ impl Prober {
     pub(super) async fn register(
         &self,
         trunk: &Trunk,
-        credentials: &mut RegisterSession,
+        credentials: &mut CarrierRegisterSession,
         expires: u32,
     ) -> (RegisterOutcome, TrunkFault) {
         self.ask_registrar(trunk, credentials, Some(expires)).await
     }
 
-    /// Fetches the bindings into [`RegisterSession::listing`] (RFC 3261 §10.2.3), and returns whether that succeeded.
-    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut RegisterSession) -> bool {
-        for _ in 0..=MAX_CHALLENGES {
+    /// Fetches the bindings into [`CarrierRegisterSession::listing`] (RFC 3261 §10.2.3), and returns whether that
+    /// succeeded.
+    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut CarrierRegisterSession) -> bool {
+        for _ in 0..=MAX_REGISTRATION_CHALLENGES {
             let (answer, _) = self.ask_registrar(trunk, credentials, None).await;
             if answer != RegisterOutcome::Challenged {
                 return matches!(answer, RegisterOutcome::Accepted { .. });
@@ -198,7 +201,7 @@ impl Prober {
     async fn ask_registrar(
         &self,
         trunk: &Trunk,
-        credentials: &mut RegisterSession,
+        credentials: &mut CarrierRegisterSession,
         expires: Option<u32>,
     ) -> (RegisterOutcome, TrunkFault) {
         let mut last = (RegisterOutcome::Silence, TrunkFault::Silent);
@@ -212,8 +215,10 @@ impl Prober {
             Err(why) => return (RegisterOutcome::Silence, TrunkFault::Unresolved(why)),
         };
         for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
-            let asked =
-                tokio::time::timeout(REGISTER_TIMEOUT, self.register_at(trunk, row, credentials, expires, &way));
+            let asked = tokio::time::timeout(
+                CARRIER_REGISTER_TIMEOUT,
+                self.register_at(trunk, row, credentials, expires, &way),
+            );
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
                 Err(trouble) => {
@@ -230,18 +235,18 @@ impl Prober {
         last
     }
 
-    /// Removes the replaced binding first (RFC 3261 §10.2.2), because a carrier may admit only one. That takes a request
-    /// of its own, because many reject two Contacts.
+    /// Removes the replaced binding first (RFC 3261 §10.2.2), because a carrier may admit only one. That takes a
+    /// request of its own, because many reject two Contacts.
     async fn register_at(
         &self,
         trunk: &Trunk,
         row: &Registration,
-        credentials: &mut RegisterSession,
+        credentials: &mut CarrierRegisterSession,
         expires: Option<u32>,
-        way: &RequestPath,
+        way: &OutgoingSipPath,
     ) -> (RegisterOutcome, u16) {
         if let Some(contact) = credentials.replaces.clone().filter(|_| expires.is_some_and(|seconds| seconds > 0)) {
-            for _ in 0..=MAX_CHALLENGES {
+            for _ in 0..=MAX_REGISTRATION_CHALLENGES {
                 if self.bind(trunk, row, credentials, (&contact, Some(0)), way).await.0 != RegisterOutcome::Challenged {
                     break;
                 }
@@ -258,9 +263,9 @@ impl Prober {
         &self,
         trunk: &Trunk,
         row: &Registration,
-        credentials: &mut RegisterSession,
+        credentials: &mut CarrierRegisterSession,
         (contact, expires): (&str, Option<u32>),
-        way: &RequestPath,
+        way: &OutgoingSipPath,
     ) -> (RegisterOutcome, u16) {
         let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
@@ -281,7 +286,7 @@ impl Prober {
         let contact = request.contact().map_or(contact, |contact| contact.uri);
         // A fetch drops its Contact only now, because the registrar lists ours as the trunk's rules wrote it.
         let omitted: &[Name] = if expires.is_some() { &[] } else { &[Name::Contact, Name::Expires] };
-        let mut builder = Builder::reopen(&request, omitted);
+        let mut builder = MessageBuilder::reopen(&request, omitted);
         // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         for challenge in &mut credentials.challenges {
             let value =
@@ -299,7 +304,7 @@ fn pause(response: &Message) -> Option<Duration> {
     response.retry_after().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
-fn answer(response: &Message, credentials: &mut RegisterSession, contact: &str, flow: Flow) -> RegisterOutcome {
+fn answer(response: &Message, credentials: &mut CarrierRegisterSession, contact: &str, flow: Flow) -> RegisterOutcome {
     let refused = || RegisterOutcome::Refused { retry_after: pause(response) };
     match response.code().unwrap_or(0) {
         200..300 => {
@@ -325,11 +330,11 @@ fn answer(response: &Message, credentials: &mut RegisterSession, contact: &str, 
 }
 
 /// The cluster's bindings in a response. All nodes use the same user part, unlike other devices on the account.
-fn listing(response: &Message, contact: &str) -> RegistrarBindings {
+fn listing(response: &Message, contact: &str) -> CarrierRegistrarBindings {
     let listed = || response.values(Name::Contact).filter_map(NameAddr::parse);
     let others = listed().filter(|addr| addr.uri != contact && addr.uri.split('@').next() == contact.split('@').next());
     let longest = others.filter_map(|addr| addr.params.get("expires").map(expires_seconds)).max();
-    RegistrarBindings {
+    CarrierRegistrarBindings {
         has_ours: listed().any(|addr| addr.uri == contact),
         others_end: longest.map(|seconds| supervise::now().mono + Duration::from_secs(seconds.into())),
     }
@@ -347,7 +352,7 @@ fn granted(response: &Message, contact: &str) -> Option<u32> {
     ours.or_else(|| response.get(Name::Expires).map(expires_seconds)).or_else(|| listed.iter().map(|(_, s)| *s).min())
 }
 
-fn options(gateway: &Gateway, way: &RequestPath, branch: &str) -> Bytes {
+fn options(gateway: &Gateway, way: &OutgoingSipPath, branch: &str) -> Bytes {
     let uri = format!("sip:{}{}", gateway.address, way.uri_parameter());
     let us = format!("<sip:ping@{}>", way.contact);
     head(Method::Options, &uri, way, branch)
@@ -360,10 +365,10 @@ fn options(gateway: &Gateway, way: &RequestPath, branch: &str) -> Bytes {
         .finish()
 }
 
-fn head(method: Method, uri: &str, way: &RequestPath, branch: &str) -> Builder {
+fn head(method: Method, uri: &str, way: &OutgoingSipPath, branch: &str) -> MessageBuilder {
     let via =
         format_args!("SIP/2.0/{} {};branch={branch};rport", way.flow.transport.via_token(), way.advertised).to_string();
-    let mut builder = Builder::request(method, uri).header(Name::Via, via);
+    let mut builder = MessageBuilder::request(method, uri).header(Name::Via, via);
     if let Some(route) = &way.route {
         builder.add(Name::Route, route);
     }

@@ -1,31 +1,31 @@
 //! Trunk quality statistics: counted as each attempt finishes, and shared with the other nodes.
 
 use super::Trunks;
-use super::wire::Message;
+use super::wire::TrunkMeshMessage;
 use ::call::record::CdrOperation;
 use ::trunk::translate;
 use primitives::clock::Wall;
-use routing::Origin;
+use routing::CallOrigin;
 use routing::quality::{FinishedAttempt, destination};
 use schema::Prefix;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The first inter-node protocol version with [`Message::Quality`].
-const QUALITY_PROTOCOL: u32 = 5;
+/// The first inter-node protocol version with [`TrunkMeshMessage::Quality`].
+const TRUNK_QUALITY_PROTOCOL: u32 = 5;
 /// The interval for sending statistics to other nodes, in milliseconds.
-const REPORT_INTERVAL_MS: u64 = 10_000;
+const TRUNK_QUALITY_REPORT_INTERVAL_MS: u64 = 10_000;
 /// The most trunk quality counts per inter-node message.
-const COUNTS_PER_MESSAGE: usize = 1_000;
+const TRUNK_QUALITY_COUNTS_PER_MESSAGE: usize = 1_000;
 
 /// When trunk quality statistics were last sent to the other nodes.
 #[derive(Default)]
-pub(super) struct LastReport(AtomicU64);
+pub(super) struct LastQualityReportTime(AtomicU64);
 
-impl LastReport {
+impl LastQualityReportTime {
     /// Whether it is time to send the trunk quality statistics to the other nodes again.
     fn is_due(&self, now: Wall) -> bool {
         let last = self.0.load(Ordering::Relaxed);
-        now.0.abs_diff(last) >= REPORT_INTERVAL_MS
+        now.0.abs_diff(last) >= TRUNK_QUALITY_REPORT_INTERVAL_MS
             && self.0.compare_exchange(last, now.0, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 }
@@ -41,12 +41,15 @@ impl Trunks {
         let CdrOperation::Close(row) = record else { return };
         let view = self.tables.load();
         // An unused answer belongs to an attempt that has a row of its own.
-        if row.egress_trunk.is_empty() || !view.goes_by_quality() || *row.reason == *::call::record::ANSWER_NOT_USED {
+        if row.egress_trunk.is_empty()
+            || !view.goes_by_quality()
+            || *row.reason == *::call::record::CDR_REASON_ANSWER_NOT_USED
+        {
             return;
         }
         let (Ok(prefix), Some(trunk)) = (row.prefix.parse::<Prefix>(), view.trunk(&row.egress_trunk)) else { return };
         let tech_prefix = trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix);
-        let called = translate::sent(&row.called_out, tech_prefix, &view.notation(Origin::Trunk(trunk)));
+        let called = translate::sent(&row.called_out, tech_prefix, &view.notation(CallOrigin::Trunk(trunk)));
         let is_answered = row.answered.is_some();
         let finished = FinishedAttempt {
             is_delivered: is_answered || is_of_callee(row.q850),
@@ -72,12 +75,12 @@ impl Trunks {
         let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
         let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
         let others: Vec<u64> =
-            others.filter(|member| member.protocol >= QUALITY_PROTOCOL).map(|member| member.id).collect();
+            others.filter(|member| member.protocol >= TRUNK_QUALITY_PROTOCOL).map(|member| member.id).collect();
         if others.is_empty() {
             return;
         }
-        for counts in self.quality.latest(me, now).chunks(COUNTS_PER_MESSAGE) {
-            let message = Message::Quality { node: me, counts: counts.to_vec() };
+        for counts in self.quality.latest(me, now).chunks(TRUNK_QUALITY_COUNTS_PER_MESSAGE) {
+            let message = TrunkMeshMessage::Quality { node: me, counts: counts.to_vec() };
             for other in &others {
                 message.clone().send(&self.cluster, *other);
             }

@@ -1,9 +1,11 @@
-//! A trunk's quota coordinator (`Leader` in the code), which allocates the trunk's channels and CPS to the nodes. It
-//! runs on the node that owns the trunk's shard and lasts for one term.
+//! A trunk's quota coordinator (`QuotaLeader` in the code), which allocates the trunk's channels and CPS to the nodes.
+//! It runs on the node that owns the trunk's shard and lasts for one term.
 
 use super::fencings::FencingTracker;
 use crate::cluster::Cluster;
-use ::trunk::quota::{self, Leader, Limits, Peer, Reply, Request, Term};
+use ::trunk::quota::{
+    self, Limits, NodeIncarnation, QuotaLeader, QuotaLeaderReply, QuotaLeaderTerm, QuotaMemberRequest,
+};
 use placement::{Liveness, NodeId, shard_of};
 use primitives::clock::Instant;
 use schema::Trunk;
@@ -16,7 +18,7 @@ use schema::Trunk;
 /// grants that the members have not received yet.
 #[derive(Default)]
 pub(super) struct QuotaCoordinator {
-    leader: Option<(Term, Leader)>,
+    leader: Option<(QuotaLeaderTerm, QuotaLeader)>,
     /// Whether this node may currently act as the trunk's quota coordinator.
     acts: bool,
     /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
@@ -31,7 +33,7 @@ impl QuotaCoordinator {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
         let epoch = cluster.replicated().shard(shard).epoch.into();
-        let term = Term { epoch, incarnation: cluster.incarnation() };
+        let term = QuotaLeaderTerm { epoch, incarnation: cluster.incarnation() };
         self.acts = cluster.acts_for(shard, now);
         let is_over = limits.is_none() || !self.acts && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_over {
@@ -41,19 +43,19 @@ impl QuotaCoordinator {
         let members = members(cluster);
         let is_new = self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_new {
-            self.leader = Some((term, Leader::new(now, cluster.me(), term, limits, &members)));
+            self.leader = Some((term, QuotaLeader::new(now, cluster.me(), term, limits, &members)));
             self.reported.clear();
         }
         let Some((_, leader)) = &mut self.leader else { return };
         let recent = fencings.recent(now);
         for (node, incarnation, at) in recent.iter().copied() {
             if !self.reported.contains(&(node, incarnation)) {
-                leader.handle_input(now, quota::leader::Input::Fenced { node, incarnation, at });
+                leader.handle_input(now, quota::leader::QuotaLeaderInput::Fenced { node, incarnation, at });
             }
         }
         self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
         if !is_new {
-            leader.handle_input(now, quota::leader::Input::Members(members));
+            leader.handle_input(now, quota::leader::QuotaLeaderInput::Members(members));
             leader.resize(now, limits);
         }
     }
@@ -69,15 +71,15 @@ impl QuotaCoordinator {
 
     /// Handles a node's request for trunk quota. If this node is not the trunk's quota coordinator it ignores the
     /// request, and the sender retries once it knows which node is.
-    pub(super) fn asked(&mut self, now: Instant, request: Request) {
+    pub(super) fn asked(&mut self, now: Instant, request: QuotaMemberRequest) {
         if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
-            leader.handle_input(now, quota::leader::Input::Request(request));
+            leader.handle_input(now, quota::leader::QuotaLeaderInput::Request(request));
         }
     }
 
     /// Runs the due work of the trunk's quota coordinator, if that is this node. Returns its replies with their
     /// recipients, and its next deadline.
-    pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, Reply)>, Option<Instant>) {
+    pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, QuotaLeaderReply)>, Option<Instant>) {
         let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
         leader.handle_timeout(now);
         let (mut superseded, mut replies) = (false, Vec::new());
@@ -96,11 +98,15 @@ impl QuotaCoordinator {
 }
 
 /// All nodes that may hold quota of a trunk.
-fn members(cluster: &Cluster) -> Vec<Peer> {
+fn members(cluster: &Cluster) -> Vec<NodeIncarnation> {
     let replicated = cluster.replicated();
     let takes_part =
         replicated.members().values().filter(|member| !member.witness && member.liveness != Liveness::Fenced);
     takes_part
-        .map(|member| Peer { node: member.id, incarnation: member.incarnation, alive: cluster.is_up(member.id) })
+        .map(|member| NodeIncarnation {
+            node: member.id,
+            incarnation: member.incarnation,
+            alive: cluster.is_up(member.id),
+        })
         .collect()
 }

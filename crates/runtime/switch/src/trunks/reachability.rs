@@ -2,18 +2,18 @@
 
 use super::Trunks;
 use super::media_probe;
-use super::probe::Prober;
+use super::probe::TrunkRequestSender;
 use crate::cluster::WireFormat;
 use crate::hops;
-use ::trunk::gateway::{GatewayState, RequestOutcome};
-use ::trunk::reachability::Report;
-use ::trunk::uplink::CHECK_TIMEOUT;
+use ::trunk::gateway::{GatewayRequestOutcome, GatewayState};
+use ::trunk::reachability::NodeReachabilityReport;
+use ::trunk::uplink::UPLINK_PROBE_TIMEOUT;
 use bytes::Bytes;
-use mesh::{MessageKind, Reply};
+use mesh::{MessageKind, ReplySender};
 use placement::NodeId;
 use primitives::clock::Instant;
 use proto::reach_message::Content;
-use proto::{Convert, KeepDrained, ProbePeers, ProbedPeer, ReachReport, SipTransport};
+use proto::{KeepDrained, ProbePeers, ProbedPeer, ReachReport, SipTransport, WireConvert};
 use schema::{Gateway, Name, Transport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,15 +24,15 @@ use tokio::task::JoinSet;
 /// The first inter-node protocol version with [`MessageKind::Reach`].
 const REACHABILITY_PROTOCOL: u32 = 8;
 /// The first version with probes from media ports, and with reports of ports, starvation and registrars.
-pub(crate) const HEALTH_PROTOCOL: u32 = 20;
+pub(crate) const NODE_HEALTH_REPORT_PROTOCOL: u32 = 20;
 /// The most SIP peers probed in one check of this node's connectivity.
-pub(crate) const MAX_TARGETS: usize = 24;
+pub(crate) const MAX_UPLINK_PROBE_TARGETS: usize = 24;
 /// The most trunks in one reachability report, which keeps it well below the size limit of an inter-node message.
-pub(super) const MAX_UNREACHABLE: usize = 4096;
+pub(super) const MAX_REPORTED_UNREACHABLE_TRUNKS: usize = 4096;
 
 /// A SIP peer to send OPTIONS to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct ProbeTarget {
+pub(crate) struct UplinkProbeTarget {
     /// Host and optional port, as in a gateway.
     pub(crate) address: Name,
     pub(crate) transport: Transport,
@@ -40,24 +40,24 @@ pub(crate) struct ProbeTarget {
 
 /// The local ports from which a probe is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Plane {
+pub(crate) enum ProbeSourcePorts {
     Sip,
     Media,
 }
 
 /// The body of a [`MessageKind::Reach`] message.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
-enum Message {
-    Report(Report),
+enum ReachabilityMessage {
+    Report(NodeReachabilityReport),
     /// Asks the node to probe these peers. It responds if any of them does, and rejects the request otherwise.
-    Probe(Vec<ProbeTarget>),
+    Probe(Vec<UplinkProbeTarget>),
     /// An operator has drained the node.
     KeepDrained,
     /// Like `Probe`, from a media port.
-    ProbeMedia(Vec<ProbeTarget>),
+    ProbeMedia(Vec<UplinkProbeTarget>),
 }
 
-impl WireFormat for Message {
+impl WireFormat for ReachabilityMessage {
     type Protobuf = proto::ReachMessage;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -88,7 +88,7 @@ impl WireFormat for Message {
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
         Some(match message.content? {
-            Content::Report(report) => Self::Report(Report {
+            Content::Report(report) => Self::Report(NodeReachabilityReport {
                 is_lost: report.is_lost,
                 is_unreachable: report.is_unreachable,
                 quiet_ms: report.quiet_ms,
@@ -105,14 +105,14 @@ impl WireFormat for Message {
                     .map(|(trunk, penalty)| (trunk.into(), penalty))
                     .collect(),
             }),
-            Content::ProbeMedia(ProbePeers { peers }) => Self::ProbeMedia(Convert::from_wire(peers)?),
-            Content::Probe(ProbePeers { peers }) => Self::Probe(Convert::from_wire(peers)?),
+            Content::ProbeMedia(ProbePeers { peers }) => Self::ProbeMedia(WireConvert::from_wire(peers)?),
+            Content::Probe(ProbePeers { peers }) => Self::Probe(WireConvert::from_wire(peers)?),
             Content::KeepDrained(_) => Self::KeepDrained,
         })
     }
 }
 
-impl Convert<ProbedPeer> for ProbeTarget {
+impl WireConvert<ProbedPeer> for UplinkProbeTarget {
     fn into_wire(self) -> ProbedPeer {
         let transport = match self.transport {
             Transport::Udp => SipTransport::Udp,
@@ -135,8 +135,14 @@ impl Convert<ProbedPeer> for ProbeTarget {
 
 impl Trunks {
     /// Handles a [`MessageKind::Reach`] message; `false` if it cannot be decoded.
-    pub(crate) fn receive_reach(&self, relay: &relay::Handle, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        let probe = |plane, targets, reply: Reply| {
+    pub(crate) fn receive_reach(
+        &self,
+        relay: &relay::Handle,
+        from: NodeId,
+        body: &[u8],
+        reply: Option<ReplySender>,
+    ) -> bool {
+        let probe = |plane, targets, reply: ReplySender| {
             let (prober, relay) = (self.prober.clone(), relay.clone());
             supervise::spawn(async move {
                 if any_answers(&prober, &relay, plane, targets).await {
@@ -144,12 +150,18 @@ impl Trunks {
                 }
             });
         };
-        match (Message::decode(body), reply) {
-            (Some(Message::Report(report)), _) => self.store_report(from, report),
-            (Some(Message::KeepDrained), _) => self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed),
-            (Some(Message::Probe(targets)), Some(reply)) => probe(Plane::Sip, targets, reply),
-            (Some(Message::ProbeMedia(targets)), Some(reply)) => probe(Plane::Media, targets, reply),
-            (Some(Message::Probe(_) | Message::ProbeMedia(_)), None) | (None, _) => return false,
+        match (ReachabilityMessage::decode(body), reply) {
+            (Some(ReachabilityMessage::Report(report)), _) => self.store_report(from, report),
+            (Some(ReachabilityMessage::KeepDrained), _) => {
+                self.cluster.reach.is_kept_drained.store(true, Ordering::Relaxed)
+            }
+            (Some(ReachabilityMessage::Probe(targets)), Some(reply)) => probe(ProbeSourcePorts::Sip, targets, reply),
+            (Some(ReachabilityMessage::ProbeMedia(targets)), Some(reply)) => {
+                probe(ProbeSourcePorts::Media, targets, reply)
+            }
+            (Some(ReachabilityMessage::Probe(_) | ReachabilityMessage::ProbeMedia(_)), None) | (None, _) => {
+                return false;
+            }
         }
         true
     }
@@ -157,16 +169,16 @@ impl Trunks {
     /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
         if self.speaks_reach(node) {
-            self.cluster.cast(node, MessageKind::Reach, Message::KeepDrained);
+            self.cluster.cast(node, MessageKind::Reach, ReachabilityMessage::KeepDrained);
         }
     }
 
     /// Sends this node's reachability report to all other nodes.
-    pub(crate) fn send_report(&self, report: &Report) {
+    pub(crate) fn send_report(&self, report: &NodeReachabilityReport) {
         let replicated = self.cluster.replicated();
         for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
         {
-            self.cluster.cast(*node, MessageKind::Reach, Message::Report(report.clone()));
+            self.cluster.cast(*node, MessageKind::Reach, ReachabilityMessage::Report(report.clone()));
         }
     }
 
@@ -181,11 +193,11 @@ impl Trunks {
     pub(crate) fn unreachable(&self, now: Instant) -> BTreeSet<Name> {
         let view = self.view();
         let down = view.trunks().filter(|trunk| self.is_down(trunk, now));
-        down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_UNREACHABLE).collect()
+        down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_REPORTED_UNREACHABLE_TRUNKS).collect()
     }
 
     /// Gateways that answer this node's pings, and so should answer its probes.
-    pub(crate) fn pinged(&self) -> Vec<ProbeTarget> {
+    pub(crate) fn pinged(&self) -> Vec<UplinkProbeTarget> {
         let view = self.view();
         // A probe belongs to no trunk, and would not use its address.
         let trunks = view.trunks().filter(|trunk| trunk.local_address.is_empty());
@@ -195,46 +207,63 @@ impl Trunks {
             let gateway =
                 gateways.gateways().iter().find(|it| it.row().ping_seconds > 0 && it.state() == GatewayState::Up)?;
             let Gateway { address, transport, .. } = hops::first_hop(gateway.row(), hops::proxy_of(trunk));
-            Some(ProbeTarget { address, transport })
+            Some(UplinkProbeTarget { address, transport })
         });
-        targets.take(MAX_TARGETS / 3).collect()
+        targets.take(MAX_UPLINK_PROBE_TARGETS / 3).collect()
     }
 
-    /// Whether any of these peers responds to this node within [`CHECK_TIMEOUT`].
-    pub(crate) async fn probe(&self, relay: &relay::Handle, plane: Plane, targets: Vec<ProbeTarget>) -> bool {
+    /// Whether any of these peers responds to this node within [`UPLINK_PROBE_TIMEOUT`].
+    pub(crate) async fn probe(
+        &self,
+        relay: &relay::Handle,
+        plane: ProbeSourcePorts,
+        targets: Vec<UplinkProbeTarget>,
+    ) -> bool {
         any_answers(&self.prober, relay, plane, targets).await
     }
 
     /// Whether any of these peers responds to any of these other nodes.
-    pub(crate) async fn probe_from(&self, nodes: &[NodeId], plane: Plane, targets: Vec<ProbeTarget>) -> bool {
+    pub(crate) async fn probe_from(
+        &self,
+        nodes: &[NodeId],
+        plane: ProbeSourcePorts,
+        targets: Vec<UplinkProbeTarget>,
+    ) -> bool {
         let mut asked = JoinSet::new();
         for &node in nodes {
             let probe = match plane {
-                Plane::Sip => Message::Probe(targets.clone()),
-                Plane::Media => Message::ProbeMedia(targets.clone()),
+                ProbeSourcePorts::Sip => ReachabilityMessage::Probe(targets.clone()),
+                ProbeSourcePorts::Media => ReachabilityMessage::ProbeMedia(targets.clone()),
             };
             let cluster = Arc::clone(&self.cluster);
-            asked.spawn(async move { cluster.ask(node, MessageKind::Reach, probe, CHECK_TIMEOUT).await.is_some() });
+            asked.spawn(
+                async move { cluster.ask(node, MessageKind::Reach, probe, UPLINK_PROBE_TIMEOUT).await.is_some() },
+            );
         }
         any(asked).await
     }
 }
 
 /// Whether any peer responds. Even a 503 counts, because only connectivity matters here.
-async fn any_answers(prober: &Prober, relay: &relay::Handle, plane: Plane, targets: Vec<ProbeTarget>) -> bool {
+async fn any_answers(
+    prober: &TrunkRequestSender,
+    relay: &relay::Handle,
+    plane: ProbeSourcePorts,
+    targets: Vec<UplinkProbeTarget>,
+) -> bool {
     let mut pings = JoinSet::new();
-    for ProbeTarget { address, transport } in targets.into_iter().take(MAX_TARGETS) {
+    for UplinkProbeTarget { address, transport } in targets.into_iter().take(MAX_UPLINK_PROBE_TARGETS) {
         let (prober, gateway) =
             (prober.clone(), Gateway { address, transport, priority: 0, weight: 0, ping_seconds: 0 });
         let relay = relay.clone();
         pings.spawn(async move {
             match plane {
-                Plane::Sip => prober.ping(None, &gateway).await.0 != RequestOutcome::Silence,
-                Plane::Media => media_probe::ping(&prober.resolver, &relay, gateway).await.is_some(),
+                ProbeSourcePorts::Sip => prober.ping(None, &gateway).await.0 != GatewayRequestOutcome::Silence,
+                ProbeSourcePorts::Media => media_probe::ping(&prober.resolver, &relay, gateway).await.is_some(),
             }
         });
     }
-    tokio::time::timeout(CHECK_TIMEOUT, any(pings)).await.unwrap_or(false)
+    tokio::time::timeout(UPLINK_PROBE_TIMEOUT, any(pings)).await.unwrap_or(false)
 }
 
 /// Returns `true` as soon as one task does, and cancels the other tasks.
@@ -255,11 +284,20 @@ mod tests {
 
     #[test]
     fn messages_read_back() {
-        let target = ProbeTarget { address: "sbc.example:5061".into(), transport: Transport::Tls };
+        let target = UplinkProbeTarget { address: "sbc.example:5061".into(), transport: Transport::Tls };
         let partners = vec![([192, 0, 2, 7], 5060).into()];
-        let report = Report { is_lost: true, unreachable: ["north".into()].into(), partners, ..Report::default() };
-        for message in [Message::Probe(vec![target]), Message::Report(report), Message::KeepDrained] {
-            body::assert_compatible::<Message>(&[&binary::encode(&message)]);
+        let report = NodeReachabilityReport {
+            is_lost: true,
+            unreachable: ["north".into()].into(),
+            partners,
+            ..NodeReachabilityReport::default()
+        };
+        for message in [
+            ReachabilityMessage::Probe(vec![target]),
+            ReachabilityMessage::Report(report),
+            ReachabilityMessage::KeepDrained,
+        ] {
+            body::assert_compatible::<ReachabilityMessage>(&[&binary::encode(&message)]);
             assert_eq!(binary::decode(&binary::encode(&message)), Some(message));
         }
     }

@@ -3,7 +3,7 @@
 //! Nodes report a penalty for each registrar that they have trouble reaching, and all derive the same choice from those
 //! reports. Each unanswered attempt raises the penalty, so the nodes take turns until one gets through.
 
-use super::reachability::{HEALTH_PROTOCOL, MAX_UNREACHABLE};
+use super::reachability::{MAX_REPORTED_UNREACHABLE_TRUNKS, NODE_HEALTH_REPORT_PROTOCOL};
 use super::{TrunkRuntime, Trunks};
 use crate::cluster::{Cluster, LeaseState};
 use ::trunk::gateway::GatewayState;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The penalty while all gateways are down. It outweighs the one that other nodes keep from earlier failures.
-const GATEWAYS_DOWN_PENALTY: u32 = 2;
+const REGISTRANT_GATEWAYS_DOWN_PENALTY: u32 = 2;
 
 pub(super) fn registers(trunk: &Trunk) -> bool {
     trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some())
@@ -25,7 +25,7 @@ impl Trunks {
         let view = self.view();
         let gates = view.trunks().filter(|trunk| registers(trunk)).filter_map(|trunk| self.known(&trunk.name));
         let penalties = gates.map(|gate| (gate.name.clone(), gate.penalty()));
-        penalties.filter(|(_, penalty)| *penalty > 0).take(MAX_UNREACHABLE).collect()
+        penalties.filter(|(_, penalty)| *penalty > 0).take(MAX_REPORTED_UNREACHABLE_TRUNKS).collect()
     }
 }
 
@@ -33,7 +33,7 @@ impl TrunkRuntime {
     fn penalty(&self) -> u32 {
         let set = self.gateways.lock();
         let is_down = !set.gateways().is_empty() && set.gateways().iter().all(|it| it.state() == GatewayState::Down);
-        self.unanswered.load(Relaxed) + if is_down { GATEWAYS_DOWN_PENALTY } else { 0 }
+        self.unanswered.load(Relaxed) + if is_down { REGISTRANT_GATEWAYS_DOWN_PENALTY } else { 0 }
     }
 
     /// Whether this node should register with the carrier. `does_now` is whether it has so far.
@@ -45,7 +45,7 @@ impl TrunkRuntime {
             LeaseState::Held => {
                 // An older owner registers whatever the reports say, and other older nodes never do.
                 let is_upgraded =
-                    |node: NodeId| replicated.member(node).is_some_and(|it| it.protocol >= HEALTH_PROTOCOL);
+                    |node: NodeId| replicated.member(node).is_some_and(|it| it.protocol >= NODE_HEALTH_REPORT_PROTOCOL);
                 nodes.retain(|node| is_upgraded(*node) && is_upgraded(owner));
                 let is_chosen = cluster.reach.reports().registrant(&self.name, owner, &nodes) == me;
                 is_chosen && (does_now || owner != me || cluster.acts_for(shard, now))

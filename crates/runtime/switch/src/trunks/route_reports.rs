@@ -1,18 +1,18 @@
 //! Feeds route health from this node's CDRs, and exchanges its input and that of loop detection with the other nodes.
 
 use super::Trunks;
-use super::wire::Message;
-use ::call::record::{ANSWER_NOT_USED, CdrOperation, CdrRow};
+use super::wire::TrunkMeshMessage;
+use ::call::record::{CDR_REASON_ANSWER_NOT_USED, CdrOperation, CdrRow};
 use primitives::clock::Wall;
 use proto::{RouteObservation, RouteReport};
-use routing::health::{AttemptOutcome, CallTimes, CustomerId, Observation};
+use routing::health::{AttemptObservation, AttemptOutcome, CallTimes, CustomerId};
 use routing::quality::destination;
 use schema::Prefix;
 
-/// The first inter-node protocol version with [`Message::Routes`].
+/// The first inter-node protocol version with [`TrunkMeshMessage::Routes`].
 const ROUTE_REPORT_PROTOCOL: u32 = 21;
 /// The most observations that wait for the next report.
-const MAX_UNSENT: usize = 10_000;
+const MAX_UNSENT_ROUTE_OBSERVATIONS: usize = 10_000;
 
 /// The result that a CDR operation reports for an attempt that was sent.
 fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
@@ -26,7 +26,7 @@ fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
     let progress = row.ringing.or(row.answered).or((row.q850 == 102).then_some(row.ended));
     let pdd_ms = progress.and_then(|at| at.0.saturating_sub(row.started.0).try_into().ok());
     let outcome = match (row.answered, is_closed) {
-        _ if row.egress_call_id.is_empty() || *row.reason == *ANSWER_NOT_USED => return None,
+        _ if row.egress_call_id.is_empty() || *row.reason == *CDR_REASON_ANSWER_NOT_USED => return None,
         (Some(answered), true) => {
             AttemptOutcome::Ended(CallTimes::of(row.started, row.ringing, answered, row.duration_ms))
         }
@@ -38,13 +38,13 @@ fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
     Some((row, outcome))
 }
 
-fn observation(record: &CdrOperation) -> Option<Observation> {
+fn observation(record: &CdrOperation) -> Option<AttemptObservation> {
     let (row, outcome) = outcome(record)?;
     let is_routed = |it: &::call::record::Destination| {
         matches!(it.direction(), ::call::record::CallDirection::Outbound | ::call::record::CallDirection::Forwarded)
     };
     let number = row.extension.destination.filter(is_routed)?.number()?;
-    Some(Observation {
+    Some(AttemptObservation {
         trunk: row.egress_trunk.clone(),
         destination: destination(row.prefix.parse().ok()?, &number.to_string()),
         number: number.digits(),
@@ -53,7 +53,9 @@ fn observation(record: &CdrOperation) -> Option<Observation> {
     })
 }
 
-fn to_wire(Observation { trunk, destination, number, customer, outcome }: Observation) -> RouteObservation {
+fn to_wire(
+    AttemptObservation { trunk, destination, number, customer, outcome }: AttemptObservation,
+) -> RouteObservation {
     let (trunk, destination, number) = (trunk.to_string(), destination.word(), number.word());
     let route = RouteObservation { trunk, destination, number, customer: customer.0, ..RouteObservation::default() };
     match outcome {
@@ -64,10 +66,10 @@ fn to_wire(Observation { trunk, destination, number, customer, outcome }: Observ
     }
 }
 
-fn from_wire(wire: RouteObservation) -> Option<Observation> {
+fn from_wire(wire: RouteObservation) -> Option<AttemptObservation> {
     let RouteObservation { is_answered, pdd_ms, answer_ms, ringing_ms, .. } = wire;
     let ended = wire.talk_ms.map(|talk_ms| AttemptOutcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }));
-    Some(Observation {
+    Some(AttemptObservation {
         trunk: wire.trunk.into(),
         destination: Prefix::of_word(wire.destination)?,
         number: Prefix::of_word(wire.number)?,
@@ -82,13 +84,13 @@ impl Trunks {
         if let Some(observation) = self.tables.load().goes_by_health().then(|| observation(record)).flatten() {
             self.apply_observation(now, &observation);
             let mut unsent = self.unsent_observations.lock();
-            if unsent.len() < MAX_UNSENT {
+            if unsent.len() < MAX_UNSENT_ROUTE_OBSERVATIONS {
                 unsent.push(observation);
             }
         }
     }
 
-    fn apply_observation(&self, now: Wall, observation: &Observation) {
+    fn apply_observation(&self, now: Wall, observation: &AttemptObservation) {
         if let Some(verdict) = self.quality.health.observe(now, observation) {
             let (trunk, destination) = (&*observation.trunk, observation.destination);
             tracing::warn!(trunk, %destination, %verdict, "routing: a trunk is demoted for a destination");
@@ -112,7 +114,7 @@ impl Trunks {
             .collect();
         let report = RouteReport { observations, notices: self.loops.take_unsent(has_peers) };
         if report != RouteReport::default() {
-            peers().for_each(|peer| Message::Routes(report.clone()).send(&self.cluster, peer.id));
+            peers().for_each(|peer| TrunkMeshMessage::Routes(report.clone()).send(&self.cluster, peer.id));
         }
     }
 

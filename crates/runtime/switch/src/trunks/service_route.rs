@@ -5,7 +5,7 @@
 use super::wire;
 use super::{TrunkRuntime, Trunks};
 use crate::cluster::Cluster;
-use crate::hops::Hops;
+use crate::hops::NextHops;
 use placement::NodeId;
 use schema::Trunk;
 use sip::addr::NameAddr;
@@ -13,14 +13,14 @@ use sip::{Flow, Message};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The first inter-node protocol version with [`wire::Message::ServiceRoute`].
+/// The first inter-node protocol version with [`wire::TrunkMeshMessage::ServiceRoute`].
 const SERVICE_ROUTE_PROTOCOL: u32 = 4;
 /// Maximum number of Service-Route entries.
-const MAX_ROUTE_ENTRIES: usize = 8;
+const MAX_SERVICE_ROUTE_ENTRIES: usize = 8;
 
 /// What a registration determines for the calls to its carrier.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Binding {
+pub(super) struct CarrierRegistrationRoute {
     /// The Service-Route, as a Route header value.
     pub(super) route: Option<Arc<str>>,
     /// The server that accepted the REGISTER. Other proxies of an IMS network do not know the registration.
@@ -38,21 +38,21 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
     let lines = lines.filter_map(|field| std::str::from_utf8(response.field_value(field)).ok());
     let routers = lines.flat_map(|line| sip::param::split_outside_quotes(line, b',')).map(str::trim);
     let routers: Vec<&str> =
-        routers.filter(|router| NameAddr::parse(router).is_some()).take(MAX_ROUTE_ENTRIES).collect();
+        routers.filter(|router| NameAddr::parse(router).is_some()).take(MAX_SERVICE_ROUTE_ENTRIES).collect();
     (!routers.is_empty()).then(|| routers.join(", ").into())
 }
 
 impl TrunkRuntime {
     /// Stores the result of a registration, and sends it to the other nodes.
-    pub(super) fn guided(&self, cluster: &Cluster, binding: Binding) {
+    pub(super) fn guided(&self, cluster: &Cluster, binding: CarrierRegistrationRoute) {
         *self.binding.lock() = binding;
         self.send_service_route(cluster);
     }
 
     /// Sends the service route to the other nodes, including newly joined ones.
     pub(super) fn send_service_route(&self, cluster: &Cluster) {
-        let Binding { route, server, source, contact } = self.binding.lock().clone();
-        let message = wire::Message::ServiceRoute {
+        let CarrierRegistrationRoute { route, server, source, contact } = self.binding.lock().clone();
+        let message = wire::TrunkMeshMessage::ServiceRoute {
             trunk: Arc::clone(&self.name),
             way: route.as_deref().map(Box::from),
             server,
@@ -68,17 +68,17 @@ impl TrunkRuntime {
 
     /// Whether a registration has succeeded.
     pub(super) fn is_guided(&self) -> bool {
-        *self.binding.lock() != Binding::default()
+        *self.binding.lock() != CarrierRegistrationRoute::default()
     }
 }
 
 impl Trunks {
     /// Adds the carrier's service route to an attempt's targets, and puts the server of the registration first among
     /// those of its gateway. With `same_source`, that server is reached through the node that has registered.
-    pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
+    pub(crate) fn guide(&self, trunk: &Trunk, mut hops: NextHops) -> NextHops {
         let registers = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref());
         let Some(gate) = registers.and_then(|_| self.known(&trunk.name)) else { return hops };
-        let Binding { route, server, source, .. } = gate.binding.lock().clone();
+        let CarrierRegistrationRoute { route, server, source, .. } = gate.binding.lock().clone();
         for servers in hops.chunk_by_mut(|one, next| one.gateway == next.gateway) {
             servers.sort_by_key(|hop| Some(hop.remote) != server);
         }

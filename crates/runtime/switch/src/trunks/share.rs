@@ -2,11 +2,14 @@
 //! coordinator (`Leader` in the code).
 
 use super::trunk_actor::TrunkActorMessage;
-use super::wire::Message;
+use super::wire::TrunkMeshMessage;
 use super::{TrunkRuntime, Trunks};
 use crate::cluster::{Cluster, LeaseState, WireFormat as _};
 use ::call::input::ChannelRefusal;
-use ::trunk::quota::{self, AcquireOutcome, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
+use ::trunk::quota::{
+    self, AcquireOutcome, CapacityRefusal, Limits, MAX_CALLS_AWAITING_QUOTA, MAX_QUOTA_WAIT, QuotaLeaderReply,
+    QuotaLeaderTerm, QuotaMember, QuotaWaitTicket,
+};
 use placement::shard_of;
 use primitives::clock::Instant;
 use routing::view::pool_of;
@@ -17,7 +20,7 @@ use std::time::Duration;
 
 /// How often calls that wait for a channel are retried while this node has briefly lost its lease (its permission to
 /// use its quota).
-const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CHANNEL_WAIT_LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A call waiting for a channel of a trunk.
 pub(crate) trait ChannelWaiter: Send {
@@ -27,7 +30,7 @@ pub(crate) trait ChannelWaiter: Send {
     fn refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal);
 }
 
-type BoxedWaiter = Box<dyn ChannelWaiter>;
+type BoxedChannelWaiter = Box<dyn ChannelWaiter>;
 
 /// The result of a channel request.
 pub(crate) enum ChannelAcquisition {
@@ -42,19 +45,19 @@ pub(crate) enum ChannelAcquisition {
 
 /// This node's quota of one trunk, and the calls waiting for it.
 pub(super) struct QuotaShare {
-    member: Member,
+    member: QuotaMember,
     incarnation: u64,
     policy: WithoutLeader,
-    waiting: FxHashMap<Ticket, BoxedWaiter>,
+    waiting: FxHashMap<QuotaWaitTicket, BoxedChannelWaiter>,
     /// Waiting calls to reject because this node has rejoined the cluster and lost its quota.
-    refused: Vec<BoxedWaiter>,
+    refused: Vec<BoxedChannelWaiter>,
     /// This node's lease state at the last check.
     lease: LeaseState,
     /// The number of nodes that share the trunk's limits.
     parts: u32,
     /// The calls waiting for this node to regain its lease or to be declared isolated. If the CPS limit then refuses a
     /// call, it keeps waiting until the deadline stored with it.
-    parked: Vec<(Instant, BoxedWaiter)>,
+    parked: Vec<(Instant, BoxedChannelWaiter)>,
     /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
 }
@@ -62,16 +65,16 @@ pub(super) struct QuotaShare {
 /// Work to do after the lock on this node's trunk quota is released.
 #[derive(Default)]
 pub(super) struct QuotaActions {
-    send: Vec<(u64, quota::Request)>,
-    granted: Vec<BoxedWaiter>,
-    denied: Vec<(BoxedWaiter, Refusal)>,
+    send: Vec<(u64, quota::QuotaMemberRequest)>,
+    granted: Vec<BoxedChannelWaiter>,
+    denied: Vec<(BoxedChannelWaiter, CapacityRefusal)>,
     look: bool,
 }
 
 impl QuotaShare {
     pub(super) fn new(trunk: &Trunk, cluster: &Cluster) -> Self {
         let incarnation = cluster.incarnation();
-        let member = Member::new(cluster.me(), incarnation, Limits::of(trunk), trunk.without_leader);
+        let member = QuotaMember::new(cluster.me(), incarnation, Limits::of(trunk), trunk.without_leader);
         let mut share = Self {
             member,
             incarnation,
@@ -127,9 +130,9 @@ impl QuotaShare {
         let replicated = cluster.replicated();
         let shard = replicated.shard(shard_of(trunk));
         let Some(owner) = shard.owner.and_then(|owner| replicated.member(owner)) else { return };
-        let term = Term { epoch: shard.epoch.into(), incarnation: owner.incarnation };
+        let term = QuotaLeaderTerm { epoch: shard.epoch.into(), incarnation: owner.incarnation };
         // The quota state machine detects an unresponsive leader itself.
-        self.member.handle_input(now, quota::member::Input::Leader { node: owner.id, term });
+        self.member.handle_input(now, quota::member::QuotaMemberInput::Leader { node: owner.id, term });
     }
 
     /// Resets this node's quota of the trunk, which was reclaimed when the node was fenced. Active calls keep their
@@ -137,7 +140,7 @@ impl QuotaShare {
     fn restart(&mut self, cluster: &Cluster, now: Instant) {
         let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
         self.incarnation = cluster.incarnation();
-        self.member = Member::new(cluster.me(), self.incarnation, limits, policy);
+        self.member = QuotaMember::new(cluster.me(), self.incarnation, limits, policy);
         (0..used).for_each(|_| self.member.adopt(now));
         self.armed = None;
         self.refused.extend(self.waiting.drain().map(|(_, waited)| waited));
@@ -149,7 +152,7 @@ impl QuotaShare {
         }
     }
 
-    fn acquire(&mut self, now: Instant, wait: impl FnOnce() -> BoxedWaiter) -> ChannelAcquisition {
+    fn acquire(&mut self, now: Instant, wait: impl FnOnce() -> BoxedChannelWaiter) -> ChannelAcquisition {
         match self.try_acquire(now) {
             Some(AcquireOutcome::Taken) => ChannelAcquisition::Now,
             Some(AcquireOutcome::Refused(refusal)) => ChannelAcquisition::Refused(refused(refusal)),
@@ -157,9 +160,11 @@ impl QuotaShare {
                 self.waiting.insert(ticket, wait());
                 ChannelAcquisition::Later
             }
-            None if self.parked.len() >= MAX_WAITING => ChannelAcquisition::Refused(ChannelRefusal::NoLeader),
+            None if self.parked.len() >= MAX_CALLS_AWAITING_QUOTA => {
+                ChannelAcquisition::Refused(ChannelRefusal::NoLeader)
+            }
             None => {
-                self.parked.push((now + MAX_WAIT, wait()));
+                self.parked.push((now + MAX_QUOTA_WAIT, wait()));
                 ChannelAcquisition::Later
             }
         }
@@ -185,7 +190,9 @@ impl QuotaShare {
             match self.try_acquire(now) {
                 Some(AcquireOutcome::Taken) => todo.granted.push(waiter),
                 // These calls queued up together, so the CPS limit admits them one by one.
-                Some(AcquireOutcome::Refused(Refusal::Rate)) if now < until => self.parked.push((until, waiter)),
+                Some(AcquireOutcome::Refused(CapacityRefusal::Rate)) if now < until => {
+                    self.parked.push((until, waiter))
+                }
                 Some(AcquireOutcome::Refused(refusal)) => todo.denied.push((waiter, refusal)),
                 Some(AcquireOutcome::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
                 None => self.parked.push((until, waiter)),
@@ -195,7 +202,7 @@ impl QuotaShare {
     }
 
     fn next_look(&self, now: Instant) -> Option<Instant> {
-        let parked = (!self.parked.is_empty()).then(|| now + LEASE_POLL_INTERVAL);
+        let parked = (!self.parked.is_empty()).then(|| now + CHANNEL_WAIT_LEASE_POLL_INTERVAL);
         self.member.poll_timeout().into_iter().chain(parked).min()
     }
 
@@ -208,7 +215,7 @@ impl QuotaShare {
     /// Collects the pending effects of the state machine that manages this node's quota of the trunk.
     fn todo(&mut self, now: Instant) -> QuotaActions {
         let mut todo = QuotaActions::default();
-        todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, Refusal::Leader)));
+        todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, CapacityRefusal::Leader)));
         while let Some(effect) = self.member.poll_effect() {
             match effect {
                 quota::member::Effect::Send { to, request } => todo.send.push((to, request)),
@@ -216,8 +223,8 @@ impl QuotaShare {
                 quota::member::Effect::Denied(ticket, refusal) => {
                     let waited = self.waiting.remove(&ticket);
                     // The leader does not reply and this node has no lease, so wait until the lease is settled.
-                    if refusal == Refusal::Leader && self.lease != LeaseState::Held {
-                        self.parked.extend(waited.map(|waiter| (now + MAX_WAIT, waiter)));
+                    if refusal == CapacityRefusal::Leader && self.lease != LeaseState::Held {
+                        self.parked.extend(waited.map(|waiter| (now + MAX_QUOTA_WAIT, waiter)));
                         continue;
                     }
                     todo.denied.extend(waited.map(|waiter| (waiter, refusal)));
@@ -244,11 +251,11 @@ impl QuotaShare {
     }
 }
 
-const fn refused(refusal: Refusal) -> ChannelRefusal {
+const fn refused(refusal: CapacityRefusal) -> ChannelRefusal {
     match refusal {
-        Refusal::Channels => ChannelRefusal::Channels,
-        Refusal::Rate => ChannelRefusal::Rate,
-        Refusal::Leader | Refusal::Crowded => ChannelRefusal::NoLeader,
+        CapacityRefusal::Channels => ChannelRefusal::Channels,
+        CapacityRefusal::Rate => ChannelRefusal::Rate,
+        CapacityRefusal::Leader | CapacityRefusal::Crowded => ChannelRefusal::NoLeader,
     }
 }
 
@@ -307,32 +314,37 @@ impl Trunks {
 
     /// Handles a trunk message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, body: &[u8]) -> bool {
-        match Message::decode(body) {
-            Some(Message::Request { trunk, request }) => {
+        match TrunkMeshMessage::decode(body) {
+            Some(TrunkMeshMessage::Request { trunk, request }) => {
                 // If the leader does not have the trunk yet, the member retries.
                 if let Some(gate) = self.known(&trunk) {
                     gate.mailbox.cast(TrunkActorMessage::Quota(request));
                 }
                 true
             }
-            Some(Message::Reply { trunk, version, reply }) => {
+            Some(TrunkMeshMessage::Reply { trunk, version, reply }) => {
                 if let Some(gate) = self.known(&trunk) {
                     gate.answered(self, version, reply);
                 }
                 true
             }
-            Some(Message::ServiceRoute { trunk, way, server, source, contact }) => {
+            Some(TrunkMeshMessage::ServiceRoute { trunk, way, server, source, contact }) => {
                 self.store_binding(
                     &trunk,
-                    super::service_route::Binding { route: way.map(Arc::from), server, source, contact },
+                    super::service_route::CarrierRegistrationRoute {
+                        route: way.map(Arc::from),
+                        server,
+                        source,
+                        contact,
+                    },
                 );
                 true
             }
-            Some(Message::Routes(report)) => {
+            Some(TrunkMeshMessage::Routes(report)) => {
                 self.receive_routes(report);
                 true
             }
-            Some(Message::Quality { node, counts }) => {
+            Some(TrunkMeshMessage::Quality { node, counts }) => {
                 self.quality.hear(node, counts);
                 true
             }
@@ -364,15 +376,16 @@ impl TrunkRuntime {
 
     /// Handles a message from the trunk's quota coordinator, the node that allocates its channels and CPS: a reply to
     /// our request, or a query for this node's usage. `version` is the coordinator's version of the cluster state.
-    fn answered(&self, trunks: &Trunks, version: u64, reply: Reply) {
+    fn answered(&self, trunks: &Trunks, version: u64, reply: QuotaLeaderReply) {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
         // the leader does. The leader will ask again.
         let is_early = || version > cluster.replicated().version || trunks.kept.is_sharing_out(cluster, now);
-        if matches!(reply.notice, quota::Notice::Ask { .. }) && is_early() {
+        if matches!(reply.notice, quota::QuotaLeaderNotice::Ask { .. }) && is_early() {
             return;
         }
-        let ((), todo) = self.share(now, |share| share.member.handle_input(now, quota::member::Input::Reply(reply)));
+        let ((), todo) =
+            self.share(now, |share| share.member.handle_input(now, quota::member::QuotaMemberInput::Reply(reply)));
         self.perform(trunks, todo);
     }
 
@@ -400,7 +413,7 @@ impl TrunkRuntime {
     }
 
     /// Passes a node's request for channel or CPS quota to the trunk's quota coordinator, if that is this node.
-    pub(super) fn asked(&self, request: quota::Request) {
+    pub(super) fn asked(&self, request: quota::QuotaMemberRequest) {
         self.leading.lock().asked(supervise::now().mono, request);
     }
 
@@ -412,7 +425,7 @@ impl TrunkRuntime {
             if to == trunks.cluster.me() {
                 self.answered(trunks, version, reply);
             } else {
-                let message = Message::Reply { trunk: Arc::clone(&self.name), version, reply };
+                let message = TrunkMeshMessage::Reply { trunk: Arc::clone(&self.name), version, reply };
                 message.send(&trunks.cluster, to);
             }
         }
@@ -431,7 +444,7 @@ impl TrunkRuntime {
             if to == trunks.cluster.me() {
                 self.mailbox.cast(TrunkActorMessage::Quota(request));
             } else {
-                let message = Message::Request { trunk: Arc::clone(&self.name), request };
+                let message = TrunkMeshMessage::Request { trunk: Arc::clone(&self.name), request };
                 message.send(&trunks.cluster, to);
             }
         }
@@ -442,7 +455,7 @@ impl TrunkRuntime {
 
     /// Gives a waiter its channel, unless the trunk was removed meanwhile. An account whose limit was removed blocks no
     /// calls.
-    fn grant(&self, trunks: &Trunks, waiter: BoxedWaiter) {
+    fn grant(&self, trunks: &Trunks, waiter: BoxedChannelWaiter) {
         let is_there = pool_of(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
         if !is_there {
             waiter.refused(&self.name, ChannelRefusal::Gone);

@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The shortest interval between two checks for changed trunks. This bounds the delay until a change reaches the
 /// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
 /// ([`super::Trunks::current`]).
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const MIN_TRUNK_CHANGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval without calls or changes.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_TRUNK_CHANGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 struct TrunkSupervisor;
 
@@ -27,7 +27,7 @@ enum TrunkSupervisorMessage {
 struct TrunkSupervisorState {
     trunks: Arc<Trunks>,
     revision: Option<u64>,
-    _ticks: supervise::Task,
+    _ticks: supervise::AbortOnDropTask,
     running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<TrunkActorMessage>)>,
 }
 
@@ -50,7 +50,10 @@ impl Actor for TrunkSupervisor {
         myself: ActorRef<TrunkSupervisorMessage>,
         trunks: Arc<Trunks>,
     ) -> Result<TrunkSupervisorState, ActorProcessingErr> {
-        let ticks = supervise::Task::spawn(tick(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()), drop);
+        let ticks = supervise::AbortOnDropTask::spawn(
+            tick(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()),
+            drop,
+        );
         let mut state = TrunkSupervisorState { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
         state.follow(&myself)?;
 
@@ -93,12 +96,12 @@ async fn tick(
     supervisor: ActorRef<TrunkSupervisorMessage>,
 ) -> String {
     while supervisor.cast(TrunkSupervisorMessage::Look).is_ok() {
-        tokio::time::sleep(supervise::until_tick(MIN_CHECK_INTERVAL)).await;
+        tokio::time::sleep(supervise::until_tick(MIN_TRUNK_CHANGE_POLL_INTERVAL)).await;
         tokio::select! {
             biased;
             _ = view.changed() => {}
             () = trunks.has_calls.notified() => {}
-            () = tokio::time::sleep(supervise::until_tick(IDLE_CHECK_INTERVAL)) => {}
+            () = tokio::time::sleep(supervise::until_tick(IDLE_TRUNK_CHANGE_POLL_INTERVAL)) => {}
         }
     }
     "the trunk supervisor has stopped".to_owned()

@@ -1,10 +1,10 @@
 //! The actor of one trunk: pings its gateways and keeps our registration with the carrier.
 
 use super::faults::TrunkFault;
-use super::probe::{self, RegisterSession};
+use super::probe::{self, CarrierRegisterSession};
 use super::registrant::registers;
-use super::service_route::Binding;
-use super::standby::{self, RegistrantStandby};
+use super::service_route::CarrierRegistrationRoute;
+use super::standby::{self, IsolatedRegistrantState};
 use super::{TrunkRuntime, Trunks};
 use crate::cluster::LeaseState;
 use crate::{hops, random};
@@ -26,11 +26,11 @@ pub(crate) enum TrunkActorMessage {
     /// The trunk's configuration has changed.
     Changed(Arc<Trunk>),
     /// An OPTIONS ping of this gateway has finished.
-    Pinged(Arc<str>, probe::PingResult),
+    Pinged(Arc<str>, probe::GatewayPingResult),
     /// A REGISTER has completed. The [`TrunkFault`] applies only if it failed.
-    Registered(registration::RegisterOutcome, TrunkFault, Box<RegisterSession>),
+    Registered(registration::RegisterOutcome, TrunkFault, Box<CarrierRegisterSession>),
     /// A fetch of the registrar's bindings has completed. A REGISTER for `expires` seconds waits for it.
-    Fetched { expires: u32, is_listed: bool, credentials: Box<RegisterSession> },
+    Fetched { expires: u32, is_listed: bool, credentials: Box<CarrierRegisterSession> },
     /// Another node holds a registration with the carrier.
     RegisteredElsewhere,
     /// The connection over which we registered has closed.
@@ -38,18 +38,18 @@ pub(crate) enum TrunkActorMessage {
     /// Members, shards or liveness have changed.
     Follow,
     /// A node's request for channel or CPS quota, addressed to the trunk's quota coordinator.
-    Quota(quota::Request),
+    Quota(quota::QuotaMemberRequest),
 }
 
 /// Timeout for unregistering from the carrier.
-const UNREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
+const CARRIER_UNREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The least time between registrations that a closed connection causes, for servers that close idle ones.
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
+const MIN_CARRIER_RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The time for another node to withdraw its registration before this one renews its own. A carrier that keeps only
 /// the latest binding would otherwise be left with none.
-const WITHDRAWAL_GRACE: Duration = Duration::from_secs(3);
+const OTHER_NODE_UNREGISTER_GRACE: Duration = Duration::from_secs(3);
 
 pub(super) struct TrunkActor;
 
@@ -66,12 +66,12 @@ pub(super) struct TrunkActorState {
     /// When `absent` last changed.
     absent_changed: Option<Instant>,
     /// Set while this node is isolated.
-    standby: Option<RegistrantStandby>,
+    standby: Option<IsolatedRegistrantState>,
     registration: Option<Registration>,
-    credentials: Box<RegisterSession>,
+    credentials: Box<CarrierRegisterSession>,
     timer: Option<(Instant, JoinHandle<()>)>,
     /// Waits for the connection to the registrar to close.
-    connection: Option<supervise::Task>,
+    connection: Option<supervise::AbortOnDropTask>,
     /// The earliest time for the next [`TrunkActorMessage::Disconnected`].
     reconnects_at: Instant,
 }
@@ -88,7 +88,7 @@ impl Actor for TrunkActor {
     ) -> Result<TrunkActorState, ActorProcessingErr> {
         let gate = trunks.gate(&trunk);
         gate.mailbox.open(myself.clone());
-        let credentials = Box::new(RegisterSession::new(random::seed()));
+        let credentials = Box::new(CarrierRegisterSession::new(random::seed()));
         let mut state = TrunkActorState {
             trunks,
             trunk,
@@ -134,7 +134,7 @@ impl Actor for TrunkActor {
                     state.leave().await;
                     state.gate.unanswered.store(0, Relaxed);
                     if state.leads && state.gate.is_guided() {
-                        state.gate.guided(&state.trunks.cluster, Binding::default());
+                        state.gate.guided(&state.trunks.cluster, CarrierRegistrationRoute::default());
                     }
                 }
                 state.trunk = trunk;
@@ -165,7 +165,7 @@ impl Actor for TrunkActor {
             }
             TrunkActorMessage::RegisteredElsewhere => state.registered_elsewhere(now).await,
             TrunkActorMessage::Disconnected => {
-                state.reconnects_at = now + RECONNECT_INTERVAL;
+                state.reconnects_at = now + MIN_CARRIER_RECONNECT_INTERVAL;
                 // After a failure, the backoff decides.
                 if let Some(registration) = state.registration.as_mut().filter(|it| it.failures() == 0) {
                     registration.refresh(now);
@@ -210,7 +210,7 @@ impl TrunkActorState {
             let _ = myself.cast(TrunkActorMessage::Disconnected);
             String::new()
         };
-        self.connection = Some(supervise::Task::spawn(waiting, drop));
+        self.connection = Some(supervise::AbortOnDropTask::spawn(waiting, drop));
     }
 
     /// Handles a registrar's response or timeout. Each failure reason is logged once.
@@ -319,7 +319,7 @@ impl TrunkActorState {
     /// Registers again soon, because another node may have displaced our binding.
     fn reassert(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
-            registration.refresh(now + WITHDRAWAL_GRACE);
+            registration.refresh(now + OTHER_NODE_UNREGISTER_GRACE);
         }
     }
 
@@ -330,7 +330,7 @@ impl TrunkActorState {
         if self.leads { self.reassert(now) } else { self.configure() }
     }
 
-    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::PingResult) {
+    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::GatewayPingResult) {
         self.gate.troubles.lock().note(address, trouble);
         let mut gateways = self.gate.gateways.lock();
         let index = gateways.gateways().iter().position(|gateway| gateway.row().address == *address);
@@ -444,6 +444,6 @@ impl TrunkActorState {
                 prober.register(trunk, credentials, 0).await;
             }
         };
-        let _ = tokio::time::timeout(UNREGISTER_TIMEOUT, teardown).await;
+        let _ = tokio::time::timeout(CARRIER_UNREGISTER_TIMEOUT, teardown).await;
     }
 }

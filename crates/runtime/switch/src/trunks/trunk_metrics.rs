@@ -1,23 +1,24 @@
 //! The traffic counters of one trunk. They are read at scrape time and not kept in the metrics recorder, which would
 //! report a deleted trunk until the process ends.
 
-use ::call::effect::{Direction, MetricEvent};
+use ::call::effect::{MetricEvent, TrunkDirection};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// The upper bounds of a histogram's buckets.
-type BucketBounds = [f64; 14];
+type HistogramBucketBounds = [f64; 14];
 
-const DURATION_SECONDS: BucketBounds =
+const CALL_DURATION_BUCKETS_SECONDS: HistogramBucketBounds =
     [1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 180.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0, 14400.0];
-const PDD_SECONDS: BucketBounds = [0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0];
-const MOS_BUCKETS: BucketBounds = [1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4];
+const PDD_BUCKETS_SECONDS: HistogramBucketBounds =
+    [0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0];
+const MOS_BUCKETS: HistogramBucketBounds = [1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4];
 
 /// A Prometheus histogram.
 #[derive(Clone, Debug)]
 pub struct Histogram {
-    bounds: &'static BucketBounds,
+    bounds: &'static HistogramBucketBounds,
     /// The number of values in each bucket alone.
     counts: [u64; 14],
     /// The number of values.
@@ -27,7 +28,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    const fn new(bounds: &'static BucketBounds) -> Self {
+    const fn new(bounds: &'static HistogramBucketBounds) -> Self {
         Self { bounds, counts: [0; 14], count: 0, sum: 0.0 }
     }
 
@@ -50,7 +51,7 @@ impl Histogram {
 
 /// A trunk's traffic in one direction since the node started.
 #[derive(Clone, Debug)]
-pub struct Traffic {
+pub struct TrunkTrafficCounters {
     /// Answered calls that are up.
     pub active: i64,
     /// The number of ingress calls or egress attempts.
@@ -73,7 +74,7 @@ pub struct Traffic {
     pub mos: Histogram,
 }
 
-impl Default for Traffic {
+impl Default for TrunkTrafficCounters {
     fn default() -> Self {
         Self {
             active: 0,
@@ -83,8 +84,8 @@ impl Default for Traffic {
             one_way: 0,
             silent: 0,
             not_moved: BTreeMap::new(),
-            pdd: Histogram::new(&PDD_SECONDS),
-            duration: Histogram::new(&DURATION_SECONDS),
+            pdd: Histogram::new(&PDD_BUCKETS_SECONDS),
+            duration: Histogram::new(&CALL_DURATION_BUCKETS_SECONDS),
             mos: Histogram::new(&MOS_BUCKETS),
         }
     }
@@ -92,7 +93,7 @@ impl Default for Traffic {
 
 /// The ingress and egress traffic of one trunk.
 #[derive(Default)]
-pub(crate) struct TrunkMetrics([Mutex<Traffic>; 2]);
+pub(crate) struct TrunkMetrics([Mutex<TrunkTrafficCounters>; 2]);
 
 impl TrunkMetrics {
     /// The traffic from and to phones, which have no trunk of their own.
@@ -102,12 +103,12 @@ impl TrunkMetrics {
     }
 
     /// Ingress and egress traffic.
-    pub(crate) fn traffic(&self) -> [Traffic; 2] {
+    pub(crate) fn traffic(&self) -> [TrunkTrafficCounters; 2] {
         self.0.each_ref().map(|traffic| traffic.lock().clone())
     }
 
     pub(crate) fn count(&self, event: &MetricEvent) {
-        let of = |direction: &Direction| self.0[usize::from(*direction == Direction::Egress)].lock();
+        let of = |direction: &TrunkDirection| self.0[usize::from(*direction == TrunkDirection::Egress)].lock();
         match event {
             MetricEvent::Attempt { direction, .. } => of(direction).attempts += 1,
             MetricEvent::Answered { direction, .. } => {
@@ -116,7 +117,7 @@ impl TrunkMetrics {
                 traffic.active += 1;
             }
             MetricEvent::Carried { direction, here, .. } => of(direction).active += if *here { 1 } else { -1 },
-            MetricEvent::Rang { delay, .. } => of(&Direction::Egress).pdd.record(delay.as_secs_f64()),
+            MetricEvent::Rang { delay, .. } => of(&TrunkDirection::Egress).pdd.record(delay.as_secs_f64()),
             MetricEvent::Failed { direction, code, .. } => *of(direction).failures.entry(*code).or_default() += 1,
             MetricEvent::Heard { direction, mos, .. } => of(direction).mos.record(f64::from(*mos)),
             MetricEvent::Unheard { direction, both: true, .. } => of(direction).silent += 1,
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn buckets_are_cumulative_and_include_their_bound() {
-        let mut histogram = Histogram::new(&DURATION_SECONDS);
+        let mut histogram = Histogram::new(&CALL_DURATION_BUCKETS_SECONDS);
         [0.5, 1.0, 1.5, 20_000.0].into_iter().for_each(|value| histogram.record(value));
         let counts: Vec<u64> = histogram.buckets().map(|(_, count)| count).collect();
         assert_eq!((counts[0], counts[1], counts[13], histogram.count), (2, 3, 3, 4));

@@ -6,7 +6,7 @@ use schema::{Name, User};
 use std::sync::Arc;
 
 /// Prefix that distinguishes a SIP user's channels from a trunk's. Names cannot contain a colon.
-const USER_PREFIX: &str = "line:";
+const USER_CHANNEL_KEY_PREFIX: &str = "line:";
 
 /// Channels in use, by SIP user.
 #[derive(Default)]
@@ -24,7 +24,7 @@ impl UserChannels {
 
     /// Releases a channel if `name` is a SIP user's key from [`noted`].
     pub(super) fn release(&self, name: &str) {
-        let Some(line) = name.strip_prefix(USER_PREFIX) else { return };
+        let Some(line) = name.strip_prefix(USER_CHANNEL_KEY_PREFIX) else { return };
         let mut lines = self.0.lock();
         if let Some(used) = lines.get_mut(line) {
             *used -= 1;
@@ -37,7 +37,7 @@ impl UserChannels {
 
 /// The key under which a SIP user's channel is recorded.
 pub(crate) fn noted(user: &User) -> Arc<str> {
-    [USER_PREFIX, &user.name].concat().into()
+    [USER_CHANNEL_KEY_PREFIX, &user.name].concat().into()
 }
 
 #[cfg(test)]

@@ -1,25 +1,25 @@
 //! Inter-node messages about a trunk's limits.
 
 use crate::cluster::{Cluster, WireFormat};
-use ::trunk::quota::{Reply, Request};
+use ::trunk::quota::{QuotaLeaderReply, QuotaMemberRequest};
 use mesh::MessageKind;
 use placement::NodeId;
 use proto::trunk_message::Content;
-use proto::{Convert, QualityReport, ServiceRoute, TrunkMessage};
-use routing::quality::BucketStats;
+use proto::{QualityReport, ServiceRoute, TrunkMessage, WireConvert};
+use routing::quality::QualityBucketStats;
 use schema::Name;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 /// An inter-node message about a trunk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Message {
+pub(super) enum TrunkMeshMessage {
     /// A request for channel or CPS quota, sent to the trunk's quota coordinator.
     Request {
         /// The trunk's name.
         trunk: Name,
         /// The sending node's request for quota.
-        request: Request,
+        request: QuotaMemberRequest,
     },
     /// A reply from the trunk's quota coordinator, the node that allocates its channels and CPS.
     Reply {
@@ -28,7 +28,7 @@ pub(super) enum Message {
         /// The quota coordinator's version of the cluster state (members and shards).
         version: u64,
         /// The quota coordinator's reply.
-        reply: Reply,
+        reply: QuotaLeaderReply,
     },
     /// The service route, from the node that registered with the carrier. Requires protocol 4.
     ServiceRoute {
@@ -51,20 +51,20 @@ pub(super) enum Message {
         /// The node that measured the statistics.
         node: u64,
         /// The node's trunk quality counts for the last few minutes.
-        counts: Vec<BucketStats>,
+        counts: Vec<QualityBucketStats>,
     },
     #[serde(skip)]
     Routes(proto::RouteReport),
 }
 
-impl Message {
+impl TrunkMeshMessage {
     /// Sends the message at most once.
     pub(super) fn send(self, cluster: &Cluster, to: NodeId) {
         cluster.cast(to, MessageKind::Trunk, self);
     }
 }
 
-impl WireFormat for Message {
+impl WireFormat for TrunkMeshMessage {
     type Protobuf = TrunkMessage;
 
     fn has_legacy_form(&self) -> bool {
@@ -95,8 +95,8 @@ impl WireFormat for Message {
     fn from_protobuf(TrunkMessage { trunk, content, version }: TrunkMessage) -> Option<Self> {
         let trunk = Name::from(trunk);
         Some(match content? {
-            Content::Request(request) => Self::Request { trunk, request: Convert::from_wire(request)? },
-            Content::Reply(reply) => Self::Reply { trunk, version, reply: Convert::from_wire(reply)? },
+            Content::Request(request) => Self::Request { trunk, request: WireConvert::from_wire(request)? },
+            Content::Reply(reply) => Self::Reply { trunk, version, reply: WireConvert::from_wire(reply)? },
             Content::ServiceRoute(ServiceRoute { route, server, node, listener, contact }) => Self::ServiceRoute {
                 trunk,
                 contact: contact.map(Name::from),
@@ -106,7 +106,7 @@ impl WireFormat for Message {
             },
             Content::Routes(report) => Self::Routes(report),
             Content::Quality(QualityReport { node, counts }) => {
-                Self::Quality { node, counts: Convert::from_wire(counts)? }
+                Self::Quality { node, counts: WireConvert::from_wire(counts)? }
             }
         })
     }
@@ -119,13 +119,13 @@ mod tests {
 
     #[test]
     fn route_report_can_be_written_for_a_node_that_is_down() {
-        let body = Message::Routes(proto::RouteReport::default()).encode(proto::Encoding::Legacy);
-        assert!(matches!(Message::decode(&body), Some(Message::Routes(_))));
+        let body = TrunkMeshMessage::Routes(proto::RouteReport::default()).encode(proto::BodyEncoding::Legacy);
+        assert!(matches!(TrunkMeshMessage::decode(&body), Some(TrunkMeshMessage::Routes(_))));
     }
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Message>(&[
+        assert_compatible::<TrunkMeshMessage>(&[
             &[1, 0, 1, b't', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 1, 11, 12, 13, 14, 15, 16],
             &[1, 1, 1, b't', 9, 1, 2, 3, 4, 0, 5, 6, 7, 1, 0, 8, 1, 0],
             &[1, 1, 1, b't', 9, 1, 2, 3, 4, 1, 0],

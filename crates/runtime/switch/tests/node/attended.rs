@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use testkit::{Agent, Script};
+use testkit::{Agent, AgentScript};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep};
 
@@ -64,7 +64,8 @@ async fn a_party_of_two_calls_joins_them() {
     tables += "[[plan]]\nname = \"all\"\norder = \"priority\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"two\"]\n\
                [[plan.route]]\nprefix = \"49\"\ntrunks = [\"three\"]\n";
     bench.apply(&tables).await;
-    let agent = |socket: &UdpSocket| Agent::new(socket.local_addr().expect("bound"), bench.address, Script::default());
+    let agent =
+        |socket: &UdpSocket| Agent::new(socket.local_addr().expect("bound"), bench.address, AgentScript::default());
     let agents = sockets.iter().map(agent).collect();
     let mut phones = Phones { sockets, agents };
 

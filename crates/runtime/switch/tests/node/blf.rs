@@ -4,7 +4,7 @@ use crate::fixture::{Peer, TestNode};
 use crate::phones::{contact, register};
 use bytes::Bytes;
 use sip::digest::Challenge;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 
 pub(crate) const TABLES: &str = r#"
@@ -156,7 +156,7 @@ async fn blf_follows_the_watched_user_until_the_call_is_picked_up() {
     assert!(!String::from_utf8_lossy(&initial.body()).contains("terminated"));
 
     // The phone gets one final NOTIFY.
-    let end = Builder::request(Method::Subscribe, first.contact().expect("where it is refreshed").uri)
+    let end = MessageBuilder::request(Method::Subscribe, first.contact().expect("where it is refreshed").uri)
         .header(Name::Via, format_args!("SIP/2.0/UDP {};branch=z9hG4bKend;rport", bob.address))
         .header(Name::MaxForwards, 70)
         .copy(&begun, &[Name::From, Name::To, Name::CallId])

@@ -2,7 +2,7 @@
 
 use crate::failing_call::{invite, tables};
 use crate::fixture::{Peer, TestNode, until};
-use sip::{Builder, Method, Name};
+use sip::{MessageBuilder, Method, Name};
 use std::collections::HashSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -101,7 +101,8 @@ async fn log_line_names_its_call_and_the_span_ends_with_the_call() {
         let (response, _) = caller.expect().await;
         let number = response.cseq().expect("a CSeq").number;
         if response.code() >= Some(300) {
-            let ack = Builder::request(Method::Ack, "sip:x@test").header(Name::CSeq, format_args!("{number} ACK"));
+            let ack =
+                MessageBuilder::request(Method::Ack, "sip:x@test").header(Name::CSeq, format_args!("{number} ACK"));
             let ack = ack.copy(&response, &[Name::Via, Name::From, Name::To, Name::CallId]);
             caller.send(&ack.header(Name::MaxForwards, 70).finish(), bench.address).await;
             refused.insert(number);

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Peer, TestNode, until};
 use ::trunk::gateway::GatewayState;
-use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
+use sip::digest::{Challenger, Credentials, DigestAlgorithm, DigestVerdict, Ha1};
 use sip::{Message, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -100,15 +100,21 @@ impl Registrar {
             let (request, from) = self.peer.request(Method::Register).await;
             let wall = supervise::now().wall;
             let right = Credentials::of(&request, "carrier.test", false).is_some_and(|credentials| {
-                let verdict =
-                    self.challenger.verify(wall, &credentials, "REGISTER", request.uri(), &self.ha1, Algorithm::Md5);
-                matches!(verdict, Verdict::Valid { .. })
+                let verdict = self.challenger.verify(
+                    wall,
+                    &credentials,
+                    "REGISTER",
+                    request.uri(),
+                    &self.ha1,
+                    DigestAlgorithm::Md5,
+                );
+                matches!(verdict, DigestVerdict::Valid { .. })
             });
             if right {
                 return (request, from);
             }
             // As carriers do that know both.
-            let both = [Algorithm::Md5, Algorithm::Sha256];
+            let both = [DigestAlgorithm::Md5, DigestAlgorithm::Sha256];
             let headers =
                 both.map(|algorithm| (Name::WwwAuthenticate, self.challenger.challenge(wall, algorithm, false)));
             self.peer.answer(&request, from, 401, &headers).await;
@@ -196,7 +202,7 @@ async fn calls_follow_the_service_route() {
     );
     let bench = TestNode::start(73, 41_740, Vec::new(), &tables).await;
     let (request, from) = registrar.passed().await;
-    let mut response = sip::Builder::response(&request, 200, None, "registrar");
+    let mut response = sip::MessageBuilder::response(&request, 200, None, "registrar");
     response.add_as("Service-Route", format_args!("<sip:{address};lr;s=1>, <sip:core.test;lr>"));
     response.add(Name::Contact, format_args!("{};expires=60", request.get(Name::Contact).expect("a Contact")));
     registrar.peer.send(&response.finish(), from).await;

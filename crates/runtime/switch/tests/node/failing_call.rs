@@ -2,12 +2,12 @@
 
 use crate::fixture::{Peer, TestNode, until};
 use bytes::Bytes;
-use cdr_log::read::{Columns, Filter, rows};
+use cdr_log::read::{Filter, RowByColumnName, rows};
 use ractor::ActorStatus;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
-use switch::calls::message::{CallMessage, MoveStep};
+use switch::calls::message::{CallHandoverStep, CallMessage};
 use switch::transport::DispatchMode;
 
 /// The caller at 127.0.71.`caller`, the gateway at `gateway`.
@@ -48,7 +48,7 @@ pub(crate) fn invite(caller: &Peer, node: SocketAddr) -> Bytes {
 }
 
 pub(crate) fn ok(request: &Message, contact: SocketAddr) -> Bytes {
-    Builder::response(request, 200, None, "callee")
+    MessageBuilder::response(request, 200, None, "callee")
         .header(Name::Contact, format_args!("<sip:callee@{contact}>"))
         .finish_with("application/sdp", SDP.as_bytes())
 }
@@ -83,7 +83,7 @@ fn everything_is_given_back(bench: &TestNode) -> bool {
     standings.iter().all(|standing| standing.used == 0) && parts.relay.gauges().sessions == 0
 }
 
-fn finals(bench: &TestNode) -> Vec<Columns> {
+fn finals(bench: &TestNode) -> Vec<RowByColumnName> {
     let all = rows(&bench.node.parts().cdr.folder(), &Filter { limit: 100, ..Filter::default() }).expect("records");
     all.into_iter().filter(|row| row.get("final").is_some_and(|value| value == "true")).collect()
 }
@@ -140,7 +140,7 @@ async fn panicked_call_that_another_node_has_is_dropped_silently() {
     let bench = TestNode::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(MoveStep::Left)));
+    assert!(call.cast(CallMessage::Move(CallHandoverStep::Left)));
     fail_the_call(&bench).await;
     until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
@@ -162,7 +162,7 @@ async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() 
     let bench = TestNode::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(MoveStep::Left)));
+    assert!(call.cast(CallMessage::Move(CallHandoverStep::Left)));
     fail_the_call(&bench).await;
     until("it is discarded", || bench.node.parts().calls.directory.is_empty()).await;
     assert_eq!((finals(&bench).len(), bench.node.parts().cdr.observations_len()), (0, 0));
@@ -176,7 +176,7 @@ async fn talk(bench: &TestNode, caller: &Peer, callee: &Peer) {
     callee.send(&ok(&offered, callee.address), from).await;
     let answered = response(caller, 200).await;
     let target = answered.contact().expect("a contact").uri.to_owned();
-    let ack = Builder::request(Method::Ack, &target)
+    let ack = MessageBuilder::request(Method::Ack, &target)
         .header(Name::Via, format_args!("SIP/2.0/UDP {};branch=z9hG4bKack", caller.address))
         .copy(&answered, &[Name::From, Name::To, Name::CallId])
         .header(Name::CSeq, format_args!("{} ACK", answered.cseq().expect("a CSeq").number))

@@ -1,15 +1,15 @@
 //! A node in its own directory, and a UDP peer.
 
 use bytes::Bytes;
-use raft_store::ApplyOptions;
+use raft_store::DocumentApplyOptions;
 use schema::Document;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use switch::transport::tls::Certificates;
-use switch::{Node, Options, transport};
+use switch::{Node, NodeOptions, transport};
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout};
@@ -50,25 +50,25 @@ impl TestNode {
         let at = SocketAddr::new(ip, 0);
         let mut media = relay::Options::new(vec![ip], ports..=ports + 15);
         media.workers = 1;
-        let options = Options {
+        let options = NodeOptions {
             name: "test-1".to_owned(),
             site: "test".to_owned(),
             data_dir: folder.path().to_owned(),
             keys: raft_store::Keyring::default(),
-            sip: transport::Options {
+            sip: transport::ListenerOptions {
                 udp: vec![at],
                 tcp: vec![at],
                 tls: vec![at],
                 certificates,
                 workers: 1,
-                ..transport::Options::default()
+                ..transport::ListenerOptions::default()
             },
             media,
             clear_keys: true,
             destinations: Default::default(),
             name_servers,
             mesh: None,
-            ladder: switch::trace::Options::default(),
+            ladder: switch::trace::RetentionOptions::default(),
             file_every: Duration::from_millis(200),
             hep: None,
             otlp: None,
@@ -91,7 +91,7 @@ impl TestNode {
     pub(crate) async fn declare(&self, text: &str, prune: bool) {
         let files = [(PathBuf::from("test.toml"), text.to_owned())];
         let document = Document::parse(&files).expect("valid");
-        let apply = ApplyOptions { prune, ..ApplyOptions::default() };
+        let apply = DocumentApplyOptions { prune, ..DocumentApplyOptions::default() };
         self.node.parts().tables.apply(document, apply).await.expect("applied");
     }
 
@@ -161,7 +161,7 @@ impl Peer {
 
     /// Answers a request.
     pub(crate) async fn answer(&self, request: &Message, from: SocketAddr, code: u16, headers: &[(Name, String)]) {
-        let mut builder = Builder::response(request, code, None, "peer");
+        let mut builder = MessageBuilder::response(request, code, None, "peer");
         for (name, value) in headers {
             builder.add(*name, value);
         }
@@ -169,9 +169,9 @@ impl Peer {
     }
 
     /// A request of ours outside a dialog, with a branch of its own.
-    pub(crate) fn request_to(&self, method: Method, uri: &str, user: &str) -> Builder {
+    pub(crate) fn request_to(&self, method: Method, uri: &str, user: &str) -> MessageBuilder {
         let (us, number) = (self.address, self.cseq.fetch_add(1, Ordering::Relaxed) + 1);
-        Builder::request(method, uri)
+        MessageBuilder::request(method, uri)
             .header(Name::Via, format_args!("SIP/2.0/UDP {us};branch=z9hG4bK{}x{number};rport", us.port()))
             .header(Name::MaxForwards, 70)
             .header(Name::From, format_args!("<sip:{user}@test>;tag=t{number}"))

@@ -1,5 +1,5 @@
-//! The gauges of the metrics facade, readable by a test. A recorder is of one thread, so that tests that use it run their
-//! node on a runtime of that thread.
+//! The gauges of the metrics facade, readable by a test. A recorder is of one thread, so that tests that use it run
+//! their node on a runtime of that thread.
 
 use metrics::{Counter, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use std::collections::HashMap;

@@ -2,14 +2,14 @@
 
 use crate::failing_call::{invite, ok, response, tables};
 use crate::fixture::{Peer, TestNode, until, until_after};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use switch::calls::message::CallMessage;
 use switch::transport::DispatchMode;
 
 /// The caller's requests after the answer.
-fn within(caller: &Peer, answered: &Message, method: Method, number: u32) -> Builder {
+fn within(caller: &Peer, answered: &Message, method: Method, number: u32) -> MessageBuilder {
     let target = answered.contact().expect("a contact").uri.to_owned();
-    Builder::request(method, &target)
+    MessageBuilder::request(method, &target)
         .header(Name::Via, format_args!("SIP/2.0/UDP {};branch=z9hG4bK{number}{}", caller.address, method.token()))
         .header(Name::MaxForwards, 70)
         .copy(answered, &[Name::From, Name::To, Name::CallId])
@@ -65,8 +65,8 @@ async fn a_call_that_panics_after_its_end_is_forgotten() {
     let (id, _) = directory.some(1).pop().expect("a call");
     callee.answer(&offered, from, 486, &[]).await;
     let refused = response(&caller, 486).await;
-    let ack =
-        Builder::request(Method::Ack, "sip:x@test").copy(&refused, &[Name::Via, Name::From, Name::To, Name::CallId]);
+    let ack = MessageBuilder::request(Method::Ack, "sip:x@test")
+        .copy(&refused, &[Name::Via, Name::From, Name::To, Name::CallId]);
     caller.send(&ack.header(Name::CSeq, "1 ACK").header(Name::MaxForwards, 70).finish(), bench.address).await;
     until("the actor has gone", || directory.some(9).is_empty()).await;
     directory.find(id).expect("it lingers").hand(&parts.calls, id, CallMessage::Fail, DispatchMode::Inline);

@@ -3,7 +3,7 @@
 use crate::failing_call::{invite, response, tables};
 use crate::fixture::{Peer, TestNode, until};
 use bytes::Bytes;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 
 /// The same request in another branch, perhaps for another number.
@@ -13,7 +13,7 @@ fn again(invite: &Bytes, number: &str) -> Bytes {
 }
 
 async fn acknowledge(caller: &Peer, refused: &Message, to: SocketAddr) {
-    let ack = Builder::request(Method::Ack, "sip:x@test")
+    let ack = MessageBuilder::request(Method::Ack, "sip:x@test")
         .copy(refused, &[Name::Via, Name::From, Name::To, Name::CallId])
         .header(Name::CSeq, format_args!("{} ACK", refused.cseq().map_or(1, |cseq| cseq.number)))
         .header(Name::MaxForwards, 70);

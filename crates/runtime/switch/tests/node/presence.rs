@@ -4,7 +4,7 @@ use crate::blf::{TABLES, lamp, subscribe};
 use crate::fixture::{Peer, TestNode, until};
 use crate::phones::{contact, register};
 use ledger::credit::{Day, Money};
-use messaging::{MwiSummary, Presence, Status};
+use messaging::{MwiSummary, Presence, PresenceStatus};
 use sip::digest::Challenge;
 use sip::{Message, Method, Name};
 
@@ -48,7 +48,7 @@ async fn publication_overrides_the_registration_until_its_owner_removes_it() {
     let _phone = register_alice(&bench, 171).await;
     lamp(&watcher, "<basic>open</basic>").await;
 
-    let away = Presence { status: Status::Away, note: "<lunch>".into() }.document("sip:alice@test");
+    let away = Presence { status: PresenceStatus::Away, note: "<lunch>".into() }.document("sip:alice@test");
     let (at, event) = ((&bench, 171), ("Event", "presence"));
     let published = ask(at, ALICE, (Method::Publish, "alice"), &[event], (PIDF, &away)).await;
     lamp(&watcher, "<note>&lt;lunch&gt;</note>").await;

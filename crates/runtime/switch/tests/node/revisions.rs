@@ -1,8 +1,9 @@
-//! Calls and changes of the tables: once a change is acknowledged, it decides the next call, and that one in every respect.
+//! Calls and changes of the tables: once a change is acknowledged, it decides the next call, and that one in every
+//! respect.
 
 use crate::failing_call::{invite, response};
 use crate::fixture::{Peer, TestNode};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ async fn refuse(caller: &Peer, callee: &Peer, offered: &(Message, SocketAddr), n
 }
 
 async fn acknowledge(caller: &Peer, refused: &Message, node: SocketAddr) {
-    let ack = Builder::request(Method::Ack, "sip:x@test")
+    let ack = MessageBuilder::request(Method::Ack, "sip:x@test")
         .copy(refused, &[Name::Via, Name::From, Name::To, Name::CallId])
         .header(Name::CSeq, format_args!("{} ACK", refused.cseq().expect("a CSeq").number))
         .header(Name::MaxForwards, 70);

@@ -1,21 +1,21 @@
 //! The checkpointed queue of the actions that the API has requested ([`crate::steps::action`]).
 
-use crate::core::Core;
+use crate::core::CommonState;
 use crate::effect::{Effect, MediaSide, SIDES};
-use crate::input::LOCAL_FLOW;
+use crate::input::ANNOUNCEMENT_PSEUDO_FLOW;
 use crate::stored::StoredActions;
 use primitives::clock::Instant;
 use prost::Message as _;
 use proto::{ActionKind, ActionState, CallAction};
 
 /// The most actions that a call keeps. Finished ones make room for new ones.
-pub const MAX_ACTIONS: usize = 16;
+pub const MAX_QUEUED_API_ACTIONS: usize = 16;
 /// The most actions over a call's whole duration. Each transfer adds CDR rows.
-const MAX_TOTAL_ACTIONS: u32 = 1000;
+const MAX_TOTAL_API_ACTIONS: u32 = 1000;
 
 /// The actions of a call, the oldest first. They run one at a time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ActionQueue {
+pub(crate) struct ApiActionQueue {
     pub(crate) all: Vec<CallAction>,
     /// The ID of the last result that this node has reported. A node that takes over reports them again, because the
     /// events of a failed node may be lost.
@@ -28,13 +28,13 @@ fn is_over(action: &CallAction) -> bool {
     matches!(action.state(), ActionState::Done | ActionState::Failed)
 }
 
-impl ActionQueue {
+impl ApiActionQueue {
     /// Why no further action can be added.
     pub(crate) fn refusal(&self) -> Option<&'static str> {
-        if self.all.last()?.id >= MAX_TOTAL_ACTIONS {
+        if self.all.last()?.id >= MAX_TOTAL_API_ACTIONS {
             return Some("it has had 1,000 actions");
         }
-        (self.all.len() >= MAX_ACTIONS && !is_over(&self.all[0])).then_some("it has 16 unfinished actions")
+        (self.all.len() >= MAX_QUEUED_API_ACTIONS && !is_over(&self.all[0])).then_some("it has 16 unfinished actions")
     }
 
     /// Queues an action; `false` if there is a [`Self::refusal`].
@@ -44,7 +44,7 @@ impl ActionQueue {
         }
         let id = self.all.last().map_or(1, |last| last.id + 1);
         self.all.push(CallAction { id, ..action });
-        self.all.drain(..self.all.len().saturating_sub(MAX_ACTIONS));
+        self.all.drain(..self.all.len().saturating_sub(MAX_QUEUED_API_ACTIONS));
         true
     }
 
@@ -63,10 +63,10 @@ impl ActionQueue {
     }
 }
 
-impl Core {
+impl CommonState {
     /// Whether the API has placed the call, and no party has taken the caller's side yet.
     pub(crate) fn is_placed(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.flow == LOCAL_FLOW)
+        self.caller.as_ref().is_some_and(|caller| caller.flow == ANNOUNCEMENT_PSEUDO_FLOW)
             && self.leg(MediaSide::A).is_none_or(|leg| leg.attempt == 0)
     }
 
@@ -98,7 +98,7 @@ impl Core {
 
     /// Reports the new results.
     pub(crate) fn report_actions(&mut self) {
-        let Some(ActionQueue { all, reported, .. }) = self.actions.as_deref_mut() else { return };
+        let Some(ApiActionQueue { all, reported, .. }) = self.actions.as_deref_mut() else { return };
         for action in all.iter().take_while(|action| is_over(action)) {
             if action.id > *reported {
                 *reported = action.id;

@@ -1,27 +1,27 @@
 //! One attempt to reach the callee, and the routes left to try.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::caller::Caller;
-use crate::core::credentials::{AuthHeaders, Credentials};
+use crate::core::credentials::{AuthHeaders, OutgoingDigestState};
 use crate::core::encryption::{MediaMismatch, is_read};
-use crate::core::requester::Requester;
+use crate::core::requester::NewLegRequester;
 use crate::core::resources::GrantedHops;
 use crate::effect::{AttemptFlags, MediaSide};
-use crate::identity::source::Source;
-use crate::input::{ChannelRefusal, Hop};
-use crate::media::{LinkSecurity, Media};
-use crate::record::{Findings, NO_CREDIT};
+use crate::identity::source::TrunkOrUser;
+use crate::input::{ChannelRefusal, NextHop};
+use crate::media::{KeyExchangeProperties, Media};
+use crate::record::{CDR_REASON_NO_CREDIT, Findings};
 use primitives::clock::{Instant, Now};
 use rating::ChargeRole;
-use routing::{Attempt, BillTo, MissedReason};
+use routing::{Attempt, BillTo, MissedCallReason};
 use schema::{E164, Egress, RoutingNumber, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
-use sip::session_timer::Policy;
+use sip::session_timer::SessionTimerPolicy;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// The two timeouts after which an emergency call fails over to its next route: for any response, and for ringing after
 /// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
@@ -33,10 +33,10 @@ pub(crate) const MAX_EMERGENCY_DURATION: Duration = Duration::from_secs(24 * 360
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Route {
+pub(crate) struct RouteProgress {
     pub(crate) attempts: VecDeque<Attempt>,
-    /// How many of the last alternatives in the list were deferred because their trunks were unavailable. They run after all
-    /// others have failed, and are not deferred again.
+    /// How many of the last alternatives in the list were deferred because their trunks were unavailable. They run
+    /// after all others have failed, and are not deferred again.
     pub(crate) put_off: usize,
     /// The number of attempts started.
     pub(crate) made: u32,
@@ -45,36 +45,37 @@ pub(crate) struct Route {
     /// Attempts that were redirected.
     pub(crate) redirected: Vec<Attempt>,
     /// Identity headers obtained from signing services so far.
-    pub(crate) signatures: Vec<Signature>,
+    pub(crate) signatures: Vec<SignedIdentityHeader>,
     /// The last rejection that concerned the callee or the called number.
-    pub(crate) refusal: Option<(Failure, Box<Message>)>,
+    pub(crate) refusal: Option<(AttemptFailure, Box<Message>)>,
     /// When the caller started waiting.
     pub(crate) since: Instant,
     /// The party that requested these attempts; `None` if they serve the caller's INVITE.
-    pub(crate) requester: Option<Arc<Requester>>,
+    pub(crate) requester: Option<Arc<NewLegRequester>>,
     /// Why the call last went to a fallback of a DID or group.
-    pub(crate) missed: Option<MissedReason>,
-    /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a takeover.
+    pub(crate) missed: Option<MissedCallReason>,
+    /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a
+    /// takeover.
     pub(crate) looked_up: Option<Box<(E164, Findings)>>,
 }
 
 /// An Identity header (RFC 8224) that a signing service created for a call to one number.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Signature {
+pub(crate) struct SignedIdentityHeader {
     /// The called number in the switch's normalised form.
     pub(crate) called: Box<str>,
     /// The value of the header.
     pub(crate) identity: Box<str>,
 }
 
-impl Route {
+impl RouteProgress {
     /// Creates a route list with no attempt started.
     pub(crate) fn new(attempts: impl IntoIterator<Item = Attempt>, since: Instant) -> Self {
         Self { attempts: attempts.into_iter().collect(), since, ..Self::default() }
     }
 
-    /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group keeps
-    /// its turn.
+    /// How many of the next attempts may go before `attempt` if its trunk is unavailable. A member of a ring group
+    /// keeps its turn.
     fn alternatives(&self, attempt: &Attempt) -> usize {
         self.attempts.iter().take_while(|next| attempt.member.is_none() || next.member == attempt.member).count()
     }
@@ -129,8 +130,8 @@ pub(crate) struct CallAttempt {
     /// The attempt number, starting at 1.
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
-    /// As in its [`Route`].
-    pub(crate) requester: Option<Arc<Requester>>,
+    /// As in its [`RouteProgress`].
+    pub(crate) requester: Option<Arc<NewLegRequester>>,
     /// The call's media with this leg's offer, codecs and keys, which the call adopts if it answers. `None` for the
     /// only callee of an unanswered call, which negotiates on the call's own.
     pub(crate) media: Option<Box<Media>>,
@@ -163,12 +164,12 @@ pub(crate) struct CallAttempt {
     /// The CSeq number of the attempt's INVITE.
     pub(crate) seq: u32,
     /// Our session timer policy for this attempt.
-    pub(crate) session: Policy,
+    pub(crate) session: SessionTimerPolicy,
     /// Whether the attempt's INVITE requests a session timer (RFC 4028) on our own initiative.
     pub(crate) asks_session: bool,
     /// The digest challenges received from the current hop. `credentials` holds the headers that answer them in the
     /// next INVITE.
-    pub(crate) login: Option<Box<Credentials>>,
+    pub(crate) login: Option<Box<OutgoingDigestState>>,
     pub(crate) credentials: AuthHeaders,
     /// The session interval was raised after a 422.
     pub(crate) raised: bool,
@@ -201,11 +202,11 @@ pub(crate) struct AbandonedAttempt {
 }
 
 /// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
-pub(crate) const fn diversion_reason(missed: MissedReason) -> &'static str {
+pub(crate) const fn diversion_reason(missed: MissedCallReason) -> &'static str {
     match missed {
-        MissedReason::Busy => "user-busy",
-        MissedReason::NoAnswer => "no-answer",
-        MissedReason::Unreachable => "unavailable",
+        MissedCallReason::Busy => "user-busy",
+        MissedCallReason::NoAnswer => "no-answer",
+        MissedCallReason::Unreachable => "unavailable",
     }
 }
 
@@ -233,7 +234,7 @@ impl CallAttempt {
             tag: Arc::default(),
             client: 0,
             seq: 1,
-            session: Policy::default(),
+            session: SessionTimerPolicy::default(),
             asks_session: false,
             login: None,
             credentials: AuthHeaders::new(),
@@ -281,34 +282,34 @@ impl CallAttempt {
 
     /// Whether the current hop is offered DTLS-SRTP.
     pub(crate) fn shakes(&self) -> bool {
-        self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(Hop::is_web))
+        self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(NextHop::is_web))
     }
 
     /// The properties of the connection to the current hop that determine the SRTP key exchange.
-    pub(crate) fn way(&self, env: &Env<'_>) -> LinkSecurity {
+    pub(crate) fn way(&self, env: &NodeContextWithTime<'_>) -> KeyExchangeProperties {
         let hop = self.hops.front();
-        LinkSecurity {
+        KeyExchangeProperties {
             shakes: self.shakes(),
             is_read: hop.is_some_and(|hop| is_read(env, hop.carrier())),
-            is_web: hop.is_some_and(Hop::is_web),
+            is_web: hop.is_some_and(NextHop::is_web),
             refuses_feedback: self.refuses_feedback,
         }
     }
 
     /// Returns why SRTP keys cannot be negotiated with the current hop although its policy requires SRTP; `None` if
     /// there is no such problem. `is_secured` says whether this node can terminate SRTP for the call.
-    pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<MediaMismatch> {
+    pub(crate) fn unfit(&self, env: &NodeContextWithTime<'_>, is_secured: bool) -> Option<MediaMismatch> {
         let way = self.way(env);
         let why = match is_secured {
             true if way.shakes || !way.is_read => return None,
             true => MediaMismatch::Read,
-            false => MediaMismatch::BadSdp(sip::sdp::Error::NoKeys),
+            false => MediaMismatch::BadSdp(sip::sdp::SdpError::NoKeys),
         };
         (self.srtp == Srtp::Required).then_some(why)
     }
 
     /// Gives the party on `side` the SRTP policy and the connection properties of the current hop.
-    pub(crate) fn secure_hop(&self, env: &Env<'_>, media: &mut Media, side: MediaSide) {
+    pub(crate) fn secure_hop(&self, env: &NodeContextWithTime<'_>, media: &mut Media, side: MediaSide) {
         media.reach(side, if self.insists { Srtp::Required } else { self.srtp }, self.way(env));
     }
 
@@ -318,8 +319,8 @@ impl CallAttempt {
     }
 
     /// The trunk or SIP user that is called.
-    pub(crate) fn callee(&self) -> Source {
-        Source::at(&self.plan.target)
+    pub(crate) fn callee(&self) -> TrunkOrUser {
+        TrunkOrUser::at(&self.plan.target)
     }
 
     /// The egress settings, if the target is a trunk.
@@ -328,14 +329,14 @@ impl CallAttempt {
     }
 
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
-    pub(crate) fn reroutes(&self, failure: Failure) -> bool {
+    pub(crate) fn reroutes(&self, failure: AttemptFailure) -> bool {
         let usual: &[u16] = &Egress::DEFAULT_REROUTE_CODES;
         failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
     }
 
-    /// When a call must end if this attempt is answered now. `from` is the trunk that requested the attempt, and `until`
-    /// the call's limit so far.
-    pub(crate) fn deadline(&self, env: &Env<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
+    /// When a call must end if this attempt is answered now. `from` is the trunk that requested the attempt, and
+    /// `until` the call's limit so far.
+    pub(crate) fn deadline(&self, env: &NodeContextWithTime<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
         if self.flags.is_emergency {
             return until.max(env.now.mono + MAX_EMERGENCY_DURATION);
         }
@@ -347,7 +348,7 @@ impl CallAttempt {
 
     /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
     /// routes.
-    pub(crate) fn timeout(&self, env: &Env<'_>) -> [Duration; 2] {
+    pub(crate) fn timeout(&self, env: &NodeContextWithTime<'_>) -> [Duration; 2] {
         let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
         let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::DEFAULT_PROGRESS_SECONDS)], |egress| {
             [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
@@ -360,18 +361,20 @@ impl CallAttempt {
 }
 
 /// The failure and the CDR reason for a refused channel request.
-pub(crate) const fn failure_of(refused: ChannelRefusal) -> (Failure, &'static str) {
+pub(crate) const fn failure_of(refused: ChannelRefusal) -> (AttemptFailure, &'static str) {
     match refused {
-        ChannelRefusal::Channels | ChannelRefusal::Rate => (Failure::Capacity, Failure::Capacity.reject().reason),
-        ChannelRefusal::NoLeader => (Failure::Capacity, "the trunk's limits cannot be asked"),
-        ChannelRefusal::AccountLimit => (Failure::Capacity, "account limit reached"),
-        ChannelRefusal::Credit => (Failure::Response { code: 402, q850: Some(21) }, NO_CREDIT),
-        ChannelRefusal::NoBooks => (Failure::Capacity, "the payer's balance cannot be asked"),
-        ChannelRefusal::NotRegistered => (Failure::Absent, Failure::Absent.reject().reason),
-        ChannelRefusal::Unresolvable => (Failure::Transport, "the carrier's name does not resolve"),
-        ChannelRefusal::Unanswered => (Failure::Transport, "no name server answers"),
-        ChannelRefusal::Down => (Failure::Transport, Failure::Transport.reject().reason),
-        ChannelRefusal::NoService => (Failure::Transport, "stream unreachable"),
-        ChannelRefusal::Gone => (Failure::Transport, "trunk or user is gone"),
+        ChannelRefusal::Channels | ChannelRefusal::Rate => {
+            (AttemptFailure::Capacity, AttemptFailure::Capacity.reject().reason)
+        }
+        ChannelRefusal::NoLeader => (AttemptFailure::Capacity, "the trunk's limits cannot be asked"),
+        ChannelRefusal::AccountLimit => (AttemptFailure::Capacity, "account limit reached"),
+        ChannelRefusal::Credit => (AttemptFailure::Response { code: 402, q850: Some(21) }, CDR_REASON_NO_CREDIT),
+        ChannelRefusal::NoBooks => (AttemptFailure::Capacity, "the payer's balance cannot be asked"),
+        ChannelRefusal::NotRegistered => (AttemptFailure::Absent, AttemptFailure::Absent.reject().reason),
+        ChannelRefusal::Unresolvable => (AttemptFailure::Transport, "the carrier's name does not resolve"),
+        ChannelRefusal::Unanswered => (AttemptFailure::Transport, "no name server answers"),
+        ChannelRefusal::Down => (AttemptFailure::Transport, AttemptFailure::Transport.reject().reason),
+        ChannelRefusal::NoService => (AttemptFailure::Transport, "stream unreachable"),
+        ChannelRefusal::Gone => (AttemptFailure::Transport, "trunk or user is gone"),
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The gaps since the answer or the last transfer. Arrays are indexed by side. A plain call has no log.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AudioLog {
+pub(crate) struct AudioGapLog {
     /// The last report of this node's relay, and its time.
     pub(crate) gaps: [AudioGaps; 2],
     pub(crate) reported: Instant,
@@ -26,21 +26,21 @@ pub(crate) struct AudioLog {
     /// The relay's statistics when the latest transfer began.
     pub(crate) measured: Option<Box<MediaStats>>,
     /// The attempts whose rows were open at the last transfer, and the judgement of their audio.
-    pub(crate) former: Vec<(u32, AudioAssessment)>,
+    pub(crate) former: Vec<(u32, CdrAudioQuality)>,
 }
 
 /// The audio fields of a CDR row.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct AudioAssessment {
+pub(crate) struct CdrAudioQuality {
     pub(crate) mos: f32,
     pub(crate) jitter_ms: f32,
     pub(crate) loss_percent: f32,
     pub(crate) record: Option<Box<AudioRecord>>,
 }
 
-impl AudioLog {
+impl AudioGapLog {
     /// The judgement for the CDR row of an attempt that was answered before the last transfer.
-    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<AudioAssessment> {
+    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<CdrAudioQuality> {
         self.former.iter().find(|(former, _)| *former == attempt).map(|(_, judgement)| judgement.clone())
     }
 

@@ -1,23 +1,23 @@
 //! The caller and the called number, as determined at admission. Kept for the whole call, so it must be small.
 
-use crate::capabilities::TRANSPARENT_OPTIONS;
-use crate::context::Env;
+use crate::capabilities::END_TO_END_OPTION_TAGS;
+use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::identity::numbers;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::record::{EmergencyRole, Findings, StirRecord};
 use primitives::clock::Wall;
 use schema::{Account, E164, Ported};
-use sip::session_timer::Policy;
+use sip::session_timer::SessionTimerPolicy;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
-use trunk::Identity;
+use trunk::OutgoingCallerIdentity;
 use trunk::translate::DiallingError;
 
 /// An early dialog that the previous node had with a callee.
 #[derive(Clone, Debug)]
-pub(crate) struct FormerDialog {
+pub(crate) struct PreTakeoverEarlyDialog {
     /// The callee's trunk or SIP user.
     pub(crate) callee: Arc<str>,
     pub(crate) leg: Leg,
@@ -29,7 +29,7 @@ pub(crate) struct FormerDialog {
 /// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    pub(crate) source: Source,
+    pub(crate) source: TrunkOrUser,
     /// The INVITE's server transaction.
     pub(crate) server: u32,
     /// The flow on which the INVITE arrived.
@@ -44,7 +44,7 @@ pub(crate) struct Caller {
     /// The owner of the called DID when the call was routed. A later owner must not see the call.
     pub(crate) did_owner: Option<Arc<Account>>,
     /// The caller ID presented to the callee.
-    pub(crate) identity: Identity,
+    pub(crate) identity: OutgoingCallerIdentity,
     /// The claims of the caller's STIR/SHAKEN signature, and the result of its verification.
     pub(crate) stir: Option<Box<StirRecord>>,
     pub(crate) lrn: Arc<str>,
@@ -58,7 +58,7 @@ pub(crate) struct Caller {
     /// Option tags that the caller requires.
     pub(crate) required: SmallVec<[&'static str; 1]>,
     /// Our session timer policy. `None`: no timer unless the caller requests one.
-    pub(crate) session: Option<Policy>,
+    pub(crate) session: Option<SessionTimerPolicy>,
     /// The called number is an emergency number for this caller. Known before any check that could reject the call.
     pub(crate) emergency: bool,
     /// Its INVITE has no SDP. Not set after the takeover of an answered call.
@@ -69,7 +69,7 @@ pub(crate) struct Caller {
     /// in them. They belong to failed attempts or to the call's previous node.
     pub(crate) early_tags: Box<[Box<str>]>,
     /// After a takeover, the early dialogs of its callees that have not been tried yet.
-    pub(crate) former_dialogs: Box<[FormerDialog]>,
+    pub(crate) former_dialogs: Box<[PreTakeoverEarlyDialog]>,
     /// Whether it has been sent a provisional response other than 100 Trying.
     pub(crate) has_dialog: bool,
 }
@@ -77,8 +77,8 @@ pub(crate) struct Caller {
 impl Caller {
     /// Builds the caller from its INVITE.
     pub(crate) fn of_invite(
-        env: &Env<'_>,
-        source: Source,
+        env: &NodeContextWithTime<'_>,
+        source: TrunkOrUser,
         server: u32,
         invite: &Message,
         flow: &Flow,
@@ -91,7 +91,7 @@ impl Caller {
         let (caller_in, identity) = numbers::identity(env, &source, invite);
         let seconds = source.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
         let options = |name| -> SmallVec<[&'static str; 2]> {
-            let known = |tag: &str| TRANSPARENT_OPTIONS.into_iter().find(|option| option.eq_ignore_ascii_case(tag));
+            let known = |tag: &str| END_TO_END_OPTION_TAGS.into_iter().find(|option| option.eq_ignore_ascii_case(tag));
             invite.values(name).filter_map(known).collect()
         };
         let required: SmallVec<[&'static str; 2]> = options(Name::Require);
@@ -122,7 +122,7 @@ impl Caller {
             tag,
             options: supported,
             required: required.into_iter().collect(),
-            session: (seconds > 0).then_some(Policy { seconds, min_seconds: env.settings.min_se }),
+            session: (seconds > 0).then_some(SessionTimerPolicy { seconds, min_seconds: env.settings.min_se }),
             early_tags: Box::default(),
             former_dialogs: Box::default(),
             has_dialog: false,
@@ -134,7 +134,8 @@ impl Caller {
         self.identity.asserted.as_ref().or(self.identity.from.as_ref())?.parse().ok()
     }
 
-    /// Whether the caller ID is hidden because the caller's network had none to present, and not by the caller's choice.
+    /// Whether the caller ID is hidden because the caller's network had none to present, and not by the caller's
+    /// choice.
     pub(crate) fn is_unavailable(&self) -> bool {
         self.hidden && trunk::caller::is_unavailable(&self.caller_in)
     }
@@ -168,7 +169,7 @@ impl Caller {
 
     /// Whether the call needs an ingress channel. An emergency call does not, nor does a callback
     /// unless its caller is a paying customer.
-    pub(crate) fn needs_channel(&self, env: &Env<'_>) -> bool {
+    pub(crate) fn needs_channel(&self, env: &NodeContextWithTime<'_>) -> bool {
         let pays = || env.view.sell_deck_of(self.source.origin()).is_some();
         !self.emergency && (!self.is_callback() || pays())
     }
@@ -183,7 +184,7 @@ impl Caller {
     /// Frees the data that only further attempts need, once the call is answered.
     pub(crate) fn forget_setup(&mut self) {
         self.called = Box::default();
-        self.identity = Identity::default();
+        self.identity = OutgoingCallerIdentity::default();
         self.options = SmallVec::new();
         self.required = SmallVec::new();
         self.findings =
@@ -193,7 +194,7 @@ impl Caller {
 }
 
 /// Returns why the string that the caller dialled could not be read as a number; `None` if it is valid or empty.
-pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<DiallingError> {
+pub(crate) fn unread(env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<DiallingError> {
     let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
     if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
 }

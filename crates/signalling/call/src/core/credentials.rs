@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The most challenges answered per request: one from a proxy and one from the far end, each repeated once for a stale
 /// nonce.
-const MAX_CHALLENGES: u8 = 4;
+const MAX_CHALLENGES_PER_REQUEST: u8 = 4;
 
 /// Authorization and Proxy-Authorization headers.
 pub(crate) type AuthHeaders = SmallVec<[(Name, String); 1]>;
@@ -17,14 +17,14 @@ pub(crate) type AuthHeaders = SmallVec<[(Name, String); 1]>;
 /// The digest authentication state of one outgoing request: the challenges received, and the trunk whose password
 /// answers them.
 #[derive(Clone, Debug)]
-pub(crate) struct Credentials {
+pub(crate) struct OutgoingDigestState {
     trunk: Arc<Trunk>,
     /// The latest challenge per realm.
     challenges: SmallVec<[Challenge; 1]>,
     answered: u8,
 }
 
-impl Credentials {
+impl OutgoingDigestState {
     /// Credentials for a request to this trunk; `None` if it has no password.
     pub(crate) fn of(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
         let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.credentials().is_some()))?;
@@ -48,7 +48,7 @@ impl Credentials {
         let refused = |challenge: &Challenge| {
             !challenge.is_stale() && self.challenges.iter().any(|former| former.same_nonce(challenge))
         };
-        if asked.is_empty() || self.answered >= MAX_CHALLENGES || asked.iter().any(refused) {
+        if asked.is_empty() || self.answered >= MAX_CHALLENGES_PER_REQUEST || asked.iter().any(refused) {
             return false;
         }
         self.answered += 1;

@@ -1,18 +1,18 @@
 //! Whether an emergency service is a party to the call, so that no limit may end it.
 
-use crate::core::Core;
+use crate::core::CommonState;
 use crate::record::{EmergencyRole, Findings};
 use sip::header::Replaces;
 use sip::{Message, Name, addr::NameAddr, uri::unescape};
 
 /// Marks the Contact that an emergency call shows to the call with which an attended transfer links it. No party can
 /// write that header, and the other call's checkpoint has it as the dialog's remote target.
-pub(super) const LINK_PARAMETER: &str = ";emergency";
+pub(super) const EMERGENCY_CONTACT_PARAMETER: &str = ";emergency";
 /// Ends our tag in the dialog with an emergency caller. An attended transfer names that dialog only by its tags, and
 /// its call may be on another node. A forged suffix matches no dialog.
-pub(super) const TAG_SUFFIX: &str = "-sos";
+pub(super) const EMERGENCY_TAG_SUFFIX: &str = "-sos";
 
-impl Core {
+impl CommonState {
     /// Whether an emergency or test number was dialled, or was reached by a transfer or redirect.
     pub(crate) fn is_emergency(&self) -> bool {
         self.caller.as_ref().is_some_and(|caller| caller.emergency)
@@ -46,7 +46,7 @@ impl Core {
 
     fn is_linked_to_emergency(&self) -> bool {
         let mut legs = self.paths.first().into_iter().flat_map(|path| &path.legs);
-        legs.any(|leg| leg.flow.is_between_calls() && leg.dialog.remote_target().ends_with(LINK_PARAMETER))
+        legs.any(|leg| leg.flow.is_between_calls() && leg.dialog.remote_target().ends_with(EMERGENCY_CONTACT_PARAMETER))
     }
 }
 
@@ -54,5 +54,5 @@ impl Core {
 pub(crate) fn names_emergency_call(refer: &Message) -> bool {
     let target = refer.get(Name::ReferTo).and_then(NameAddr::parse);
     let dialog = target.and_then(|target| unescape(target.parsed_uri()?.header_values("Replaces").next()?));
-    dialog.as_deref().and_then(Replaces::parse).is_some_and(|dialog| dialog.to_tag.ends_with(TAG_SUFFIX))
+    dialog.as_deref().and_then(Replaces::parse).is_some_and(|dialog| dialog.to_tag.ends_with(EMERGENCY_TAG_SUFFIX))
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Identifies the outgoing request that a response or failure belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestRef {
+pub(crate) struct OutgoingRequestRef {
     pub(crate) client: u32,
     pub(crate) purpose: RequestPurpose,
     pub(crate) attempt: u32,
@@ -36,7 +36,7 @@ pub(crate) struct IncomingRequest {
 
 /// An event for the state machine.
 #[derive(Clone, Debug)]
-pub(crate) enum Event {
+pub(crate) enum StateMachineEvent {
     /// The initial INVITE, or an out-of-dialog MESSAGE.
     Invite {
         message: Arc<Message>,
@@ -46,12 +46,12 @@ pub(crate) enum Event {
     Request(IncomingRequest),
     /// A response that is not a retransmission.
     Response {
-        about: RequestRef,
+        about: OutgoingRequestRef,
         message: Box<Message>,
     },
     /// An outgoing request got no response.
     Lost {
-        about: RequestRef,
+        about: OutgoingRequestRef,
         loss: NoResponseCause,
     },
     /// The ACK of our 2xx arrived. If the ACK carries the SDP answer to a late offer, `late` is the ID of our INVITE
@@ -74,7 +74,7 @@ pub(crate) enum Event {
     /// The original caller of a forwarded call, if its delivery is confirmed.
     DeliveryChecked(Option<schema::E164>),
     /// The reply to the inquiry with this ID.
-    Replied(u32, Box<crate::inquiry::InquiryReply>),
+    Replied(u32, Box<crate::inquiry::ExternalQueryReply>),
     EgressAcquired {
         attempt: u32,
         result: Result<GrantedHops, ChannelRefusal>,
@@ -97,7 +97,7 @@ pub(crate) enum Event {
 
 impl ClientTransaction {
     /// Identifies this client transaction in an event for the state machine.
-    pub(crate) const fn about(&self) -> RequestRef {
-        RequestRef { client: self.id, purpose: self.purpose, attempt: self.attempt }
+    pub(crate) const fn about(&self) -> OutgoingRequestRef {
+        OutgoingRequestRef { client: self.id, purpose: self.purpose, attempt: self.attempt }
     }
 }

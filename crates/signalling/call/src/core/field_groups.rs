@@ -1,12 +1,12 @@
-//! The groups of fields in [`super::Core`].
+//! The groups of fields in [`super::CommonState`].
 
-use super::attempt::Route;
+use super::attempt::RouteProgress;
 use super::encryption::MediaMismatch;
-use super::event::Event;
-use super::pending::{PortCheck, Replacement, Transfer, TransferReinvite, Transferor};
+use super::event::StateMachineEvent;
+use super::pending::{IncomingReplacesInvite, RelayReachabilityCheck, Transfer, TransferReinvite, Transferor};
 use super::reliability::ReliableResponses;
 use sip::Message;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::sync::Arc;
 
 /// The caller's INVITE until its final response, and the routes of the leg that is being dialled.
@@ -15,9 +15,9 @@ pub(crate) struct SetupState {
     /// The caller's INVITE, until its final response.
     pub(crate) invite: Option<Arc<Message>>,
     /// The SDP offer of the caller's INVITE, parsed on first use and cached because every attempt needs it.
-    pub(super) offer: Option<Arc<Session>>,
+    pub(super) offer: Option<Arc<SessionDescription>>,
     /// The routes left to try; kept until the call is answered.
-    pub(crate) route: Option<Box<Route>>,
+    pub(crate) route: Option<Box<RouteProgress>>,
     /// Our own reliable provisional responses to the caller, if there have been any.
     pub(crate) reliability: Option<Box<ReliableResponses>>,
     /// Why no destination with compatible media could be called.
@@ -36,20 +36,20 @@ pub(crate) struct PartyChange {
     /// The transferor's leg, until its dialog ends.
     pub(crate) transferor: Option<Box<Transferor>>,
     /// The INVITE with Replaces in progress.
-    pub(crate) replacement: Option<Box<Replacement>>,
+    pub(crate) replacement: Option<Box<IncomingReplacesInvite>>,
     /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
     pub(crate) reinvite: Option<TransferReinvite>,
     /// Set only on a node with several networks. Not checkpointed, because a takeover chooses new ports.
-    pub(crate) port_check: Option<PortCheck>,
+    pub(crate) port_check: Option<RelayReachabilityCheck>,
 }
 
 /// Events that wait for the relay or for an ACK.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeferredEvents {
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
-    pub(crate) delayed: Option<Box<Event>>,
+    pub(crate) delayed: Option<Box<StateMachineEvent>>,
     /// A party's request, deferred until the pending ACK of our 2xx has arrived.
-    pub(crate) held: Option<Box<Event>>,
+    pub(crate) held: Option<Box<StateMachineEvent>>,
 }
 
 /// What follows from the nodes that had the call before.

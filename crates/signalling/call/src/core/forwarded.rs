@@ -4,11 +4,11 @@
 //! Diversion header is easy to fake. So the foreign number is shown only if the cluster has just delivered a call from
 //! that number to the same account.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::caller::Caller;
-use crate::effect::CallDelivery;
+use crate::effect::DeliveredCallerId;
 use crate::identity::numbers::notation;
-use routing::Target;
+use routing::AttemptTarget;
 use schema::{CallerPolicy, E164, Trunk};
 use sip::addr::NameAddr;
 use sip::{Message, Name};
@@ -26,15 +26,15 @@ fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
 
 /// Builds the record that a call from `caller` was offered to the account of `target`. The record later allows that
 /// account to forward the call with the original caller ID. `None` unless the trunk is restricted to its own numbers.
-pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<CallDelivery> {
-    let (Target::Trunk(trunk) | Target::Registered(trunk)) = target else { return None };
+pub(crate) fn delivery(caller: &Caller, target: &AttemptTarget) -> Option<DeliveredCallerId> {
+    let (AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk)) = target else { return None };
     let account = Arc::clone(restricted_account(trunk)?);
-    Some(CallDelivery { account, caller: caller.identity.from.as_ref()?.parse().ok()? })
+    Some(DeliveredCallerId { account, caller: caller.identity.from.as_ref()?.parse().ok()? })
 }
 
 /// Returns the earlier call that `invite` claims to forward, if it makes that claim: From has a number that the account
 /// does not own, and Diversion (RFC 5806) or History-Info (RFC 7044) has one that it owns.
-pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<CallDelivery> {
+pub(crate) fn claim(env: &NodeContextWithTime<'_>, caller: &Caller, invite: &Message) -> Option<DeliveredCallerId> {
     let account = restricted_account(caller.source.trunk()?)?;
     if caller.identity.privacy || caller.emergency {
         return None;
@@ -45,7 +45,7 @@ pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<
     let forwarders = invite.values(Name::Diversion).chain(invite.values(Name::HistoryInfo));
     forwarders.filter_map(NameAddr::parse).filter_map(number).find(|number| env.view.owns(account, *number))?;
     let original = number(invite.from()?).filter(|original| !env.view.owns(account, *original))?;
-    Some(CallDelivery { account: Arc::clone(account), caller: original })
+    Some(DeliveredCallerId { account: Arc::clone(account), caller: original })
 }
 
 /// Sets the presented caller ID to `original`, the caller of a forwarded call, once the [`claim`] of forwarding is

@@ -5,19 +5,19 @@
 //! retransmissions (§17.2.3), and the Via of its response shows which one arrived. A blocked transport thus costs T1.
 //! If a peer takes them for two calls nevertheless, the second is abandoned.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::effect::Effect;
 use bytes::Bytes;
 use schema::Trunk;
-use sip::{Flow, Message, Outline, Transport};
+use sip::{Flow, Message, OutgoingMessageSummary, Transport};
 
 /// The largest request in bytes that is safe over UDP.
 const MAX_UDP_REQUEST_BYTES: usize = 1300;
 /// Set in the send mark of a TCP copy, whose failure must not end the transaction.
-pub(crate) const TCP_MARK: u32 = 1 << 31;
+pub(crate) const TCP_COPY_SEND_FLAG: u32 = 1 << 31;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum TransportStage {
+enum RequestTransportStage {
     /// The recipient is reached only over the transaction's flow.
     #[default]
     Fixed,
@@ -32,8 +32,8 @@ enum TransportStage {
 
 /// The transports that one client transaction has used.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct TransportHistory {
-    stage: TransportStage,
+pub(crate) struct RequestTransportHistory {
+    stage: RequestTransportStage,
     /// The request repeats one that was refused over TCP.
     is_retry: bool,
     /// The peer may have received two copies.
@@ -42,57 +42,69 @@ pub(crate) struct TransportHistory {
     is_settled: bool,
 }
 
-impl TransportHistory {
+impl RequestTransportHistory {
     /// Chooses the first transport of a request to `trunk`. Pass `None` for a party that may be behind NAT, where the
     /// TCP port of the same number belongs to another host or to none.
-    pub(crate) fn new(env: &Env<'_>, trunk: Option<&Trunk>, to: &Flow, request: &[u8], is_retry: bool) -> Self {
-        let stage =
-            if trunk.is_some_and(|trunk| !trunk.keep_udp) { TransportStage::Small } else { TransportStage::Fixed };
+    pub(crate) fn new(
+        env: &NodeContextWithTime<'_>,
+        trunk: Option<&Trunk>,
+        to: &Flow,
+        request: &[u8],
+        is_retry: bool,
+    ) -> Self {
+        let stage = if trunk.is_some_and(|trunk| !trunk.keep_udp) {
+            RequestTransportStage::Small
+        } else {
+            RequestTransportStage::Fixed
+        };
         Self { stage, is_retry, ..Self::default() }.renewed(env, to, request, false)
     }
 
     /// Chooses the first transport of a request that replaces this one, which `was_refused` over TCP or challenged.
-    pub(crate) fn renewed(self, env: &Env<'_>, to: &Flow, request: &[u8], was_refused: bool) -> Self {
+    pub(crate) fn renewed(self, env: &NodeContextWithTime<'_>, to: &Flow, request: &[u8], was_refused: bool) -> Self {
         let is_retry = self.is_retry || was_refused;
         let stage = match self.applies(env, to, request) {
-            false if self.stage == TransportStage::Fixed => TransportStage::Fixed,
-            false => TransportStage::Small,
-            true if !is_retry && env.settings.tcp_support.tries_tcp(to.remote) => TransportStage::SentTcp,
-            true => TransportStage::SentUdp,
+            false if self.stage == RequestTransportStage::Fixed => RequestTransportStage::Fixed,
+            false => RequestTransportStage::Small,
+            true if !is_retry && env.settings.tcp_support.tries_tcp(to.remote) => RequestTransportStage::SentTcp,
+            true => RequestTransportStage::SentUdp,
         };
         Self { stage, is_retry, ..Self::default() }
     }
 
     /// Whether a request to the same recipient is large and may use TCP.
-    pub(crate) fn applies(self, env: &Env<'_>, to: &Flow, request: &[u8]) -> bool {
+    pub(crate) fn applies(self, env: &NodeContextWithTime<'_>, to: &Flow, request: &[u8]) -> bool {
         request.len() > MAX_UDP_REQUEST_BYTES
-            && self.stage != TransportStage::Fixed
+            && self.stage != RequestTransportStage::Fixed
             && is_own_udp(to)
             && env.locals.at(Transport::Tcp, to.local).is_some()
     }
 
     /// Whether the peer has responded to the TCP copy.
     pub(crate) fn is_tcp(self) -> bool {
-        self.stage == TransportStage::AnsweredTcp
+        self.stage == RequestTransportStage::AnsweredTcp
     }
 
     /// Whether the request is large, and no response has shown which copy arrived.
     pub(crate) fn is_undecided(self) -> bool {
-        matches!(self.stage, TransportStage::SentTcp | TransportStage::SentUdp | TransportStage::SentBoth)
+        matches!(
+            self.stage,
+            RequestTransportStage::SentTcp | RequestTransportStage::SentUdp | RequestTransportStage::SentBoth
+        )
     }
 
     /// The state for a separate transaction of the other copy.
     pub(crate) fn of_duplicate(self) -> Self {
         Self {
-            stage: if self.is_tcp() { TransportStage::AnsweredUdp } else { TransportStage::AnsweredTcp },
+            stage: if self.is_tcp() { RequestTransportStage::AnsweredUdp } else { RequestTransportStage::AnsweredTcp },
             is_settled: true,
             ..self
         }
     }
 
     /// The effect that sends the request for the first time, or the ACK of its failure response.
-    pub(crate) fn send(self, outline: Outline, bytes: Bytes, to: Flow, mark: u32) -> Effect {
-        if matches!(self.stage, TransportStage::SentTcp | TransportStage::AnsweredTcp) {
+    pub(crate) fn send(self, outline: OutgoingMessageSummary, bytes: Bytes, to: Flow, mark: u32) -> Effect {
+        if matches!(self.stage, RequestTransportStage::SentTcp | RequestTransportStage::AnsweredTcp) {
             return tcp_copy(outline, &bytes, to, mark);
         }
         Effect::Send { bytes, to, mark, outline }
@@ -101,29 +113,29 @@ impl TransportHistory {
     /// Notes a retransmission over UDP, and returns whether to send a TCP copy with it.
     pub(crate) fn retransmits(&mut self, to: &Flow) -> bool {
         let before = self.stage;
-        if matches!(before, TransportStage::SentTcp | TransportStage::SentUdp) {
-            (self.stage, self.is_doubled) = (TransportStage::SentBoth, true);
+        if matches!(before, RequestTransportStage::SentTcp | RequestTransportStage::SentUdp) {
+            (self.stage, self.is_doubled) = (RequestTransportStage::SentBoth, true);
         }
-        before == TransportStage::SentUdp && is_own_udp(to)
+        before == RequestTransportStage::SentUdp && is_own_udp(to)
     }
 
     /// Notes that the TCP copy could not be sent, and returns whether to send the request over UDP now.
     pub(crate) fn tcp_failed(&mut self) -> bool {
-        let is_unsent = self.stage == TransportStage::SentTcp;
+        let is_unsent = self.stage == RequestTransportStage::SentTcp;
         if is_unsent {
-            self.stage = TransportStage::SentBoth;
+            self.stage = RequestTransportStage::SentBoth;
         }
         is_unsent
     }
 
     /// Learns from a response. Returns `false` if it belongs to the second copy, which the peer treats separately.
-    pub(crate) fn on_response(&mut self, env: &Env<'_>, to: &Flow, response: &Message) -> bool {
-        if matches!(self.stage, TransportStage::Fixed | TransportStage::Small) {
+    pub(crate) fn on_response(&mut self, env: &NodeContextWithTime<'_>, to: &Flow, response: &Message) -> bool {
+        if matches!(self.stage, RequestTransportStage::Fixed | RequestTransportStage::Small) {
             return true;
         }
         let code = response.code().unwrap_or(0);
         let over_tcp = is_over_tcp(response);
-        let answered = if over_tcp { TransportStage::AnsweredTcp } else { TransportStage::AnsweredUdp };
+        let answered = if over_tcp { RequestTransportStage::AnsweredTcp } else { RequestTransportStage::AnsweredUdp };
         let is_other = !self.is_undecided() && self.stage != answered;
         if is_other && (self.is_settled || matches!(code, 100 | 482) || may_concern_transport(code)) {
             return false;
@@ -131,7 +143,8 @@ impl TransportHistory {
         self.is_settled |= code > 100;
         let before = std::mem::replace(&mut self.stage, answered);
         let is_accepted = code > 100 && !may_concern_transport(code);
-        let is_conclusive = if over_tcp || self.is_retry { is_accepted } else { before == TransportStage::SentBoth };
+        let is_conclusive =
+            if over_tcp || self.is_retry { is_accepted } else { before == RequestTransportStage::SentBoth };
         if is_conclusive {
             env.settings.tcp_support.accepted(to.remote, over_tcp);
         }
@@ -140,8 +153,8 @@ impl TransportHistory {
 
     /// Whether to repeat the request over UDP after this final status, because a peer may recognise the trunk only on
     /// its configured transport. A peer that has accepted TCP is taken at its word, unless the request `is_vital`.
-    pub(crate) fn is_refused(self, env: &Env<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
-        if self.stage != TransportStage::AnsweredTcp || self.is_retry || !may_concern_transport(code) {
+    pub(crate) fn is_refused(self, env: &NodeContextWithTime<'_>, to: &Flow, code: u16, is_vital: bool) -> bool {
+        if self.stage != RequestTransportStage::AnsweredTcp || self.is_retry || !may_concern_transport(code) {
             return false;
         }
         let support = &env.settings.tcp_support;
@@ -169,9 +182,9 @@ fn is_own_udp(flow: &Flow) -> bool {
 }
 
 /// The effect that sends a request for the UDP flow `to` over TCP, between the same addresses.
-pub(crate) fn tcp_copy(outline: Outline, request: &[u8], to: Flow, mark: u32) -> Effect {
+pub(crate) fn tcp_copy(outline: OutgoingMessageSummary, request: &[u8], to: Flow, mark: u32) -> Effect {
     let (bytes, to) = over_tcp(request, to);
-    Effect::Send { bytes, to, mark: mark | TCP_MARK, outline }
+    Effect::Send { bytes, to, mark: mark | TCP_COPY_SEND_FLAG, outline }
 }
 
 /// Converts a request and its flow from UDP to TCP.

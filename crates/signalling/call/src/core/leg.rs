@@ -2,8 +2,8 @@
 
 use crate::context::LocalListeners;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
-use crate::input::LOCAL_FLOW;
+use crate::identity::source::TrunkOrUser;
+use crate::input::ANNOUNCEMENT_PSEUDO_FLOW;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::dialog::Dialog;
@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The placeholder attempt number of a party that joined the call through an INVITE with Replaces (RFC 3891). Such a
 /// party holds no channel, has no CDR row and is not counted in metrics.
-pub(crate) const REPLACES_ATTEMPT: u32 = u32::MAX;
+pub(crate) const REPLACES_ATTEMPT_NUMBER: u32 = u32::MAX;
 
 /// One leg of a call: the SIP dialog with one party, the flow that reaches it, and its session timer.
 #[derive(Clone, Debug)]
@@ -34,10 +34,10 @@ pub(crate) struct Leg {
     pub(crate) updates: bool,
     /// The number of consecutive unanswered session refreshes.
     pub(crate) unanswered: u8,
-    /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT`] for a party that joined through Replaces.
+    /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT_NUMBER`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
     /// The trunk or SIP user that joined through Replaces, or has left. Any other is found by `attempt`.
-    pub(crate) guest: Option<Box<Source>>,
+    pub(crate) guest: Option<Box<TrunkOrUser>>,
     /// The peer has sent BYE, but the call continues because its transfer is in progress.
     pub(crate) gone: bool,
 }
@@ -63,18 +63,18 @@ impl Leg {
         invite: &Message,
         tag: &str,
         flow: Flow,
-        source: Option<Source>,
+        source: Option<TrunkOrUser>,
         locals: &LocalListeners,
     ) -> Option<Self> {
         let mut dialog = Dialog::uas(invite, tag)?;
         dialog.confirm_as_uas();
         let leg = Self::new(dialog, flow, invite.has(Name::Authorization), invite, locals);
-        Some(Self { attempt: REPLACES_ATTEMPT, guest: source.map(Box::new), ..leg })
+        Some(Self { attempt: REPLACES_ATTEMPT_NUMBER, guest: source.map(Box::new), ..leg })
     }
 
     /// Whether the party is a player or a stream of ours, to which no SIP message is sent.
     pub(crate) fn is_local(&self) -> bool {
-        self.flow == LOCAL_FLOW
+        self.flow == ANNOUNCEMENT_PSEUDO_FLOW
     }
 
     /// Starts or clears the session timer.

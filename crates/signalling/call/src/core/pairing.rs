@@ -1,23 +1,25 @@
 //! Decides the media services, recording, encryption and codec lists between a new party and the one that it meets.
 //!
-//! Every party passes through [`Core::pair`], whether it is dialled, transferred to, or joins with Replaces.
+//! Every party passes through [`CommonState::pair`], whether it is dialled, transferred to, or joins with Replaces.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::encryption::{key_maker, link_of, srtp_policy_of};
-use crate::core::pending::OfferedCodecs;
+use crate::core::pending::TransferCodecStage;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
-use crate::media::{Codecs, LinkSecurity, Media, Recording, Services, codecs_of, is_keyed, is_shaken};
+use crate::identity::source::TrunkOrUser;
+use crate::media::{
+    AllowedCodecs, KeyExchangeProperties, Media, MediaServices, Recording, codecs_of, is_keyed, is_shaken,
+};
 use schema::{Number, Srtp, Trunk};
 use std::sync::Arc;
 
 /// A party that is about to enter the call.
-pub(crate) struct PairingParty<'a> {
+pub(crate) struct MediaPairingParty<'a> {
     pub(crate) side: MediaSide,
     /// `None` for another call of ours, which applies the settings of its own party.
-    pub(crate) source: Option<Source>,
-    pub(crate) link: LinkSecurity,
+    pub(crate) source: Option<TrunkOrUser>,
+    pub(crate) link: KeyExchangeProperties,
     /// The first and the last DID on the way to it.
     pub(crate) dids: [Option<&'a Arc<Number>>; 2],
     /// The call gets relay ports for it, if it has none yet.
@@ -25,15 +27,20 @@ pub(crate) struct PairingParty<'a> {
     /// It cannot answer the other party's keys, for example because it has made an offer itself.
     pub(crate) needs_own_keys: bool,
     /// Its offer, if it has called in.
-    pub(crate) offer: Option<&'a sip::sdp::Session>,
+    pub(crate) offer: Option<&'a sip::sdp::SessionDescription>,
     pub(crate) is_emergency: bool,
 }
 
-impl Core {
+impl CommonState {
     /// Describes a party that enters through Replaces.
-    pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> PairingParty<'static> {
+    pub(crate) fn guest(
+        &self,
+        side: MediaSide,
+        source: Option<TrunkOrUser>,
+        link: KeyExchangeProperties,
+    ) -> MediaPairingParty<'static> {
         let is_emergency = self.is_emergency();
-        PairingParty {
+        MediaPairingParty {
             side,
             source,
             link,
@@ -46,7 +53,7 @@ impl Core {
     }
 
     /// The party that a new one on `side` would meet.
-    pub(crate) fn opposite(&self, side: MediaSide) -> Option<Source> {
+    pub(crate) fn opposite(&self, side: MediaSide) -> Option<TrunkOrUser> {
         if side == MediaSide::B && self.is_placed() {
             return Some(stand_in(&self.caller.as_ref()?.source));
         }
@@ -54,7 +61,7 @@ impl Core {
     }
 
     /// Whether the call may be transcoded between these `parties` although neither has asked for that.
-    pub(crate) fn may_transcode(&self, env: &Env<'_>, parties: [Option<&Source>; 2]) -> bool {
+    pub(crate) fn may_transcode(&self, env: &NodeContextWithTime<'_>, parties: [Option<&TrunkOrUser>; 2]) -> bool {
         let is_forbidden = parties.into_iter().filter_map(|party| party?.trunk()).any(|it| it.no_automatic_transcoding);
         !(is_forbidden || env.settings.engine_budget.is_spent())
             || self.is_emergency()
@@ -66,9 +73,13 @@ impl Core {
                 .is_some_and(|it| it.caller.emergency)
     }
 
-    fn needs_transcoding(&self, new: &PairingParty<'_>, callers_offer: Option<&sip::sdp::Session>) -> bool {
+    fn needs_transcoding(
+        &self,
+        new: &MediaPairingParty<'_>,
+        callers_offer: Option<&sip::sdp::SessionDescription>,
+    ) -> bool {
         let others = || callers_offer.cloned().or_else(|| self.media.capabilities(new.side.other()));
-        self.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs == OfferedCodecs::Transcoded)
+        self.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs == TransferCodecStage::Transcoded)
             || new
                 .offer
                 .is_some_and(|offer| others().is_some_and(|others| crate::media::lacks_common_codec(offer, &others)))
@@ -78,11 +89,11 @@ impl Core {
     /// party's SRTP policy, and the recording that the call needs once that party is in it.
     pub(crate) fn pair(
         &mut self,
-        env: &Env<'_>,
-        new: &PairingParty<'_>,
+        env: &NodeContextWithTime<'_>,
+        new: &MediaPairingParty<'_>,
         handover: Option<&mut Media>,
     ) -> (Srtp, Option<Recording>) {
-        let PairingParty { side, is_emergency, .. } = *new;
+        let MediaPairingParty { side, is_emergency, .. } = *new;
         let (other, callers_offer) = (self.opposite(side), self.callers_offer().ok().flatten());
         let is_exempt = handover.is_some() || self.setup.invite.is_some() || self.has_emergency_service();
         let transcodes = self.needs_transcoding(new, callers_offer.as_deref())
@@ -97,13 +108,13 @@ impl Core {
         // Codec lists do not restrict emergency calls.
         media.allow(if is_emergency { [None, None] } else { codecs_between(by_side(side, parties)) });
 
-        let origins = parties.map(|party| party.map(Source::origin));
+        let origins = parties.map(|party| party.map(TrunkOrUser::origin));
         let recording = Recording::of(origins, new.dids, is_emergency);
         let is_relayed = new.needs_relay || recording.is_some() || !media.bypasses();
         let services = if transcodes {
-            Some(Services::transcoding(env, by_side(side, origins), is_emergency))
+            Some(MediaServices::transcoding(env, by_side(side, origins), is_emergency))
         } else {
-            Services::between(env, by_side(side, origins), is_emergency)
+            MediaServices::between(env, by_side(side, origins), is_emergency)
         };
         let services = services.filter(|_| is_relayed);
         if unanswered.is_some() {
@@ -133,7 +144,7 @@ impl Core {
             || callers_offer.clone().or_else(|| other.as_ref().and(media.received(side.other())).map(Arc::new));
         let has_sdes = || is_relayed && others_sdp().is_some_and(|sdp| is_keyed(&sdp) && !is_shaken(&sdp));
         // Some phones ignore a new key, so a phone gets one of ours, which outlasts its peer.
-        let has_phone = parties.iter().any(|party| matches!(party, Some(Source::User(_))));
+        let has_phone = parties.iter().any(|party| matches!(party, Some(TrunkOrUser::User(_))));
         let needs_clear_audio = recording.is_some() || media.needs_clear_audio() || new.needs_own_keys;
         if could_pass && !needs_clear_audio && in_force.is_none() && !(has_phone && has_sdes()) {
             return (srtp, recording);
@@ -157,12 +168,12 @@ impl Core {
 }
 
 /// The caller of a placed call. Its media is that of a menu, but it is recorded like the calls of its `source`.
-fn stand_in(source: &Source) -> Source {
+fn stand_in(source: &TrunkOrUser) -> TrunkOrUser {
     let recording = match source {
-        Source::Trunk(trunk) => trunk.recording.clone(),
-        Source::User(user) => user.recording.clone(),
+        TrunkOrUser::Trunk(trunk) => trunk.recording.clone(),
+        TrunkOrUser::User(user) => user.recording.clone(),
     };
-    Source::Trunk(Arc::new(Trunk {
+    TrunkOrUser::Trunk(Arc::new(Trunk {
         account: source.origin().account().cloned(),
         recording,
         ..Trunk::named(Trunk::MENU_PREFIX)
@@ -175,12 +186,12 @@ fn by_side<T>(side: MediaSide, [present, new]: [T; 2]) -> [T; 2] {
 }
 
 /// Whether a party may use video if it is a browser.
-pub(crate) fn has_webrtc_video(party: Option<&Source>) -> bool {
-    matches!(party, Some(Source::User(user)) if user.media.as_ref().is_some_and(|media| media.webrtc_video))
+pub(crate) fn has_webrtc_video(party: Option<&TrunkOrUser>) -> bool {
+    matches!(party, Some(TrunkOrUser::User(user)) if user.media.as_ref().is_some_and(|media| media.webrtc_video))
 }
 
 /// The codecs that may be offered to each of two parties: those that both allow, in the order of its own.
-pub(crate) fn codecs_between(parties: [Option<&Source>; 2]) -> [Codecs; 2] {
+pub(crate) fn codecs_between(parties: [Option<&TrunkOrUser>; 2]) -> [AllowedCodecs; 2] {
     let [a, b] = parties.map(|party| codecs_of(party?.origin()));
     [(&a, &b), (&b, &a)].map(|lists| match lists {
         (None, only) | (only, None) => only.clone(),

@@ -3,26 +3,26 @@
 //! After an attended transfer the party is in a linked call, which describes it in the parameters of its Contact. Every
 //! re-INVITE refreshes that Contact, and checkpoints store it.
 
-use super::Core;
+use super::CommonState;
 use super::leg::Leg;
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::effect::MediaSide;
 use crate::identity::asserted::{assert_identity, escaped, host_of, name_before, phone_mark};
 use crate::identity::numbers;
-use crate::identity::source::Source;
-use schema::Notation;
-use sip::Builder;
+use crate::identity::source::TrunkOrUser;
+use schema::PeerNumberNotation;
+use sip::MessageBuilder;
 use sip::addr::NameAddr;
 use sip::uri::{Uri, unescape};
 use std::fmt::Write as _;
-use trunk::caller::{Identity, IncomingIdentity, is_anonymous, is_user_name, of_origin};
+use trunk::caller::{IncomingCallerIdentity, OutgoingCallerIdentity, is_anonymous, is_user_name, of_origin};
 
 /// A longer display name is left out.
-const MAX_NAME_BYTES: usize = 128;
+const MAX_DISPLAY_NAME_BYTES: usize = 128;
 
 /// A party's identity. What is unknown or withheld is empty.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Party {
+pub(crate) struct PartyIdentity {
     account: String,
     /// The name of its SIP user.
     pub(crate) user: String,
@@ -38,9 +38,9 @@ pub(crate) struct Party {
     is_customer: bool,
 }
 
-impl Party {
+impl PartyIdentity {
     /// The party on `side` of the call.
-    pub(crate) fn on(core: &Core, env: &Env<'_>, side: MediaSide) -> Self {
+    pub(crate) fn on(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Self {
         core.leg(side).and_then(|leg| Self::of_leg(core, env, leg)).unwrap_or_default()
     }
 
@@ -49,7 +49,7 @@ impl Party {
         Self { is_withheld: true, ..Self::default() }
     }
 
-    fn of_leg(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<Self> {
+    fn of_leg(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg) -> Option<Self> {
         if leg.flow.is_between_calls() && !leg.is_local() {
             return Self::of_link(leg);
         }
@@ -73,15 +73,18 @@ impl Party {
         let from = match &source {
             _ if is_withheld => return Some(party),
             _ if is_caller => caller.caller_in.to_string(),
-            Source::User(user) => user.login().to_owned(),
-            Source::Trunk(_) if leg.guest.is_some() => address.parsed_uri()?.number()?,
-            Source::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE_NAME => return None,
-            Source::Trunk(_) => return Some(Self { number: called_number(core, env, leg)?, ..party }),
+            TrunkOrUser::User(user) => user.login().to_owned(),
+            TrunkOrUser::Trunk(_) if leg.guest.is_some() => address.parsed_uri()?.number()?,
+            TrunkOrUser::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE_NAME => return None,
+            TrunkOrUser::Trunk(_) => return Some(Self { number: called_number(core, env, leg)?, ..party }),
         };
-        let presented =
-            IncomingIdentity { from: &from, notation: numbers::notation(env, &source), ..IncomingIdentity::default() };
+        let presented = IncomingCallerIdentity {
+            from: &from,
+            notation: numbers::notation(env, &source),
+            ..IncomingCallerIdentity::default()
+        };
         let identity = of_origin(env.view, source.origin(), &presented);
-        if address.display.len() <= MAX_NAME_BYTES && identity.shows(&address.display_text()) {
+        if address.display.len() <= MAX_DISPLAY_NAME_BYTES && identity.shows(&address.display_text()) {
             address.display.clone_into(&mut party.name);
         }
         party.extension = identity.extension.map(String::from).or_else(|| identity.from.clone()).unwrap_or_default();
@@ -161,9 +164,15 @@ impl Party {
 
     /// The caller ID of a leg that `payer` dials for this party, which it knows as `number`. The payer's colleagues see
     /// the party itself, whatever the payer may present outside.
-    pub(crate) fn caller_id(&self, env: &Env<'_>, payer: &Source, number: &str, notation: Notation) -> Identity {
-        let presented = IncomingIdentity { from: number, asserted: None, privacy: self.is_withheld, notation };
-        Identity {
+    pub(crate) fn caller_id(
+        &self,
+        env: &NodeContextWithTime<'_>,
+        payer: &TrunkOrUser,
+        number: &str,
+        notation: PeerNumberNotation,
+    ) -> OutgoingCallerIdentity {
+        let presented = IncomingCallerIdentity { from: number, asserted: None, privacy: self.is_withheld, notation };
+        OutgoingCallerIdentity {
             extension: self.shown_to(&payer.account()).map(Box::from),
             ..of_origin(env.view, payer.origin(), &presented)
         }
@@ -171,7 +180,7 @@ impl Party {
 }
 
 /// A called party's number, converted back from the notation in its dialog's remote address.
-pub(crate) fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
+pub(crate) fn called_number(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg) -> Option<String> {
     let number = NameAddr::parse(leg.dialog.remote())?.parsed_uri()?.number()?;
     let target = core.resources.acquired_target(leg.attempt);
     let prefix = target.and_then(|target| Some(&*target.trunk()?.egress.as_ref()?.tech_prefix)).unwrap_or("");
@@ -182,14 +191,14 @@ pub(crate) fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<Str
 /// The headers that tell a phone who its other party is now (RFC 4916, RFC 5876 §3.2).
 pub(crate) struct ConnectedIdentity {
     address: String,
-    notation: Notation,
+    notation: PeerNumberNotation,
 }
 
 impl ConnectedIdentity {
     /// The identity of the party on `leg`; `None` unless the party on `to` is a SIP user that may know it.
-    pub(crate) fn new(core: &Core, env: &Env<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
+    pub(crate) fn new(core: &CommonState, env: &NodeContextWithTime<'_>, leg: &Leg, to: MediaSide) -> Option<Self> {
         let reader = core.party(to).filter(|reader| reader.trunk().is_none() && !leg.is_local())?;
-        let (party, notation) = (Party::of_leg(core, env, leg)?, numbers::notation(env, &reader));
+        let (party, notation) = (PartyIdentity::of_leg(core, env, leg)?, numbers::notation(env, &reader));
         if party.is_withheld {
             return Some(Self { address: "\"Anonymous\" <sip:anonymous@anonymous.invalid>".to_owned(), notation });
         }
@@ -201,7 +210,7 @@ impl ConnectedIdentity {
     }
 
     /// `role` is `calling` in a request and `called` in a response.
-    pub(crate) fn write(&self, builder: &mut Builder, role: &str) {
+    pub(crate) fn write(&self, builder: &mut MessageBuilder, role: &str) {
         assert_identity(builder, &self.notation, &self.address, role, false);
     }
 }

@@ -1,20 +1,20 @@
 //! Adapts our messages on a leg to the options of that leg's trunk.
 
 use crate::capabilities;
-use crate::core::Core;
+use crate::core::CommonState;
 use crate::core::caller::Caller;
-use crate::core::credentials::Credentials;
+use crate::core::credentials::OutgoingDigestState;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use schema::{EarlyMedia, Hold, LateOffer, Prack, Preconditions, Trunk};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The option tag of RFC 3312.
-pub(crate) const PRECONDITION: &str = "precondition";
+pub(crate) const OPTION_PRECONDITION: &str = "precondition";
 
-impl Core {
+impl CommonState {
     /// The trunk of the party on one side, in an early or confirmed dialog.
     pub(crate) fn trunk_at(&self, side: MediaSide) -> Option<&Arc<Trunk>> {
         match self.paths.first() {
@@ -24,17 +24,17 @@ impl Core {
     }
 
     /// A leg's party, if it was that party which sent the INVITE.
-    pub(super) fn sender_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Source> {
+    pub(super) fn sender_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a TrunkOrUser> {
         if leg.attempt == 0 { Some(&self.caller.as_ref()?.source) } else { leg.guest.as_deref() }
     }
 
     pub(crate) fn trunk_of<'a>(&'a self, leg: &'a Leg) -> Option<&'a Arc<Trunk>> {
-        self.sender_of(leg).map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), Source::trunk)
+        self.sender_of(leg).map_or_else(|| self.resources.acquired_target(leg.attempt)?.trunk(), TrunkOrUser::trunk)
     }
 
     /// The credentials for answering digest challenges from a leg's peer.
-    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
-        Credentials::of(self.trunk_of(leg))
+    pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<OutgoingDigestState>> {
+        OutgoingDigestState::of(self.trunk_of(leg))
     }
 
     /// Our Allow header for the party on one side.
@@ -88,7 +88,7 @@ pub(crate) fn prack_of(trunk: Option<&Arc<Trunk>>) -> Prack {
 /// goes ahead without them.
 pub(crate) fn wants_preconditions(caller: &Caller) -> bool {
     let is_local = caller.source.trunk().is_some_and(|trunk| trunk.preconditions == Some(Preconditions::Local));
-    (caller.required.contains(&PRECONDITION) || (is_local && caller.options.contains(&PRECONDITION)))
+    (caller.required.contains(&OPTION_PRECONDITION) || (is_local && caller.options.contains(&OPTION_PRECONDITION)))
         && !caller.is_late_offer
 }
 

@@ -1,10 +1,10 @@
 //! Signalling that is still pending during and after a transfer.
 
-use crate::core::credentials::Credentials;
+use crate::core::credentials::OutgoingDigestState;
 use crate::core::event::IncomingRequest;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
-use crate::media::{Media, Ports, Recording};
+use crate::media::{Media, Recording, RelayStreamAddresses};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub(crate) struct Transferor {
     pub(crate) side: MediaSide,
     pub(crate) leg: Leg,
     /// Digest credentials for the BYE. They are stored because the leg's trunk is no longer known by then.
-    pub(crate) credentials: Option<Box<Credentials>>,
+    pub(crate) credentials: Option<Box<OutgoingDigestState>>,
 }
 
 /// A pending re-INVITE that sends a party the SDP of its new peer after a transfer, or reports a change in the peer's
@@ -75,7 +75,7 @@ impl TransferReinvite {
 /// The check that a party which has answered can reach its relay ports. They were chosen by the SIP address of the
 /// first hop, but another gateway or phone may answer, and its media may be in yet another network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct PortCheck {
+pub(crate) struct RelayReachabilityCheck {
     pub(crate) side: MediaSide,
     /// The relay's result is outstanding.
     pub(crate) is_requested: bool,
@@ -85,7 +85,7 @@ pub(crate) struct PortCheck {
 
 /// What a new party is offered. Each rejection with 488 leads to the next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OfferedCodecs {
+pub(crate) enum TransferCodecStage {
     /// Those that the remaining party has named so far.
     Known,
     /// Those in a fresh offer of the remaining party.
@@ -101,26 +101,38 @@ pub(crate) struct Transfer {
     pub(crate) by: MediaSide,
     /// That party's request; `None` if a program or an action has chosen the target.
     pub(crate) refer: Option<Arc<Message>>,
-    pub(crate) subscription: Option<Subscription>,
+    pub(crate) subscription: Option<ReferSubscription>,
     /// The new party is ringing, or has been.
     pub(crate) rings: bool,
     /// Not checkpointed.
-    pub(crate) codecs: OfferedCodecs,
+    pub(crate) codecs: TransferCodecStage,
     /// The relay's ports, if they have been changed or configured for the new party.
-    pub(crate) ports: Option<Ports>,
+    pub(crate) ports: Option<RelayStreamAddresses>,
     /// The new party's SDP, while the remaining party hears its early media.
     pub(crate) early: Option<Bytes>,
 }
 
 impl Transfer {
-    pub(crate) fn new(by: MediaSide, refer: Option<Arc<Message>>, subscription: Option<Subscription>) -> Box<Self> {
-        Box::new(Self { by, refer, subscription, rings: false, codecs: OfferedCodecs::Known, ports: None, early: None })
+    pub(crate) fn new(
+        by: MediaSide,
+        refer: Option<Arc<Message>>,
+        subscription: Option<ReferSubscription>,
+    ) -> Box<Self> {
+        Box::new(Self {
+            by,
+            refer,
+            subscription,
+            rings: false,
+            codecs: TransferCodecStage::Known,
+            ports: None,
+            early: None,
+        })
     }
 }
 
 /// An authenticated INVITE with Replaces.
 #[derive(Clone, Debug)]
-pub(crate) struct Replacement {
+pub(crate) struct IncomingReplacesInvite {
     pub(crate) server: u32,
     pub(crate) side: MediaSide,
     /// The leg of its sender, which has no `guest` if that is another call of ours.
@@ -143,7 +155,7 @@ pub(crate) struct ReplacesAnswer {
 
 /// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Subscription {
+pub(crate) struct ReferSubscription {
     pub(crate) side: MediaSide,
     /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
     pub(crate) id: u32,

@@ -1,39 +1,39 @@
 //! The checkpointed state from which the steps of a menu or stream follow ([`crate::steps`]).
 
-use crate::core::Core;
-use crate::core::visit::VenueVisit;
+use crate::core::CommonState;
+use crate::core::visit::QueueOrRoomVisit;
 use crate::effect::MediaSide;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 pub(crate) use crate::stored::{StoredOrigin as Origin, StoredPosition as Position};
 use primitives::clock::Instant;
-use routing::AnsweredLeg;
+use routing::AnsweredMenuOrStreamLeg;
 use schema::Destination;
 
 /// The program of a local party that can send the call onward.
 #[derive(Clone, Debug)]
-pub(crate) struct Program {
+pub(crate) struct MenuOrStreamProgram {
     /// The number of the attempt that the local party answered.
     pub(crate) attempt: u32,
     /// The party that called the local party: the caller, or a transferor. `origin` has the details of its call.
-    pub(crate) source: Source,
+    pub(crate) source: TrunkOrUser,
     pub(crate) origin: Origin,
-    pub(crate) answered: AnsweredLeg,
+    pub(crate) answered: AnsweredMenuOrStreamLeg,
     /// The destination, from its choice until it answers or fails. A restored call dials it again.
     pub(crate) next: Option<Destination>,
     /// The caller's position, if the local party is a menu.
     pub(crate) menu: Option<Position>,
     /// The same for a queue or conference room.
-    pub(crate) visit: Option<Box<VenueVisit>>,
+    pub(crate) visit: Option<Box<QueueOrRoomVisit>>,
     /// When the current wait ends. It is not replicated: a caller gets the full time again after a takeover.
     pub(crate) until: Option<Instant>,
 }
 
-impl Core {
-    pub(crate) fn program(&self, side: MediaSide) -> Option<&Program> {
+impl CommonState {
+    pub(crate) fn program(&self, side: MediaSide) -> Option<&MenuOrStreamProgram> {
         self.programs.as_ref()?[side.index()].as_ref()
     }
 
-    pub(crate) fn program_mut(&mut self, side: MediaSide) -> Option<&mut Program> {
+    pub(crate) fn program_mut(&mut self, side: MediaSide) -> Option<&mut MenuOrStreamProgram> {
         self.programs.as_mut()?[side.index()].as_mut()
     }
 
@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// Replaces the program of `side`. A call without programs allocates nothing.
-    pub(crate) fn set_program(&mut self, side: MediaSide, program: Option<Program>) {
+    pub(crate) fn set_program(&mut self, side: MediaSide, program: Option<MenuOrStreamProgram>) {
         if program.is_some() || self.program(side.other()).is_some() {
             self.programs.get_or_insert_default()[side.index()] = program;
         } else {

@@ -6,37 +6,37 @@
 //! copies share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the
 //! response.
 
-use crate::context::{Env, LocalListeners};
-use crate::core::Core;
+use crate::context::{LocalListeners, NodeContextWithTime};
+use crate::core::CommonState;
 use crate::core::transactions::{ClientTransaction, FlowRecovery, RequestPurpose};
-use crate::effect::{AbsentParty, Effect, MediaSide};
-use crate::identity::source::Source;
+use crate::effect::{Effect, MediaSide, UnresponsiveRegisteredParty};
+use crate::identity::source::TrunkOrUser;
 use primitives::clock::Instant;
-use routing::Target;
+use routing::AttemptTarget;
 use sip::{Flow, Message, Method, Transport};
 use smallvec::{SmallVec, smallvec};
 use std::time::Duration;
 
 /// How long a re-INVITE or session refresh waits for a party to reconnect. PBXs commonly retry a failed registration
 /// after 60 s, and RFC 5626 §4.5 lets a phone wait as long.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(90);
+const PARTY_RECONNECT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a BYE waits for its recipient to reconnect: long enough for two registration retries. The wait delays no
 /// other party, and is shorter than the timeout for clearing a call.
 const BYE_RECONNECT_TIMEOUT: Duration = Duration::from_secs(140);
 /// The shortest and longest interval between resending a request over all alternative flows.
-const RESEND_INTERVAL_BOUNDS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
+const FLOW_RECOVERY_INTERVAL_BOUNDS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 /// How long one [`Effect::AwaitReconnect`] watches the registrar. It is repeated while the request is unanswered.
 const REGISTRAR_WATCH_TIME: Duration = Duration::from_secs(8);
 /// The most flows that one request is sent over.
-const MAX_FLOWS: usize = 8;
+const MAX_FLOWS_PER_REQUEST: usize = 8;
 
-impl Core {
+impl CommonState {
     /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
-    pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<Source> {
+    pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<TrunkOrUser> {
         let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
         // The early dialogs of a group or a transfer belong to other parties.
         self.paths.first().filter(|first| first.leg(side).attempt == leg.attempt)?;
-        let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(Target::Trunk(_)));
+        let is_gateway = matches!(self.resources.acquired_target(leg.attempt), Some(AttemptTarget::Trunk(_)));
         self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
     }
 
@@ -55,7 +55,7 @@ impl Core {
 
     /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
     /// flow is the only one to its party.
-    pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut ClientTransaction) {
+    pub(crate) fn prepare_recovery(&self, env: &NodeContextWithTime<'_>, path: usize, client: &mut ClientTransaction) {
         let (side, now, timers) = (client.side, env.now.mono, &env.settings.timers);
         let Some(leg) = self.paths.get(path).map(|path| path.leg(side)) else { return };
         let party = self.registrant(path, side);
@@ -65,7 +65,7 @@ impl Core {
             let is_certified = self.is_certified(side);
             fallbacks.extend(leg.direct_flow(env.locals, is_certified));
             // A trunk that is authenticated by its address alone is identified by any connection from that address.
-            let owns_address = |it: Source| !it.roams() && !it.is_unverified_at(leg.flow.remote.ip());
+            let owns_address = |it: TrunkOrUser| !it.roams() && !it.is_unverified_at(leg.flow.remote.ip());
             let is_by_address = party.is_none() && !is_certified && self.party(side).is_some_and(owns_address);
             if is_by_address && leg.flow.transport.is_reliable() {
                 fallbacks.push(Flow { connection: Flow::ANY_CONNECTION, ..leg.flow });
@@ -85,7 +85,7 @@ impl Core {
         let timeout = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
         client.prolong(timeout.saturating_sub(timers.give_up()));
         // Retry sooner during a takeover, because the party may have no audio until it responds.
-        let first = if leg.previous.is_some() { timers.t1() } else { RESEND_INTERVAL_BOUNDS[0] };
+        let first = if leg.previous.is_some() { timers.t1() } else { FLOW_RECOVERY_INTERVAL_BOUNDS[0] };
         client.recovery = Some(Box::new(FlowRecovery {
             party,
             fallbacks,
@@ -118,9 +118,10 @@ impl Core {
         let (current, outline, is_invite) = (client.to, client.outline, client.method == Method::Invite);
         let Some(recovery) = client.recovery.as_deref_mut() else { return };
         let waited = now.since(recovery.began);
-        recovery.due = now + (waited / 4).clamp(RESEND_INTERVAL_BOUNDS[0], RESEND_INTERVAL_BOUNDS[1]);
+        recovery.due = now + (waited / 4).clamp(FLOW_RECOVERY_INTERVAL_BOUNDS[0], FLOW_RECOVERY_INTERVAL_BOUNDS[1]);
         // The transaction retransmits over its current flow, but timer A soon grows too long to notice a reopened NAT.
-        let is_covered = |flow: &Flow| *flow == current && !(is_invite && waited > 2 * RESEND_INTERVAL_BOUNDS[1]);
+        let is_covered =
+            |flow: &Flow| *flow == current && !(is_invite && waited > 2 * FLOW_RECOVERY_INTERVAL_BOUNDS[1]);
         let is_repeated = |flow: &Flow| match flow.transport.is_reliable() {
             // The connection is reliable, but the hop to its edge node is not, for example just after a partition.
             true => flow.connection == Flow::ANY_CONNECTION || flow.edge != 0,
@@ -140,17 +141,17 @@ impl Core {
         let Some(client) = self.tx.client(mark) else { return false };
         let Some((request, recovery)) = client.sent().zip(client.recovery.as_deref_mut()) else { return false };
         let party = match &recovery.party {
-            Some(Source::User(user)) => Target::User(user.clone()),
-            Some(Source::Trunk(trunk)) => Target::Registered(trunk.clone()),
+            Some(TrunkOrUser::User(user)) => AttemptTarget::User(user.clone()),
+            Some(TrunkOrUser::Trunk(trunk)) => AttemptTarget::Registered(trunk.clone()),
             None => return false,
         };
-        if now < recovery.searches_until || recovery.tried.len() >= MAX_FLOWS {
+        if now < recovery.searches_until || recovery.tried.len() >= MAX_FLOWS_PER_REQUEST {
             return true;
         }
         let Ok(request) = Message::parse(request) else { return false };
         recovery.searches_until = now + REGISTRAR_WATCH_TIME;
         let (contact, tried, waited) = (request.uri().into(), recovery.tried.to_vec(), now.since(recovery.began));
-        self.out.push_back(Effect::AwaitReconnect(Box::new(AbsentParty {
+        self.out.push_back(Effect::AwaitReconnect(Box::new(UnresponsiveRegisteredParty {
             mark,
             party,
             contact,
@@ -182,7 +183,7 @@ impl Core {
     pub(crate) fn on_return(&mut self, mark: u32, flow: Flow) {
         let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.as_deref_mut()) else { return };
         recovery.searches_until = Instant::ORIGIN;
-        if recovery.tried.contains(&flow) || recovery.tried.len() >= MAX_FLOWS {
+        if recovery.tried.contains(&flow) || recovery.tried.len() >= MAX_FLOWS_PER_REQUEST {
             return;
         }
         recovery.tried.push(flow);
@@ -252,6 +253,6 @@ fn absence(purpose: RequestPurpose) -> Option<Duration> {
     if purpose == RequestPurpose::FireAndForget {
         Some(BYE_RECONNECT_TIMEOUT)
     } else {
-        is_vital.then_some(RECONNECT_TIMEOUT)
+        is_vital.then_some(PARTY_RECONNECT_TIMEOUT)
     }
 }

@@ -3,29 +3,29 @@
 //! Towards the callee we send the PRACK ourselves. Towards the caller we number and retransmit the responses, and
 //! answer its PRACK ([`crate::dialog::local`]).
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::peer::{is_prack_per_leg, makes_offer, prack_of, wants_preconditions};
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request, sip_i, trunk_rules};
+use crate::core::{CommonState, OutgoingDialogRequest, sip_i, trunk_rules};
 use crate::effect::MediaSide;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use schema::Prack;
 use sip::header::RAck;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The option tag.
 pub(crate) const OPTION_100REL: &str = "100rel";
 /// The most responses that wait for the PRACK of an earlier one. Further ones are dropped.
-const MAX_QUEUED_RESPONSES: usize = 8;
+const MAX_QUEUED_100REL_RESPONSES: usize = 8;
 
 /// Whether the callee is offered 100rel on our own initiative. Without an offer in the INVITE, our PRACK would have to
 /// carry an SDP answer that only the caller can give.
-pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &CallAttempt) -> bool {
+pub(crate) fn is_offered(core: &CommonState, caller: &Caller, attempt: &CallAttempt) -> bool {
     let callee = attempt.plan.target.trunk();
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
     let is_absorbed = core.setup.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION_100REL));
@@ -34,7 +34,7 @@ pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &CallAttempt) ->
 }
 
 /// Whether the party that a new leg will meet has made an offer. In a transfer it always has.
-pub(crate) fn has_offer(core: &Core) -> bool {
+pub(crate) fn has_offer(core: &CommonState) -> bool {
     core.setup.invite.as_ref().is_none_or(|invite| invite.has_sdp())
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct ReliableResponses {
     /// Our tag in each dialog, with its last RSeq.
     numbers: BTreeMap<Box<str>, u32>,
     /// Responses without a PRACK. Only the first has been sent (RFC 3262 §3).
-    waiting: VecDeque<QueuedResponse>,
+    waiting: VecDeque<QueuedReliableResponse>,
     /// When the first response is next retransmitted, and the interval before that.
     resend: Option<(Instant, Duration)>,
     /// Our tag in the last dialog in which a response has carried an offer.
@@ -67,7 +67,7 @@ impl ReliableResponses {
 }
 
 #[derive(Clone, Debug)]
-struct QueuedResponse {
+struct QueuedReliableResponse {
     tag: Box<str>,
     rseq: u32,
     code: u16,
@@ -78,8 +78,8 @@ struct QueuedResponse {
 /// Sends the PRACK for the callee's reliable response. Returns `false` for a retransmission or a response out of
 /// order, which must be ignored (RFC 3262 §4).
 pub(crate) fn acknowledge(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     (path, side): (usize, MediaSide),
     response: &Message,
 ) -> bool {
@@ -90,7 +90,8 @@ pub(crate) fn acknowledge(
         return false;
     }
     *last = rseq;
-    let request = Request { path, ..Request::new(env, "PRACK", RequestPurpose::FireAndForget, b"") };
+    let request =
+        OutgoingDialogRequest { path, ..OutgoingDialogRequest::new(env, "PRACK", RequestPurpose::FireAndForget, b"") };
     core.request(env, side, request, |builder| builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number)));
     true
 }
@@ -98,18 +99,18 @@ pub(crate) fn acknowledge(
 /// Sends the caller a provisional response with our `tag`, which `finish` completes. One that `is_reliable` waits until
 /// the earlier ones are acknowledged.
 pub(crate) fn send(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     (code, phrase): (u16, &[u8]),
     (tag, is_reliable): (&str, bool),
-    finish: impl FnOnce(Builder) -> Bytes,
+    finish: impl FnOnce(MessageBuilder) -> Bytes,
 ) {
     let Some((server, mut reply)) = core.reply_to_caller(env, (code, phrase), tag) else { return };
     if !is_reliable {
         return core.respond(env, server, code, finish(reply));
     }
     let own = core.setup.reliability.get_or_insert_default();
-    if own.waiting.len() >= MAX_QUEUED_RESPONSES {
+    if own.waiting.len() >= MAX_QUEUED_100REL_RESPONSES {
         return;
     }
     let rseq = *own.numbers.entry(tag.into()).and_modify(|last| *last += 1).or_insert(core.last_number.max(1));
@@ -119,7 +120,7 @@ pub(crate) fn send(
     let (code, bytes) = trunk_rules::sent_response(core, server, code, finish(reply));
     let bytes = sip_i::sent_response(core, server, code, bytes);
     let has_sdp = Message::parse(bytes.clone()).is_ok_and(|response| response.has_sdp());
-    core.setup.reliability.get_or_insert_default().waiting.push_back(QueuedResponse {
+    core.setup.reliability.get_or_insert_default().waiting.push_back(QueuedReliableResponse {
         tag: tag.into(),
         rseq,
         code,
@@ -131,16 +132,16 @@ pub(crate) fn send(
     }
 }
 
-fn transmit(core: &mut Core, env: &Env<'_>, interval: Duration) {
+fn transmit(core: &mut CommonState, env: &NodeContextWithTime<'_>, interval: Duration) {
     let (Some(own), Some(caller)) = (&mut core.setup.reliability, &core.caller) else { return };
     own.resend = own.waiting.front().map(|_| (env.now.mono + interval, interval));
-    if let Some(QueuedResponse { code, bytes, .. }) = own.waiting.front().cloned() {
+    if let Some(QueuedReliableResponse { code, bytes, .. }) = own.waiting.front().cloned() {
         core.respond_as_is(env, caller.server, code, bytes);
     }
 }
 
 /// Notes a request that may be the caller's PRACK.
-pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
+pub(crate) fn on_request(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &Message) {
     let Some(own) = core.setup.reliability.as_mut().filter(|_| request.method() == Method::Prack) else { return };
     let rseq = request.get(Name::RAck).and_then(RAck::parse).map(|rack| rack.rseq);
     if own.waiting.pop_front_if(|first| Some((first.rseq, &*first.tag)) == rseq.zip(request.to_tag())).is_some() {
@@ -150,7 +151,7 @@ pub(crate) fn on_request(core: &mut Core, env: &Env<'_>, request: &Message) {
 
 /// Retransmits with doubling intervals. After about 16 T1 the response is given up, and the call continues: RFC 3262
 /// §3 suggests rejecting it after 64 T1, but an answer that waits for the PRACK would be lost by then.
-pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let Some(own) = &mut core.setup.reliability else { return };
     own.reserves_until.take_if(|until| *until <= env.now.mono);
     let Some((_, interval)) = own.resend.filter(|(at, _)| *at <= env.now.mono) else { return };
@@ -161,7 +162,7 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
 }
 
 /// Whether the 2xx must wait for the PRACK of a response with SDP (RFC 3262 §3), or for the caller's preconditions.
-pub(crate) fn delays_answer(core: &Core) -> bool {
+pub(crate) fn delays_answer(core: &CommonState) -> bool {
     let waits =
         |own: &ReliableResponses| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
     core.setup.reliability.as_deref().is_some_and(waits)

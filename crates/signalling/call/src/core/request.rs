@@ -1,19 +1,19 @@
 //! Builds and sends requests within a dialog.
 
-use crate::context::Env;
-use crate::core::credentials::Credentials;
-use crate::core::large_requests::TransportHistory;
+use crate::context::NodeContextWithTime;
+use crate::core::credentials::OutgoingDigestState;
+use crate::core::large_requests::RequestTransportHistory;
 use crate::core::leg::Leg;
 use crate::core::sip_i;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
-use crate::core::{Core, trunk_rules};
+use crate::core::{CommonState, trunk_rules};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::dialog::Dialog;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::borrow::Cow;
 
 /// An outgoing in-dialog request.
-pub(crate) struct Request<'a> {
+pub(crate) struct OutgoingDialogRequest<'a> {
     pub(crate) path: usize,
     pub(crate) method: &'a str,
     pub(crate) purpose: RequestPurpose,
@@ -26,23 +26,23 @@ pub(crate) struct Request<'a> {
     pub(crate) claims_refresh: bool,
 }
 
-impl<'a> Request<'a> {
+impl<'a> OutgoingDialogRequest<'a> {
     /// A request of our own in the call's first pair of legs. `body` is SDP or empty.
-    pub(crate) fn new(env: &Env<'_>, method: &'a str, purpose: RequestPurpose, body: &'a [u8]) -> Self {
+    pub(crate) fn new(env: &NodeContextWithTime<'_>, method: &'a str, purpose: RequestPurpose, body: &'a [u8]) -> Self {
         let (max_forwards, min_se, content_type) = (env.settings.max_forwards, env.settings.min_se, "application/sdp");
         Self { path: 0, method, purpose, max_forwards, content_type, body, min_se, claims_refresh: false }
     }
 }
 
-impl Core {
+impl CommonState {
     /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
     /// extra headers; the body may be empty.
     pub(crate) fn request(
         &mut self,
-        env: &Env<'_>,
+        env: &NodeContextWithTime<'_>,
         side: MediaSide,
-        request: Request<'_>,
-        fill: impl FnOnce(&mut Builder),
+        request: OutgoingDialogRequest<'_>,
+        fill: impl FnOnce(&mut MessageBuilder),
     ) -> Option<u32> {
         let number = self.number();
         let path = self.paths.get(request.path).filter(|path| !path.leg(side).is_local())?;
@@ -61,7 +61,7 @@ impl Core {
         fill(&mut builder);
         if offers {
             builder.add(Name::Allow, self.allow(side));
-            builder.add(Name::Supported, crate::capabilities::SUPPORTED);
+            builder.add(Name::Supported, crate::capabilities::SUPPORTED_HEADER_VALUE);
         }
         // Omitting the session timer would turn it off (RFC 4028 §7.4).
         if let Some(timer) = self.paths[request.path].leg(side).timer.filter(|_| offers) {
@@ -100,13 +100,13 @@ impl Core {
     }
 
     /// Chooses the first transport of a request on a leg.
-    fn transports_on(&self, env: &Env<'_>, leg: &Leg, request: &[u8]) -> TransportHistory {
+    fn transports_on(&self, env: &NodeContextWithTime<'_>, leg: &Leg, request: &[u8]) -> RequestTransportHistory {
         let trunk = self.trunk_of(leg).filter(|trunk| !leg.pinned && !trunk.registers());
-        TransportHistory::new(env, trunk.map(|trunk| &**trunk), &leg.flow, request, false)
+        RequestTransportHistory::new(env, trunk.map(|trunk| &**trunk), &leg.flow, request, false)
     }
 
     /// Creates the leg that a response to the INVITE of transaction `client` establishes.
-    pub(crate) fn called_leg(&mut self, env: &Env<'_>, client: u32, response: &Message) -> Option<Leg> {
+    pub(crate) fn called_leg(&mut self, env: &NodeContextWithTime<'_>, client: u32, response: &Message) -> Option<Leg> {
         let client = self.tx.client(client)?;
         let dialog = Dialog::uac_of(client.request.as_ref()?, response)?;
         Some(Leg::new(dialog, client.to, client.roams, response, env.locals))
@@ -115,10 +115,10 @@ impl Core {
     /// Sends a request without a body on a leg that is no longer part of the call.
     pub(crate) fn request_detached(
         &mut self,
-        env: &Env<'_>,
+        env: &NodeContextWithTime<'_>,
         (side, mut leg): (MediaSide, Leg),
         (method, purpose): (Method, RequestPurpose),
-        credentials: Option<Box<Credentials>>,
+        credentials: Option<Box<OutgoingDigestState>>,
     ) {
         let (number, flow) = (self.number(), leg.flow);
         let mut builder = leg.dialog.request(method, self.via(env, &flow, number), None, env.settings.max_forwards);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// A transferor, or the party that had called a menu or stream which now sends it onward.
 #[derive(Debug)]
-pub(crate) struct Requester {
+pub(crate) struct NewLegRequester {
     /// The side that the new leg takes.
     pub(crate) side: MediaSide,
     /// The party as the caller of the new leg, which uses its routing plan, identity and account.
@@ -16,7 +16,7 @@ pub(crate) struct Requester {
     /// The display name of the party that the new leg will meet, as written in From.
     pub(crate) name: String,
     /// The ingress fields of the new leg's CDR rows; `None` for those of the call's own caller.
-    pub(crate) payer: Option<Box<Payer>>,
+    pub(crate) payer: Option<Box<CdrPayerFields>>,
     /// Set if a local party sends the call onward.
     pub(crate) origin: Option<Origin>,
     pub(crate) referred_by: Option<Box<str>>,
@@ -24,7 +24,7 @@ pub(crate) struct Requester {
 
 /// The ingress fields of a CDR row, which identify the party that pays.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct Payer {
+pub(crate) struct CdrPayerFields {
     pub(crate) trunk: Arc<str>,
     pub(crate) account: Arc<str>,
     pub(crate) caller_in: Arc<str>,
@@ -33,7 +33,7 @@ pub(crate) struct Payer {
     pub(crate) call_id: Arc<str>,
 }
 
-impl Payer {
+impl CdrPayerFields {
     pub(crate) fn of(caller: &Caller) -> Self {
         Self {
             trunk: caller.source.trunk_name(),

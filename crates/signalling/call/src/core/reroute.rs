@@ -1,6 +1,6 @@
 //! Flows from this node that take the place of another node's.
 
-use crate::context::{Env, LocalListeners};
+use crate::context::{LocalListeners, NodeContextWithTime};
 use sip::{Flow, Message};
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ pub(crate) fn moved(flow: Flow, locals: &LocalListeners) -> Flow {
 
 /// The flow for responses to an INVITE that another node received. If its connection is gone, a new one is opened to
 /// its source address, at the port in its Via (RFC 3261 §18.2.2).
-pub(crate) fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
+pub(crate) fn way_back(env: &NodeContextWithTime<'_>, flow: Flow, invite: &Message) -> Flow {
     let mut flow = moved(flow, env.locals);
     if flow.transport.is_reliable()
         && flow.edge == 0

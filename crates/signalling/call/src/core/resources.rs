@@ -1,8 +1,8 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
-use crate::effect::{Effect, PortRequests};
-use crate::input::{ChannelRefusal, Hop};
-use routing::{BillTo, Target};
+use crate::effect::{Effect, RelayPortRequests};
+use crate::input::{ChannelRefusal, NextHop};
+use routing::{AttemptTarget, BillTo};
 use schema::{Name, Trunk};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 /// The next hops of an attempt that holds its channels, CPS and credit, best first.
 ///
-/// An INVITE has no other source of an address, and only [`Resources::on_acquired`] fills this list, so a leg cannot
-/// skip the gate.
+/// An INVITE has no other source of an address, and only [`HeldResources::on_acquired`] fills this list, so a leg
+/// cannot skip the gate.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GrantedHops(VecDeque<Hop>);
+pub(crate) struct GrantedHops(VecDeque<NextHop>);
 
 impl GrantedHops {
     /// Hops without a grant on this node: those in a checkpoint, or those of a preview, which sends nothing.
-    pub(crate) fn unchecked(hops: Vec<Hop>) -> Self {
+    pub(crate) fn unchecked(hops: Vec<NextHop>) -> Self {
         Self(hops.into())
     }
 
     /// Replaces the first hop with the same phone's new address.
-    pub(crate) fn relocate(&mut self, hop: Hop) {
+    pub(crate) fn relocate(&mut self, hop: NextHop) {
         if let Some(first) = self.0.front_mut() {
             *first = hop;
         }
@@ -31,8 +31,9 @@ impl GrantedHops {
     /// Puts the registered contact at `address` first or, if a new connection has changed its port, those on its host.
     pub(crate) fn prefer(&mut self, address: std::net::SocketAddr) {
         let has_exact = self.0.iter().any(|hop| hop.remote == address);
-        let is_preferred =
-            |hop: &Hop| hop.flow.is_some() && (hop.remote == address || !has_exact && hop.remote.ip() == address.ip());
+        let is_preferred = |hop: &NextHop| {
+            hop.flow.is_some() && (hop.remote == address || !has_exact && hop.remote.ip() == address.ip())
+        };
         self.0.iter_mut().filter(|hop| is_preferred(hop)).for_each(|hop| hop.q = u16::MAX);
         self.0.make_contiguous().sort_by_key(|hop| !is_preferred(hop));
     }
@@ -43,15 +44,15 @@ impl GrantedHops {
     }
 
     /// Removes and returns the first hop, if `is_wanted` accepts it.
-    pub(crate) fn take_first_if(&mut self, is_wanted: impl FnOnce(&mut Hop) -> bool) -> Option<Self> {
+    pub(crate) fn take_first_if(&mut self, is_wanted: impl FnOnce(&mut NextHop) -> bool) -> Option<Self> {
         self.0.pop_front_if(is_wanted).map(|hop| Self([hop].into()))
     }
 }
 
 impl std::ops::Deref for GrantedHops {
-    type Target = VecDeque<Hop>;
+    type Target = VecDeque<NextHop>;
 
-    fn deref(&self) -> &VecDeque<Hop> {
+    fn deref(&self) -> &VecDeque<NextHop> {
         &self.0
     }
 }
@@ -67,23 +68,23 @@ pub(crate) struct LegPayers {
 
 /// The resources held, and the pending requests that may still grant more.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Resources {
+pub(crate) struct HeldResources {
     /// The trunk or SIP user whose ingress channel is held or, while `is_admitting`, requested.
-    ingress: Option<Target>,
+    ingress: Option<AttemptTarget>,
     is_admitting: bool,
     payers: Vec<LegPayers>,
-    acquired: SmallVec<[(u32, Target); 1]>,
+    acquired: SmallVec<[(u32, AttemptTarget); 1]>,
     anchored: bool,
     /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
-    acquiring: SmallVec<[(u32, Target, bool); 1]>,
+    acquiring: SmallVec<[(u32, AttemptTarget, bool); 1]>,
     anchoring: bool,
     /// The call has emitted `Effect::FreeMedia`, and the final media statistics have not arrived yet.
     freeing: bool,
 }
 
-impl Resources {
+impl HeldResources {
     /// Requests an ingress channel from the trunk or SIP user `from`.
-    pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: Target) {
+    pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: AttemptTarget) {
         (self.ingress, self.is_admitting) = (Some(from.clone()), true);
         out.push_back(Effect::AcquireIngress { from });
     }
@@ -95,7 +96,7 @@ impl Resources {
     }
 
     /// Records the request for an egress channel. `bill_to` is absent for a leg that the caller has dialled.
-    pub(crate) fn await_egress(&mut self, attempt: u32, target: Target, bill_to: Option<Arc<BillTo>>) {
+    pub(crate) fn await_egress(&mut self, attempt: u32, target: AttemptTarget, bill_to: Option<Arc<BillTo>>) {
         self.acquiring.push((attempt, target, false));
         self.payers.extend(bill_to.map(|bill_to| LegPayers { attempt, bill_to, is_answered: false }));
     }
@@ -124,7 +125,7 @@ impl Resources {
     /// The accounts of the callees and payers, possibly repeated.
     pub(crate) fn accounts(&self) -> impl Iterator<Item = &Name> {
         let targets = self.acquired.iter().map(|held| &held.1).chain(self.acquiring.iter().map(|pending| &pending.1));
-        let callees = targets.filter_map(Target::counted_account);
+        let callees = targets.filter_map(AttemptTarget::counted_account);
         callees.chain(self.payers.iter().flat_map(|leg| leg.bill_to.requesters()))
     }
 
@@ -141,7 +142,7 @@ impl Resources {
         &mut self,
         out: &mut VecDeque<Effect>,
         attempt: u32,
-        result: Result<SmallVec<[Hop; 1]>, ChannelRefusal>,
+        result: Result<SmallVec<[NextHop; 1]>, ChannelRefusal>,
     ) -> Option<Result<GrantedHops, ChannelRefusal>> {
         let at = self.acquiring.iter().position(|(number, _, _)| *number == attempt)?;
         let (_, target, stale) = self.acquiring.remove(at);
@@ -155,7 +156,7 @@ impl Resources {
     }
 
     /// Requests relay ports.
-    pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: PortRequests) {
+    pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: RelayPortRequests) {
         self.anchoring = true;
         out.push_back(Effect::Anchor { ports });
     }
@@ -234,11 +235,11 @@ impl Resources {
     /// Rebuilds the list of channels and other resources that a restored call held on its previous node.
     pub(crate) fn restored(
         admitted: Option<Arc<Trunk>>,
-        acquired: impl Iterator<Item = (u32, Target)>,
+        acquired: impl Iterator<Item = (u32, AttemptTarget)>,
         payers: Vec<LegPayers>,
         anchored: bool,
     ) -> Self {
-        let (ingress, acquired) = (admitted.map(Target::Trunk), acquired.collect());
+        let (ingress, acquired) = (admitted.map(AttemptTarget::Trunk), acquired.collect());
         let mut resources = Self { ingress, acquired, payers, anchored, ..Self::default() };
         resources.prune_payers(|leg| leg.is_answered);
         resources
@@ -250,7 +251,7 @@ impl Resources {
     }
 
     /// All egress channels held, with their attempt numbers.
-    pub(crate) fn acquired_targets(&self) -> &[(u32, Target)] {
+    pub(crate) fn acquired_targets(&self) -> &[(u32, AttemptTarget)] {
         &self.acquired
     }
 
@@ -262,7 +263,7 @@ impl Resources {
     }
 
     /// The target whose channel is held for `attempt`.
-    pub(crate) fn acquired_target(&self, attempt: u32) -> Option<&Target> {
+    pub(crate) fn acquired_target(&self, attempt: u32) -> Option<&AttemptTarget> {
         self.acquired.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
     }
 }
@@ -284,8 +285,8 @@ mod tests {
 
     #[test]
     fn channel_granted_too_late_is_released_at_once() {
-        let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.await_egress(1, Target::Trunk(trunk()), None);
+        let (mut resources, mut out) = (HeldResources::default(), VecDeque::new());
+        resources.await_egress(1, AttemptTarget::Trunk(trunk()), None);
         resources.forget_acquiring(1);
         assert!(resources.is_waiting());
         assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_none());
@@ -295,13 +296,13 @@ mod tests {
 
     #[test]
     fn every_resource_is_released_once() {
-        let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.admit(&mut out, Target::Trunk(trunk()));
+        let (mut resources, mut out) = (HeldResources::default(), VecDeque::new());
+        resources.admit(&mut out, AttemptTarget::Trunk(trunk()));
         resources.admitted(true);
-        resources.await_egress(1, Target::Trunk(trunk()), None);
+        resources.await_egress(1, AttemptTarget::Trunk(trunk()), None);
         assert!(resources.on_acquired(&mut out, 2, Ok(SmallVec::new())).is_none(), "never requested");
         assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_some());
-        resources.anchor(&mut out, PortRequests::new());
+        resources.anchor(&mut out, RelayPortRequests::new());
         resources.anchored(true);
         assert!(!resources.is_balanced());
         out.clear();

@@ -3,25 +3,25 @@
 //! Received ISUP becomes headers before the trunk's rules run, and sent ISUP is derived from the headers that the rules
 //! leave. The rest of the call therefore knows nothing of ISUP.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
-use crate::core::trunk_rules::TooLargeError;
-use crate::identity::asserted::{CallerDetails, asserted, wants_privacy};
-use crate::identity::source::Source;
+use crate::core::trunk_rules::RewriteTooLargeError;
+use crate::identity::asserted::{CopiedInviteDetails, asserted, wants_privacy};
+use crate::identity::source::TrunkOrUser;
 use bytes::Bytes;
 use isup::{MessageType, Parties, Redirection, SplitBody};
 use schema::country::Country;
-use schema::{Identity, Isup, Notation, Trunk};
+use schema::{Identity, Isup, PeerNumberNotation, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::Uri;
 use sip::{Message, Method, Name};
 use std::sync::Arc;
 use trunk::cause::q850_of_sip;
-use trunk::{Failure, translate};
+use trunk::{AttemptFailure, translate};
 
 const NORMAL_CLEARING: u8 = 16;
 /// [`IsupState::acm`] for an ACM in an unreliable response.
@@ -55,12 +55,12 @@ const fn passes(from: Isup, to: Isup) -> bool {
     matches!((from, to), (Isup::Pass, Isup::Pass) | (Isup::Pass | Isup::Generate, Isup::Generate))
 }
 
-fn callers_trunk(core: &Core) -> Option<&Arc<Trunk>> {
+fn callers_trunk(core: &CommonState) -> Option<&Arc<Trunk>> {
     core.caller.as_ref()?.source.trunk()
 }
 
 /// The trunks of the party that sent a message within a dialog, and of the party opposite.
-fn ends<'c>(core: &'c Core, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
+fn ends<'c>(core: &'c CommonState, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
     let pairs = core.paths.iter().flat_map(|path| [0_usize, 1].map(|at| (&path.legs[at], Some(&path.legs[1 - at]))));
     let mut pairs = pairs.chain(core.change.transferor.iter().map(|transferor| (&transferor.leg, None)));
     let Some((leg, other)) = pairs.find(|(leg, _)| leg.dialog.matches(message)) else { return [None; 2] };
@@ -72,11 +72,11 @@ fn ends<'c>(core: &'c Core, message: &Message) -> [Option<&'c Arc<Trunk>>; 2] {
 /// # Errors
 /// Fails if the headers that state the ISUP make the INVITE too large.
 pub(crate) fn received_invite(
-    core: &mut Core,
-    env: &Env<'_>,
-    source: &Source,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
     invite: &Message,
-) -> Result<Option<Message>, TooLargeError> {
+) -> Result<Option<Message>, RewriteTooLargeError> {
     if !isup::is_present(invite) {
         return Ok(None);
     }
@@ -90,11 +90,11 @@ pub(crate) fn received_invite(
 /// # Errors
 /// As for [`received_invite`]. The message must then be dropped.
 pub(crate) fn received(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     message: &mut Message,
     attempt: Option<u32>,
-) -> Result<(), TooLargeError> {
+) -> Result<(), RewriteTooLargeError> {
     let is_initial = core.caller.is_none() && message.method() == Method::Invite;
     if is_initial || !isup::is_present(message) {
         return Ok(());
@@ -109,12 +109,17 @@ pub(crate) fn received(
     Ok(())
 }
 
-fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message) -> Result<Message, TooLargeError> {
+fn read(
+    env: &NodeContextWithTime<'_>,
+    from: Option<&Arc<Trunk>>,
+    keeps: bool,
+    message: &Message,
+) -> Result<Message, RewriteTooLargeError> {
     let mut body = SplitBody::of(message);
     let decoded = body.decode();
     let added = match (&decoded, from.filter(|trunk| trunk.is_trusted())) {
         (Some(Ok(decoded)), Some(trunk)) => {
-            let country = env.view.notation(Source::Trunk(Arc::clone(trunk)).origin()).country;
+            let country = env.view.notation(TrunkOrUser::Trunk(Arc::clone(trunk)).origin()).country;
             isup::headers(decoded, message, country.map(Country::code))
         }
         _ => Vec::new(),
@@ -122,7 +127,7 @@ fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message
     if !keeps || decoded == Some(Err(isup::Error::Malformed)) {
         body.set(None);
     }
-    let new = Message::parse(body.finish(&added)).map_err(|_| TooLargeError)?;
+    let new = Message::parse(body.finish(&added)).map_err(|_| RewriteTooLargeError)?;
     let new = new.proven_by((!message.proven().is_empty()).then(|| message.proven().into()));
     Ok(match message.source() {
         Some(source) => new.from_source(source),
@@ -144,18 +149,18 @@ fn settle(body: &mut SplitBody<'_>, mode: Isup, make: impl FnOnce(Option<isup::M
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be checked.
 pub(crate) fn sent_invite(
-    core: &Core,
-    env: &Env<'_>,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &mut CallAttempt,
     bytes: Bytes,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, AttemptFailure> {
     let to = if attempt.refuses_isup { Isup::Strip } else { mode(attempt.plan.target.trunk()) };
     attempt.has_isup = false;
     if !core.isup.is_used && to != Isup::Generate {
         return Ok(bytes);
     }
-    let invite = Message::parse(bytes).map_err(|_| Failure::Response { code: 513, q850: None })?;
+    let invite = Message::parse(bytes).map_err(|_| AttemptFailure::Response { code: 513, q850: None })?;
     let mut body = SplitBody::of(&invite);
     if !passes(mode(caller.source.trunk()), to) {
         body.set(None);
@@ -173,7 +178,7 @@ pub(crate) fn sent_invite(
 
 /// The IAM with the numbers of a finished INVITE.
 fn initial_address(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     invite: &Message,
@@ -197,8 +202,8 @@ fn initial_address(
         counter: by.counter,
     };
     let redirections: Vec<_> = sip::history::diversions(invite).into_iter().map(redirection).collect();
-    let category = CallerDetails::of(invite).category;
-    let offer = invite.sdp().and_then(|sdp| sip::sdp::Session::from_bytes(sdp).ok());
+    let category = CopiedInviteDetails::of(invite).category;
+    let offer = invite.sdp().and_then(|sdp| sip::sdp::SessionDescription::from_bytes(sdp).ok());
     let codec = offer.as_ref().and_then(|offer| offer.live_audio()?.1.payloads().next());
     let parties = Parties {
         country: notation.country.map(Country::code),
@@ -218,14 +223,14 @@ fn initial_address(
 
 /// A number that we have written for a peer, with `+` again. One that a rule has put into another format stays as it
 /// is. The tech prefix belongs to SIP alone.
-fn normalised(text: &str, tech_prefix: &str, notation: &Notation) -> String {
+fn normalised(text: &str, tech_prefix: &str, notation: &PeerNumberNotation) -> String {
     let number = translate::sent(text, tech_prefix, notation);
     let is_ours = !number.starts_with("+0") && translate::egress(&number, tech_prefix, notation, false) == text;
     if is_ours { number } else { text.strip_prefix(tech_prefix).unwrap_or(text).to_owned() }
 }
 
 /// Sets the ISUP of a finished request on `leg`.
-pub(crate) fn sent_request(core: &Core, leg: &Leg, method: Method, content_type: &str, bytes: Bytes) -> Bytes {
+pub(crate) fn sent_request(core: &CommonState, leg: &Leg, method: Method, content_type: &str, bytes: Bytes) -> Bytes {
     let may_have = isup::may_be_in(content_type);
     if !may_have && method != Method::Bye {
         return bytes;
@@ -256,7 +261,7 @@ pub(crate) fn stripped(request: &Bytes) -> Option<Bytes> {
 }
 
 /// Sets the ISUP of a finished response in transaction `server`.
-pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Bytes) -> Bytes {
+pub(crate) fn sent_response(core: &mut CommonState, server: u32, code: u16, bytes: Bytes) -> Bytes {
     if !core.isup.is_used || code == 100 {
         return bytes;
     }
@@ -307,8 +312,8 @@ fn backward(
     }
 }
 
-/// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded separately, and must also
-/// have the ACM.
+/// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded separately, and must
+/// also have the ACM.
 fn fingerprint(response: &Message) -> u16 {
     let Some(rseq) = response.get(Name::RSeq) else { return UNRELIABLE_ACM };
     let bytes = response.to_tag().unwrap_or("").bytes().chain(rseq.bytes());

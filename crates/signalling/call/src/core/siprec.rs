@@ -2,7 +2,7 @@
 
 use crate::core::leg::Leg;
 use crate::core::transactions::UnackedAnswer;
-use crate::input::Hop;
+use crate::input::NextHop;
 pub(crate) use crate::stored::{Participant, Participants};
 use primitives::clock::Instant;
 use schema::Trunk;
@@ -32,7 +32,7 @@ pub(crate) struct SiprecSession {
     pub(crate) trunk: Arc<Trunk>,
     pub(crate) participants: Participants,
     /// The hops of the current attempt that have not failed yet.
-    pub(crate) hops: VecDeque<Hop>,
+    pub(crate) hops: VecDeque<NextHop>,
     /// The established dialog.
     pub(crate) leg: Option<Leg>,
     pub(crate) origin: SdpOrigin,

@@ -1,19 +1,19 @@
 //! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
 //! only reports events to the state machine.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::AbandonedAttempt;
-use crate::core::credentials::Credentials;
-use crate::core::large_requests::{self, TransportHistory};
+use crate::core::credentials::OutgoingDigestState;
+use crate::core::large_requests::{self, RequestTransportHistory};
 use crate::effect::{Effect, MediaSide};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use rustc_hash::FxHasher;
 use sip::transaction::{
-    Action, AnswerRetransmit, ClientInvite, ClientNonInvite, ServerInvite, ServerNonInvite, Timers,
+    AnswerRetransmit, ClientInvite, ClientNonInvite, ServerInvite, ServerNonInvite, Timers, TransactionAction,
 };
-use sip::{Flow, Message, Method, Outline, SentRequest};
+use sip::{Flow, Message, Method, OutgoingMessageSummary, SentRequest};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
@@ -33,26 +33,26 @@ pub(crate) struct ServerTransaction {
     pub(crate) to: Flow,
     /// The request, kept until its final response is built.
     pub(crate) request: Option<Arc<Message>>,
-    machine: TransactionMachine<ServerInvite, ServerNonInvite>,
+    machine: TransactionStateMachine<ServerInvite, ServerNonInvite>,
     /// A summary of the last response sent, which accompanies its send effects.
-    pub(crate) outline: Outline,
+    pub(crate) outline: OutgoingMessageSummary,
     /// A failure response is still waiting for its ACK.
     unacknowledged: bool,
 }
 
 /// The state machine of an INVITE transaction, or of any other (RFC 3261 §17).
 #[derive(Clone, Debug)]
-enum TransactionMachine<I, O> {
+enum TransactionStateMachine<I, O> {
     Invite(I),
     Other(O),
 }
 
-/// Calls a method that both kinds of [`TransactionMachine`] have.
+/// Calls a method that both kinds of [`TransactionStateMachine`] have.
 macro_rules! either {
     ($machine:expr, $($call:tt)+) => {
         match $machine {
-            TransactionMachine::Invite(machine) => machine.$($call)+,
-            TransactionMachine::Other(machine) => machine.$($call)+,
+            TransactionStateMachine::Invite(machine) => machine.$($call)+,
+            TransactionStateMachine::Other(machine) => machine.$($call)+,
         }
     };
 }
@@ -63,34 +63,34 @@ impl ServerTransaction {
         let method = request.method();
         let reliable = to.transport.is_reliable();
         let machine = if method == Method::Invite {
-            TransactionMachine::Invite(ServerInvite::new(reliable, timers))
+            TransactionStateMachine::Invite(ServerInvite::new(reliable, timers))
         } else {
-            TransactionMachine::Other(ServerNonInvite::new(reliable, timers))
+            TransactionStateMachine::Other(ServerNonInvite::new(reliable, timers))
         };
         let key = key_of(&request);
-        let outline = Outline::response(method, 100, b"");
+        let outline = OutgoingMessageSummary::response(method, 100, b"");
         Self { id, key, method, side, to, request: Some(request), machine, outline, unacknowledged: false }
     }
 
     /// Handles a retransmission of the request, or the ACK of its failure response.
-    pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> Action {
+    pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> TransactionAction {
         match &mut self.machine {
-            TransactionMachine::Invite(machine) => {
+            TransactionStateMachine::Invite(machine) => {
                 self.unacknowledged &= method != Method::Ack;
                 machine.handle_request(now, method)
             }
-            TransactionMachine::Other(machine) => machine.handle_request(),
+            TransactionStateMachine::Other(machine) => machine.handle_request(),
         }
     }
 
     /// Sends a response, if the transaction's state allows it.
-    pub(crate) fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
+    pub(crate) fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> TransactionAction {
         if code >= 200 {
             self.request = None;
         }
-        let outline = Outline::response(self.method, code, &bytes);
+        let outline = OutgoingMessageSummary::response(self.method, code, &bytes);
         let action = either!(&mut self.machine, respond(now, code, bytes));
-        if matches!(action, Action::Send(_)) {
+        if matches!(action, TransactionAction::Send(_)) {
             self.unacknowledged |= code >= 300 && self.method == Method::Invite;
             self.outline = outline;
         }
@@ -98,7 +98,13 @@ impl ServerTransaction {
     }
 
     /// The retransmission of the 2xx that has just been sent, if the request is an INVITE.
-    pub(crate) fn await_ack(&self, env: &Env<'_>, bytes: Bytes, cseq: u32, late: Option<u32>) -> Option<UnackedAnswer> {
+    pub(crate) fn await_ack(
+        &self,
+        env: &NodeContextWithTime<'_>,
+        bytes: Bytes,
+        cseq: u32,
+        late: Option<u32>,
+    ) -> Option<UnackedAnswer> {
         let Self { method: Method::Invite, side, outline, to, .. } = *self else { return None };
         let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
         Some(UnackedAnswer { side, outline, to, machine, late })
@@ -107,8 +113,8 @@ impl ServerTransaction {
     /// Whether no final response was sent.
     pub(crate) fn is_open(&self) -> bool {
         match &self.machine {
-            TransactionMachine::Invite(machine) => machine.is_proceeding(),
-            TransactionMachine::Other(machine) => machine.is_open(),
+            TransactionStateMachine::Invite(machine) => machine.is_proceeding(),
+            TransactionStateMachine::Other(machine) => machine.is_open(),
         }
     }
 
@@ -117,9 +123,9 @@ impl ServerTransaction {
         self.is_open() || self.unacknowledged
     }
 
-    fn handle_timeout(&mut self, now: Instant) -> Action {
+    fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         let action = either!(&mut self.machine, handle_timeout(now));
-        self.unacknowledged &= !matches!(action, Action::Timeout | Action::Over);
+        self.unacknowledged &= !matches!(action, TransactionAction::Timeout | TransactionAction::Over);
         action
     }
 }
@@ -186,7 +192,7 @@ pub(crate) enum CancelState {
 pub(crate) struct SentAck {
     pub(crate) tag: Box<str>,
     pub(crate) ack: Bytes,
-    pub(crate) outline: Outline,
+    pub(crate) outline: OutgoingMessageSummary,
     pub(crate) to: Flow,
     /// The number of 2xx retransmissions received.
     pub(crate) repeated: u8,
@@ -197,7 +203,7 @@ pub(crate) struct SentAck {
 #[derive(Clone, Debug)]
 pub(crate) struct FlowRecovery {
     /// The request's recipient, if it can be found by its registration.
-    pub(crate) party: Option<Source>,
+    pub(crate) party: Option<TrunkOrUser>,
     /// Flows that were not tried yet, best first.
     pub(crate) fallbacks: SmallVec<[Flow; 1]>,
     /// Flows that were tried, starting with the one that the leg was using.
@@ -231,11 +237,11 @@ pub(crate) struct ClientTransaction {
     /// The leg that the request was sent on.
     pub(crate) side: MediaSide,
     pub(crate) to: Flow,
-    pub(crate) transports: TransportHistory,
+    pub(crate) transports: RequestTransportHistory,
     /// The attempt that the request belongs to.
     pub(crate) attempt: u32,
     /// Summary of the request.
-    pub(crate) outline: Outline,
+    pub(crate) outline: OutgoingMessageSummary,
     /// The request, if it is an INVITE. Kept for creating dialogs.
     pub(crate) request: Option<SentRequest>,
     /// The To tag of the accepted 2xx.
@@ -249,28 +255,35 @@ pub(crate) struct ClientTransaction {
     /// The INVITE went to a SIP-I trunk, so the BYE for an unwanted answer needs a REL.
     pub(crate) is_sip_i: bool,
     /// Credentials for answering challenges; `None` if we have no password.
-    pub(crate) credentials: Option<Box<Credentials>>,
+    pub(crate) credentials: Option<Box<OutgoingDigestState>>,
     /// Alternative flows to the recipient, kept until the first response.
     pub(crate) recovery: Option<Box<FlowRecovery>>,
     /// For an abandoned INVITE to a carrier that charges us: its attempt, kept unless it fails, so that a late
     /// answer still gets a CDR.
     pub(crate) abandoned: Option<Box<AbandonedAttempt>>,
-    machine: TransactionMachine<ClientInvite, ClientNonInvite>,
+    machine: TransactionStateMachine<ClientInvite, ClientNonInvite>,
     answered: bool,
 }
 
 impl ClientTransaction {
     /// Creates the transaction for a request that is sent now.
-    pub(crate) fn new(env: &Env<'_>, id: u32, method: Method, side: MediaSide, to: Flow, bytes: Bytes) -> Self {
+    pub(crate) fn new(
+        env: &NodeContextWithTime<'_>,
+        id: u32,
+        method: Method,
+        side: MediaSide,
+        to: Flow,
+        bytes: Bytes,
+    ) -> Self {
         let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
-        let outline = Outline::request(method, &bytes);
+        let outline = OutgoingMessageSummary::request(method, &bytes);
         let (request, machine) = if method == Method::Invite {
             (
                 SentRequest::of(bytes.clone()),
-                TransactionMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)),
+                TransactionStateMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)),
             )
         } else {
-            (None, TransactionMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
+            (None, TransactionStateMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
         };
         Self {
             id,
@@ -279,7 +292,7 @@ impl ClientTransaction {
             purpose: RequestPurpose::FireAndForget,
             side,
             to,
-            transports: TransportHistory::default(),
+            transports: RequestTransportHistory::default(),
             attempt: 0,
             outline,
             request,
@@ -308,8 +321,8 @@ impl ClientTransaction {
     /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
     pub(crate) fn hurry(&mut self, timers: &Timers) {
         match &mut self.machine {
-            TransactionMachine::Invite(_) => {}
-            TransactionMachine::Other(machine) => machine.hurry(timers.t2()),
+            TransactionStateMachine::Invite(_) => {}
+            TransactionStateMachine::Other(machine) => machine.hurry(timers.t2()),
         }
     }
 
@@ -333,38 +346,38 @@ impl ClientTransaction {
     /// The serialised request, while it may still need retransmission.
     pub(crate) fn sent(&self) -> Option<Bytes> {
         match &self.machine {
-            TransactionMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
-            TransactionMachine::Other(machine) => machine.request().cloned(),
+            TransactionStateMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
+            TransactionStateMachine::Other(machine) => machine.request().cloned(),
         }
     }
 
-    pub(crate) fn handle_response(&mut self, now: Instant, response: &Message) -> Action {
+    pub(crate) fn handle_response(&mut self, now: Instant, response: &Message) -> TransactionAction {
         let code = response.code().unwrap_or(0);
         self.answered |= code >= 200;
         match &mut self.machine {
-            TransactionMachine::Invite(machine) => machine.handle_response(now, response),
-            TransactionMachine::Other(machine) => machine.handle_response(now, code),
+            TransactionStateMachine::Invite(machine) => machine.handle_response(now, response),
+            TransactionStateMachine::Other(machine) => machine.handle_response(now, code),
         }
     }
 
     /// Summary of the ACK for a failure response, which carries the INVITE's credentials.
-    pub(crate) const fn ack_outline(&self) -> Outline {
-        Outline { method: Method::Ack, is_within: false, ..self.outline }
+    pub(crate) const fn ack_outline(&self) -> OutgoingMessageSummary {
+        OutgoingMessageSummary { method: Method::Ack, is_within: false, ..self.outline }
     }
 
     /// Builds the CANCEL, if it may be sent now.
     pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
-            TransactionMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
-            TransactionMachine::Other(_) => None,
+            TransactionStateMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
+            TransactionStateMachine::Other(_) => None,
         }
     }
 
     /// Whether no response has been received.
     pub(crate) fn is_calling(&self) -> bool {
         match &self.machine {
-            TransactionMachine::Invite(machine) => machine.is_calling(),
-            TransactionMachine::Other(machine) => !machine.is_answered(),
+            TransactionStateMachine::Invite(machine) => machine.is_calling(),
+            TransactionStateMachine::Other(machine) => !machine.is_answered(),
         }
     }
 
@@ -393,7 +406,7 @@ impl ClientTransaction {
 #[derive(Clone, Debug)]
 pub(crate) struct UnackedAnswer {
     pub(crate) side: MediaSide,
-    pub(crate) outline: Outline,
+    pub(crate) outline: OutgoingMessageSummary,
     pub(crate) to: Flow,
     pub(crate) machine: AnswerRetransmit,
     /// For a late offer: the ID of our INVITE transaction on the other leg. Its ACK must wait for the ACK of this 2xx,
@@ -453,13 +466,13 @@ impl Transactions {
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
     /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
     /// failure response.
-    pub(crate) fn renew(&mut self, env: &Env<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
+    pub(crate) fn renew(&mut self, env: &NodeContextWithTime<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
         let Some(former) = self.client(id) else { return };
         let (method, side, to) = (former.method, former.side, former.to);
         let next = ClientTransaction::new(env, id, method, side, to, bytes);
         let credentials = former.credentials.take();
         let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
-        let outline = Outline { is_within: former.outline.is_within, ..next.outline.proving(true) };
+        let outline = OutgoingMessageSummary { is_within: former.outline.is_within, ..next.outline.proving(true) };
         let next = ClientTransaction { branch, purpose, attempt, outline, roams, credentials, ..next };
         let former = std::mem::replace(former, next);
         if method == Method::Invite {
@@ -482,7 +495,7 @@ impl Transactions {
     /// sides that have never acknowledged our 2xx.
     pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut VecDeque<Effect>) -> (Vec<u32>, Vec<MediaSide>) {
         let has_expired = |out: &mut VecDeque<Effect>, action, outline, to, mark| {
-            let Action::Send(bytes) = action else { return action == Action::Timeout };
+            let TransactionAction::Send(bytes) = action else { return action == TransactionAction::Timeout };
             out.push_back(Effect::Send { bytes, to, mark, outline });
             false
         };
@@ -492,7 +505,7 @@ impl Transactions {
         }
         for it in &mut self.clients {
             let action = either!(&mut it.machine, handle_timeout(now));
-            let tries_tcp = matches!(action, Action::Send(_)) && it.transports.retransmits(&it.to);
+            let tries_tcp = matches!(action, TransactionAction::Send(_)) && it.transports.retransmits(&it.to);
             silent.extend(has_expired(out, action, it.outline, it.to, it.id).then_some(it.id));
             if tries_tcp {
                 out.extend(it.sent().map(|request| large_requests::tcp_copy(it.outline, &request, it.to, it.id)));
@@ -514,7 +527,7 @@ impl Transactions {
     /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
     /// retransmissions.
     pub(crate) fn rest(&mut self) {
-        self.clients.retain(|client| matches!(client.machine, TransactionMachine::Invite(_)));
+        self.clients.retain(|client| matches!(client.machine, TransactionStateMachine::Invite(_)));
         self.shrink();
     }
 

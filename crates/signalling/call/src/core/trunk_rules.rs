@@ -3,43 +3,43 @@
 //! Rules run at the edge: on a finished message before its transaction begins, and on a received one before the call
 //! reads it. Within a call the Call-ID selects them, which also covers forks, abandoned attempts and transferors.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::SIDES;
-use crate::identity::source::{Source, trunk_named};
-use crate::note::Note;
+use crate::identity::source::{TrunkOrUser, trunk_named};
+use crate::note::TraceNote;
 use crate::record::RecordedHeader;
-use crate::rewriting::{OriginalMessage, headers_of, username};
+use crate::rewriting::{MessageBeforeTrunkRules, headers_of, username};
 use crate::stored::{CheckpointExtension, RuledLeg};
 use bytes::Bytes;
-use rules::{AppliedRule, Header, NumberField, Phase, Rules, Scope, Status, Variable};
+use rules::{AppliedRule, FailureStatus, Header, MessagePhase, MessageScope, NumberField, Rules, Variable};
 use schema::Trunk;
-use sip::{Builder, Flow, Message, Name};
+use sip::{Flow, Message, MessageBuilder, Name};
 use std::borrow::Cow;
 use std::sync::Arc;
-use trunk::{Failure, translate};
+use trunk::{AttemptFailure, translate};
 
 /// The most headers that are recorded for the caller, and for each attempt.
-const MAX_RECORDED_HEADERS: usize = 8;
+const MAX_CDR_HEADERS: usize = 8;
 /// The length in bytes at which the name and value of a recorded header are cut.
-const MAX_RECORDED_HEADER_BYTES: usize = 256;
+const MAX_CDR_HEADER_BYTES: usize = 256;
 /// The phases of the rules that outlast call setup.
-const WHOLE_CALL_PHASES: &[Phase] = &[Phase::Sent, Phase::Received];
+const POST_SETUP_RULE_PHASES: &[MessagePhase] = &[MessagePhase::Sent, MessagePhase::Received];
 
 /// What a call keeps for its trunks' rules. Most calls have none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RuleState {
+pub(crate) struct TrunkRuleState {
     /// The headers that rules have copied for the CDR.
     recorded: Vec<RecordedHeader>,
     /// The legs that have rules for the whole call.
-    legs: Vec<Arc<LegRules>>,
+    legs: Vec<Arc<LegTrunkRules>>,
 }
 
-impl RuleState {
-    pub(crate) fn restored(env: &Env<'_>, stored: &mut CheckpointExtension) -> Option<Box<Self>> {
-        let restored = |leg: RuledLeg| Arc::new(LegRules { trunk: trunk_named(env.view, &leg.trunk), leg });
+impl TrunkRuleState {
+    pub(crate) fn restored(env: &NodeContextWithTime<'_>, stored: &mut CheckpointExtension) -> Option<Box<Self>> {
+        let restored = |leg: RuledLeg| Arc::new(LegTrunkRules { trunk: trunk_named(env.view, &leg.trunk), leg });
         let legs = Vec::from_iter(stored.ruled_legs.drain(..).map(restored));
         let recorded = std::mem::take(&mut stored.recorded);
         (!recorded.is_empty() || !legs.is_empty()).then(|| Box::new(Self { recorded, legs }))
@@ -51,7 +51,7 @@ impl RuleState {
     }
 }
 
-impl Core {
+impl CommonState {
     /// The headers that rules have copied for the CDR.
     pub(crate) fn recorded(&self) -> &[RecordedHeader] {
         self.rules.as_ref().map(|state| &state.recorded[..]).unwrap_or_default()
@@ -62,12 +62,12 @@ impl Core {
         self.leg_rules().iter().map(|rules| rules.leg.clone()).collect()
     }
 
-    fn leg_rules(&self) -> &[Arc<LegRules>] {
+    fn leg_rules(&self) -> &[Arc<LegTrunkRules>] {
         self.rules.as_ref().map(|state| &state.legs[..]).unwrap_or_default()
     }
 
     /// The rules for the whole call of the leg that a message belongs to.
-    pub(crate) fn rules_for(&self, message: &Message) -> Option<Arc<LegRules>> {
+    pub(crate) fn rules_for(&self, message: &Message) -> Option<Arc<LegTrunkRules>> {
         self.leg_rules().iter().find(|rules| rules.leg.call_id == message.call_id()).cloned()
     }
 
@@ -91,17 +91,17 @@ impl Core {
 
 /// The rules of one trunk for one leg.
 #[derive(Debug)]
-pub(crate) struct LegRules {
+pub(crate) struct LegTrunkRules {
     trunk: Arc<Trunk>,
     leg: RuledLeg,
 }
 
 /// A rewritten message would exceed the limits of a SIP message.
-pub(crate) struct TooLargeError;
+pub(crate) struct RewriteTooLargeError;
 
-impl LegRules {
+impl LegTrunkRules {
     /// The rules for the leg of `attempt`, or else for the caller's; `None` if there are none for these phases.
-    fn of(caller: &Caller, attempt: Option<&CallAttempt>, phases: &[Phase]) -> Option<Self> {
+    fn of(caller: &Caller, attempt: Option<&CallAttempt>, phases: &[MessagePhase]) -> Option<Self> {
         let (trunk, number, call_id) = match attempt {
             Some(attempt) => (attempt.plan.target.trunk()?, attempt.number.max(1), &*attempt.call_id),
             None => (caller.source.trunk()?, 0, &*caller.call_id),
@@ -123,22 +123,23 @@ impl LegRules {
         Some(Self { trunk: Arc::clone(trunk), leg })
     }
 
-    /// Applies the rules to a message, and returns it if they changed it. `scope` need not repeat what the message says.
-    fn rewrite(&self, core: &mut Core, message: &Message, scope: Scope<'_>) -> Option<Bytes> {
+    /// Applies the rules to a message, and returns it if they changed it. `scope` need not repeat what the message
+    /// says.
+    fn rewrite(&self, core: &mut CommonState, message: &Message, scope: MessageScope<'_>) -> Option<Bytes> {
         let Self { trunk, leg } = self;
         let rules = rules_of(trunk, leg.attempt).filter(|_| message.code() != Some(100))?;
         // What rules write into a received message is checked for a withheld number only during setup.
         let is_withheld =
-            leg.is_hidden && (leg.attempt > 0 && !trunk.is_trusted() || scope.phases == [Phase::Received]);
+            leg.is_hidden && (leg.attempt > 0 && !trunk.is_trusted() || scope.phases == [MessagePhase::Received]);
         let (id, invite) = (core.id, core.setup.invite.clone());
         let header = |name: &str| headers_of(invite.as_deref()?).find(|it| it.name.eq_ignore_ascii_case(name));
-        let scope = Scope {
+        let scope = MessageScope {
             method: message.method().token(),
-            is_our_request: message.is_request() == scope.phases.contains(&Phase::Sent),
+            is_our_request: message.is_request() == scope.phases.contains(&MessagePhase::Sent),
             is_failure: message.code().is_some_and(|code| code >= 300),
             ..scope
         };
-        let original = OriginalMessage::new(message);
+        let original = MessageBeforeTrunkRules::new(message);
         let old = original.draft();
         let mut new = old.clone();
         let outcome = rules.apply(&scope, &mut new, &|variable| match variable {
@@ -166,8 +167,8 @@ impl LegRules {
     }
 }
 
-fn scope(phases: &[Phase]) -> Scope<'_> {
-    Scope { phases, ..Scope::default() }
+fn scope(phases: &[MessagePhase]) -> MessageScope<'_> {
+    MessageScope { phases, ..MessageScope::default() }
 }
 
 /// The rules for the leg of an attempt, or for a caller's leg if that is 0; `None` if there are none.
@@ -176,18 +177,19 @@ fn rules_of(trunk: &Trunk, attempt: u32) -> Option<&Rules> {
     (!rules.is_empty()).then_some(rules)
 }
 
-fn note(core: &mut Core, trunk: &Trunk, attempt: u32, acted: impl IntoIterator<Item = AppliedRule>) {
+fn note(core: &mut CommonState, trunk: &Trunk, attempt: u32, acted: impl IntoIterator<Item = AppliedRule>) {
     for AppliedRule { rule, what } in acted {
-        core.note(Note::Rule { attempt, trunk: trunk.name.clone(), rule, what });
+        core.note(TraceNote::Rule { attempt, trunk: trunk.name.clone(), rule, what });
     }
 }
 
 /// Maps a failure response, if a rule matches it.
-fn map(core: &mut Core, trunk: &Trunk, attempt: u32, response: &Message) -> Option<(u16, Bytes)> {
-    let (new, acted) = rules_of(trunk, attempt)?.response(Status { code: response.code()?, cause: response.q850() })?;
+fn map(core: &mut CommonState, trunk: &Trunk, attempt: u32, response: &Message) -> Option<(u16, Bytes)> {
+    let (new, acted) =
+        rules_of(trunk, attempt)?.response(FailureStatus { code: response.code()?, cause: response.q850() })?;
     note(core, trunk, attempt, [acted]);
     let reason = new.cause.map(|cause| Header { name: "Reason", value: format!("Q.850;cause={cause}").into() });
-    let mut builder = Builder::status(new.code);
+    let mut builder = MessageBuilder::status(new.code);
     for header in headers_of(response).filter(|header| header.name != Name::Reason.text()).chain(reason) {
         builder.add_as(header.name, &header.value);
     }
@@ -195,8 +197,8 @@ fn map(core: &mut Core, trunk: &Trunk, attempt: u32, response: &Message) -> Opti
 }
 
 /// Keeps the rules of a new leg if they apply to the whole call, and drops those of the legs that have ended.
-pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&CallAttempt>) {
-    let Some(new) = LegRules::of(caller, attempt, WHOLE_CALL_PHASES) else { return };
+pub(crate) fn begin_leg(core: &mut CommonState, caller: &Caller, attempt: Option<&CallAttempt>) {
+    let Some(new) = LegTrunkRules::of(caller, attempt, POST_SETUP_RULE_PHASES) else { return };
     let mut state = core.rules.take().unwrap_or_default();
     state.legs.retain(|known| core.uses_call_id(&known.leg.call_id));
     if state.legs.iter().all(|known| known.leg.call_id != new.leg.call_id) {
@@ -207,10 +209,10 @@ pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&CallA
 
 /// Keeps a header for the CDR. A later line replaces an earlier one of the same name.
 fn record(recorded: &mut Vec<RecordedHeader>, attempt: u32, header: &Header<'_>) {
-    let cut = |text: &str| text[..text.floor_char_boundary(MAX_RECORDED_HEADER_BYTES)].to_owned();
+    let cut = |text: &str| text[..text.floor_char_boundary(MAX_CDR_HEADER_BYTES)].to_owned();
     let name = cut(header.name).to_ascii_lowercase();
     recorded.retain(|known| known.attempt != attempt || known.name != name);
-    if recorded.iter().filter(|known| known.attempt == attempt).count() < MAX_RECORDED_HEADERS {
+    if recorded.iter().filter(|known| known.attempt == attempt).count() < MAX_CDR_HEADERS {
         recorded.push(RecordedHeader { attempt, name, value: cut(&header.value) });
     }
 }
@@ -221,22 +223,22 @@ fn record(recorded: &mut Vec<RecordedHeader>, attempt: u32, header: &Header<'_>)
 /// # Errors
 /// Fails if the result is too large. The original INVITE must not be used instead, because it has unwanted headers.
 pub(crate) fn received_invite(
-    core: &mut Core,
+    core: &mut CommonState,
     caller: &Caller,
     invite: &Message,
-) -> Result<Option<Message>, TooLargeError> {
-    let phases = &[Phase::Invite, Phase::Received];
-    let Some(leg) = LegRules::of(caller, None, phases) else { return Ok(None) };
-    let scope = Scope { keeps_uri: caller.emergency, ..scope(phases) };
+) -> Result<Option<Message>, RewriteTooLargeError> {
+    let phases = &[MessagePhase::Invite, MessagePhase::Received];
+    let Some(leg) = LegTrunkRules::of(caller, None, phases) else { return Ok(None) };
+    let scope = MessageScope { keeps_uri: caller.emergency, ..scope(phases) };
     let Some(bytes) = leg.rewrite(core, invite, scope) else { return Ok(None) };
-    Message::parse(bytes).map(|new| Some(new.from_source(caller.flow.remote))).map_err(|_| TooLargeError)
+    Message::parse(bytes).map(|new| Some(new.from_source(caller.flow.remote))).map_err(|_| RewriteTooLargeError)
 }
 
 /// Begins the leg of a party that joins with Replaces, and returns its INVITE if the rules change it.
 pub(crate) fn received_replacement(
-    core: &mut Core,
-    env: &Env<'_>,
-    source: &Source,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
     invite: &Message,
     flow: &Flow,
 ) -> Option<Message> {
@@ -246,7 +248,7 @@ pub(crate) fn received_replacement(
 }
 
 /// Adds the ingress number rules that acted to the trace. They are applied where the numbers are read.
-pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, caller: &Caller) {
+pub(crate) fn note_received_numbers(core: &mut CommonState, view: &routing::View, caller: &Caller) {
     let Some((trunk, rules)) = caller.source.trunk().and_then(|it| Some((it, rules_of(it, 0)?))) else { return };
     let called = translate::called_by_rule(view, caller.source.origin(), &caller.called_in);
     let shown = rules.number(NumberField::Caller, &caller.caller_in);
@@ -258,17 +260,17 @@ pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, calle
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be checked.
 pub(crate) fn sent_invite(
-    core: &mut Core,
+    core: &mut CommonState,
     caller: &Caller,
     attempt: &mut CallAttempt,
     bytes: Bytes,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, AttemptFailure> {
     let Some(trunk) = attempt.plan.target.trunk().filter(|it| rules_of(it, 1).is_some()) else { return Ok(bytes) };
     note(core, trunk, attempt.number.max(1), std::mem::take(&mut attempt.renumbered));
     begin_leg(core, caller, Some(attempt));
-    let phases = &[Phase::Invite, Phase::Sent];
-    let Some(leg) = LegRules::of(caller, Some(attempt), phases) else { return Ok(bytes) };
-    let invite = Message::parse(bytes.clone()).map_err(|_| Failure::Response { code: 513, q850: None })?;
+    let phases = &[MessagePhase::Invite, MessagePhase::Sent];
+    let Some(leg) = LegTrunkRules::of(caller, Some(attempt), phases) else { return Ok(bytes) };
+    let invite = Message::parse(bytes.clone()).map_err(|_| AttemptFailure::Response { code: 513, q850: None })?;
     Ok(leg.rewrite(core, &invite, scope(phases)).unwrap_or(bytes))
 }
 
@@ -285,27 +287,27 @@ pub(crate) fn sent_number<'n>(
 }
 
 /// Applies the egress rules to a response to an attempt's INVITE; `None` if it is unchanged.
-pub(crate) fn received_response(core: &mut Core, attempt: &CallAttempt, response: &Message) -> Option<Message> {
-    let phases = &[Phase::Responses, Phase::Received];
-    let leg = LegRules::of(core.caller.as_ref()?, Some(attempt), phases)?;
+pub(crate) fn received_response(core: &mut CommonState, attempt: &CallAttempt, response: &Message) -> Option<Message> {
+    let phases = &[MessagePhase::Responses, MessagePhase::Received];
+    let leg = LegTrunkRules::of(core.caller.as_ref()?, Some(attempt), phases)?;
     Message::parse(leg.rewrite(core, response, scope(phases))?).ok()
 }
 
 /// Maps the callee's failure response by the egress rules; `None` if no rule matches.
-pub(crate) fn received_failure(core: &mut Core, attempt: &CallAttempt, response: &Message) -> Option<Message> {
+pub(crate) fn received_failure(core: &mut CommonState, attempt: &CallAttempt, response: &Message) -> Option<Message> {
     Message::parse(map(core, attempt.plan.target.trunk()?, attempt.number.max(1), response)?.1).ok()
 }
 
 /// Applies the rules to a response of transaction `server`.
-pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Bytes) -> (u16, Bytes) {
+pub(crate) fn sent_response(core: &mut CommonState, server: u32, code: u16, bytes: Bytes) -> (u16, Bytes) {
     let Some(caller) = core.caller.as_deref().filter(|caller| caller.server == server) else {
         return (code, sent_within(core, &bytes, server).unwrap_or(bytes));
     };
     let Some(trunk) = caller.source.trunk().filter(|trunk| code > 100 && rules_of(trunk, 0).is_some()).cloned() else {
         return (code, bytes);
     };
-    let phases = &[Phase::Responses, Phase::Sent];
-    let leg = LegRules::of(caller, None, phases);
+    let phases = &[MessagePhase::Responses, MessagePhase::Sent];
+    let leg = LegTrunkRules::of(caller, None, phases);
     let parsed = |bytes: &Bytes| Message::parse(bytes.clone()).ok();
     let failure = if code >= 400 { parsed(&bytes) } else { None };
     let (code, bytes) = failure.and_then(|response| map(core, &trunk, 0, &response)).unwrap_or((code, bytes));
@@ -313,19 +315,19 @@ pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Byte
         let response = parsed(&bytes)?;
         let offer = core.setup.invite.as_ref().and_then(|invite| invite.sdp());
         let negotiated = core.negotiated_with(&response).or(offer).unwrap_or_default();
-        leg.rewrite(core, &response, Scope { negotiated: &negotiated, ..scope(phases) })
+        leg.rewrite(core, &response, MessageScope { negotiated: &negotiated, ..scope(phases) })
     });
     (code, rewritten.unwrap_or(bytes))
 }
 
 /// Applies the rules to a request of ours other than an attempt's INVITE.
-pub(crate) fn sent(core: &mut Core, bytes: Bytes) -> Bytes {
+pub(crate) fn sent(core: &mut CommonState, bytes: Bytes) -> Bytes {
     sent_within(core, &bytes, 0).unwrap_or(bytes)
 }
 
-/// Applies the rules to a response of transaction `server`, or to a request if that is 0. `None` if the message is to be
-/// sent as it is, which includes one that would exceed the limits: the dialog must go on.
-fn sent_within(core: &mut Core, bytes: &Bytes, server: u32) -> Option<Bytes> {
+/// Applies the rules to a response of transaction `server`, or to a request if that is 0. `None` if the message is to
+/// be sent as it is, which includes one that would exceed the limits: the dialog must go on.
+fn sent_within(core: &mut CommonState, bytes: &Bytes, server: u32) -> Option<Bytes> {
     core.leg_rules().first()?;
     let message = Message::parse(bytes.clone()).ok()?;
     let leg = core.rules_for(&message)?;
@@ -334,14 +336,15 @@ fn sent_within(core: &mut Core, bytes: &Bytes, server: u32) -> Option<Bytes> {
     let is_repeated = request.is_some_and(|request| !request.is_request());
     let offer = request.filter(|_| !is_repeated).and_then(Message::sdp);
     let negotiated = offer.or_else(|| core.negotiated_with(&message)).unwrap_or_default();
-    let scope = Scope { is_repeated, negotiated: &negotiated, ..scope(&[Phase::Sent]) };
+    let scope = MessageScope { is_repeated, negotiated: &negotiated, ..scope(&[MessagePhase::Sent]) };
     leg.rewrite(core, &message, scope).filter(|new| Message::parse(new.clone()).is_ok())
 }
 
 /// Applies the rules to a message that is not part of call setup; `None` if it is unchanged.
-pub(crate) fn received(core: &mut Core, message: &Message, flow: &Flow) -> Option<Message> {
+pub(crate) fn received(core: &mut CommonState, message: &Message, flow: &Flow) -> Option<Message> {
     let leg = core.rules_for(message)?;
     let negotiated = core.negotiated_with(message).unwrap_or_default();
-    let bytes = leg.rewrite(core, message, Scope { negotiated: &negotiated, ..scope(&[Phase::Received]) })?;
+    let bytes =
+        leg.rewrite(core, message, MessageScope { negotiated: &negotiated, ..scope(&[MessagePhase::Received]) })?;
     Some(Message::parse(bytes).ok()?.from_source(flow.remote))
 }

@@ -7,7 +7,7 @@ use primitives::clock::Instant;
 use proto::{RoomAction, VisitReport};
 
 #[derive(Clone, Debug)]
-pub(crate) struct VenueVisit {
+pub(crate) struct QueueOrRoomVisit {
     pub(crate) at: StoredVisit,
     /// When the next report is due.
     pub(crate) due: Instant,
@@ -15,7 +15,7 @@ pub(crate) struct VenueVisit {
     pub(crate) action: RoomAction,
 }
 
-impl VenueVisit {
+impl QueueOrRoomVisit {
     /// A visit that reports at once.
     pub(crate) fn new(at: StoredVisit) -> Box<Self> {
         Box::new(Self { at, due: Instant::ORIGIN, action: RoomAction::None })

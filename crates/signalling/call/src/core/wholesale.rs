@@ -1,16 +1,16 @@
 //! What differs in a call from or to an account of the kind `carrier`: failover and loop detection.
 
-use super::Core;
+use super::CommonState;
 use super::attempt::CallAttempt;
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::loops::LoopVerdict;
 use primitives::splitmix::mix;
 use proto::{AttemptNotice, AttemptStage};
 use routing::health::CustomerId;
-use routing::{Attempt, Plan};
+use routing::{Attempt, PlannedAttempts};
 use schema::{Egress, Prefix};
 use std::hash::BuildHasher;
-use trunk::cause::Failure;
+use trunk::cause::AttemptFailure;
 
 /// A hash of the caller ID and the called number, which is the same on every node.
 fn numbers(attempt: &Attempt) -> u64 {
@@ -23,16 +23,21 @@ fn vendor(attempt: &Attempt) -> u64 {
     hash
 }
 
-impl Core {
+impl CommonState {
     /// Whether a plan sends `attempt` to a vendor, and that or the caller is a carrier.
-    fn is_wholesale(&self, env: &Env<'_>, attempt: &Attempt) -> bool {
+    fn is_wholesale(&self, env: &NodeContextWithTime<'_>, attempt: &Attempt) -> bool {
         attempt.plan.is_some()
             && (env.view.is_carrier(attempt.target.as_origin())
                 || self.caller.as_ref().is_some_and(|it| env.view.is_carrier(it.source.origin())))
     }
 
     /// Whether a failure is a wholesale vendor's own refusal. A trunk with its own `reroute` list has none.
-    pub(crate) fn is_vendor_refusal(&self, env: &Env<'_>, attempt: &CallAttempt, failure: Failure) -> bool {
+    pub(crate) fn is_vendor_refusal(
+        &self,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        failure: AttemptFailure,
+    ) -> bool {
         self.is_wholesale(env, &attempt.plan)
             && attempt.egress().is_none_or(|it| it.reroute == Egress::DEFAULT_REROUTE_CODES)
             && failure.is_vendor_refusal(attempt.rang)
@@ -40,7 +45,11 @@ impl Core {
 
     /// Checks whether the call is one of ours that has come back, and moves the vendors that may have returned it to
     /// the end of `plan`.
-    pub(crate) fn check_loop(&mut self, env: &Env<'_>, plan: &mut Plan) -> Option<LoopVerdict> {
+    pub(crate) fn check_loop(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        plan: &mut PlannedAttempts,
+    ) -> Option<LoopVerdict> {
         // After a takeover, the earlier attempt is the call's own.
         let applies = !plan.emergency && plan.number.is_none() && self.takeover.count == 0;
         let first =
@@ -53,7 +62,7 @@ impl Core {
         {
             plan.attempts.sort_by_key(|attempt| vendors.contains(&vendor(attempt)));
             self.setup.may_be_loop = true;
-            self.note(crate::note::Note::Found {
+            self.note(crate::note::TraceNote::Found {
                 what: "possible loop: the vendor of an earlier call with the same numbers is tried last".into(),
             });
         }
@@ -61,7 +70,7 @@ impl Core {
     }
 
     /// Tells loop detection that `attempt` is about to be sent.
-    pub(crate) fn track_attempt(&self, env: &Env<'_>, attempt: &CallAttempt) {
+    pub(crate) fn track_attempt(&self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
         if let Some(caller) = self.caller.as_ref().filter(|_| self.is_wholesale(env, &attempt.plan)) {
             let CustomerId(customer) = caller.source.origin().customer();
             let (numbers, trunk, is_suspected) =
@@ -80,7 +89,7 @@ impl Core {
     }
 
     /// Tells loop detection that an attempt rings or is over.
-    pub(crate) fn track_stage(&self, env: &Env<'_>, attempt: u32, stage: AttemptStage) {
+    pub(crate) fn track_stage(&self, env: &NodeContextWithTime<'_>, attempt: u32, stage: AttemptStage) {
         if self.media.hides_peers {
             env.settings.loops.note(env.now.mono, self.notice(attempt, stage));
         }

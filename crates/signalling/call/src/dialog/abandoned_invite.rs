@@ -1,17 +1,17 @@
 //! Abandoned INVITEs: sends CANCEL once it is allowed, and ACK and BYE if a 2xx arrives anyway (RFC 3261 §9.1,
 //! §13.2.2.4).
 
-use crate::context::Env;
-use crate::core::event::RequestRef;
+use crate::context::NodeContextWithTime;
+use crate::core::event::OutgoingRequestRef;
 use crate::core::large_requests;
 use crate::core::sip_i;
 use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
-use crate::core::{Core, trunk_rules};
+use crate::core::{CommonState, trunk_rules};
 use crate::dialog::ack;
 use sip::{Message, Method, Name};
 
 /// Abandons an INVITE. Sends CANCEL now, or once a provisional response allows it.
-pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
+pub(crate) fn give_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, reason: Option<&str>) {
     let Some(entry) = core.tx.client(client) else { return };
     entry.purpose = RequestPurpose::Abandoned;
     let attempt = entry.attempt;
@@ -24,7 +24,7 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Optio
 
 /// Sends the CANCEL for the INVITE of transaction `client`. If no provisional response has arrived yet, stores the
 /// request and its `reason` for later instead.
-pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
+pub(crate) fn send_cancel(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, reason: Option<&str>) {
     let id = core.number();
     let Some(entry) = core.tx.client(client) else { return };
     if entry.cancelling == CancelState::Sent {
@@ -46,7 +46,12 @@ pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: O
 
 /// The transaction for a response to the second copy of the large request `client`; `None` to ignore the response. An
 /// INVITE that the peer treats separately gets an abandoned transaction, so that it cannot end or double the call.
-pub(crate) fn of_duplicate(core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Option<u32> {
+pub(crate) fn of_duplicate(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    client: u32,
+    response: &Message,
+) -> Option<u32> {
     let (code, id) = (response.code().filter(|code| *code > 100)?, core.number());
     let is_known = core.paths.iter().flat_map(|path| &path.legs).any(|leg| leg.dialog.matches(response));
     let first = core.tx.client(client).filter(|first| first.method == Method::Invite)?;
@@ -61,7 +66,12 @@ pub(crate) fn of_duplicate(core: &mut Core, env: &Env<'_>, client: u32, response
     Some(id)
 }
 
-pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: RequestRef, message: &Message) {
+pub(crate) fn on_response(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    about: OutgoingRequestRef,
+    message: &Message,
+) {
     let code = message.code().unwrap_or(0);
     if code < 200 {
         return send_cancel(core, env, about.client, None);
@@ -78,7 +88,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: RequestRef, mes
 }
 
 /// Ends the unwanted dialog that a late 2xx, or a 2xx from a second fork, has created: sends ACK, then BYE.
-pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) {
+pub(crate) fn end_fork(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, message: &Message) {
     let Some(entry) = core.tx.client(client) else { return };
     let (side, credentials) = (entry.side, entry.credentials.as_ref().and_then(|credentials| credentials.renewed()));
     let is_sip_i = entry.is_sip_i;

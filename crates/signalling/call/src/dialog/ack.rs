@@ -1,16 +1,16 @@
 //! ACK of a 2xx to an INVITE: sending ours and waiting for the peer's (RFC 3261 §13.2.2.4, §13.3.1.4).
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::core::transactions::SentAck;
-use crate::core::{Core, sip_i, trunk_rules};
+use crate::core::{CommonState, sip_i, trunk_rules};
 use crate::effect::{Effect, MediaSide};
 use bytes::Bytes;
 use sip::uri::Uri;
-use sip::{Method, Name, Outline, SentRequest};
+use sip::{Method, Name, OutgoingMessageSummary, SentRequest};
 
 /// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
-pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usize, sdp: &[u8]) {
+pub(crate) fn acknowledge(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, path: usize, sdp: &[u8]) {
     let number = core.number();
     let Some(side) = core.tx.client(client).map(|client| client.side) else { return };
     let ack = core.paths.get(path).and_then(|path| build(core, env, (client, number), path.leg(side), sdp));
@@ -18,13 +18,19 @@ pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usi
 }
 
 /// Like [`acknowledge`], on a leg that is not one of the call's own.
-pub(crate) fn acknowledge_on(core: &mut Core, env: &Env<'_>, client: u32, leg: &Leg) {
+pub(crate) fn acknowledge_on(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, leg: &Leg) {
     let number = core.number();
     send(core, client, build(core, env, (client, number), leg, b""));
 }
 
 /// Builds the ACK with the branch `number`. It repeats the INVITE's credentials (RFC 3261 §13.2.2.4).
-fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sdp: &[u8]) -> Option<SentAck> {
+fn build(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    (client, number): (u32, u32),
+    leg: &Leg,
+    sdp: &[u8],
+) -> Option<SentAck> {
     let client = core.tx.clients.iter().find(|entry| entry.id == client)?;
     let seq = client.request.as_ref().map_or(1, SentRequest::number);
     let mut ack = leg.dialog.ack(seq, core.via(env, &leg.flow, number), env.settings.max_forwards);
@@ -33,11 +39,11 @@ fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sd
         ack.copy_ref(&invite, &[Name::Authorization, Name::ProxyAuthorization]);
     }
     let ack = ack.finish_with("application/sdp", sdp);
-    let outline = Outline::request(Method::Ack, &ack).proving(proves);
+    let outline = OutgoingMessageSummary::request(Method::Ack, &ack).proving(proves);
     Some(SentAck { tag: leg.dialog.remote_tag().into(), ack, outline, to: leg.flow, repeated: 0 })
 }
 
-fn send(core: &mut Core, client: u32, acked: Option<SentAck>) {
+fn send(core: &mut CommonState, client: u32, acked: Option<SentAck>) {
     let acked = acked.map(|acked| SentAck { ack: trunk_rules::sent(core, acked.ack), ..acked });
     let (Some(client), Some(acked)) = (core.tx.client(client), acked) else { return };
     core.out.push_back(Effect::Send { bytes: acked.ack.clone(), to: acked.to, mark: 0, outline: acked.outline });
@@ -46,7 +52,14 @@ fn send(core: &mut Core, client: u32, acked: Option<SentAck>) {
 }
 
 /// Sends a 2xx. One to an INVITE is retransmitted until the ACK arrives; `late` is as in [`Answer::late`].
-pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, bytes: Bytes, late: Option<u32>) {
+pub(crate) fn accept(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    server: u32,
+    code: u16,
+    bytes: Bytes,
+    late: Option<u32>,
+) {
     let cseq = core.tx.server(server).and_then(|server| server.request.as_ref()?.cseq()).map_or(1, |cseq| cseq.number);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, bytes);
     let bytes = sip_i::sent_response(core, server, code, bytes);
@@ -56,12 +69,17 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, code: u16, byt
 }
 
 /// Whether the caller's ACK is addressed to this node's Contact, which shows that it has read this node's 2xx.
-pub(crate) fn is_for_this_node(core: &Core, env: &Env<'_>, ack: &sip::Message) -> bool {
+pub(crate) fn is_for_this_node(core: &CommonState, env: &NodeContextWithTime<'_>, ack: &sip::Message) -> bool {
     core.paths.first().is_some_and(|path| is_for_contact(core, env, ack, &path.leg(MediaSide::A).flow))
 }
 
 /// Whether the caller's ACK is addressed to our Contact on `flow`.
-pub(crate) fn is_for_contact(core: &Core, env: &Env<'_>, ack: &sip::Message, flow: &sip::Flow) -> bool {
+pub(crate) fn is_for_contact(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    ack: &sip::Message,
+    flow: &sip::Flow,
+) -> bool {
     let ours = core.contact(env, flow, MediaSide::A);
     let ours = ours.trim_matches(['<', '>']);
     // Rules may change everything in our Contact but its address.

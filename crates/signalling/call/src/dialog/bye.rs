@@ -1,8 +1,8 @@
 //! Ending a dialog: sends BYE with its reason, and ends the requests still pending between the parties.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::transactions::{CancelState, RequestPurpose, ServerTransaction};
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
@@ -29,9 +29,9 @@ impl ByeReason {
     }
 }
 
-impl Core {
+impl CommonState {
     /// Sends BYE to the party on `side`, unless that party has already hung up.
-    pub(crate) fn bye(&mut self, env: &Env<'_>, side: MediaSide, why: &ByeReason) {
+    pub(crate) fn bye(&mut self, env: &NodeContextWithTime<'_>, side: MediaSide, why: &ByeReason) {
         if self.paths.first().is_some_and(|path| path.leg(side).gone) {
             return;
         }
@@ -42,7 +42,10 @@ impl Core {
         };
         let (content_type, body) =
             passed.as_ref().map_or(("", Cow::Borrowed(&b""[..])), |(message, _)| body::dress(message, None));
-        let request = Request { content_type, ..Request::new(env, "BYE", RequestPurpose::FireAndForget, &body) };
+        let request = OutgoingDialogRequest {
+            content_type,
+            ..OutgoingDialogRequest::new(env, "BYE", RequestPurpose::FireAndForget, &body)
+        };
         self.request(env, side, request, |builder| {
             if let Some(reason) = reason {
                 builder.add(Name::Reason, reason);
@@ -54,7 +57,7 @@ impl Core {
     }
 
     /// Rejects the requests that are still waiting for the other leg (RFC 3261 §15.1.2).
-    pub(crate) fn refuse_open(&mut self, env: &Env<'_>) {
+    pub(crate) fn refuse_open(&mut self, env: &NodeContextWithTime<'_>) {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
         // Like the caller's INVITE, one that waits to replace it outlasts a failed attempt.
         let waiting = self
@@ -69,7 +72,7 @@ impl Core {
 
     /// Cancels pending re-INVITEs. Their result is no longer needed, and one that has only a provisional response would
     /// never time out.
-    pub(crate) fn cancel_reinvites(&mut self, env: &Env<'_>) {
+    pub(crate) fn cancel_reinvites(&mut self, env: &NodeContextWithTime<'_>) {
         let pending = self.tx.clients.iter().filter(|client| client.is_reinviting() && client.purpose.is_within());
         let pending: SmallVec<[u32; 2]> = pending.map(|client| client.id).collect();
         for client in pending {
@@ -79,7 +82,7 @@ impl Core {
 
     /// Handles a response to a re-INVITE that crossed the BYE. A 2xx still needs its ACK; a provisional response allows
     /// the pending CANCEL.
-    pub(crate) fn meet_stray(&mut self, env: &Env<'_>, client: u32, message: &Message) {
+    pub(crate) fn meet_stray(&mut self, env: &NodeContextWithTime<'_>, client: u32, message: &Message) {
         let code = message.code().unwrap_or(0);
         let is_answer = (200..300).contains(&code);
         let Some(entry) = self.tx.client(client) else { return };

@@ -1,21 +1,27 @@
 //! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22), without ISUP after a 415
 //! (§8.1.3.5), or over UDP after it was refused over TCP.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::sip_i;
 use crate::core::transactions::RequestPurpose;
 use crate::effect::{CheckpointKind, Effect};
 use bytes::Bytes;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 
 /// The headers that are regenerated, rather than copied, in the resent request.
-const REGENERATED_HEADERS: [Name; 6] =
+const HEADERS_REGENERATED_ON_RESEND: [Name; 6] =
     [Name::Via, Name::CSeq, Name::Authorization, Name::ProxyAuthorization, Name::ContentType, Name::ContentLength];
 
 /// Resends a challenged or refused request, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
-pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
+pub(crate) fn answer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    client: u32,
+    sent: Bytes,
+    challenge: &Message,
+) -> bool {
     let Some(entry) = core.tx.client(client) else { return false };
     let (flow, transports, is_fire_and_forget) =
         (entry.to, entry.transports, entry.purpose == RequestPurpose::FireAndForget);
@@ -32,9 +38,9 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let headers = entry.credentials.as_mut().map(|it| it.headers(method, former.uri(), seed)).unwrap_or_default();
     let seq = next_seq(core, &former, is_fire_and_forget);
     let (branch, spare) = (core.number(), core.number());
-    let mut again = Builder::request_as(method, former.uri());
+    let mut again = MessageBuilder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
-    for field in former.fields().iter().filter(|field| !REGENERATED_HEADERS.contains(&field.name)) {
+    for field in former.fields().iter().filter(|field| !HEADERS_REGENERATED_ON_RESEND.contains(&field.name)) {
         again.field_ref(&former, field);
     }
     again.add_cseq(seq, method);
@@ -50,7 +56,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
 }
 
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).
-fn next_seq(core: &mut Core, former: &Message, is_fire_and_forget: bool) -> u32 {
+fn next_seq(core: &mut CommonState, former: &Message, is_fire_and_forget: bool) -> u32 {
     let transferor = core.change.transferor.as_mut().map(|transferor| &mut transferor.leg);
     let recorders = core.siprec.as_deref_mut().into_iter().flatten().filter_map(|session| session.leg.as_mut());
     let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor).chain(recorders);

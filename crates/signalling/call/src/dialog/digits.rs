@@ -1,22 +1,22 @@
 //! DTMF digits in SIP INFO requests, to and from the media engine.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
 use sip::{Message, Method, Name};
 use transcoder::Digit;
 
 /// The duration of a digit whose request gives none, in milliseconds.
-const DEFAULT_DURATION_MS: u32 = 160;
+const DEFAULT_DTMF_DURATION_MS: u32 = 160;
 /// The most digits that wait for a party to answer an INFO. Further ones are dropped.
-const MAX_QUEUED_DIGITS: usize = 64;
+const MAX_QUEUED_INFO_DIGITS: usize = 64;
 
 /// Converts the digit in a request from `side` and answers the request. Returns `false` if it has no digit or is not
 /// converted. `was_rejected` means that it was forwarded and the other party does not accept INFO.
 pub(crate) fn convert(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     server: u32,
     side: MediaSide,
     request: &Message,
@@ -49,13 +49,16 @@ fn digit_in(request: &Message) -> Option<Digit> {
         [key] => Digit::code_of(*key)?,
         _ => signal.parse().ok().filter(|code| *code < 16)?,
     };
-    Some(Digit { code, duration_ms: field("Duration").and_then(|ms| ms.parse().ok()).unwrap_or(DEFAULT_DURATION_MS) })
+    Some(Digit {
+        code,
+        duration_ms: field("Duration").and_then(|ms| ms.parse().ok()).unwrap_or(DEFAULT_DTMF_DURATION_MS),
+    })
 }
 
 /// Queues a digit from the media engine for the party on `to`.
-pub(crate) fn queue(core: &mut Core, to: MediaSide, digit: Digit) {
+pub(crate) fn queue(core: &mut CommonState, to: MediaSide, digit: Digit) {
     if let Some(services) =
-        core.media.services.as_mut().filter(|services| services.outgoing_digits.len() < MAX_QUEUED_DIGITS)
+        core.media.services.as_mut().filter(|services| services.outgoing_digits.len() < MAX_QUEUED_INFO_DIGITS)
     {
         services.outgoing_digits.push_back((to, digit));
     }
@@ -63,7 +66,7 @@ pub(crate) fn queue(core: &mut Core, to: MediaSide, digit: Digit) {
 
 /// Sends the next queued digit, once the previous INFO is answered. A request that overtook a lost one would make the
 /// party reject its retransmission (RFC 3261 §12.2.2).
-pub(crate) fn send_next(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn send_next(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let Some(services) = &mut core.media.services else { return };
     if core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::Digit && client.is_needed()) {
         return;
@@ -73,6 +76,10 @@ pub(crate) fn send_next(core: &mut Core, env: &Env<'_>) {
     let path = if core.setup.invite.is_some() { core.paths.len().saturating_sub(1) } else { 0 };
     let body = format!("Signal={key}\r\nDuration={}\r\n", digit.duration_ms);
     let content_type = "application/dtmf-relay";
-    let request = Request { path, content_type, ..Request::new(env, "INFO", RequestPurpose::Digit, body.as_bytes()) };
+    let request = OutgoingDialogRequest {
+        path,
+        content_type,
+        ..OutgoingDialogRequest::new(env, "INFO", RequestPurpose::Digit, body.as_bytes())
+    };
     core.request(env, to, request, |_| {});
 }

@@ -5,13 +5,13 @@
 //! user agent.
 
 use crate::capabilities;
-use crate::context::Env;
-use crate::core::event::{Event, IncomingRequest};
+use crate::context::NodeContextWithTime;
+use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::leg::Leg;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::{abandoned_invite, ack, digits, local, replaces, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
@@ -23,10 +23,15 @@ use sip::header::RAck;
 use sip::{Message, Method, Name};
 
 /// Forwards an in-dialog request to the opposite leg. If `refer_to` is given, it replaces the Refer-To of a REFER.
-pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &IncomingRequest, refer_to: Option<String>) {
+pub(crate) fn request(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    incoming: &IncomingRequest,
+    refer_to: Option<String>,
+) {
     let IncomingRequest { server, side, path, ref message } = *incoming;
     let method = message.method();
-    if local::refuse_unknown(core, env, server, message, &capabilities::TRANSPARENT_OPTIONS) {
+    if local::refuse_unknown(core, env, server, message, &capabilities::END_TO_END_OPTION_TAGS) {
         return;
     }
     let refreshes = matches!(method, Method::Invite | Method::Update);
@@ -63,26 +68,31 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &IncomingRequest
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
     let token = if as_invite { Method::Invite.token() } else { message.method_text() };
-    let request = Request::new(env, token, RequestPurpose::Bridge { server }, &body);
+    let request = OutgoingDialogRequest::new(env, token, RequestPurpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
     let required = local::required(core, message);
     let identity = identity_of_sender(core, env, incoming);
-    core.request(env, side.other(), Request { path, max_forwards: forwards, content_type, ..request }, |builder| {
-        hiding.copy_all(builder, message);
-        identity.iter().for_each(|it| it.write(builder, "calling"));
-        for option in required {
-            builder.add(Name::Require, option);
-        }
-        if let Some(rack) = rack {
-            builder.add(Name::RAck, rack);
-        }
-    });
+    core.request(
+        env,
+        side.other(),
+        OutgoingDialogRequest { path, max_forwards: forwards, content_type, ..request },
+        |builder| {
+            hiding.copy_all(builder, message);
+            identity.iter().for_each(|it| it.write(builder, "calling"));
+            for option in required {
+                builder.add(Name::Require, option);
+            }
+            if let Some(rack) = rack {
+                builder.add(Name::RAck, rack);
+            }
+        },
+    );
 }
 
 /// The identity to add to an INVITE that names nobody, and may come from a new party: with Replaces, or over a link.
 fn identity_of_sender(
-    core: &Core,
-    env: &Env<'_>,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     IncomingRequest { side, message, .. }: &IncomingRequest,
 ) -> Option<ConnectedIdentity> {
     let leg = match message.to_tag() {
@@ -94,7 +104,7 @@ fn identity_of_sender(
 }
 
 /// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
-fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+fn describe(core: &mut CommonState, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::SdpError> {
     let Some(body) = message.sdp() else { return Ok(None) };
     // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
@@ -105,7 +115,7 @@ fn describe(core: &mut Core, side: MediaSide, message: &Message) -> Result<Optio
 
 /// Returns the RAck value for forwarding a PRACK: the received one, with the CSeq number that the INVITE has on the
 /// other leg.
-fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
+fn rack_for(core: &mut CommonState, path: usize, message: &Message) -> Option<String> {
     let rack = RAck::parse(message.get(Name::RAck)?)?;
     let invite = core.paths.get(path)?.invite;
     let number = core.tx.client(invite)?.request.as_ref()?.number();
@@ -113,7 +123,13 @@ fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
 }
 
 /// Forwards the response to a forwarded request.
-pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32, message: &Message) {
+pub(crate) fn response(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    client: u32,
+    server: u32,
+    message: &Message,
+) {
     let code = message.code().unwrap_or(0);
     let Some(request) = pending(core, server).filter(|_| code >= 200) else {
         return core.meet_stray(env, client, message);
@@ -157,12 +173,12 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32,
     }
 }
 
-fn has_open_offer(core: &Core, request: &IncomingRequest) -> bool {
+fn has_open_offer(core: &CommonState, request: &IncomingRequest) -> bool {
     core.media.open_offer() == Some(request.side) && request.message.has_sdp()
 }
 
 /// Closes the offer of a request that has failed, if it has one. Returns whether it only refreshes the session.
-fn withdraw_offer(core: &mut Core, request: &IncomingRequest) -> bool {
+fn withdraw_offer(core: &mut CommonState, request: &IncomingRequest) -> bool {
     let Some(offer) = request.message.sdp().filter(|_| has_open_offer(core, request)) else { return false };
     core.media.close_offer();
     // The offer has used up an SDP version.
@@ -174,7 +190,11 @@ fn withdraw_offer(core: &mut Core, request: &IncomingRequest) -> bool {
 
 /// Takes the SDP answer from `message`, sent by side `from`, and returns it rewritten for the offerer. If the message
 /// has no SDP, that side's previous SDP is used.
-pub(crate) fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+pub(crate) fn answered(
+    core: &mut CommonState,
+    from: MediaSide,
+    message: &Message,
+) -> Result<Option<Bytes>, sip::sdp::SdpError> {
     match message.sdp() {
         Some(body) => core.media.answer(&mut core.out, from, &body, true, true).map(Some),
         None => core.media.answer_as_before(&mut core.out, from),
@@ -183,7 +203,7 @@ pub(crate) fn answered(core: &mut Core, from: MediaSide, message: &Message) -> R
 
 /// Takes the SDP offer from the response to an offerless re-INVITE, and returns it rewritten for the other side. If the
 /// response has no SDP, the previous SDP of side `from` is used.
-fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
+fn offered(core: &mut CommonState, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::SdpError> {
     match message.sdp() {
         Some(body) => core.media.offer(from, &body).map(Some),
         None => Ok(core.media.offer_as_before(from)),
@@ -191,7 +211,7 @@ fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option
 }
 
 /// The request of transaction `server`, unless it has been answered or its dialog is gone.
-pub(crate) fn pending(core: &mut Core, server: u32) -> Option<IncomingRequest> {
+pub(crate) fn pending(core: &mut CommonState, server: u32) -> Option<IncomingRequest> {
     let (side, message) = core.tx.server(server).and_then(|server| Some((server.side, server.request.clone()?)))?;
     // An INVITE with Replaces has no tag, and is for the first pair of legs.
     let is_its = |leg: &Leg| message.to_tag().is_none_or(|tag| leg.dialog.local_tag() == tag);
@@ -199,7 +219,7 @@ pub(crate) fn pending(core: &mut Core, server: u32) -> Option<IncomingRequest> {
 }
 
 /// Handles a forwarded request that got no response.
-pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
+pub(crate) fn lost(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32) {
     let Some(request) = pending(core, server) else { return };
     if withdraw_offer(core, &request) {
         local::renew(core, env, &request);
@@ -210,7 +230,13 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
 
 /// Handles the ACK of our 2xx to an offerless INVITE. Its SDP answer is forwarded in our own ACK to the leg that made
 /// the offer.
-pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
+pub(crate) fn late_answer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    client: u32,
+    message: &Message,
+) {
     // A callee that has answered our own offer expects no SDP in the ACK, and learns the caller's choice afterwards.
     let is_settled =
         core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == RequestPurpose::Setup);
@@ -220,14 +246,14 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
     }
     let (other, before) = (side.other(), core.media.last(side.other()));
     let answered = answered(core, side, message);
-    if client == local::OWN_OFFER && core.needs_offer(other) && core.media.last(other) != before {
+    if client == local::OWN_OFFER_TRANSACTION_ID && core.needs_offer(other) && core.media.last(other) != before {
         // That party has had no part in this exchange, which may have begun or ended a hold.
         core.change.reinvite =
             core.change.reinvite.filter(|it| it.side == other).or(Some(TransferReinvite::news(other, env.now.mono)));
     }
-    if let Err(sip::sdp::Error::NoKeys) = answered {
+    if let Err(sip::sdp::SdpError::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.
-        core.events.push_back(Event::Hangup { reason: "no keys for encrypted media" });
+        core.events.push_back(StateMachineEvent::Hangup { reason: "no keys for encrypted media" });
     }
     let body = answered.ok().flatten().filter(|_| !is_settled).unwrap_or_default();
     core.media.close_offer();
@@ -235,7 +261,7 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
 }
 
 /// Completes the INVITE `transaction` of a leg: ours with an ACK that carries `sdp`, or that of a pickup with our 200.
-pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, transaction: u32, sdp: &[u8]) {
+pub(crate) fn confirm(core: &mut CommonState, env: &NodeContextWithTime<'_>, transaction: u32, sdp: &[u8]) {
     match pending(core, transaction) {
         Some(pickup) => local::respond(core, env, &pickup, None, core.media.last(pickup.side), None),
         None => ack::acknowledge(core, env, transaction, 0, sdp),
@@ -243,7 +269,7 @@ pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, transaction: u32, sdp: &[u
 }
 
 /// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.
-pub(crate) fn cancel(core: &mut Core, env: &Env<'_>, server: u32, reason: Option<&str>) {
+pub(crate) fn cancel(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, reason: Option<&str>) {
     let client = core
         .tx
         .clients

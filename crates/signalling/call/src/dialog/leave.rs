@@ -1,16 +1,16 @@
 //! Detaches a party from a call that continues with another party in its place.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::transactions::RequestPurpose;
 use crate::dialog::ack;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::Method;
 use smallvec::SmallVec;
 
-impl Core {
+impl CommonState {
     /// Rejects and cancels the requests pending between the parties, because one of them is being replaced.
-    pub(crate) fn drop_pending(&mut self, env: &Env<'_>) {
+    pub(crate) fn drop_pending(&mut self, env: &NodeContextWithTime<'_>) {
         let status = |method| if matches!(method, Method::Invite | Method::Update) { 491 } else { 480 };
         self.refuse_each(env, |_, server| server.request.as_ref()?.to_tag().map(|_| status(server.method)));
         self.cancel_reinvites(env);
@@ -18,7 +18,7 @@ impl Core {
 
     /// Detaches the transactions of a leg that ended while the call continues, so that they cannot affect its
     /// replacement, and releases its channel.
-    pub(crate) fn forget_leg(&mut self, env: &Env<'_>, side: MediaSide) {
+    pub(crate) fn forget_leg(&mut self, env: &NodeContextWithTime<'_>, side: MediaSide) {
         for client in &mut self.tx.clients {
             if client.side == side && client.purpose.is_within() {
                 client.purpose = RequestPurpose::FireAndForget;
@@ -45,7 +45,7 @@ impl Core {
     }
 
     /// Marks a party that is about to be replaced as gone.
-    pub(crate) fn depart(&mut self, env: &Env<'_>, side: MediaSide) {
+    pub(crate) fn depart(&mut self, env: &NodeContextWithTime<'_>, side: MediaSide) {
         if let Some(transfer) = &mut self.change.transfer {
             transfer.early = None;
             self.drop_pending(env);

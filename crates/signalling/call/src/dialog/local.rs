@@ -1,13 +1,13 @@
 //! In-dialog requests that concern only their own leg. A B2BUA is the endpoint of each of its dialogs, so it answers
 //! them itself: the other phone's response, or lack of one, must not end the call.
 
-use crate::capabilities::{SUPPORTED, TRANSPARENT_OPTIONS};
-use crate::context::Env;
+use crate::capabilities::{END_TO_END_OPTION_TAGS, SUPPORTED_HEADER_VALUE};
+use crate::context::NodeContextWithTime;
 use crate::core::event::IncomingRequest;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::ReplacesAnswer;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request, peer};
+use crate::core::{CommonState, OutgoingDialogRequest, peer};
 use crate::dialog::session_timers::agree_session;
 use crate::dialog::{ack, digits, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
@@ -18,13 +18,13 @@ use bytes::Bytes;
 use sip::{Message, Method, Name};
 
 /// In place of a transaction of ours that waits for the SDP answer in an ACK, when the offer was our own.
-pub(super) const OWN_OFFER: u32 = 0;
+pub(super) const OWN_OFFER_TRANSACTION_ID: u32 = 0;
 
 /// The Subject of a takeover re-INVITE to a linked call.
-pub(crate) const TAKEOVER_SUBJECT: &str = "Takeover";
+pub(crate) const TAKEOVER_REINVITE_SUBJECT: &str = "Takeover";
 
 /// Answers a request locally. Returns `false` if it has to be forwarded.
-pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> bool {
+pub(crate) fn answer(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
     let IncomingRequest { server, side, ref message, .. } = *request;
     match (message.method(), message.has_sdp()) {
         // RFC 3261 §11.2: a check that the dialog still exists.
@@ -41,15 +41,15 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) 
 
 /// Whether a re-INVITE only says that the linked call has moved. Our party may have audio but get no SIP, so it is not
 /// asked. A further linked call is, because the request also withdraws a report of silence.
-fn is_move_of_link(core: &Core, IncomingRequest { side, message, .. }: &IncomingRequest) -> bool {
+fn is_move_of_link(core: &CommonState, IncomingRequest { side, message, .. }: &IncomingRequest) -> bool {
     (core.is_linked(*side) && !core.is_linked(side.other()))
         && message.to_tag().is_some()
-        && message.get(Name::Subject) == Some(TAKEOVER_SUBJECT)
+        && message.get(Name::Subject) == Some(TAKEOVER_REINVITE_SUBJECT)
         && message.sdp().is_some_and(|offer| core.media.is_repetition(*side, &offer))
 }
 
 /// Answers the PRACK of a reliable response of ours (RFC 3262 §5).
-fn answer_prack(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+fn answer_prack(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     let (side, mut sdp) = (request.side, request.message.sdp());
     let is_answer =
         core.setup.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
@@ -63,16 +63,16 @@ fn answer_prack(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
 }
 
 /// Answers an INVITE without SDP, which the other party would reject, with an offer of that party's current session.
-pub(super) fn offer_for_peer(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+pub(super) fn offer_for_peer(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     match core.media.offer_unasked(request.side.other()) {
-        Ok(offer) => respond(core, env, request, None, Some(offer), Some(OWN_OFFER)),
+        Ok(offer) => respond(core, env, request, None, Some(offer), Some(OWN_OFFER_TRANSACTION_ID)),
         Err(error) => core.refuse_description(env, request.server, error),
     }
 }
 
 /// Handles a session refresh, which concerns only one leg (RFC 4028 §7.4). Only a connected identity in it is forwarded
 /// to the other leg.
-fn refresh(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+fn refresh(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     let IncomingRequest { side, path, ref message, .. } = *request;
     respond(core, env, request, None, None, None);
     let other = core.paths[path].leg(side.other());
@@ -80,14 +80,17 @@ fn refresh(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
     if !names || !other.updates || other.gone {
         return;
     }
-    let request = Request { path, ..Request::new(env, "UPDATE", RequestPurpose::Refresh(side.other()), b"") };
+    let request = OutgoingDialogRequest {
+        path,
+        ..OutgoingDialogRequest::new(env, "UPDATE", RequestPurpose::Refresh(side.other()), b"")
+    };
     let hiding = TopologyHiding::new(core, env, message, side.other());
     core.request(env, side.other(), request, |builder| hiding.copy_all(builder, message));
 }
 
 /// Confirms the negotiated session to a re-INVITE or UPDATE that changes nothing for the other party. The session timer
 /// and the media path belong to one leg, so the other party need not accept it.
-pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+pub(crate) fn renew(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     let sdp = match request.message.sdp() {
         Some(body) => core.media.renew(&mut core.out, request.side, &body),
         None => core.media.last(request.side),
@@ -96,11 +99,18 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
 }
 
 /// Answers a request for a player or stream of ours. `offer` is its SDP as it was rewritten for that side.
-pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &IncomingRequest, offer: Option<Bytes>) {
+pub(crate) fn answer_for_player(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    request: &IncomingRequest,
+    offer: Option<Bytes>,
+) {
     let (own, method) = (request.side.other(), request.message.method());
     let (sdp, late) = match offer {
         Some(offer) => (core.media.answer_locally(&mut core.out, own, offer), None),
-        None if method == Method::Invite => (core.media.offer(own, &local_sdp::offer()), Some(OWN_OFFER)),
+        None if method == Method::Invite => {
+            (core.media.offer(own, &local_sdp::offer()), Some(OWN_OFFER_TRANSACTION_ID))
+        }
         None => return core.refuse(env, request.server, if method == Method::Info { 200 } else { 403 }),
     };
     match sdp {
@@ -112,8 +122,8 @@ pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incomi
 /// Sends the other party's `passed` response with its end-to-end headers and body, or else a 200 of our own. A 2xx to
 /// an INVITE or UPDATE negotiates the leg's session timer. `late` is as in [`ack::accept`].
 pub(crate) fn respond(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     request: &IncomingRequest,
     passed: Option<&Message>,
     sdp: Option<Bytes>,
@@ -140,7 +150,7 @@ pub(crate) fn respond(
     match (passed, code) {
         (None, _) => {
             reply.add(Name::Accept, "application/sdp");
-            Core::sign(env, &mut reply, Name::Server);
+            CommonState::sign(env, &mut reply, Name::Server);
         }
         (Some(passed), 422) => reply.copy_ref(passed, &[Name::MinSe]),
         _ => {}
@@ -149,7 +159,7 @@ pub(crate) fn respond(
     if refreshes || message.method() == Method::Options {
         reply.add(Name::Contact, core.contact(env, &core.paths[path].leg(side).flow, side));
         reply.add(Name::Allow, core.allow(side));
-        reply.add(Name::Supported, SUPPORTED);
+        reply.add(Name::Supported, SUPPORTED_HEADER_VALUE);
     }
     if refreshes {
         agree_session(env, &mut reply, core.paths[path].leg_mut(side), message, None);
@@ -180,9 +190,16 @@ pub(crate) const fn relayed_status(method: Method, code: u16) -> u16 {
 
 /// Rejects a request that requires extensions other than ours and the `known` ones (RFC 3261 §8.2.2.3), and returns
 /// whether it does.
-pub(crate) fn refuse_unknown(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, known: &[&str]) -> bool {
-    let is_known =
-        |tag: &str| SUPPORTED.split(", ").chain(known.iter().copied()).any(|own| own.eq_ignore_ascii_case(tag));
+pub(crate) fn refuse_unknown(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    server: u32,
+    request: &Message,
+    known: &[&str],
+) -> bool {
+    let is_known = |tag: &str| {
+        SUPPORTED_HEADER_VALUE.split(", ").chain(known.iter().copied()).any(|own| own.eq_ignore_ascii_case(tag))
+    };
     let unknown: Vec<&str> = request.values(Name::Require).filter(|tag| !is_known(tag)).collect();
     if !unknown.is_empty() {
         core.refuse_with(env, server, 420, |reply| reply.add(Name::Unsupported, unknown.join(", ")));
@@ -192,8 +209,9 @@ pub(crate) fn refuse_unknown(core: &mut Core, env: &Env<'_>, server: u32, reques
 
 /// The required option tags to forward. `100rel` is excluded, because provisional responses to a re-INVITE are not
 /// forwarded, and so are preconditions that end here.
-pub(crate) fn required<'m>(core: &Core, message: &'m Message) -> impl Iterator<Item = &'static str> + use<'m> {
-    let ours: &[&str] = if core.media.preconditions.is_some() { &["100rel", peer::PRECONDITION] } else { &["100rel"] };
+pub(crate) fn required<'m>(core: &CommonState, message: &'m Message) -> impl Iterator<Item = &'static str> + use<'m> {
+    let ours: &[&str] =
+        if core.media.preconditions.is_some() { &["100rel", peer::OPTION_PRECONDITION] } else { &["100rel"] };
     let required = move |option: &&'static str| !ours.contains(option) && message.lists(Name::Require, option);
-    TRANSPARENT_OPTIONS.into_iter().filter(required)
+    END_TO_END_OPTION_TAGS.into_iter().filter(required)
 }

@@ -1,20 +1,24 @@
 //! Allocates relay ports for a mid-call offer before it is forwarded, including for added streams (RFC 3264 §8.1), and
 //! moves a party whose ports are in the wrong network.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::{Event, IncomingRequest};
-use crate::core::pending::{PortCheck, TransferReinvite};
-use crate::effect::{MediaSide, PortRequest};
-use crate::media::{Ports, place};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::{IncomingRequest, StateMachineEvent};
+use crate::core::pending::{RelayReachabilityCheck, TransferReinvite};
+use crate::effect::{MediaSide, RelayPortRequest};
+use crate::media::{RelayStreamAddresses, place};
 use bytes::Bytes;
 use sip::Method;
 use std::net::IpAddr;
 
-impl Core {
+impl CommonState {
     /// Ensures that the call has the relay ports for the SDP offer in `event`, if it has one. Returns the event if it
     /// can be handled now. Otherwise requests the ports, defers the event and returns `None`.
-    pub(crate) fn make_room(&mut self, env: &Env<'_>, event: Event) -> Option<Event> {
+    pub(crate) fn make_room(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> Option<StateMachineEvent> {
         let hosts = self.media.hosts().filter(|_| !self.resources.is_anchoring());
         let Some(mut peers) = hosts else { return Some(event) };
         let offer = self.offer_of(&event).and_then(|(side, body)| Some((side, self.media.read(body).ok()?)));
@@ -23,7 +27,7 @@ impl Core {
         let heard = self.host_of(side).unwrap_or(peers[side.index()]);
         peers[side.index()] = env.locals.media_peer(heard, place(heard, Some(&offer)));
         let ports = self.media.wanted(offer.media_count(), peers);
-        if env.locals.routes.is_none() && ports.iter().flatten().all(PortRequest::fits) {
+        if env.locals.routes.is_none() && ports.iter().flatten().all(RelayPortRequest::fits) {
             return Some(event);
         }
         self.resources.anchor(&mut self.out, ports);
@@ -32,26 +36,37 @@ impl Core {
     }
 
     /// Handles the result of a relay port request. Returns the event that was deferred for these ports, whether or not
-    /// they were granted, or `Event::Anchored` if none was deferred.
-    pub(crate) fn room_made(&mut self, env: &Env<'_>, ports: Option<Ports>) -> Option<Event> {
-        if let Some(PortCheck { side, checks_both, .. }) = self.change.port_check.take_if(|check| check.is_requested) {
-            self.change.port_check =
-                checks_both.then_some(PortCheck { side: side.other(), is_requested: false, checks_both: false });
+    /// they were granted, or `StateMachineEvent::Anchored` if none was deferred.
+    pub(crate) fn room_made(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        ports: Option<RelayStreamAddresses>,
+    ) -> Option<StateMachineEvent> {
+        if let Some(RelayReachabilityCheck { side, checks_both, .. }) =
+            self.change.port_check.take_if(|check| check.is_requested)
+        {
+            self.change.port_check = checks_both.then_some(RelayReachabilityCheck {
+                side: side.other(),
+                is_requested: false,
+                checks_both: false,
+            });
             let moved = ports.filter(|ports| !self.media.bypasses() && *ports != self.media.ports)?;
             self.media.anchor(moved);
             self.change.reinvite = Some(TransferReinvite::news(side, env.now.mono));
-            return Some(Event::Timer);
+            return Some(StateMachineEvent::Timer);
         }
-        let Some(event) = self.deferred.delayed.take() else { return Some(Event::Anchored(ports)) };
+        let Some(event) = self.deferred.delayed.take() else { return Some(StateMachineEvent::Anchored(ports)) };
         if let Some(ports) = ports {
             self.media.anchor(ports);
         }
         Some(*event)
     }
 
-    /// Makes a pending [`PortCheck`] of a connected call, unless the session is being changed.
-    pub(crate) fn check_ports(&mut self, env: &Env<'_>) {
-        let Some(PortCheck { side, is_requested: false, checks_both }) = self.change.port_check else { return };
+    /// Makes a pending [`RelayReachabilityCheck`] of a connected call, unless the session is being changed.
+    pub(crate) fn check_ports(&mut self, env: &NodeContextWithTime<'_>) {
+        let Some(RelayReachabilityCheck { side, is_requested: false, checks_both }) = self.change.port_check else {
+            return;
+        };
         let is_changing =
             self.change.reinvite.is_some() || self.change.transfer.is_some() || self.media.open_offer().is_some();
         if is_changing || self.resources.is_anchoring() {
@@ -61,12 +76,12 @@ impl Core {
         let Some(mut peers) = self.media.hosts() else { return };
         peers[side.index()] = self.routed_peer(env, side, peers[side.index()]);
         self.resources.anchor(&mut self.out, self.media.wanted(0, peers));
-        self.change.port_check = Some(PortCheck { side, is_requested: true, checks_both });
+        self.change.port_check = Some(RelayReachabilityCheck { side, is_requested: true, checks_both });
     }
 
     /// The address for which to choose the ports of a connected party that now sends its media to `ours`. That address
     /// stands in for the party's if routes do not matter.
-    pub(crate) fn routed_peer(&self, env: &Env<'_>, side: MediaSide, ours: IpAddr) -> IpAddr {
+    pub(crate) fn routed_peer(&self, env: &NodeContextWithTime<'_>, side: MediaSide, ours: IpAddr) -> IpAddr {
         let leg = self.leg(side).filter(|leg| !leg.is_local() && !leg.flow.is_between_calls());
         let Some(leg) = leg.filter(|_| env.locals.routes.is_some()) else { return ours };
         let heard = leg.flow.remote.ip();
@@ -89,15 +104,15 @@ impl Core {
     }
 
     /// The SDP offer in an event, and the side that made it.
-    fn offer_of(&mut self, event: &Event) -> Option<(MediaSide, Bytes)> {
-        if let Event::Request(IncomingRequest { side, message, .. }) = event {
+    fn offer_of(&mut self, event: &StateMachineEvent) -> Option<(MediaSide, Bytes)> {
+        if let StateMachineEvent::Request(IncomingRequest { side, message, .. }) = event {
             let may_offer = matches!(message.method(), Method::Invite | Method::Update | Method::Prack);
             // SDP that arrives while an offer is open either answers it or is rejected, except in a pickup.
             let is_free = self.media.open_offer().is_none() || message.to_tag().is_none();
             return Some((*side, message.sdp().filter(|_| may_offer && is_free)?));
         }
         // The response to a request without a body may carry an offer.
-        let Event::Response { about, message } = event else { return None };
+        let StateMachineEvent::Response { about, message } = event else { return None };
         let client = self.tx.client(about.client)?;
         let is_late = message.code()? < 300 && client.request.as_ref()?.bytes().ends_with(b"\r\n\r\n");
         Some((client.side, is_late.then(|| message.sdp())??))

@@ -3,18 +3,18 @@
 //! is sent by another call of ours for an attended transfer ([`crate::transfer::attended`]), or by a phone to which a
 //! user moves the call.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::encryption::link_of;
-use crate::core::event::{Event, IncomingRequest};
+use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::leg::Leg;
-use crate::core::pending::Replacement;
+use crate::core::pending::IncomingReplacesInvite;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, response_flow, trunk_rules};
+use crate::core::{CommonState, response_flow, trunk_rules};
 use crate::dialog::glare;
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::identity::authentication::{self, AuthOutcome};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use schema::Srtp;
 use sip::addr::NameAddr;
 use sip::header::Replaces;
@@ -22,14 +22,19 @@ use sip::{Flow, Message, Method, Name, SentRequest};
 use std::sync::Arc;
 
 /// Whether `message` is an INVITE whose Replaces header refers to this call.
-pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
+pub(crate) fn is_meant(core: &CommonState, message: &Message) -> bool {
     let tag = message.get(Name::Replaces).and_then(Replaces::parse).map(|replaces| replaces.to_tag);
     let call = tag.and_then(|tag| CallId::in_tag(tag.as_bytes()));
     message.method() == Method::Invite && call == Some(core.id)
 }
 
 /// Accepts or rejects an INVITE with Replaces.
-pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
+pub(crate) fn receive(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    message: Arc<Message>,
+    flow: &Flow,
+) -> Option<StateMachineEvent> {
     screen(core, env, &message, flow).unwrap_or_else(|code| {
         let server = core.serve(env, MediaSide::A, flow, &message);
         core.refuse(env, server, code);
@@ -37,7 +42,12 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     })
 }
 
-fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -> Result<Option<Event>, u16> {
+fn screen(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    message: &Arc<Message>,
+    flow: &Flow,
+) -> Result<Option<StateMachineEvent>, u16> {
     // Without a Contact the new party would be unreachable.
     let replaces = message.contact().and(message.get(Name::Replaces)).and_then(Replaces::parse).ok_or(400_u16)?;
     let rung = ringing(core, &replaces);
@@ -64,7 +74,8 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
             return Ok(None);
         }
     };
-    if rung.is_some_and(|(_, account)| account.is_empty() || source.as_ref().map(Source::account) != Some(account)) {
+    if rung.is_some_and(|(_, account)| account.is_empty() || source.as_ref().map(TrunkOrUser::account) != Some(account))
+    {
         return Err(403);
     }
     // The call that was waiting has been taken over, and asks again from its new node.
@@ -76,24 +87,24 @@ fn screen(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow) -
     let message = rewritten.map_or_else(|| Arc::clone(message), Arc::new);
     let request = admit(core, env, (side, source), message, flow).ok_or(400_u16)?;
     if !waits {
-        return Ok(Some(Event::Request(request)));
+        return Ok(Some(StateMachineEvent::Request(request)));
     }
     core.refuse(env, request.server, 180);
-    Ok(core.hold_back(Event::Request(request)))
+    Ok(core.hold_back(StateMachineEvent::Request(request)))
 }
 
 /// Begins the replacement of the party on `side` by the authorised `source`; `None` if its INVITE forms no dialog.
 pub(crate) fn admit(
-    core: &mut Core,
-    env: &Env<'_>,
-    (side, source): (MediaSide, Option<Source>),
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    (side, source): (MediaSide, Option<TrunkOrUser>),
     message: Arc<Message>,
     flow: &Flow,
 ) -> Option<IncomingRequest> {
     let leg = Leg::of_guest(&message, &core.tag(side), response_flow(flow, &message), source, env.locals)?;
     let server = core.serve(env, side, flow, &message);
     core.change.replacement =
-        Some(Box::new(Replacement { server, side, leg, former: None, recording: None, accepted: None }));
+        Some(Box::new(IncomingReplacesInvite { server, side, leg, former: None, recording: None, accepted: None }));
     // After our 100 the sender no longer retransmits, so the standby must have the request first.
     core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
         CheckpointKind::Provisional
@@ -104,33 +115,33 @@ pub(crate) fn admit(
 }
 
 /// The side and the called account of the unanswered INVITE that `replaces` names. Only that account may pick it up.
-fn ringing(core: &Core, replaces: &Replaces<'_>) -> Option<(MediaSide, Arc<str>)> {
+fn ringing(core: &CommonState, replaces: &Replaces<'_>) -> Option<(MediaSide, Arc<str>)> {
     let is_named = |invite: Message| (invite.call_id(), invite.from_tag()) == (replaces.call_id, Some(replaces.to_tag));
     let mut invites =
         core.tx.clients.iter().filter(|client| client.purpose == RequestPurpose::Setup && client.is_needed());
     let client = invites.find(|client| client.request.as_ref().and_then(SentRequest::message).is_some_and(is_named))?;
-    Some((client.side, Source::at(core.resources.acquired_target(client.attempt)?).account()))
+    Some((client.side, TrunkOrUser::at(core.resources.acquired_target(client.attempt)?).account()))
 }
 
 /// The INVITE with Replaces that has not been answered yet.
-pub(crate) fn pending_invite(core: &Core) -> Option<Arc<Message>> {
+pub(crate) fn pending_invite(core: &CommonState) -> Option<Arc<Message>> {
     let id = core.change.replacement.as_ref()?.server;
     core.tx.servers.iter().find(|server| server.id == id)?.request.clone()
 }
 
 /// Whether another call is waiting to take the caller's place once the callee has answered.
-pub(crate) fn is_waiting(core: &Core) -> bool {
+pub(crate) fn is_waiting(core: &CommonState) -> bool {
     core.setup.invite.is_some() && core.change.replacement.is_some()
 }
 
 /// Whether the caller has hung up since that call began to wait.
-pub(crate) fn has_caller_left(core: &Core) -> bool {
+pub(crate) fn has_caller_left(core: &CommonState) -> bool {
     let own = core.caller.as_ref().map(|caller| caller.server);
     is_waiting(core) && !core.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
 }
 
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
-fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> Result<MediaSide, u16> {
+fn find(core: &CommonState, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
         let dialog = &leg.dialog;
         (dialog.call_id(), dialog.local_tag(), dialog.remote_tag())
@@ -158,11 +169,11 @@ fn find(core: &Core, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> 
 }
 
 /// Ends the From header of a linked call whose offer needs transcoding.
-pub(crate) const TRANSCODED_PARAMETER: &str = ";transcoded";
+pub(crate) const TRANSCODED_FROM_PARAMETER: &str = ";transcoded";
 
 /// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
 /// `false` if the call cannot meet them.
-pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> bool {
+pub(crate) fn pair(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
     let IncomingRequest { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
     let Some(mut pending) = core.change.replacement.take_if(|pending| pending.server == server) else { return false };
@@ -171,9 +182,9 @@ pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) ->
     let guest = core.guest(side, pending.leg.guest.as_deref().cloned(), link_of(env, offer.as_deref(), &flow));
     // A linked call widens its own offer after a rejection.
     let guest =
-        crate::core::pairing::PairingParty { offer: offer.as_deref().filter(|_| guest.source.is_some()), ..guest };
+        crate::core::pairing::MediaPairingParty { offer: offer.as_deref().filter(|_| guest.source.is_some()), ..guest };
     let is_transcoded = flow.is_between_calls()
-        && request.get(sip::Name::From).is_some_and(|from| from.ends_with(TRANSCODED_PARAMETER));
+        && request.get(sip::Name::From).is_some_and(|from| from.ends_with(TRANSCODED_FROM_PARAMETER));
     let is_forbidden = is_transcoded && !core.may_transcode(env, [core.party(side.other()).as_ref(), None]);
     let (_, recording) = core.pair(env, &guest, None);
     let requires_srtp = !guest.is_emergency && guest.source.is_some_and(|source| source.srtp() == Srtp::Required);

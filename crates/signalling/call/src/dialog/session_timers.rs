@@ -1,15 +1,15 @@
 //! Session timers on both legs (RFC 4028): sends our refreshes and detects expired sessions.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::glare;
 use crate::effect::{MediaSide, SIDES};
 use primitives::clock::Instant;
 use sip::header::Refresher;
-use sip::session_timer::{Policy, SessionTimer, SessionTimerAction};
-use sip::{Builder, Message, Name};
+use sip::session_timer::{SessionTimer, SessionTimerAction, SessionTimerPolicy};
+use sip::{Message, MessageBuilder, Name};
 use std::time::Duration;
 
 /// The limit on consecutive unanswered refreshes. Signalling to a party may be blocked for a minute while its media
@@ -20,12 +20,12 @@ const MAX_UNANSWERED_REFRESHES: u8 = 3;
 const MIN_REFRESH_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// When the next session timer is due.
-pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     core.paths.first()?.legs.iter().filter_map(|leg| leg.timer.as_ref()?.poll_timeout()).min()
 }
 
 /// Turns each timer that is due into a refresh a second later. An unanswered refresh still ends the session.
-pub(crate) fn delay(core: &mut Core, now: Instant) {
+pub(crate) fn delay(core: &mut CommonState, now: Instant) {
     for leg in core.paths.iter_mut().take(1).flat_map(|path| &mut path.legs).filter(|leg| leg.unanswered == 0) {
         let Some(due) = leg.timer.filter(|timer| timer.poll_timeout().is_some_and(|at| at <= now)) else { continue };
         let mut timer = SessionTimer::new(now, due.seconds(), true);
@@ -35,7 +35,7 @@ pub(crate) fn delay(core: &mut Core, now: Instant) {
 }
 
 /// Sends the refreshes that are due. Returns the side whose session has expired, if any.
-pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
+pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<MediaSide> {
     for side in SIDES {
         let leg = core.paths.first_mut()?.leg_mut(side);
         let Some(timer) = leg.timer.as_mut() else { continue };
@@ -61,7 +61,7 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
 
 /// Refreshes the session on `side` with an UPDATE or, if the peer does not allow UPDATE, with a re-INVITE that repeats
 /// our SDP.
-fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+fn refresh(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     let body = core.media.last(side);
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
     let Some(timer) = leg.timer.as_mut() else { return };
@@ -72,24 +72,34 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
         return;
     }
     let body = body.filter(|_| !updates).unwrap_or_default();
-    let request = Request::new(env, if updates { "UPDATE" } else { "INVITE" }, RequestPurpose::Refresh(side), &body);
-    core.request(env, side, Request { claims_refresh: true, ..request }, |_| {});
+    let request = OutgoingDialogRequest::new(
+        env,
+        if updates { "UPDATE" } else { "INVITE" },
+        RequestPurpose::Refresh(side),
+        &body,
+    );
+    core.request(env, side, OutgoingDialogRequest { claims_refresh: true, ..request }, |_| {});
 }
 
 /// Handles a 2xx to an INVITE or UPDATE by updating that leg's session timer.
-pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
+pub(crate) fn refreshed(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    (path, side): (usize, MediaSide),
+    message: &Message,
+) {
     let Some(path) = core.paths.get_mut(path) else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
     leg.refresh(message, env.locals);
-    let policy = Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
+    let policy = SessionTimerPolicy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
     // A peer without session timer support omits the header. Keep refreshing anyway.
     let again = leg.timer.map(|timer| SessionTimer::new(env.now.mono, timer.seconds(), true));
     leg.start_timer(env.now.mono, policy.answered(env.now.mono, message).or(again));
 }
 
 /// Handles a rejected refresh. The peer is alive, so the timer restarts and the refresh is retried shortly.
-pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
+pub(crate) fn refused(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, message: &Message) {
     let code = message.code().unwrap_or(0);
     let back_off = glare::back_off(core, side);
     let Some(path) = core.paths.first_mut() else { return };
@@ -97,7 +107,7 @@ pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: 
     leg.unanswered = 0;
     let has_no_update = matches!(code, 405 | 501) && std::mem::take(&mut leg.updates);
     let Some(timer) = leg.timer else { return };
-    let policy = Policy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
+    let policy = SessionTimerPolicy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
     let longer = if code == 422 { policy.after_422(message) } else { None };
     let wait = match code {
         _ if longer.is_some() || has_no_update => Duration::ZERO,
@@ -112,7 +122,7 @@ pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: 
 
 /// Handles an unanswered refresh and returns whether it will be retried. Some user agents ignore UPDATE although they
 /// allow it.
-pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> bool {
+pub(crate) fn unanswered(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> bool {
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return false };
     leg.updates = false;
     leg.unanswered += 1;
@@ -124,12 +134,18 @@ pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> boo
 
 /// Negotiates the session timer for our 2xx to `request`, writes it into `reply` and starts it (RFC 4028 §9). `own` is
 /// our policy for a new dialog. There is no timer if neither side wants one.
-pub(crate) fn agree_session(env: &Env<'_>, reply: &mut Builder, leg: &mut Leg, request: &Message, own: Option<Policy>) {
+pub(crate) fn agree_session(
+    env: &NodeContextWithTime<'_>,
+    reply: &mut MessageBuilder,
+    leg: &mut Leg,
+    request: &Message,
+    own: Option<SessionTimerPolicy>,
+) {
     let min_seconds = env.settings.min_se;
     let asked = request.session_expires().map(|_| env.settings.session_expires.max(min_seconds));
     // Without the interval of a running timer, it would stop at the peer but not here (RFC 4028 §7.2).
     let seconds = asked.or(leg.timer.map(|timer| timer.seconds()));
-    let policy = own.or(seconds.map(|seconds| Policy { seconds, min_seconds }));
+    let policy = own.or(seconds.map(|seconds| SessionTimerPolicy { seconds, min_seconds }));
     let Some(agreed) = policy.and_then(|policy| policy.answer(env.now.mono, request).ok()) else { return };
     let refresher = match agreed.session_expires.refresher {
         Some(Refresher::Uac) => ";refresher=uac",
@@ -144,8 +160,13 @@ pub(crate) fn agree_session(env: &Env<'_>, reply: &mut Builder, leg: &mut Leg, r
 }
 
 /// Rejects a request with 422 if its session interval is below our minimum (RFC 4028 §9), and returns whether it is.
-pub(crate) fn refuse_too_short(core: &mut Core, env: &Env<'_>, server: u32, request: &Message) -> bool {
-    let policy = Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
+pub(crate) fn refuse_too_short(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    server: u32,
+    request: &Message,
+) -> bool {
+    let policy = SessionTimerPolicy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
     let is_too_short = request.session_expires().is_some() && policy.answer(env.now.mono, request).is_err();
     if is_too_short {
         core.refuse_with(env, server, 422, |reply| reply.add(Name::MinSe, env.settings.min_se));

@@ -2,14 +2,14 @@
 
 use super::MediaSide;
 use crate::rejection::SetupResult;
-use protection::rejections::Customer;
+use protection::rejections::CustomerMetricLabels;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The direction of a call on a trunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Direction {
+pub enum TrunkDirection {
     /// From the trunk.
     Ingress,
     /// To the trunk.
@@ -24,14 +24,14 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
     },
     /// A leg was answered.
     Answered {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
     },
     /// The callee is ringing. Reports the time from the INVITE to the first 180 or 183, or to the answer.
     Rang {
@@ -43,7 +43,7 @@ pub enum MetricEvent {
     /// The STIR/SHAKEN signature of an incoming call was verified, or an outgoing INVITE was to be signed.
     Stir {
         /// Ingress for verification, egress for signing.
-        direction: Direction,
+        direction: TrunkDirection,
         /// The `result` label.
         result: &'static str,
     },
@@ -52,14 +52,14 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// The final status, 0 for none.
         code: u16,
     },
     /// The caller was sent its final response.
     SetupEnded {
         /// The caller's trunk and account.
-        customer: Customer,
+        customer: CustomerMetricLabels,
         /// How the setup ended.
         result: SetupResult,
         /// The reason, if the switch itself rejected the call.
@@ -70,7 +70,7 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// The time from answer to end.
         duration: Duration,
     },
@@ -79,7 +79,7 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// Listening quality, 1.0–4.5 (ITU-T G.107).
         mos: f32,
     },
@@ -88,7 +88,7 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// No media was received from the other leg either.
         both: bool,
     },
@@ -110,7 +110,7 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// `true` if the leg moved to this node, and `false` if it moved away.
         here: bool,
     },
@@ -119,7 +119,7 @@ pub enum MetricEvent {
         /// The trunk's name.
         trunk: Arc<str>,
         /// Ingress or egress.
-        direction: Direction,
+        direction: TrunkDirection,
         /// `silent`, `refused`, or `gone` if the party no longer knows the call.
         outcome: &'static str,
     },
@@ -132,13 +132,13 @@ pub enum MetricEvent {
         /// The party's address.
         remote: SocketAddr,
         /// The party's response.
-        outcome: TakeoverResponse,
+        outcome: TakeoverReinviteResponse,
     },
 }
 
 /// A party's response to a takeover re-INVITE. The node uses it to pace further takeovers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum TakeoverResponse {
+pub enum TakeoverReinviteResponse {
     /// The party accepted.
     Answered,
     /// The party responded with 503.

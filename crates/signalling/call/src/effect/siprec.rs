@@ -15,8 +15,8 @@ pub enum SiprecRequest {
         /// The seed for the weighted shuffle of its gateways.
         seed: u64,
     },
-    /// Allocate ports for both streams, instead of any earlier ones. Answered by [`crate::input::SiprecReply::Opened`]. The ports are
-    /// released with the call's own at the latest.
+    /// Allocate ports for both streams, instead of any earlier ones. Answered by [`crate::input::SiprecReply::Opened`].
+    /// The ports are released with the call's own at the latest.
     Open {
         /// The recorder's address, which selects the local one.
         peer: IpAddr,
@@ -28,7 +28,7 @@ pub enum SiprecRequest {
         /// The recorder's SIP address.
         host: IpAddr,
         /// Where the audio of legs A and B goes; `None` stops a stream.
-        targets: [Option<SiprecTarget>; 2],
+        targets: [Option<SiprecStreamTarget>; 2],
     },
     /// Stop both streams and release their ports.
     Close,
@@ -41,7 +41,7 @@ pub enum SiprecRequest {
 
 /// The destination and format of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SiprecTarget {
+pub struct SiprecStreamTarget {
     /// The RTP destination.
     pub rtp: SocketAddr,
     /// The RTCP destination.

@@ -12,13 +12,15 @@ pub struct VoicemailRequest {
     pub side: MediaSide,
     /// The mailbox's user.
     pub user: String,
-    /// That of [`VoicemailReply::Opened`], or 0 before it. The request fails if the name now belongs to another mailbox.
+    /// That of [`VoicemailReply::Opened`], or 0 before it. The request fails if the name now belongs to another
+    /// mailbox.
     pub since: u64,
     /// What to do.
     pub action: VoicemailAction,
 }
 
-/// See [`VoicemailRequest`]. Each is answered within seconds, except [`VoicemailAction::Record`], and may get [`VoicemailReply::Failed`].
+/// See [`VoicemailRequest`]. Each is answered within seconds, except [`VoicemailAction::Record`], and may get
+/// [`VoicemailReply::Failed`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoicemailAction {
     /// Answered by [`VoicemailReply::Opened`].
@@ -30,8 +32,9 @@ pub enum VoicemailAction {
     Record(VoicemailRecording),
     /// Stop the recording with this ID, and deliver it. [`VoicemailReply::Nothing`] if it is empty or must wait.
     Save(String),
-    /// Answered by [`VoicemailReply::Done`], [`VoicemailReply::Nothing`] if the PIN is wrong, or [`VoicemailReply::Locked`].
-    Verify(Pin),
+    /// Answered by [`VoicemailReply::Done`], [`VoicemailReply::Nothing`] if the PIN is wrong, or
+    /// [`VoicemailReply::Locked`].
+    Verify(VoicemailPin),
     /// Find the next message. Answered by [`VoicemailReply::Found`] or [`VoicemailReply::Nothing`].
     Find {
         /// Among the heard messages rather than the new ones.
@@ -47,9 +50,9 @@ pub enum VoicemailAction {
 
 /// The digits that a party has entered.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Pin(pub String);
+pub struct VoicemailPin(pub String);
 
-impl fmt::Debug for Pin {
+impl fmt::Debug for VoicemailPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("***")
     }

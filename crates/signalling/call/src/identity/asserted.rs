@@ -1,22 +1,22 @@
 //! Asserted identity and privacy (RFC 3323, RFC 3325), and the format of user addresses: with our host, without a port,
 //! and with `user=phone` for telephone numbers (RFC 3261 §19.1.1, §19.1.6).
 
-use schema::{Identity, Notation};
+use schema::{Identity, PeerNumberNotation};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::{Scheme, Uri, split_host_port};
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// Most identities that a message may assert: one `sip:` and one `tel:` (RFC 3325 §9.1).
-const MAX_ASSERTED: usize = 2;
+const MAX_ASSERTED_IDENTITIES: usize = 2;
 
 /// The details of an incoming INVITE that are copied to the outgoing one: the caller's display names and category, and
 /// the called number's parameters.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CallerDetails<'a> {
+pub(crate) struct CopiedInviteDetails<'a> {
     /// The display name in From, as written.
     pub(crate) from: &'a str,
     /// The display name in P-Asserted-Identity.
@@ -35,7 +35,7 @@ pub(crate) struct CallerDetails<'a> {
     pub(crate) is_signed: bool,
 }
 
-impl<'a> CallerDetails<'a> {
+impl<'a> CopiedInviteDetails<'a> {
     pub(crate) fn of(invite: &'a Message) -> Self {
         let from = invite.from().map_or("", |from| from.display);
         // Copy the name from From, because some carriers read only the asserted identity.
@@ -45,17 +45,21 @@ impl<'a> CallerDetails<'a> {
         let has_tel =
             asserted.len() > 1 && asserted.iter().filter_map(NameAddr::parsed_uri).any(|it| it.scheme == Scheme::Tel);
         let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
-        let category =
-            uris.map(|uri| parameters(&uri, &CATEGORY_PARAMETERS)).find(|found| !found.is_empty()).unwrap_or_default();
-        let parameters = Uri::parse(invite.uri()).map(|uri| parameters(&uri, &NUMBER_PARAMETERS)).unwrap_or_default();
+        let category = uris
+            .map(|uri| parameters(&uri, &CALLER_CATEGORY_PARAMETERS))
+            .find(|found| !found.is_empty())
+            .unwrap_or_default();
+        let parameters =
+            Uri::parse(invite.uri()).map(|uri| parameters(&uri, &CALLED_NUMBER_URI_PARAMETERS)).unwrap_or_default();
         Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
     }
 }
 
 /// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.
-pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED]> {
+pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED_IDENTITIES]> {
     for name in [Name::PAssertedIdentity, Name::PPreferredIdentity] {
-        let found: SmallVec<_> = message.values(name).filter_map(NameAddr::parse).take(MAX_ASSERTED).collect();
+        let found: SmallVec<_> =
+            message.values(name).filter_map(NameAddr::parse).take(MAX_ASSERTED_IDENTITIES).collect();
         if !found.is_empty() {
             return found;
         }
@@ -74,13 +78,13 @@ fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
 }
 
 /// The caller ID in `uri`. A number with a `phone-context` is made international.
-pub(crate) fn caller_id(uri: &Uri<'_>, notation: &Notation) -> Option<String> {
+pub(crate) fn caller_id(uri: &Uri<'_>, notation: &PeerNumberNotation) -> Option<String> {
     let number = uri.number()?;
     uri.phone_context().and_then(|context| trunk::translate::in_context(&number, &context, notation)).or(Some(number))
 }
 
 /// The asserted number: the first one that is a valid international number, or else the first identity's user part.
-pub(crate) fn asserted_number(message: &Message, notation: &Notation) -> Option<String> {
+pub(crate) fn asserted_number(message: &Message, notation: &PeerNumberNotation) -> Option<String> {
     let asserted = asserted(message);
     let users = || asserted.iter().filter_map(|identity| caller_id(&identity.parsed_uri()?, notation));
     users().find(|user| trunk::translate::shown(user, notation).is_some()).or_else(|| users().next())
@@ -118,7 +122,13 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
 
 /// Adds `address` to a message in each identity header that the recipient (`reader`) is configured to read besides
 /// From. `party` is the Remote-Party-ID role: `calling` or `called`.
-pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address: &str, party: &str, hidden: bool) {
+pub(crate) fn assert_identity(
+    builder: &mut MessageBuilder,
+    reader: &PeerNumberNotation,
+    address: &str,
+    party: &str,
+    hidden: bool,
+) {
     if reader.reads(Identity::Asserted) {
         builder.add_pieces(Name::PAssertedIdentity, &[address]);
     }
@@ -133,10 +143,11 @@ pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address:
 }
 
 /// Parameters of the called number for number portability (RFC 4694) and trunk groups (RFC 4904).
-const NUMBER_PARAMETERS: [&str; 7] = ["npdi", "rn", "rn-context", "cic", "cic-context", "tgrp", "trunk-context"];
+const CALLED_NUMBER_URI_PARAMETERS: [&str; 7] =
+    ["npdi", "rn", "rn-context", "cic", "cic-context", "tgrp", "trunk-context"];
 
 /// The parameter names that gateways use for the ISUP calling party's category.
-const CATEGORY_PARAMETERS: [&str; 3] = ["cpc", "oli", "isup-oli"];
+const CALLER_CATEGORY_PARAMETERS: [&str; 3] = ["cpc", "oli", "isup-oli"];
 
 /// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
 pub(crate) fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
@@ -193,16 +204,16 @@ pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
 
 /// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AddressRewrite<'a> {
+pub(crate) struct UserAddressRewrite<'a> {
     /// Our host, which replaces the other network's host names.
     pub(crate) host: &'a str,
     /// The sender's number notation.
-    pub(crate) from: Notation,
+    pub(crate) from: PeerNumberNotation,
     /// The recipient's number notation.
-    pub(crate) to: Notation,
+    pub(crate) to: PeerNumberNotation,
 }
 
-impl AddressRewrite<'_> {
+impl UserAddressRewrite<'_> {
     /// Converts the number in a URI's user part to the recipient's notation, keeping its parameters.
     fn user(&self, user: &str) -> String {
         let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
@@ -211,7 +222,7 @@ impl AddressRewrite<'_> {
 }
 
 /// Rewrites an address with our host, keeping its header parameters. `None` if it cannot be parsed.
-pub(crate) fn at_host(address: &NameAddr<'_>, to: &AddressRewrite<'_>) -> Option<String> {
+pub(crate) fn at_host(address: &NameAddr<'_>, to: &UserAddressRewrite<'_>) -> Option<String> {
     let uri = address.parsed_uri()?;
     let name = name_before(address.display);
     let params = address.params.as_str();
@@ -248,7 +259,7 @@ mod tests {
     }
 
     fn number(headers: &str) -> Option<String> {
-        asserted_number(&invite("sip:b@h", headers), &Notation::default())
+        asserted_number(&invite("sip:b@h", headers), &PeerNumberNotation::default())
     }
 
     #[test]
@@ -296,7 +307,7 @@ mod tests {
 
     #[test]
     fn called_number_parameters_are_forwarded() {
-        let parameters = |uri| CallerDetails::of(&invite(uri, "x: y")).parameters;
+        let parameters = |uri| CopiedInviteDetails::of(&invite(uri, "x: y")).parameters;
         assert_eq!(parameters("sip:+1202;npdi;rn=+1201;isub=1@h;user=phone"), ";npdi;rn=+1201");
         assert_eq!(parameters("sip:+1202@h;user=phone;npdi;rn=+1201"), ";npdi;rn=+1201");
         assert_eq!(parameters("tel:+1202;tgrp=a;trunk-context=b.example"), ";tgrp=a;trunk-context=b.example");
@@ -305,7 +316,7 @@ mod tests {
 
     #[test]
     fn the_category_of_the_callers_line_is_found_with_its_number() {
-        let category = |headers| CallerDetails::of(&invite("sip:b@h", headers)).category;
+        let category = |headers| CopiedInviteDetails::of(&invite("sip:b@h", headers)).category;
         assert_eq!(
             category("P-Asserted-Identity: <sip:+1202@h;user=phone;cpc=ordinary>, <tel:+1202;cpc=x>"),
             ";cpc=ordinary"
@@ -316,9 +327,9 @@ mod tests {
 
     #[test]
     fn rewritten_addresses_lose_their_host_and_routing_parameters() {
-        let usual = Notation::default();
+        let usual = PeerNumberNotation::default();
         let moved =
-            |text: &str| at_host(&NameAddr::parse(text)?, &AddressRewrite { host: "us", from: usual, to: usual });
+            |text: &str| at_host(&NameAddr::parse(text)?, &UserAddressRewrite { host: "us", from: usual, to: usual });
         for (text, written) in [
             ("<sip:+4420@pbx:5070;transport=tcp>;reason=user-busy", "<sip:+4420@us;user=phone>;reason=user-busy"),
             ("sip:101@pbx;privacy=full", "<sip:101@us>;privacy=full"),

@@ -7,18 +7,18 @@
 mod isolation_tests;
 mod unverified;
 
-use crate::context::{Context, Env};
+use crate::context::{NodeContext, NodeContextWithTime};
 use crate::identity::numbers::{account_called, dialled, is_own, presented};
 use crate::identity::rejected;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::note::IdentificationMethod;
 use primitives::clock::Now;
 use protection::auth::DigestExchange;
-use protection::rejections::RejectionReason;
+use protection::rejections::AuthRejectionReason;
 use routing::view::AuthDomain;
-use routing::{Origin, View};
+use routing::{CallOrigin, View};
 use schema::Trunk;
-use sip::digest::{Credentials, Verdict};
+use sip::digest::{Credentials, DigestVerdict};
 use sip::uri::Uri;
 use sip::{Flow, Message, Name, Transport};
 use std::borrow::Cow;
@@ -29,7 +29,7 @@ use trunk::translate;
 #[derive(Clone, Debug)]
 pub(crate) enum AuthOutcome {
     /// The sender is authenticated. Holds its trunk or SIP user, and how it was identified.
-    Known(Source, IdentificationMethod),
+    Known(TrunkOrUser, IdentificationMethod),
     /// A digest challenge is required, with this WWW-Authenticate value.
     Challenge(String),
     /// The INVITE is rejected with this status, for example for a malformed digest or a missing tech prefix.
@@ -42,9 +42,9 @@ pub(crate) enum AuthOutcome {
 
 /// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
 /// requires.
-pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> AuthOutcome {
+pub(crate) fn identify_source(env: &NodeContextWithTime<'_>, invite: &Message, flow: &Flow) -> AuthOutcome {
     if let Some(origin) = env.settings.test_calls.origin(invite, flow) {
-        return AuthOutcome::Known(Source::Trunk(origin), IdentificationMethod::Address);
+        return AuthOutcome::Known(TrunkOrUser::Trunk(origin), IdentificationMethod::Address);
     }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
     let trunks = yield_to_phone(env, invite, flow, without_unverified(env, invite, flow, trunks));
@@ -65,7 +65,7 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
             false if trunks.len() > 1 => IdentificationMethod::TechPrefix,
             false => IdentificationMethod::Address,
         };
-        return AuthOutcome::Known(Source::Trunk(trunk.clone()), by);
+        return AuthOutcome::Known(TrunkOrUser::Trunk(trunk.clone()), by);
     }
     let domain = domain_of(env.view, invite, &trunks);
     let exchange = &env.settings.authenticate(env.view, env.now, invite, flow.remote.ip(), domain.realm());
@@ -93,12 +93,12 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
 /// # Errors
 /// The value of WWW-Authenticate if the sender must be challenged, or `None` if it is no trunk.
 pub fn identify_trunk(
-    cx: &Context<'_>,
+    cx: &NodeContext<'_>,
     now: Now,
     request: &Message,
     flow: &Flow,
 ) -> Result<Arc<Trunk>, Option<String>> {
-    match identify_source(&Env::new(cx, now), request, flow) {
+    match identify_source(&NodeContextWithTime::new(cx, now), request, flow) {
         AuthOutcome::Known(source, _) => source.trunk().cloned().ok_or(None),
         AuthOutcome::Challenge(value) => Err(Some(value)),
         AuthOutcome::Refused(_) | AuthOutcome::Wrong | AuthOutcome::Stranger => Err(None),
@@ -117,7 +117,7 @@ fn needs_certificate(trunk: &Trunk) -> bool {
 /// The trunk of an emergency call, which needs no tech prefix. Among `trunks` that share an address, the one that owns
 /// the caller ID has the right location. `by_prefix` is the trunk that an ordinary call would belong to.
 fn of_emergency_call<'t>(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     invite: &Message,
     dialled: &str,
     trunks: &'t [Arc<Trunk>],
@@ -127,20 +127,20 @@ fn of_emergency_call<'t>(
         return None;
     }
     let owns = |trunk: &Arc<Trunk>| {
-        let source = Source::Trunk(trunk.clone());
+        let source = TrunkOrUser::Trunk(trunk.clone());
         let number = presented(env, &source, invite).and_then(|number| number.parse().ok());
         number.is_some_and(|number| is_own(env.view, &source, number))
     };
     let trunk = trunks
         .iter()
-        .filter(|trunk| is_open(trunk) && translate::emergency(env.view, Origin::Trunk(trunk), dialled).is_some())
+        .filter(|trunk| is_open(trunk) && translate::emergency(env.view, CallOrigin::Trunk(trunk), dialled).is_some())
         .max_by_key(|trunk| (owns(trunk), by_prefix.is_some_and(|usual| usual.name == trunk.name)))?;
     // A phone or a trunk with a password at the same address has its own location, so it must still authenticate.
     let may_authenticate = invite.has(Name::Authorization)
         || claims_known_name(env, invite, domain_of(env.view, invite, trunks))
         || (!owns(trunk) && trunks.iter().any(|trunk| !is_open(trunk)));
     let is_identified = match by_prefix {
-        Some(usual) => translate::emergency(env.view, Origin::Trunk(usual), dialled).is_some(),
+        Some(usual) => translate::emergency(env.view, CallOrigin::Trunk(usual), dialled).is_some(),
         None => !may_authenticate,
     };
     is_identified.then_some(trunk)
@@ -148,7 +148,7 @@ fn of_emergency_call<'t>(
 
 /// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
 fn record(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     exchange: &DigestExchange<'_>,
     claim: (&str, &[Arc<Trunk>]),
     verdict: &AuthOutcome,
@@ -162,13 +162,17 @@ fn record(
     let reason = match verdict {
         AuthOutcome::Known(..) => return,
         AuthOutcome::Challenge(_) => {
-            return rejections.challenge(env.now, exchange.call_id_hash(), described(RejectionReason::NoCredentials));
+            return rejections.challenge(
+                env.now,
+                exchange.call_id_hash(),
+                described(AuthRejectionReason::NoCredentials),
+            );
         }
-        AuthOutcome::Stranger => RejectionReason::UnknownSource,
-        AuthOutcome::Wrong => RejectionReason::WrongPassword,
-        AuthOutcome::Refused(403) if has_digest => RejectionReason::WrongAddress,
-        AuthOutcome::Refused(403) => RejectionReason::WrongPrefix,
-        AuthOutcome::Refused(_) => RejectionReason::UnknownUser,
+        AuthOutcome::Stranger => AuthRejectionReason::UnknownSource,
+        AuthOutcome::Wrong => AuthRejectionReason::WrongPassword,
+        AuthOutcome::Refused(403) if has_digest => AuthRejectionReason::WrongAddress,
+        AuthOutcome::Refused(403) => AuthRejectionReason::WrongPrefix,
+        AuthOutcome::Refused(_) => AuthRejectionReason::UnknownUser,
     };
     rejections.reject(env.now, described(reason));
 }
@@ -189,7 +193,7 @@ fn from_user(invite: &Message) -> &str {
 
 /// The candidate trunks for a connection: those named by its certificate, or else those with its address that require
 /// no certificate.
-fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [Arc<Trunk>]> {
+fn by_connection<'v>(env: &NodeContextWithTime<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [Arc<Trunk>]> {
     let named = by_certificate(env.view, invite.proven()).into_iter().filter(|trunk| allows_address(trunk, flow));
     let named = of_tenant(invite, named.collect());
     if !named.is_empty() {
@@ -246,7 +250,7 @@ fn without_other_accounts<'v>(view: &View, invite: &Message, trunks: Cow<'v, [Ar
 /// Drops the trunks whose customer has listed the source address itself if the request may be another party's. It is
 /// then treated like one from an unknown address.
 fn without_unverified<'v>(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     invite: &Message,
     flow: &Flow,
     trunks: Cow<'v, [Arc<Trunk>]>,
@@ -267,7 +271,7 @@ fn without_unverified<'v>(
 /// Drops the customers' trunks that would take the call of another account's phone, which has authenticated from the
 /// same address. A carrier's trunk stays: it has no plan, and its caller IDs may equal user names.
 fn yield_to_phone<'v>(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     invite: &Message,
     flow: &Flow,
     trunks: Cow<'v, [Arc<Trunk>]>,
@@ -314,7 +318,12 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
 
 /// Builds the first digest challenge for an INVITE. Its algorithm comes from the user name in From, if known, or else
 /// from the trunks with this address. A sender that turns out to need a stronger algorithm is challenged again.
-fn asked(env: &Env<'_>, exchange: &DigestExchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> AuthOutcome {
+fn asked(
+    env: &NodeContextWithTime<'_>,
+    exchange: &DigestExchange<'_>,
+    trunks: &[Arc<Trunk>],
+    domain: AuthDomain<'_>,
+) -> AuthOutcome {
     let from = &*domain.qualify(from_user(exchange.request));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
     let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
@@ -322,7 +331,7 @@ fn asked(env: &Env<'_>, exchange: &DigestExchange<'_>, trunks: &[Arc<Trunk>], do
 }
 
 /// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
-fn knows_roamers(env: &Env<'_>) -> bool {
+fn knows_roamers(env: &NodeContextWithTime<'_>) -> bool {
     let roams = |trunk: &Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty() && ingress.ha1.is_some())
     };
@@ -331,7 +340,7 @@ fn knows_roamers(env: &Env<'_>) -> bool {
 
 /// Whether the user name in From belongs to a party that authenticates by digest, such as a phone at the same address
 /// as a trunk's gateway.
-fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) -> bool {
+fn claims_known_name(env: &NodeContextWithTime<'_>, invite: &Message, domain: AuthDomain<'_>) -> bool {
     let from = &*domain.qualify(from_user(invite));
     env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()
 }
@@ -347,7 +356,7 @@ pub fn secret_of<'u>(
 }
 
 fn by_digest(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     exchange: &DigestExchange<'_>,
     flow: &Flow,
     credentials: &Credentials<'_>,
@@ -358,22 +367,22 @@ fn by_digest(
     let least = env.view.digest_of(&name).unwrap_or_default();
     let (source, ha1) = match (env.view.user(&name), env.view.trunk_by_username(&name)) {
         (_, Some(trunk)) => {
-            (Some(Source::Trunk(trunk.clone())), trunk.ingress.as_ref().and_then(|ingress| ingress.ha1.as_ref()))
+            (Some(TrunkOrUser::Trunk(trunk.clone())), trunk.ingress.as_ref().and_then(|ingress| ingress.ha1.as_ref()))
         }
-        (Some(user), None) => (Some(Source::User(user.clone())), Some(secret_of(user, exchange, credentials))),
+        (Some(user), None) => (Some(TrunkOrUser::User(user.clone())), Some(secret_of(user, exchange, credentials))),
         (None, None) if !knows_roamers(env) => return AuthOutcome::Stranger,
         (None, None) => (None, None),
     };
     match (exchange.verify(credentials, ha1.map(|ha1| (&*name, ha1)), least), source) {
-        (Verdict::Malformed, _) => AuthOutcome::Refused(400),
-        (Verdict::Wrong, _) | (_, None) => AuthOutcome::Wrong,
-        (Verdict::Stale, Some(_)) => AuthOutcome::Challenge(exchange.challenge(least, true)),
-        (Verdict::Valid { .. }, Some(Source::Trunk(trunk)))
+        (DigestVerdict::Malformed, _) => AuthOutcome::Refused(400),
+        (DigestVerdict::Wrong, _) | (_, None) => AuthOutcome::Wrong,
+        (DigestVerdict::Stale, Some(_)) => AuthOutcome::Challenge(exchange.challenge(least, true)),
+        (DigestVerdict::Valid { .. }, Some(TrunkOrUser::Trunk(trunk)))
             if !allows_address(&trunk, flow) || !has_certificate(&trunk, exchange.request.proven()) =>
         {
             AuthOutcome::Refused(403)
         }
-        (Verdict::Valid { .. }, Some(source)) => AuthOutcome::Known(source, IdentificationMethod::Digest),
+        (DigestVerdict::Valid { .. }, Some(source)) => AuthOutcome::Known(source, IdentificationMethod::Digest),
     }
 }
 

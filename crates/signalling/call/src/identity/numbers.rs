@@ -1,16 +1,16 @@
 //! Interprets numbers in a party's notation: the called number, the caller ID, and other identities that it may assert.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::identity::asserted::{asserted_number, caller_id, wants_privacy};
-use crate::identity::source::Source;
-use routing::{Origin, View};
-use schema::{CallerPolicy, E164, Notation, Registration, SignedCaller, Trunk};
+use crate::identity::source::TrunkOrUser;
+use routing::{CallOrigin, View};
+use schema::{CallerPolicy, E164, PeerNumberNotation, Registration, SignedCaller, Trunk};
 use sip::Message;
 use sip::addr::NameAddr;
 use sip::uri::Uri;
 use smallvec::SmallVec;
-use trunk::Identity;
-use trunk::caller::{DisplayNamePolicy, IncomingIdentity};
+use trunk::OutgoingCallerIdentity;
+use trunk::caller::{DisplayNamePolicy, IncomingCallerIdentity};
 use trunk::translate::{self, DiallingError};
 
 /// The target of the Request-URI: a number, a name or an emergency service.
@@ -20,7 +20,7 @@ pub(crate) fn dialled(invite: &Message) -> Option<String> {
 }
 
 /// The number or name that `origin` calls with `uri`. A number with a `phone-context` is made international.
-pub(crate) fn target(view: &View, origin: Origin<'_>, uri: &Uri<'_>) -> Option<String> {
+pub(crate) fn target(view: &View, origin: CallOrigin<'_>, uri: &Uri<'_>) -> Option<String> {
     let number = uri.number()?;
     uri.phone_context()
         .and_then(|context| translate::called_in_context(view, origin, &number, &context))
@@ -36,7 +36,7 @@ pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a 
 
 /// The number that `source` is calling, which is usually [`dialled`]. A carrier that we register with calls our
 /// account name, and puts the DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
-pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String {
+pub(crate) fn wanted(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, invite: &Message) -> String {
     let dialled = match Uri::parse(invite.uri()) {
         Some(uri) if uri.is_emergency() => invite.uri().to_owned(),
         uri => uri.and_then(|uri| target(env.view, source.origin(), &uri)).unwrap_or_default(),
@@ -54,7 +54,7 @@ pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String
 }
 
 /// The number notation that a party sends and expects.
-pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
+pub(crate) fn notation(env: &NodeContextWithTime<'_>, party: &TrunkOrUser) -> PeerNumberNotation {
     env.view.notation(party.origin())
 }
 
@@ -62,12 +62,20 @@ pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
 ///
 /// # Errors
 /// Returns [`DiallingError`] if the number matches none of the caller's dialling rules.
-pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, DiallingError> {
+pub(crate) fn called(
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
+    dialled: &str,
+) -> Result<String, DiallingError> {
     translate::called(env.view, source.origin(), dialled).map(|read| read.number)
 }
 
 /// Returns the caller ID received in the INVITE, and the identity to present to the callee under the caller ID policy.
-pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (String, Identity) {
+pub(crate) fn identity(
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
+    invite: &Message,
+) -> (String, OutgoingCallerIdentity) {
     let notation = notation(env, source);
     let from = invite.from().and_then(|from| caller_id(&from.parsed_uri()?, &notation)).unwrap_or_default();
     let asserted = asserted_number(invite, &notation);
@@ -75,7 +83,7 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     let is_account = source.trunk().and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()) == Some(&*from);
     let is_anonymous = || invite.from().is_some_and(|from| from.display_text().eq_ignore_ascii_case("anonymous"));
     let privacy = wants_privacy(invite) || is_account && is_anonymous();
-    let presented = IncomingIdentity { from: &from, asserted: asserted.as_deref(), privacy, notation };
+    let presented = IncomingCallerIdentity { from: &from, asserted: asserted.as_deref(), privacy, notation };
     let identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
     // Some carriers leave out the number and give the reason in the display name.
     let reason = || Some(invite.from()?.display_text().to_lowercase()).filter(|it| trunk::caller::is_unavailable(it));
@@ -83,20 +91,20 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
 }
 
 /// The number that the caller ID policy presents for the received caller ID `from`, once the INVITE is gone.
-pub(crate) fn shown_again(env: &Env<'_>, source: &Source, from: &str) -> Option<String> {
-    let presented = IncomingIdentity { from, asserted: None, privacy: false, notation: notation(env, source) };
+pub(crate) fn shown_again(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, from: &str) -> Option<String> {
+    let presented = IncomingCallerIdentity { from, asserted: None, privacy: false, notation: notation(env, source) };
     trunk::caller::of_origin(env.view, source.origin(), &presented).from
 }
 
 /// The number that an INVITE presents, before the caller ID policy is applied.
-pub(crate) fn presented(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+pub(crate) fn presented(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, invite: &Message) -> Option<String> {
     let notation = notation(env, source);
     let number = asserted_number(invite, &notation).or_else(|| caller_id(&invite.from()?.parsed_uri()?, &notation))?;
     translate::shown(&number, &notation)
 }
 
 /// The caller's number that a STIR/SHAKEN signature in an INVITE from `source` must cover, with `+`.
-pub(crate) fn originator(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+pub(crate) fn originator(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, invite: &Message) -> Option<String> {
     let signs_from = source.trunk().is_some_and(|trunk| trunk.stir().orig == Some(SignedCaller::From));
     let notation = notation(env, source);
     let from = invite.from().filter(|_| signs_from).and_then(|from| caller_id(&from.parsed_uri()?, &notation));
@@ -104,15 +112,19 @@ pub(crate) fn originator(env: &Env<'_>, source: &Source, invite: &Message) -> Op
 }
 
 /// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.
-pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Identity> {
+pub(crate) fn claimed(
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
+    number: &str,
+) -> Option<OutgoingCallerIdentity> {
     let believed = source
         .trunk()
         .is_some_and(|trunk| trunk.ingress.as_ref().is_none_or(|ingress| ingress.caller_policy == CallerPolicy::Pass));
     if believed {
-        return Some(Identity {
+        return Some(OutgoingCallerIdentity {
             asserted: Some(number.to_owned()),
             names: DisplayNamePolicy::All,
-            ..Identity::default()
+            ..OutgoingCallerIdentity::default()
         });
     }
     let shown = translate::shown(number, &notation(env, source));
@@ -120,15 +132,15 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
         .as_ref()
         .and_then(|number| number.parse().ok())
         .is_some_and(|number| env.view.owns(&source.account(), number));
-    let is_line = matches!(source, Source::User(user) if *user.login() == *number);
-    (is_owned || is_line).then(|| Identity {
+    let is_line = matches!(source, TrunkOrUser::User(user) if *user.login() == *number);
+    (is_owned || is_line).then(|| OutgoingCallerIdentity {
         asserted: shown,
         names: DisplayNamePolicy::WithoutNumbers,
-        ..Identity::default()
+        ..OutgoingCallerIdentity::default()
     })
 }
 
 /// Whether a number belongs to the caller's account, or is a DID that leads to the caller.
-pub(crate) fn is_own(view: &View, source: &Source, number: E164) -> bool {
+pub(crate) fn is_own(view: &View, source: &TrunkOrUser, number: E164) -> bool {
     view.owns(&source.account(), number) || view.number(number).is_some_and(|did| did.to == source.destination())
 }

@@ -1,8 +1,8 @@
 //! Describes a request that failed authentication, for the list of rejected sources.
 
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use protection::auth::DigestExchange;
-use protection::rejections::{self, Customer, RejectionReason};
+use protection::rejections::{self, AuthRejectionReason, CustomerMetricLabels};
 use routing::View;
 use schema::{E164, Trunk};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub fn record_wrong_credentials(view: &View, exchange: &DigestExchange<'_>, name
     exchange
         .monitor
         .rejections
-        .reject(exchange.now, describe(view, exchange, (name, &[]), RejectionReason::WrongPassword));
+        .reject(exchange.now, describe(view, exchange, (name, &[]), AuthRejectionReason::WrongPassword));
 }
 
 /// Describes a request that failed authentication. Its customer is that of the user `name` if that exists, or else the
@@ -22,31 +22,31 @@ pub(super) fn describe(
     view: &View,
     exchange: &DigestExchange<'_>,
     (name, trunks): (&str, &[Arc<Trunk>]),
-    reason: RejectionReason,
-) -> rejections::Rejection {
+    reason: AuthRejectionReason,
+) -> rejections::AuthRejection {
     let request = exchange.request;
-    let trunk = view.trunk_by_username(name).cloned().map(Source::Trunk);
-    let named = trunk.or_else(|| view.user(name).cloned().map(Source::User));
+    let trunk = view.trunk_by_username(name).cloned().map(TrunkOrUser::Trunk);
+    let named = trunk.or_else(|| view.user(name).cloned().map(TrunkOrUser::User));
     let user = named.is_some().then(|| name.into());
-    let sender = named.or_else(|| trunks.first().cloned().map(Source::Trunk));
-    let reason = if reason == RejectionReason::WrongPassword && user.is_none() {
-        RejectionReason::UnknownUser
+    let sender = named.or_else(|| trunks.first().cloned().map(TrunkOrUser::Trunk));
+    let reason = if reason == AuthRejectionReason::WrongPassword && user.is_none() {
+        AuthRejectionReason::UnknownUser
     } else if exchange.failed_by_ban.load(Ordering::Relaxed) {
-        RejectionReason::Banned
-    } else if reason == RejectionReason::NoCredentials && sender.is_none() {
-        RejectionReason::UnknownSource
+        AuthRejectionReason::Banned
+    } else if reason == AuthRejectionReason::NoCredentials && sender.is_none() {
+        AuthRejectionReason::UnknownSource
     } else {
         reason
     };
     let caller = request.from().and_then(|from| from.parsed_uri()?.number()).filter(|text| is_number(text));
     let by_did = || {
         let number: E164 = format!("+{}", caller.as_deref()?.trim_start_matches(['+', '0'])).parse().ok()?;
-        Some(Customer { account: view.number(number)?.account.clone(), trunk: None })
+        Some(CustomerMetricLabels { account: view.number(number)?.account.clone(), trunk: None })
     };
     let customer = sender.map(|sender| sender.customer()).or_else(by_did).unwrap_or_default();
     let (address, method) = (exchange.peer.address.to_canonical(), request.method().token());
-    let source = rejections::RejectionSource { address, method, reason, user, customer };
-    rejections::Rejection { source, caller: caller.map(Into::into), request: exchange.request_hash() }
+    let source = rejections::AuthRejectionKey { address, method, reason, user, customer };
+    rejections::AuthRejection { source, caller: caller.map(Into::into), request: exchange.request_hash() }
 }
 
 /// Whether a caller ID is a phone number, and so is safe to keep and to show.

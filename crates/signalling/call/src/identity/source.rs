@@ -1,36 +1,36 @@
 //! A party that places or receives a call: a trunk or a SIP user.
 
-use crate::note::Party;
-use protection::rejections::Customer;
-use routing::{Origin, Target, View};
+use crate::note::SourceOrDestination;
+use protection::rejections::CustomerMetricLabels;
+use routing::{AttemptTarget, CallOrigin, View};
 use schema::{CallerPolicy, Destination, Egress, Ingress, Srtp, Transport, Trunk, User};
 use std::sync::Arc;
 
 /// The origin of a call.
 #[derive(Clone, Debug)]
-pub(crate) enum Source {
+pub(crate) enum TrunkOrUser {
     /// A trunk.
     Trunk(Arc<Trunk>),
     /// A SIP user.
     User(Arc<User>),
 }
 
-impl Source {
+impl TrunkOrUser {
     /// The SIP user or trunk that a checkpoint names.
     pub(crate) fn named(view: &View, name: &str, is_user: bool) -> Self {
         view.user(name).filter(|_| is_user).cloned().map_or_else(|| Self::Trunk(trunk_named(view, name)), Self::User)
     }
 
     /// The trunk or SIP user, as identified in the SIP trace.
-    pub(crate) fn party(&self) -> Party {
-        self.user_name().map_or_else(|| Party::Trunk(self.name().clone()), Party::Line)
+    pub(crate) fn party(&self) -> SourceOrDestination {
+        self.user_name().map_or_else(|| SourceOrDestination::Trunk(self.name().clone()), SourceOrDestination::Line)
     }
 
     /// The party as a routing origin.
-    pub(crate) fn origin(&self) -> Origin<'_> {
+    pub(crate) fn origin(&self) -> CallOrigin<'_> {
         match self {
-            Self::Trunk(trunk) => Origin::Trunk(trunk),
-            Self::User(user) => Origin::User(user),
+            Self::Trunk(trunk) => CallOrigin::Trunk(trunk),
+            Self::User(user) => CallOrigin::User(user),
         }
     }
 
@@ -55,11 +55,11 @@ impl Source {
         }
     }
 
-    /// Creates the `Source` for the trunk or SIP user of an attempt's `target`.
-    pub(crate) fn at(target: &Target) -> Self {
+    /// Creates the `TrunkOrUser` for the trunk or SIP user of an attempt's `target`.
+    pub(crate) fn at(target: &AttemptTarget) -> Self {
         match target {
-            Target::Trunk(trunk) | Target::Registered(trunk) => Self::Trunk(trunk.clone()),
-            Target::User(user) => Self::User(user.clone()),
+            AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => Self::Trunk(trunk.clone()),
+            AttemptTarget::User(user) => Self::User(user.clone()),
         }
     }
 
@@ -73,11 +73,11 @@ impl Source {
 
     /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
     /// limit of its own and shares none with its account, and for the origin of a test call.
-    pub(crate) fn place(&self, view: &View) -> Option<Target> {
+    pub(crate) fn place(&self, view: &View) -> Option<AttemptTarget> {
         let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
         match self {
-            Self::Trunk(trunk) => trunk.tested().is_none().then(|| Target::Trunk(trunk.clone())),
-            Self::User(user) => (user.channels > 0 || shares(user)).then(|| Target::User(user.clone())),
+            Self::Trunk(trunk) => trunk.tested().is_none().then(|| AttemptTarget::Trunk(trunk.clone())),
+            Self::User(user) => (user.channels > 0 || shares(user)).then(|| AttemptTarget::User(user.clone())),
         }
     }
 
@@ -92,8 +92,11 @@ impl Source {
     }
 
     /// The party in the metrics per customer.
-    pub(crate) fn customer(&self) -> Customer {
-        Customer { account: self.origin().account().cloned(), trunk: self.trunk().map(|trunk| trunk.name.clone()) }
+    pub(crate) fn customer(&self) -> CustomerMetricLabels {
+        CustomerMetricLabels {
+            account: self.origin().account().cloned(),
+            trunk: self.trunk().map(|trunk| trunk.name.clone()),
+        }
     }
 
     /// Whether the party is authenticated by digest, from any address.

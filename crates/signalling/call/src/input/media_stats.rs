@@ -14,7 +14,7 @@ pub struct AudioGaps {
 
 /// Media statistics for the first audio stream of one side.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct SideStats {
+pub struct MediaSideStats {
     /// Packets received from this side.
     pub packets: u64,
     /// The payload bytes received from this side.
@@ -53,9 +53,9 @@ pub struct SideStats {
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MediaStats {
     /// Statistics of the media received from leg A.
-    pub a: SideStats,
+    pub a: MediaSideStats,
     /// Statistics of the media received from leg B.
-    pub b: SideStats,
+    pub b: MediaSideStats,
     /// The time in which gaps were counted, in milliseconds.
     pub monitored_ms: u32,
     /// For how long the relay did not run, in milliseconds. The packets that it held up count as too late.
@@ -65,7 +65,7 @@ pub struct MediaStats {
 impl MediaStats {
     /// The statistics of one side.
     #[must_use]
-    pub const fn side(&self, side: MediaSide) -> &SideStats {
+    pub const fn side(&self, side: MediaSide) -> &MediaSideStats {
         match side {
             MediaSide::A => &self.a,
             MediaSide::B => &self.b,
@@ -79,7 +79,7 @@ impl MediaStats {
     /// The MOS of a side's leg including its gaps; 0 if it is unknown, as in a call without any media.
     #[must_use]
     pub fn mos(&self, side: MediaSide) -> f32 {
-        let SideStats { packets, silent_ms, mos, .. } = *self.side(side);
+        let MediaSideStats { packets, silent_ms, mos, .. } = *self.side(side);
         let is_unheard = packets == 0 && silent_ms > 0 && self.side(side.other()).packets > 0;
         if is_unheard { 1.0 } else { self.lowered(mos, silent_ms) }
     }

@@ -5,14 +5,14 @@ use crate::effect::{Effect, MediaSide};
 use crate::media::Media;
 use crate::media::services::same_format;
 use bytes::Bytes;
-use sip::sdp::{Direction, Error, Media as Description, Session, negotiated, resumed};
+use sip::sdp::{MediaDescription as Description, MediaDirection, SdpError, SessionDescription, negotiated, resumed};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The negotiated parameters of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct StreamTerms {
+pub(crate) struct NegotiatedStreamParams {
     /// Whether leg A and leg B each send media.
     flows: [bool; 2],
     /// The names of the common codecs, sorted alphabetically.
@@ -24,11 +24,11 @@ pub(crate) struct StreamTerms {
 
 impl Media {
     /// The negotiated parameters of each stream; `None` for a rejected one.
-    pub(crate) fn terms(&self) -> Vec<Option<StreamTerms>> {
+    pub(crate) fn terms(&self) -> Vec<Option<NegotiatedStreamParams>> {
         let (Some(offer), Some(answer)) = (self.received(self.offerer), self.received(self.offerer.other())) else {
             return Vec::new();
         };
-        let place = |session: &Session, stream| {
+        let place = |session: &SessionDescription, stream| {
             session.media(stream).and_then(|media| media.rtp_address()).filter(|_| self.bypasses())
         };
         // A transcoded leg's codec does not concern the other party.
@@ -46,7 +46,7 @@ impl Media {
                 flows.reverse();
                 places.reverse();
             }
-            Some(StreamTerms { flows, codecs, places })
+            Some(NegotiatedStreamParams { flows, codecs, places })
         };
         (0..offer.media_count()).map(term).collect()
     }
@@ -68,7 +68,9 @@ impl Media {
         body: &Bytes,
         keeps_codecs: fn(Description<'_>, Description<'_>) -> bool,
     ) -> bool {
-        let (Some(before), Ok(now)) = (self.received(side), Session::from_bytes(body.clone())) else { return false };
+        let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
+            return false;
+        };
         let now = self.align_offer(side, &now).unwrap_or(now);
         // Keys that terminate here do not concern the other side.
         let passes_keys = !self.is_secured();
@@ -85,7 +87,7 @@ impl Media {
     /// Whether a party that was last sent the SDP `before` can exchange audio in the current session without being told
     /// of it: our address, direction, preferred codec and keys are the same.
     pub(crate) fn keeps_audio(&self, side: MediaSide, before: Bytes) -> bool {
-        let (Ok(before), Some(now)) = (Session::from_bytes(before), self.sent(side)) else { return false };
+        let (Ok(before), Some(now)) = (SessionDescription::from_bytes(before), self.sent(side)) else { return false };
         let (Some((_, a)), Some((_, b))) = (before.live_audio(), now.live_audio()) else { return false };
         let [old, new] = [a, b].map(|audio| audio.payloads().find(|payload| !payload.is_auxiliary()));
         old.zip(new).is_some_and(|(old, new)| old.number == new.number && same_format(&old, &new))
@@ -101,7 +103,7 @@ impl Media {
             return self.last(side);
         }
         // The offer may have new keys.
-        let (offer, other) = (Session::from_bytes(body.clone()).ok()?, self.received(side.other())?);
+        let (offer, other) = (SessionDescription::from_bytes(body.clone()).ok()?, self.received(side.other())?);
         let offer = self.align_offer(side, &offer).unwrap_or(offer);
         self.exchange(out, side, &offer, other.body()).ok()
     }
@@ -114,11 +116,11 @@ impl Media {
         self.offer_read(from, Arc::new(received)).ok()
     }
 
-    /// Like [`Self::offer_as_before`], if `from` is only asked afterwards. After a refresh or a takeover it is unknown who
-    /// made a stream inactive, so the offer always lets the other party resume it.
-    pub(crate) fn offer_unasked(&mut self, from: MediaSide) -> Result<Bytes, Error> {
-        let received = self.received(from).ok_or(Error::NoOffer)?;
-        let holds = received.live_audio().is_some_and(|(_, audio)| audio.direction() == Direction::SendOnly);
+    /// Like [`Self::offer_as_before`], if `from` is only asked afterwards. After a refresh or a takeover it is unknown
+    /// who made a stream inactive, so the offer always lets the other party resume it.
+    pub(crate) fn offer_unasked(&mut self, from: MediaSide) -> Result<Bytes, SdpError> {
+        let received = self.received(from).ok_or(SdpError::NoOffer)?;
+        let holds = received.live_audio().is_some_and(|(_, audio)| audio.direction() == MediaDirection::SendOnly);
         self.offer_read(from, Arc::new(if holds { received } else { resumed(received) }))
     }
 
@@ -128,7 +130,7 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         from: MediaSide,
-    ) -> Result<Option<Bytes>, Error> {
+    ) -> Result<Option<Bytes>, SdpError> {
         let Some(received) = self.received(from) else {
             self.close_offer();
             return Ok(None);

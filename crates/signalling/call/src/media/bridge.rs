@@ -4,7 +4,7 @@
 //! call times each playback itself, so its position is known for a checkpoint without asking the engine.
 
 use crate::effect::voicemail::VoicemailRequest;
-use crate::effect::{Effect, EngineRequest, MediaSide, Playback, SIDES};
+use crate::effect::{Effect, MediaEngineRequest, MediaSide, Playback, SIDES};
 use crate::id::CallId;
 use crate::stored::{StoredMailbox, StoredPauses, StoredRecording};
 use primitives::clock::{Instant, Now};
@@ -19,7 +19,7 @@ pub(crate) const ANNOUNCEMENT_PADDING: Duration = Duration::from_millis(300);
 
 /// Why a sound is played.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Cue {
+pub(super) enum PlaybackPurpose {
     /// The call is not answered: ringback, or the reason for its rejection.
     Early,
     /// The prompt of the local party on the other side.
@@ -33,7 +33,7 @@ pub(super) enum Cue {
 /// A sound that is playing, or about to.
 #[derive(Clone, Debug)]
 pub(super) struct ActivePlayback {
-    pub(super) cue: Cue,
+    pub(super) cue: PlaybackPurpose,
     sound: Sound,
     repeats: bool,
     pub(super) started: Instant,
@@ -44,14 +44,14 @@ pub(super) struct ActivePlayback {
 impl ActivePlayback {
     /// When the call must act on the end of the sound.
     pub(super) fn ends(&self) -> Option<Instant> {
-        let margin = if self.cue == Cue::Notice { Duration::ZERO } else { ANNOUNCEMENT_PADDING };
-        (self.cue != Cue::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
+        let margin = if self.cue == PlaybackPurpose::Notice { Duration::ZERO } else { ANNOUNCEMENT_PADDING };
+        (self.cue != PlaybackPurpose::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
     }
 }
 
 /// The progress of reporting the pauses to a linked call. A node that takes over reports them again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum PauseReport {
+pub(crate) enum RecordingPauseReportState {
     #[default]
     Due,
     /// In the request of this client transaction.
@@ -65,7 +65,7 @@ pub(crate) enum PauseReport {
 pub(crate) struct RecordingPauses {
     pub(super) stored: StoredPauses,
     /// For legs A and B.
-    pub(crate) reports: [PauseReport; 2],
+    pub(crate) reports: [RecordingPauseReportState; 2],
 }
 
 /// Another call of the bridge: one that has joined this one, or that this one has joined.
@@ -117,7 +117,7 @@ impl MailboxSession {
 
 /// The bridge of a call with services.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bridge {
+pub(super) struct AudioServicesBridge {
     /// What is played to legs A and B.
     pub(super) playing: [Option<Box<ActivePlayback>>; 2],
     /// The relay of this node has a session whose audio the engine can read.
@@ -148,25 +148,35 @@ pub(super) struct Bridge {
     pub(super) is_outdated: bool,
 }
 
-impl Bridge {
+impl AudioServicesBridge {
     /// How long the announcement or music has been playing, for a checkpoint.
     pub(super) fn position(&self, now: Instant) -> Option<Duration> {
-        let playing = self.playing.iter().flatten().find(|it| matches!(it.cue, Cue::Destination | Cue::Hold));
+        let playing = self
+            .playing
+            .iter()
+            .flatten()
+            .find(|it| matches!(it.cue, PlaybackPurpose::Destination | PlaybackPurpose::Hold));
         playing.map(|playing| playing.started).or(self.resumed).map(|started| now.since(started))
     }
 
-    pub(super) fn cue(&self, to: MediaSide) -> Option<Cue> {
+    pub(super) fn cue(&self, to: MediaSide) -> Option<PlaybackPurpose> {
         Some(self.playing[to.index()].as_ref()?.cue)
     }
 
     /// Stops what is played to a party, if it has one of these `cues`.
-    pub(super) fn stop(&mut self, out: &mut VecDeque<Effect>, to: MediaSide, cues: &[Cue]) {
+    pub(super) fn stop(&mut self, out: &mut VecDeque<Effect>, to: MediaSide, cues: &[PlaybackPurpose]) {
         if self.playing[to.index()].take_if(|it| cues.contains(&it.cue)).is_some_and(|it| it.is_sent) {
-            out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback: None })));
+            out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback: None })));
         }
     }
 
-    pub(super) fn start(&mut self, (to, cue): (MediaSide, Cue), sound: Sound, repeats: bool, started: Instant) {
+    pub(super) fn start(
+        &mut self,
+        (to, cue): (MediaSide, PlaybackPurpose),
+        sound: Sound,
+        repeats: bool,
+        started: Instant,
+    ) {
         self.playing[to.index()] = Some(Box::new(ActivePlayback { cue, sound, repeats, started, is_sent: false }));
     }
 
@@ -174,10 +184,11 @@ impl Bridge {
         for (to, playing) in SIDES.into_iter().zip(&mut self.playing).filter(|_| self.has_audio) {
             let Some(playing) = playing.as_mut().filter(|it| !it.is_sent && it.started <= now) else { continue };
             // A notice must be heard from its start.
-            (playing.is_sent, playing.started) = (true, if playing.cue == Cue::Notice { now } else { playing.started });
+            (playing.is_sent, playing.started) =
+                (true, if playing.cue == PlaybackPurpose::Notice { now } else { playing.started });
             let (sound, offset, repeats) = (playing.sound.clone(), now.since(playing.started), playing.repeats);
             let playback = Some(Playback { sound, offset, repeats });
-            out.push_back(Effect::Engine(Box::new(EngineRequest::Play { to, playback })));
+            out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Play { to, playback })));
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Configures the relay from an offer before it is answered. The offerer must accept media from then on (RFC 3264
 //! §5.1), and the answerer's first packets may overtake the answer.
 
-use crate::effect::{Effect, MediaSide, MediaUpdate};
+use crate::effect::{Effect, MediaSide, RelayStreamUpdate};
 use crate::media::{Media, handshake, relay_config};
-use sip::sdp::{Session, hold};
+use sip::sdp::{SessionDescription, hold};
 
 impl Media {
     /// Prepares the relay for an offer from `from`. A mid-call offer needs no update unless it ends the sender's own
     /// hold.
-    pub(super) fn expect(&mut self, from: MediaSide, offer: &Session) {
+    pub(super) fn expect(&mut self, from: MediaSide, offer: &SessionDescription) {
         let to_new = self.legs[from.other().index()].remote.is_none();
         if to_new || (!hold(offer) && self.received(from).is_some_and(|former| hold(&former))) {
             self.early = self.offering(from, offer, to_new);
@@ -34,7 +34,7 @@ impl Media {
 
     /// The relay updates for an offer; none if the media bypasses the relay. Early media that may be encrypted is
     /// blocked, because its keys come with the answer, but the previous party still stops receiving media.
-    fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<MediaUpdate> {
+    fn offering(&self, from: MediaSide, offer: &SessionDescription, to_new: bool) -> Vec<RelayStreamUpdate> {
         let passes = !to_new || self.is_plain(from.other(), offer);
         let [sent, received] = self.in_force(from);
         let live = offer.medias().enumerate().take(self.ports.len()).filter(|(_, media)| !media.is_rejected());
@@ -45,7 +45,7 @@ impl Media {
             let received = received.as_ref().and_then(|received| received.media(stream));
             let protection = self.protect(from, sent, received.or(Some(media)), media.protocol());
             let update = relay_config::offering(from, stream, &media, to_new, protection);
-            MediaUpdate { receives: update.receives && passes, resumes: self.resumes, ..self.addressed(update) }
+            RelayStreamUpdate { receives: update.receives && passes, resumes: self.resumes, ..self.addressed(update) }
         }));
         media_updates
     }

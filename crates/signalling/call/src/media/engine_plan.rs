@@ -2,22 +2,23 @@
 //!
 //! Nothing about the formats is stored separately, so a node that takes the call over derives the same plan.
 
-use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload, SIDES};
-use crate::media::bridge::{Bridge, BridgeMember, Cue};
+use crate::effect::{Effect, MediaEngineRequest, MediaSide, NegotiatedPayloadType as RelayPayload, SIDES};
+use crate::media::bridge::{AudioServicesBridge, BridgeMember, PlaybackPurpose};
 use crate::media::recoding::{DEFAULT_PTIME_MS, is_live_audio, lists};
-use crate::media::services::{Profile, Services, is_event, same_format};
+use crate::media::services::{MediaServices, Profile, is_event, same_format};
 use crate::media::{Media, handshake, relay_config};
 use schema::Dtmf;
-use sip::sdp::{Media as Stream, Payload, Protocol, Session};
+use sip::sdp::{MediaDescription as Stream, MediaProtocol, RtpPayloadFormat, SessionDescription};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use transcoder::{
-    BridgeLink, Codec, Digit, DigitMethod, Encoding, EnginePlan, EventFormat, Format, Leg, PayloadContent, RoomLeg,
+    BridgeLink, Codec, Digit, DigitMethod, Encoding, EnginePlan, NegotiatedLeg, PayloadContent, PayloadFormat, RoomLeg,
+    TelephoneEventFormat,
 };
 
 /// The audio of a call with services.
-pub(super) struct AudioConfig {
+pub(super) struct EngineAudioConfig {
     pub(super) plan: EnginePlan,
     /// The codecs of legs A and B, such as `PCMA/opus`, if they differ.
     pub(super) transcoded: Option<String>,
@@ -30,7 +31,7 @@ pub(super) struct AudioConfig {
     needs_engine: bool,
 }
 
-impl AudioConfig {
+impl EngineAudioConfig {
     /// Whether a party prefers a codec that the engine cannot decode.
     pub(super) fn is_opaque(&self) -> bool {
         self.plan.legs.iter().filter_map(|leg| leg.formats.first()).any(|format| match format.content {
@@ -41,7 +42,7 @@ impl AudioConfig {
 
     /// The payload types of a side, for the relay's statistics and renumbering.
     pub(super) fn payloads(&self, side: MediaSide) -> SmallVec<[RelayPayload; 8]> {
-        let payload = |format: &Format| RelayPayload {
+        let payload = |format: &PayloadFormat| RelayPayload {
             number: format.number,
             forward_as: format.forward_as.unwrap_or(format.number),
             clock_rate: format.clock_hz,
@@ -51,30 +52,30 @@ impl AudioConfig {
     }
 }
 
-impl Bridge {
+impl AudioServicesBridge {
     /// Follows a new SDP negotiation, which also ends any early media of ours.
-    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&AudioConfig>) {
-        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(AudioConfig::is_opaque));
+    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
+        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(EngineAudioConfig::is_opaque));
         (self.held, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held, audio.receives));
-        self.stop(out, MediaSide::A, &[Cue::Early]);
+        self.stop(out, MediaSide::A, &[PlaybackPurpose::Early]);
         self.playing.iter_mut().flatten().for_each(|playing| playing.is_sent &= self.has_audio);
     }
 }
 
 /// One leg's audio stream in the SDP that we sent and in the party's.
-struct Negotiation<'a> {
+struct LegAudioNegotiation<'a> {
     profile: &'a Profile,
     sent: Stream<'a>,
     received: Stream<'a>,
     /// The party's formats that we also listed, its preferred codec first.
-    accepted: Vec<Payload<'a>>,
+    accepted: Vec<RtpPayloadFormat<'a>>,
 }
 
-impl<'a> Negotiation<'a> {
+impl<'a> LegAudioNegotiation<'a> {
     fn new(profile: &'a Profile, sent: Stream<'a>, received: Stream<'a>) -> Option<Self> {
         let ours: Vec<_> = sent.payloads().collect();
         let mut accepted: Vec<_> = received.payloads().filter(|payload| lists(&ours, payload)).collect();
-        accepted.sort_by_key(Payload::is_auxiliary);
+        accepted.sort_by_key(RtpPayloadFormat::is_auxiliary);
         accepted.first().is_some_and(|first| !first.is_auxiliary()).then_some(Self {
             profile,
             sent,
@@ -83,20 +84,20 @@ impl<'a> Negotiation<'a> {
         })
     }
 
-    fn codec(&self) -> &Payload<'a> {
+    fn codec(&self) -> &RtpPayloadFormat<'a> {
         &self.accepted[0]
     }
 
     /// The codec of a format, if the engine may use it. One trunk's licence covers a codec that both legs share.
-    fn convertible(&self, other: &Self, payload: &Payload<'_>) -> Option<Codec> {
+    fn convertible(&self, other: &Self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
         let shared = || other.profile.convertible(payload).filter(|_| lists(&other.accepted, payload));
         self.profile.convertible(payload).or_else(shared)
     }
 
     /// What the party may send. It should use our payload types (RFC 3264 §5.1), but some peers use their own.
-    fn formats(&self, other: &Self) -> Vec<Format> {
+    fn formats(&self, other: &Self) -> Vec<PayloadFormat> {
         let preferred = self.sent.payloads().filter(|payload| same_format(payload, self.codec()));
-        let mut formats: Vec<Format> = Vec::new();
+        let mut formats: Vec<PayloadFormat> = Vec::new();
         for payload in preferred.chain(self.sent.payloads()).chain(self.received.payloads()) {
             let content = match self.convertible(other, &payload) {
                 Some(codec) => PayloadContent::Audio(codec),
@@ -108,7 +109,7 @@ impl<'a> Negotiation<'a> {
                 || other.accepted.iter().filter(|theirs| same_format(theirs, &payload)).map(|theirs| theirs.number);
             let forward_as = same().min_by_key(|number| *number != payload.number);
             if formats.iter().all(|known| known.number != payload.number) {
-                formats.push(Format { number: payload.number, clock_hz: payload.clock, content, forward_as });
+                formats.push(PayloadFormat { number: payload.number, clock_hz: payload.clock, content, forward_as });
             }
         }
         formats
@@ -130,8 +131,8 @@ impl<'a> Negotiation<'a> {
             _ if self.profile.is_interrupted => DigitMethod::Info,
             (Some(Dtmf::Info), _) => DigitMethod::Info,
             (Some(Dtmf::Inband), _) => DigitMethod::Tones,
-            (Some(Dtmf::Rfc4733) | None, Some(Payload { number, clock, .. })) => {
-                DigitMethod::Events(EventFormat { number, clock_hz: clock })
+            (Some(Dtmf::Rfc4733) | None, Some(RtpPayloadFormat { number, clock, .. })) => {
+                DigitMethod::Events(TelephoneEventFormat { number, clock_hz: clock })
             }
             (Some(Dtmf::Rfc4733) | None, None) if self.profile.sends_info => DigitMethod::Info,
             (Some(Dtmf::Rfc4733) | None, None) => DigitMethod::Tones,
@@ -141,21 +142,25 @@ impl<'a> Negotiation<'a> {
 
 impl Media {
     /// The audio between the parties with this SDP, leg A's first; `None` if there is none that the engine could read.
-    pub(super) fn audio(&self, services: &Services, received: [&Session; 2]) -> Option<AudioConfig> {
+    pub(super) fn audio(
+        &self,
+        services: &MediaServices,
+        received: [&SessionDescription; 2],
+    ) -> Option<EngineAudioConfig> {
         let live = |stream: usize| Some([received[0].media(stream)?, received[1].media(stream)?]);
         let mut streams = (0..self.ports.len()).filter_map(|stream| Some((stream, live(stream)?)));
         let (stream, [a, b]) = streams.find(|(_, both)| both.iter().all(is_live_audio))?;
-        if self.security.is_none() && relay_config::protocol(Some(a), Some(b)) != Protocol::Rtp {
+        if self.security.is_none() && relay_config::protocol(Some(a), Some(b)) != MediaProtocol::Rtp {
             return None;
         }
         let sent = [self.sent(MediaSide::A)?, self.sent(MediaSide::B)?];
         let [to_a, to_b] = sent.each_ref().map(|sent| handshake::section(sent, stream, Some(stream)));
         let [of_a, of_b] = &services.profiles;
-        let legs = [Negotiation::new(of_a, to_a?, a)?, Negotiation::new(of_b, to_b?, b)?];
-        let digits = legs.each_ref().map(Negotiation::digits);
+        let legs = [LegAudioNegotiation::new(of_a, to_a?, a)?, LegAudioNegotiation::new(of_b, to_b?, b)?];
+        let digits = legs.each_ref().map(LegAudioNegotiation::digits);
         let converts = (services.converts_digits() || services.interrupts())
             && discriminant(&digits[0]) != discriminant(&digits[1]);
-        let leg = |index: usize| Leg {
+        let leg = |index: usize| NegotiatedLeg {
             formats: legs[index].formats(&legs[1 - index]),
             encoding: legs[index].encoding(&legs[1 - index]),
             digits: digits[index],
@@ -179,7 +184,7 @@ impl Media {
         };
         let (bridge, links) = (&services.bridge, Vec::from_iter(services.bridge.members.iter().map(link)));
         let held = SIDES.into_iter().find(hears_music).filter(|_| links.iter().all(|link| link.is_listener));
-        let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(Cue::Warning));
+        let warns = SIDES.into_iter().any(|to| bridge.cue(to) == Some(PlaybackPurpose::Warning));
         let plays = held.is_some() || services.has_local_party() || services.interrupts() || warns || !links.is_empty();
         let is_passive = !(plays || differ || converts || has_info || (has_two_clocks && services.recodes()));
         let (needs_engine, pause) = (!is_passive || bridge.is_shared(), bridge.pause());
@@ -203,11 +208,11 @@ impl Media {
             is_echo,
         };
         let sends = legs.map(|leg| leg.sent.direction().receives());
-        Some(AudioConfig { plan, transcoded, held, receives, sends, needs_engine })
+        Some(EngineAudioConfig { plan, transcoded, held, receives, sends, needs_engine })
     }
 
     /// The audio of the negotiated session.
-    pub(super) fn current_audio(&self, services: &Services) -> Option<AudioConfig> {
+    pub(super) fn current_audio(&self, services: &MediaServices) -> Option<EngineAudioConfig> {
         self.audio(services, [&self.received(MediaSide::A)?, &self.received(MediaSide::B)?])
     }
 
@@ -225,14 +230,14 @@ impl Media {
     }
 
     /// Switches the engine on or off for this audio.
-    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&AudioConfig>) {
+    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&EngineAudioConfig>) {
         let plan = audio.filter(|audio| audio.needs_engine).map(|audio| audio.plan.clone());
-        out.push_back(Effect::Engine(Box::new(EngineRequest::Configure(plan))));
+        out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Configure(plan))));
     }
 
-    /// Has the engine send a digit that `from` sent in INFO. Returns `false`, and changes nothing, if the request should
-    /// be handled like any other. `was_rejected` means that the other party has rejected the forwarded request; the
-    /// digit is then converted even without a configured method, if that party receives RFC 4733.
+    /// Has the engine send a digit that `from` sent in INFO. Returns `false`, and changes nothing, if the request
+    /// should be handled like any other. `was_rejected` means that the other party has rejected the forwarded request;
+    /// the digit is then converted even without a configured method, if that party receives RFC 4733.
     pub(crate) fn convert_info(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -240,7 +245,7 @@ impl Media {
         digit: Digit,
         was_rejected: bool,
     ) -> bool {
-        let is_configured = |services: &Services| {
+        let is_configured = |services: &MediaServices| {
             services.converts_digits()
                 || services.profile(from).sends_info
                 || services.profile(from.other()).is_interrupted
@@ -251,14 +256,14 @@ impl Media {
         let mut services = self.services.clone().unwrap_or_default();
         let is_first = !std::mem::replace(&mut services.profiles[from.index()].sends_info, true);
         let receives_events =
-            |audio: &AudioConfig| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
+            |audio: &EngineAudioConfig| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
         let audio = self.current_audio(&services).filter(|audio| !audio.plan.is_passive);
         let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
         self.services = Some(services);
         if is_first {
             Self::configure_engine(out, Some(&audio));
         }
-        out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from, digit })));
+        out.push_back(Effect::Engine(Box::new(MediaEngineRequest::Info { from, digit })));
         true
     }
 }

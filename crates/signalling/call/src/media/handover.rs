@@ -5,7 +5,7 @@ use crate::media::leg::LegMedia;
 use crate::media::{Media, Recording, recoding, services};
 use bytes::Bytes;
 use schema::Name;
-use sip::sdp::{Error, Session, resumed};
+use sip::sdp::{SdpError, SessionDescription, resumed};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ impl Media {
     }
 
     /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.
-    pub(crate) fn adopt(&mut self, out: &mut VecDeque<Effect>, media: Self, answer: &Bytes) -> Result<(), Error> {
-        let side = media.open_offer().ok_or(Error::NoOffer)?.other();
+    pub(crate) fn adopt(&mut self, out: &mut VecDeque<Effect>, media: Self, answer: &Bytes) -> Result<(), SdpError> {
+        let side = media.open_offer().ok_or(SdpError::NoOffer)?.other();
         let mut next = Self { ports: media.ports, security: media.security, offer: media.offer, ..self.clone() };
         next.legs[side.index()] = media.legs[side.index()].clone();
         next.preconditions = media.preconditions;
@@ -56,12 +56,17 @@ impl Media {
 
     /// Answers the `offer` of a new party on `side` from the other party's `standing` offer, as [`Self::last`] then
     /// shows. Returns the SDP that serves as the new party's answer to the standing offer.
-    pub(crate) fn cross(&mut self, side: MediaSide, offer: &Session, standing: Arc<Session>) -> Result<Bytes, Error> {
-        let acceptable = Session::from_bytes(self.clone().offer_to(side, &standing)?)?;
+    pub(crate) fn cross(
+        &mut self,
+        side: MediaSide,
+        offer: &SessionDescription,
+        standing: Arc<SessionDescription>,
+    ) -> Result<Bytes, SdpError> {
+        let acceptable = SessionDescription::from_bytes(self.clone().offer_to(side, &standing)?)?;
         self.key_offer(side.other(), offer)?;
         // Neither party sees the other's preference, so one codec is chosen for both.
-        let theirs = recoding::narrowed(offer, &acceptable).ok_or(Error::NoCommonCodec)?;
-        let others = recoding::narrowed(&standing, &theirs).unwrap_or_else(|| Session::clone(&standing));
+        let theirs = recoding::narrowed(offer, &acceptable).ok_or(SdpError::NoCommonCodec)?;
+        let others = recoding::narrowed(&standing, &theirs).unwrap_or_else(|| SessionDescription::clone(&standing));
         self.write_answer(side, &theirs, &sip::sdp::agreeing(&theirs, others)?)?;
         self.reopen(side.other(), standing);
         self.clone().answer(&mut VecDeque::new(), side, theirs.body(), true, true)?;

@@ -4,9 +4,9 @@
 //! As with SDES, nothing is stored separately. Our fingerprint and ICE credentials are read from the last SDP sent on
 //! the leg.
 
-use crate::media::key_generator::KeyGenerator;
+use crate::media::key_generator::MediaKeyGenerator;
 use dtls::{Fingerprint, IceCredentials, SdpParameters};
-use sip::sdp::{Keying, Media as Stream, Protocol, Session};
+use sip::sdp::{MediaDescription as Stream, MediaProtocol, SessionDescription, SrtpKeying};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 
@@ -16,16 +16,16 @@ pub(super) const WEBRTC_ATTRIBUTES: &[&str] =
 
 /// Whether a stream uses DTLS-SRTP.
 pub(super) fn is_shaken(stream: &Stream<'_>) -> bool {
-    stream.protocol() == Protocol::DtlsSrtp
+    stream.protocol() == MediaProtocol::DtlsSrtp
 }
 
 /// The session's active audio stream, if it uses DTLS-SRTP.
-pub(super) fn audio(session: &Session) -> Option<Stream<'_>> {
+pub(super) fn audio(session: &SessionDescription) -> Option<Stream<'_>> {
     session.live_audio().map(|(_, audio)| audio).filter(is_shaken)
 }
 
 /// The session's active video stream with its index, if it shares the transport of DTLS-SRTP audio (RFC 8843).
-pub(super) fn video(session: &Session) -> Option<(usize, Stream<'_>)> {
+pub(super) fn video(session: &SessionDescription) -> Option<(usize, Stream<'_>)> {
     let (index, video) = session.live_video()?;
     let members = ["BUNDLE", audio(session).filter(is_webrtc)?.attribute("mid")?, video.attribute("mid")?];
     let has_all = |group: &str| members.iter().all(|member| group.split_whitespace().any(|word| word == *member));
@@ -34,14 +34,14 @@ pub(super) fn video(session: &Session) -> Option<(usize, Stream<'_>)> {
 }
 
 /// The attributes of the stream `mid`, which shares the transport of `audio`. Browsers expect them to be repeated.
-pub(super) fn bundled(audio: &Keying, mid: &str) -> Keying {
+pub(super) fn bundled(audio: &SrtpKeying, mid: &str) -> SrtpKeying {
     let shared = audio.attributes.iter().filter(|attribute| !attribute.starts_with("mid:")).cloned();
-    Keying { attributes: std::iter::once(format!("mid:{mid}")).chain(shared).collect(), ..audio.clone() }
+    SrtpKeying { attributes: std::iter::once(format!("mid:{mid}")).chain(shared).collect(), ..audio.clone() }
 }
 
 /// Finds the `m=` section for stream `index` of the call in `sent`, the SDP that we sent. A DTLS leg has only the
 /// transport of its audio (stream `audio_index`), and its `m=` lines are not numbered like the streams of the call.
-pub(super) fn section(sent: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
+pub(super) fn section(sent: &SessionDescription, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
     match audio(sent) {
         Some(audio) => (audio_index == Some(index)).then_some(audio),
         None => sent.media(index),
@@ -85,7 +85,7 @@ impl LocalDtlsParams {
     }
 
     /// Creates our certificate fingerprint and new ICE credentials, for a new party or an ICE restart.
-    fn new(maker: &mut KeyGenerator) -> Option<Self> {
+    fn new(maker: &mut MediaKeyGenerator) -> Option<Self> {
         let fingerprint = maker.fingerprint()?.to_owned();
         let mut random = [0; 24];
         maker.fill(&mut random);
@@ -93,7 +93,7 @@ impl LocalDtlsParams {
     }
 
     /// Builds the DTLS and ICE attributes for a stream at this address, starting with its `mid` and `rtcp-mux`.
-    fn keying(self, proto: &str, setup: &str, [mid, mux]: [Option<String>; 2], at: SocketAddr) -> Keying {
+    fn keying(self, proto: &str, setup: &str, [mid, mux]: [Option<String>; 2], at: SocketAddr) -> SrtpKeying {
         let mut attributes: SmallVec<[String; 4]> = mid.into_iter().chain(mux).collect();
         attributes.push(format!("fingerprint:{}", self.fingerprint));
         attributes.push(format!("setup:{setup}"));
@@ -104,19 +104,19 @@ impl LocalDtlsParams {
             attributes.push(format!("candidate:1 1 udp 2130706431 {} {} typ host", at.ip(), at.port()));
             attributes.push("end-of-candidates".to_owned());
         }
-        Keying { proto: proto.to_owned(), attributes, strips: &[] }
+        SrtpKeying { proto: proto.to_owned(), attributes, strips: &[] }
     }
 }
 
 /// The DTLS and ICE attributes for offering a stream. `sent` is the SDP last sent to the party; `has_keys` is set if a
 /// handshake has completed. `None` if this node has no certificate.
 pub(super) fn offer(
-    maker: &mut KeyGenerator,
+    maker: &mut MediaKeyGenerator,
     sent: Option<&Stream<'_>>,
     has_keys: bool,
     proto: &str,
     at: SocketAddr,
-) -> Option<Keying> {
+) -> Option<SrtpKeying> {
     let mut own = sent.and_then(LocalDtlsParams::of).or_else(|| LocalDtlsParams::new(maker))?;
     if sent.is_some_and(|sent| sent.rtp_address() != Some(at)) {
         // A new address requires an ICE restart (RFC 5245 §9.1.1.1).
@@ -131,15 +131,15 @@ pub(super) fn offer(
     Some(own.keying(proto, "actpass", [Some(mid), Some("rtcp-mux".to_owned())], at))
 }
 
-/// The DTLS and ICE attributes for answering an offer. `sent` and `received` are the SDP last sent to and received from the
-/// party; `has_keys` is set if a handshake has completed.
+/// The DTLS and ICE attributes for answering an offer. `sent` and `received` are the SDP last sent to and received from
+/// the party; `has_keys` is set if a handshake has completed.
 pub(super) fn answer(
-    maker: &mut KeyGenerator,
+    maker: &mut MediaKeyGenerator,
     [sent, received]: [Option<&Stream<'_>>; 2],
     has_keys: bool,
     offer: &Stream<'_>,
     at: SocketAddr,
-) -> Option<Keying> {
+) -> Option<SrtpKeying> {
     let does_ice = offer.attribute_of_any("ice-ufrag").is_some();
     // A new certificate requires a new handshake, with this node. New credentials restart ICE (RFC 8445 §9).
     let is_certified = received.is_some_and(|received| received.fingerprints() == offer.fingerprints());
@@ -187,12 +187,12 @@ pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<SdpParam
 }
 
 /// The session-level attribute `ice-lite`, if the streams use ICE.
-pub(super) fn of_session(streams: &[Option<Keying>]) -> SmallVec<[String; 2]> {
+pub(super) fn of_session(streams: &[Option<SrtpKeying>]) -> SmallVec<[String; 2]> {
     let mut attributes = streams.iter().flatten().flat_map(|keying| &keying.attributes);
     attributes.any(|attribute| attribute.starts_with("ice-ufrag:")).then(|| "ice-lite".to_owned()).into_iter().collect()
 }
 
 /// Whether an offer has a BUNDLE group.
-pub(super) fn bundles(offer: &Session) -> bool {
+pub(super) fn bundles(offer: &SessionDescription) -> bool {
     offer.attributes().any(|(name, value)| name == "group" && value.trim_start().starts_with("BUNDLE"))
 }

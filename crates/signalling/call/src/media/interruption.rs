@@ -1,12 +1,12 @@
 //! Lets the switch play and take digits in place of a real party, without a re-INVITE.
 
 use crate::effect::{Effect, MediaSide};
-use crate::media::{KeyGenerator, Media};
+use crate::media::{Media, MediaKeyGenerator};
 use std::collections::VecDeque;
 
 impl Media {
     /// This media with the party on `side` interrupted; `None` if the engine could not read and write the audio.
-    pub(crate) fn interrupted(mut self, side: MediaSide, maker: Option<KeyGenerator>) -> Option<Self> {
+    pub(crate) fn interrupted(mut self, side: MediaSide, maker: Option<MediaKeyGenerator>) -> Option<Self> {
         self.services.get_or_insert_default().profiles[side.index()].is_interrupted = true;
         self.decrypted(maker)
     }

@@ -2,7 +2,7 @@
 //! 64-bit state of the call's own generator is too small for that.
 
 use crate::id::CallId;
-use crate::settings::KeySecret;
+use crate::settings::SrtpDerivationSecret;
 use hkdf::Hkdf;
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ const MAX_MASTER_KEY_BYTES: usize = 44;
 
 /// Generates the SRTP keys and ICE credentials of one call, never the same one twice.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct KeyGenerator {
+pub(crate) struct MediaKeyGenerator {
     seed: [u8; 32],
     made: u32,
     /// The fingerprint of this node's certificate.
@@ -24,16 +24,16 @@ pub(crate) struct KeyGenerator {
     fingerprint: Option<Arc<str>>,
 }
 
-impl fmt::Debug for KeyGenerator {
+impl fmt::Debug for MediaKeyGenerator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KeyMaker").field("made", &self.made).finish_non_exhaustive()
     }
 }
 
-impl KeyGenerator {
+impl MediaKeyGenerator {
     /// Creates a generator for a call. The random value `rng` and the time distinguish it from other generators of
     /// the same call.
-    pub(crate) fn new(secret: &KeySecret, call: CallId, rng: u64, now: Wall) -> Self {
+    pub(crate) fn new(secret: &SrtpDerivationSecret, call: CallId, rng: u64, now: Wall) -> Self {
         let mut seed = [0; 32];
         let info = [&b"media"[..], &call.to_bits().to_be_bytes(), &rng.to_be_bytes(), &now.0.to_be_bytes()].concat();
         expand(secret.bytes(), &info, &mut seed);
@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn keys_are_unique_and_a_cloned_generator_repeats_them() {
-        let maker = |secret: u8, rng| KeyGenerator::new(&KeySecret::new([secret; 32]), CALL, rng, Wall(5));
+        let maker =
+            |secret: u8, rng| MediaKeyGenerator::new(&SrtpDerivationSecret::new([secret; 32]), CALL, rng, Wall(5));
         let mut keys = Vec::new();
         for mut maker in [maker(1, 1), maker(1, 2), maker(2, 1)] {
             let mut again = maker.clone();
@@ -94,8 +95,8 @@ mod tests {
 
     #[test]
     fn secrets_are_not_shown() {
-        let secret = KeySecret::new([0xab; 32]);
-        let maker = KeyGenerator::new(&secret, CALL, 1, Wall(1));
+        let secret = SrtpDerivationSecret::new([0xab; 32]);
+        let maker = MediaKeyGenerator::new(&secret, CALL, 1, Wall(1));
         assert_eq!(format!("{secret:?} {maker:?}"), "KeySecret(..) KeyMaker { made: 0, .. }");
     }
 }

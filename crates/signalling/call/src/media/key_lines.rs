@@ -1,7 +1,7 @@
 //! SDES keys in SDP, one per `a=crypto` line (RFC 4568).
 
 use crate::media::handshake;
-use sip::sdp::{Crypto, Keying, Media as Stream};
+use sip::sdp::{MediaDescription as Stream, SdpCryptoAttribute, SrtpKeying};
 use srtp::Keys;
 
 /// An `a=crypto` line that can be used.
@@ -21,7 +21,7 @@ impl CryptoLine {
 
 /// The usable `a=crypto` lines of a stream, in order.
 pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = CryptoLine> + use<'a> {
-    stream.cryptos().filter(Crypto::is_plain).filter_map(|crypto| {
+    stream.cryptos().filter(SdpCryptoAttribute::is_plain).filter_map(|crypto| {
         let suite = crypto.suite.parse().ok()?;
         let key = crypto.keys().next()?;
         let is_named = key.split('|').skip(1).any(|part| part.contains(':'));
@@ -45,9 +45,9 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
     theirs.iter().find_map(|their| pair(their, true)).or_else(|| theirs.iter().find_map(|their| pair(their, false)))
 }
 
-/// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `received` is the other
-/// party's stream, which is being rewritten.
-pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = CryptoLine>, received: &Stream<'_>) -> Keying {
+/// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `received` is the
+/// other party's stream, which is being rewritten.
+pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = CryptoLine>, received: &Stream<'_>) -> SrtpKeying {
     let attribute = |line: CryptoLine| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.
     let strips: &[&str] =
@@ -56,5 +56,5 @@ pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = CryptoLine>, r
     let is_browsers_video = handshake::is_shaken(received) && received.is_video();
     let feedback = ["rtcp-fb:* nack pli", "rtcp-fb:* ccm fir"].into_iter().filter(|_| is_browsers_video);
     let attributes = lines.into_iter().map(attribute).chain(feedback.map(str::to_owned)).collect();
-    Keying { proto: proto.to_owned(), attributes, strips }
+    SrtpKeying { proto: proto.to_owned(), attributes, strips }
 }

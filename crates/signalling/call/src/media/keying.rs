@@ -7,15 +7,15 @@
 
 mod dtls_srtp;
 
-use crate::effect::{MediaSide, Protection};
-use crate::media::key_generator::KeyGenerator;
+use crate::effect::{MediaEncryption, MediaSide};
+use crate::media::key_generator::MediaKeyGenerator;
 use crate::media::key_lines::{CryptoLine, agreed, keying, lines};
 use crate::media::{Media, compact, handshake};
 use bytes::Bytes;
 use dtls::{Fingerprint, SdpParameters};
 use schema::Srtp;
 use serde::{Deserialize, Serialize};
-use sip::sdp::{Error, Keying, Media as Stream, Protocol, Session, without_keys};
+use sip::sdp::{MediaDescription as Stream, MediaProtocol, SdpError, SessionDescription, SrtpKeying, without_keys};
 use smallvec::SmallVec;
 use srtp::{IndexSnapshot, Keys, Suite};
 use std::net::SocketAddr;
@@ -28,20 +28,21 @@ const OFFERED_SUITES: [Suite; 4] =
 
 /// The limit on re-INVITEs per call that offer this node's certificate fingerprint to a party that wants new DTLS keys.
 /// A limit is needed because a party may reject or ignore the offer and then ask again.
-const MAX_REOFFERS: u8 = 6;
+const MAX_DTLS_REKEY_REINVITES: u8 = 6;
 
 /// A call's encryption state, if SRTP may terminate on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct MediaSecurity {
     /// The configured SRTP policy of each party.
     srtp_policies: [Srtp; 2],
-    maker: KeyGenerator,
-    /// For each side, whether the next offer to it needs a new SRTP key, because the relay lacks the last one's context.
+    maker: MediaKeyGenerator,
+    /// For each side, whether the next offer to it needs a new SRTP key, because the relay lacks the last one's
+    /// context.
     renews: [bool; 2],
     /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
     /// continues.
     reached: Vec<SrtpIndices>,
-    ways: [LinkSecurity; 2],
+    ways: [KeyExchangeProperties; 2],
     /// The keys from completed DTLS handshakes.
     shaken: Vec<DtlsKeys>,
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
@@ -53,12 +54,12 @@ pub(crate) struct MediaSecurity {
     /// The unanswered SDP offer as its sender wrote it, before reordering. Our answer to a DTLS leg copies its `m=`
     /// line order.
     #[serde(skip)]
-    pub(super) received: Option<Arc<Session>>,
+    pub(super) received: Option<Arc<SessionDescription>>,
 }
 
 /// The properties of a party's connection that determine its key exchange.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct LinkSecurity {
+pub(crate) struct KeyExchangeProperties {
     /// The party is a WebRTC client and uses DTLS-SRTP.
     pub(crate) shakes: bool,
     /// SDES keys must not be exchanged with the party, because an eavesdropper could read them: its signalling is
@@ -90,7 +91,7 @@ struct SrtpIndices {
     progress: Arc<[IndexSnapshot; 2]>,
 }
 
-type StreamKeyings = SmallVec<[Option<Keying>; 2]>;
+type StreamKeyings = SmallVec<[Option<SrtpKeying>; 2]>;
 
 /// The SRTP attributes to write into the streams of an outgoing SDP body.
 #[derive(Default)]
@@ -109,8 +110,8 @@ pub(super) struct SdpKeying {
 
 /// The data needed to write SDP for a DTLS-SRTP peer: an owned version of [`sip::sdp::DtlsLeg`].
 pub(super) struct DtlsPeer {
-    pub(super) layout: Option<Session>,
-    pub(super) received: Option<Session>,
+    pub(super) layout: Option<SessionDescription>,
+    pub(super) received: Option<SessionDescription>,
     pub(super) is_webrtc: bool,
     pub(super) bundles: bool,
 }
@@ -133,30 +134,30 @@ impl SdpKeying {
 
 /// The protocol and encryption of one side of one stream.
 pub(super) struct StreamProtection {
-    pub(super) protocol: Protocol,
-    pub(super) protection: Protection,
+    pub(super) protocol: MediaProtocol,
+    pub(super) protection: MediaEncryption,
     pub(super) handshake: Option<Arc<SdpParameters>>,
 }
 
 impl StreamProtection {
-    const fn new(protocol: Protocol, protection: Protection) -> Self {
+    const fn new(protocol: MediaProtocol, protection: MediaEncryption) -> Self {
         Self { protocol, protection, handshake: None }
     }
 }
 
 /// Whether an offer has usable SDES keys or DTLS parameters.
-pub(crate) fn is_keyed(offer: &Session) -> bool {
+pub(crate) fn is_keyed(offer: &SessionDescription) -> bool {
     let has_keys = |stream: &Stream<'_>| lines(stream).next().is_some() || handshake::is_possible(stream);
     offer.medias().any(|stream| !stream.is_rejected() && has_keys(&stream))
 }
 
 /// Whether an offer uses DTLS-SRTP.
-pub(crate) fn is_shaken(offer: &Session) -> bool {
+pub(crate) fn is_shaken(offer: &SessionDescription) -> bool {
     offer.medias().any(|stream| handshake::is_shaken(&stream))
 }
 
 /// Whether an answer has a certificate fingerprint, as for DTLS-SRTP.
-pub(crate) fn is_certified(answer: &Session) -> bool {
+pub(crate) fn is_certified(answer: &SessionDescription) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
 }
 
@@ -183,17 +184,18 @@ impl MediaSecurity {
     /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
     /// ones if encryption is required, duplicates, and all but one audio and one video in a WebRTC call. Fails if no
     /// stream would remain.
-    fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
+    fn refused(&self, from: MediaSide, offer: &SessionDescription) -> Result<u16, SdpError> {
         let (srtp_policy, is_read) = (self.srtp_policy(from), self.ways[from.index()].is_read);
         let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
         let fits = |stream: &Stream<'_>| match stream.protocol() {
-            Protocol::Srtp => has_keys(stream),
-            Protocol::Rtp => srtp_policy != Srtp::Required || has_keys(stream),
-            Protocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
-            Protocol::Datagrams | Protocol::Connection => !self.srtp_policies.contains(&Srtp::Required),
+            MediaProtocol::Srtp => has_keys(stream),
+            MediaProtocol::Rtp => srtp_policy != Srtp::Required || has_keys(stream),
+            MediaProtocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
+            MediaProtocol::Datagrams | MediaProtocol::Connection => !self.srtp_policies.contains(&Srtp::Required),
         };
         // Some peers offer the same stream twice, encrypted and plain. Only one is accepted.
-        let is_encrypted = |stream: &Stream<'_>| matches!(stream.protocol(), Protocol::Srtp | Protocol::DtlsSrtp);
+        let is_encrypted =
+            |stream: &Stream<'_>| matches!(stream.protocol(), MediaProtocol::Srtp | MediaProtocol::DtlsSrtp);
         let is_wanted = |stream: &Stream<'_>| is_encrypted(stream) == (srtp_policy != Srtp::Off);
         let has_better = |stream: &Stream<'_>| {
             let is_better = |other: &Stream<'_>| {
@@ -208,7 +210,7 @@ impl MediaSecurity {
         let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
         // A WebRTC client sends all media to one port, where only its payload type identifies a stream.
         let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
-        let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != Protocol::Connection;
+        let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != MediaProtocol::Connection;
         let audio = live()
             .find(|(_, stream)| is_relayed(stream) && fits(stream) && !has_better(stream))
             .map(|(index, _)| index);
@@ -221,8 +223,8 @@ impl MediaSecurity {
         let refused = unfit.fold(0_u16, |refused, (index, _)| refused | 1 << index);
         let is_empty = live().next().is_some() && live().all(|(index, _)| refused >> index & 1 == 1);
         match is_empty {
-            true if live().any(|(_, stream)| fits(&stream)) => Err(Error::NoCommonCodec),
-            true => Err(Error::NoKeys),
+            true if live().any(|(_, stream)| fits(&stream)) => Err(SdpError::NoCommonCodec),
+            true => Err(SdpError::NoKeys),
             false => Ok(refused),
         }
     }
@@ -231,10 +233,10 @@ impl MediaSecurity {
     fn key_offer(
         &mut self,
         to: MediaSide,
-        [sent, received]: [Option<&Session>; 2],
-        offer: &Session,
+        [sent, received]: [Option<&SessionDescription>; 2],
+        offer: &SessionDescription,
         ports: &[[SocketAddr; 2]],
-    ) -> Result<SdpKeying, Error> {
+    ) -> Result<SdpKeying, SdpError> {
         self.ways[to.other().index()].shakes |= is_shaken(offer);
         let refused = self.refused(to.other(), offer)?;
         if let Some(keyed) = self.offer_handshake(to, [sent, received], (offer, refused), ports) {
@@ -248,7 +250,7 @@ impl MediaSecurity {
     }
 
     /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
-    fn offer(&mut self, to: MediaSide, [sent, received]: [Option<Stream<'_>>; 2], stream: &Stream<'_>) -> Keying {
+    fn offer(&mut self, to: MediaSide, [sent, received]: [Option<Stream<'_>>; 2], stream: &Stream<'_>) -> SrtpKeying {
         let in_force = sent.zip(received).and_then(|(sent, received)| Some((sent, agreed(&sent, &received)?)));
         if let Some((sent, [ours, _])) = in_force {
             // Offer only the key in use: some peers treat additional keys as a new session.
@@ -278,9 +280,9 @@ impl MediaSecurity {
         [sent, received]: [Option<Stream<'_>>; 2],
         offer: &Stream<'_>,
         answered: &Stream<'_>,
-    ) -> Keying {
+    ) -> SrtpKeying {
         // Keys on plain RTP offer opportunistic SRTP (RFC 8643 §3.1).
-        let takes_keys = offer.protocol() == Protocol::Srtp || self.srtp_policy(from) != Srtp::Off;
+        let takes_keys = offer.protocol() == MediaProtocol::Srtp || self.srtp_policy(from) != Srtp::Off;
         let before = sent.zip(received).and_then(|(sent, received)| agreed(&sent, &received));
         let suite = before.as_ref().map(|[ours, _]| ours.suite());
         let mut offered: Vec<CryptoLine> = lines(offer).filter(|_| takes_keys).collect();
@@ -301,25 +303,31 @@ impl MediaSecurity {
     }
 
     /// Checks that a party's answer to our offer `sent` has the keys that it needs.
-    fn check(&self, from: MediaSide, sent: &Session, answer: &Session) -> Result<(), Error> {
+    fn check(&self, from: MediaSide, sent: &SessionDescription, answer: &SessionDescription) -> Result<(), SdpError> {
         let lacks_keys = |(sent, received): (Stream<'_>, Stream<'_>)| {
-            let is_encrypted = |stream: &Stream<'_>| stream.protocol() == Protocol::Srtp;
-            let needs =
-                is_encrypted(&sent) || received.protocol() != Protocol::Rtp || self.srtp_policy(from) == Srtp::Required;
+            let is_encrypted = |stream: &Stream<'_>| stream.protocol() == MediaProtocol::Srtp;
+            let needs = is_encrypted(&sent)
+                || received.protocol() != MediaProtocol::Rtp
+                || self.srtp_policy(from) == Srtp::Required;
             let takes = || lines(&sent).next().is_some() && received.cryptos().next().is_some();
             let has_keys = || agreed(&sent, &received).is_some() || handshake::terms(&sent, &received).is_some();
             received.is_rtp() && !received.is_rejected() && (needs || takes()) && !has_keys()
         };
         let audio = answer.live_audio().map(|(index, _)| index);
         let pair = |(index, received)| Some((handshake::section(sent, index, audio)?, received));
-        if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(Error::NoKeys) } else { Ok(()) }
+        if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(SdpError::NoKeys) } else { Ok(()) }
     }
 }
 
 impl Media {
     /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `maker`, keys pass
     /// end to end.
-    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2], maker: Option<KeyGenerator>) {
+    pub(crate) fn secure(
+        &mut self,
+        srtp_policies: [Srtp; 2],
+        ways: [KeyExchangeProperties; 2],
+        maker: Option<MediaKeyGenerator>,
+    ) {
         let has_video = self.webrtc_video();
         let (renews, reached, shaken) =
             self.security.take().map(|former| (former.renews, former.reached, former.shaken)).unwrap_or_default();
@@ -349,7 +357,7 @@ impl Media {
     }
 
     /// A side's SRTP policy and connection; `None` if keys pass end to end.
-    pub(crate) fn security_of(&self, side: MediaSide) -> Option<(Srtp, LinkSecurity)> {
+    pub(crate) fn security_of(&self, side: MediaSide) -> Option<(Srtp, KeyExchangeProperties)> {
         self.security.as_ref().map(|security| (security.srtp_policies[side.index()], security.ways[side.index()]))
     }
 
@@ -369,7 +377,7 @@ impl Media {
     }
 
     /// Replaces the key generator after a takeover.
-    pub(crate) fn make_keys_by(&mut self, maker: KeyGenerator) {
+    pub(crate) fn make_keys_by(&mut self, maker: MediaKeyGenerator) {
         if let Some(security) = &mut self.security {
             security.maker = maker;
         }
@@ -384,7 +392,7 @@ impl Media {
     }
 
     /// Sets a side's SRTP policy, and the properties of its connection that determine its key exchange.
-    pub(crate) fn reach(&mut self, side: MediaSide, policy: Srtp, way: LinkSecurity) {
+    pub(crate) fn reach(&mut self, side: MediaSide, policy: Srtp, way: KeyExchangeProperties) {
         if let Some(security) = &mut self.security {
             (security.srtp_policies[side.index()], security.ways[side.index()]) = (policy, way);
         }
@@ -416,7 +424,7 @@ impl Media {
     pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
-        let is_reoffered = security.reoffers < MAX_REOFFERS;
+        let is_reoffered = security.reoffers < MAX_DTLS_REKEY_REINVITES;
         security.reoffers += u8::from(is_reoffered);
         is_reoffered
     }
@@ -438,26 +446,27 @@ impl Media {
     }
 
     /// The last SDP sent to a side.
-    pub(super) fn sent(&self, side: MediaSide) -> Option<Session> {
-        Session::from_bytes(self.legs[side.index()].local.last()?.clone()).ok()
+    pub(super) fn sent(&self, side: MediaSide) -> Option<SessionDescription> {
+        SessionDescription::from_bytes(self.legs[side.index()].local.last()?.clone()).ok()
     }
 
     /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`
     /// unless SRTP may terminate on this node.
-    pub(super) fn in_force(&self, side: MediaSide) -> [Option<Session>; 2] {
+    pub(super) fn in_force(&self, side: MediaSide) -> [Option<SessionDescription>; 2] {
         if self.is_secured() { [self.sent(side), self.received(side)] } else { [None, None] }
     }
 
     /// The SRTP attributes of an offer to a party.
-    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<SdpKeying, Error> {
+    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &SessionDescription) -> Result<SdpKeying, SdpError> {
         let ([sent, received], is_ours) = (self.in_force(to), self.is_secured());
         if let Some(security) = self.security.as_mut().filter(|_| is_ours) {
             return security.key_offer(to, [sent.as_ref(), received.as_ref()], offer, &self.ports);
         }
         // Keys that would be stripped must not be mandatory.
         let is_required = self.security.as_ref().is_some_and(|it| it.srtp_policies.contains(&Srtp::Required));
-        let needs = |it: Stream<'_>| it.cryptos().next().is_some() && (is_required || it.protocol() != Protocol::Rtp);
-        Some(self.passing()).filter(|passing| !(passing.hides && offer.medias().any(needs))).ok_or(Error::NoKeys)
+        let needs =
+            |it: Stream<'_>| it.cryptos().next().is_some() && (is_required || it.protocol() != MediaProtocol::Rtp);
+        Some(self.passing()).filter(|passing| !(passing.hides && offer.medias().any(needs))).ok_or(SdpError::NoKeys)
     }
 
     /// The SRTP attributes for SDP whose keys pass end to end. Strips keys that unencrypted signalling would expose.
@@ -467,7 +476,12 @@ impl Media {
     }
 
     /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
-    pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> SdpKeying {
+    pub(super) fn key_answer(
+        &mut self,
+        from: MediaSide,
+        offer: &SessionDescription,
+        answer: &SessionDescription,
+    ) -> SdpKeying {
         let ([sent, received], is_ours) = (self.in_force(from), self.is_secured());
         let Some(security) = self.security.as_mut().filter(|_| is_ours) else { return self.passing() };
         if let Some(keyed) =
@@ -486,7 +500,7 @@ impl Media {
     }
 
     /// Checks that an answer from `from` has the keys that it needs.
-    pub(super) fn check_keys(&mut self, from: MediaSide, answer: &Session) -> Result<(), Error> {
+    pub(super) fn check_keys(&mut self, from: MediaSide, answer: &SessionDescription) -> Result<(), SdpError> {
         let [sent, _] = self.in_force(from);
         if let (Some(security), Some(sent)) = (&mut self.security, sent) {
             security.check(from, &sent, answer)?;
@@ -502,36 +516,38 @@ impl Media {
         side: MediaSide,
         sent: Option<Stream<'_>>,
         received: Option<Stream<'_>>,
-        protocol: Protocol,
+        protocol: MediaProtocol,
     ) -> StreamProtection {
         let Some(security) = &self.security else {
-            let protection = if protocol == Protocol::Srtp { Protection::Passed } else { Protection::Clear };
+            let protection =
+                if protocol == MediaProtocol::Srtp { MediaEncryption::Passed } else { MediaEncryption::Clear };
             return StreamProtection::new(protocol, protection);
         };
         let Some(received) = received.filter(Stream::is_rtp) else {
-            return StreamProtection::new(protocol, Protection::Clear);
+            return StreamProtection::new(protocol, MediaEncryption::Clear);
         };
         if let Some(terms) = sent.and_then(|sent| handshake::terms(&sent, &received)) {
             let is_its = |shaken: &&DtlsKeys| shaken.side == side && shaken.with == terms.theirs;
             let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
-            let protection = keys.map_or(Protection::Awaited, |[ours, theirs]| Protection::Keys { ours, theirs });
+            let protection =
+                keys.map_or(MediaEncryption::Awaited, |[ours, theirs]| MediaEncryption::Keys { ours, theirs });
             return StreamProtection {
                 handshake: Some(Arc::new(terms)),
-                ..StreamProtection::new(Protocol::Rtp, protection)
+                ..StreamProtection::new(MediaProtocol::Rtp, protection)
             };
         }
         let protection = match sent.and_then(|sent| agreed(&sent, &received)) {
-            Some([ours, theirs]) => Protection::Keys { ours, theirs },
-            None if security.srtp_policy(side) == Srtp::Required || received.protocol() != Protocol::Rtp => {
-                Protection::Awaited
+            Some([ours, theirs]) => MediaEncryption::Keys { ours, theirs },
+            None if security.srtp_policy(side) == Srtp::Required || received.protocol() != MediaProtocol::Rtp => {
+                MediaEncryption::Awaited
             }
-            None => Protection::Clear,
+            None => MediaEncryption::Clear,
         };
-        StreamProtection::new(Protocol::Rtp, protection)
+        StreamProtection::new(MediaProtocol::Rtp, protection)
     }
 
     /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.
-    pub(super) fn is_plain(&self, to: MediaSide, offer: &Session) -> bool {
+    pub(super) fn is_plain(&self, to: MediaSide, offer: &SessionDescription) -> bool {
         let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
         self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
     }

@@ -6,13 +6,18 @@
 use crate::effect::MediaSide;
 use crate::media::{Media, compact, handshake};
 use bytes::Bytes;
-use sip::sdp::{Error, Session, agreeing, rearranged};
+use sip::sdp::{SdpError, SessionDescription, agreeing, rearranged};
 
 impl Media {
     /// Parses `from`'s answer to this offer and checks it with [`agreeing`]. The result is long-lived, so the body is
     /// copied out of its datagram.
-    pub(super) fn read_answer(&self, from: MediaSide, offer: &Session, body: &Bytes) -> Result<Session, Error> {
-        let answer = Session::from_bytes(compact(body))?;
+    pub(super) fn read_answer(
+        &self,
+        from: MediaSide,
+        offer: &SessionDescription,
+        body: &Bytes,
+    ) -> Result<SessionDescription, SdpError> {
+        let answer = SessionDescription::from_bytes(compact(body))?;
         let moved = self.offered_stream(from).and_then(|audio| {
             let video =
                 handshake::video(&answer).and_then(|_| self.security.as_ref()?.offered_video(from.other(), offer));
@@ -23,7 +28,7 @@ impl Media {
     }
 
     /// Reorders a new offer from a DTLS leg to match the call's streams; `None` if it needs no change.
-    pub(super) fn align_offer(&self, from: MediaSide, offer: &Session) -> Option<Session> {
+    pub(super) fn align_offer(&self, from: MediaSide, offer: &SessionDescription) -> Option<SessionDescription> {
         if !self.is_secured() || handshake::audio(offer).is_none() {
             return None;
         }

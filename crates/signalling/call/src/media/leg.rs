@@ -1,6 +1,6 @@
 //! The offer/answer state of one leg. Its formats, SDES keys and DTLS parameters are read from its two descriptions.
 
-use super::Codecs;
+use super::AllowedCodecs;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize as _, Serializer};
 use sip::sdp::LocalDescription;
@@ -13,7 +13,7 @@ pub(crate) struct LegMedia {
     /// The last negotiated SDP received from it.
     pub(crate) remote: Option<Bytes>,
     /// The codecs that it may be offered. A node that takes over reads them from the tables.
-    pub(super) codecs: Codecs,
+    pub(super) codecs: AllowedCodecs,
     /// The bits of the codecs that it has offered earlier. A checkpoint stores them in its extension block.
     pub(crate) dropped_codecs: u8,
 }

@@ -8,33 +8,39 @@ use crate::media::recoding::{events_at, is_live_audio, payload_of};
 use crate::media::services::{convertible, is_event};
 use bytes::Bytes;
 use schema::Srtp;
-use sip::sdp::{Direction, Error, Payload, Session};
+use sip::sdp::{MediaDirection, RtpPayloadFormat, SdpError, SessionDescription};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 use transcoder::Codec;
 
-const SESSION_LINES: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
+const LOCAL_SDP_SESSION_LINES: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
 
 /// Accepts the first audio stream that has a codec the engine supports. Fails if there is none.
-pub(crate) fn answer(offer: Bytes) -> Result<Bytes, Error> {
-    let offer = Session::from_bytes(offer)?;
-    let (mut body, mut has_audio) = (SESSION_LINES.to_owned(), false);
+pub(crate) fn answer(offer: Bytes) -> Result<Bytes, SdpError> {
+    let offer = SessionDescription::from_bytes(offer)?;
+    let (mut body, mut has_audio) = (LOCAL_SDP_SESSION_LINES.to_owned(), false);
     for stream in offer.medias() {
         let codec = stream.payloads().find(|payload| convertible(payload).is_some());
         if let Some(codec) = codec.filter(|_| is_live_audio(&stream) && !has_audio) {
             has_audio = true;
             let events = stream.payloads().filter(is_event).min_by_key(|events| events.clock != codec.clock);
-            let payloads: Vec<_> = [Payload { fmtp: None, ..codec }].into_iter().chain(events).collect();
+            let payloads: Vec<_> = [RtpPayloadFormat { fmtp: None, ..codec }].into_iter().chain(events).collect();
             write_stream(&mut body, "audio", stream.proto(), &payloads, stream.direction().reversed());
         } else if stream.is_video() && !stream.is_rejected() && stream.payloads().next().is_some() {
             // A browser stops its camera for good if the stream is rejected.
-            write_stream(&mut body, "video", stream.proto(), &Vec::from_iter(stream.payloads()), Direction::Inactive);
+            write_stream(
+                &mut body,
+                "video",
+                stream.proto(),
+                &Vec::from_iter(stream.payloads()),
+                MediaDirection::Inactive,
+            );
         } else {
             let _ =
                 write!(body, "m={} 0 {} {}\r\n", stream.kind(), stream.proto(), stream.formats().next().unwrap_or("0"));
         }
     }
-    has_audio.then(|| body.into()).ok_or(Error::NoCommonCodec)
+    has_audio.then(|| body.into()).ok_or(SdpError::NoCommonCodec)
 }
 
 /// Offers all codecs that the engine supports.
@@ -49,19 +55,19 @@ impl Media {
         out: &mut VecDeque<Effect>,
         side: MediaSide,
         offer: Bytes,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Bytes, SdpError> {
         answer(offer).and_then(|sdp| self.answer(out, side, &sdp, true, true)).inspect_err(|_| self.close_offer())
     }
 
     /// An offer to the callee in place of the caller's: of the trunks' `codecs`, or else of G.711. An emergency call
     /// is transcoded if its caller turns out to lack the callee's choice.
-    pub(crate) fn own_offer(&mut self, is_emergency: bool) -> Result<Bytes, Error> {
+    pub(crate) fn own_offer(&mut self, is_emergency: bool) -> Result<Bytes, SdpError> {
         if is_emergency {
             self.services.get_or_insert_default().transcodes = true;
         }
         let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
-        let offer = Session::from_bytes(offer_of(
+        let offer = SessionDescription::from_bytes(offer_of(
             known.filter(|codec| codecs.is_some() || matches!(codec, Codec::Pcma | Codec::Pcmu)),
         ))?;
         // The caller's keys are checked in its answer.
@@ -80,22 +86,28 @@ impl Media {
 
 fn offer_of(codecs: impl Iterator<Item = Codec>) -> Bytes {
     let codecs = codecs.map(payload_of);
-    let mut body = SESSION_LINES.to_owned();
+    let mut body = LOCAL_SDP_SESSION_LINES.to_owned();
     write_stream(
         &mut body,
         "audio",
         "RTP/AVP",
         &codecs.chain([events_at(8000)]).collect::<Vec<_>>(),
-        Direction::SendRecv,
+        MediaDirection::SendRecv,
     );
     body.into()
 }
 
-fn write_stream(body: &mut String, kind: &str, proto: &str, payloads: &[Payload<'_>], direction: Direction) {
+fn write_stream(
+    body: &mut String,
+    kind: &str,
+    proto: &str,
+    payloads: &[RtpPayloadFormat<'_>],
+    direction: MediaDirection,
+) {
     // Writes to a string cannot fail.
     let numbers: Vec<String> = payloads.iter().map(|payload| payload.number.to_string()).collect();
     let _ = write!(body, "m={kind} 9 {proto} {}\r\na={}\r\n", numbers.join(" "), direction.attribute());
-    for Payload { number, name, clock, channels, fmtp } in payloads {
+    for RtpPayloadFormat { number, name, clock, channels, fmtp } in payloads {
         let _ = write!(body, "a=rtpmap:{number} {name}/{clock}{}\r\n", if *channels == 2 { "/2" } else { "" });
         if let Some(fmtp) = fmtp {
             let _ = write!(body, "a=fmtp:{number} {fmtp}\r\n");

@@ -5,19 +5,19 @@
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::id::CallId;
 use crate::media::bridge::BridgeMember;
-use crate::media::{KeyGenerator, Media, key_lines};
+use crate::media::{Media, MediaKeyGenerator, key_lines};
 use primitives::clock::Instant;
 use proto::BridgeReport;
 use schema::Srtp;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// In place of a Join header: any party of the account that asks.
-pub(crate) const ANY_PARTY: &str = "*";
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const JOIN_ANY_PARTY_WILDCARD: &str = "*";
+const BRIDGE_MEMBER_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member that is silent for this long is lost. It covers a takeover.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
+const BRIDGE_MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of a call, as far as it concerns its bridge.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ impl Media {
     }
 
     /// This media with a further member; `None` if the engine could not read and write the audio of both parties.
-    pub(crate) fn with_member(mut self, member: BridgeMember, maker: Option<KeyGenerator>) -> Option<Self> {
+    pub(crate) fn with_member(mut self, member: BridgeMember, maker: Option<MediaKeyGenerator>) -> Option<Self> {
         self.add_member(member);
         self.decrypted(maker)
     }
@@ -68,12 +68,13 @@ impl Media {
 
     /// Whether a call of the [`Self::company`] has just reported that its parties are there.
     pub(crate) fn hears_company(&self, now: Instant) -> bool {
-        let is_heard = |(report, at): &(BridgeReport, Instant)| !report.is_moving && now < *at + 3 * REPORT_INTERVAL;
+        let is_heard =
+            |(report, at): &(BridgeReport, Instant)| !report.is_moving && now < *at + 3 * BRIDGE_MEMBER_REPORT_INTERVAL;
         self.members().iter().any(|member| !member.is_listener && is_heard(&member.received))
     }
 
     /// This media with any SRTP terminated here; `None` if the engine still could not decode the audio.
-    pub(super) fn decrypted(mut self, maker: Option<KeyGenerator>) -> Option<Self> {
+    pub(super) fn decrypted(mut self, maker: Option<MediaKeyGenerator>) -> Option<Self> {
         let (sent, received) = (self.sent(MediaSide::A)?, self.received(MediaSide::A)?);
         if self.security.is_none() && key_lines::agreed(&sent.live_audio()?.1, &received.live_audio()?.1).is_some() {
             // The keys have passed end to end. The relay continues with them, so the parties notice nothing.
@@ -84,7 +85,7 @@ impl Media {
 
     /// The party that has been told not to send, because the other one holds the call.
     pub(crate) fn held_party(&self) -> Option<MediaSide> {
-        let holds = |sdp: Option<Session>| sdp.is_some_and(|sdp| sip::sdp::hold(&sdp));
+        let holds = |sdp: Option<SessionDescription>| sdp.is_some_and(|sdp| sip::sdp::hold(&sdp));
         let is_held = |side: &MediaSide| holds(self.sent(*side)) && holds(self.received(side.other()));
         [self.offerer.other(), self.offerer].into_iter().find(is_held)
     }
@@ -95,7 +96,7 @@ impl Media {
         let BridgeMember { calls: [own, _], side, ref account, received: (ref last, since), .. } = *member;
         let last = BridgeReport { account: account.clone(), ..last.clone() };
         // A successor may get our first report before it has learnt of us.
-        if report.status != 481 || now >= since + 3 * REPORT_INTERVAL {
+        if report.status != 481 || now >= since + 3 * BRIDGE_MEMBER_REPORT_INTERVAL {
             member.received = (report.clone(), now);
         }
         for call in report.successors.iter().filter_map(|call| CallId::parse(call.as_bytes())) {
@@ -108,7 +109,9 @@ impl Media {
     pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, own: BridgeCallState) {
         let BridgeCallState { is_stable, is_sos, is_moving } = own;
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
-        for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + MEMBER_TIMEOUT)
+        for _ in bridge
+            .members
+            .extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + BRIDGE_MEMBER_TIMEOUT)
         {
             bridge.is_outdated = true;
             out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
@@ -126,7 +129,7 @@ impl Media {
             let (account, applied) = (account.clone(), received.0.paused.clone());
             let report =
                 BridgeReport { account, paused, applied, notice, is_emergency, is_moving, ..BridgeReport::default() };
-            if report != sent.0 || now >= sent.1 + REPORT_INTERVAL {
+            if report != sent.0 || now >= sent.1 + BRIDGE_MEMBER_REPORT_INTERVAL {
                 *sent = (report.clone(), now);
                 out.push_back(Effect::Bridge(Box::new((calls[1], report))));
             }
@@ -135,7 +138,7 @@ impl Media {
 
     /// When [`Self::update_members`] is due.
     pub(crate) fn bridge_timeout(&self) -> Option<Instant> {
-        self.members().iter().map(|member| member.sent.1 + REPORT_INTERVAL).min()
+        self.members().iter().map(|member| member.sent.1 + BRIDGE_MEMBER_REPORT_INTERVAL).min()
     }
 
     /// Whether all members have applied the pauses.

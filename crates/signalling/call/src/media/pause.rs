@@ -2,17 +2,17 @@
 
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::Media;
-use crate::media::bridge::{Bridge, PauseReport, RecordingPauses};
+use crate::media::bridge::{AudioServicesBridge, RecordingPauseReportState, RecordingPauses};
 use crate::stored::StoredPauses;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Stands for every account, in a pause by the operator.
-const ALL_ACCOUNTS: &str = "*";
+const RECORDING_PAUSE_ALL_ACCOUNTS: &str = "*";
 
 impl RecordingPauses {
     /// Restores the pauses of a checkpoint. An older node stores only whether the whole recording `is_paused`.
     pub(super) fn restored(stored: Option<StoredPauses>, is_paused: bool) -> Option<Box<Self>> {
-        let for_all = || StoredPauses { own: vec![ALL_ACCOUNTS.to_owned()], ..StoredPauses::default() };
+        let for_all = || StoredPauses { own: vec![RECORDING_PAUSE_ALL_ACCOUNTS.to_owned()], ..StoredPauses::default() };
         Some(Box::new(Self { stored: stored.or_else(|| is_paused.then(for_all))?, ..Self::default() }))
     }
 
@@ -25,11 +25,11 @@ impl RecordingPauses {
     /// Whether the recording of an account is paused. One that belongs to no account follows every pause.
     pub(super) fn applies_to(&self, account: Option<&str>) -> bool {
         let mut all = self.towards(MediaSide::A).chain(&self.stored.behind_a);
-        all.any(|paused| paused == ALL_ACCOUNTS || account.is_none_or(|account| account == paused))
+        all.any(|paused| paused == RECORDING_PAUSE_ALL_ACCOUNTS || account.is_none_or(|account| account == paused))
     }
 }
 
-impl Bridge {
+impl AudioServicesBridge {
     /// The pauses that do not come from the member with the index `to`.
     pub(super) fn paused_for(&self, to: usize) -> Vec<String> {
         let own = self.pauses.iter().flat_map(|it| [&it.stored.own, &it.stored.behind_a, &it.stored.behind_b]);
@@ -56,14 +56,14 @@ impl Media {
             None => own.clear(),
             Some(account) if owners.iter().all(|owner| owner != account) => return,
             Some(account) => {
-                if !is_paused && own.iter().any(|paused| paused == ALL_ACCOUNTS) {
+                if !is_paused && own.iter().any(|paused| paused == RECORDING_PAUSE_ALL_ACCOUNTS) {
                     *own = owners;
                 }
                 own.retain(|paused| paused != account);
             }
         }
-        own.extend(is_paused.then(|| account.unwrap_or(ALL_ACCOUNTS).to_owned()));
-        *reports = [PauseReport::Due; 2];
+        own.extend(is_paused.then(|| account.unwrap_or(RECORDING_PAUSE_ALL_ACCOUNTS).to_owned()));
+        *reports = [RecordingPauseReportState::Due; 2];
         self.apply_pauses(out);
     }
 
@@ -71,7 +71,7 @@ impl Media {
     pub(crate) fn follow_pauses(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, accounts: Vec<String>) {
         let RecordingPauses { stored, reports } = self.pauses_mut();
         *(if side == MediaSide::A { &mut stored.behind_a } else { &mut stored.behind_b }) = accounts;
-        reports[side.other().index()] = PauseReport::Due;
+        reports[side.other().index()] = RecordingPauseReportState::Due;
         self.apply_pauses(out);
     }
 
@@ -79,7 +79,8 @@ impl Media {
     pub(super) fn follow_members(&mut self, out: &mut VecDeque<Effect>) {
         let joined: Vec<_> = self.members().iter().flat_map(|member| member.received.0.paused.clone()).collect();
         if self.pauses().map_or(&[][..], |pauses| &pauses.stored.joined) != joined {
-            (self.pauses_mut().stored.joined, self.pauses_mut().reports) = (joined, [PauseReport::Due; 2]);
+            (self.pauses_mut().stored.joined, self.pauses_mut().reports) =
+                (joined, [RecordingPauseReportState::Due; 2]);
             self.apply_pauses(out);
         }
     }

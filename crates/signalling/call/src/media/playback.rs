@@ -1,42 +1,47 @@
 //! What the media engine plays to a party: announcements, ringback, music on hold and the low-balance warning.
 
-use crate::context::Env;
-use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES, StreamRequest};
-use crate::media::bridge::{ANNOUNCEMENT_PADDING, Cue, MailboxSession};
+use crate::context::NodeContextWithTime;
+use crate::effect::{AudioStreamRequest, CheckpointKind, Effect, MediaSide, SIDES};
+use crate::media::bridge::{ANNOUNCEMENT_PADDING, MailboxSession, PlaybackPurpose};
 use crate::media::leg::LegMedia;
-use crate::media::services::{Profile, Services};
-use crate::media::{Codecs, LinkSecurity, Media};
+use crate::media::services::{MediaServices, Profile};
+use crate::media::{AllowedCodecs, KeyExchangeProperties, Media};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use prompts::Sound;
 use schema::{Name, Srtp, Trunk};
-use sip::sdp::{Direction, Session, resumed, sending};
+use sip::sdp::{MediaDirection, SessionDescription, resumed, sending};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Services {
+impl MediaServices {
     /// The cue and the name of what an answered call should be playing to a party. All else waits for the notice.
-    fn wanted(&self, to: MediaSide) -> Option<(Cue, &str)> {
+    fn wanted(&self, to: MediaSide) -> Option<(PlaybackPurpose, &str)> {
         if SIDES.into_iter().any(|side| self.bridge.notice(side).is_some()) {
-            return Some((Cue::Notice, self.bridge.notice(to).filter(|_| self.bridge.has_audio)?));
+            return Some((PlaybackPurpose::Notice, self.bridge.notice(to).filter(|_| self.bridge.has_audio)?));
         }
         let Profile { announcement, hold, .. } = self.profile(to.other());
-        let music = hold.as_deref().filter(|_| self.bridge.held == Some(to)).map(|name| (Cue::Hold, name));
-        announcement.as_deref().map(|name| (Cue::Destination, name)).or(music)
+        let music = hold.as_deref().filter(|_| self.bridge.held == Some(to)).map(|name| (PlaybackPurpose::Hold, name));
+        announcement.as_deref().map(|name| (PlaybackPurpose::Destination, name)).or(music)
     }
 }
 
 impl Media {
     /// Starts and stops playback as the call's state requires. Returns whether a prompt or a warning has ended.
-    pub(crate) fn update_playback(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, is_connected: bool) -> bool {
+    pub(crate) fn update_playback(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        env: &NodeContextWithTime<'_>,
+        is_connected: bool,
+    ) -> bool {
         let Some(services) = self.services.as_deref_mut() else { return false };
         let (now, mut has_ended) = (env.now.mono, false);
         for to in SIDES {
             let (bridge, speaker) = (&mut services.bridge, &mut services.profiles[to.other().index()]);
             match bridge.playing[to.index()].take_if(|it| it.ends().is_some_and(|end| end <= now)).map(|it| it.cue) {
-                Some(Cue::Destination) => (speaker.announcement, has_ended) = (None, true),
-                Some(Cue::Notice) => {
+                Some(PlaybackPurpose::Destination) => (speaker.announcement, has_ended) = (None, true),
+                Some(PlaybackPurpose::Notice) => {
                     bridge.recording.iter_mut().for_each(|recording| recording.notified |= 1 << to.index());
                     out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
                 }
@@ -46,9 +51,13 @@ impl Media {
         for to in SIDES {
             let playing = services.bridge.cue(to);
             match services.wanted(to).filter(|_| is_connected) {
-                None => services.bridge.stop(out, to, &[Cue::Destination, Cue::Hold, Cue::Notice]),
+                None => services.bridge.stop(
+                    out,
+                    to,
+                    &[PlaybackPurpose::Destination, PlaybackPurpose::Hold, PlaybackPurpose::Notice],
+                ),
                 // A party that is joining has no audio until its offer is answered.
-                Some((cue, _)) if Some(cue) == playing || (cue == Cue::Notice && self.offer.is_some()) => {}
+                Some((cue, _)) if Some(cue) == playing || (cue == PlaybackPurpose::Notice && self.offer.is_some()) => {}
                 Some((cue, name)) => {
                     let mailbox = services
                         .bridge
@@ -58,9 +67,13 @@ impl Media {
                     let loaded = mailbox.and_then(|session| session.sound.clone());
                     // An announcement that was deleted during the call is over at once.
                     let sound = loaded.or_else(|| env.view.tables().sound(name)).unwrap_or_default();
-                    let repeats = cue == Cue::Hold || (cue != Cue::Notice && services.profile(to.other()).repeats);
-                    let started =
-                        services.bridge.resumed.take_if(|_| cue != Cue::Notice).unwrap_or(now + ANNOUNCEMENT_PADDING);
+                    let repeats = cue == PlaybackPurpose::Hold
+                        || (cue != PlaybackPurpose::Notice && services.profile(to.other()).repeats);
+                    let started = services
+                        .bridge
+                        .resumed
+                        .take_if(|_| cue != PlaybackPurpose::Notice)
+                        .unwrap_or(now + ANNOUNCEMENT_PADDING);
                     services.bridge.stop(out, to, playing.as_slice());
                     services.bridge.start((to, cue), sound, repeats, started);
                     out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
@@ -90,7 +103,7 @@ impl Media {
         }
         (speaker.announcement, speaker.repeats) = (prompt.as_deref().map(String::from), repeats);
         services.bridge.resumed = None;
-        services.bridge.stop(out, from.other(), &[Cue::Destination]);
+        services.bridge.stop(out, from.other(), &[PlaybackPurpose::Destination]);
     }
 
     /// The party that listens to an announcement, a menu or a stream.
@@ -127,7 +140,7 @@ impl Media {
         let leg = leg.filter(|_| services.bridge.has_audio);
         let previous = std::mem::replace(&mut services.bridge.stream, leg);
         if previous.is_some() && previous != leg {
-            out.push_back(Effect::Stream(Box::new(StreamRequest::Stop)));
+            out.push_back(Effect::Stream(Box::new(AudioStreamRequest::Stop)));
         }
         leg.is_some() && previous != leg
     }
@@ -144,13 +157,18 @@ impl Media {
     }
 
     /// Plays the low-balance warning of the party on `to`, once per call.
-    pub(crate) fn warn_of_low_balance(&mut self, out: &mut VecDeque<Effect>, env: &Env<'_>, to: MediaSide) {
+    pub(crate) fn warn_of_low_balance(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        env: &NodeContextWithTime<'_>,
+        to: MediaSide,
+    ) {
         let Some(services) = self.services.as_deref_mut() else { return };
         let sound = services.profile(to).low_balance.as_ref().and_then(|name| env.view.tables().sound(name));
         let bridge = &mut services.bridge;
         if let Some(sound) = sound.filter(|_| bridge.has_audio && bridge.cue(to).is_none() && !bridge.has_warned) {
             bridge.has_warned = true;
-            bridge.start((to, Cue::Warning), sound, false, env.now.mono);
+            bridge.start((to, PlaybackPurpose::Warning), sound, false, env.now.mono);
             self.reconfigure_engine(out);
             out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
@@ -174,12 +192,14 @@ impl Media {
 
     /// An offer or answer that holds the other party in both directions, changed so that it can receive our music.
     /// In a bridge the other party is not held at all.
-    pub(super) fn with_music(&self, from: MediaSide, sdp: &Session) -> Option<Session> {
+    pub(super) fn with_music(&self, from: MediaSide, sdp: &SessionDescription) -> Option<SessionDescription> {
         if self.has_company() {
             return Some(resumed(sdp.clone()));
         }
         self.services.as_ref()?.profile(from).hold.as_ref().filter(|_| !self.bypasses())?;
-        sdp.live_audio().filter(|(_, audio)| audio.direction() == Direction::Inactive).and_then(|_| sending(sdp).ok())
+        sdp.live_audio()
+            .filter(|(_, audio)| audio.direction() == MediaDirection::Inactive)
+            .and_then(|_| sending(sdp).ok())
     }
 
     /// The caller's ringback, unless it already hears early media.
@@ -200,7 +220,7 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         now: Instant,
-        (offer, codecs, trunk): (Arc<Session>, &Codecs, Option<&Trunk>),
+        (offer, codecs, trunk): (Arc<SessionDescription>, &AllowedCodecs, Option<&Trunk>),
         sound: Sound,
         repeats: bool,
     ) -> Option<Bytes> {
@@ -208,14 +228,14 @@ impl Media {
         local.renew_callee(0);
         // This dialog takes no UPDATE, so the caller must not be asked to confirm a reservation in it.
         local.preconditions = None;
-        let services = local.services.insert(Box::new(Services::of([Profile::default(), Profile::local()])));
+        let services = local.services.insert(Box::new(MediaServices::of([Profile::default(), Profile::local()])));
         if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
             let caller = &mut services.profiles[MediaSide::A.index()];
             caller.codecs = codecs.iter().flat_map(|codecs| codecs.iter().map(ToString::to_string)).collect();
             caller.licensed.clone_from(&trunk.licensed_codecs);
             services.transcodes = true;
         }
-        local.reach(MediaSide::B, Srtp::Off, LinkSecurity::default());
+        local.reach(MediaSide::B, Srtp::Off, KeyExchangeProperties::default());
         local.allow([None, codecs.clone()]);
         let forwarded = local.offer_read(MediaSide::A, offer).ok()?;
         let answer = local.answer_locally(&mut effects, MediaSide::B, forwarded).ok()?;
@@ -225,8 +245,8 @@ impl Media {
         out.extend(effects);
         let bridge = &mut self.services.get_or_insert_default().bridge;
         bridge.has_audio = true;
-        bridge.stop(out, MediaSide::A, &[Cue::Early]);
-        bridge.start((MediaSide::A, Cue::Early), sound, repeats, now + ANNOUNCEMENT_PADDING);
+        bridge.stop(out, MediaSide::A, &[PlaybackPurpose::Early]);
+        bridge.start((MediaSide::A, PlaybackPurpose::Early), sound, repeats, now + ANNOUNCEMENT_PADDING);
         Some(answer)
     }
 }

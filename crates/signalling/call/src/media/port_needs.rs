@@ -1,9 +1,9 @@
 //! Determines the relay ports that an SDP body needs: one per stream and side, on an address that the party can reach.
 
-use crate::effect::{PortRequest, PortRequests};
-use crate::media::{MAX_STREAMS, Media};
+use crate::effect::{RelayPortRequest, RelayPortRequests};
+use crate::media::{MAX_RELAYED_STREAMS, Media};
 use primitives::ip::AddressScope;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::net::IpAddr;
 
 impl Media {
@@ -13,18 +13,20 @@ impl Media {
     }
 
     /// The ports needed for `streams` streams between parties at these addresses.
-    pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> PortRequests {
-        let port = |stream, side: usize| PortRequest {
+    pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> RelayPortRequests {
+        let port = |stream, side: usize| RelayPortRequest {
             peer: peers[side],
             held: self.ports.iter().map(|sides| sides[side]).nth(stream),
         };
-        (0..streams.max(self.ports.len()).min(MAX_STREAMS)).map(|stream| [port(stream, 0), port(stream, 1)]).collect()
+        (0..streams.max(self.ports.len()).min(MAX_RELAYED_STREAMS))
+            .map(|stream| [port(stream, 0), port(stream, 1)])
+            .collect()
     }
 }
 
 /// A party's media address as seen from this node: the address in its SDP or, behind NAT, its SIP source address
 /// `heard`. For another call of ours, `heard` is unspecified.
-pub(crate) fn place(heard: IpAddr, received: Option<&Session>) -> IpAddr {
+pub(crate) fn place(heard: IpAddr, received: Option<&SessionDescription>) -> IpAddr {
     // A dual-stack socket reports IPv4 as `::ffff:192.0.2.1`.
     let heard = heard.to_canonical();
     let declared = received

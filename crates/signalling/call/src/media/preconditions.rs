@@ -5,7 +5,7 @@ use crate::media::{Media, recoding};
 use bytes::Bytes;
 use schema::Preconditions;
 use sip::sdp::preconditions::{PreconditionStatus, are_in, replaced};
-use sip::sdp::{Error, Session, resumed};
+use sip::sdp::{SdpError, SessionDescription, resumed};
 use std::collections::VecDeque;
 
 impl Media {
@@ -15,7 +15,12 @@ impl Media {
     }
 
     /// `sdp` with the preconditions for the party on `to`, whose `offer` it may answer; `None` if it needs no change.
-    pub(super) fn with_preconditions(&self, to: MediaSide, sdp: &Session, offer: Option<&Session>) -> Option<Session> {
+    pub(super) fn with_preconditions(
+        &self,
+        to: MediaSide,
+        sdp: &SessionDescription,
+        offer: Option<&SessionDescription>,
+    ) -> Option<SessionDescription> {
         if self.preconditions.filter(|_| !self.bypasses())?[to.index()] == Preconditions::Off {
             return replaced(sdp, PreconditionStatus::Omitted);
         }
@@ -46,10 +51,10 @@ impl Media {
         out: &mut VecDeque<Effect>,
         offer: Bytes,
         early: Bytes,
-    ) -> Result<Bytes, Error> {
-        let (offer, early) = (Session::from_bytes(offer)?, resumed(Session::from_bytes(early)?));
+    ) -> Result<Bytes, SdpError> {
+        let (offer, early) = (SessionDescription::from_bytes(offer)?, resumed(SessionDescription::from_bytes(early)?));
         // The callee cannot be asked, so the offer must keep a negotiated codec, and any keys that are required.
-        self.sent(MediaSide::A).and_then(|sent| recoding::narrowed(&sent, &offer)).ok_or(Error::NoCommonCodec)?;
+        self.sent(MediaSide::A).and_then(|sent| recoding::narrowed(&sent, &offer)).ok_or(SdpError::NoCommonCodec)?;
         self.key_offer(MediaSide::B, &offer)?;
         let answer = self.exchange(out, MediaSide::A, &offer, early.body())?;
         self.take_offer();

@@ -3,12 +3,15 @@
 //! An offer lists the codecs that both parties allow first, and then those that need transcoding. An answer keeps the
 //! shared codecs if there are any. The call is therefore transcoded only if it has to be.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
-use crate::media::services::{Services, codec_of, is_event, same_format};
-use crate::media::{Codecs, Media, handshake};
+use crate::media::services::{MediaServices, codec_of, is_event, same_format};
+use crate::media::{AllowedCodecs, Media, handshake};
 use schema::Dtmf;
-use sip::sdp::{Media as Stream, NO_TELEPHONE_EVENT, Payload, Recoding, Session, recoded};
+use sip::sdp::{
+    MediaDescription as Stream, NO_TELEPHONE_EVENT, ReplacementStreamFormats, RtpPayloadFormat, SessionDescription,
+    recoded,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use transcoder::Codec;
@@ -17,14 +20,14 @@ use transcoder::Codec;
 pub(super) const DEFAULT_PTIME_MS: u16 = 20;
 
 /// The last SDP sent to a party and received from it, as far as there is any.
-pub(super) struct SdpHistory {
-    pub(super) sent: Option<Session>,
-    pub(super) received: Option<Session>,
+pub(super) struct LastExchangedSdp {
+    pub(super) sent: Option<SessionDescription>,
+    pub(super) received: Option<SessionDescription>,
 }
 
-impl SdpHistory {
+impl LastExchangedSdp {
     /// The formats of a stream in the sent and in the received SDP.
-    fn formats(&self, stream: usize) -> [Vec<Payload<'_>>; 2] {
+    fn formats(&self, stream: usize) -> [Vec<RtpPayloadFormat<'_>>; 2] {
         let sent = self.sent.as_ref().and_then(|sent| handshake::section(sent, stream, Some(stream)));
         let received = self.received.as_ref().and_then(|received| received.media(stream));
         [sent, received]
@@ -38,49 +41,54 @@ impl SdpHistory {
     }
 
     /// The format of RFC 4733 events in use on a stream.
-    fn events(&self, stream: usize) -> Option<Payload<'static>> {
+    fn events(&self, stream: usize) -> Option<RtpPayloadFormat<'static>> {
         let [sent, received] = self.formats(stream);
         let events = sent.iter().find(|payload| is_event(payload) && lists(&received, payload))?;
-        Some(Payload { number: events.number, ..events_at(events.clock) })
+        Some(RtpPayloadFormat { number: events.number, ..events_at(events.clock) })
     }
 
     /// The `source` SDP with the formats that the party was last sent. With `narrow`, only those that it accepted.
-    pub(super) fn repeat(&self, source: &Session, narrow: bool) -> Option<Session> {
+    pub(super) fn repeat(&self, source: &SessionDescription, narrow: bool) -> Option<SessionDescription> {
         self.received.as_ref()?;
         recode(source, |stream, _| {
             let [mut payloads, received] = self.formats(stream);
             payloads.retain(|payload| !narrow || lists(&received, payload));
             let ptime = handshake::section(self.sent.as_ref()?, stream, Some(stream))?.ptime();
-            has_codec(&payloads).then_some(Recoding { payloads, ptime })
+            has_codec(&payloads).then_some(ReplacementStreamFormats { payloads, ptime })
         })
     }
 }
 
-pub(super) fn lists(payloads: &[Payload<'_>], payload: &Payload<'_>) -> bool {
+pub(super) fn lists(payloads: &[RtpPayloadFormat<'_>], payload: &RtpPayloadFormat<'_>) -> bool {
     payloads.iter().any(|listed| same_format(listed, payload))
 }
 
-fn has_codec(payloads: &[Payload<'_>]) -> bool {
+fn has_codec(payloads: &[RtpPayloadFormat<'_>]) -> bool {
     payloads.iter().any(|payload| !payload.is_auxiliary())
 }
 
 /// Gives each live audio stream the formats that `choose` returns for it.
-fn recode<'a>(session: &'a Session, choose: impl Fn(usize, Stream<'a>) -> Option<Recoding<'a>>) -> Option<Session> {
+fn recode<'a>(
+    session: &'a SessionDescription,
+    choose: impl Fn(usize, Stream<'a>) -> Option<ReplacementStreamFormats<'a>>,
+) -> Option<SessionDescription> {
     let live = |(index, stream): (usize, Stream<'a>)| choose(index, Some(stream).filter(is_live_audio)?);
     recoded(session, &session.medias().enumerate().map(live).collect::<Vec<_>>()).ok()
 }
 
 /// `sdp` with the first of the `other` SDP's codecs that it has, and with the auxiliary formats of both.
-pub(super) fn narrowed(sdp: &Session, other: &Session) -> Option<Session> {
+pub(super) fn narrowed(sdp: &SessionDescription, other: &SessionDescription) -> Option<SessionDescription> {
     let (own, others) =
         (Vec::from_iter(sdp.live_audio()?.1.payloads()), Vec::from_iter(other.live_audio()?.1.payloads()));
     let codec = others.iter().find(|it| !it.is_auxiliary() && lists(&own, it))?;
-    let is_kept = |it: &Payload<'_>| same_format(it, codec) || (it.is_auxiliary() && lists(&others, it));
-    recode(sdp, |_, stream| Some(Recoding { payloads: stream.payloads().filter(is_kept).collect(), ptime: None }))
+    let is_kept = |it: &RtpPayloadFormat<'_>| same_format(it, codec) || (it.is_auxiliary() && lists(&others, it));
+    recode(sdp, |_, stream| {
+        Some(ReplacementStreamFormats { payloads: stream.payloads().filter(is_kept).collect(), ptime: None })
+    })
 }
 
 /// Whether both have audio, but no codec in common.
-pub(crate) fn lacks_common_codec(one: &Session, other: &Session) -> bool {
+pub(crate) fn lacks_common_codec(one: &SessionDescription, other: &SessionDescription) -> bool {
     one.live_audio().is_some() && other.live_audio().is_some() && narrowed(one, other).is_none()
 }
 
@@ -95,8 +103,8 @@ fn is_voiceband_data(stream: &Stream<'_>) -> bool {
 }
 
 /// Our description of a codec.
-pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
-    Payload {
+pub(super) fn payload_of(codec: Codec) -> RtpPayloadFormat<'static> {
+    RtpPayloadFormat {
         number: codec.static_number().unwrap_or(111),
         name: codec.name(),
         clock: codec.clock_hz(),
@@ -105,12 +113,12 @@ pub(super) fn payload_of(codec: Codec) -> Payload<'static> {
     }
 }
 
-pub(super) const fn events_at(clock: u32) -> Payload<'static> {
-    Payload { number: 101, name: "telephone-event", clock, channels: 1, fmtp: Some("0-15") }
+pub(super) const fn events_at(clock: u32) -> RtpPayloadFormat<'static> {
+    RtpPayloadFormat { number: 101, name: "telephone-event", clock, channels: 1, fmtp: Some("0-15") }
 }
 
 /// The codec list that lets all formats of a recoded offer pass in their order, and applies `codecs` to other streams.
-pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
+pub(super) fn widened(codecs: &AllowedCodecs, offer: &SessionDescription) -> AllowedCodecs {
     let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_TELEPHONE_EVENT).cloned();
     let audio = offer.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads());
     Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
@@ -124,7 +132,8 @@ impl Media {
 
     /// The number of audio codecs in the last SDP of the party on `side`.
     pub(crate) fn codec_count(&self, side: MediaSide) -> usize {
-        let count = |sdp: Session| Some(sdp.live_audio()?.1.payloads().filter(|it| !it.is_auxiliary()).count());
+        let count =
+            |sdp: SessionDescription| Some(sdp.live_audio()?.1.payloads().filter(|it| !it.is_auxiliary()).count());
         self.received(side).and_then(count).unwrap_or(0)
     }
 
@@ -140,7 +149,7 @@ impl Media {
         side: MediaSide,
         offer: &bytes::Bytes,
     ) -> Option<bytes::Bytes> {
-        let (offer, others) = (Session::from_bytes(offer.clone()).ok()?, self.received(side.other())?);
+        let (offer, others) = (SessionDescription::from_bytes(offer.clone()).ok()?, self.received(side.other())?);
         let answer = narrowed(&others, &self.received(side)?).unwrap_or(others);
         self.exchange(out, side, &offer, answer.body()).ok()
     }
@@ -152,7 +161,7 @@ impl Media {
     }
 
     /// Enables transcoding although no trunk asks for it, if the engine has the capacity.
-    pub(crate) fn allow_transcoding(&mut self, env: &Env<'_>) {
+    pub(crate) fn allow_transcoding(&mut self, env: &NodeContextWithTime<'_>) {
         if let Some(services) = &mut self.services {
             services.transcodes |= !env.settings.engine_budget.is_spent();
         }
@@ -162,14 +171,14 @@ impl Media {
     pub(crate) fn keep_codec(
         &mut self,
         out: &mut VecDeque<Effect>,
-        env: &Env<'_>,
+        env: &NodeContextWithTime<'_>,
         side: MediaSide,
         codec: Codec,
     ) -> Option<()> {
         let (own, others) = (self.received(side)?, self.received(side.other())?);
         let offer = recode(&own, |_, stream| {
             let payloads = stream.payloads().filter(|it| it.is_auxiliary() || codec_of(it) == Some(codec)).collect();
-            Some(Recoding { payloads, ptime: None })
+            Some(ReplacementStreamFormats { payloads, ptime: None })
         })?;
         self.allow_transcoding(env);
         self.exchange(out, side, &offer, others.body()).ok()?;
@@ -179,11 +188,11 @@ impl Media {
 
     /// An offer that prefers the codecs in which a call can be recorded and get music on hold; `None` if it needs no
     /// change. The others are removed only for a required recording, because the receiver may have nothing else.
-    pub(super) fn decodable_first(&self, offer: &Session) -> Option<Session> {
-        let has_music = |services: &Services| services.profiles.iter().any(|profile| profile.hold.is_some());
+    pub(super) fn decodable_first(&self, offer: &SessionDescription) -> Option<SessionDescription> {
+        let has_music = |services: &MediaServices| services.profiles.iter().any(|profile| profile.hold.is_some());
         let services =
             self.services.as_deref().filter(|it| (it.bridge.is_shared() || has_music(it)) && !self.bypasses())?;
-        let is_opaque = |payload: &Payload<'_>| {
+        let is_opaque = |payload: &RtpPayloadFormat<'_>| {
             !payload.is_auxiliary() && services.profiles.iter().all(|profile| profile.convertible(payload).is_none())
         };
         let (index, audio) = offer.live_audio()?;
@@ -192,21 +201,23 @@ impl Media {
             return None;
         }
         payloads.extend(opaque.into_iter().filter(|_| !self.is_recording_required()));
-        payloads.sort_by_key(Payload::is_auxiliary);
-        recode(offer, |stream, _| (stream == index).then(|| Recoding { payloads: payloads.clone(), ptime: None }))
+        payloads.sort_by_key(RtpPayloadFormat::is_auxiliary);
+        recode(offer, |stream, _| {
+            (stream == index).then(|| ReplacementStreamFormats { payloads: payloads.clone(), ptime: None })
+        })
     }
 }
 
-impl Services {
+impl MediaServices {
     /// The other party's `offer` with the formats for the party on `to`. `codecs` are those that both allow, in order.
     /// `None` if its audio has no codec that the party could be offered.
     pub(super) fn offer(
         &self,
         to: MediaSide,
-        offer: &Session,
-        codecs: &Codecs,
-        [history, senders]: &[SdpHistory; 2],
-    ) -> Option<Session> {
+        offer: &SessionDescription,
+        codecs: &AllowedCodecs,
+        [history, senders]: &[LastExchangedSdp; 2],
+    ) -> Option<SessionDescription> {
         let choose = |stream: usize, source| {
             let ([_, mut listed], current) = (history.formats(stream), history.codec(stream));
             // A callee's answer may hide that it has G.711. If it has not, it rejects the fax and the call continues.
@@ -222,7 +233,7 @@ impl Services {
                 payloads.insert(first, events);
             }
             let payloads = numbered(payloads, &history.formats(stream).concat());
-            has_codec(&payloads).then_some(Recoding { payloads, ptime: None })
+            has_codec(&payloads).then_some(ReplacementStreamFormats { payloads, ptime: None })
         };
         let (stream, audio) = offer.live_audio()?;
         choose(stream, audio).and_then(|_| recode(offer, choose))
@@ -233,15 +244,15 @@ impl Services {
         &self,
         to: MediaSide,
         source: &Stream<'a>,
-        codecs: &Codecs,
+        codecs: &AllowedCodecs,
         current: Option<Codec>,
-        listed: &[Payload<'_>],
-    ) -> Vec<Payload<'a>> {
+        listed: &[RtpPayloadFormat<'_>],
+    ) -> Vec<RtpPayloadFormat<'a>> {
         let (receiver, sender) = (self.profile(to), self.profile(to.other()));
         let usable = source.payloads().filter(|payload| sender.allows(payload));
         let (mut events, mut payloads): (Vec<_>, Vec<_>) = usable.partition(is_event);
         let can_transcode = self.transcodes && payloads.iter().any(|payload| sender.convertible(payload).is_some());
-        let rank = |codecs: &Codecs, name: &str| match codecs {
+        let rank = |codecs: &AllowedCodecs, name: &str| match codecs {
             Some(codecs) => codecs.iter().position(|codec| codec.eq_ignore_ascii_case(name)),
             None => Some(0),
         };
@@ -280,10 +291,10 @@ impl Services {
     pub(super) fn answer(
         &self,
         to: MediaSide,
-        offer: &Session,
-        answer: &Session,
-        history: &SdpHistory,
-    ) -> Option<Session> {
+        offer: &SessionDescription,
+        answer: &SessionDescription,
+        history: &LastExchangedSdp,
+    ) -> Option<SessionDescription> {
         recode(answer, |stream, source| self.answered(to, &offer.media(stream)?, &source, history.codec(stream)))
     }
 
@@ -293,17 +304,18 @@ impl Services {
         offer: &Stream<'a>,
         answer: &Stream<'a>,
         current: Option<Codec>,
-    ) -> Option<Recoding<'a>> {
+    ) -> Option<ReplacementStreamFormats<'a>> {
         let allowed = |side, stream: &Stream<'a>| -> (Vec<_>, Vec<_>) {
             stream.payloads().filter(|payload| self.profile(side).allows(payload)).partition(is_event)
         };
         let ((offered_events, offered), (their_events, theirs)) = (allowed(to, offer), allowed(to.other(), answer));
-        let renumbered = |payload: &Payload<'a>| {
+        let renumbered = |payload: &RtpPayloadFormat<'a>| {
             let same = || offered.iter().filter(|offered| same_format(offered, payload));
             let number = same().find(|offered| offered.number == payload.number).or_else(|| same().next())?.number;
-            Some(Payload { number, ..*payload })
+            Some(RtpPayloadFormat { number, ..*payload })
         };
-        let mut recoding = Recoding { payloads: theirs.iter().filter_map(renumbered).collect(), ptime: None };
+        let mut recoding =
+            ReplacementStreamFormats { payloads: theirs.iter().filter_map(renumbered).collect(), ptime: None };
         let preferred = theirs.iter().find(|payload| !payload.is_auxiliary())?;
         let (receiver, sender) = (self.profile(to), self.profile(to.other()));
         let is_shared =
@@ -315,12 +327,12 @@ impl Services {
         {
             // An answer repeats the framing and the modes of AMR (RFC 4867 §8.3.1).
             let fmtp = if let Codec::Amr(_) = codec { payload.fmtp } else { codec.fmtp() };
-            let payloads = vec![Payload { number: payload.number, fmtp, ..payload_of(codec) }];
-            recoding = Recoding { payloads, ptime: Some(offer.ptime().unwrap_or(DEFAULT_PTIME_MS)) };
+            let payloads = vec![RtpPayloadFormat { number: payload.number, fmtp, ..payload_of(codec) }];
+            recoding = ReplacementStreamFormats { payloads, ptime: Some(offer.ptime().unwrap_or(DEFAULT_PTIME_MS)) };
         }
         let clock = recoding.payloads.iter().find(|payload| !payload.is_auxiliary())?.clock;
         // Events in the same format on both legs can be relayed without the engine.
-        let is_relayed = |events: &Payload<'_>| recoding.ptime.is_none() && lists(&their_events, events);
+        let is_relayed = |events: &RtpPayloadFormat<'_>| recoding.ptime.is_none() && lists(&their_events, events);
         let events = offered_events.iter().min_by_key(|events| (!is_relayed(events), events.clock != clock)).copied();
         recoding.payloads.extend(events.filter(|_| self.wants_events(to, !their_events.is_empty())));
         Some(recoding)
@@ -328,17 +340,17 @@ impl Services {
 }
 
 /// Assigns payload types that do not contradict those already `known` on the leg (RFC 3264 §8.3.2).
-fn numbered<'a>(wanted: Vec<Payload<'a>>, known: &[Payload<'_>]) -> Vec<Payload<'a>> {
-    let mut payloads: Vec<Payload<'a>> = Vec::with_capacity(wanted.len());
+fn numbered<'a>(wanted: Vec<RtpPayloadFormat<'a>>, known: &[RtpPayloadFormat<'_>]) -> Vec<RtpPayloadFormat<'a>> {
+    let mut payloads: Vec<RtpPayloadFormat<'a>> = Vec::with_capacity(wanted.len());
     for payload in wanted {
         let same = || known.iter().filter(|known| same_format(known, &payload)).map(|known| known.number);
         let candidates = same().filter(|number| *number == payload.number).chain(same()).chain([payload.number]);
         let is_free = |number: &u8| {
-            let means_another = |known: &Payload<'_>| known.number == *number && !same_format(known, &payload);
+            let means_another = |known: &RtpPayloadFormat<'_>| known.number == *number && !same_format(known, &payload);
             !known.iter().any(means_another) && payloads.iter().all(|taken| taken.number != *number)
         };
         if let Some(number) = candidates.chain(96..=127).find(is_free) {
-            payloads.push(Payload { number, ..payload });
+            payloads.push(RtpPayloadFormat { number, ..payload });
         }
     }
     payloads

@@ -5,17 +5,17 @@
 
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::Media;
-use crate::media::bridge::{Bridge, Cue};
+use crate::media::bridge::{AudioServicesBridge, PlaybackPurpose};
 use crate::stored::RecordingDestination as Destination;
 pub(crate) use crate::stored::StoredRecording as Recording;
-use routing::Origin;
+use routing::CallOrigin;
 use schema::{Name, Number};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use transcoder::UnpausedRecordings;
 
 /// The CDR reason of a call that was ended because its required recording failed.
-pub(crate) const NOT_RECORDED: &str = "recording failed";
+pub(crate) const CDR_REASON_RECORDING_FAILED: &str = "recording failed";
 
 /// The state of a recording that has started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,13 +31,13 @@ pub struct RecordingState {
 impl Recording {
     /// The recording that two parties and the DIDs between them ask for.
     pub(crate) fn of(
-        parties: [Option<Origin<'_>>; 2],
+        parties: [Option<CallOrigin<'_>>; 2],
         dids: [Option<&Arc<Number>>; 2],
         is_emergency: bool,
     ) -> Option<Self> {
         let of_parties = parties.into_iter().flatten().map(|party| match party {
-            Origin::Trunk(trunk) => (&trunk.recording, &trunk.account),
-            Origin::User(user) => (&user.recording, &user.account),
+            CallOrigin::Trunk(trunk) => (&trunk.recording, &trunk.account),
+            CallOrigin::User(user) => (&user.recording, &user.account),
         });
         let of_numbers = dids.into_iter().flatten().map(|row| (&row.recording, &row.account));
         let rows = of_numbers.chain(of_parties).filter_map(|(row, account)| Some((row.as_deref()?, account)));
@@ -84,7 +84,7 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
     BTreeSet::from_iter(names).into_iter().cloned().collect()
 }
 
-impl Bridge {
+impl AudioServicesBridge {
     /// Replaces the recording or, once it has started, adds to it.
     pub(super) fn record(&mut self, new: Option<Box<Recording>>) {
         self.recording = match (self.recording.take().filter(|old| old.has_started), new) {
@@ -224,6 +224,6 @@ impl Media {
     pub(crate) fn repeat_notice(&mut self, side: MediaSide) {
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         bridge.recording.iter_mut().for_each(|recording| recording.notified &= !(1 << side.index()));
-        bridge.playing[side.index()].take_if(|playing| playing.cue == Cue::Notice);
+        bridge.playing[side.index()].take_if(|playing| playing.cue == PlaybackPurpose::Notice);
     }
 }

@@ -1,10 +1,14 @@
 //! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
 
-use crate::effect::{Effect, MediaSide, MediaUpdate, NegotiationStage, Payload, Protection, SIDES, UnresolvedAddress};
+use crate::effect::{
+    Effect, MediaEncryption, MediaSide, NegotiatedPayloadType, NegotiationStage, RelayStreamUpdate, SIDES,
+    UnresolvedMediaAddress,
+};
 use crate::media::keying::StreamProtection;
 use crate::media::{Media, handshake};
 use sip::sdp::{
-    self, CommonCodec, Media as Description, NegotiatedStream, Protocol, Session, common_codec, negotiated,
+    self, CommonCodec, MediaDescription as Description, MediaProtocol, NegotiatedStream, SessionDescription,
+    common_codec, negotiated,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -17,7 +21,7 @@ impl Media {
         &mut self,
         out: &mut VecDeque<Effect>,
         offerer: MediaSide,
-        (offer, answer): (&Session, &Session),
+        (offer, answer): (&SessionDescription, &SessionDescription),
     ) {
         let received = if offerer == MediaSide::A { [offer, answer] } else { [answer, offer] };
         let served = self.services.as_deref().and_then(|services| self.audio(services, received));
@@ -71,23 +75,24 @@ impl Media {
                     None if resumes => self.progress(side, Some(stream)),
                     None => None,
                 };
-                let update = MediaUpdate { stream, side, protocol, protection, handshake, resumes, progress, ..update };
+                let update =
+                    RelayStreamUpdate { stream, side, protocol, protection, handshake, resumes, progress, ..update };
                 out.push_back(Effect::UpdateMedia(Box::new(self.addressed(update))));
             }
         }
     }
 
     /// Removes the local party's placeholder address from a relay update.
-    pub(super) fn addressed(&self, update: MediaUpdate) -> MediaUpdate {
+    pub(super) fn addressed(&self, update: RelayStreamUpdate) -> RelayStreamUpdate {
         match self.services.as_ref().filter(|services| services.profile(update.side).is_local()) {
-            Some(_) => MediaUpdate { remote: None, rtcp: None, ..update },
+            Some(_) => RelayStreamUpdate { remote: None, rtcp: None, ..update },
             None => update,
         }
     }
 }
 
 /// The codec of the first stream that has one, or the format of a fax.
-fn codec<'a>(offer: &Session, answer: &'a Session) -> &'a str {
+fn codec<'a>(offer: &SessionDescription, answer: &'a SessionDescription) -> &'a str {
     let of_stream = |stream: usize| {
         let fax =
             || answer.media(stream).filter(|media| media.kind().eq_ignore_ascii_case("image") && !media.is_rejected());
@@ -98,12 +103,12 @@ fn codec<'a>(offer: &Session, answer: &'a Session) -> &'a str {
 }
 
 /// The protocol of a stream. Some peers offer keys on plain RTP, and encrypt if the answer has keys too.
-pub(super) fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> Protocol {
-    let (Some(offered), Some(answered)) = (offered, answered) else { return Protocol::Rtp };
+pub(super) fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> MediaProtocol {
+    let (Some(offered), Some(answered)) = (offered, answered) else { return MediaProtocol::Rtp };
     let has_keys = |media: &Description<'_>| media.cryptos().next().is_some();
     let protocol = answered.protocol();
-    let is_encrypted = protocol == Protocol::Rtp && has_keys(&answered) && has_keys(&offered);
-    if is_encrypted { Protocol::Srtp } else { protocol }
+    let is_encrypted = protocol == MediaProtocol::Rtp && has_keys(&answered) && has_keys(&offered);
+    if is_encrypted { MediaProtocol::Srtp } else { protocol }
 }
 
 /// The relay configuration for one side of one stream, from its SDP and the negotiation. The calling code fills in the
@@ -113,11 +118,11 @@ fn side_of(
     agreed: Option<&NegotiatedStream<'_>>,
     offers: bool,
     mux: bool,
-) -> MediaUpdate {
+) -> RelayStreamUpdate {
     let media = received.filter(|_| agreed.is_some());
     let flows = agreed.map_or((false, false), |agreed| (agreed.a_to_b, agreed.b_to_a));
     let (sends, receives) = if offers { flows } else { (flows.1, flows.0) };
-    MediaUpdate {
+    RelayStreamUpdate {
         stream: 0,
         side: MediaSide::A,
         stage: NegotiationStage::Agreed,
@@ -128,8 +133,8 @@ fn side_of(
         rtcp_mux: mux,
         receives,
         sends,
-        protocol: Protocol::Rtp,
-        protection: Protection::Clear,
+        protocol: MediaProtocol::Rtp,
+        protection: MediaEncryption::Clear,
         handshake: None,
         bundle: None,
         resumes: false,
@@ -139,9 +144,9 @@ fn side_of(
 }
 
 /// The media host, if the SDP does not give its IP address.
-fn unknown(media: &Description<'_>) -> Option<UnresolvedAddress> {
+fn unknown(media: &Description<'_>) -> Option<UnresolvedMediaAddress> {
     let (host, port) = media.unknown_host()?;
-    Some(UnresolvedAddress { host: host.map(Arc::from), port })
+    Some(UnresolvedMediaAddress { host: host.map(Arc::from), port })
 }
 
 /// The relay configuration for a side whose offer of this stream is not answered yet.
@@ -151,8 +156,8 @@ pub(super) fn offering(
     media: &Description<'_>,
     to_new: bool,
     StreamProtection { protocol, protection, handshake }: StreamProtection,
-) -> MediaUpdate {
-    MediaUpdate {
+) -> RelayStreamUpdate {
+    RelayStreamUpdate {
         stream,
         side,
         stage: NegotiationStage::Offered { to_new },
@@ -169,16 +174,16 @@ pub(super) fn offering(
 
 /// The payload types that a side sends. It should use the numbers in the other side's SDP (RFC 3264 §5.1, §6.1), but
 /// some peers use their own.
-fn payloads(agreed: &[CommonCodec<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
+fn payloads(agreed: &[CommonCodec<'_>], offers: bool) -> SmallVec<[NegotiatedPayloadType; 8]> {
     let sides = agreed.iter().map(|common| match offers {
         true => (common.answer, common.offer.number),
         false => (common.offer, common.answer.number),
     });
-    let payload = |theirs: &sdp::Payload<'_>, number: u8| {
+    let payload = |theirs: &sdp::RtpPayloadFormat<'_>, number: u8| {
         let is_event = theirs.name.eq_ignore_ascii_case("telephone-event");
-        Payload { number, forward_as: theirs.number, clock_rate: theirs.clock, is_event }
+        NegotiatedPayloadType { number, forward_as: theirs.number, clock_rate: theirs.clock, is_event }
     };
-    let mut payloads: SmallVec<[Payload; 8]> =
+    let mut payloads: SmallVec<[NegotiatedPayloadType; 8]> =
         sides.clone().map(|(theirs, _)| payload(&theirs, theirs.number)).collect();
     for (theirs, own) in sides {
         if payloads.iter().all(|known| known.number != own) {
@@ -189,7 +194,7 @@ fn payloads(agreed: &[CommonCodec<'_>], offers: bool) -> SmallVec<[Payload; 8]> 
 }
 
 /// A payload type of bundled video. Only the side's own number counts, because the other's may be that of its audio.
-const fn bundled_payload(common: &CommonCodec<'_>, offers: bool) -> Payload {
+const fn bundled_payload(common: &CommonCodec<'_>, offers: bool) -> NegotiatedPayloadType {
     let (own, theirs) = if offers { (&common.offer, &common.answer) } else { (&common.answer, &common.offer) };
-    Payload { number: own.number, forward_as: theirs.number, clock_rate: theirs.clock, is_event: false }
+    NegotiatedPayloadType { number: own.number, forward_as: theirs.number, clock_rate: theirs.clock, is_event: false }
 }

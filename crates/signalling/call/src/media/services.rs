@@ -1,36 +1,36 @@
 //! The media services that a call may use, as configured for its two parties: transcoding, DTMF conversion and
 //! playback.
 
-use crate::context::{Env, past};
+use crate::context::{NodeContextWithTime, past};
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
-use crate::media::bridge::{Bridge, BridgeMember, RecordingPauses};
-use crate::media::{Codecs, Media};
+use crate::media::bridge::{AudioServicesBridge, BridgeMember, RecordingPauses};
+use crate::media::{AllowedCodecs, Media};
 pub(crate) use crate::stored::StoredProfile as Profile;
 use crate::stored::{StoredMember, StoredRecording, StoredServices};
 use primitives::clock::Instant;
-use routing::Origin;
+use routing::CallOrigin;
 use schema::{Announcements, Dtmf, Trunk};
-use sip::sdp::{NO_TELEPHONE_EVENT, Payload, codec_name};
+use sip::sdp::{NO_TELEPHONE_EVENT, RtpPayloadFormat, codec_name};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{Codec, Digit};
 
 /// The codecs that a party allows, normalised to their registered names: rows from older releases may use other names.
-pub(crate) fn codecs_of(party: Origin<'_>) -> Codecs {
+pub(crate) fn codecs_of(party: CallOrigin<'_>) -> AllowedCodecs {
     let codecs = party.codecs();
     (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
 }
 
 /// The announcements of a party's account.
-fn announcements<'v>(env: &Env<'v>, party: Origin<'_>) -> Option<&'v Announcements> {
+fn announcements<'v>(env: &NodeContextWithTime<'v>, party: CallOrigin<'_>) -> Option<&'v Announcements> {
     env.view.account(party.account()?)?.announcements.as_deref()
 }
 
 impl Profile {
     /// The settings of a party. Codec lists do not restrict emergency calls, and nothing is played into them.
-    pub(crate) fn of(env: &Env<'_>, party: Origin<'_>, is_emergency: bool) -> Self {
+    pub(crate) fn of(env: &NodeContextWithTime<'_>, party: CallOrigin<'_>, is_emergency: bool) -> Self {
         let (trunk, account) = (party.trunk(), announcements(env, party).filter(|_| !is_emergency));
         let is_menu =
             trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room());
@@ -82,42 +82,42 @@ impl Profile {
     }
 
     /// The codec of a format, if this node can and may decode and encode it for the party.
-    pub(super) fn convertible(&self, payload: &Payload<'_>) -> Option<Codec> {
+    pub(super) fn convertible(&self, payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
         let is_enabled = |codec: &Codec| self.licensed.iter().any(|name| name == codec.name());
         // The check for a library loads it, so it comes last.
         convertible(payload).or_else(|| codec_of(payload).filter(|codec| is_enabled(codec) && codec.is_available()))
     }
 
     /// Whether the party's codec list allows a format.
-    pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
+    pub(super) fn allows(&self, payload: &RtpPayloadFormat<'_>) -> bool {
         let lists = |name: &str| self.codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
         self.codecs.is_empty() || if is_event(payload) { !lists(NO_TELEPHONE_EVENT) } else { lists(payload.name) }
     }
 }
 
 /// Whether a format is RFC 4733 events.
-pub(super) fn is_event(payload: &Payload<'_>) -> bool {
+pub(super) fn is_event(payload: &RtpPayloadFormat<'_>) -> bool {
     payload.name.eq_ignore_ascii_case("telephone-event")
 }
 
 /// The codec of a format, if the engine knows it.
-pub(super) fn codec_of(payload: &Payload<'_>) -> Option<Codec> {
+pub(super) fn codec_of(payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
     Codec::described(payload.name, payload.fmtp).filter(|codec| codec.clock_hz() == payload.clock)
 }
 
 /// The codec of a format, if this node can decode and encode it for any party.
-pub(super) fn convertible(payload: &Payload<'_>) -> Option<Codec> {
+pub(super) fn convertible(payload: &RtpPayloadFormat<'_>) -> Option<Codec> {
     codec_of(payload).filter(|codec| Codec::STANDARD.contains(codec) && codec.is_available())
 }
 
 /// Whether a packet in one format is also valid in the other. The two framings of AMR are not (RFC 4867 §8.3.1).
-pub(super) fn same_format(one: &Payload<'_>, other: &Payload<'_>) -> bool {
+pub(super) fn same_format(one: &RtpPayloadFormat<'_>, other: &RtpPayloadFormat<'_>) -> bool {
     one.same_codec(other) && codec_of(one) == codec_of(other)
 }
 
 /// The media services of a call. Most calls have none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Services {
+pub(crate) struct MediaServices {
     pub(super) profiles: [Profile; 2],
     /// The legs may use different codecs.
     pub(super) transcodes: bool,
@@ -125,17 +125,21 @@ pub(crate) struct Services {
     lacks_budget: bool,
     /// The digits that wait to be sent in INFO, each with its receiver. They are not replicated.
     pub(crate) outgoing_digits: VecDeque<(MediaSide, Digit)>,
-    pub(super) bridge: Bridge,
+    pub(super) bridge: AudioServicesBridge,
 }
 
-impl Services {
+impl MediaServices {
     /// The services between the parties of legs A and B, if they configure any. An emergency call ignores the budget.
-    pub(crate) fn between(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Option<Self> {
+    pub(crate) fn between(
+        env: &NodeContextWithTime<'_>,
+        parties: [Option<CallOrigin<'_>>; 2],
+        is_emergency: bool,
+    ) -> Option<Self> {
         let trunks = || parties.iter().flatten().filter_map(|party| party.trunk());
         let has_sounds = |it: &Announcements| it.hold.is_some() || it.low_balance.is_some() || it.ringback.is_some();
-        let plays = |party: &Origin<'_>| announcements(env, *party).is_some_and(has_sounds);
+        let plays = |party: &CallOrigin<'_>| announcements(env, *party).is_some_and(has_sounds);
         let is_configured = |trunk: &Trunk| trunk.has_media_services() || trunk.is_local_party();
-        let converts = |party: &Origin<'_>| party.transcodes() || party.dtmf().is_some();
+        let converts = |party: &CallOrigin<'_>| party.transcodes() || party.dtmf().is_some();
         (trunks().any(is_configured) || parties.iter().flatten().any(|party| converts(party) || plays(party))).then(
             || {
                 let wants = parties.iter().flatten().any(|party| party.transcodes());
@@ -150,7 +154,11 @@ impl Services {
     }
 
     /// Like [`Self::between`], with transcoding even if neither party asks for it.
-    pub(crate) fn transcoding(env: &Env<'_>, parties: [Option<Origin<'_>>; 2], is_emergency: bool) -> Self {
+    pub(crate) fn transcoding(
+        env: &NodeContextWithTime<'_>,
+        parties: [Option<CallOrigin<'_>>; 2],
+        is_emergency: bool,
+    ) -> Self {
         let profiles =
             parties.map(|party| party.map(|party| Profile::of(env, party, is_emergency)).unwrap_or_default());
         Self { transcodes: true, ..Self::of(profiles) }
@@ -225,14 +233,14 @@ impl Services {
             };
             Some(BridgeMember::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
         };
-        let bridge = Bridge {
+        let bridge = AudioServicesBridge {
             resumed: stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age)),
             has_warned: stored.has_warned,
             pauses: RecordingPauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
             recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
             members: stored.members.into_iter().filter_map(member).collect(),
             mailboxes: stored.mailboxes.into_iter().map(Into::into).collect(),
-            ..Bridge::default()
+            ..AudioServicesBridge::default()
         };
         Self { transcodes: stored.transcodes, bridge, ..Self::of(stored.profiles.try_into().unwrap_or_default()) }
     }
@@ -240,12 +248,12 @@ impl Services {
 
 /// Replaces a call's services. A call that had any keeps its bridge and at least an empty set, so that its engine is
 /// still switched off.
-pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services>) {
+pub(super) fn replace(services: &mut Option<Box<MediaServices>>, new: Option<MediaServices>) {
     *services = match services.take() {
         Some(mut old) => {
             let mut new = new.unwrap_or_default();
             old.bridge.record(new.bridge.recording.take());
-            Some(Box::new(Services { bridge: old.bridge, ..new }))
+            Some(Box::new(MediaServices { bridge: old.bridge, ..new }))
         }
         None => new.map(Box::new),
     };
@@ -253,7 +261,7 @@ pub(super) fn replace(services: &mut Option<Box<Services>>, new: Option<Services
 
 impl Media {
     /// Sets the services for the next attempt.
-    pub(crate) fn set_services(&mut self, services: Option<Services>) {
+    pub(crate) fn set_services(&mut self, services: Option<MediaServices>) {
         replace(&mut self.services, services);
     }
 
@@ -268,7 +276,7 @@ impl Media {
 
     /// Sets the services of an answered call for a new party on `side`. `is_known` says for each leg whether `new` has
     /// its party's settings.
-    pub(crate) fn change_services(&mut self, side: MediaSide, new: Option<Services>, is_known: [bool; 2]) {
+    pub(crate) fn change_services(&mut self, side: MediaSide, new: Option<MediaServices>, is_known: [bool; 2]) {
         let Some(services) = &mut self.services else { return self.set_services(new) };
         let (mut new, stays) = (new.unwrap_or_default(), side.other().index());
         new.profiles[stays].sends_info = services.profiles[stays].sends_info;
@@ -282,18 +290,18 @@ impl Media {
     }
 
     /// The services, if each leg negotiates its own formats.
-    pub(super) fn recoding(&self) -> Option<&Services> {
+    pub(super) fn recoding(&self) -> Option<&MediaServices> {
         self.services.as_deref().filter(|services| services.recodes() && !self.bypasses())
     }
 
     /// Whether the engine may have to read the audio, so that SRTP must terminate on this node.
     pub(crate) fn needs_clear_audio(&self) -> bool {
-        self.services.as_deref().is_some_and(Services::needs_clear_audio)
+        self.services.as_deref().is_some_and(MediaServices::needs_clear_audio)
     }
 
     /// Whether the switch itself is one of the parties.
     pub(crate) fn has_local_party(&self) -> bool {
-        self.services.as_deref().is_some_and(Services::has_local_party)
+        self.services.as_deref().is_some_and(MediaServices::has_local_party)
     }
 
     /// Whether the attempt could have been transcoded if the engine had CPU time left.

@@ -1,10 +1,10 @@
 //! Media after a takeover: the same SDP with new ports. Nothing is renegotiated, so both sides can be re-invited in
 //! parallel.
 
-use crate::effect::{Effect, MediaSide, PortRequest, PortRequests};
-use crate::media::{Codecs, Media, Ports, recoding};
+use crate::effect::{Effect, MediaSide, RelayPortRequest, RelayPortRequests};
+use crate::media::{AllowedCodecs, Media, RelayStreamAddresses, recoding};
 use bytes::Bytes;
-use sip::sdp::{Error, NO_TELEPHONE_EVENT, Session, negotiated};
+use sip::sdp::{NO_TELEPHONE_EVENT, SdpError, SessionDescription, negotiated};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ impl Media {
     /// Adapts the media state after a takeover, and returns the relay ports to allocate, in the address families used
     /// so far. SDP versions skip past those of the call's previous node. An unanswered offer is discarded unless
     /// `waits` is set, which means that it is the callee's offer and its answer is still expected.
-    pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> PortRequests {
+    pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> RelayPortRequests {
         self.legs.iter_mut().for_each(|leg| leg.local.take_over(spare));
         self.offer.take_if(|_| !waits);
         self.resumes = true;
-        self.ports.iter().map(|sides| sides.map(|former| PortRequest { peer: former.ip(), held: None })).collect()
+        self.ports.iter().map(|sides| sides.map(|former| RelayPortRequest { peer: former.ip(), held: None })).collect()
     }
 
     /// Raises the version of the next SDP to a side above any that a previous owner may have sent.
@@ -25,7 +25,7 @@ impl Media {
     }
 
     /// Configures the new node's relay from the negotiated session, so that audio flows as soon as a party sends to it.
-    pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: Ports) {
+    pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: RelayStreamAddresses) {
         self.ports = ports;
         let (offerer, answerer) = (self.offerer, self.offerer.other());
         if let (Some(offer), Some(answer)) = (self.received(offerer), self.received(answerer)) {
@@ -55,7 +55,12 @@ impl Media {
 
     /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
     /// may also answer a pending offer of the other side.
-    pub(crate) fn repeated(&mut self, out: &mut VecDeque<Effect>, from: MediaSide, body: &Bytes) -> Result<(), Error> {
+    pub(crate) fn repeated(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        from: MediaSide,
+        body: &Bytes,
+    ) -> Result<(), SdpError> {
         let Some(offer) = self.received(from.other()) else {
             return self.answer(out, from, body, true, true).map(drop);
         };
@@ -68,17 +73,17 @@ impl Media {
     }
 
     /// A side's unanswered offer.
-    pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<Session>> {
+    pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<SessionDescription>> {
         self.offer.as_ref().filter(|offer| offer.from == side).map(|offer| offer.session.clone())
     }
 
     /// The last negotiated SDP received from a side.
-    pub(crate) fn received(&self, side: MediaSide) -> Option<Session> {
-        Session::from_bytes(self.legs[side.index()].remote.clone()?).ok()
+    pub(crate) fn received(&self, side: MediaSide) -> Option<SessionDescription> {
+        SessionDescription::from_bytes(self.legs[side.index()].remote.clone()?).ok()
     }
 
     /// The names of the negotiated codecs of all streams, in the order of the last answer.
-    fn agreed_codecs(&self) -> Codecs {
+    fn agreed_codecs(&self) -> AllowedCodecs {
         let (offer, answer) = (self.received(self.offerer)?, self.received(self.offerer.other())?);
         let mut names: Vec<Arc<str>> = Vec::new();
         for stream in 0..offer.media_count() {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use sip::multipart::Multipart;
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use std::borrow::Cow;
 
 /// The content type and body to forward, with the message's SDP replaced by `sdp`. Without `sdp`, only a body that has
@@ -29,7 +29,7 @@ fn parts_with_sdp(message: &Message, kind: &str) -> Option<(Multipart, usize)> {
 }
 
 /// Finishes a message with the forwarded body of another.
-pub(crate) fn finish(builder: Builder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
+pub(crate) fn finish(builder: MessageBuilder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
     let (kind, body) = dress(message, sdp.map(|sdp| &**sdp));
     let bytes = builder.finish_with(kind, &body);
     if !isup::is_present(message) || sdp.is_some() == message.has_sdp() {

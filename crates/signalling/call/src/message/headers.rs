@@ -4,7 +4,7 @@ use sip::Name;
 
 /// How a header is forwarded. Topology hiding and privacy depend on this.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum HeaderTreatment {
+pub(crate) enum HeaderForwardingRule {
     /// The header is forwarded unchanged.
     Passes,
     /// The header is specific to one hop, dialog or network, so we regenerate or drop it.
@@ -28,33 +28,33 @@ pub(crate) enum HeaderTreatment {
 
 /// How to forward the headers for which the SIP parser has no `Name` variant. The P- headers are private to one
 /// operator's network (RFC 7315 §5).
-const OTHER_HEADERS: [(&str, HeaderTreatment); 21] = [
-    ("Alert-Info", HeaderTreatment::Ringing),
-    ("Call-Info", HeaderTreatment::HostedUri),
-    ("Error-Info", HeaderTreatment::HostedUri),
-    ("Join", HeaderTreatment::Ours),
-    ("Organization", HeaderTreatment::Personal),
-    ("P-Access-Network-Info", HeaderTreatment::Ours),
-    ("P-Associated-URI", HeaderTreatment::Ours),
-    ("P-Called-Party-ID", HeaderTreatment::Ours),
-    ("P-Charge-Info", HeaderTreatment::People),
-    ("P-Charging-Function-Addresses", HeaderTreatment::Ours),
-    ("P-Charging-Vector", HeaderTreatment::Ours),
-    ("P-Profile-Key", HeaderTreatment::Ours),
-    ("P-Served-User", HeaderTreatment::Ours),
-    ("P-User-Database", HeaderTreatment::Ours),
-    ("P-Visited-Network-ID", HeaderTreatment::Ours),
-    ("Reply-To", HeaderTreatment::People),
-    ("Security-Client", HeaderTreatment::Ours),
-    ("Security-Server", HeaderTreatment::Ours),
-    ("Security-Verify", HeaderTreatment::Ours),
-    ("Service-Route", HeaderTreatment::Ours),
-    ("Target-Dialog", HeaderTreatment::Ours),
+const EXTENSION_HEADER_FORWARDING_RULES: [(&str, HeaderForwardingRule); 21] = [
+    ("Alert-Info", HeaderForwardingRule::Ringing),
+    ("Call-Info", HeaderForwardingRule::HostedUri),
+    ("Error-Info", HeaderForwardingRule::HostedUri),
+    ("Join", HeaderForwardingRule::Ours),
+    ("Organization", HeaderForwardingRule::Personal),
+    ("P-Access-Network-Info", HeaderForwardingRule::Ours),
+    ("P-Associated-URI", HeaderForwardingRule::Ours),
+    ("P-Called-Party-ID", HeaderForwardingRule::Ours),
+    ("P-Charge-Info", HeaderForwardingRule::People),
+    ("P-Charging-Function-Addresses", HeaderForwardingRule::Ours),
+    ("P-Charging-Vector", HeaderForwardingRule::Ours),
+    ("P-Profile-Key", HeaderForwardingRule::Ours),
+    ("P-Served-User", HeaderForwardingRule::Ours),
+    ("P-User-Database", HeaderForwardingRule::Ours),
+    ("P-Visited-Network-ID", HeaderForwardingRule::Ours),
+    ("Reply-To", HeaderForwardingRule::People),
+    ("Security-Client", HeaderForwardingRule::Ours),
+    ("Security-Server", HeaderForwardingRule::Ours),
+    ("Security-Verify", HeaderForwardingRule::Ours),
+    ("Service-Route", HeaderForwardingRule::Ours),
+    ("Target-Dialog", HeaderForwardingRule::Ours),
 ];
 
 /// The headers that pass between a carrier and another party: those that calls need, and that do not name the sender.
 /// Single letters are compact forms.
-const TRANSIT_HEADERS: [&str; 34] = [
+const CARRIER_HEADER_ALLOWLIST: [&str; 34] = [
     "Accept",
     "Alert-Info",
     "Allow-Events",
@@ -93,24 +93,25 @@ const TRANSIT_HEADERS: [&str; 34] = [
 
 /// Whether the header with this name passes in a call with a carrier.
 pub(crate) fn is_transit(text: &[u8]) -> bool {
-    TRANSIT_HEADERS.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
+    CARRIER_HEADER_ALLOWLIST.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
 }
 
 /// Classifies a header. `text` is its name as received.
 #[allow(clippy::wildcard_enum_match_arm, reason = "headers pass unless they are listed")]
-pub(crate) fn treatment(name: Name, text: &[u8]) -> HeaderTreatment {
+pub(crate) fn treatment(name: Name, text: &[u8]) -> HeaderForwardingRule {
     let known = |other: &str| other.as_bytes().eq_ignore_ascii_case(text);
     match name {
-        Name::Other => {
-            OTHER_HEADERS.iter().find(|(other, _)| known(other)).map_or(HeaderTreatment::Passes, |(_, it)| *it)
-        }
+        Name::Other => EXTENSION_HEADER_FORWARDING_RULES
+            .iter()
+            .find(|(other, _)| known(other))
+            .map_or(HeaderForwardingRule::Passes, |(_, it)| *it),
         Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy => {
-            HeaderTreatment::Identity
+            HeaderForwardingRule::Identity
         }
-        Name::Diversion | Name::HistoryInfo => HeaderTreatment::Forwarders,
-        Name::ReferredBy => HeaderTreatment::People,
-        Name::Subject => HeaderTreatment::Personal,
-        Name::Identity => HeaderTreatment::Signature,
+        Name::Diversion | Name::HistoryInfo => HeaderForwardingRule::Forwarders,
+        Name::ReferredBy => HeaderForwardingRule::People,
+        Name::Subject => HeaderForwardingRule::Personal,
+        Name::Identity => HeaderForwardingRule::Signature,
         Name::Via
         | Name::From
         | Name::To
@@ -142,7 +143,7 @@ pub(crate) fn treatment(name: Name, text: &[u8]) -> HeaderTreatment {
         | Name::Server
         | Name::UserAgent
         | Name::Timestamp
-        | Name::Warning => HeaderTreatment::Ours,
-        _ => HeaderTreatment::Passes,
+        | Name::Warning => HeaderForwardingRule::Ours,
+        _ => HeaderForwardingRule::Passes,
     }
 }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use primitives::clock::Wall;
 use schema::Location;
-use sip::multipart::{BodyPart, MIXED, join};
+use sip::multipart::{BodyPart, MULTIPART_MIXED_TYPE, join};
 use sip::uri::unescape;
-use sip::{Builder, Message};
+use sip::{Message, MessageBuilder};
 
 /// The header that refers to a location.
 const GEOLOCATION: &str = "Geolocation";
@@ -23,7 +23,7 @@ pub(crate) struct LocationBody {
 
 impl LocationBody {
     /// Adds the headers that refer to the location and allow routing by it (RFC 6442 §4.1, §4.2).
-    pub(crate) fn add_headers(&self, builder: &mut Builder) {
+    pub(crate) fn add_headers(&self, builder: &mut MessageBuilder) {
         builder.add_as(GEOLOCATION, format_args!("<cid:{}>", self.content_id));
         builder.add_as(GEOLOCATION_ROUTING, "yes");
     }
@@ -65,19 +65,19 @@ pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&s
     let bracketed = format!("<{content_id}>");
     let headers = [("Content-ID", &*bracketed), ("Content-Disposition", "by-reference;handling=optional")];
     parts.push(BodyPart::new("application/pidf+xml", headers, document(civic, &content_id, now).into()));
-    let (content_type, body) = join(MIXED, &parts);
+    let (content_type, body) = join(MULTIPART_MIXED_TYPE, &parts);
     LocationBody { content_type, body, content_id }
 }
 
-/// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns the
-/// content type and the body.
+/// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns
+/// the content type and the body.
 pub(crate) fn with_offer(invite: &Message, offer: &[u8]) -> Option<(String, Vec<u8>)> {
     if invite.has_sdp() || !invite.has_body() || !is_supplied(invite) {
         return None;
     }
     let mut parts = invite.body_parts();
     parts.push(BodyPart::new("application/sdp", [], Bytes::copy_from_slice(offer)));
-    Some(join(MIXED, &parts))
+    Some(join(MULTIPART_MIXED_TYPE, &parts))
 }
 
 fn document(civic: &str, entity: &str, now: Wall) -> String {
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn our_offer_is_added_to_the_callers_location() {
         let location = "--b\r\nContent-Type: application/pidf+xml\r\nContent-ID: <here>\r\n\r\n<presence/>\r\n";
-        let mut invite = Builder::request(sip::Method::Invite, "sip:911@h");
+        let mut invite = MessageBuilder::request(sip::Method::Invite, "sip:911@h");
         invite.add_as(GEOLOCATION, "<cid:here>");
         let invite = invite.finish_with("multipart/mixed;boundary=b", format!("{location}--b--\r\n").as_bytes());
         let invite = Message::parse(invite).unwrap();

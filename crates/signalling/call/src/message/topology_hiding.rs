@@ -2,41 +2,41 @@
 //! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
 
 use super::headers::is_transit;
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::caller::Caller;
 use crate::effect::MediaSide;
-use crate::identity::asserted::{AddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
+use crate::identity::asserted::{UserAddressRewrite, assert_identity, asserted, at_host, host_of, wants_privacy};
 use crate::identity::numbers;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::message::body;
-use crate::message::headers::{HeaderTreatment, treatment};
+use crate::message::headers::{HeaderForwardingRule, treatment};
 use bytes::Bytes;
-use schema::{Notation, Trunk};
+use schema::{PeerNumberNotation, Trunk};
 use sip::addr::NameAddr;
 use sip::history::{self, Diversion, is_private};
 use sip::param::{Params, split_outside_quotes};
 use sip::uri::{Scheme, Uri, host_ip};
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
 /// How many trailing digits of a withheld number are searched for in forwarded headers, to keep the number from
 /// leaking. These digits are the same in every number format.
-const IDENTIFYING_DIGITS: usize = 8;
+const WITHHELD_NUMBER_MATCH_DIGITS: usize = 8;
 
 /// The URI in place of a forwarding party that withholds its number.
-const ANONYMOUS_URI: &str = "sip:anonymous@anonymous.invalid";
+const ANONYMOUS_FORWARDER_URI: &str = "sip:anonymous@anonymous.invalid";
 
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
-    env: Env<'a>,
+    env: NodeContextWithTime<'a>,
     /// Our host, which replaces the sender's hosts in forwarded headers.
     host: Cow<'a, str>,
     /// The number notations of the sender and the receiver.
-    notations: [Notation; 2],
+    notations: [PeerNumberNotation; 2],
     /// The party whose asserted identities are checked; `None` if there are none or the party is unknown.
-    sender: Option<Source>,
+    sender: Option<TrunkOrUser>,
     /// The sender requests privacy.
     hidden: bool,
     /// The receiver honours Privacy, so it may get withheld numbers.
@@ -60,7 +60,13 @@ pub(crate) struct TopologyHiding<'a> {
 
 impl<'a> TopologyHiding<'a> {
     /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
-    pub(crate) fn of_setup(env: &Env<'a>, caller: &Caller, invite: &Message, host: &str, callee: &Source) -> Self {
+    pub(crate) fn of_setup(
+        env: &NodeContextWithTime<'a>,
+        caller: &Caller,
+        invite: &Message,
+        host: &str,
+        callee: &TrunkOrUser,
+    ) -> Self {
         let notations = [&caller.source, callee].map(|party| numbers::notation(env, party));
         let trusted = is_trusted(callee);
         let from = invite.from().and_then(|from| from.parsed_uri()?.number());
@@ -90,7 +96,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// The rules for forwarding any other message to the party on side `to`.
-    pub(crate) fn new(core: &Core, env: &Env<'a>, message: &Message, to: MediaSide) -> Self {
+    pub(crate) fn new(core: &CommonState, env: &NodeContextWithTime<'a>, message: &Message, to: MediaSide) -> Self {
         let claims = [
             Name::PAssertedIdentity,
             Name::PPreferredIdentity,
@@ -105,7 +111,7 @@ impl<'a> TopologyHiding<'a> {
         let trusted = receiver.as_ref().is_some_and(is_trusted);
         let secret = caller.filter(|_| hidden && !trusted).and_then(|caller| identifying_digits(&caller.caller_in));
         let sender = if claims.iter().any(|name| message.has(*name)) { party(core, to.other()) } else { None };
-        let notation = |party: &Option<Source>| {
+        let notation = |party: &Option<TrunkOrUser>| {
             party.as_ref().filter(|_| sender.is_some()).map(|party| numbers::notation(env, party)).unwrap_or_default()
         };
         let notations = [&sender, &receiver].map(notation);
@@ -113,7 +119,7 @@ impl<'a> TopologyHiding<'a> {
         TopologyHiding {
             env: *env,
             host: flow.map_or(Cow::Borrowed(""), |flow| {
-                home(env, &flow, receiver.as_ref().and_then(Source::trunk).map(|trunk| &**trunk))
+                home(env, &flow, receiver.as_ref().and_then(TrunkOrUser::trunk).map(|trunk| &**trunk))
             }),
             notations,
             sender,
@@ -143,7 +149,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Copies the forwardable headers, except the sender's identity.
-    pub(crate) fn copy(&self, builder: &mut Builder, message: &Message) {
+    pub(crate) fn copy(&self, builder: &mut MessageBuilder, message: &Message) {
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
             if self.omitted.iter().any(|omitted| name.eq_ignore_ascii_case(omitted.as_bytes())) {
@@ -165,24 +171,24 @@ impl<'a> TopologyHiding<'a> {
             let passes = match treatment(field.name, name) {
                 // One carrier is overloaded, not this switch. A peer that got Retry-After from us would stop sending
                 // all calls (RFC 3261 §16.7, step 6).
-                HeaderTreatment::Passes
+                HeaderForwardingRule::Passes
                     if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) =>
                 {
                     false
                 }
                 // It refers to a body part or a location server by a name that often contains the caller's host.
-                HeaderTreatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
-                HeaderTreatment::Passes => !self.reveals(value),
-                HeaderTreatment::Personal => !self.hidden,
-                HeaderTreatment::Signature => self.is_signed,
-                HeaderTreatment::Ours | HeaderTreatment::Identity => false,
-                HeaderTreatment::HostedUri if self.is_emergency => true,
-                HeaderTreatment::People | HeaderTreatment::HostedUri if self.hidden => false,
-                HeaderTreatment::Forwarders if self.converts_history => false,
-                rewritten @ (HeaderTreatment::Forwarders
-                | HeaderTreatment::People
-                | HeaderTreatment::HostedUri
-                | HeaderTreatment::Ringing) => {
+                HeaderForwardingRule::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
+                HeaderForwardingRule::Passes => !self.reveals(value),
+                HeaderForwardingRule::Personal => !self.hidden,
+                HeaderForwardingRule::Signature => self.is_signed,
+                HeaderForwardingRule::Ours | HeaderForwardingRule::Identity => false,
+                HeaderForwardingRule::HostedUri if self.is_emergency => true,
+                HeaderForwardingRule::People | HeaderForwardingRule::HostedUri if self.hidden => false,
+                HeaderForwardingRule::Forwarders if self.converts_history => false,
+                rewritten @ (HeaderForwardingRule::Forwarders
+                | HeaderForwardingRule::People
+                | HeaderForwardingRule::HostedUri
+                | HeaderForwardingRule::Ringing) => {
                     let is_withheld = field.name == Name::HistoryInfo && history::hides_history(message);
                     self.rewrite(builder, name, value, rewritten, is_withheld);
                     false
@@ -195,7 +201,7 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Copies the forwardable headers, and the sender's identity as far as the receiver may see it.
-    pub(crate) fn copy_all(&self, builder: &mut Builder, message: &Message) {
+    pub(crate) fn copy_all(&self, builder: &mut MessageBuilder, message: &Message) {
         self.copy(builder, message);
         if self.hidden && !self.trusted {
             return;
@@ -218,21 +224,22 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Copies History-Info alone.
-    pub(crate) fn copy_history(&self, builder: &mut Builder, message: &Message) {
+    pub(crate) fn copy_history(&self, builder: &mut MessageBuilder, message: &Message) {
         let is_withheld = history::hides_history(message);
         for line in message.lines(Name::HistoryInfo) {
-            self.rewrite(builder, b"History-Info", line.as_bytes(), HeaderTreatment::Forwarders, is_withheld);
+            self.rewrite(builder, b"History-Info", line.as_bytes(), HeaderForwardingRule::Forwarders, is_withheld);
         }
     }
 
     /// A forwarding as the receiver may see it, with a SIP URI; `None` if the sender may not claim its number.
     pub(crate) fn diversion(&self, diversion: Diversion) -> Option<Diversion> {
         if (diversion.is_private && !self.trusted) || self.reveals(diversion.address.as_bytes()) {
-            return Some(Diversion { address: format!("<{ANONYMOUS_URI}>"), is_private: true, ..diversion });
+            return Some(Diversion { address: format!("<{ANONYMOUS_FORWARDER_URI}>"), is_private: true, ..diversion });
         }
         let of_tel = diversion.address.strip_prefix("<tel:");
         let of_tel = of_tel.map(|number| format!("<sip:{}@{}>", number.trim_end_matches('>'), self.host));
-        let address = self.person(of_tel.as_ref().unwrap_or(&diversion.address), HeaderTreatment::Forwarders, false)?;
+        let address =
+            self.person(of_tel.as_ref().unwrap_or(&diversion.address), HeaderForwardingRule::Forwarders, false)?;
         Some(Diversion { address, ..diversion })
     }
 
@@ -243,12 +250,12 @@ impl<'a> TopologyHiding<'a> {
         let is_redress = match message.code() {
             Some(603) => {
                 name == Name::Reason
-                    && message.reason_phrase().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED)
+                    && message.reason_phrase().eq_ignore_ascii_case(crate::capabilities::NETWORK_BLOCKED_PHRASE)
             }
             Some(608) => text.eq_ignore_ascii_case(b"Call-Info"),
             _ => false,
         };
-        treatment(name, text) != HeaderTreatment::Ours
+        treatment(name, text) != HeaderForwardingRule::Ours
             && !is_redress
             && !is_transit(text)
             && !allowed.into_iter().flatten().any(|it| it.as_bytes().eq_ignore_ascii_case(text))
@@ -261,27 +268,35 @@ impl<'a> TopologyHiding<'a> {
 
     /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
     /// host. `is_withheld` makes every forwarding party private.
-    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: HeaderTreatment, is_withheld: bool) {
+    fn rewrite(
+        &self,
+        builder: &mut MessageBuilder,
+        name: &[u8],
+        value: &[u8],
+        how: HeaderForwardingRule,
+        is_withheld: bool,
+    ) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
-        let values =
-            values.filter_map(|value| match matches!(how, HeaderTreatment::HostedUri | HeaderTreatment::Ringing) {
-                true => place(value, &self.address_rewrite(), how == HeaderTreatment::Ringing),
+        let values = values.filter_map(|value| {
+            match matches!(how, HeaderForwardingRule::HostedUri | HeaderForwardingRule::Ringing) {
+                true => place(value, &self.address_rewrite(), how == HeaderForwardingRule::Ringing),
                 false => self.person(value, how, is_withheld),
-            });
+            }
+        });
         let values: Vec<String> = values.collect();
         if !values.is_empty() {
             builder.add_as(name, values.join(", "));
         }
     }
 
-    fn address_rewrite(&self) -> AddressRewrite<'_> {
-        AddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
+    fn address_rewrite(&self) -> UserAddressRewrite<'_> {
+        UserAddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
     }
 
-    fn person(&self, value: &str, how: HeaderTreatment, is_withheld: bool) -> Option<String> {
+    fn person(&self, value: &str, how: HeaderForwardingRule, is_withheld: bool) -> Option<String> {
         let address = NameAddr::parse(value)?;
-        if how != HeaderTreatment::Forwarders {
+        if how != HeaderForwardingRule::Forwarders {
             return at_host(&address, &self.address_rewrite());
         }
         let (uri, is_marked) = (address.parsed_uri()?, is_private(&address));
@@ -290,7 +305,7 @@ impl<'a> TopologyHiding<'a> {
         if (!self.trusted && (is_withheld || is_marked)) || (needs_mark && uri.scheme == Scheme::Tel) {
             // Keep the order, length and causes of the list (RFC 7044 §10.1).
             let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
-            return Some(format!("<{ANONYMOUS_URI}{cause}>{}", address.params.as_str()));
+            return Some(format!("<{ANONYMOUS_FORWARDER_URI}{cause}>{}", address.params.as_str()));
         }
         numbers::claimed(&self.env, self.sender.as_ref()?, &uri.number().unwrap_or_default())?;
         let separator = if uri.headers.is_empty() { "?" } else { "&" };
@@ -301,7 +316,7 @@ impl<'a> TopologyHiding<'a> {
 
 /// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
 /// kept. A URI with a placeholder or loopback host is kept whole.
-fn place(value: &str, to: &AddressRewrite<'_>, rings: bool) -> Option<String> {
+fn place(value: &str, to: &UserAddressRewrite<'_>, rings: bool) -> Option<String> {
     let (before, uri, after) = match value.split_once('<') {
         Some((before, rest)) => rest.split_once('>').map(|(uri, after)| (before, uri, after))?,
         None => ("", value.split(';').next().unwrap_or(value), value.find(';').map_or("", |at| &value[at..])),
@@ -326,19 +341,19 @@ fn place(value: &str, to: &AddressRewrite<'_>, rings: bool) -> Option<String> {
 fn identifying_digits(number: &str) -> Option<String> {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     (digits.len() >= trunk::translate::MIN_INTERNATIONAL_DIGITS)
-        .then(|| digits[digits.len().saturating_sub(IDENTIFYING_DIGITS)..].to_owned())
+        .then(|| digits[digits.len().saturating_sub(WITHHELD_NUMBER_MATCH_DIGITS)..].to_owned())
 }
 
 /// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.
-fn is_caller(core: &Core, side: MediaSide) -> bool {
+fn is_caller(core: &CommonState, side: MediaSide) -> bool {
     core.paths.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
 }
 
-fn pass_headers<'a>(env: &Env<'a>, party: Option<&Source>) -> &'a [schema::Name] {
+fn pass_headers<'a>(env: &NodeContextWithTime<'a>, party: Option<&TrunkOrUser>) -> &'a [schema::Name] {
     party.and_then(|party| env.view.account(party.origin().account()?)).map_or(&[], |account| &account.pass_headers)
 }
 
-fn party(core: &Core, side: MediaSide) -> Option<Source> {
+fn party(core: &CommonState, side: MediaSide) -> Option<TrunkOrUser> {
     core.party(side)
         .or_else(|| core.caller.as_ref().filter(|_| side == MediaSide::A).map(|caller| caller.source.clone()))
 }
@@ -346,12 +361,13 @@ fn party(core: &Core, side: MediaSide) -> Option<Source> {
 /// Whether a party is in our trust domain and may therefore receive withheld numbers. RFC 3325 §2.3 uses one trust
 /// domain for both asserting identities and honouring privacy. Here it consists of carriers, and of trunks whose caller
 /// ID is passed unchecked. A party that registers with us is treated as a phone, and is not trusted.
-pub(crate) fn is_trusted(party: &Source) -> bool {
+pub(crate) fn is_trusted(party: &TrunkOrUser) -> bool {
     party.trunk().is_some_and(|trunk| trunk.is_trusted())
 }
 
-/// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from it.
-fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &Source) -> bool {
+/// Whether the caller's Identity headers go to `callee`: the number that they sign is presented, and not withheld from
+/// it.
+fn keeps_signature(env: &NodeContextWithTime<'_>, caller: &Caller, invite: &Message, callee: &TrunkOrUser) -> bool {
     let signed = numbers::originator(env, &caller.source, invite);
     let is_presented = signed.is_some() && (signed == caller.identity.asserted || signed == caller.identity.from);
     is_presented && (is_trusted(callee) || !caller.hidden)
@@ -359,7 +375,7 @@ fn keeps_signature(env: &Env<'_>, caller: &Caller, invite: &Message, callee: &So
 
 /// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's
 /// trunk or account, else the domain of our registration with it, else our advertised host.
-pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
+pub(crate) fn home<'a>(env: &NodeContextWithTime<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
     let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
     let own = trunk.and_then(|trunk| trunk.numbering.as_deref());
     if let Some(domain) = own.and_then(|own| own.domain.as_ref()).or_else(|| of_account()?.domain.as_ref()) {
@@ -374,12 +390,13 @@ pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow
     }
 }
 
-impl Core {
-    /// Completes a response to the party on `to` with `sdp`, and with the end-to-end headers and body of a `passed` one.
+impl CommonState {
+    /// Completes a response to the party on `to` with `sdp`, and with the end-to-end headers and body of a `passed`
+    /// one.
     pub(crate) fn finish_response(
         &self,
-        env: &Env<'_>,
-        mut reply: Builder,
+        env: &NodeContextWithTime<'_>,
+        mut reply: MessageBuilder,
         to: MediaSide,
         passed: Option<&Message>,
         sdp: Option<Bytes>,

@@ -1,15 +1,15 @@
 //! The CDR state of an answered call: which legs have open rows, and since when.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::leg::{Leg, REPLACES_ATTEMPT};
-use crate::core::party::Party;
-use crate::effect::{Direction, Effect, MediaSide, MetricEvent as Count};
-use crate::hop::LOCAL_FLOW;
+use crate::core::leg::{Leg, REPLACES_ATTEMPT_NUMBER};
+use crate::core::party::PartyIdentity;
+use crate::effect::{Effect, MediaSide, MetricEvent as Count, TrunkDirection};
+use crate::hop::ANNOUNCEMENT_PSEUDO_FLOW;
 use crate::record::{CallDirection, CdrOperation, CdrRow, EndedBy};
-use crate::records::audio_presence::AudioWatch;
-use crate::records::charging::{self, Callee, EndCause};
+use crate::records::audio_presence::AudioPresenceWatch;
+use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
 
@@ -17,56 +17,56 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectedCall {
     /// The most recently opened CDR row, which becomes the call's final row.
-    pub(crate) callee: Callee,
+    pub(crate) callee: CdrCalleeFields,
     /// The side of the call that `callee` describes.
     pub(crate) side: MediaSide,
     /// The CDR row of the other leg, if we called that leg too, as after a transfer.
-    pub(crate) other: Option<Box<Callee>>,
+    pub(crate) other: Option<Box<CdrCalleeFields>>,
     /// When the call reaches its maximum duration.
     pub(crate) until: Instant,
     /// When the call was first answered.
     pub(crate) answered: Instant,
     /// The side that hung up during a transfer, and when.
     pub(crate) left: Option<(MediaSide, Now)>,
-    pub(crate) early_end: Option<Box<EarlyEnd>>,
+    pub(crate) early_end: Option<Box<BilledTimeReductions>>,
 }
 
 /// The reasons to bill a call for less than it lasts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct EarlyEnd {
+pub(crate) struct BilledTimeReductions {
     /// The actual end time, if the call ended earlier than the switch detected, as with an RTP timeout.
     pub(crate) over_since: Option<Now>,
     /// Set while a linked call waits for its party after a takeover, or has run out of credit.
-    pub(crate) linked_silence: Option<LinkedSilence>,
+    pub(crate) linked_silence: Option<LinkedCallSilenceReport>,
     /// The party that has left was not transferring the call, so the time since is not charged in its place.
     pub(crate) is_wait_free: bool,
     /// Set while the node may miss the end of the call.
-    pub(crate) audio: Option<AudioWatch>,
+    pub(crate) audio: Option<AudioPresenceWatch>,
 }
 
 /// A linked call's report of when the audio stopped.
 #[derive(Clone, Debug)]
-pub(crate) struct LinkedSilence {
+pub(crate) struct LinkedCallSilenceReport {
     pub(crate) since: Now,
     /// `None` if the audio has ended for good.
     pub(crate) expires: Option<Instant>,
 }
 
 impl ConnectedCall {
-    pub(crate) fn audio_watch(&self) -> Option<&AudioWatch> {
+    pub(crate) fn audio_watch(&self) -> Option<&AudioPresenceWatch> {
         self.early_end.as_ref()?.audio.as_ref()
     }
 
-    pub(crate) fn audio_watch_mut(&mut self) -> &mut AudioWatch {
+    pub(crate) fn audio_watch_mut(&mut self) -> &mut AudioPresenceWatch {
         self.early_end.get_or_insert_default().audio.get_or_insert_default()
     }
 
-    pub(crate) const fn new(callee: Callee, answered: Instant, until: Instant) -> Self {
+    pub(crate) const fn new(callee: CdrCalleeFields, answered: Instant, until: Instant) -> Self {
         Self { callee, side: MediaSide::B, other: None, until, answered, left: None, early_end: None }
     }
 
     /// The CDR row of a side's leg, if we sent that leg's INVITE.
-    pub(crate) fn callee_of(&self, side: MediaSide) -> Option<&Callee> {
+    pub(crate) fn callee_of(&self, side: MediaSide) -> Option<&CdrCalleeFields> {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
@@ -75,8 +75,9 @@ impl ConnectedCall {
         self.callee_of(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE_NAME)
     }
 
-    /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local party's.
-    pub(crate) fn account_at(&self, core: &Core, side: MediaSide) -> Arc<str> {
+    /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local
+    /// party's.
+    pub(crate) fn account_at(&self, core: &CommonState, side: MediaSide) -> Arc<str> {
         // A bridge gives no rights of its own.
         let side = if self.is_bridge(side) { side.other() } else { side };
         let local = self.callee_of(side).filter(|_| core.leg(side).is_some_and(Leg::is_local));
@@ -84,26 +85,29 @@ impl ConnectedCall {
     }
 
     /// Whether `account` has a party in the conversation now. The program that has placed a call by API counts as one.
-    pub(crate) fn has_party_of(&self, core: &Core, account: &str) -> bool {
+    pub(crate) fn has_party_of(&self, core: &CommonState, account: &str) -> bool {
         let is_on = |side| match core.leg(side).filter(|leg| !leg.gone) {
-            Some(leg) if core.is_linked(side) => Party::of_link(leg).is_some_and(|party| party.is_of(account)),
+            Some(leg) if core.is_linked(side) => PartyIdentity::of_link(leg).is_some_and(|party| party.is_of(account)),
             leg => leg.is_some() && *self.account_at(core, side) == *account,
         };
         is_on(MediaSide::A)
             || is_on(MediaSide::B)
             || core.media.members().iter().any(|member| member.account == account)
-            || core.caller.as_ref().is_some_and(|it| it.flow == LOCAL_FLOW && *it.source.account() == *account)
+            || core
+                .caller
+                .as_ref()
+                .is_some_and(|it| it.flow == ANNOUNCEMENT_PSEUDO_FLOW && *it.source.account() == *account)
     }
 
     /// Stops the recordings of the accounts that a transfer has taken out of the conversation.
-    pub(crate) fn stop_departed_recordings(&self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn stop_departed_recordings(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let sides = crate::effect::SIDES;
         let links = || sides.into_iter().filter(|side| core.is_linked(*side)).filter_map(|side| core.leg(side));
         let is_transferred = self.callees().any(|row| row.payer.is_some()) || links().next().is_some();
-        if !is_transferred || self.left.is_some() || !links().all(Party::is_described) {
+        if !is_transferred || self.left.is_some() || !links().all(PartyIdentity::is_described) {
             return;
         }
-        let parties = sides.map(|side| Party::on(core, env, side));
+        let parties = sides.map(|side| PartyIdentity::on(core, env, side));
         for account in core.media.recording_state().into_iter().flat_map(|state| state.accounts) {
             if !self.has_party_of(core, &account) && !parties.iter().any(|party| party.is_outside_line_of(&account)) {
                 core.media.note_departure(&mut core.out, &account);
@@ -113,9 +117,14 @@ impl ConnectedCall {
 
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
-    pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, former: Option<&Self>) -> Self {
+    pub(crate) fn open(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        former: Option<&Self>,
+    ) -> Self {
         let former = former.map(|former| (former, attempt.side()));
-        let mut call = Self::new(Callee::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
+        let mut call = Self::new(CdrCalleeFields::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
         // After a pickup, the row names the user that answered.
         if let Some((rung, picker)) =
             call.callee.user.as_mut().zip(core.leg(attempt.side()).and_then(|leg| leg.guest.as_ref()?.user_name()))
@@ -126,7 +135,8 @@ impl ConnectedCall {
         call.callee.answer(core, env, attempt, leaving.as_ref().map(|(old, _)| *old));
         former.iter().for_each(|(former, _)| former.record_wait(core, env));
         if let Some((old, then)) = leaving {
-            let reason = if attempt.plan.calls_agent() { crate::record::AGENT_ANSWERED } else { "transferred" };
+            let reason =
+                if attempt.plan.calls_agent() { crate::record::CDR_REASON_AGENT_ANSWERED } else { "transferred" };
             core.close_row(&then, old, &EndCause::new(200, 16, EndedBy::Callee, reason));
             call.callee.begin_to_pay(core, env);
         }
@@ -145,15 +155,16 @@ impl ConnectedCall {
         let from = attempt.payer().or(core.caller.as_deref()).and_then(|caller| caller.source.trunk());
         call.until = attempt.deadline(env, from, call.until);
         call.open_rows(core, env);
-        core.out.push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: Direction::Egress }));
+        core.out
+            .push_back(Effect::Event(Count::Answered { trunk: attempt.metric(), direction: TrunkDirection::Egress }));
         call
     }
 
     /// Closes the row of an inbound call whose caller has left a bridge, once only the customer's own parties remain.
     /// Returns whether it did.
-    pub(crate) fn end_inbound_charge(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
-        let is_internal = |row: &Callee| core.media.members().iter().all(|it| it.account == *row.account);
-        let is_over = |row: &&Callee| {
+    pub(crate) fn end_inbound_charge(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
+        let is_internal = |row: &CdrCalleeFields| core.media.members().iter().all(|it| it.account == *row.account);
+        let is_over = |row: &&CdrCalleeFields| {
             *self.callee.trunk == *schema::Trunk::BRIDGE_NAME && is_inbound_sale(row) && is_internal(row)
         };
         let Some(row) = self.other.as_deref().filter(is_over) else { return false };
@@ -165,15 +176,15 @@ impl ConnectedCall {
     }
 
     /// Opens the call's CDR rows on this node.
-    pub(crate) fn open_rows(&self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn open_rows(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         self.write_rows(core, env, "", CdrOperation::Open);
     }
 
     /// Writes the call's open CDR rows as of `env.now`.
     pub(crate) fn write_rows(
         &self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         reason: &str,
         record: fn(Box<CdrRow>) -> CdrOperation,
     ) {
@@ -194,35 +205,42 @@ impl ConnectedCall {
         Now { mono: at.mono.max(self.answered), wall: at.wall.max(self.callee.answered.unwrap_or_default()) }
     }
 
-    fn linked_silence(&self, env: &Env<'_>) -> Option<&LinkedSilence> {
+    fn linked_silence(&self, env: &NodeContextWithTime<'_>) -> Option<&LinkedCallSilenceReport> {
         self.early_end.as_ref()?.linked_silence.as_ref().filter(|it| it.expires.is_none_or(|at| env.now.mono < at))
     }
 
     /// Whether a linked call is waiting for its party after a takeover.
-    pub(crate) fn misses_linked_party(&self, env: &Env<'_>) -> bool {
+    pub(crate) fn misses_linked_party(&self, env: &NodeContextWithTime<'_>) -> bool {
         self.linked_silence(env).is_some_and(|it| it.expires.is_some())
     }
 
     /// The context for closing a side's CDR row, with its time set to when that leg ended. A transferor's BYE ends
     /// only a carrier's leg. The charges of a call to a customer last while the other party waits for the new one.
-    pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
+    pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &NodeContextWithTime<'a>) -> NodeContextWithTime<'a> {
         let left = self.left.filter(|(left, _)| *left == side && !self.callee_of(side).is_some_and(is_inbound_sale));
         let over = self.early_end.as_ref().and_then(|end| end.over_since);
         let silent = self.linked_silence(env).map(|it| self.not_before_answer(it.since));
-        let interrupted = self.audio_watch().and_then(AudioWatch::interrupted_at).map(|at| self.not_before_answer(at));
+        let interrupted =
+            self.audio_watch().and_then(AudioPresenceWatch::interrupted_at).map(|at| self.not_before_answer(at));
         let over = over.into_iter().chain(silent).chain(interrupted).min_by_key(|at| at.mono);
-        Env { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
+        NodeContextWithTime { now: left.map(|(_, at)| at).or(over).unwrap_or(env.now), ..*env }
     }
 }
 
 /// Whether a row charges for a call to a customer, and has no carrier's leg.
-fn is_inbound_sale(row: &Callee) -> bool {
+fn is_inbound_sale(row: &CdrCalleeFields) -> bool {
     row.destination.direction() == CallDirection::Inbound && row.deal.as_ref().is_some_and(|it| it.bought.is_none())
 }
 
-impl Core {
+impl CommonState {
     /// Emits the metrics event for the end of an answered leg.
-    pub(crate) fn count_end(&mut self, env: &Env<'_>, leg: &Leg, side: MediaSide, call: &ConnectedCall) {
+    pub(crate) fn count_end(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        leg: &Leg,
+        side: MediaSide,
+        call: &ConnectedCall,
+    ) {
         let Some((trunk, direction, callee)) = self.counted(leg, side, call) else { return };
         let since = env.now.mono.since(call.answered);
         let duration = callee.map_or(Some(since), |callee| callee.duration(env.now.mono)).unwrap_or_default();
@@ -236,23 +254,23 @@ impl Core {
         leg: &Leg,
         side: MediaSide,
         call: &'a ConnectedCall,
-    ) -> Option<(Arc<str>, Direction, Option<&'a Callee>)> {
-        if leg.attempt == REPLACES_ATTEMPT {
+    ) -> Option<(Arc<str>, TrunkDirection, Option<&'a CdrCalleeFields>)> {
+        if leg.attempt == REPLACES_ATTEMPT_NUMBER {
             return None;
         }
         if let Some(callee) = call.callee_of(side) {
-            return Some((callee.metric.clone(), Direction::Egress, Some(callee)));
+            return Some((callee.metric.clone(), TrunkDirection::Egress, Some(callee)));
         }
         let caller = self.caller.as_ref().filter(|_| leg.attempt == 0)?;
-        Some((caller.source.metric(), Direction::Ingress, None))
+        Some((caller.source.metric(), TrunkDirection::Ingress, None))
     }
 }
 
 /// The active legs of an answered call, with their metrics labels.
 pub(crate) fn answered_legs(
-    core: &Core,
+    core: &CommonState,
     call: &ConnectedCall,
-) -> impl Iterator<Item = (MediaSide, Arc<str>, Direction)> {
+) -> impl Iterator<Item = (MediaSide, Arc<str>, TrunkDirection)> {
     let sides = [MediaSide::A, MediaSide::B].into_iter();
     let legs = sides.filter_map(move |side| Some((side, core.paths.first()?.leg(side)))).filter(|(_, leg)| !leg.gone);
     legs.filter_map(move |(side, leg)| {

@@ -1,35 +1,35 @@
 //! Turns the relay's reports about a call's audio into CDR fields, metrics and trace notes.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::audio_log::{AudioAssessment, is_serious, millis};
-use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count, SIDES};
-use crate::input::{AudioGaps, MediaStats, SideStats};
-use crate::note::Note;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::audio_log::{CdrAudioQuality, is_serious, millis};
+use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, SIDES, TrunkDirection};
+use crate::input::{AudioGaps, MediaSideStats, MediaStats};
+use crate::note::TraceNote;
 use crate::record::{AudioLeg, AudioRecord, CallDirection, CdrRow};
 use crate::records::answered::ConnectedCall;
 use crate::records::diagnosis::{AudioMeasurements, PeerRole};
 use primitives::clock::Instant;
-use routing::Origin;
+use routing::CallOrigin;
 use schema::Trunk;
 use std::sync::Arc;
 
 /// An echo test that lasts this long without any RTP has failed, in milliseconds.
-const MIN_ECHO_MS: u32 = 2_000;
+const MIN_FAILED_ECHO_TEST_MS: u32 = 2_000;
 
 /// The parties of an answered call. Arrays are indexed by side.
 #[derive(Clone, Debug)]
-pub(crate) struct AudioParties {
+pub(crate) struct AudioReportParties {
     /// The side that the last CDR row calls the callee.
     callee: MediaSide,
     /// The side that has hung up during a transfer, and therefore sends nothing.
     left: Option<MediaSide>,
     roles: [PeerRole; 2],
-    labels: [Option<(Arc<str>, Direction)>; 2],
+    labels: [Option<(Arc<str>, TrunkDirection)>; 2],
 }
 
-impl AudioParties {
-    pub(crate) fn of(core: &Core, env: &Env<'_>, call: &ConnectedCall) -> Self {
+impl AudioReportParties {
+    pub(crate) fn of(core: &CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall) -> Self {
         let label = |side| {
             let (trunk, direction, _) = core.counted(core.paths.first()?.leg(side), side, call)?;
             Some((trunk, direction))
@@ -43,7 +43,7 @@ impl AudioParties {
     }
 
     /// Handles the relay's report of gaps. Each side is counted in the metrics once.
-    pub(crate) fn on_gaps(&self, core: &mut Core, now: Instant, mut gaps: [AudioGaps; 2], is_live: bool) {
+    pub(crate) fn on_gaps(&self, core: &mut CommonState, now: Instant, mut gaps: [AudioGaps; 2], is_live: bool) {
         let log = core.audio.get_or_insert_default();
         if let Some(side) = self.left {
             gaps[side.index()] = log.gaps[side.index()];
@@ -55,7 +55,7 @@ impl AudioParties {
             let gap_ms = if open_ms > 0 { open_ms } else { ended_ms.saturating_sub(before[at].ended_ms) };
             if is_live && (ended_ms, open_ms > 0) != (before[at].ended_ms, before[at].open_ms > 0) {
                 let is_caller = side == MediaSide::A;
-                core.out.push_back(Effect::Note(Note::AudioGap { is_caller, gap_ms, has_ended: open_ms == 0 }));
+                core.out.push_back(Effect::Note(TraceNote::AudioGap { is_caller, gap_ms, has_ended: open_ms == 0 }));
             }
             if is_serious(gaps[at])
                 && !std::mem::replace(&mut log.is_counted[at], true)
@@ -70,10 +70,13 @@ impl AudioParties {
     }
 
     /// Adds the relay's final statistics to the call's final CDR row, and reports each leg's MOS for its trunk.
-    pub(crate) fn conclude(&self, core: &mut Core, row: &mut CdrRow, mut stats: MediaStats) {
+    pub(crate) fn conclude(&self, core: &mut CommonState, row: &mut CdrRow, mut stats: MediaStats) {
         let log = core.audio.take().map(|log| *log).unwrap_or_default();
         // The relay lets a caller of the switch just listen, but the echo test exists to check the caller's audio.
-        if stats.a.packets == 0 && stats.monitored_ms >= MIN_ECHO_MS && *row.egress_trunk == *Trunk::ECHO_NAME {
+        if stats.a.packets == 0
+            && stats.monitored_ms >= MIN_FAILED_ECHO_TEST_MS
+            && *row.egress_trunk == *Trunk::ECHO_NAME
+        {
             stats.a.silent_ms = stats.monitored_ms;
         }
         for (side, leg) in SIDES.into_iter().zip([&mut stats.a, &mut stats.b]) {
@@ -85,12 +88,12 @@ impl AudioParties {
         stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
         // A takeover interrupts nothing if the media bypasses the relay.
         let interrupted_ms = if stats.has_packets() { log.interrupted_ms } else { 0 };
-        let AudioAssessment { mos, jitter_ms, loss_percent, record } = self.judge(core, &stats, interrupted_ms);
+        let CdrAudioQuality { mos, jitter_ms, loss_percent, record } = self.judge(core, &stats, interrupted_ms);
         (row.mos, row.jitter_ms, row.loss_percent, row.extension.audio) = (mos, jitter_ms, loss_percent, record);
         SIDES.into_iter().for_each(|side| self.count_mos(core, &stats, side));
     }
 
-    fn count_mos(&self, core: &mut Core, stats: &MediaStats, side: MediaSide) {
+    fn count_mos(&self, core: &mut CommonState, stats: &MediaStats, side: MediaSide) {
         let mos = stats.mos(side);
         if mos > 0.0
             && let Some((trunk, direction)) = self.labels[side.index()].clone()
@@ -99,10 +102,10 @@ impl AudioParties {
         }
     }
 
-    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> AudioAssessment {
+    fn judge(&self, core: &mut CommonState, stats: &MediaStats, interrupted_ms: u32) -> CdrAudioQuality {
         let lowest = SIDES.into_iter().map(|side| stats.mos(side)).filter(|mos| *mos > 0.0).reduce(f32::min);
-        let loss = |leg: &SideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
-        AudioAssessment {
+        let loss = |leg: &MediaSideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
+        CdrAudioQuality {
             mos: stats.lowered(lowest.unwrap_or(0.0), interrupted_ms),
             jitter_ms: stats.a.jitter_ms.max(stats.b.jitter_ms),
             loss_percent: loss(&stats.a).max(loss(&stats.b)),
@@ -111,7 +114,7 @@ impl AudioParties {
     }
 
     /// The fault and the figures of each leg. An ordinary good call has none, which keeps its row small.
-    fn diagnose(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
+    fn diagnose(&self, core: &mut CommonState, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
         let sides = [self.callee.other(), self.callee];
         let legs = sides.map(|side| (self.roles[side.index()], *stats.side(side)));
         let evidence =
@@ -119,7 +122,7 @@ impl AudioParties {
         let (fault, diagnosis) =
             evidence.diagnosis().or_else(|| self.roles.contains(&PeerRole::Local).then(Default::default))?;
         if !fault.is_empty() {
-            core.note(Note::AudioFault { fault: fault.into(), diagnosis: diagnosis.as_str().into() });
+            core.note(TraceNote::AudioFault { fault: fault.into(), diagnosis: diagnosis.as_str().into() });
             core.out.push_back(Effect::Event(Count::AudioFault { fault }));
         }
         let [caller, callee] = sides.map(|side| Some(stored(stats, side)));
@@ -128,7 +131,7 @@ impl AudioParties {
 }
 
 /// Judges the audio so far for the current CDR row, because a new party and row are about to replace those of `side`.
-pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) {
+pub(crate) fn start_anew(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall, side: MediaSide) {
     core.out.push_back(Effect::Event(Count::Transferred { side }));
     let Some(log) = core.audio.take() else { return };
     if log.survives_crash {
@@ -139,18 +142,18 @@ pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, s
     // Gaps may have grown while the new party rang.
     (stats.a.silent_ms, stats.b.silent_ms) = (stats.a.silent_ms.max(gaps.a_ms), stats.b.silent_ms.max(gaps.b_ms));
     stats.monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
-    let parties = AudioParties::of(core, env, call);
+    let parties = AudioReportParties::of(core, env, call);
     parties.count_mos(core, &stats, side);
     let mut judgement = parties.judge(core, &stats, gaps.interrupted_ms);
     judgement.record.take_if(|record| record.fault.is_empty() && !stats.has_packets());
     former.retain(|(attempt, _)| call.other.as_ref().is_some_and(|other| other.attempt == *attempt));
-    former.extend((judgement != AudioAssessment::default()).then_some((call.callee.attempt, judgement)));
+    former.extend((judgement != CdrAudioQuality::default()).then_some((call.callee.attempt, judgement)));
     if !former.is_empty() {
         core.audio.get_or_insert_default().former = former;
     }
 }
 
-fn role(core: &Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) -> PeerRole {
+fn role(core: &CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall, side: MediaSide) -> PeerRole {
     let row = call.callee_of(side);
     if row.is_some_and(|row| Trunk::names_local_party(&row.trunk)) || (side == MediaSide::A && core.is_placed()) {
         return PeerRole::Local;
@@ -164,7 +167,7 @@ fn role(core: &Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) -> Pe
     let direction = row.unwrap_or(&call.callee).destination.direction();
     let is_customer = match row {
         Some(_) if matches!(direction, CallDirection::Inbound | CallDirection::Internal) => true,
-        Some(_) => has_plan && !sells && env.view.sell_deck_of(Origin::Trunk(trunk)).is_some(),
+        Some(_) => has_plan && !sells && env.view.sell_deck_of(CallOrigin::Trunk(trunk)).is_some(),
         None if trunk.name.starts_with(Trunk::TEST_PREFIX) => return PeerRole::Unknown,
         None if direction == CallDirection::Internal => true,
         None => has_plan && (!sells || direction == CallDirection::Outbound),

@@ -5,11 +5,11 @@ use primitives::clock::{Instant, Now};
 use std::time::Duration;
 
 /// The interval for asking a silent party, and how long its response stands in for its audio.
-pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const SILENT_PARTY_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the relay has reported.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AudioWatch {
+pub(crate) struct AudioPresenceWatch {
     /// When both parties were last present.
     pub(crate) last: Now,
     /// The time of the first report.
@@ -24,7 +24,7 @@ pub(crate) struct AudioWatch {
     pub(crate) listens_until: [Instant; 2],
 }
 
-impl AudioWatch {
+impl AudioPresenceWatch {
     /// The end of the billed time, unless the audio returns.
     pub(crate) fn interrupted_at(&self) -> Option<Now> {
         self.is_interrupted.then_some(self.last)
@@ -41,7 +41,7 @@ impl AudioWatch {
             500 => self.is_superseded = true,
             // A proxy may respond for a party that is gone.
             ..200 | 404 | 408 | 410 | 480 | 502..=504 => {}
-            _ => self.listens_until[side.index()] = now + PROBE_INTERVAL,
+            _ => self.listens_until[side.index()] = now + SILENT_PARTY_PROBE_INTERVAL,
         }
     }
 }

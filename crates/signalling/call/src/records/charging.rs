@@ -1,27 +1,27 @@
 //! Builds the CDR rows of attempts and calls.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::core::requester::Payer;
-use crate::effect::{CheckpointKind, Direction, Effect, MetricEvent as Count};
+use crate::core::requester::CdrPayerFields;
+use crate::effect::{CheckpointKind, Effect, MetricEvent as Count, TrunkDirection};
 use crate::identity::numbers;
 use crate::record::address;
 use crate::record::{CallDirection, CdrOperation, CdrRow, Destination, EndedBy, StirRecord};
 use crate::records::incoming;
-use crate::records::meter::Meters;
+use crate::records::meter::CreditMeters;
 use primitives::clock::{Instant, Wall};
 use proto::AttemptStage;
 use rating::{Charge, ChargeRole, LegRating};
-use routing::{BillTo, Sale};
-use schema::{Breakout, MAX_FORWARD_CHAIN};
+use routing::{BillTo, CallRatingInputs};
+use schema::{DestinationName, MAX_FORWARD_CHAIN};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A leg with this many charges cannot be transferred again, so that its CDR cannot grow without limit.
-const MAX_CONTINUED_CHARGES: usize = 4 * MAX_FORWARD_CHAIN;
+const MAX_TRANSFERRED_LEG_CHARGES: usize = 4 * MAX_FORWARD_CHAIN;
 
 /// How a call or an attempt ended.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl EndCause {
 
 /// The callee's fields of a CDR row. They are all that is kept of an attempt after it is answered.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Callee {
+pub(crate) struct CdrCalleeFields {
     pub(crate) attempt: u32,
     pub(crate) started: Wall,
     pub(crate) ringing: Option<Wall>,
@@ -62,13 +62,13 @@ pub(crate) struct Callee {
     pub(crate) pdd_ms: Option<u64>,
     pub(crate) call_id: Arc<str>,
     /// The transferor that pays; `None` if the caller pays.
-    pub(crate) payer: Option<Box<Payer>>,
+    pub(crate) payer: Option<Box<CdrPayerFields>>,
     /// The rates that apply to the leg, looked up when it is answered. A checkpoint stores them after the other fields.
     #[serde(skip)]
     pub(crate) deal: Option<Arc<LegRating>>,
     /// The leg's credit reservations from the paying accounts that have a credit limit.
     #[serde(skip)]
-    pub(crate) meters: Meters,
+    pub(crate) meters: CreditMeters,
     /// The name of the called SIP user, for lists of active calls. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) user: Option<Arc<str>>,
@@ -80,13 +80,13 @@ pub(crate) struct Callee {
     pub(crate) signed: Option<Box<StirRecord>>,
     /// The destination names in the sell and buy decks, for a leg that was not answered.
     #[serde(skip)]
-    pub(crate) unrated: [Breakout; 2],
+    pub(crate) unrated: [DestinationName; 2],
     /// The gateway or contact to which the last INVITE went.
     #[serde(skip)]
     pub(crate) address: Option<std::net::SocketAddr>,
 }
 
-impl Callee {
+impl CdrCalleeFields {
     /// Builds the callee's CDR fields from an attempt.
     pub(crate) fn of(attempt: &CallAttempt) -> Self {
         // The PDD includes all earlier attempts.
@@ -114,18 +114,32 @@ impl Callee {
 
     /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
     /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
-    pub(crate) fn unanswered(self, core: &Core, env: &Env<'_>, attempt: Option<&CallAttempt>) -> Self {
+    pub(crate) fn unanswered(
+        self,
+        core: &CommonState,
+        env: &NodeContextWithTime<'_>,
+        attempt: Option<&CallAttempt>,
+    ) -> Self {
         let deal = match attempt {
             Some(attempt) => self.deal_of(core, env, attempt),
             None => core.caller.as_deref().and_then(|caller| dialled_deal(env, caller)).map(Arc::new),
         };
         let tariffs = deal.map_or([None; 2], |deal| [deal.sold, deal.bought]);
-        Self { unrated: tariffs.map(|tariff| tariff.map_or(Breakout::NONE, |tariff| tariff.destination)), ..self }
+        Self {
+            unrated: tariffs.map(|tariff| tariff.map_or(DestinationName::NONE, |tariff| tariff.destination)),
+            ..self
+        }
     }
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
     /// that this one replaces. [`Self::begin_to_pay`] is then left until that leg has released its credit.
-    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, replaced: Option<&Self>) {
+    pub(crate) fn answer(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        replaced: Option<&Self>,
+    ) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
@@ -144,7 +158,7 @@ impl Callee {
 
     /// Adds the charges of the `old` leg, except its carrier's. Their accounts are still in the same call, so both legs
     /// together cost them what one would have.
-    fn continue_charges(&mut self, core: &Core, env: &Env<'_>, old: &Self) {
+    fn continue_charges(&mut self, core: &CommonState, env: &NodeContextWithTime<'_>, old: &Self) {
         let billed_ms = millis(old.duration(env.now.mono).unwrap_or_default());
         let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
         // An outside party that leaves a bridge has not passed the call on.
@@ -169,11 +183,11 @@ impl Callee {
     }
 
     pub(crate) fn has_most_charges(&self) -> bool {
-        self.deal.as_ref().is_some_and(|deal| deal.other_charges.len() >= MAX_CONTINUED_CHARGES)
+        self.deal.as_ref().is_some_and(|deal| deal.other_charges.len() >= MAX_TRANSFERRED_LEG_CHARGES)
     }
 
     /// The charge in the leg's sell columns, with the number and the deck that its [`LegRating`] does not store.
-    fn sell_charge(&self, core: &Core, env: &Env<'_>) -> Option<Charge> {
+    fn sell_charge(&self, core: &CommonState, env: &NodeContextWithTime<'_>) -> Option<Charge> {
         let (deal, caller) = (self.deal.as_deref()?, core.caller.as_deref()?);
         let originator = self.payer.as_ref().map_or_else(|| caller.source.account(), |payer| payer.account.clone());
         let role = deal.payer_role(&originator);
@@ -195,7 +209,12 @@ impl Callee {
     }
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
-    pub(super) fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Option<Arc<LegRating>> {
+    pub(super) fn deal_of(
+        &self,
+        core: &CommonState,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+    ) -> Option<Arc<LegRating>> {
         let caller = core.caller.as_deref()?;
         let (payer, at) = match &self.payer {
             Some(payer) => (payer.account.clone(), attempt.started.wall),
@@ -217,13 +236,23 @@ impl Callee {
 
     /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
     /// [`Self::deal_of`], as far as the tables still have those rates. `called` is the called number.
-    pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<LegRating>> {
+    pub(crate) fn deal_again(
+        &self,
+        env: &NodeContextWithTime<'_>,
+        caller: &Caller,
+        called: &str,
+    ) -> Option<Arc<LegRating>> {
         if self.payer.is_some() || self.answered.is_none() || caller.emergency {
             return None;
         }
         let trunk = env.view.trunk(&self.trunk).map(|trunk| &**trunk);
         let payer = caller.source.account();
-        let sale = Sale { taker: &self.account, trunk, is_ours: trunk.is_none(), ..sale_of(caller, &payer, called) };
+        let sale = CallRatingInputs {
+            taker: &self.account,
+            trunk,
+            is_ours: trunk.is_none(),
+            ..sale_of(caller, &payer, called)
+        };
         env.view.binding_deal(&sale).map(Arc::new)
     }
 
@@ -249,7 +278,7 @@ pub(crate) fn is_charged(charged: &BillTo, role: ChargeRole, account: &str, numb
 }
 
 /// The caller's rate for the number that it dialled.
-fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<LegRating> {
+fn dialled_deal(env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<LegRating> {
     let called = Some(&*caller.called).filter(|called| called.starts_with('+'))?;
     let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck()).cloned();
     let bill_to = BillTo {
@@ -260,17 +289,33 @@ fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<LegRating> {
         previous: None,
     };
     let sale = sale_of(caller, &bill_to.account, called);
-    env.view.deal(&Sale { bill_to: Some(&bill_to), ported: caller.ported(), ..sale })
+    env.view.deal(&CallRatingInputs { bill_to: Some(&bill_to), ported: caller.ported(), ..sale })
 }
 
 /// The sale of a call to `called` that has no route.
-fn sale_of<'a>(caller: &Caller, payer: &'a str, called: &'a str) -> Sale<'a> {
+fn sale_of<'a>(caller: &Caller, payer: &'a str, called: &'a str) -> CallRatingInputs<'a> {
     let (at, caller, sold_as) = (caller.started, caller.identity.caller_id(), called);
-    Sale { payer, taker: "", trunk: None, called, sold_as, at, is_ours: false, bill_to: None, caller, ported: None }
+    CallRatingInputs {
+        payer,
+        taker: "",
+        trunk: None,
+        called,
+        sold_as,
+        at,
+        is_ours: false,
+        bill_to: None,
+        caller,
+        ported: None,
+    }
 }
 
 /// The destination in a CDR row. `account` is the one that placed the leg.
-fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -> Option<Destination> {
+fn destination(
+    env: &NodeContextWithTime<'_>,
+    caller: &Caller,
+    callee: &CdrCalleeFields,
+    account: &str,
+) -> Option<Destination> {
     let mut destination = callee.destination;
     if destination.direction() == CallDirection::Unknown {
         // The call was rejected before any attempt.
@@ -290,7 +335,7 @@ fn destination(env: &Env<'_>, caller: &Caller, callee: &Callee, account: &str) -
 
 /// The signature in a CDR row: ours if we signed the leg, or else the caller's. A transfer's leg has nothing of the
 /// caller's.
-fn stir(caller: &Caller, callee: &Callee) -> Option<Box<StirRecord>> {
+fn stir(caller: &Caller, callee: &CdrCalleeFields) -> Option<Box<StirRecord>> {
     let received = caller.stir.as_ref().filter(|_| callee.payer.is_none());
     let mut record = callee.signed.as_ref().or(received)?.clone();
     record.verstat = received.map(|received| received.verstat.clone()).unwrap_or_default();
@@ -299,10 +344,10 @@ fn stir(caller: &Caller, callee: &Callee) -> Option<Box<StirRecord>> {
 
 /// Builds a CDR row.
 pub(crate) fn row(
-    core: &Core,
-    env: &Env<'_>,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
-    callee: &Callee,
+    callee: &CdrCalleeFields,
     ending: &EndCause,
     is_final: bool,
 ) -> CdrRow {
@@ -310,7 +355,7 @@ pub(crate) fn row(
     // An open row has the time of writing as its end. A closing row adds the duration to the answer time, because
     // another node's clock, or an adjusted one, could put the end before the answer.
     let answered = callee.answered.filter(|_| !ending.reason.is_empty());
-    let payer = callee.payer.as_deref().cloned().unwrap_or_else(|| Payer::of(caller));
+    let payer = callee.payer.as_deref().cloned().unwrap_or_else(|| CdrPayerFields::of(caller));
     let destination = destination(env, caller, callee, &payer.account);
     // After a transfer, the ingress columns describe the transferor and not the caller.
     let ingress_user = caller.source.user_name().filter(|_| callee.payer.is_none()).unwrap_or_default().to_string();
@@ -378,30 +423,30 @@ pub(crate) fn row(
 
 fn uncounted(attempt: &CallAttempt) -> Option<Effect> {
     (!attempt.is_counted)
-        .then(|| Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress }))
+        .then(|| Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: TrunkDirection::Egress }))
 }
 
-impl Core {
+impl CommonState {
     /// Closes the CDR row of an attempt that is followed by another.
-    pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, ending: &EndCause) {
+    pub(crate) fn close_attempt(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, ending: &EndCause) {
         // Checkpoint first, so that this row's attempt number is never reused.
         self.out.push_back(Effect::Checkpoint(if attempt.requester.is_some() {
             CheckpointKind::SessionChanged
         } else {
             CheckpointKind::Provisional
         }));
-        let callee = Callee::of(attempt).unanswered(self, env, Some(attempt));
+        let callee = CdrCalleeFields::of(attempt).unanswered(self, env, Some(attempt));
         self.close_row(env, &callee, ending);
     }
 
     /// Like [`Self::close_attempt`], and counts the attempt as failed.
-    pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, ending: &EndCause) {
+    pub(crate) fn fail_attempt(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, ending: &EndCause) {
         self.close_attempt(env, attempt, ending);
         self.count_failed_attempt(env, attempt, ending.code);
     }
 
     /// Closes a CDR row that is not the call's final one.
-    pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &EndCause) {
+    pub(crate) fn close_row(&mut self, env: &NodeContextWithTime<'_>, callee: &CdrCalleeFields, ending: &EndCause) {
         let Some(caller) = &self.caller else { return };
         let row = row(self, env, caller, callee, ending, false);
         self.out.push_back(Effect::Record(CdrOperation::Close(Box::new(row))));
@@ -415,14 +460,14 @@ impl Core {
 
     /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
     /// carrier would look healthy.
-    pub(crate) fn count_failed_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, code: u16) {
+    pub(crate) fn count_failed_attempt(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, code: u16) {
         self.track_stage(env, attempt.number, AttemptStage::Completed);
         self.out.extend(uncounted(attempt));
-        self.count_failure(attempt.metric(), Direction::Egress, code);
+        self.count_failure(attempt.metric(), TrunkDirection::Egress, code);
     }
 
     /// Counts a failed call or attempt in the metrics.
-    pub(crate) fn count_failure(&mut self, trunk: Arc<str>, direction: Direction, code: u16) {
+    pub(crate) fn count_failure(&mut self, trunk: Arc<str>, direction: TrunkDirection, code: u16) {
         self.out.push_back(Effect::Event(Count::Failed { trunk, direction, code }));
     }
 }

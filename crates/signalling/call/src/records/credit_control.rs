@@ -3,22 +3,22 @@
 //!
 //! Accounts without a credit limit and free calls are skipped.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::MAX_EMERGENCY_DURATION;
 use crate::core::caller::Caller;
-use crate::effect::{Effect, Reservations};
+use crate::effect::{CreditReservations, Effect};
 use crate::record::CallDirection;
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::{Callee, is_charged};
-use crate::records::meter::{Meter, Meters, Price};
+use crate::records::charging::{CdrCalleeFields, is_charged};
+use crate::records::meter::{AccountLegPrice, CreditMeter, CreditMeters};
 use ledger::credit::{CreditTerms, Money};
 use primitives::clock::{Instant, Now, Wall};
 use routing::Attempt;
 
-impl Callee {
+impl CdrCalleeFields {
     /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
-    pub(crate) fn begin_to_pay(&mut self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn begin_to_pay(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let now = env.now.mono;
         self.meters = self.new_meters(env, core.caller.as_deref());
         self.meters.iter_mut().for_each(|meter| meter.look(now));
@@ -26,16 +26,16 @@ impl Callee {
     }
 
     /// An emergency callback to one of our customers is charged as usual, but needs only its caller's credit.
-    fn new_meters(&self, env: &Env<'_>, caller: Option<&Caller>) -> Meters {
+    fn new_meters(&self, env: &NodeContextWithTime<'_>, caller: Option<&Caller>) -> CreditMeters {
         let is_inbound = self.payer.is_none() && self.destination.direction() == CallDirection::Inbound;
         let only = caller.filter(|caller| is_inbound && caller.is_callback()).map(|caller| caller.source.account());
-        let prices = self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started));
+        let prices = self.deal.iter().flat_map(|deal| AccountLegPrice::all(env, deal, self.started));
         let prices = prices.filter(|price| only.as_ref().is_none_or(|account| account == price.account()));
-        prices.flat_map(Price::with_daily).map(Meter::new).collect()
+        prices.flat_map(AccountLegPrice::with_daily).map(CreditMeter::new).collect()
     }
 
     /// Requests the next reservation from each account for which it is due.
-    fn ask(&mut self, core: &mut Core, now: Instant) {
+    fn ask(&mut self, core: &mut CommonState, now: Instant) {
         let talked = self.duration(now).unwrap_or_default().as_secs();
         for meter in self.meters.iter_mut().filter(|meter| meter.is_due(now)) {
             core.out.push_back(Effect::Reserve { attempt: self.attempt, wants: meter.next(now, talked) });
@@ -45,17 +45,17 @@ impl Callee {
 
 impl ConnectedCall {
     /// The CDR rows of the legs whose INVITE we sent.
-    pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> + Clone {
+    pub(crate) fn callees(&self) -> impl Iterator<Item = &CdrCalleeFields> + Clone {
         std::iter::once(&self.callee).chain(self.other.as_deref())
     }
 
-    fn callees_mut(&mut self) -> impl Iterator<Item = &mut Callee> {
+    fn callees_mut(&mut self) -> impl Iterator<Item = &mut CdrCalleeFields> {
         std::iter::once(&mut self.callee).chain(self.other.as_deref_mut())
     }
 
     /// When [`Self::pay`] must next run, to request more credit or because a reservation runs out.
     pub(crate) fn pays_at(&self) -> Option<Instant> {
-        self.callees().flat_map(|callee| callee.meters.iter()).flat_map(Meter::deadlines).min()
+        self.callees().flat_map(|callee| callee.meters.iter()).flat_map(CreditMeter::deadlines).min()
     }
 
     /// Sets a leg's total reservation from an account or bundle, and returns whether it increased.
@@ -87,7 +87,7 @@ impl ConnectedCall {
 
     /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
     /// when the credit ran out, so the delay in noticing is not charged.
-    pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+    pub(crate) fn pay(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
         let now = env.now.mono;
         let ended = self.callees().flat_map(|callee| callee.meters.iter()).filter_map(|meter| meter.ended(now)).min();
         if let Some(end) = ended {
@@ -104,7 +104,7 @@ impl ConnectedCall {
     /// when it was reserved, given the index of the leg's CDR row and an account or bundle.
     pub(crate) fn resume_paying(
         &mut self,
-        env: &Env<'_>,
+        env: &NodeContextWithTime<'_>,
         caller: &Caller,
         reserved: impl Fn(usize, &str) -> (Money, u64),
     ) {
@@ -126,10 +126,15 @@ impl ConnectedCall {
 
 /// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
 /// pays.
-pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
+pub(crate) fn wanted(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    payer: Option<&Caller>,
+    plan: &Attempt,
+) -> CreditReservations {
     let pays_first = |caller: &&Caller| !caller.emergency;
     let Some(caller) = payer.or(core.caller.as_deref()).filter(pays_first) else {
-        return Reservations::new();
+        return CreditReservations::new();
     };
     let at = if payer.is_some() { env.now.wall } else { caller.started };
     let account = caller.source.account();
@@ -147,7 +152,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
         let others = deal.other_charges.iter().filter(|new| !is_charged(charged, new.role, &new.account, &new.number));
         deal.other_charges = others.cloned().collect();
     }
-    let prices = deal.iter().flat_map(|deal| Price::all(env, deal, at));
+    let prices = deal.iter().flat_map(|deal| AccountLegPrice::all(env, deal, at));
     let prices = prices.filter(|price| !caller.is_callback_to(plan) || *price.account() == account);
-    prices.flat_map(Price::with_daily).map(|price| price.first_reservation()).collect()
+    prices.flat_map(AccountLegPrice::with_daily).map(|price| price.first_reservation()).collect()
 }

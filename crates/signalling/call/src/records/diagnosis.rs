@@ -3,18 +3,18 @@
 //! Every impairment is weighed as the time of audio that it cost. The switch sees each leg only from its own end, so a
 //! party's side includes the networks on the way. The sentence names no trunk, because customers read it.
 
-use crate::input::SideStats;
+use crate::input::MediaSideStats;
 
 /// The lowest loss that listeners notice, in percent.
-const LOSS_PERCENT: f32 = 2.0;
+const AUDIBLE_LOSS_PERCENT: f32 = 2.0;
 /// Percentages of fewer packets than this, two seconds' worth, mean little.
-const MIN_PACKETS: u64 = 100;
+const MIN_AUDIO_DIAGNOSIS_PACKETS: u64 = 100;
 /// The mean jitter that common jitter buffers no longer absorb, in milliseconds.
-const JITTER_MS: f32 = 30.0;
+const AUDIBLE_JITTER_MS: f32 = 30.0;
 /// A round trip on one leg that exceeds the 150 ms one way of ITU-T G.114 clearly, in milliseconds.
-const ROUND_TRIP_MS: f32 = 400.0;
+const EXCESSIVE_ROUND_TRIP_MS: f32 = 400.0;
 /// The shortest interruption by the switch that is reported by itself, in milliseconds.
-const INTERRUPTION_MS: u32 = 1_000;
+const MIN_REPORTED_INTERRUPTION_MS: u32 = 1_000;
 
 /// Who is at the other end of a leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,13 +31,13 @@ pub(super) enum PeerRole {
 #[derive(Clone, Copy)]
 pub(super) struct AudioMeasurements {
     /// The caller's leg and the callee's.
-    pub(super) legs: [(PeerRole, SideStats); 2],
+    pub(super) legs: [(PeerRole, MediaSideStats); 2],
     pub(super) duration_ms: u32,
     pub(super) stalled_ms: u32,
     pub(super) interrupted_ms: u32,
 }
 
-struct Impairment {
+struct AudioImpairment {
     cost_ms: f32,
     text: String,
 }
@@ -91,53 +91,57 @@ impl AudioMeasurements {
         })
     }
 
-    fn of_switch(&self, are_legs_impaired: bool) -> Option<Impairment> {
-        let unsent = self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(MIN_PACKETS) as f32);
+    fn of_switch(&self, are_legs_impaired: bool) -> Option<AudioImpairment> {
+        let unsent =
+            self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(MIN_AUDIO_DIAGNOSIS_PACKETS) as f32);
         let unsent = unsent[0].max(unsent[1]);
         let interruption = |ms: u32, what: &str| {
-            (ms >= INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
-                .then(|| Impairment { cost_ms: ms as f32, text: format!("{what} {:.1} s", ms as f32 / 1000.0) })
+            (ms >= MIN_REPORTED_INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
+                .then(|| AudioImpairment { cost_ms: ms as f32, text: format!("{what} {:.1} s", ms as f32 / 1000.0) })
         };
         worst([
             // The failed node's kernel, or a partitioned node, may have gone on forwarding.
             interruption(self.interrupted_ms, "a node failure interrupted the audio for up to"),
             interruption(self.stalled_ms, "an overloaded or paused node interrupted the audio for"),
-            (unsent >= LOSS_PERCENT)
+            (unsent >= AUDIBLE_LOSS_PERCENT)
                 .then(|| self.share(unsent, format!("it failed to send {unsent:.0} % of the audio"))),
         ])
     }
 
-    fn of_leg(&self, index: usize, party: &str) -> Option<Impairment> {
-        let SideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
-        let SideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
-        let is_sample = packets + lost >= MIN_PACKETS;
+    fn of_leg(&self, index: usize, party: &str) -> Option<AudioImpairment> {
+        let MediaSideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
+        let MediaSideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
+        let is_sample = packets + lost >= MIN_AUDIO_DIAGNOSIS_PACKETS;
         worst([
-            (silent_ms > 0).then(|| Impairment {
+            (silent_ms > 0).then(|| AudioImpairment {
                 cost_ms: silent_ms as f32,
                 text: format!("no audio arrived from the {party} for {} s", silent_ms.saturating_add(500) / 1000),
             }),
-            (is_sample && missed >= LOSS_PERCENT)
+            (is_sample && missed >= AUDIBLE_LOSS_PERCENT)
                 .then(|| self.share(missed, format!("{missed:.0} % of the audio from the {party} was lost or late"))),
             downstream_loss_percent
-                .filter(|loss| *loss >= LOSS_PERCENT)
+                .filter(|loss| *loss >= AUDIBLE_LOSS_PERCENT)
                 .map(|loss| self.share(loss, format!("{loss:.0} % of the audio to the {party} was lost"))),
             // At their thresholds, jitter and delay weigh as much as loss at its own.
-            (is_sample && jitter_ms >= JITTER_MS).then(|| {
+            (is_sample && jitter_ms >= AUDIBLE_JITTER_MS).then(|| {
                 let text = format!("the audio from the {party} had {jitter_ms:.0} ms of jitter");
-                self.share(LOSS_PERCENT * jitter_ms / JITTER_MS, text)
+                self.share(AUDIBLE_LOSS_PERCENT * jitter_ms / AUDIBLE_JITTER_MS, text)
             }),
-            round_trip_ms.filter(|ms| *ms >= ROUND_TRIP_MS).map(|ms| {
-                self.share(LOSS_PERCENT * ms / ROUND_TRIP_MS, format!("the round trip to the {party} took {ms:.0} ms"))
+            round_trip_ms.filter(|ms| *ms >= EXCESSIVE_ROUND_TRIP_MS).map(|ms| {
+                self.share(
+                    AUDIBLE_LOSS_PERCENT * ms / EXCESSIVE_ROUND_TRIP_MS,
+                    format!("the round trip to the {party} took {ms:.0} ms"),
+                )
             }),
         ])
     }
 
-    fn share(&self, percent: f32, text: String) -> Impairment {
-        Impairment { cost_ms: self.duration_ms as f32 * percent / 100.0, text }
+    fn share(&self, percent: f32, text: String) -> AudioImpairment {
+        AudioImpairment { cost_ms: self.duration_ms as f32 * percent / 100.0, text }
     }
 }
 
-fn worst<const N: usize>(found: [Option<Impairment>; N]) -> Option<Impairment> {
+fn worst<const N: usize>(found: [Option<AudioImpairment>; N]) -> Option<AudioImpairment> {
     found.into_iter().flatten().max_by(|one, other| one.cost_ms.total_cmp(&other.cost_ms))
 }
 
@@ -147,7 +151,7 @@ mod tests {
 
     /// The diagnosis of a one-minute call from a customer to a carrier.
     fn diagnosis(impair: impl FnOnce(&mut AudioMeasurements)) -> Option<(&'static str, String)> {
-        let clean = SideStats { packets: 3000, missed_percent: 0.5, jitter_ms: 4.0, ..SideStats::default() };
+        let clean = MediaSideStats { packets: 3000, missed_percent: 0.5, jitter_ms: 4.0, ..MediaSideStats::default() };
         let legs = [(PeerRole::Customer, clean), (PeerRole::Carrier, clean)];
         let mut evidence = AudioMeasurements { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
         impair(&mut evidence);

@@ -1,18 +1,18 @@
 //! CDR rows for what is billed outside a connected leg: answers that the call does not use, and the wait in a transfer.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::{AbandonedAttempt, CallAttempt};
 use crate::effect::{CheckpointKind, Effect};
-use crate::record::{ANSWER_NOT_USED, EndedBy};
+use crate::record::{CDR_REASON_ANSWER_NOT_USED, EndedBy};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::{Callee, EndCause, millis};
+use crate::records::charging::{CdrCalleeFields, EndCause, millis};
 use primitives::clock::Now;
 use rating::LegRating;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Core {
+impl CommonState {
     /// Frees the credit that is held for late answers. Returns whether there was any.
     pub(crate) fn waive_late_answers(&mut self) -> bool {
         let abandoned = self.tx.clients.iter_mut().filter_map(|client| client.abandoned.as_mut());
@@ -20,34 +20,50 @@ impl Core {
     }
 
     /// Records a 2xx to an INVITE that was already cancelled or timed out.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, late: &AbandonedAttempt) {
+    pub(crate) fn record_late_answer(&mut self, env: &NodeContextWithTime<'_>, late: &AbandonedAttempt) {
         self.record_released(env, self.priced(env, &late.attempt), late.holds_credit, "answered too late");
     }
 
     /// Records a 2xx that cannot become the call's leg. `holds_credit`: the attempt's credit has no other use.
-    pub(crate) fn record_unusable_answer(&mut self, env: &Env<'_>, attempt: &CallAttempt, holds_credit: bool) {
-        self.record_released(env, self.priced(env, attempt), holds_credit && attempt.has_late_payer(), ANSWER_NOT_USED);
+    pub(crate) fn record_unusable_answer(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        holds_credit: bool,
+    ) {
+        self.record_released(
+            env,
+            self.priced(env, attempt),
+            holds_credit && attempt.has_late_payer(),
+            CDR_REASON_ANSWER_NOT_USED,
+        );
     }
 
-    fn priced(&self, env: &Env<'_>, attempt: &CallAttempt) -> Callee {
-        let callee = Callee { answered: Some(env.now.wall), ..Callee::of(attempt) };
-        Callee { deal: callee.deal_of(self, env, attempt), ..callee }
+    fn priced(&self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) -> CdrCalleeFields {
+        let callee = CdrCalleeFields { answered: Some(env.now.wall), ..CdrCalleeFields::of(attempt) };
+        CdrCalleeFields { deal: callee.deal_of(self, env, attempt), ..callee }
     }
 
     /// A carrier bills its first increment even for a leg that is released at once. Unless `is_sold`, the row has
     /// only that cost.
-    fn record_released(&mut self, env: &Env<'_>, callee: Callee, is_sold: bool, reason: &str) {
+    fn record_released(&mut self, env: &NodeContextWithTime<'_>, callee: CdrCalleeFields, is_sold: bool, reason: &str) {
         let Some(deal) = callee.deal.as_deref().filter(|deal| deal.bought.is_some()) else { return };
         let deal = match is_sold {
             true => LegRating { other_charges: Box::default(), ..deal.clone() },
             false => LegRating { bought: deal.bought, ..LegRating::default() },
         };
         // Without a duration, no increment would be charged.
-        let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
-        self.close_extra_row(&released, Callee { deal: Some(Arc::new(deal)), ..callee }, env.now, reason);
+        let released = NodeContextWithTime { now: env.now.after(Duration::from_millis(1)), ..*env };
+        self.close_extra_row(&released, CdrCalleeFields { deal: Some(Arc::new(deal)), ..callee }, env.now, reason);
     }
 
-    fn close_extra_row(&mut self, env: &Env<'_>, mut callee: Callee, since: Now, reason: &str) {
+    fn close_extra_row(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        mut callee: CdrCalleeFields,
+        since: Now,
+        reason: &str,
+    ) {
         self.attempts += 1;
         (callee.attempt, callee.answered, callee.answered_mono) = (self.attempts, Some(since.wall), Some(since.mono));
         // A node that takes the call over must not reuse the row's number.
@@ -58,13 +74,13 @@ impl Core {
 
 impl ConnectedCall {
     /// Records the 2xx of a further fork of a connected leg.
-    pub(crate) fn record_fork(&self, core: &mut Core, env: &Env<'_>, attempt: u32) {
+    pub(crate) fn record_fork(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: u32) {
         let Some(callee) = self.callees().find(|callee| callee.attempt == attempt) else { return };
-        core.record_released(env, callee.clone(), false, ANSWER_NOT_USED);
+        core.record_released(env, callee.clone(), false, CDR_REASON_ANSWER_NOT_USED);
     }
 
     /// Charges the time since a carrier's BYE ended its row in a transfer, because the other party has stayed.
-    pub(crate) fn record_wait(&self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn record_wait(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let is_free = self.early_end.as_ref().is_some_and(|it| it.is_wait_free);
         let Some((side, left)) = self.left.filter(|_| !is_free) else { return };
         let env = self.end_of(side.other(), env);
@@ -78,7 +94,12 @@ impl ConnectedCall {
         for tariff in deal.sold.iter_mut().chain(deal.other_charges.iter_mut().map(|charge| &mut charge.tariff)) {
             *tariff = tariff.after(millis(old.duration(left.mono).unwrap_or_default()));
         }
-        let wait = Callee { deal: Some(Arc::new(deal)), trunk: Arc::default(), account: Arc::default(), ..old.clone() };
+        let wait = CdrCalleeFields {
+            deal: Some(Arc::new(deal)),
+            trunk: Arc::default(),
+            account: Arc::default(),
+            ..old.clone()
+        };
         core.close_extra_row(&env, wait, left, "waiting for transfer");
     }
 }

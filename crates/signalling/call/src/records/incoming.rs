@@ -1,6 +1,6 @@
 //! The CDR fields of a call to a DID. Its owner finds the call by them, even if no attempt reached its equipment.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
 use crate::record::{CallDirection, Destination, Extension};
@@ -12,13 +12,13 @@ fn number(called: &str) -> Option<E164> {
 }
 
 /// The current owner of the normalised number `called`, if that is a DID.
-pub(crate) fn owner<'e>(env: &'e Env<'_>, called: &str) -> Option<&'e Arc<Account>> {
+pub(crate) fn owner<'e>(env: &'e NodeContextWithTime<'_>, called: &str) -> Option<&'e Arc<Account>> {
     let row = env.view.number(number(called)?)?;
     env.view.account(row.account.as_ref().or_else(|| env.view.tables().owner_of(&row.to))?)
 }
 
 /// An extension block with only these fields; `None` unless the caller dialled a DID.
-pub(super) fn fields(env: &Env<'_>, caller: &Caller, destination: Destination) -> Option<Extension> {
+pub(super) fn fields(env: &NodeContextWithTime<'_>, caller: &Caller, destination: Destination) -> Option<Extension> {
     if destination.direction() == CallDirection::Outbound {
         return None;
     }

@@ -1,16 +1,16 @@
 //! The calls that have shared this call's audio. Its CDRs name them, so that an erasure finds their recordings.
 
-use crate::core::Core;
+use crate::core::CommonState;
 use crate::id::CallId;
 
 /// The IDs of the calls that have been linked to this one, including those that have left.
-pub(crate) fn of(core: &Core) -> &[String] {
+pub(crate) fn of(core: &CommonState) -> &[String] {
     core.caller.as_ref().and_then(|caller| caller.findings.as_ref()).map_or(&[], |findings| &findings.linked_calls)
 }
 
 /// Adds the calls that are linked at present, and returns whether one is new. This needs no checkpoint, because that
 /// of the link leads to the same result.
-pub(crate) fn update(core: &mut Core) -> bool {
+pub(crate) fn update(core: &mut CommonState) -> bool {
     let (Some(caller), Some(path)) = (&mut core.caller, core.paths.first()) else { return false };
     let links = path.legs.iter().filter(|leg| leg.flow.is_between_calls() && !leg.is_local());
     let transferred = links.filter_map(|leg| CallId::in_tag(leg.dialog.remote_tag().as_bytes()));

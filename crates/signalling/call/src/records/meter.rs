@@ -1,8 +1,8 @@
 //! Computes how long a call may last on its reserved credit.
 
-use crate::context::Env;
-use crate::effect::Reservation;
-use ledger::bundle_book::{BundleBook, units};
+use crate::context::NodeContextWithTime;
+use crate::effect::CreditReservation;
+use ledger::bundle_book::{BundleBookName, units};
 use ledger::credit::{CreditTerms, LimitScope, Money, ReservationRequest, daily_name};
 use primitives::clock::{Instant, Wall};
 use rating::{LegRating, Tariff};
@@ -13,25 +13,25 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 /// How many seconds of talk time each credit request covers, rounded up to whole billing increments.
-const RESERVATION_SECONDS: u64 = 60;
+const CREDIT_RESERVATION_SECONDS: u64 = 60;
 /// How long before a reservation runs out more credit is requested. If half of the remaining time is later than that,
 /// the request waits until then. That rule covers small reservations, and retries after a request got nothing, because
 /// a payment may arrive meanwhile.
-const RENEWAL_LEAD_TIME: Duration = Duration::from_secs(15);
+const CREDIT_RENEWAL_LEAD_TIME: Duration = Duration::from_secs(15);
 /// The payer is warned when this node's allocation of its credit lasts no more than this many seconds.
-const WARNING_SECONDS: u64 = 30;
+const LOW_CREDIT_WARNING_SECONDS: u64 = 30;
 /// The credit that a node keeps, as a multiple of what it grants: a call gets an eighth of low credit at a time.
-const SPARE_PER_GRANT: u64 = 7;
+const SPARE_CREDIT_TO_GRANT_RATIO: u64 = 7;
 /// The minimum interval between credit requests.
-const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+const MIN_CREDIT_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout after which an unanswered credit request is repeated.
 const CREDIT_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A duration in seconds that no call reaches. Credit that lasts this long counts as unlimited.
-const UNLIMITED_SECONDS: u64 = 7 * 86_400;
+const UNLIMITED_CREDIT_SECONDS: u64 = 7 * 86_400;
 
 /// What one account pays for a call leg.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Price {
+pub(crate) struct AccountLegPrice {
     account: Name,
     /// Each tariff that the account pays, with the exchange rate from the tariff's currency to the account's.
     tariffs: SmallVec<[(Tariff, Decimal); 1]>,
@@ -40,19 +40,24 @@ pub(crate) struct Price {
     limits: LimitScope,
 }
 
-impl Price {
+impl AccountLegPrice {
     /// The price for each paying account, except those without a credit limit and those for which the call is free.
-    pub(crate) fn all<'a>(env: &'a Env<'_>, deal: &'a LegRating, at: Wall) -> impl Iterator<Item = Self> {
+    pub(crate) fn all<'a>(
+        env: &'a NodeContextWithTime<'_>,
+        deal: &'a LegRating,
+        at: Wall,
+    ) -> impl Iterator<Item = Self> {
         let view = env.view;
         deal.payers().filter_map(move |account| {
             let payer = view.account(account).filter(|payer| CreditTerms::may_hold(payer))?;
-            let priced =
-                deal.tariffs_of(account).filter(|tariff| !tariff.highest_amount(UNLIMITED_SECONDS * 1000).is_zero());
+            let priced = deal
+                .tariffs_of(account)
+                .filter(|tariff| !tariff.highest_amount(UNLIMITED_CREDIT_SECONDS * 1000).is_zero());
             let tariffs: SmallVec<[_; 1]> =
                 priced.map(|tariff| (*tariff, tariff.exchange_rate(view.tables(), account, at))).collect();
             let bundle = match tariffs.as_slice() {
                 [] => return None,
-                [(only, _)] => BundleBook::of(payer, only, at).map(BundleBook::name),
+                [(only, _)] => BundleBookName::of(payer, only, at).map(BundleBookName::name),
                 _ => None,
             };
             let limits = bundle.as_ref().and(payer.daily_spend_limit).map_or(LimitScope::Both, |_| LimitScope::Balance);
@@ -96,11 +101,11 @@ impl Price {
     }
 
     /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
-    /// enough for [`RESERVATION_SECONDS`] more seconds. A bundle has covered the amount `included`.
-    fn wants(&self, seconds: u64, included: Money) -> Reservation {
+    /// enough for [`CREDIT_RESERVATION_SECONDS`] more seconds. A bundle has covered the amount `included`.
+    fn wants(&self, seconds: u64, included: Money) -> CreditReservation {
         let least = self.cost(self.next_second(seconds)) - included;
-        let most = (self.cost(seconds + RESERVATION_SECONDS) - included).max(least);
-        Reservation {
+        let most = (self.cost(seconds + CREDIT_RESERVATION_SECONDS) - included).max(least);
+        CreditReservation {
             account: self.account.clone(),
             amount: ReservationRequest { least, most, limits: self.limits },
             fallback: None,
@@ -108,14 +113,14 @@ impl Price {
     }
 
     /// Like [`Self::wants`] for the bundle, which has covered the first `included` seconds.
-    fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<Reservation> {
+    fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<CreditReservation> {
         let (account, least) = (self.bundle.clone()?, self.billed(self.next_second(included)));
         let amount = ReservationRequest {
             least,
-            most: self.billed(seconds + RESERVATION_SECONDS).max(least),
+            most: self.billed(seconds + CREDIT_RESERVATION_SECONDS).max(least),
             limits: LimitScope::Both,
         };
-        Some(Reservation { account, amount, fallback: None })
+        Some(CreditReservation { account, amount, fallback: None })
     }
 
     pub(crate) const fn account(&self) -> &Name {
@@ -123,45 +128,45 @@ impl Price {
     }
 
     /// What an attempt reserves before it starts.
-    pub(crate) fn first_reservation(&self) -> Reservation {
+    pub(crate) fn first_reservation(&self) -> CreditReservation {
         let money = self.wants(0, Money::ZERO);
         match self.wants_of_bundle(0, 0) {
-            Some(seconds) => Reservation { fallback: Some(Box::new(money)), ..seconds },
+            Some(seconds) => CreditReservation { fallback: Some(Box::new(money)), ..seconds },
             None => money,
         }
     }
 }
 
-/// A leg's credit reservations, as one `Meter` per account under credit control. Boxed so that it takes only one
+/// A leg's credit reservations, as one `CreditMeter` per account under credit control. Boxed so that it takes only one
 /// pointer in the many legs that have none.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Meters(Option<Box<SmallVec<[Meter; 1]>>>);
+pub(crate) struct CreditMeters(Option<Box<SmallVec<[CreditMeter; 1]>>>);
 
-impl FromIterator<Meter> for Meters {
-    fn from_iter<I: IntoIterator<Item = Meter>>(meters: I) -> Self {
+impl FromIterator<CreditMeter> for CreditMeters {
+    fn from_iter<I: IntoIterator<Item = CreditMeter>>(meters: I) -> Self {
         let meters: SmallVec<_> = meters.into_iter().collect();
         Self((!meters.is_empty()).then(|| Box::new(meters)))
     }
 }
 
-impl Deref for Meters {
-    type Target = [Meter];
+impl Deref for CreditMeters {
+    type Target = [CreditMeter];
 
-    fn deref(&self) -> &[Meter] {
+    fn deref(&self) -> &[CreditMeter] {
         self.0.as_deref().map_or(&[], SmallVec::as_slice)
     }
 }
 
-impl DerefMut for Meters {
-    fn deref_mut(&mut self) -> &mut [Meter] {
+impl DerefMut for CreditMeters {
+    fn deref_mut(&mut self) -> &mut [CreditMeter] {
         self.0.as_deref_mut().map_or(&mut [], SmallVec::as_mut_slice)
     }
 }
 
 /// The credit that an answered leg has reserved from one account, and how long it lasts.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Meter {
-    price: Price,
+pub(crate) struct CreditMeter {
+    price: AccountLegPrice,
     reserved: Money,
     /// The billed seconds reserved from the bundle. They cover the start of the leg, and `reserved` the rest.
     bundled: Money,
@@ -175,9 +180,9 @@ pub(crate) struct Meter {
     until: Option<Instant>,
 }
 
-impl Meter {
+impl CreditMeter {
     /// A meter without a reservation or a deadline. [`Self::look`] or [`Self::reserve`] starts it.
-    pub(crate) const fn new(price: Price) -> Self {
+    pub(crate) const fn new(price: AccountLegPrice) -> Self {
         Self {
             price,
             reserved: Money::ZERO,
@@ -228,17 +233,17 @@ impl Meter {
             return 0;
         }
         self.bundled
-            .lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.billed(seconds))
-            .unwrap_or(UNLIMITED_SECONDS)
+            .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.billed(seconds))
+            .unwrap_or(UNLIMITED_CREDIT_SECONDS)
     }
 
     /// The seconds of talk time that the bundle and `money` cover; `None` for unlimited.
     fn paid(&self, money: Money) -> Option<u64> {
         match self.included() {
-            0 => money.lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.cost(seconds)),
+            0 => money.lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.cost(seconds)),
             included if money == Money::ZERO => Some(included),
             included => (money + self.price.charge(included))
-                .lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.cost(seconds))
+                .lasts(CREDIT_RESERVATION_SECONDS, UNLIMITED_CREDIT_SECONDS, |seconds| self.price.cost(seconds))
                 .map(|paid| paid.max(included)),
         }
     }
@@ -272,7 +277,7 @@ impl Meter {
         self.until = self.paid(self.reserved).map(|seconds| answered + Duration::from_secs(seconds));
         self.ask_at = self.until.map(|until| {
             let left = until.since(now);
-            now + left.saturating_sub(RENEWAL_LEAD_TIME).max(left / 2).max(MIN_REQUEST_INTERVAL)
+            now + left.saturating_sub(CREDIT_RENEWAL_LEAD_TIME).max(left / 2).max(MIN_CREDIT_REQUEST_INTERVAL)
         });
     }
 
@@ -296,7 +301,7 @@ impl Meter {
     pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {
         self.paid(total).is_some_and(|paid| {
             let granted = paid.saturating_sub(self.paid(self.reserved).unwrap_or(paid));
-            paid.saturating_sub(talked) + granted * SPARE_PER_GRANT <= WARNING_SECONDS
+            paid.saturating_sub(talked) + granted * SPARE_CREDIT_TO_GRANT_RATIO <= LOW_CREDIT_WARNING_SECONDS
         })
     }
 
@@ -313,7 +318,7 @@ impl Meter {
 
     /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
     /// case the request gets no response. The bundle is asked first, and then the account for what the bundle lacked.
-    pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
+    pub(crate) fn next(&mut self, now: Instant, talked: u64) -> CreditReservation {
         self.ask_at = Some(now + CREDIT_REQUEST_TIMEOUT);
         let (paid, included) = (self.paid(self.reserved).unwrap_or(talked).max(talked), self.included());
         let of_bundle = self.price.wants_of_bundle(paid, included).filter(|_| self.bundled >= self.asked_of_bundle);

@@ -1,20 +1,20 @@
 //! Attempt order and failover: which attempt is next, and how a failure affects the remaining ones.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::records::incoming;
 use crate::setup::emergency;
 use routing::Attempt;
 use sip::Message;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
-impl Core {
+impl CommonState {
     /// Takes the next attempt from the route.
-    pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<CallAttempt> {
+    pub(crate) fn begin_attempt(&mut self, env: &NodeContextWithTime<'_>) -> Option<CallAttempt> {
         let (plan, has_others) = self.has_attempt_left(env).then(|| self.setup.route.as_mut()?.next())??;
         let flags = AttemptFlags { has_others, ..self.flags(env, &plan) };
         let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.setup.route.as_mut()?);
@@ -38,7 +38,7 @@ impl Core {
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.
-    pub(crate) fn has_attempt_left(&self, env: &Env<'_>) -> bool {
+    pub(crate) fn has_attempt_left(&self, env: &NodeContextWithTime<'_>) -> bool {
         let Some(route) = &self.setup.route else { return false };
         let is_allowed = |next: &Attempt| {
             route.made < next.max_attempts.unwrap_or(env.settings.max_attempts) || self.flags(env, next).is_emergency
@@ -47,7 +47,7 @@ impl Core {
     }
 
     /// The flags of an attempt that has been taken from the route.
-    pub(crate) fn flags(&self, env: &Env<'_>, attempt: &Attempt) -> AttemptFlags {
+    pub(crate) fn flags(&self, env: &NodeContextWithTime<'_>, attempt: &Attempt) -> AttemptFlags {
         let (payer, caller) = (self.requester(), self.caller.as_deref());
         // The emergency service may pass its caller on to an ordinary number.
         let is_by_service = payer.is_none_or(|payer| emergency::takes_emergency_calls(env.view, &payer.source));
@@ -70,7 +70,7 @@ impl Core {
     /// Defers an attempt whose carrier is known to be unavailable. No INVITE was sent for it, and the other attempts
     /// are tried first.
     pub(crate) fn put_off(&mut self, attempt: &CallAttempt) {
-        self.note(Note::PutOff { attempt: attempt.number });
+        self.note(TraceNote::PutOff { attempt: attempt.number });
         // Give the number to the next attempt, because a deferred attempt has no CDR row. That is not possible if a
         // late answer has used a higher number since.
         if self.attempts == attempt.number {
@@ -84,7 +84,7 @@ impl Core {
 
     /// Stores a rejection that concerns the callee or the number before failing over, because it may be more
     /// informative to the caller than the next attempt's failure.
-    pub(crate) fn keep_refusal(&mut self, failure: Failure, message: Option<&Message>) {
+    pub(crate) fn keep_refusal(&mut self, failure: AttemptFailure, message: Option<&Message>) {
         if let (Some(route), Some(message), true) = (&mut self.setup.route, message, failure.is_callee_specific()) {
             route.refusal = Some((failure, Box::new(message.clone())));
         }
@@ -92,13 +92,19 @@ impl Core {
 
     /// Takes the stored earlier rejection, to send to the caller in place of the `last` failure. `None` if there is
     /// none, or if `last` itself concerns the callee or the number (RFC 3261 §16.7 step 6).
-    pub(crate) fn take_refusal(&mut self, last: Failure) -> Option<(Failure, Box<Message>)> {
+    pub(crate) fn take_refusal(&mut self, last: AttemptFailure) -> Option<(AttemptFailure, Box<Message>)> {
         self.setup.route.as_mut()?.refusal.take().filter(|_| !last.is_callee_specific())
     }
 
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
     /// could only repeat the failure. `dialled` is the originally called number.
-    pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &CallAttempt, failure: Failure) -> bool {
+    pub(crate) fn reroute(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        dialled: &str,
+        attempt: &CallAttempt,
+        failure: AttemptFailure,
+    ) -> bool {
         if attempt.flags.is_emergency {
             emergency::plan_retry(self, attempt, failure);
             return self.has_attempt_left(env);

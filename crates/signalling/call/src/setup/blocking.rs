@@ -1,19 +1,19 @@
 //! `603 Network Blocked` (ATIS-1000099): tells a caller that a network blocked its call, and where to object.
 
-use crate::capabilities::NETWORK_BLOCKED;
-use crate::context::Env;
-use crate::core::Core;
+use crate::capabilities::NETWORK_BLOCKED_PHRASE;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use schema::E164;
 use sip::Message;
 
 /// Whether a response says that a network blocked the call. It must reach the caller, and the call must not be routed
 /// around the block.
 pub(crate) fn is_blocked(response: &Message) -> bool {
-    response.code() == Some(603) && response.reason_phrase().trim_ascii().eq_ignore_ascii_case(NETWORK_BLOCKED)
+    response.code() == Some(603) && response.reason_phrase().trim_ascii().eq_ignore_ascii_case(NETWORK_BLOCKED_PHRASE)
 }
 
 /// The Reason header for our own rejection with `code`, if that blocks the call and a screen has `redress`.
-pub(crate) fn reason(core: &Core, env: &Env<'_>, code: u16) -> Option<String> {
+pub(crate) fn reason(core: &CommonState, env: &NodeContextWithTime<'_>, code: u16) -> Option<String> {
     // Once a call is routed, a 603 is a callee's.
     let redress = env.view.redress().filter(|_| code == 603 && core.setup.route.is_none())?;
     let caller = core.caller.as_deref()?;

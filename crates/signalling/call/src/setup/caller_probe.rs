@@ -2,10 +2,10 @@
 //! node that it called (RFC 3261 §9.1), and at best gets a 487 from there. If that node fails, the callee would keep
 //! ringing. So the caller is probed periodically in its early dialog, and a 481 means that it has given up (§12.2.1.2).
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use primitives::clock::Instant;
@@ -13,18 +13,18 @@ use sip::Method;
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
-const FIRST_PROBE_DELAY: Duration = Duration::from_secs(1);
+const FIRST_CALLER_PROBE_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
 /// with 481. pjsip keeps a dialog for 32 s after each request in it, so more frequent probes would never get a 481.
-const PROBE_INTERVAL: Duration = Duration::from_secs(35);
+const WAITING_CALLER_PROBE_INTERVAL: Duration = Duration::from_secs(35);
 
 /// How long to wait for the caller's ACK before probing whether it knows the call. The 2xx has been sent five times by
 /// then.
-const ACK_PROBE_DELAY: Duration = Duration::from_secs(8);
+const MISSING_ACK_PROBE_DELAY: Duration = Duration::from_secs(8);
 
 /// How long to wait for the caller's ACK before sending a re-INVITE instead. The 2xx has been sent twice by then.
-const ACK_GRACE: Duration = Duration::from_secs(1);
+const MISSING_ACK_REINVITE_DELAY: Duration = Duration::from_secs(1);
 
 /// Periodically probes whether the caller is still waiting, while the callee of a taken-over call rings.
 #[derive(Clone, Debug)]
@@ -39,8 +39,9 @@ pub(crate) struct CallerProbe {
 impl CallerProbe {
     /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
     /// this node would then have received any CANCEL.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
-        (core.takeover.count > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST_PROBE_DELAY), asked: 0 }))
+    pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>) -> Option<Box<Self>> {
+        (core.takeover.count > 0)
+            .then(|| Box::new(Self { at: Some(env.now.mono + FIRST_CALLER_PROBE_DELAY), asked: 0 }))
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -48,18 +49,18 @@ impl CallerProbe {
     }
 
     /// Sends a probe if one is due.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if self.at.is_none_or(|at| env.now.mono < at) {
             return;
         }
-        self.at = Some(env.now.mono + PROBE_INTERVAL);
+        self.at = Some(env.now.mono + WAITING_CALLER_PROBE_INTERVAL);
         let is_out =
             core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::StillWaits && client.is_needed());
         // With several early dialogs, a phone may know only the last.
         let mut responded = (0..core.paths.len()).filter(|path| core.paths[*path].is_announced);
         let Some(path) = responded.next() else {
             // The callee is not ringing yet.
-            self.at = Some(env.now.mono + FIRST_PROBE_DELAY);
+            self.at = Some(env.now.mono + FIRST_CALLER_PROBE_DELAY);
             return;
         };
         if responded.next().is_some() || is_out {
@@ -71,7 +72,7 @@ impl CallerProbe {
 
     /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
     /// dialog that it received, so the earlier dialogs must return 481 too.
-    pub(crate) fn has_gone(&mut self, core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+    pub(crate) fn has_gone(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
         if code != 481 {
             if code >= 200 && self.asked > 0 {
                 self.at = None;
@@ -96,16 +97,16 @@ impl CallerProbe {
 /// hear silence for 32 s. If it was a 2xx, the caller still sends to the failed node. A re-INVITE resolves both cases.
 /// With a late offer no re-INVITE is possible, so the caller is only probed with OPTIONS.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AckCheck {
+pub(crate) struct TakeoverMissingAckCheck {
     at: Option<Instant>,
     question: Option<u32>,
     is_late_offer: bool,
 }
 
-impl AckCheck {
+impl TakeoverMissingAckCheck {
     /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Self> {
-        let at = Some(env.now.mono + if is_late_offer { ACK_PROBE_DELAY } else { ACK_GRACE });
+    pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>, is_late_offer: bool) -> Option<Self> {
+        let at = Some(env.now.mono + if is_late_offer { MISSING_ACK_PROBE_DELAY } else { MISSING_ACK_REINVITE_DELAY });
         (core.takeover.count > 0).then_some(Self { at, question: None, is_late_offer })
     }
 
@@ -115,7 +116,7 @@ impl AckCheck {
 
     /// Checks whether the wait for the caller's ACK has expired, and returns `true` if the caller must now be
     /// re-invited. With a late offer it sends an OPTIONS probe instead.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
         let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {
             self.question = ask_in(core, env, MediaSide::A, 0);
@@ -130,14 +131,20 @@ impl AckCheck {
 }
 
 /// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
-pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usize) -> Option<u32> {
-    let request = Request { path, ..Request::new(env, "OPTIONS", RequestPurpose::StillWaits, b"") };
+pub(crate) fn ask_in(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    path: usize,
+) -> Option<u32> {
+    let request =
+        OutgoingDialogRequest { path, ..OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::StillWaits, b"") };
     core.request(env, side, request, |_| {})
 }
 
 /// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
 /// probed. `at` is its index among them; the current dialogs are not counted.
-fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
+fn former_dialog(core: &CommonState, env: &NodeContextWithTime<'_>, at: usize) -> Option<Leg> {
     let (caller, invite) = (core.caller.as_ref()?, core.setup.invite.as_ref()?);
     let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);
     let tag = caller.early_tags.iter().filter(|tag| !is_ours(tag)).nth(at)?;

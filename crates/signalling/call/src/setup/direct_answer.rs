@@ -1,10 +1,10 @@
 //! Delivers the 2xx to a caller whose INVITE was forwarded by a node that has stopped or failed since.
 //!
-//! Nothing reports that. So a 2xx that gets no ACK is also sent from this node, with this node's Contact, and over a new
-//! connection if necessary (RFC 3261 §18.2.2). The address of the ACK shows which copy the caller has read.
+//! Nothing reports that. So a 2xx that gets no ACK is also sent from this node, with this node's Contact, and over a
+//! new connection if necessary (RFC 3261 §18.2.2). The address of the ACK shows which copy the caller has read.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::reroute::way_back;
 use crate::core::transactions::UnackedAnswer;
 use crate::dialog::ack;
@@ -16,27 +16,27 @@ use sip::{Flow, Message, Name};
 use std::time::Duration;
 
 /// How long the 2xx goes only through the forwarding node. It has been sent twice by then.
-const DIRECT_ANSWER_DELAY: Duration = Duration::from_secs(1);
+const EDGE_BYPASS_ANSWER_DELAY: Duration = Duration::from_secs(1);
 
 /// The direct copy of a 2xx.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DirectAnswer {
+pub(crate) struct EdgeBypassAnswer {
     /// When to send it; `None` once it was sent.
     at: Option<Instant>,
     /// The flow for our requests to a caller that has read it.
     flow: Flow,
 }
 
-impl DirectAnswer {
+impl EdgeBypassAnswer {
     /// Starts waiting for the ACK. `None` if the INVITE was not forwarded, or this node cannot reach the caller.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Self> {
+    pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>) -> Option<Self> {
         let leg = core.leg(MediaSide::A).filter(|leg| leg.flow.edge != 0 && !leg.flow.is_between_calls())?;
         let locals = env.locals.for_trunk(core.trunk_at(MediaSide::A).map(|trunk| &**trunk));
         if locals.sip.is_empty() {
             return None;
         }
         let flow = leg.direct_flow(&locals, core.is_certified(MediaSide::A))?;
-        Some(Self { at: Some(env.now.mono + DIRECT_ANSWER_DELAY), flow })
+        Some(Self { at: Some(env.now.mono + EDGE_BYPASS_ANSWER_DELAY), flow })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -44,13 +44,13 @@ impl DirectAnswer {
     }
 
     /// Sends the copy if it is due.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) {
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if self.at.take_if(|at| env.now.mono >= *at).is_some() {
             self.send(core, env);
         }
     }
 
-    fn send(&self, core: &mut Core, env: &Env<'_>) -> Option<()> {
+    fn send(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<()> {
         let first = core.tx.unacknowledged(MediaSide::A)?;
         let response = Message::parse(first.machine.response()?.clone()).ok()?;
         // Only the address changes, because the trunk's rules may have edited the rest.
@@ -67,7 +67,7 @@ impl DirectAnswer {
     }
 
     /// Moves the caller's leg to this node if its ACK is for the copy. Returns whether it is.
-    pub(crate) fn on_ack(&self, core: &mut Core, env: &Env<'_>, ack: &Message) -> bool {
+    pub(crate) fn on_ack(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, ack: &Message) -> bool {
         // If both nodes have the same Contact, the ACK does not show that this node reaches the caller.
         let is_direct = self.at.is_none()
             && ack::is_for_contact(core, env, ack, &self.flow)

@@ -1,19 +1,19 @@
 //! Early media that this node plays to the caller itself: ringback, and the announcement before a rejection.
 
-use crate::context::Env;
-use crate::core::{Core, reliability};
+use crate::context::NodeContextWithTime;
+use crate::core::{CommonState, reliability};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::codecs_of;
 use prompts::Sound;
 
 /// Sends the caller a 180 of our own, unless it would have to carry an offer (RFC 3262 §5).
-pub(crate) fn alert(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn alert(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     send(core, env, 180, b"");
 }
 
 /// Sends a provisional response of our own. If it has SDP or is reliable it gets its own To tag, like a fork, because a
 /// dialog has only one answer (RFC 3261 §13.2.1) and one sequence of RSeq numbers.
-fn send(core: &mut Core, env: &Env<'_>, code: u16, sdp: &[u8]) {
+fn send(core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16, sdp: &[u8]) {
     let (own_tag, has_offer) = (core.tag(MediaSide::A), reliability::has_offer(core));
     let Some(caller) = &mut core.caller else { return };
     let is_reliable = caller.required.contains(&reliability::OPTION_100REL);
@@ -27,7 +27,7 @@ fn send(core: &mut Core, env: &Env<'_>, code: u16, sdp: &[u8]) {
 }
 
 /// Starts the caller's ringback, if its account has one and it hears no early media yet.
-pub(crate) fn ring(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn ring(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     if let Some(sound) = core.media.ringback().and_then(|name| env.view.tables().sound(name)) {
         play(core, env, sound, true);
     }
@@ -35,7 +35,7 @@ pub(crate) fn ring(core: &mut Core, env: &Env<'_>) {
 
 /// Starts the built-in ringback if the caller has had early media from an earlier callee and now has none, because many
 /// phones do not return to their own ringing tone.
-pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn ring_after_early_media(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     if core.media.has_lost_early_media()
         && let Some(sound) = env.view.tables().sound("ringback")
     {
@@ -44,7 +44,7 @@ pub(crate) fn ring_after_early_media(core: &mut Core, env: &Env<'_>) {
 }
 
 /// Plays a sound and sends the 183 with its SDP. Returns `None` if the caller offers no supported codec.
-pub(crate) fn play(core: &mut Core, env: &Env<'_>, sound: Sound, repeats: bool) -> Option<()> {
+pub(crate) fn play(core: &mut CommonState, env: &NodeContextWithTime<'_>, sound: Sound, repeats: bool) -> Option<()> {
     let offer = core.callers_offer().ok()?.filter(|_| !core.is_placed())?;
     let caller = core.caller.as_ref()?.source.origin();
     let sdp = core.media.play_early(

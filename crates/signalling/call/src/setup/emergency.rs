@@ -4,28 +4,28 @@
 mod default_did;
 
 use crate::callbacks::EmergencyCaller;
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, MediaSide};
 use crate::identity::numbers::{self, is_own};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::message::pidf::{self, LocationBody};
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::record::{EmergencyRole, Findings};
-use routing::{Plan, View};
+use routing::{PlannedAttempts, View};
 use schema::{E164, Location};
 use sip::Message;
 use std::borrow::Cow;
 use std::time::Duration;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// The CDR's address of a call whose INVITE has a location, which is passed on unread.
-const CALLER_SUPPLIED: &str = "caller-supplied";
+const CDR_LOCATION_CALLER_SUPPLIED: &str = "caller-supplied";
 
 /// Where an emergency caller is, and how to call it back.
-struct CallerSite {
+struct EmergencyCallerSite {
     party: schema::Destination,
     location: Option<Location>,
     number: Option<E164>,
@@ -33,12 +33,12 @@ struct CallerSite {
     expects_callback: bool,
 }
 
-impl CallerSite {
+impl EmergencyCallerSite {
     /// The site of a party that `presented` a number, which its caller ID policy turned into `shown`.
-    fn of(view: &View, source: &Source, presented: Option<E164>, shown: Option<E164>) -> Self {
+    fn of(view: &View, source: &TrunkOrUser, presented: Option<E164>, shown: Option<E164>) -> Self {
         let (of_user, default) = match source {
-            Source::User(user) => (user.location.as_deref(), user.caller),
-            Source::Trunk(trunk) => (None, trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller)),
+            TrunkOrUser::User(user) => (user.location.as_deref(), user.caller),
+            TrunkOrUser::Trunk(trunk) => (None, trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller)),
         };
         // A caller that may present any number must not get the address or the callbacks of another account.
         let of_did = |number: E164| view.number(number).filter(|_| is_own(view, source, number))?.location.as_deref();
@@ -60,17 +60,17 @@ impl CallerSite {
     }
 
     /// Stores the site in `caller`, and expects a callback. `is_supplied` means that the INVITE has its own location.
-    fn apply(self, core: &mut Core, caller: &mut Caller, plan: &Plan, is_supplied: bool) {
+    fn apply(self, core: &mut CommonState, caller: &mut Caller, plan: &PlannedAttempts, is_supplied: bool) {
         let findings = caller.findings.get_or_insert_default();
         findings.set_emergency(if plan.is_test { EmergencyRole::Test } else { EmergencyRole::Call });
         findings.callback = self.number.map(|number| number.to_string());
         if is_supplied {
-            CALLER_SUPPLIED.clone_into(&mut findings.address);
+            CDR_LOCATION_CALLER_SUPPLIED.clone_into(&mut findings.address);
         } else if let Some(location) = &self.location {
             (findings.address, findings.civic) = (location.to_string(), pidf::civic_address(location));
         }
         let address = if findings.address.is_empty() { "none" } else { &findings.address };
-        core.note(Note::Found { what: format!("emergency location: {address}").into() });
+        core.note(TraceNote::Found { what: format!("emergency location: {address}").into() });
         present_callback(caller);
         if let Some(number) = self.number.filter(|_| self.expects_callback && plan.callback_minutes > 0) {
             let period = Duration::from_secs(60 * u64::from(plan.callback_minutes));
@@ -85,7 +85,7 @@ impl CallerSite {
 }
 
 /// The `default_caller` of the trunks of a party's account, unless they have different ones.
-fn main_number(view: &View, source: &Source) -> Option<E164> {
+fn main_number(view: &View, source: &TrunkOrUser) -> Option<E164> {
     let account = source.origin().account()?;
     let trunks = view.trunks().filter(|trunk| trunk.account.as_ref() == Some(account));
     let mut defaults = trunks.filter_map(|trunk| trunk.ingress.as_ref()?.default_caller);
@@ -93,50 +93,55 @@ fn main_number(view: &View, source: &Source) -> Option<E164> {
 }
 
 /// Finds the location and the callback number of a call that was planned as an emergency call.
-pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, plan: &Plan) {
+pub(crate) fn prepare(core: &mut CommonState, env: &NodeContextWithTime<'_>, plan: &PlannedAttempts) {
     let Some(invite) = core.setup.invite.clone() else { return };
     let Some(mut caller) = core.caller.take() else { return };
     let presented = numbers::presented(env, &caller.source, &invite).and_then(|number| number.parse().ok());
-    let site = CallerSite::of(env.view, &caller.source, presented, caller.number());
+    let site = EmergencyCallerSite::of(env.view, &caller.source, presented, caller.number());
     site.apply(core, &mut caller, plan, pidf::is_supplied(&invite));
     core.caller = Some(caller);
     core.renew_callers_tag();
 }
 
-/// Like [`prepare`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site is the
-/// remaining party's if that is a colleague with a location, or else the transferor's.
+/// Like [`prepare`], for a transfer by `payer` on side `by`. `known_as` has the numbers of legs A and B. The site is
+/// the remaining party's if that is a colleague with a location, or else the transferor's.
 pub(crate) fn prepare_transfer(
-    core: &mut Core,
-    env: &Env<'_>,
-    plan: &Plan,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    plan: &PlannedAttempts,
     payer: &mut Caller,
     by: MediaSide,
     known_as: &[Option<String>; 2],
 ) {
-    let number = |party: &Source, side: MediaSide| -> Option<E164> {
+    let number = |party: &TrunkOrUser, side: MediaSide| -> Option<E164> {
         trunk::translate::shown(known_as[side.index()].as_ref()?, &numbers::notation(env, party))?.parse().ok()
     };
     // The transferor's CDR shows the address, so it must not be another account's.
     let colleague = core.party(by.other()).filter(|party| party.account() == payer.source.account());
     let site = colleague
-        .map(|party| CallerSite::of(env.view, &party, None, number(&party, by.other())))
+        .map(|party| EmergencyCallerSite::of(env.view, &party, None, number(&party, by.other())))
         .filter(|site| site.location.is_some() && site.expects_callback)
-        .unwrap_or_else(|| CallerSite::of(env.view, &payer.source, number(&payer.source, by), payer.number()));
+        .unwrap_or_else(|| EmergencyCallerSite::of(env.view, &payer.source, number(&payer.source, by), payer.number()));
     store_transfer(core, site, payer, plan);
 }
 
 /// Like [`prepare`], for a callee's 3xx that names an emergency number. The site is that of `originator`, which placed
 /// the call, because the callee is not a party to it.
-pub(crate) fn prepare_redirect(core: &mut Core, env: &Env<'_>, plan: &Plan, originator: &Source) {
+pub(crate) fn prepare_redirect(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    plan: &PlannedAttempts,
+    originator: &TrunkOrUser,
+) {
     let Some(caller) = core.caller.as_deref() else { return };
     // The call's other attempts keep the caller's own identity.
     let mut caller = Caller { findings: None, ..caller.clone() };
-    let site = CallerSite::of(env.view, originator, None, caller.number());
+    let site = EmergencyCallerSite::of(env.view, originator, None, caller.number());
     store_transfer(core, site, &mut caller, plan);
 }
 
 /// Stores the details of an emergency leg that the caller has not dialled. `payer` is that leg's caller.
-fn store_transfer(core: &mut Core, site: CallerSite, payer: &mut Caller, plan: &Plan) {
+fn store_transfer(core: &mut CommonState, site: EmergencyCallerSite, payer: &mut Caller, plan: &PlannedAttempts) {
     site.apply(core, payer, plan, false);
     if let Some(caller) = &mut core.caller {
         let findings = caller.findings.get_or_insert_default();
@@ -157,7 +162,7 @@ pub(crate) fn present_callback(caller: &mut Caller) {
 }
 
 /// `caller` as an attempt presents it: with the callback number if a 3xx has made it an emergency call.
-pub(crate) fn presented<'c>(core: &Core, caller: &'c Caller, attempt: &CallAttempt) -> Cow<'c, Caller> {
+pub(crate) fn presented<'c>(core: &CommonState, caller: &'c Caller, attempt: &CallAttempt) -> Cow<'c, Caller> {
     let findings = core.caller.as_deref().unwrap_or(caller).findings.as_ref();
     let Some(findings) = findings.and_then(|findings| findings.of_transfer(attempt.number)) else {
         return Cow::Borrowed(caller);
@@ -175,7 +180,7 @@ fn findings_of<'c>(caller: &'c Caller, attempt: &CallAttempt) -> Option<&'c Find
 /// Adds the location to the body of an attempt's INVITE, if there is one to add. `caller` is the call's original
 /// caller, and `content` is the body's type and bytes.
 pub(crate) fn attach(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     content: (&str, &[u8]),
@@ -199,17 +204,17 @@ pub(crate) fn omitted_headers(caller: &Caller, attempt: &CallAttempt) -> &'stati
 
 /// Plans the repetition of a failed emergency attempt. Reaching the emergency service matters more than the address, so
 /// each trunk is tried without the location before the call fails.
-pub(crate) fn plan_retry(core: &mut Core, attempt: &CallAttempt, failure: Failure) {
+pub(crate) fn plan_retry(core: &mut CommonState, attempt: &CallAttempt, failure: AttemptFailure) {
     let (Some(route), Some(caller), false) = (&mut core.setup.route, &mut core.caller, attempt.hops.is_empty()) else {
         return;
     };
     // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
-    if attempt.flags.has_others && matches!(failure, Failure::Timeout | Failure::Absent) {
+    if attempt.flags.has_others && matches!(failure, AttemptFailure::Timeout | AttemptFailure::Absent) {
         return route.put_off(attempt.plan.clone());
     }
     let had_location = !omits_location(caller, attempt)
         && findings_of(caller, attempt)
-            .is_some_and(|findings| !findings.civic.is_empty() || findings.address == CALLER_SUPPLIED);
+            .is_some_and(|findings| !findings.civic.is_empty() || findings.address == CDR_LOCATION_CALLER_SUPPLIED);
     let Some(trunk) = attempt.plan.target.trunk().filter(|_| had_location) else { return };
     caller.findings.get_or_insert_default().without_location.push(trunk.name.to_string());
     // These statuses point at the body or the location (RFC 6442 §4.3). After others, another trunk is more promising.
@@ -221,7 +226,7 @@ pub(crate) fn plan_retry(core: &mut Core, attempt: &CallAttempt, failure: Failur
 }
 
 /// Lets a callback ring the device that placed the emergency call before its user's other devices.
-pub(crate) fn prefer_calling_device(env: &Env<'_>, attempt: &mut CallAttempt) {
+pub(crate) fn prefer_calling_device(env: &NodeContextWithTime<'_>, attempt: &mut CallAttempt) {
     let called = attempt.flags.is_callback.then(|| attempt.plan.called.parse().ok()).flatten();
     if let Some(device) =
         called.and_then(|did| env.settings.callbacks.device(env.now.mono, did, &attempt.callee().destination()))
@@ -231,7 +236,7 @@ pub(crate) fn prefer_calling_device(env: &Env<'_>, attempt: &mut CallAttempt) {
 }
 
 /// Whether a party is a trunk to which emergency calls are routed.
-pub(crate) fn takes_emergency_calls(view: &View, party: &Source) -> bool {
+pub(crate) fn takes_emergency_calls(view: &View, party: &TrunkOrUser) -> bool {
     let mut entries = view.tables().screens().values().flat_map(|screen| &screen.emergency);
     party.trunk().is_some_and(|trunk| entries.any(|entry| entry.trunks.contains(&trunk.name)))
 }
@@ -239,7 +244,7 @@ pub(crate) fn takes_emergency_calls(view: &View, party: &Source) -> bool {
 /// Marks a new call that may be a callback from an emergency service. Most such calls look like any other, so every
 /// call from another account's trunk counts while the DID expects one. A trunk that takes our emergency calls may also
 /// mark a callback itself (RFC 7090 §4).
-pub(crate) fn recognise_callback(env: &Env<'_>, caller: &mut Caller, invite: &Message) {
+pub(crate) fn recognise_callback(env: &NodeContextWithTime<'_>, caller: &mut Caller, invite: &Message) {
     let (view, Some(trunk)) = (env.view, caller.source.trunk()) else { return };
     let Some(did) = caller.called.parse().ok().and_then(|number| view.number(number)) else { return };
     let is_marked = || {

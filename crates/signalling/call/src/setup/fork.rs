@@ -6,8 +6,8 @@
 //! The early dialogs of a ring-all group or a transfer are kept in the same way, but end at this node. In an answered
 //! call they follow the call's own pair of legs.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::event::IncomingRequest;
@@ -15,22 +15,22 @@ use crate::core::leg::{Leg, LegPair};
 use crate::dialog::glare::refuse_glare;
 use crate::effect::MediaSide;
 use crate::identity::asserted::escaped;
-use crate::input::{LOCAL_FLOW, LOCAL_HOST};
+use crate::input::{ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST};
 use crate::media::local_sdp;
 use crate::setup::offer;
 use bytes::Bytes;
 use sip::dialog::Dialog;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use sip::session_timer::SessionTimer;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 
 /// Most early dialogs of one attempt.
-pub(crate) const MAX_PATHS: usize = 8;
+pub(crate) const MAX_EARLY_DIALOGS_PER_ATTEMPT: usize = 8;
 
 /// An attempt that has been answered. Its party has not been sent our ACK, or our 200, yet.
 pub(crate) struct AnsweredAttempt {
     pub(crate) attempt: Box<CallAttempt>,
-    /// The index of its confirmed dialog in [`Core::paths`].
+    /// The index of its confirmed dialog in [`CommonState::paths`].
     pub(crate) path: usize,
     pub(crate) sdp: Option<Bytes>,
     /// The callee's 2xx; `None` for a local party, and for a phone that has picked the call up.
@@ -39,7 +39,13 @@ pub(crate) struct AnsweredAttempt {
 
 impl AnsweredAttempt {
     /// The answer of a party that has had no INVITE from us.
-    pub(crate) fn of_leg(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, leg: Leg, sdp: Bytes) -> Option<Self> {
+    pub(crate) fn of_leg(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        leg: Leg,
+        sdp: Bytes,
+    ) -> Option<Self> {
         let path = add_path(core, env, attempt, leg)?;
         Some(Self { attempt: Box::new(attempt.clone()), path, sdp: Some(sdp), message: None })
     }
@@ -47,27 +53,38 @@ impl AnsweredAttempt {
     /// The answer of a player or stream to `offer`; `None` if the engine has none of its codecs. Its leg has a dialog
     /// only because checkpoints and recording metadata identify every party by one.
     pub(crate) fn of_local_party(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         attempt: &CallAttempt,
         offer: Option<Bytes>,
     ) -> Option<Self> {
         let sdp = offer.map_or_else(|| Ok(local_sdp::offer()), local_sdp::answer).ok()?;
-        let uri = format!("sip:{}@{LOCAL_HOST}", escaped(&attempt.called_out));
-        let names = Builder::request(Method::Invite, &uri)
+        let uri = format!("sip:{}@{ANNOUNCEMENT_URI_HOST}", escaped(&attempt.called_out));
+        let names = MessageBuilder::request(Method::Invite, &uri)
             .header(Name::From, format_args!("<{uri}>;tag=local"))
             .header(Name::To, format_args!("<{uri}>"))
             .header(Name::CallId, &attempt.call_id)
             .header(Name::CSeq, "1 INVITE")
             .header(Name::Contact, format_args!("<{uri}>"));
-        let leg = Leg::of_guest(&Message::parse(names.finish()).ok()?, &attempt.tag, LOCAL_FLOW, None, env.locals)?;
+        let leg = Leg::of_guest(
+            &Message::parse(names.finish()).ok()?,
+            &attempt.tag,
+            ANNOUNCEMENT_PSEUDO_FLOW,
+            None,
+            env.locals,
+        )?;
         Self::of_leg(core, env, attempt, leg, sdp)
     }
 }
 
 /// Finds or creates the pair of legs (path) for a response's dialog, and returns its index. `None` if the response has
 /// no dialog, or the call has too many early dialogs.
-pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> Option<usize> {
+pub(crate) fn path_of(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    message: &Message,
+) -> Option<usize> {
     let tag = message.to_tag().unwrap_or("");
     let is_2xx = message.code().is_some_and(|code| code >= 200);
     if tag.is_empty() && !is_2xx {
@@ -78,7 +95,9 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mes
     if let Some(at) = core.paths.iter().position(|path| known(path)) {
         return Some(at);
     }
-    if !is_2xx && core.paths.iter().filter(|path| path.attempt == attempt.number).count() >= MAX_PATHS {
+    if !is_2xx
+        && core.paths.iter().filter(|path| path.attempt == attempt.number).count() >= MAX_EARLY_DIALOGS_PER_ATTEMPT
+    {
         return None;
     }
     let called = core.called_leg(env, attempt.client, message)?;
@@ -86,7 +105,12 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mes
 }
 
 /// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
-pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, called: Leg) -> Option<usize> {
+pub(crate) fn add_path(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    called: Leg,
+) -> Option<usize> {
     let (side, called) = (attempt.side(), Leg { attempt: attempt.number, ..called });
     let other = if core.setup.invite.is_some() {
         callers_leg(core, env)?
@@ -101,7 +125,12 @@ pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, ca
 }
 
 /// Confirms the dialog of an attempt's 2xx and starts its session timer. Returns the index of its path.
-pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, answer: &Message) -> Option<usize> {
+pub(crate) fn confirm(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    answer: &Message,
+) -> Option<usize> {
     let client = core.tx.client(attempt.client)?;
     client.won = Some(answer.to_tag().unwrap_or("").into());
     let (side, flow) = (client.side, client.to);
@@ -114,7 +143,7 @@ pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, ans
     Some(path)
 }
 
-fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
+fn callers_leg(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<Leg> {
     let (invite, caller) = (core.setup.invite.clone()?, core.caller.as_ref()?);
     let (flow, roams, first_tag) = (caller.flow, caller.roams, caller.tag.clone());
     let is_taken = core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == &*first_tag);
@@ -123,7 +152,7 @@ fn callers_leg(core: &mut Core, env: &Env<'_>) -> Option<Leg> {
 }
 
 /// Answers a request in an early dialog that ends at this node. The caller's offer must wait (RFC 3311 §5.2).
-pub(crate) fn answer_locally(core: &mut Core, env: &Env<'_>, server: u32, request: &Message) {
+pub(crate) fn answer_locally(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, request: &Message) {
     let is_harmless =
         matches!(request.method(), Method::Update | Method::Options | Method::Info | Method::Prack | Method::Bye);
     if !is_harmless || request.has_sdp() {
@@ -132,7 +161,7 @@ pub(crate) fn answer_locally(core: &mut Core, env: &Env<'_>, server: u32, reques
     accept(core, env, server, request, b"");
 }
 
-fn accept(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, sdp: &[u8]) {
+fn accept(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, request: &Message, sdp: &[u8]) {
     let Some(mut reply) = core.reply_as(server, 200, b"", "") else { return };
     // The 2xx to a target refresh repeats our Contact, to which the request was sent.
     if request.method() == Method::Update {
@@ -144,14 +173,14 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, sdp: &
 /// Answers the offer in an early UPDATE of a group member or transfer target (RFC 3311 §5.2). The other party has no
 /// session with it yet, so the offer replaces its early answer. Fails with the status that rejects the UPDATE.
 pub(super) fn update(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
     request: &IncomingRequest,
 ) -> Result<(), u16> {
     let standing = offer::standing(core, attempt).ok().flatten();
     let (standing, early) = standing.zip(core.paths[request.path].early.clone()).ok_or(491_u16)?;
-    let offer = request.message.sdp().and_then(|sdp| Session::from_bytes(sdp).ok());
+    let offer = request.message.sdp().and_then(|sdp| SessionDescription::from_bytes(sdp).ok());
     // If keys pass end to end, only the other party could choose among its own.
     let has_one_key = standing.medias().all(|stream| stream.cryptos().count() <= 1);
     let media = attempt.media.clone().filter(|media| media.is_secured() || has_one_key);
@@ -172,7 +201,7 @@ pub(super) fn sdp_of(path: &LegPair, attempt: &CallAttempt, response: &Message) 
 }
 
 /// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.
-pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Dialog> {
+pub(crate) fn with_caller(core: &CommonState, invite: &Message, tag: &str) -> Option<Dialog> {
     let mut dialog = Dialog::uas(invite, tag)?;
     // Previous owners may have used the same tag, and their CSeq numbers were not checkpointed.
     if core.takeover.count > 0 {
@@ -183,14 +212,14 @@ pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Di
 
 /// Whether an early dialog's ringing need not be forwarded, because another phone of the same SIP user is already
 /// ringing.
-pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
+pub(crate) fn is_covered(core: &CommonState, path: usize) -> bool {
     let Some(own) = core.paths.get(path) else { return false };
     !own.is_announced && core.paths.iter().any(|other| other.is_announced && other.invite != own.invite)
 }
 
 /// Prepares the answer of the fork at index `path` to be sent in the caller's existing early dialog instead of a new
 /// one, if that dialog has carried only ringing.
-pub(crate) fn reveal(core: &mut Core, path: usize) {
+pub(crate) fn reveal(core: &mut CommonState, path: usize) {
     let Some((tag, invite)) = reused_tag(core, &core.paths[path]).cloned().zip(core.setup.invite.clone()) else {
         return;
     };
@@ -200,7 +229,7 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
 }
 
 /// The tag of the caller's first early dialog, if the answer of `path` would use that instead of its own.
-pub(crate) fn reused_tag<'c>(core: &'c Core, path: &LegPair) -> Option<&'c std::sync::Arc<str>> {
+pub(crate) fn reused_tag<'c>(core: &'c CommonState, path: &LegPair) -> Option<&'c std::sync::Arc<str>> {
     let (invite, tag) = (core.setup.invite.as_ref()?, &core.caller.as_ref()?.tag);
     let is_known = path.is_announced || path.leg(MediaSide::A).dialog.local_tag() == &**tag;
     (!is_known && !core.paths.iter().any(|other| other.is_bound(invite))).then_some(tag)
@@ -214,10 +243,10 @@ impl LegPair {
     }
 }
 
-impl Core {
+impl CommonState {
     /// Makes the offer in an attempt's current INVITE the one that the callee's answer is matched against. Parallel
     /// phones each have their own.
-    pub(crate) fn recall_offer(&mut self, env: &Env<'_>, attempt: &CallAttempt) {
+    pub(crate) fn recall_offer(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
         attempt.secure_hop(env, &mut self.media, MediaSide::B);
         // A later negotiation takes precedence.
         if self.media.is_secured()
@@ -237,7 +266,7 @@ impl Core {
     }
 
     /// Drops a failed attempt's early dialogs. The next attempt appears to the caller as a new fork.
-    pub(crate) fn forget_paths(&mut self, env: &Env<'_>) {
+    pub(crate) fn forget_paths(&mut self, env: &NodeContextWithTime<'_>) {
         if self.setup.invite.is_none() {
             return self.paths.truncate(1);
         }
@@ -255,7 +284,7 @@ impl Core {
     }
 
     /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
-    pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
+    pub(crate) fn forget_fork(&mut self, env: &NodeContextWithTime<'_>, invite: u32) {
         let caller = self.setup.invite.clone();
         let is_gone = |path: &LegPair| path.invite == invite;
         let mut gone = self.paths.iter().filter(|path| is_gone(path));

@@ -1,22 +1,22 @@
 //! Writes who has forwarded a call into its outgoing INVITE, as Diversion (RFC 5806) or History-Info (RFC 7044).
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::{CallAttempt, diversion_reason};
 use crate::core::caller::Caller;
 use crate::identity::asserted::{escaped, phone_mark};
 use crate::message::topology_hiding::TopologyHiding;
 use schema::ForwardingHeader;
 use sip::history::{self, Diversion};
-use sip::{Builder, Name};
+use sip::{MessageBuilder, Name};
 use trunk::translate;
 
 /// Writes the DIDs of ours that forwarded the call, at our `host`. For a trunk with `forwarding_headers`, the
 /// forwardings in the caller's INVITE are part of the list; for any other callee they pass with the other headers.
 pub(super) fn write(
-    builder: &mut Builder,
-    core: &Core,
-    env: &Env<'_>,
+    builder: &mut MessageBuilder,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     host: &str,
@@ -48,7 +48,13 @@ pub(super) fn write(
 }
 
 /// The forwardings by our own DIDs, most recent first.
-fn own(core: &Core, env: &Env<'_>, caller: &Caller, attempt: &CallAttempt, host: &str) -> Vec<Diversion> {
+fn own(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    caller: &Caller,
+    attempt: &CallAttempt,
+    host: &str,
+) -> Vec<Diversion> {
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
     let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();

@@ -1,24 +1,24 @@
 //! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
 //! screened, authorised and assigned a paying account (`routing`), which yields a read-only [`routing::Attempt`].
-//! [`Core::reserve`] requests its channels and credit, and only their grant yields the
+//! [`CommonState::reserve`] requests its channels and credit, and only their grant yields the
 //! [`GrantedHops`](crate::core::resources::GrantedHops) that an INVITE needs.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::effect::{Effect, Reservations};
+use crate::effect::{CreditReservations, Effect};
 use crate::identity::numbers;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::records::credit_control;
-use routing::{CallerId, Hints, Origin, Plan, Query, Refusal};
+use routing::{CallOrigin, CallerId, ExternalCallHints, PlannedAttempts, Query, Refusal};
 use schema::country::is_american_alone;
 use sip::param::Params;
 use sip::uri::unescape;
 
-impl Core {
+impl CommonState {
     /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
-    pub(crate) fn reserve(&mut self, env: &Env<'_>, attempt: &CallAttempt) {
+    pub(crate) fn reserve(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
         let (payer, bill_to) = (attempt.payer(), attempt.bill_to());
         let (plan, flags, attempt) = (&attempt.plan, attempt.flags, attempt.number);
         if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !flags.is_emergency)
@@ -31,7 +31,7 @@ impl Core {
         let others = bill_to.iter().flat_map(|bill_to| bill_to.requesters()).filter(|account| Some(*account) != own);
         let payers = others.chain(own.filter(|_| flags.is_emergency || flags.is_callback)).cloned().collect();
         let is_free = self.caller.as_ref().is_some_and(|caller| caller.is_emergency_transfer(attempt));
-        let wants = if is_free { Reservations::new() } else { credit_control::wanted(self, env, payer, plan) };
+        let wants = if is_free { CreditReservations::new() } else { credit_control::wanted(self, env, payer, plan) };
         let seed = self.rng.next();
         self.resources.await_egress(attempt, plan.target.clone(), bill_to);
         self.out.push_back(Effect::AcquireEgress { attempt, target: plan.target.clone(), seed, flags, payers, wants });
@@ -44,26 +44,36 @@ impl Core {
 }
 
 /// Routes the call that `caller` dialled.
-pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
-    plan_as(env, caller, seed, Hints::default())
+pub(crate) fn plan(env: &NodeContextWithTime<'_>, caller: &Caller, seed: u64) -> Result<PlannedAttempts, Refusal> {
+    plan_as(env, caller, seed, ExternalCallHints::default())
 }
 
-/// Routes the leg that a transferor requests for the party with this [`Hints::waiting_user`].
+/// Routes the leg that a transferor requests for the party with this [`ExternalCallHints::waiting_user`].
 pub(crate) fn plan_transfer(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     transferor: &Caller,
     waiting_user: &str,
     seed: u64,
-) -> Result<Plan, Refusal> {
-    plan_as(env, transferor, seed, Hints { waiting_user: Some(waiting_user), ..Hints::default() })
+) -> Result<PlannedAttempts, Refusal> {
+    plan_as(
+        env,
+        transferor,
+        seed,
+        ExternalCallHints { waiting_user: Some(waiting_user), ..ExternalCallHints::default() },
+    )
 }
 
 /// Routes a text message, which is for the SIP user itself wherever its calls go.
-pub(crate) fn plan_text(env: &Env<'_>, sender: &Caller, seed: u64) -> Result<Plan, Refusal> {
-    plan_as(env, sender, seed, Hints { is_direct: true, ..Hints::default() })
+pub(crate) fn plan_text(env: &NodeContextWithTime<'_>, sender: &Caller, seed: u64) -> Result<PlannedAttempts, Refusal> {
+    plan_as(env, sender, seed, ExternalCallHints { is_direct: true, ..ExternalCallHints::default() })
 }
 
-fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, hints: Hints<'_>) -> Result<Plan, Refusal> {
+fn plan_as(
+    env: &NodeContextWithTime<'_>,
+    caller: &Caller,
+    seed: u64,
+    hints: ExternalCallHints<'_>,
+) -> Result<PlannedAttempts, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     let query = Query { caller: shown, ..query(env, caller.source.origin(), &caller.called, seed) };
     let route = caller.findings.as_ref().map_or(&[][..], |findings| &findings.route);
@@ -72,11 +82,14 @@ fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, hints: Hints<'_>) -> Resul
     let called_back = is_callback.then(|| caller.called.parse().ok()).flatten();
     let emergency_callers =
         &called_back.map(|did| env.settings.callbacks.callers(env.now.mono, did)).unwrap_or_default();
-    let hints = Hints { ported: caller.ported(), route, is_callback, emergency_callers, tested_gateway, ..hints };
+    let hints =
+        ExternalCallHints { ported: caller.ported(), route, is_callback, emergency_callers, tested_gateway, ..hints };
     let plan = |hints| env.view.plan_with(caller.identity.caller_id(), hints, &query);
     match plan(hints) {
         // A routing number without a route is ignored (RFC 4694 §5.1).
-        Err(Refusal::NoRoute | Refusal::NoTrunk(_)) if hints.ported.is_some() => plan(Hints { ported: None, ..hints }),
+        Err(Refusal::NoRoute | Refusal::NoTrunk(_)) if hints.ported.is_some() => {
+            plan(ExternalCallHints { ported: None, ..hints })
+        }
         planned => planned,
     }
 }
@@ -84,7 +97,7 @@ fn plan_as(env: &Env<'_>, caller: &Caller, seed: u64, hints: Hints<'_>) -> Resul
 /// Whether the portability and trunk group `parameters` of the number that `caller` dialled may be passed on. The
 /// carrier routes and bills by them, but the sell price follows the dialled number, so a paying customer is not trusted
 /// with them (RFC 4694 §5).
-pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str) -> bool {
+pub(crate) fn passes_parameters(env: &NodeContextWithTime<'_>, caller: &Caller, parameters: &str) -> bool {
     if parameters.is_empty() {
         return true;
     }
@@ -111,7 +124,7 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
 }
 
 /// Whether the routing numbers in the INVITEs of `source` are used. By default those of a paying customer are not.
-pub(crate) fn trusts_rn(env: &Env<'_>, source: &Source) -> bool {
+pub(crate) fn trusts_rn(env: &NodeContextWithTime<'_>, source: &TrunkOrUser) -> bool {
     let by_default = || env.view.sell_deck_of(source.origin()).is_none();
     source.trunk().is_some_and(|trunk| trunk.trust_rn.unwrap_or_else(by_default))
 }
@@ -122,13 +135,18 @@ pub(crate) fn is_portability_parameter(name: &str) -> bool {
 }
 
 /// A routing query for the normalised number `called`, without a caller ID.
-pub(crate) fn query<'a>(env: &'a Env<'_>, origin: Origin<'a>, called: &'a str, seed: u64) -> Query<'a> {
+pub(crate) fn query<'a>(
+    env: &'a NodeContextWithTime<'_>,
+    origin: CallOrigin<'a>,
+    called: &'a str,
+    seed: u64,
+) -> Query<'a> {
     Query { origin, called, caller: "", at: env.now.wall, seed, explain: false, quality: Some(&*env.settings.quality) }
 }
 
 /// Normalises the target `number` of a REFER or redirect from `source`; `None` if it cannot be read. It may be written
 /// as dialled, with any tech prefix, or as a caller ID that the phone received.
-pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
+pub(crate) fn target(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, number: &str) -> Option<String> {
     let notation = numbers::notation(env, source);
     let shown = || trunk::translate::shown(number, &notation);
     numbers::called(env, source, number).ok().or_else(shown)
@@ -137,11 +155,11 @@ pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<Str
 /// Normalises the target `number` of a REFER or redirect, and returns it with the routes that `sender` would get by
 /// dialling it.
 pub(crate) fn plan_target(
-    core: &Core,
-    env: &Env<'_>,
-    sender: &Source,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    sender: &TrunkOrUser,
     number: &str,
-) -> Result<(String, Plan), Refusal> {
+) -> Result<(String, PlannedAttempts), Refusal> {
     let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
     let plan = env.view.plan_from(core.caller_id(), &query(env, sender.origin(), &called, 0))?;
     Ok((called, plan))
@@ -149,8 +167,8 @@ pub(crate) fn plan_target(
 
 /// Whether a party's calls are charged, restricted or count against a fraud limit. A carrier must not place such calls
 /// on the party's behalf, because they would have no CDR.
-pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
-    if matches!(party.origin(), Origin::User(user) if user.is_restricted()) {
+pub(crate) fn is_metered(env: &NodeContextWithTime<'_>, party: &TrunkOrUser) -> bool {
+    if matches!(party.origin(), CallOrigin::User(user) if user.is_restricted()) {
         return true;
     }
     env.view.account(&party.account()).is_some_and(|account| {

@@ -3,31 +3,36 @@
 //! The callee's early answer is the offer in a reliable provisional response, and the caller answers it in the PRACK
 //! (RFC 3262 §5). Only one early dialog at a time does this, because the relay has one session with the caller.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::pending::TransferReinvite;
-use crate::core::{Core, peer, reliability};
+use crate::core::{CommonState, peer, reliability};
 use crate::effect::MediaSide;
 use crate::setup::fork::AnsweredAttempt;
 use bytes::Bytes;
 use sip::Message;
-use sip::sdp::{Session, resumed};
+use sip::sdp::{SessionDescription, resumed};
 
 /// The index of the early dialog in which the caller has been sent an offer, unless that dialog has ended.
-pub(super) fn dialog(core: &Core) -> Option<usize> {
+pub(super) fn dialog(core: &CommonState) -> Option<usize> {
     let tag = core.setup.reliability.as_ref()?.offered_in.as_deref()?;
     core.paths.iter().position(|path| path.leg(MediaSide::A).dialog.local_tag() == tag)
 }
 
 /// Makes the offer for the caller from a provisional `response` in the dialog `path`, if it can have one now.
-pub(super) fn offer_early(core: &mut Core, attempt: &CallAttempt, path: usize, response: &Message) -> Option<Bytes> {
+pub(super) fn offer_early(
+    core: &mut CommonState,
+    attempt: &CallAttempt,
+    path: usize,
+    response: &Message,
+) -> Option<Bytes> {
     let (caller, callee) = (core.caller.as_deref()?, attempt.plan.target.trunk());
     let is_wanted = peer::makes_offer(caller, callee) && reliability::is_wanted(caller);
     if !is_wanted || peer::forbids_early_media(caller, callee) || dialog(core).is_some() {
         return None;
     }
     // An announcement may be one-way, but this offer also serves the conversation.
-    let session = resumed(Session::from_bytes(response.sdp()?).ok()?);
+    let session = resumed(SessionDescription::from_bytes(response.sdp()?).ok()?);
     let offer = core.media.offer(MediaSide::B, session.body()).ok()?;
     core.setup.reliability.get_or_insert_default().offered_in =
         Some(core.paths[path].leg(MediaSide::A).dialog.local_tag().into());
@@ -36,7 +41,7 @@ pub(super) fn offer_early(core: &mut Core, attempt: &CallAttempt, path: usize, r
 
 /// Prepares the media for the callee's `answer`, whose dialog is the only one left. Returns whether the caller has
 /// answered an offer in that dialog, so that our 2xx must not make another.
-pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, answer: &AnsweredAttempt) -> bool {
+pub(crate) fn conclude(core: &mut CommonState, env: &NodeContextWithTime<'_>, answer: &AnsweredAttempt) -> bool {
     let has_offered = core.setup.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
     if !has_offered || answer.message.is_none() || !core.has_made_offer() {
         return false;

@@ -1,12 +1,12 @@
 //! External lookups: which ones apply to a call, and what their answers do to it.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::identity::numbers::originator;
-use crate::inquiry::InquiryReply;
-use crate::note::Note;
+use crate::inquiry::ExternalQueryReply;
+use crate::note::TraceNote;
 use crate::record::Findings;
 use crate::setup::gate;
 use lookup::{Answer, Failure, Outcome, Request};
@@ -30,7 +30,7 @@ const LOOKUP_FAILED: LookupRejection = LookupRejection { code: 503, q850: 41, re
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first.
-pub(crate) fn next(core: &Core, env: &Env<'_>, caller: &Caller) -> Option<Request> {
+pub(crate) fn next(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller) -> Option<Request> {
     let lookups = env.view.tables().lookups();
     // Providers charge per query, and a suspended account's call is rejected anyway.
     let is_suspended = || env.view.is_suspended(caller.source.origin().account());
@@ -56,7 +56,12 @@ pub(crate) fn next(core: &Core, env: &Env<'_>, caller: &Caller) -> Option<Reques
 
 /// Like [`next`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
 /// `payer` is the transferor.
-pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attempt: &Attempt) -> Option<Request> {
+pub(crate) fn next_for(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    payer: Option<&Caller>,
+    attempt: &Attempt,
+) -> Option<Request> {
     let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == ChargeRole::Forwarder);
     let is_new = attempt.plan.is_some() && (payer.is_some() || is_redirected || attempt.forwarded_by.is_some());
     let (caller, lookups) = (payer.or(core.caller.as_deref())?, env.view.tables().lookups());
@@ -80,7 +85,7 @@ pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attem
 }
 
 /// Whether the call has a caller ID that neither a lookup nor the caller has signed.
-fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings) -> bool {
+fn lacks_signature(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller, known: &Findings) -> bool {
     let invite =
         core.setup.invite.as_deref().filter(|_| caller.stir.as_ref().is_some_and(|stir| !stir.origid.is_empty()));
     let signed = invite.and_then(|invite| originator(env, &caller.source, invite));
@@ -89,7 +94,7 @@ fn lacks_signature(core: &Core, env: &Env<'_>, caller: &Caller, known: &Findings
 }
 
 /// The Identity values from the lookups for an attempt's number, or else from those for the dialled number.
-pub(crate) fn signatures<'a>(core: &'a Core, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
+pub(crate) fn signatures<'a>(core: &'a CommonState, caller: &'a Caller, attempt: &Attempt) -> &'a [String] {
     let own = core.setup.route.as_ref().and_then(|route| route.findings_of(attempt));
     own.or(caller.findings.as_deref()).map(|findings| findings.signatures.as_slice()).unwrap_or_default()
 }
@@ -111,10 +116,10 @@ fn applies(row: &Lookup, called: E164, is_inbound: bool, trunk: Option<&Trunk>, 
 /// # Errors
 /// Returns the rejection if the lookup blocks the call, or has failed and is configured to reject it then.
 pub(crate) fn conclude(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     request: &Request,
-    reply: Option<InquiryReply>,
+    reply: Option<ExternalQueryReply>,
 ) -> Result<(), LookupRejection> {
     let Some(mut caller) = core.caller.take() else { return Ok(()) };
     let name = record(core, env, caller.findings.get_or_insert_default(), request, reply);
@@ -124,10 +129,10 @@ pub(crate) fn conclude(
 
 /// Like [`conclude`], for a request of [`next_for`]. An LRN replaces the attempt and its alternatives.
 pub(crate) fn conclude_for(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
-    (request, reply): (&Request, Option<InquiryReply>),
+    (request, reply): (&Request, Option<ExternalQueryReply>),
 ) -> Result<(), LookupRejection> {
     let mut known =
         core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
@@ -155,14 +160,14 @@ pub(crate) fn conclude_for(
 
 /// Adds the outcome of a lookup to `findings` and the trace, and returns the caller's name if it has one.
 fn record(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     findings: &mut Findings,
     request: &Request,
-    reply: Option<InquiryReply>,
+    reply: Option<ExternalQueryReply>,
 ) -> Result<Option<String>, LookupRejection> {
     let outcome =
-        if let Some(InquiryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
+        if let Some(ExternalQueryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
     let (row, mut name) = (&request.lookup, outcome.name());
     let result = match outcome {
         Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(env.view, row, answer),
@@ -175,7 +180,7 @@ fn record(
             format!("failed, {failure}")
         }
     };
-    core.note(Note::Found { what: format!("lookup {}: {text}", row.name).into() });
+    core.note(TraceNote::Found { what: format!("lookup {}: {text}", row.name).into() });
     let separator = if findings.lookups.is_empty() { "" } else { " " };
     findings.lookups.extend([separator, &row.name, "=", name]);
     match result {

@@ -3,25 +3,29 @@
 //! In an answered call the new party is offered the remaining party's last SDP rather than an offerless INVITE, because
 //! every user agent accepts an offer and many gateways refuse to make one.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::encryption::MediaMismatch;
-use crate::core::pairing::PairingParty;
+use crate::core::pairing::MediaPairingParty;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, peer};
-use crate::effect::{PortRequest, PortRequests};
-use crate::identity::source::Source;
-use crate::input::Hop;
-use crate::media::{LinkSecurity, Media, Ports, place};
+use crate::core::{CommonState, peer};
+use crate::effect::{RelayPortRequest, RelayPortRequests};
+use crate::identity::source::TrunkOrUser;
+use crate::input::NextHop;
+use crate::media::{KeyExchangeProperties, Media, RelayStreamAddresses, place};
 use bytes::Bytes;
 use schema::{E164, Preconditions, Srtp};
-use sip::sdp::{Error, Session};
+use sip::sdp::{SdpError, SessionDescription};
 use std::sync::Arc;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// Pairs an attempt whose hops are known. Returns the relay ports to request, unless the call has suitable ones.
-pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Option<PortRequests> {
-    let link = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
+pub(crate) fn prepare(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &mut CallAttempt,
+) -> Option<RelayPortRequests> {
+    let link = KeyExchangeProperties { shakes: attempt.hops.iter().any(NextHop::is_web), ..attempt.way(env) };
     attempt.media = None;
     let is_relayed = pair(core, env, attempt, core.guest(attempt.side(), Some(attempt.callee()), link))?;
     if attempt.is_parallel && attempt.media.is_none() {
@@ -44,12 +48,19 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt)
     peers[attempt.side().index()] = hop.media_peer(peers[0]);
     let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
     // Only the relay can tell whether a port is on the route to its party.
-    (core.resources.is_anchoring() || env.locals.routes.is_some() || !ports.iter().flatten().all(PortRequest::fits))
-        .then_some(ports)
+    (core.resources.is_anchoring()
+        || env.locals.routes.is_some()
+        || !ports.iter().flatten().all(RelayPortRequest::fits))
+    .then_some(ports)
 }
 
 /// Applies the settings of the party that takes an attempt. Returns whether its media goes through the relay.
-pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt, party: PairingParty<'_>) -> Option<bool> {
+pub(super) fn pair(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &mut CallAttempt,
+    party: MediaPairingParty<'_>,
+) -> Option<bool> {
     let (seed, other) = (core.rng.next(), core.opposite(party.side));
     if attempt.requester.is_some() {
         attempt.media.insert(core.media.hand_over(party.side, seed)?).anchor(ports(core));
@@ -63,7 +74,7 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt, pa
     let preconditions = preconditions_of(core, attempt);
     let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));
     let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
-    let party = PairingParty { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
+    let party = MediaPairingParty { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
     let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
     let has_only_answered = attempt
         .requester
@@ -82,7 +93,7 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt, pa
 }
 
 /// How legs A and B use preconditions if an attempt is answered; `None` if they pass end to end.
-fn preconditions_of(core: &Core, attempt: &CallAttempt) -> Option<[Preconditions; 2]> {
+fn preconditions_of(core: &CommonState, attempt: &CallAttempt) -> Option<[Preconditions; 2]> {
     let (callee, stays) = (attempt.plan.target.trunk(), attempt.side().other());
     let mut legs = [callee.and_then(|trunk| trunk.preconditions).unwrap_or(Preconditions::Off); 2];
     if attempt.requester.is_some() {
@@ -95,24 +106,27 @@ fn preconditions_of(core: &Core, attempt: &CallAttempt) -> Option<[Preconditions
     (attempt.is_parallel || peer::is_prack_per_leg(caller, callee)).then_some(legs)
 }
 
-fn allows_bypass(party: &Source) -> bool {
+fn allows_bypass(party: &TrunkOrUser) -> bool {
     party.trunk().is_some_and(|trunk| {
         trunk.media == schema::Media::Bypass && trunk.srtp != Srtp::Required && !trunk.has_media_services()
     })
 }
 
 /// Whether an attempt's INVITE has an offer of ours in place of the caller's.
-pub(super) fn makes_offer(core: &Core, attempt: &CallAttempt) -> bool {
+pub(super) fn makes_offer(core: &CommonState, attempt: &CallAttempt) -> bool {
     core.setup.invite.is_some()
         && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
 }
 
-fn ports(core: &Core) -> Ports {
+fn ports(core: &CommonState) -> RelayStreamAddresses {
     core.change.transfer.as_ref().and_then(|transfer| transfer.ports.as_ref()).unwrap_or(&core.media.ports).clone()
 }
 
 /// The offer of the party that an attempt will meet.
-pub(super) fn standing(core: &mut Core, attempt: &CallAttempt) -> Result<Option<Arc<Session>>, Error> {
+pub(super) fn standing(
+    core: &mut CommonState,
+    attempt: &CallAttempt,
+) -> Result<Option<Arc<SessionDescription>>, SdpError> {
     match attempt.requester.as_ref().zip(attempt.media.as_ref()) {
         Some((requester, media)) => Ok(media.waiting(requester.side.other())),
         None => core.callers_offer(),
@@ -120,14 +134,18 @@ pub(super) fn standing(core: &mut Core, attempt: &CallAttempt) -> Result<Option<
 }
 
 /// Writes the offer for an attempt's first hop, if the other party has made one or the hop needs one.
-pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Result<Option<Bytes>, Failure> {
+pub(crate) fn write(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &mut CallAttempt,
+) -> Result<Option<Bytes>, AttemptFailure> {
     let (standing, is_ours, side) = (standing(core, attempt), makes_offer(core, attempt), attempt.side());
     let mut own = attempt.media.take();
     own.iter_mut().for_each(|own| own.anchor(ports(core)));
     let media = own.as_deref_mut().unwrap_or(&mut core.media);
     attempt.secure_hop(env, media, side);
     let written = match attempt.unfit(env, media.is_secured()) {
-        Some(unfit) => Err((unfit, Failure::Unfit)),
+        Some(unfit) => Err((unfit, AttemptFailure::Unfit)),
         None if is_ours => media.own_offer(attempt.flags.is_emergency).map(Some).map_err(|error| failure(media, error)),
         None => standing
             .and_then(|offer| offer.map(|offer| media.offer_read(side.other(), offer)).transpose())
@@ -147,16 +165,16 @@ pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -
 }
 
 /// Whether an attempt's early media is kept from the other party.
-pub(crate) fn suppresses_early_media(core: &Core, attempt: &CallAttempt) -> bool {
+pub(crate) fn suppresses_early_media(core: &CommonState, attempt: &CallAttempt) -> bool {
     let caller = attempt.payer().or(core.caller.as_deref());
     caller.is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk()))
 }
 
 /// The failure for an offer that cannot be written. Another trunk may support its codecs.
-fn failure(media: &Media, error: Error) -> (MediaMismatch, Failure) {
+fn failure(media: &Media, error: SdpError) -> (MediaMismatch, AttemptFailure) {
     match (error, media.lacks_budget()) {
-        (Error::NoCommonCodec, true) => (MediaMismatch::NoBudget, Failure::Capacity),
-        (Error::NoCommonCodec, false) => (MediaMismatch::BadSdp(error), Failure::Unfit),
-        _ => (MediaMismatch::BadSdp(error), Failure::Response { code: error.status(), q850: None }),
+        (SdpError::NoCommonCodec, true) => (MediaMismatch::NoBudget, AttemptFailure::Capacity),
+        (SdpError::NoCommonCodec, false) => (MediaMismatch::BadSdp(error), AttemptFailure::Unfit),
+        _ => (MediaMismatch::BadSdp(error), AttemptFailure::Response { code: error.status(), q850: None }),
     }
 }

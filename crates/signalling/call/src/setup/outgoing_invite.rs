@@ -4,36 +4,36 @@
 //! A SIP user or PBX with several registered contacts is called at all of them in parallel, highest q-value first (RFC
 //! 3261 §16.6). A trunk's gateways are called in sequence.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::{AbandonedAttempt, CallAttempt};
-use crate::core::credentials::{AuthHeaders, Credentials};
+use crate::core::credentials::{AuthHeaders, OutgoingDigestState};
 use crate::core::encryption::MediaMismatch;
 use crate::core::event::NoResponseCause;
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, trunk_rules};
+use crate::core::{CommonState, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::{Effect, GatewayOutcome};
-use crate::input::Hop;
+use crate::input::NextHop;
 use crate::inquiry::PushRequest;
 use crate::setup::redirect::{self, RedirectOutcome};
 use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
-use routing::Target;
+use routing::AttemptTarget;
 use schema::Srtp;
 use sip::{Message, Method};
 use smallvec::SmallVec;
 use std::time::Duration;
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
-pub(crate) const COMPLETED_ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
+pub(crate) const CANCEL_REASON_COMPLETED_ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 
 /// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
 #[derive(Clone, Debug)]
 pub(crate) struct OutgoingInvite {
     /// One branch per hop being called. The last one is kept after it ends.
-    branches: SmallVec<[Branch; 1]>,
+    branches: SmallVec<[InviteBranch; 1]>,
     /// The index of the branch that responded last.
     current: usize,
     /// The hops to call if no current branch takes the call, best first.
@@ -47,7 +47,7 @@ pub(crate) struct OutgoingInvite {
 
 /// One INVITE to one hop.
 #[derive(Clone, Debug)]
-struct Branch {
+struct InviteBranch {
     /// A copy of the attempt with only this branch's hop.
     attempt: CallAttempt,
     /// The deadline for the first provisional response or, after 100, for a further one.
@@ -66,7 +66,7 @@ struct Branch {
 /// Why a hop did not take the call.
 #[derive(Clone, Debug)]
 struct HopRefusal {
-    failure: Failure,
+    failure: AttemptFailure,
     /// The response; `None` if there was none.
     message: Option<Box<Message>>,
 }
@@ -86,16 +86,16 @@ pub(crate) enum AttemptAction {
     /// A 3xx is being followed, and the attempts to its Contacts are tried next.
     Redirected,
     /// All hops rejected the call. [`OutgoingInvite::take_refusal`] returns the response to forward.
-    Refused(Failure),
+    Refused(AttemptFailure),
     /// The attempt failed without a final response, for this reason.
-    Failed(Failure, &'static str),
+    Failed(AttemptFailure, &'static str),
 }
 
-impl Branch {
+impl InviteBranch {
     /// Creates the branch for an INVITE that was just sent, or that waits for an app to wake.
-    fn called(core: &mut Core, env: &Env<'_>, attempt: CallAttempt) -> Self {
+    fn called(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: CallAttempt) -> Self {
         if let Some(client) = core.tx.client(attempt.client) {
-            client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
+            client.credentials = attempt.login.clone().or_else(|| OutgoingDigestState::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
         }
         let timeouts = if core.tx.client(attempt.client).is_some() {
@@ -115,7 +115,7 @@ impl Branch {
     }
 
     /// Selects UDP if the INVITE may have got this status only because it moved to TCP, and returns whether it did.
-    fn return_to_udp(&mut self, core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+    fn return_to_udp(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
         let attempt = &mut self.attempt;
         let client = core.tx.client(attempt.client);
         let is_refused =
@@ -127,11 +127,11 @@ impl Branch {
     }
 
     /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
-    fn authorize(&mut self, core: &mut Core, message: &Message) -> bool {
+    fn authorize(&mut self, core: &mut CommonState, message: &Message) -> bool {
         let attempt = &mut self.attempt;
         let seed = core.rng.next();
         let request = core.tx.client(attempt.client).and_then(|client| client.request.clone());
-        let login = attempt.login.take().or_else(|| Credentials::of(attempt.plan.target.trunk()));
+        let login = attempt.login.take().or_else(|| OutgoingDigestState::of(attempt.plan.target.trunk()));
         let (Some(mut login), Some(request)) = (login, request) else { return false };
         let answers = login.accept(message);
         if answers {
@@ -160,7 +160,7 @@ impl Branch {
     /// Selects the next SRTP key exchange to offer after the hop rejected the last one, and returns whether one is
     /// left. A hop that accepts only SRTP rejects keys on plain RTP (RFC 8643 §4), so it is offered mandatory SDES. If
     /// it rejects that too, it may want DTLS-SRTP. A hop that rejects DTLS-SRTP is offered its configured policy.
-    fn insist(&mut self, env: &Env<'_>) -> bool {
+    fn insist(&mut self, env: &NodeContextWithTime<'_>) -> bool {
         let may_shake = env.settings.fingerprint.is_some();
         let attempt = &mut self.attempt;
         // Asterisk takes only the exact profile that it is configured for: SAVPF with `use_avpf`, otherwise SAVP.
@@ -197,11 +197,11 @@ impl CallAttempt {
 
     /// Whether the attempt goes to registered contacts.
     fn is_registered(&self) -> bool {
-        !matches!(self.plan.target, Target::Trunk(_))
+        !matches!(self.plan.target, AttemptTarget::Trunk(_))
     }
 
     /// The maximum ringing time. The last route to an emergency service is not given up while its caller is queued.
-    fn ring_time(&self, env: &Env<'_>) -> Duration {
+    fn ring_time(&self, env: &NodeContextWithTime<'_>) -> Duration {
         let is_queued = self.flags.is_emergency && !self.flags.has_others && self.rang;
         let most = if is_queued { env.settings.max_call } else { env.settings.max_ring };
         self.plan.ring_seconds.map_or(most, |seconds| most.min(Duration::from_secs(seconds.into())))
@@ -210,11 +210,11 @@ impl CallAttempt {
 
 impl OutgoingInvite {
     /// Starts tracking an attempt whose INVITE to the first hop was just sent.
-    pub(crate) fn new(core: &mut Core, env: &Env<'_>, mut attempt: CallAttempt) -> Self {
+    pub(crate) fn new(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut attempt: CallAttempt) -> Self {
         core.count_attempt(&mut attempt);
         let rest = attempt.hops.split_rest();
         let ring_until = env.now.mono + attempt.ring_time(env);
-        let branches = SmallVec::from_iter([Branch::called(core, env, attempt)]);
+        let branches = SmallVec::from_iter([InviteBranch::called(core, env, attempt)]);
         let latest = env.now.mono + env.settings.max_call;
         let mut outgoing = Self { branches, current: 0, rest, ring_until, latest, refusal: None };
         outgoing.call_beside(core, env);
@@ -260,7 +260,7 @@ impl OutgoingInvite {
     }
 
     /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
-    fn call_beside(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn call_beside(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if self.rest.is_empty() || !self.attempt().is_registered() {
             return;
         }
@@ -270,21 +270,25 @@ impl OutgoingInvite {
             let mut attempt = first.clone();
             attempt.turn_to(hop);
             if write_invite::invite(core, env, &mut attempt).is_ok() {
-                self.branches.push(Branch::called(core, env, attempt));
+                self.branches.push(InviteBranch::called(core, env, attempt));
             }
         }
     }
 
-    /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with credentials, or to
-    /// the next hop.
-    pub(crate) fn again(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+    /// Sends a new INVITE for the current branch, as requested by [`AttemptAction::Again`]: for example with
+    /// credentials, or to the next hop.
+    pub(crate) fn again(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+    ) -> Result<(), AttemptFailure> {
         let mut attempt = self.attempt().clone();
         core.forget_fork(env, attempt.client);
         attempt.seq += 1;
         write_invite::invite(core, env, &mut attempt)?;
         self.ring_until = env.now.mono + attempt.ring_time(env);
         let absent = self.branches[self.current].absent.take();
-        self.branches[self.current] = Branch { absent, ..Branch::called(core, env, attempt) };
+        self.branches[self.current] = InviteBranch { absent, ..InviteBranch::called(core, env, attempt) };
         self.call_beside(core, env);
         Ok(())
     }
@@ -292,8 +296,8 @@ impl OutgoingInvite {
     /// Handles a response to one of the INVITEs.
     pub(crate) fn on_response(
         &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         client: u32,
         message: &Message,
     ) -> AttemptAction {
@@ -320,7 +324,7 @@ impl OutgoingInvite {
                 AttemptAction::Rings
             }
             200..300 => {
-                self.leave_others(core, env, Some(COMPLETED_ELSEWHERE));
+                self.leave_others(core, env, Some(CANCEL_REASON_COMPLETED_ELSEWHERE));
                 AttemptAction::Answered
             }
             300..=399 => self.on_redirection(core, env, message),
@@ -341,7 +345,7 @@ impl OutgoingInvite {
             415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
                 core.setup.unfit = Some(MediaMismatch::Called);
                 let message = Some(Box::new(message.clone()));
-                self.on_refusal(core, env, HopRefusal { failure: Failure::Unfit, message })
+                self.on_refusal(core, env, HopRefusal { failure: AttemptFailure::Unfit, message })
             }
             _ => {
                 if code == 503 {
@@ -356,7 +360,7 @@ impl OutgoingInvite {
 
     /// Handles a provisional response other than 100. Each one restarts the ringing timer, for example for a call queue
     /// that responds once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
-    fn heard(&mut self, env: &Env<'_>, rang: bool) {
+    fn heard(&mut self, env: &NodeContextWithTime<'_>, rang: bool) {
         if rang {
             self.branches.iter_mut().for_each(|branch| branch.attempt.rang = true);
         }
@@ -365,7 +369,12 @@ impl OutgoingInvite {
         }
     }
 
-    fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> AttemptAction {
+    fn on_redirection(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        message: &Message,
+    ) -> AttemptAction {
         match redirect::follow(core, env, self.attempt(), message) {
             // Call forwarding takes precedence over the SIP user's other ringing phones.
             RedirectOutcome::Yes => {
@@ -382,7 +391,7 @@ impl OutgoingInvite {
             }
             RedirectOutcome::Loop => {
                 // Exchange routing error: this carrier cannot complete the call, but another may.
-                let failure = Failure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
+                let failure = AttemptFailure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
                 self.on_refusal(core, env, HopRefusal { failure, message: Some(Box::new(message.clone())) })
             }
         }
@@ -395,7 +404,12 @@ impl OutgoingInvite {
     }
 
     /// Handles the failure of the current hop. Parallel or later hops may still take the call.
-    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: HopRefusal) -> AttemptAction {
+    fn on_refusal(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        refusal: HopRefusal,
+    ) -> AttemptAction {
         let is_registered = self.attempt().is_registered();
         let is_final = refusal.failure.code() >= 600;
         if self.refusal.as_ref().is_none_or(|best| !is_registered || refusal.rank() <= best.rank()) {
@@ -433,7 +447,9 @@ impl OutgoingInvite {
         }
         match message {
             Some(_) => AttemptAction::Refused(*failure),
-            None if *failure == Failure::Absent => AttemptAction::Failed(Failure::Absent, "no longer reachable"),
+            None if *failure == AttemptFailure::Absent => {
+                AttemptAction::Failed(AttemptFailure::Absent, "no longer reachable")
+            }
             None => AttemptAction::Failed(*failure, failure.reject().reason),
         }
     }
@@ -444,7 +460,7 @@ impl OutgoingInvite {
     }
 
     /// Handles the app that has registered at `hop` after the push `id`.
-    pub(crate) fn on_woken(&mut self, id: u32, hop: Hop) -> AttemptAction {
+    pub(crate) fn on_woken(&mut self, id: u32, hop: NextHop) -> AttemptAction {
         let Some(attempt) = self.turn(id) else { return AttemptAction::Wait };
         attempt.hops.relocate(hop);
         AttemptAction::Again
@@ -453,8 +469,8 @@ impl OutgoingInvite {
     /// Handles an INVITE that got no response.
     pub(crate) fn on_lost(
         &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         client: u32,
         loss: NoResponseCause,
     ) -> AttemptAction {
@@ -462,9 +478,11 @@ impl OutgoingInvite {
             return AttemptAction::Wait;
         }
         let (outcome, failure) = match loss {
-            NoResponseCause::Timeout => (GatewayOutcome::Timeout, Failure::Timeout),
-            NoResponseCause::Unreachable(None) => (GatewayOutcome::Unreachable, Failure::Transport),
-            NoResponseCause::Unreachable(Some(fault)) => (GatewayOutcome::Tls(fault), Failure::Tls(fault.reason())),
+            NoResponseCause::Timeout => (GatewayOutcome::Timeout, AttemptFailure::Timeout),
+            NoResponseCause::Unreachable(None) => (GatewayOutcome::Unreachable, AttemptFailure::Transport),
+            NoResponseCause::Unreachable(Some(fault)) => {
+                (GatewayOutcome::Tls(fault), AttemptFailure::Tls(fault.reason()))
+            }
         };
         report(core, self.attempt(), outcome);
         self.on_silence(core, env, failure)
@@ -472,15 +490,20 @@ impl OutgoingInvite {
 
     /// Handles a lack of response from the current hop. An unresponsive phone counts as unregistered, because neither
     /// the switch nor a carrier is down.
-    fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> AttemptAction {
-        let failure = if self.attempt().is_registered() { Failure::Absent } else { failure };
+    fn on_silence(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        failure: AttemptFailure,
+    ) -> AttemptAction {
+        let failure = if self.attempt().is_registered() { AttemptFailure::Absent } else { failure };
         self.on_refusal(core, env, HopRefusal { failure, message: None })
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> AttemptAction {
+    pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> AttemptAction {
         let now = env.now.mono;
-        let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
+        let is_silent = |branch: &InviteBranch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
             // A gateway that has sent 100 Trying is alive, however slow this destination is.
@@ -493,20 +516,20 @@ impl OutgoingInvite {
             // remains.
             let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
             leave(core, env, self.attempt(), goes_on, None);
-            return self.on_silence(core, env, Failure::Timeout);
+            return self.on_silence(core, env, AttemptFailure::Timeout);
         }
         if now >= self.ring_until {
             self.give_up(core, env, Some("Q.850;cause=19"));
             if self.attempt().rang || self.attempt().is_registered() {
-                return AttemptAction::Failed(Failure::Response { code: 480, q850: Some(19) }, "no answer");
+                return AttemptAction::Failed(AttemptFailure::Response { code: 480, q850: Some(19) }, "no answer");
             }
-            return AttemptAction::Failed(Failure::Timeout, Failure::Timeout.reject().reason);
+            return AttemptAction::Failed(AttemptFailure::Timeout, AttemptFailure::Timeout.reject().reason);
         }
         AttemptAction::Wait
     }
 
     /// Abandons all INVITEs of the attempt. Unlike after a timeout of the carrier, a late answer may be charged.
-    pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
+    pub(crate) fn give_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: Option<&str>) {
         let current = self.attempt().client;
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
             leave(core, env, attempt, attempt.client != current, reason);
@@ -517,12 +540,14 @@ impl OutgoingInvite {
     }
 
     /// Abandons all INVITEs, because another phone has picked the call up. The attempt keeps its channel.
-    pub(crate) fn picked_up(&self, core: &mut Core, env: &Env<'_>) {
-        self.branches.iter().for_each(|branch| leave(core, env, &branch.attempt, true, Some(COMPLETED_ELSEWHERE)));
+    pub(crate) fn picked_up(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+        self.branches
+            .iter()
+            .for_each(|branch| leave(core, env, &branch.attempt, true, Some(CANCEL_REASON_COMPLETED_ELSEWHERE)));
     }
 
     /// Abandons all branches except the current one.
-    fn leave_others(&mut self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
+    fn leave_others(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: Option<&str>) {
         let current = std::mem::take(&mut self.current);
         self.branches.swap(0, current);
         for branch in self.branches.drain(1..) {
@@ -537,7 +562,7 @@ impl HopRefusal {
         // A block holds at every gateway, whatever cause a network on the way has added.
         let q850 = message.q850().filter(|_| !super::blocking::is_blocked(message));
         let q850 = q850.and_then(|cause| u8::try_from(cause).ok());
-        let failure = Failure::Response { code: message.code().unwrap_or(500), q850 };
+        let failure = AttemptFailure::Response { code: message.code().unwrap_or(500), q850 };
         Self { failure, message: Some(Box::new(message.clone())) }
     }
 
@@ -557,7 +582,13 @@ impl HopRefusal {
 
 /// Abandons the attempt's current INVITE. With `keeps_channel`, the attempt's egress channel is not released when that
 /// INVITE ends.
-fn leave(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, keeps_channel: bool, reason: Option<&str>) {
+fn leave(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    keeps_channel: bool,
+    reason: Option<&str>,
+) {
     if let Some(client) = core.tx.client(attempt.client) {
         if keeps_channel {
             client.attempt = 0;
@@ -572,7 +603,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, keeps_channel: b
 }
 
 /// Reports a request's outcome for gateway health tracking.
-fn report(core: &mut Core, attempt: &CallAttempt, outcome: GatewayOutcome) {
+fn report(core: &mut CommonState, attempt: &CallAttempt, outcome: GatewayOutcome) {
     let gateway = attempt.hops.front().and_then(|hop| hop.gateway.clone());
     if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), gateway) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });

@@ -2,27 +2,27 @@
 //!
 //! The attempt keeps its channel, its charges and its CDR row. The media follows the settings of the new party.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::encryption::link_of;
 use crate::core::event::IncomingRequest;
-use crate::core::pairing::PairingParty;
-use crate::core::{Core, reliability};
+use crate::core::pairing::MediaPairingParty;
+use crate::core::{CommonState, reliability};
 use crate::setup::fork::AnsweredAttempt;
 use crate::setup::offer;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 
 /// Answers `attempt` with the sender of an authorised `request`. `None`, with the call unchanged, if the parties cannot
 /// exchange media.
 pub(super) fn answer(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     request: &IncomingRequest,
 ) -> Option<AnsweredAttempt> {
     let (leg, flow) = (core.change.replacement.take()?.leg, core.tx.server(request.server)?.to);
     let mut sdp = request.message.sdp().filter(|_| core.resources.is_anchored())?;
-    let own = Session::from_bytes(sdp.clone()).ok()?;
+    let own = SessionDescription::from_bytes(sdp.clone()).ok()?;
     let mut attempt =
         CallAttempt { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
     let party = core.guest(request.side, leg.guest.as_deref().cloned(), link_of(env, Some(&own), &flow));
@@ -30,7 +30,7 @@ pub(super) fn answer(
         core,
         env,
         &mut attempt,
-        PairingParty { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
+        MediaPairingParty { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
     )?;
     match offer::standing(core, &attempt).ok()? {
         Some(standing) => sdp = attempt.media.as_mut()?.cross(request.side, &own, standing).ok()?,

@@ -3,16 +3,16 @@
 //!
 //! A routing number decides the route and the prices, so it is used only if the peer is trusted with it (RFC 4694 §5).
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::Effect;
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::setup::{gate, lookups};
 use lookup::Portability;
 use routing::plan::is_domestic_lrn;
-use routing::{Attempt, Refusal, Target};
+use routing::{Attempt, AttemptTarget, Refusal};
 use schema::{E164, Ported, Porting};
 use sip::addr::NameAddr;
 use sip::param::Params;
@@ -22,7 +22,7 @@ use std::borrow::Cow;
 use trunk::translate;
 
 /// Stores the portability parameters or the porting prefix of a trusted caller's INVITE.
-pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn read_invite(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let (Some(caller), Some(invite)) = (core.caller.as_deref_mut(), &core.setup.invite) else { return };
     let uri = Some(invite.uri()).filter(|uri| uri.contains(';')).and_then(Uri::parse);
     let is_plain = caller.called_in.trim_start_matches('+') == caller.called.trim_start_matches('+');
@@ -49,8 +49,8 @@ pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
 /// # Errors
 /// Fails if the call may not be placed to that routing number. No attempt remains then.
 pub(crate) fn read_redirect(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     attempt: &CallAttempt,
     response: &Message,
     is_followed: bool,
@@ -58,7 +58,9 @@ pub(crate) fn read_redirect(
     let (Some(route), Some(caller)) = (core.setup.route.as_deref_mut(), core.caller.as_deref_mut()) else {
         return Ok(());
     };
-    let (Target::Trunk(trunk), Ok(called)) = (&attempt.plan.target, caller.called.parse()) else { return Ok(()) };
+    let (AttemptTarget::Trunk(trunk), Ok(called)) = (&attempt.plan.target, caller.called.parse()) else {
+        return Ok(());
+    };
     // By default, a carrier that we pay is not trusted.
     let is_trusted = trunk.trust_rn.unwrap_or_else(|| trunk.egress.as_ref().is_none_or(|to| to.buy_deck.is_none()));
     let is_as_dialled = route.requester.is_none() && attempt.plan.forwarded_by.is_none();
@@ -82,7 +84,7 @@ pub(crate) fn read_redirect(
     let followed = route.attempts.pop_front();
     route.attempts.clear();
     route.put_off = 0;
-    core.out.push_back(Effect::Note(Note::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
+    core.out.push_back(Effect::Note(TraceNote::Found { what: format!("trunk {}: LRN {lrn}", trunk.name).into() }));
     // If the same trunk is in the new route, it gets the number as it wrote it.
     let as_redirected = |next: Attempt| match &followed {
         Some(followed) if followed.target.same(&next.target) => next.with_parameters_of(&followed.called),
@@ -124,7 +126,7 @@ fn without_portability(parameters: &str) -> String {
 }
 
 /// Like [`add_parameters`], for a forwarded or transferred number.
-pub(crate) fn add_looked_up(core: &Core, attempt: &mut CallAttempt) {
+pub(crate) fn add_looked_up(core: &CommonState, attempt: &mut CallAttempt) {
     let known = core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
     if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
         attempt.ported = dipped(attempt.lrn().and(attempt.plan.ported), "").into();
@@ -134,7 +136,7 @@ pub(crate) fn add_looked_up(core: &Core, attempt: &mut CallAttempt) {
 /// The number and parameters of an attempt's Request-URI. The routing number in `known`, or else that in the tables, is
 /// written as the peer wants it.
 pub(crate) fn addressed<'a>(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     attempt: &'a CallAttempt,
     known: &'a str,
     porting: Porting,

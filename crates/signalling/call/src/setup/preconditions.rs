@@ -3,11 +3,11 @@
 //! Our SDP answer depends on the callee's, so the callee is called without waiting for the caller's reservation. Its
 //! 2xx waits instead.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::event::IncomingRequest;
 use crate::core::pending::TransferReinvite;
-use crate::core::{Core, peer, reliability};
+use crate::core::{CommonState, peer, reliability};
 use crate::dialog::local;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::setup::{fork, offer};
@@ -16,10 +16,10 @@ use sip::{Message, Method, Name};
 use std::time::Duration;
 
 /// The longest wait of a callee's 2xx for the caller's reservation. The callee hears silence meanwhile.
-const MAX_WAIT: Duration = Duration::from_secs(4);
+const MAX_PRECONDITION_WAIT: Duration = Duration::from_secs(4);
 
 /// Whether a request is an offer with which the caller may report its reservation to us.
-pub(crate) fn is_report(core: &Core, request: &IncomingRequest) -> bool {
+pub(crate) fn is_report(core: &CommonState, request: &IncomingRequest) -> bool {
     core.media.has_local_preconditions(MediaSide::A)
         && core.media.is_agreed()
         && request.side == MediaSide::A
@@ -28,7 +28,7 @@ pub(crate) fn is_report(core: &Core, request: &IncomingRequest) -> bool {
 }
 
 /// Answers such a request. If it also changes the session, the callee gets a re-INVITE once it has answered.
-pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+pub(crate) fn answer_report(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     let early = core.paths.get(request.path).and_then(|path| path.early.clone());
     let Some((offer, early)) = request.message.sdp().zip(early) else {
         return fork::answer_locally(core, env, request.server, &request.message);
@@ -49,13 +49,18 @@ pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &IncomingRe
     local::respond(core, env, request, None, answer, None);
 }
 
-fn is_reserving(core: &Core) -> bool {
+fn is_reserving(core: &CommonState) -> bool {
     core.media.received(MediaSide::A).is_some_and(|sdp| are_unmet(&sdp))
 }
 
 /// Makes the callee's `answer` wait if the caller has not reserved its resources yet. The caller needs the SDP answer
 /// for that, and gets it in a 183 unless it has it already.
-pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, answer: &Message) -> Option<()> {
+pub(crate) fn delay_answer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    answer: &Message,
+) -> Option<()> {
     core.caller.as_deref().filter(|caller| reliability::is_wanted(caller))?;
     let first = core.callers_offer().ok()?.filter(|offer| are_unmet(offer))?;
     let path = fork::path_of(core, env, attempt, answer)?;
@@ -69,9 +74,10 @@ pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt
         let tag = path.leg(MediaSide::A).dialog.local_tag().to_owned();
         core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
         reliability::send(core, env, (183, b""), (&tag, true), |reply| {
-            reply.header(Name::Require, peer::PRECONDITION).finish_with("application/sdp", &sdp)
+            reply.header(Name::Require, peer::OPTION_PRECONDITION).finish_with("application/sdp", &sdp)
         });
     }
-    core.setup.reliability.as_mut()?.reserves_until = is_reserving(core).then_some(env.now.mono + MAX_WAIT);
+    core.setup.reliability.as_mut()?.reserves_until =
+        is_reserving(core).then_some(env.now.mono + MAX_PRECONDITION_WAIT);
     Some(())
 }

@@ -4,10 +4,10 @@
 //! unchanged, the callee's retransmissions drive ours, and PRACK goes back through [`crate::dialog::forward`].
 //! A trunk can instead have it per leg ([`crate::core::reliability`]).
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::reliability::{self, OPTION_100REL};
-use crate::core::{Core, peer};
+use crate::core::{CommonState, peer};
 use crate::dialog::replaces;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::message::body;
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use sip::{Message, Name};
 
 /// Forwards the callee's provisional response (18x) to the caller, unless it comes from a group or a transfer.
-pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) {
+pub(crate) fn receive(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, message: &Message) {
     if attempt.media.is_some() || replaces::has_caller_left(core) {
         return absorb(core, env, attempt, message);
     }
@@ -46,7 +46,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mes
     let (is_unsendable, suppresses) = (is_per_leg && !is_own && is_required, suppresses && !has_our_offer);
     let (is_held_back, is_settled) = (suppresses || is_unsendable, is_passed || (is_own && came_reliably));
     let sdp = if is_held_back || has_our_offer { early_offer } else { describe(core, message, is_settled) };
-    let has_preconditions = (is_passed && message.lists(Name::Require, peer::PRECONDITION))
+    let has_preconditions = (is_passed && message.lists(Name::Require, peer::OPTION_PRECONDITION))
         || (is_own && sdp.is_some() && core.media.has_local_preconditions(MediaSide::A));
     if let Some(path) = path {
         // A 2xx need not repeat this SDP.
@@ -78,7 +78,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mes
             reply.add(Name::Require, OPTION_100REL);
         }
         if has_preconditions {
-            reply.add(Name::Require, peer::PRECONDITION);
+            reply.add(Name::Require, peer::OPTION_PRECONDITION);
         }
         hiding.copy_all(&mut reply, message);
         body::finish(reply, message, sdp.as_ref())
@@ -92,7 +92,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mes
 }
 
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
-fn absorb(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) {
+fn absorb(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, message: &Message) {
     let known = core.paths.len();
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
     // A node that takes the call over needs the dialog to find out whether this callee has answered.
@@ -107,7 +107,7 @@ fn absorb(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Messa
 }
 
 /// Rewrites the callee's SDP for the caller.
-fn describe(core: &mut Core, message: &Message, reliable: bool) -> Option<Bytes> {
+fn describe(core: &mut CommonState, message: &Message, reliable: bool) -> Option<Bytes> {
     let body = message.sdp()?;
     let caller_offered = core.setup.invite.as_ref().is_some_and(|invite| invite.has_sdp());
     if caller_offered {

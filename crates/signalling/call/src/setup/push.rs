@@ -3,24 +3,24 @@
 //! The waiting app is an ordinary branch of its attempt that has no transaction yet, so the user's other phones ring
 //! meanwhile. A node that takes over looks the contacts up again, and sends another push.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::effect::Effect;
-use crate::inquiry::{Inquiry, PushRequest};
+use crate::inquiry::{ExternalQuery, PushRequest};
 use crate::setup::early_media;
-use routing::Target;
+use routing::AttemptTarget;
 use sip::push::PushAddress;
 
 /// Asks for the attempt's first hop to be woken; `None` if that needs no push, or no gateway can send one. The reply
 /// has the ID `attempt.client`.
-pub(super) fn wake(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Option<()> {
-    let (Target::User(user), Some(hop)) = (&attempt.plan.target, attempt.hops.front()) else { return None };
+pub(super) fn wake(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &mut CallAttempt) -> Option<()> {
+    let (AttemptTarget::User(user), Some(hop)) = (&attempt.plan.target, attempt.hops.front()) else { return None };
     env.view.tables().push_gateway(user, PushAddress::of(hop.uri.as_deref()?)?.provider)?;
     let caller = attempt.payer().or(core.caller.as_deref())?;
     let is_shown = !caller.hidden && caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_some();
     let (call_id, caller) = (attempt.call_id.clone(), is_shown.then(|| attempt.caller_out.clone()));
-    let inquiry = Inquiry::Push(Box::new(PushRequest { user: user.clone(), hop: hop.clone(), call_id, caller }));
+    let inquiry = ExternalQuery::Push(Box::new(PushRequest { user: user.clone(), hop: hop.clone(), call_id, caller }));
     attempt.client = core.number();
     core.out.push_back(Effect::Inquire { id: attempt.client, inquiry: Box::new(inquiry) });
     // Waking takes seconds, and a caller that hears nothing hangs up.

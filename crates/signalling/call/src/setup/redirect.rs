@@ -10,28 +10,28 @@
 //! do. The signature may be a header of the 3xx or embedded in its Contact (RFC 3261 §19.1.1). Every later attempt to
 //! that number carries it, on any trunk. A trusted trunk's routing number also replaces the route (`portability.rs`).
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::{CallAttempt, Route, Signature};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::attempt::{CallAttempt, RouteProgress, SignedIdentityHeader};
 use crate::identity::numbers;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::setup::{emergency, gate, portability};
-use routing::{Attempt, Origin, Plan, Refusal, Target};
+use routing::{Attempt, AttemptTarget, CallOrigin, PlannedAttempts, Refusal};
 use schema::Redirect;
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::Uri;
 use sip::{Message, Name};
-use trunk::Failure;
+use trunk::AttemptFailure;
 
 /// The most Contacts followed per response.
-const MAX_CONTACTS: usize = 4;
+const MAX_REDIRECT_CONTACTS: usize = 4;
 
 /// The failure for a customer's redirect to a number that it may not call: call rejected.
-const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
+const CUSTOMER_REDIRECT_FORBIDDEN: AttemptFailure = AttemptFailure::Response { code: 403, q850: Some(21) };
 /// The failure for a carrier's forbidden redirect: no route to destination, so that the next carrier is tried with the
 /// original number.
-const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
+const CARRIER_REDIRECT_FORBIDDEN: AttemptFailure = AttemptFailure::Response { code: 503, q850: Some(3) };
 
 /// The outcome of a 3xx.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,14 +41,19 @@ pub(crate) enum RedirectOutcome {
     /// The 3xx is forwarded to the caller.
     No,
     /// None of the targets is allowed, so the attempt fails with this status.
-    Refused(Failure),
+    Refused(AttemptFailure),
     /// The redirection is a loop.
     Loop,
 }
 
 /// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. Its targets are screened
 /// even if it is forwarded, as for a forwarded REFER.
-pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> RedirectOutcome {
+pub(crate) fn follow(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    message: &Message,
+) -> RedirectOutcome {
     let (sender, is_emergency) = (attempt.callee(), attempt.flags.is_emergency);
     // The caller would dial the target of an emergency call as an ordinary number.
     let is_passed = !is_emergency && sender.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
@@ -63,8 +68,8 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mess
     };
     if !is_passed && !is_customer {
         match portability::read_redirect(core, env, attempt, message, followed == RedirectOutcome::Yes) {
-            Err(refusal) if refusal.is_forbidden() => return RedirectOutcome::Refused(FORBIDDEN),
-            Err(_) => return RedirectOutcome::Refused(UNAVAILABLE),
+            Err(refusal) if refusal.is_forbidden() => return RedirectOutcome::Refused(CUSTOMER_REDIRECT_FORBIDDEN),
+            Err(_) => return RedirectOutcome::Refused(CARRIER_REDIRECT_FORBIDDEN),
             Ok(()) => {}
         }
     }
@@ -84,12 +89,17 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, mess
     // The caller may apply or ignore a `phone-context`, so both readings must be allowed.
     let readings = |uri: Uri<'_>| [numbers::target(env.view, sender.origin(), &uri), uri.number()];
     let mut targets = contacts.filter_map(|contact| contact.parsed_uri()).flat_map(readings).flatten();
-    let failure = if is_customer { FORBIDDEN } else { UNAVAILABLE };
+    let failure = if is_customer { CUSTOMER_REDIRECT_FORBIDDEN } else { CARRIER_REDIRECT_FORBIDDEN };
     if targets.any(is_refused) { RedirectOutcome::Refused(failure) } else { RedirectOutcome::No }
 }
 
 /// Inserts the attempts that a 3xx requests before the remaining ones.
-fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> RedirectOutcome {
+fn insert(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+    message: &Message,
+) -> RedirectOutcome {
     let seed = core.rng.next();
     let (Some(route), Some(caller)) = (core.setup.route.as_mut(), core.caller.as_ref()) else {
         return RedirectOutcome::No;
@@ -110,7 +120,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Messa
         };
         // A carrier redirects only to numbers, because names are local to an account.
         let number = trunk::translate::shown(&dialled, &notation);
-        let is_gateway = matches!(redirected.target, Target::Trunk(_));
+        let is_gateway = matches!(redirected.target, AttemptTarget::Trunk(_));
         let is_same_number = is_gateway && number.as_deref() == Some(number_of(&redirected.called));
         if is_customer && !is_same_number {
             match plan(env, &originator, &dialled, seed, redirected) {
@@ -121,7 +131,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Messa
                     return RedirectOutcome::Yes;
                 }
                 Ok(plan) => found.extend(plan.attempts),
-                Err(refusal) if refusal.is_forbidden() => refused = Some(FORBIDDEN),
+                Err(refusal) if refusal.is_forbidden() => refused = Some(CUSTOMER_REDIRECT_FORBIDDEN),
                 Err(_) => {}
             }
             continue;
@@ -133,7 +143,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Messa
             false => env.view.carrier_redirect(originator.origin(), redirected, &number, env.now.wall),
         };
         let Ok(next) = next else {
-            refused = Some(UNAVAILABLE);
+            refused = Some(CARRIER_REDIRECT_FORBIDDEN);
             continue;
         };
         let identities = lookup::redirect::identities(message, Some(&uri));
@@ -158,12 +168,12 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Messa
     RedirectOutcome::Yes
 }
 
-/// The Contacts of a 3xx to follow: at most `MAX_CONTACTS`, in descending order of `q` (RFC 3261 §8.1.3.4).
+/// The Contacts of a 3xx to follow: at most `MAX_REDIRECT_CONTACTS`, in descending order of `q` (RFC 3261 §8.1.3.4).
 fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
     let mut contacts: Vec<_> = message.values(Name::Contact).filter_map(NameAddr::parse).collect();
     let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
     contacts.sort_by(|a, b| q(b).total_cmp(&q(a)));
-    contacts.into_iter().take(MAX_CONTACTS)
+    contacts.into_iter().take(MAX_REDIRECT_CONTACTS)
 }
 
 /// Appends a URI's number portability parameters to a number, in user part syntax.
@@ -181,17 +191,17 @@ fn ported(mut number: String, uri: &Uri<'_>) -> String {
 }
 
 fn is_same(former: &Attempt, next: &Attempt) -> bool {
-    former.called == next.called && Source::at(&former.target).party() == Source::at(&next.target).party()
+    former.called == next.called && TrunkOrUser::at(&former.target).party() == TrunkOrUser::at(&next.target).party()
 }
 
 /// Whether an attempt's callee is a customer with its own routing plan, rather than a carrier.
-fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
-    let Target::Trunk(trunk) = &attempt.target else { return true };
+fn is_customer(env: &NodeContextWithTime<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
+    let AttemptTarget::Trunk(trunk) = &attempt.target else { return true };
     let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
     // A route may also lead to a customer's PBX. Unlike a carrier that also sends us calls, it has a sell deck and no
     // buy deck.
     let only_buys = || {
-        env.view.sell_deck_of(Origin::Trunk(trunk)).is_some()
+        env.view.sell_deck_of(CallOrigin::Trunk(trunk)).is_some()
             && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
     };
     has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())
@@ -199,13 +209,19 @@ fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
 
 /// Routes a redirection by a SIP user or PBX, which pays for the new call. The resulting attempts name the DID that
 /// forwarded the call (RFC 5806), because carriers would not otherwise let us present the original caller's number.
-fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Plan, Refusal> {
+fn plan(
+    env: &NodeContextWithTime<'_>,
+    originator: &TrunkOrUser,
+    dialled: &str,
+    seed: u64,
+    by: &Attempt,
+) -> Result<PlannedAttempts, Refusal> {
     let origin = by.target.as_origin();
     let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
     let mut plan = env.view.customer_redirect(&gate::query(env, origin, &called, seed), by, &originator.account())?;
     let own = match origin {
-        Origin::User(user) => user.caller.and_then(|number| env.view.number(number).cloned()),
-        Origin::Trunk(_) => None,
+        CallOrigin::User(user) => user.caller.and_then(|number| env.view.number(number).cloned()),
+        CallOrigin::Trunk(_) => None,
     };
     let forwarder = by.forwarded_by.clone().or(own);
     // The ring time of a DID or group must not cancel an emergency call.
@@ -222,13 +238,13 @@ fn number_of(called: &str) -> &str {
 
 /// The stored Identity headers (RFC 8224) for a call to the number `called`. Empty unless `is_known`, which means that
 /// the callee may see the caller ID.
-pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<str>> {
+pub(crate) fn signatures(core: &CommonState, called: &str, is_known: bool) -> Vec<Box<str>> {
     let route = core.setup.route.iter().filter(|_| is_known);
     let all = route.flat_map(|route| &route.signatures).filter(|signature| *signature.called == *number_of(called));
     all.map(|signature| signature.identity.clone()).collect()
 }
 
-impl Route {
+impl RouteProgress {
     /// Stores the Identity headers for the number `called`, replacing earlier ones. Returns whether they are the first
     /// for that number.
     fn sign(&mut self, called: &str, identities: Vec<String>) -> bool {
@@ -239,7 +255,9 @@ impl Route {
         self.signatures.retain(|signature| *signature.called != *called);
         let is_first = self.signatures.len() == before;
         self.signatures.extend(
-            identities.into_iter().map(|identity| Signature { called: called.into(), identity: identity.into() }),
+            identities
+                .into_iter()
+                .map(|identity| SignedIdentityHeader { called: called.into(), identity: identity.into() }),
         );
         is_first
     }

@@ -1,47 +1,48 @@
-//! STIR/SHAKEN in an incoming call: what the caller's INVITE claims, its verification, and the `verstat` that reports it.
+//! STIR/SHAKEN in an incoming call: what the caller's INVITE claims, its verification, and the `verstat` that reports
+//! it.
 
 mod signed_numbers;
 mod signing;
 
 pub(crate) use signing::sign;
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::core::{Core, trunk_rules};
-use crate::effect::{Direction, Effect, MetricEvent as Count};
-use crate::identity::asserted::{CallerDetails, asserted, parameters};
+use crate::core::{CommonState, trunk_rules};
+use crate::effect::{Effect, MetricEvent as Count, TrunkDirection};
+use crate::identity::asserted::{CopiedInviteDetails, asserted, parameters};
 use crate::identity::numbers::{self, originator};
-use crate::identity::source::Source;
-use crate::note::Note;
+use crate::identity::source::TrunkOrUser;
+use crate::note::TraceNote;
 use crate::record::StirRecord;
 use jiff::fmt::rfc2822::DateTimeParser;
 use primitives::clock::Wall;
 use schema::{SignedCaller, Stir, Verification};
-use signed_numbers::{ReceivedNumbers, canonical, digits};
+use signed_numbers::{ShakenReceivedNumbers, canonical, digits};
 use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
-use stir::{Call, Chain, Failure, Passport, Passports};
+use stir::{Call, Passport, PassportChain, Passports, VerificationFailure};
 use trunk::translate;
 
 /// The most bytes of Identity headers in a CDR.
-const MAX_RECORDED_BYTES: usize = 4096;
+const MAX_CDR_IDENTITY_BYTES: usize = 4096;
 /// How long a call waits for the certificates of its signers.
-pub(crate) const CERTIFICATE_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const SHAKEN_CERTIFICATE_WAIT: Duration = Duration::from_secs(2);
 
 /// The values of `verstat` (3GPP TS 24.229 §7.2A.20).
 const VERSTAT_PASSED: &str = "TN-Validation-Passed";
 const VERSTAT_FAILED: &str = "TN-Validation-Failed";
 const VERSTAT_UNVERIFIED: &str = "No-TN-Validation";
 
-fn policy(party: &Source) -> &Stir {
+fn policy(party: &TrunkOrUser) -> &Stir {
     party.trunk().map_or(Stir::DEFAULT, |trunk| trunk.stir())
 }
 
 /// What an INVITE claims: the SHAKEN PASSporT for its caller and, from a trusted peer whose calls we do not verify, its
 /// `verstat`.
-pub(crate) fn claims(env: &Env<'_>, source: &Source, invite: &Message) -> Option<Box<StirRecord>> {
+pub(crate) fn claims(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, invite: &Message) -> Option<Box<StirRecord>> {
     let passports = Passports::parse(invite.values(Name::Identity));
     let from = passports.shaken().and_then(|_| originator(env, source, invite)).unwrap_or_default();
     let shaken = passports.shaken_for(digits(&from)).next();
@@ -64,13 +65,13 @@ fn record_of(shaken: &Passport<'_>, passports: &Passports<'_>, from: &str) -> St
 /// Appends an Identity header to the CDR's column, if it fits.
 fn record_header(record: &mut StirRecord, identity: &str) {
     let separator = if record.identity.is_empty() { "" } else { ", " };
-    if record.identity.len() + separator.len() + identity.len() <= MAX_RECORDED_BYTES {
+    if record.identity.len() + separator.len() + identity.len() <= MAX_CDR_IDENTITY_BYTES {
         record.identity.extend([separator, identity]);
     }
 }
 
 /// The `verstat` of the caller's number. Some carriers append the attestation, as in `TN-Validation-Passed-B`.
-fn verstat_in(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String> {
+fn verstat_in(env: &NodeContextWithTime<'_>, source: &TrunkOrUser, invite: &Message) -> Option<String> {
     let addresses = asserted(invite).into_iter().chain(invite.from()).filter(|address| address.uri.contains("verstat"));
     addresses.filter_map(|address| address.parsed_uri()).find_map(|uri| {
         let found = parameters(&uri, &["verstat"]);
@@ -84,11 +85,15 @@ fn verstat_in(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String
 }
 
 /// Runs `with` on the PASSporTs of the call. `None` if the caller's trunk does not verify.
-fn with_passports<T>(core: &Core, env: &Env<'_>, with: impl FnOnce(&Passports<'_>, &Call<'_>) -> T) -> Option<T> {
+fn with_passports<T>(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    with: impl FnOnce(&Passports<'_>, &Call<'_>) -> T,
+) -> Option<T> {
     let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref()?);
     let policy = Some(policy(&caller.source)).filter(|policy| policy.verify != Verification::Off)?;
     let from = originator(env, &caller.source, invite).unwrap_or_default();
-    let received = ReceivedNumbers::of(core, env, caller);
+    let received = ShakenReceivedNumbers::of(core, env, caller);
     let call = Call {
         caller: digits(&from),
         called: &received.called(),
@@ -107,12 +112,13 @@ fn read_date(value: &str) -> Option<Wall> {
 }
 
 /// The URLs of the certificates that must be fetched before [`verify`].
-pub(crate) fn missing_certificates(core: &Core, env: &Env<'_>) -> Vec<Arc<str>> {
+pub(crate) fn missing_certificates(core: &CommonState, env: &NodeContextWithTime<'_>) -> Vec<Arc<str>> {
     let (service, now) = (&env.settings.stir, env.now.wall);
     let missing = with_passports(core, env, |passports, call| {
         let chains = passports.chains(call).unwrap_or_default();
         let mut urls: Vec<_> = chains.iter().flat_map(|chain| service.missing(chain, now)).collect();
-        let is_valid = |chain: &Chain<'_>| service.missing(chain, now).is_empty() && service.verify(chain, now).is_ok();
+        let is_valid =
+            |chain: &PassportChain<'_>| service.missing(chain, now).is_empty() && service.verify(chain, now).is_ok();
         // A call with one valid signature does not wait for the repositories of the others.
         if urls.is_empty() || chains.iter().any(is_valid) {
             return Vec::new();
@@ -125,8 +131,12 @@ pub(crate) fn missing_certificates(core: &Core, env: &Env<'_>) -> Vec<Arc<str>> 
 }
 
 /// The claims of the first valid signature.
-fn first_valid(env: &Env<'_>, passports: &Passports<'_>, call: &Call<'_>) -> Result<StirRecord, Failure> {
-    let mut failure = Failure::Unsigned;
+fn first_valid(
+    env: &NodeContextWithTime<'_>,
+    passports: &Passports<'_>,
+    call: &Call<'_>,
+) -> Result<StirRecord, VerificationFailure> {
+    let mut failure = VerificationFailure::Unsigned;
     for chain in passports.chains(call)? {
         match env.settings.stir.verify(&chain, env.now.wall) {
             Ok(()) => return Ok(record_of(chain.shaken(), passports, call.caller)),
@@ -140,7 +150,7 @@ fn first_valid(env: &Env<'_>, passports: &Passports<'_>, call: &Call<'_>) -> Res
 ///
 /// # Errors
 /// Returns the failure if the trunk's policy rejects the call for it.
-pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+pub(crate) fn verify(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), VerificationFailure> {
     let Some(valid) = with_passports(core, env, |passports, call| first_valid(env, passports, call)) else {
         return Ok(());
     };
@@ -161,11 +171,11 @@ pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
 /// Sets the `verstat` parameters of an attempt's INVITE. A result goes only with the number that it is about, so not
 /// with one that the caller ID policy or a `caller` rule has put in its place.
 pub(crate) fn add_verstat(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     invite: &Message,
     attempt: &CallAttempt,
-    to: &mut CallerDetails<'_>,
+    to: &mut CopiedInviteDetails<'_>,
 ) {
     let Some(record) = caller.stir.as_deref().filter(|record| !record.verstat.is_empty()) else { return };
     let callee = attempt.callee();
@@ -197,8 +207,8 @@ pub(crate) fn add_verstat(
 }
 
 /// Counts a result and writes it to the trace. `attempt` is `None` for the caller's leg.
-fn report(core: &mut Core, attempt: Option<u32>, result: &'static str, text: String) {
-    let direction = if attempt.is_some() { Direction::Egress } else { Direction::Ingress };
+fn report(core: &mut CommonState, attempt: Option<u32>, result: &'static str, text: String) {
+    let direction = if attempt.is_some() { TrunkDirection::Egress } else { TrunkDirection::Ingress };
     core.out.push_back(Effect::Event(Count::Stir { direction, result }));
-    core.note(Note::Stir { attempt, text: text.into() });
+    core.note(TraceNote::Stir { attempt, text: text.into() });
 }

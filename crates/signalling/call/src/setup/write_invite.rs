@@ -2,35 +2,35 @@
 //! policy (RFC 3323, RFC 3325). It reveals nothing of the caller's network to the callee.
 
 use crate::capabilities;
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::core::large_requests::TransportHistory;
-use crate::core::requester::Requester;
+use crate::core::large_requests::RequestTransportHistory;
+use crate::core::requester::NewLegRequester;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
-use crate::core::{Core, is_sips, peer, push_hex, reliability, sip_i, trunk_rules};
+use crate::core::{CommonState, is_sips, peer, push_hex, reliability, sip_i, trunk_rules};
 use crate::identity::asserted::{
-    AddressRewrite, CallerDetails, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
+    CopiedInviteDetails, UserAddressRewrite, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
 };
 use crate::identity::numbers;
-use crate::input::Hop;
+use crate::input::NextHop;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::message::{body, pidf};
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, push, redirect, shaken};
 use bytes::Bytes;
-use routing::Target;
+use routing::AttemptTarget;
 use rules::NumberField;
-use schema::{Egress, Identity, Notation, Preconditions, RequestUri, Trunk};
+use schema::{Egress, Identity, PeerNumberNotation, Preconditions, RequestUri, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
-use sip::session_timer::Policy;
-use sip::{Builder, Flow, Message, Method, Name};
+use sip::session_timer::SessionTimerPolicy;
+use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::borrow::Cow;
-use trunk::{Failure, translate};
+use trunk::{AttemptFailure, translate};
 
 /// Prepares the numbers, dialog identifiers and session timer of an attempt.
-pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) {
+pub(crate) fn prepare(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &mut CallAttempt) {
     let requester = attempt.requester.clone();
     let Some(caller) = requester.as_ref().map(|it| &it.caller).or(core.caller.as_deref()) else { return };
     write_numbers(env, &emergency::presented(core, caller, attempt), attempt);
@@ -38,7 +38,7 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt)
     let asked = attempt.plan.target.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
     attempt.asks_session = asked > 0;
     let seconds = if asked > 0 { asked } else { env.settings.session_expires.max(env.settings.min_se) };
-    attempt.session = Policy { seconds, min_seconds: env.settings.min_se };
+    attempt.session = SessionTimerPolicy { seconds, min_seconds: env.settings.min_se };
     // Set the high bits so that the hexadecimal has a fixed length.
     let mut call_id = String::with_capacity(24);
     push_hex(&mut call_id, core.rng.next() | 1 << 63);
@@ -48,11 +48,11 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt)
 }
 
 /// Formats an attempt's numbers in its target's notation.
-pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut CallAttempt) {
+pub(crate) fn write_numbers(env: &NodeContextWithTime<'_>, caller: &Caller, attempt: &mut CallAttempt) {
     let notation = notation_of(env, attempt);
     let prefix = match &attempt.plan.target {
-        Target::Trunk(trunk) => trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix),
-        Target::Registered(_) | Target::User(_) => "",
+        AttemptTarget::Trunk(trunk) => trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix),
+        AttemptTarget::Registered(_) | AttemptTarget::User(_) => "",
     };
     // Portability parameters from a redirection go only in the Request-URI (RFC 4694).
     let (called, ported) =
@@ -67,12 +67,12 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut CallAt
 }
 
 /// A caller ID as an attempt's target gets it.
-fn written_caller<'n>(attempt: &CallAttempt, number: &'n str, notation: &Notation) -> Cow<'n, str> {
+fn written_caller<'n>(attempt: &CallAttempt, number: &'n str, notation: &PeerNumberNotation) -> Cow<'n, str> {
     trunk_rules::sent_number(attempt, NumberField::Caller, translate::caller(number, notation)).0
 }
 
 /// The number notation of an attempt's target.
-fn notation_of(env: &Env<'_>, attempt: &CallAttempt) -> Notation {
+fn notation_of(env: &NodeContextWithTime<'_>, attempt: &CallAttempt) -> PeerNumberNotation {
     env.view.notation(attempt.plan.target.as_origin())
 }
 
@@ -82,7 +82,11 @@ fn shown_to<'a>(caller: &'a Caller, attempt: &CallAttempt) -> Option<&'a str> {
 }
 
 /// Sends an attempt's INVITE to its first hop, unless that must be woken first.
-pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Result<(), Failure> {
+pub(crate) fn invite(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &mut CallAttempt,
+) -> Result<(), AttemptFailure> {
     let offer = offer::write(core, env, attempt)?;
     if push::wake(core, env, attempt).is_some() {
         return Ok(());
@@ -90,7 +94,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) 
     if let Some(requester) = attempt.requester.clone() {
         return originate(core, env, &requester, attempt, &offer.unwrap_or_default());
     }
-    let invite = core.setup.invite.clone().ok_or(Failure::Transport)?;
+    let invite = core.setup.invite.clone().ok_or(AttemptFailure::Transport)?;
     let forwards = invite.max_forwards().unwrap_or(env.settings.max_forwards).saturating_sub(1);
     let located = offer.as_deref().and_then(|offer| pidf::with_offer(&invite, offer));
     let (content_type, body) = if core.caller.as_ref().is_some_and(|caller| emergency::omits_location(caller, attempt))
@@ -106,25 +110,28 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) 
 
 /// Sends the INVITE for a new leg of an answered call.
 fn originate(
-    core: &mut Core,
-    env: &Env<'_>,
-    by: &Requester,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: &NewLegRequester,
     attempt: &mut CallAttempt,
     body: &[u8],
-) -> Result<(), Failure> {
+) -> Result<(), AttemptFailure> {
     let (name, forwards) = (&*by.name, by.origin.as_ref().map_or(env.settings.max_forwards, |it| it.forwards as u8));
     let mut caller = Cow::Borrowed(&by.caller);
     // The policy has dropped the name with the number, which only colleagues get.
     if transferred_number(&caller, attempt).is_some() {
         caller.to_mut().identity.names = trunk::caller::DisplayNamePolicy::All;
     }
-    let details =
-        CallerDetails { from: name, asserted: if by.caller.hidden { "" } else { name }, ..CallerDetails::default() };
+    let details = CopiedInviteDetails {
+        from: name,
+        asserted: if by.caller.hidden { "" } else { name },
+        ..CopiedInviteDetails::default()
+    };
     let (from, to) = (numbers::notation(env, &by.caller.source), notation_of(env, attempt));
     let content = InviteContent { forwards, content_type: "application/sdp", body };
     send(core, env, &caller, &details, attempt, &content, |builder, host| {
         let referred_by = by.referred_by.as_deref().and_then(NameAddr::parse);
-        if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &AddressRewrite { host, from, to })) {
+        if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &UserAddressRewrite { host, from, to })) {
             builder.add(Name::ReferredBy, referred_by);
         }
     })
@@ -132,15 +139,15 @@ fn originate(
 
 /// Sends an attempt's INVITE with the headers of the caller's `invite`.
 pub(crate) fn forward(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     invite: &Message,
     attempt: &mut CallAttempt,
     content: &InviteContent<'_>,
-) -> Result<(), Failure> {
-    let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
+) -> Result<(), AttemptFailure> {
+    let Some(caller) = core.caller.take() else { return Err(AttemptFailure::Transport) };
     let name = lookups::display_name(&caller);
-    let mut details = CallerDetails::of(invite);
+    let mut details = CopiedInviteDetails::of(invite);
     if let Some(name) = &name {
         (details.from, details.asserted) = (name, name);
     }
@@ -173,25 +180,25 @@ pub(crate) struct InviteContent<'a> {
 /// Sends an attempt's INVITE on behalf of `caller`. `fill` adds the forwarded headers, and is given our host for their
 /// addresses.
 ///
-/// The INVITE is composed from numbers and identity, and then passes through stages that each read the result of the one
-/// before. A stage that the trunk does not use must not parse it.
+/// The INVITE is composed from numbers and identity, and then passes through stages that each read the result of the
+/// one before. A stage that the trunk does not use must not parse it.
 pub(crate) fn send(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
-    details: &CallerDetails<'_>,
+    details: &CopiedInviteDetails<'_>,
     attempt: &mut CallAttempt,
     content: &InviteContent<'_>,
-    fill: impl FnOnce(&mut Builder, &str),
-) -> Result<(), Failure> {
+    fill: impl FnOnce(&mut MessageBuilder, &str),
+) -> Result<(), AttemptFailure> {
     let caller = &*emergency::presented(core, caller, attempt);
-    let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
-    let flow = flow_to(env, attempt.plan.target.as_origin().trunk(), &hop).ok_or(Failure::Transport)?;
+    let hop = attempt.hops.front().cloned().ok_or(AttemptFailure::Transport)?;
+    let flow = flow_to(env, attempt.plan.target.as_origin().trunk(), &hop).ok_or(AttemptFailure::Transport)?;
     let number = core.number();
     // The called number's parameters do not apply if the call is routed to another number.
-    let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
+    let is_same = matches!(attempt.plan.target, AttemptTarget::Trunk(_)) && *attempt.plan.called == *caller.called;
     let known = if is_same && attempt.ported.is_empty() { &*details.parameters } else { &*attempt.ported };
-    let to = Addressing::new(env, caller, attempt, &flow);
+    let to = RequestAddressContext::new(env, caller, attempt, &flow);
     let (called, parameters) = portability::addressed(env, attempt, known, to.notation.porting);
     let uri = request_uri(&hop, &called, &parameters, &to.notation);
     let mut builder = hop.request(Method::Invite, &uri, core.via(env, &flow, number), content.forwards);
@@ -208,7 +215,7 @@ pub(crate) fn send(
     let location = emergency::attach(env, core.caller.as_deref().unwrap_or(caller), attempt, plain);
     location.iter().for_each(|location| location.add_headers(&mut builder));
     let (content_type, body) = location.as_ref().map_or(plain, |with| (&with.content_type, &with.body));
-    Core::sign(env, &mut builder, Name::UserAgent);
+    CommonState::sign(env, &mut builder, Name::UserAgent);
     for (name, value) in &attempt.credentials {
         builder.add(*name, value);
     }
@@ -222,48 +229,53 @@ pub(crate) fn send(
 
 /// Starts the transaction of an attempt's final INVITE, whose branch ends in `number`.
 fn transmit(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
-    (hop, flow): (Hop, Flow),
+    (hop, flow): (NextHop, Flow),
     number: u32,
     bytes: Bytes,
 ) {
     let mut client = ClientTransaction::new(env, number, Method::Invite, attempt.side(), flow, bytes.clone());
     let trunk = attempt.plan.target.as_origin().trunk().filter(|_| hop.flow.is_none());
-    client.transports = TransportHistory::new(env, trunk, &flow, &bytes, attempt.stays_on_udp);
+    client.transports = RequestTransportHistory::new(env, trunk, &flow, &bytes, attempt.stays_on_udp);
     client.purpose = RequestPurpose::Setup;
     client.attempt = attempt.number;
     client.is_sip_i = attempt.has_isup && sip_i::mode(attempt.plan.target.trunk()) == schema::Isup::Generate;
     client.outline = client.outline.proving(!attempt.credentials.is_empty());
     attempt.client = number;
-    core.note(Note::Calling { attempt: attempt.number, gateway: hop.gateway });
+    core.note(TraceNote::Calling { attempt: attempt.number, gateway: hop.gateway });
     core.begin(client, bytes);
 }
 
 /// Whose addresses a request has, and how its recipient wants them written.
-pub(crate) struct Addressing<'a> {
+pub(crate) struct RequestAddressContext<'a> {
     caller: &'a Caller,
     attempt: &'a CallAttempt,
     pub(crate) host: Cow<'a, str>,
-    pub(crate) notation: Notation,
+    pub(crate) notation: PeerNumberNotation,
 }
 
-impl<'a> Addressing<'a> {
-    pub(crate) fn new(env: &Env<'a>, caller: &'a Caller, attempt: &'a CallAttempt, flow: &Flow) -> Self {
+impl<'a> RequestAddressContext<'a> {
+    pub(crate) fn new(
+        env: &NodeContextWithTime<'a>,
+        caller: &'a Caller,
+        attempt: &'a CallAttempt,
+        flow: &Flow,
+    ) -> Self {
         let host = home(env, flow, attempt.plan.target.as_origin().trunk());
         Self { caller, attempt, host, notation: notation_of(env, attempt) }
     }
 }
 
 /// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
-pub(crate) fn flow_to(env: &Env<'_>, trunk: Option<&Trunk>, hop: &Hop) -> Option<Flow> {
+pub(crate) fn flow_to(env: &NodeContextWithTime<'_>, trunk: Option<&Trunk>, hop: &NextHop) -> Option<Flow> {
     let local = || Some(env.locals.for_trunk(trunk).pick(hop.transport, hop.remote)?.bound);
     hop.flow.or_else(|| Some(Flow::new(hop.transport, local()?, hop.remote)))
 }
 
 /// Builds the Request-URI for a hop. `parameters` are appended to the called number.
-pub(crate) fn request_uri(hop: &Hop, called: &str, parameters: &str, notation: &Notation) -> String {
+pub(crate) fn request_uri(hop: &NextHop, called: &str, parameters: &str, notation: &PeerNumberNotation) -> String {
     match &hop.uri {
         Some(uri) if notation.request_uri == RequestUri::Number => with_number(uri, called),
         Some(uri) => uri.to_string(),
@@ -281,8 +293,8 @@ fn with_number(contact: &str, called: &str) -> String {
 
 /// Writes the From header. For a carrier that does not read the caller ID there, the header holds our account name, as
 /// in our REGISTER.
-pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &str, verstat: &str) {
-    let Addressing { caller, attempt, host, notation } = to;
+pub(crate) fn write_from(builder: &mut MessageBuilder, to: &RequestAddressContext<'_>, display: &str, verstat: &str) {
+    let RequestAddressContext { caller, attempt, host, notation } = to;
     let tag = &attempt.tag;
     let account = attempt.egress().and_then(Egress::account_name);
     if let Some(username) = account.filter(|_| !notation.reads(Identity::From)) {
@@ -305,7 +317,7 @@ pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &s
 
 /// The display name and the user part that [`write_from`] shows to a SIP user; `None` if the caller is anonymous.
 pub(crate) fn shown_sender(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     display: &str,
@@ -316,7 +328,7 @@ pub(crate) fn shown_sender(
 }
 
 /// Writes To. A registered contact is addressed by its number at our host, not by its current address.
-pub(crate) fn write_to(builder: &mut Builder, attempt: &CallAttempt, host: &str, hop: &Hop) {
+pub(crate) fn write_to(builder: &mut MessageBuilder, attempt: &CallAttempt, host: &str, hop: &NextHop) {
     let called = &attempt.called_out;
     if called.starts_with("urn:") {
         return builder.add_pieces(Name::To, &["<", called, ">"]);
@@ -326,7 +338,7 @@ pub(crate) fn write_to(builder: &mut Builder, attempt: &CallAttempt, host: &str,
 }
 
 /// The caller's display name, if its policy allows it and the callee accepts names.
-fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a, str> {
+fn name_of<'a>(caller: &Caller, display: &'a str, notation: &PeerNumberNotation) -> Cow<'a, str> {
     let text = NameAddr { display, uri: "", params: Params::default() }.display_text();
     if caller.identity.shows(&text) && !notation.is_nameless { name_before(display) } else { Cow::Borrowed("") }
 }
@@ -337,8 +349,12 @@ fn transferred_number<'a>(caller: &'a Caller, attempt: &CallAttempt) -> Option<&
 }
 
 /// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
-pub(crate) fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details: &CallerDetails<'_>) {
-    let Addressing { caller, attempt, host, notation } = to;
+pub(crate) fn write_identity(
+    builder: &mut MessageBuilder,
+    to: &RequestAddressContext<'_>,
+    details: &CopiedInviteDetails<'_>,
+) {
+    let RequestAddressContext { caller, attempt, host, notation } = to;
     let trusted = is_trusted(&attempt.callee());
     let transferred = transferred_number(caller, attempt);
     if let Some(number) = transferred.or(caller.identity.asserted.as_deref()).filter(|_| trusted || !caller.hidden) {
@@ -358,8 +374,8 @@ pub(crate) fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details
 }
 
 fn write_capabilities(
-    builder: &mut Builder,
-    env: &Env<'_>,
+    builder: &mut MessageBuilder,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
     attempt: &CallAttempt,
     offers_prack: bool,
@@ -368,11 +384,12 @@ fn write_capabilities(
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
     let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
-    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION_100REL, peer::PRECONDITION].contains(option);
-    let mut supported = String::from(capabilities::SUPPORTED);
+    let passes =
+        |option: &&&str| !is_per_leg || ![reliability::OPTION_100REL, peer::OPTION_PRECONDITION].contains(option);
+    let mut supported = String::from(capabilities::SUPPORTED_HEADER_VALUE);
     let own: &[&str] = match callee.and_then(|trunk| trunk.preconditions) {
         _ if !offers_prack => &[],
-        Some(Preconditions::Local) => &[reliability::OPTION_100REL, peer::PRECONDITION],
+        Some(Preconditions::Local) => &[reliability::OPTION_100REL, peer::OPTION_PRECONDITION],
         Some(Preconditions::Off) | None => &[reliability::OPTION_100REL],
     };
     for option in caller.options.iter().filter(passes).chain(own) {

@@ -1,11 +1,11 @@
 //! Our requests to the recorder, and their responses.
 
-use super::PROBE_INTERVAL;
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::credentials::Credentials;
+use super::SIPREC_OPTIONS_INTERVAL;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::credentials::OutgoingDigestState;
 use crate::core::event::NoResponseCause;
-use crate::core::large_requests::TransportHistory;
+use crate::core::large_requests::RequestTransportHistory;
 use crate::core::siprec::{SdpOrigin, SiprecSession, SiprecWait};
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, ack};
@@ -15,22 +15,26 @@ use crate::message::topology_hiding::home;
 use crate::setup::write_invite::flow_to;
 use bytes::Bytes;
 use schema::Egress;
-use sip::{Builder, Flow, Message, Method, Name, recording};
+use sip::{Flow, Message, MessageBuilder, Method, Name, recording};
 use std::time::Duration;
 
 /// The methods that a recorder may send.
-pub(super) const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE";
+pub(super) const SIPREC_ALLOWED_METHODS: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE";
 /// The wait before a re-INVITE is repeated after 491: the least for the owner of the Call-ID (RFC 3261 §14.1).
-const GLARE_RETRY_DELAY: Duration = Duration::from_millis(2_100);
+const SIPREC_GLARE_RETRY_DELAY: Duration = Duration::from_millis(2_100);
 
 impl SiprecSession {
     /// Our Contact, with the feature tag of a recording client (RFC 7866 §6.1.1).
-    pub(super) fn contact(&self, core: &Core, env: &Env<'_>, flow: &Flow) -> String {
+    pub(super) fn contact(&self, core: &CommonState, env: &NodeContextWithTime<'_>, flow: &Flow) -> String {
         core.contact_as(env, flow, false, Some(&self.trunk)) + ";+sip.src"
     }
 
     /// Sends the current SDP and metadata, in the dialog or to the next hop.
-    pub(super) fn invite(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
+    pub(super) fn invite(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+    ) -> Result<(), SiprecFailure> {
         let number = core.number();
         let (mut invite, flow) = match self.within(core, env, Method::Invite, number) {
             Some(request) => request,
@@ -38,17 +42,17 @@ impl SiprecSession {
         };
         invite.add(Name::Contact, self.contact(core, env, &flow));
         invite.add(Name::Require, "siprec");
-        invite.add(Name::Allow, ALLOW);
+        invite.add(Name::Allow, SIPREC_ALLOWED_METHODS);
         let sdp = self.streams.as_ref().ok_or(SiprecFailure::Media)?.offer(&mut self.origin, self.is_paused);
         let body = recording::body(&sdp, &self.participants.metadata(core.id));
-        let bytes = invite.finish_with(recording::CONTENT_TYPE, body.as_bytes());
+        let bytes = invite.finish_with(recording::SIPREC_BODY_CONTENT_TYPE, body.as_bytes());
         self.is_outdated = false;
         self.begin(core, env, (Method::Invite, number), flow, bytes);
         Ok(())
     }
 
     /// Checks that the recorder still has the session.
-    pub(super) fn probe(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
+    pub(super) fn probe(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Result<(), SiprecFailure> {
         let number = core.number();
         let (options, flow) = self.within(core, env, Method::Options, number).ok_or(SiprecFailure::Unreachable)?;
         self.begin(core, env, (Method::Options, number), flow, options.finish());
@@ -56,7 +60,7 @@ impl SiprecSession {
     }
 
     /// Ends the pending request, the dialog and the streams.
-    pub(super) fn hang_up(&mut self, core: &mut Core, env: &Env<'_>) {
+    pub(super) fn hang_up(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if let SiprecWait::Response(client) = self.awaited
             && let Some(pending) = core.tx.client(client).filter(|client| client.is_needed())
         {
@@ -77,7 +81,12 @@ impl SiprecSession {
     }
 
     /// Begins the INVITE that creates a dialog with the next hop.
-    fn initial(&mut self, core: &mut Core, env: &Env<'_>, number: u32) -> Option<(Builder, Flow)> {
+    fn initial(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        number: u32,
+    ) -> Option<(MessageBuilder, Flow)> {
         let hop = self.hops.front()?;
         let flow = flow_to(env, Some(&self.trunk), hop)?;
         let (uri, tag) = (format!("sip:srs@{}", hop.host), core.tag(MediaSide::B));
@@ -86,17 +95,23 @@ impl SiprecSession {
         invite.add(Name::To, format_args!("<{uri}>"));
         invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next(), core.rng.next()));
         invite.add_cseq(1, Method::Invite.token());
-        Core::sign(env, &mut invite, Name::UserAgent);
+        CommonState::sign(env, &mut invite, Name::UserAgent);
         self.origin = SdpOrigin { id: core.rng.next() as u32, version: 0 };
         Some((invite, flow))
     }
 
     /// Begins a request in the dialog, if there is one.
-    fn within(&mut self, core: &mut Core, env: &Env<'_>, method: Method, number: u32) -> Option<(Builder, Flow)> {
+    fn within(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        method: Method,
+        number: u32,
+    ) -> Option<(MessageBuilder, Flow)> {
         let leg = self.leg.as_mut()?;
         let reserved = leg.dialog.ceiling();
         let mut request = leg.dialog.request(method, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
-        Core::sign(env, &mut request, Name::UserAgent);
+        CommonState::sign(env, &mut request, Name::UserAgent);
         // A node that takes over must use higher CSeq numbers and SDP versions than this one.
         if method != Method::Bye && leg.dialog.ceiling() != reserved {
             core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
@@ -104,11 +119,18 @@ impl SiprecSession {
         Some((request, leg.flow))
     }
 
-    fn begin(&mut self, core: &mut Core, env: &Env<'_>, (method, number): (Method, u32), to: Flow, bytes: Bytes) {
+    fn begin(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        (method, number): (Method, u32),
+        to: Flow,
+        bytes: Bytes,
+    ) {
         let mut client = ClientTransaction::new(env, number, method, MediaSide::B, to, bytes.clone());
         client.purpose = RequestPurpose::Siprec;
-        client.transports = TransportHistory::new(env, Some(&self.trunk), &to, &bytes, false);
-        client.credentials = Credentials::of(Some(&self.trunk));
+        client.transports = RequestTransportHistory::new(env, Some(&self.trunk), &to, &bytes, false);
+        client.credentials = OutgoingDigestState::of(Some(&self.trunk));
         // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
         // the recorder, so it must not block the call.
         client.outline.is_within = self.leg.is_some() && method != Method::Options;
@@ -118,23 +140,29 @@ impl SiprecSession {
     }
 
     /// Sets the deadline of the pending request to one of the trunk's timeouts.
-    fn wait(&mut self, env: &Env<'_>, timeout: fn(&Egress) -> u32) {
+    fn wait(&mut self, env: &NodeContextWithTime<'_>, timeout: fn(&Egress) -> u32) {
         let seconds = self.trunk.egress.as_ref().map_or(Egress::DEFAULT_TIMEOUT_SECONDS, timeout);
         self.due = env.now.mono + Duration::from_secs(seconds.into());
     }
 
-    pub(super) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, client: u32, response: &Message) {
+    pub(super) fn on_response(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        client: u32,
+        response: &Message,
+    ) {
         let (code, now) = (response.code().unwrap_or(0), env.now.mono);
         if code < 200 {
             return self.wait(env, |egress| egress.progress_seconds);
         }
         self.report_gateway(core, if code == 503 { GatewayOutcome::Unavailable(None) } else { GatewayOutcome::Alive });
         self.awaited = SiprecWait::Time;
-        self.due = if self.is_outdated { now } else { now + PROBE_INTERVAL };
+        self.due = if self.is_outdated { now } else { now + SIPREC_OPTIONS_INTERVAL };
         let result = match (response.method() == Method::Invite, code) {
             (true, 200..300) => self.on_accepted(core, env, client, response),
             (true, 491) if self.leg.is_some() => {
-                (self.is_outdated, self.due) = (true, now + GLARE_RETRY_DELAY);
+                (self.is_outdated, self.due) = (true, now + SIPREC_GLARE_RETRY_DELAY);
                 Ok(())
             }
             // Only these responses to a probe mean that the dialog is gone (RFC 3261 §12.2.1.2).
@@ -149,7 +177,13 @@ impl SiprecSession {
         }
     }
 
-    pub(super) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: NoResponseCause) {
+    pub(super) fn on_lost(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        client: u32,
+        loss: NoResponseCause,
+    ) {
         // Retransmitting to a silent recorder would keep the call from being moved off a draining node.
         if let Some(silent) = core.tx.client(client).filter(|client| client.is_calling()) {
             silent.abandon();
@@ -165,7 +199,7 @@ impl SiprecSession {
     }
 
     /// Reports the outcome of an initial INVITE, so that other calls try a working gateway first.
-    fn report_gateway(&self, core: &mut Core, outcome: GatewayOutcome) {
+    fn report_gateway(&self, core: &mut CommonState, outcome: GatewayOutcome) {
         if let Some(gateway) = self.hops.front().and_then(|hop| hop.gateway.clone()) {
             core.out.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
         }
@@ -174,8 +208,8 @@ impl SiprecSession {
     /// Acknowledges the 2xx to an INVITE, and applies its SDP answer.
     fn on_accepted(
         &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         client: u32,
         response: &Message,
     ) -> Result<(), SiprecFailure> {

@@ -3,7 +3,7 @@
 //! All IDs are derived from the call's ID and its legs' tags. Every session of a call therefore has the same IDs, on
 //! any node, and the recorder can join their recordings.
 
-use crate::core::Core;
+use crate::core::CommonState;
 use crate::core::leg::Leg;
 use crate::core::siprec::{Participant, Participants};
 use crate::id::CallId;
@@ -12,16 +12,16 @@ use base64::engine::general_purpose::STANDARD;
 use primitives::clock::Wall;
 use sha2::{Digest as _, Sha256};
 use sip::addr::NameAddr;
-use sip::recording::{self, Metadata};
+use sip::recording::{self, SiprecMetadata};
 use sip::uri::Uri;
 
 /// The URI of a party whose identity is withheld (RFC 3323 §4.1.1.3).
-const ANONYMOUS_URI: &str = "sip:anonymous@anonymous.invalid";
+const SIPREC_ANONYMOUS_URI: &str = "sip:anonymous@anonymous.invalid";
 
 impl Participants {
     /// Notes the parties that have joined the call, and returns whether there are any. A withheld caller is named only
     /// to a recorder that `is_trusted`.
-    pub(super) fn follow(&mut self, core: &Core, now: Wall, is_trusted: bool) -> bool {
+    pub(super) fn follow(&mut self, core: &CommonState, now: Wall, is_trusted: bool) -> bool {
         if self.all.is_empty() {
             self.started_ms = now.0;
         }
@@ -45,15 +45,15 @@ impl Participants {
         self.all.push(Participant {
             tag: leg.dialog.local_tag().to_owned(),
             side,
-            aor: linked.unwrap_or_else(|| address.map_or(ANONYMOUS_URI, |address| address.uri).to_owned()),
+            aor: linked.unwrap_or_else(|| address.map_or(SIPREC_ANONYMOUS_URI, |address| address.uri).to_owned()),
             name: address.map(|address| address.display_text()).unwrap_or_default(),
             joined_ms: now.0,
             left_ms: None,
         });
     }
 
-    pub(super) fn metadata(&self, call: CallId) -> Metadata<'_> {
-        let participants = self.all.iter().map(|known| recording::Participant {
+    pub(super) fn metadata(&self, call: CallId) -> SiprecMetadata<'_> {
+        let participants = self.all.iter().map(|known| recording::SiprecParticipant {
             id: id(call, &known.tag),
             aor: &known.aor,
             name: &known.name,
@@ -61,7 +61,7 @@ impl Participants {
             joined: time(known.joined_ms),
             left: known.left_ms.map(time),
         });
-        Metadata {
+        SiprecMetadata {
             session: id(call, "session"),
             started: time(self.started_ms),
             call: call.to_string(),

@@ -1,8 +1,8 @@
 //! The recorder's requests: BYE, a new offer that moves or pauses the streams, and a request for the metadata.
 
-use super::client::ALLOW;
-use crate::context::Env;
-use crate::core::Core;
+use super::client::SIPREC_ALLOWED_METHODS;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::siprec::{SiprecSession, SiprecWait};
 use crate::effect::MediaSide;
 use crate::effect::siprec::SiprecFailure;
@@ -11,7 +11,13 @@ use sip::{Flow, Message, Method, Name, recording};
 use std::sync::Arc;
 
 impl SiprecSession {
-    pub(super) fn on_request(&mut self, core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
+    pub(super) fn on_request(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &Arc<Message>,
+        flow: &Flow,
+    ) {
         let (Some(leg), Some(cseq)) = (&mut self.leg, request.cseq()) else { return };
         let method = request.method();
         if method == Method::Ack {
@@ -26,7 +32,7 @@ impl SiprecSession {
         let (code, sdp) = result.map_or_else(|code| (code, String::new()), |sdp| (200, sdp));
         let server = core.serve(env, MediaSide::B, flow, request);
         let Some(mut reply) = core.reply_as(server, code, b"", "") else { return };
-        reply.add(Name::Allow, ALLOW);
+        reply.add(Name::Allow, SIPREC_ALLOWED_METHODS);
         if code == 200 && matches!(method, Method::Invite | Method::Update) {
             reply.add(Name::Contact, self.contact(core, env, flow));
         }
@@ -41,12 +47,18 @@ impl SiprecSession {
     }
 
     /// Carries out a request, and returns the SDP for its 200, which may be empty, or the status that rejects it.
-    fn serve(&mut self, core: &mut Core, env: &Env<'_>, request: &Message) -> Result<String, u16> {
+    fn serve(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &Message,
+    ) -> Result<String, u16> {
         let method = request.method();
         if !matches!(method, Method::Invite | Method::Update) {
             return if matches!(method, Method::Bye | Method::Options) { Ok(String::new()) } else { Err(405) };
         }
-        if request.get(Name::ContentType).is_some_and(|kind| kind.starts_with(recording::SNAPSHOT_REQUEST)) {
+        if request.get(Name::ContentType).is_some_and(|kind| kind.starts_with(recording::SIPREC_METADATA_REQUEST_TYPE))
+        {
             self.outdate(env.now.mono);
         }
         if method == Method::Update && !request.has_sdp() {
@@ -69,7 +81,7 @@ impl SiprecSession {
     }
 
     /// Retransmits our 2xx when due. If its ACK never arrives, the next probe decides whether the session is alive.
-    pub(super) fn repeat_answer(&mut self, core: &mut Core, now: Instant) {
+    pub(super) fn repeat_answer(&mut self, core: &mut CommonState, now: Instant) {
         let Some(answer) = &mut self.answer else { return };
         core.perform(answer.machine.handle_timeout(now), answer.outline, answer.to);
         self.answer.take_if(|answer| answer.machine.is_over());

@@ -1,20 +1,20 @@
 //! A recording session in a checkpoint, and its move to the node that takes the call over.
 
 use super::each_session;
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::leg::Leg;
 use crate::core::siprec::{SdpOrigin, SiprecSession, SiprecSessions};
 pub(crate) use crate::stored::StoredSiprec;
-use sip::dialog::TAKEOVER_GAP;
+use sip::dialog::TAKEOVER_CSEQ_GAP;
 
 impl StoredSiprec {
-    pub(crate) fn of_call(core: &Core) -> Option<Box<Self>> {
+    pub(crate) fn of_call(core: &CommonState) -> Option<Box<Self>> {
         let (first, others) = core.siprec.as_ref()?.split_first()?;
         Some(Box::new(Self { others: others.iter().map(Self::of).collect(), ..Self::of(first) }))
     }
 
-    pub(crate) fn restore_all(mut self, env: &Env<'_>) -> SiprecSessions {
+    pub(crate) fn restore_all(mut self, env: &NodeContextWithTime<'_>) -> SiprecSessions {
         let others = std::mem::take(&mut self.others);
         Some(Box::new([self].into_iter().chain(others).map(|stored| stored.restore(env)).collect()))
     }
@@ -31,7 +31,7 @@ impl StoredSiprec {
         }
     }
 
-    fn restore(self, env: &Env<'_>) -> SiprecSession {
+    fn restore(self, env: &NodeContextWithTime<'_>) -> SiprecSession {
         SiprecSession {
             leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::of_dialog),
             origin: SdpOrigin { id: self.sdp_id, version: self.sdp_version },
@@ -41,9 +41,9 @@ impl StoredSiprec {
 }
 
 /// Skips the numbers that the call's previous node may have used in the session, and sends its requests from this node.
-pub(crate) fn take_over(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn take_over(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     each_session(core, |session, core| {
-        session.origin.version = session.origin.version.saturating_add(TAKEOVER_GAP + core.spare());
+        session.origin.version = session.origin.version.saturating_add(TAKEOVER_CSEQ_GAP + core.spare());
         if let Some(leg) = &mut session.leg {
             leg.take_over(&env.locals.for_trunk(Some(&session.trunk)), core.spare(), false);
         }

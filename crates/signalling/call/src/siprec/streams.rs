@@ -1,41 +1,46 @@
 //! The SDP of a recording session: two send-only audio streams, labelled 1 for leg A and 2 for leg B (RFC 7866 §7.1).
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::encryption::is_read;
 use crate::core::siprec::{SdpOrigin, SiprecStreams};
-use crate::effect::siprec::SiprecTarget;
+use crate::effect::siprec::SiprecStreamTarget;
 use schema::{Srtp, Trunk};
 use sip::Transport;
-use sip::sdp::{Direction, Media, Session};
+use sip::sdp::{MediaDescription, MediaDirection, SessionDescription};
 use srtp::Suite;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use transcoder::{Codec, Encoding};
 
 /// The codecs that are offered. The engine's tap is narrowband, so no other would sound better.
-const OFFERED_CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
+const SIPREC_OFFERED_CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
 /// The suite that every SDES peer supports (RFC 4568 §6.2.1).
-const SRTP_SUITE: Suite = Suite::AesCm128HmacSha1_80;
-const PTIME_MS: u16 = 20;
+const SIPREC_SRTP_SUITE: Suite = Suite::AesCm128HmacSha1_80;
+const SIPREC_PTIME_MS: u16 = 20;
 
 /// A stream as the recorder's SDP accepts it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AcceptedStream {
-    pub(super) target: SiprecTarget,
+pub(super) struct SiprecAcceptedStream {
+    pub(super) target: SiprecStreamTarget,
     /// `false` while the recorder has paused the stream.
     pub(super) receives: bool,
     crypto_tag: Option<u32>,
 }
 
 impl SiprecStreams {
-    /// Chooses the codecs and keys for a recorder that is reached over `transport`. `None` if its trunk allows no G.711,
-    /// or requires keys that cannot be sent.
-    pub(super) fn new(core: &mut Core, env: &Env<'_>, trunk: &Trunk, transport: Transport) -> Option<Self> {
-        let listed = trunk.codecs.iter().filter_map(|name| find(&OFFERED_CODECS, name));
-        let codecs: Vec<Codec> = if trunk.codecs.is_empty() { OFFERED_CODECS.into() } else { listed.collect() };
+    /// Chooses the codecs and keys for a recorder that is reached over `transport`. `None` if its trunk allows no
+    /// G.711, or requires keys that cannot be sent.
+    pub(super) fn new(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        trunk: &Trunk,
+        transport: Transport,
+    ) -> Option<Self> {
+        let listed = trunk.codecs.iter().filter_map(|name| find(&SIPREC_OFFERED_CODECS, name));
+        let codecs: Vec<Codec> = if trunk.codecs.is_empty() { SIPREC_OFFERED_CODECS.into() } else { listed.collect() };
         let maker = if trunk.srtp == Srtp::Off || is_read(env, transport) { None } else { core.key_maker(env) };
-        let keys = maker.map(|mut maker| [maker.draw(SRTP_SUITE), maker.draw(SRTP_SUITE)]);
+        let keys = maker.map(|mut maker| [maker.draw(SIPREC_SRTP_SUITE), maker.draw(SIPREC_SRTP_SUITE)]);
         let (requires_srtp, ports) = (trunk.srtp == Srtp::Required, [(Ipv4Addr::UNSPECIFIED, 0).into(); 2]);
         (!codecs.is_empty() && (keys.is_some() || !requires_srtp)).then_some(Self {
             ports,
@@ -55,10 +60,10 @@ impl SiprecStreams {
         &self,
         origin: &mut SdpOrigin,
         is_paused: bool,
-        offered: &[Option<AcceptedStream>; 2],
+        offered: &[Option<SiprecAcceptedStream>; 2],
     ) -> String {
         let section = |index: usize| match offered[index] {
-            Some(AcceptedStream { target: SiprecTarget { encoding, .. }, receives, crypto_tag }) => {
+            Some(SiprecAcceptedStream { target: SiprecStreamTarget { encoding, .. }, receives, crypto_tag }) => {
                 self.section(index, &[(encoding.number, encoding.codec)], crypto_tag, receives && !is_paused)
             }
             None => format!("m=audio 0 {} 0\r\nc=IN IP4 0.0.0.0\r\n", self.proto()),
@@ -80,34 +85,34 @@ impl SiprecStreams {
             let _ = write!(section, "a=rtpmap:{number} {}/{}\r\n", codec.name(), codec.clock_hz());
         }
         if let Some((tag, keys)) = crypto_tag.zip(self.keys.as_ref()) {
-            let _ = write!(section, "a=crypto:{tag} {SRTP_SUITE} {}\r\n", keys[index].to_sdes());
+            let _ = write!(section, "a=crypto:{tag} {SIPREC_SRTP_SUITE} {}\r\n", keys[index].to_sdes());
         }
-        let direction = Direction::of(sends, false).attribute();
-        let _ = write!(section, "a=ptime:{PTIME_MS}\r\na={direction}\r\na=label:{}\r\n", index + 1);
+        let direction = MediaDirection::of(sends, false).attribute();
+        let _ = write!(section, "a=ptime:{SIPREC_PTIME_MS}\r\na={direction}\r\na=label:{}\r\n", index + 1);
         section
     }
 
     /// Reads the recorder's offer or answer; `None` if it accepts neither stream. A recorder that names a host instead
     /// of an address is sent its media at `host`, its SIP address.
-    pub(super) fn accepted(&self, sdp: &Session, host: IpAddr) -> Option<[Option<AcceptedStream>; 2]> {
+    pub(super) fn accepted(&self, sdp: &SessionDescription, host: IpAddr) -> Option<[Option<SiprecAcceptedStream>; 2]> {
         let streams = [0, 1].map(|index| self.accepted_stream(&sdp.media(index)?, host));
         (sdp.media_count() <= 2 && streams.iter().any(Option::is_some)).then_some(streams)
     }
 
-    fn accepted_stream(&self, stream: &Media<'_>, host: IpAddr) -> Option<AcceptedStream> {
+    fn accepted_stream(&self, stream: &MediaDescription<'_>, host: IpAddr) -> Option<SiprecAcceptedStream> {
         let encoding = stream.payloads().find_map(|payload| {
             let codec = find(&self.codecs, payload.name)?;
-            Some(Encoding { codec, number: payload.number, ptime_ms: PTIME_MS, max_bitrate: None })
+            Some(Encoding { codec, number: payload.number, ptime_ms: SIPREC_PTIME_MS, max_bitrate: None })
         })?;
-        let crypto = stream.cryptos().find(|crypto| crypto.is_plain() && crypto.suite == SRTP_SUITE.name());
+        let crypto = stream.cryptos().find(|crypto| crypto.is_plain() && crypto.suite == SIPREC_SRTP_SUITE.name());
         let crypto_tag = crypto.filter(|_| self.keys.is_some()).map(|crypto| crypto.tag);
         if stream.is_rejected() || !stream.is_audio() || (self.requires_srtp && crypto_tag.is_none()) {
             return None;
         }
         let rtp = stream.rtp_address().unwrap_or(SocketAddr::new(host, stream.port()));
         let rtcp = stream.rtcp_address(false).unwrap_or(SocketAddr::new(rtp.ip(), rtp.port().saturating_add(1)));
-        let target = SiprecTarget { rtp, rtcp, encoding, is_encrypted: crypto_tag.is_some() };
-        Some(AcceptedStream {
+        let target = SiprecStreamTarget { rtp, rtcp, encoding, is_encrypted: crypto_tag.is_some() };
+        Some(SiprecAcceptedStream {
             target,
             receives: stream.direction().receives() && !rtp.ip().is_unspecified(),
             crypto_tag,

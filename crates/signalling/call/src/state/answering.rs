@@ -1,24 +1,24 @@
 //! The callee has answered: opens the CDR, sends 200 to the caller and waits for its ACK.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::Event;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::StateMachineEvent;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces};
-use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count};
+use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, TrunkDirection};
 use crate::record::EndedBy;
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::EndCause;
 use crate::rejection::SetupResult;
-use crate::setup::caller_probe::AckCheck;
-use crate::setup::direct_answer::DirectAnswer;
+use crate::setup::caller_probe::TakeoverMissingAckCheck;
+use crate::setup::direct_answer::EdgeBypassAnswer;
 use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::{final_response, late_offer};
 use crate::state::join::{JoiningParty, join};
 use crate::state::{ClearingState, State};
 use bytes::Bytes;
 use primitives::clock::Instant;
-use sip::sdp::Error;
+use sip::sdp::SdpError;
 
 /// Waiting for the caller's ACK.
 #[derive(Clone, Debug)]
@@ -33,13 +33,17 @@ pub(crate) struct AnsweringState {
 /// What is done if the ACK is late. Few calls need either.
 #[derive(Clone, Copy, Debug, Default)]
 struct LateAckFallbacks {
-    doubt: Option<AckCheck>,
-    direct: Option<DirectAnswer>,
+    doubt: Option<TakeoverMissingAckCheck>,
+    direct: Option<EdgeBypassAnswer>,
 }
 
 impl AnsweringState {
     /// Joins the party that has answered. If its SDP is unusable, it gets ACK and BYE.
-    pub(super) fn enter(core: &mut Core, env: &Env<'_>, answer: &mut AnsweredAttempt) -> Result<State, Error> {
+    pub(super) fn enter(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        answer: &mut AnsweredAttempt,
+    ) -> Result<State, SdpError> {
         match answer.attempt.media.take() {
             Some(media) => core.media.resume(*media),
             None => core.recall_offer(env, &answer.attempt),
@@ -61,7 +65,7 @@ impl AnsweringState {
         let late = (!offered && sdp.is_some()).then_some(attempt.client);
         let Some(source) = core.caller.as_ref().map(|caller| caller.source.clone()) else { return Ok(State::Over) };
         let (trunk, customer, result) = (source.metric(), source.customer(), SetupResult::Answered);
-        core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
+        core.out.push_back(Effect::Event(Count::Answered { trunk, direction: TrunkDirection::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
         let invite = late.is_none().then_some(attempt.client);
         let mut call =
@@ -90,32 +94,38 @@ impl AnsweringState {
             core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
             return Ok(State::Connected(call));
         }
-        let (doubt, direct) = (AckCheck::begin(core, env, late.is_some()), DirectAnswer::begin(core, env));
+        let (doubt, direct) =
+            (TakeoverMissingAckCheck::begin(core, env, late.is_some()), EdgeBypassAnswer::begin(core, env));
         let fallbacks = (doubt.is_some() || direct.is_some()).then(|| Box::new(LateAckFallbacks { doubt, direct }));
         Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), fallbacks }))
     }
 
-    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let doubt = self.fallbacks.as_ref().and_then(|it| it.doubt.as_ref()?.poll_timeout());
         let direct = self.fallbacks.as_ref().and_then(|it| it.direct.as_ref()?.poll_timeout());
         doubt.into_iter().chain(direct).chain(self.call.poll_timeout(core)).min()
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
-    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+    pub(super) fn on_event(
+        mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
         let mut none = LateAckFallbacks::default();
         let LateAckFallbacks { doubt, direct } = self.fallbacks.as_deref_mut().unwrap_or(&mut none);
-        if let (Event::Timer, Some(direct)) = (&event, direct.as_mut()) {
+        if let (StateMachineEvent::Timer, Some(direct)) = (&event, direct.as_mut()) {
             direct.on_timer(core, env);
         }
-        if let (Event::Timer, Some(doubt)) = (&event, doubt.as_mut())
+        if let (StateMachineEvent::Timer, Some(doubt)) = (&event, doubt.as_mut())
             && doubt.on_timer(core, env)
         {
             core.takeover.must_move_caller = true;
             return State::Connected(self.call);
         }
         match event {
-            Event::Acknowledged { side: MediaSide::A, late, message } => {
+            StateMachineEvent::Acknowledged { side: MediaSide::A, late, message } => {
                 let is_direct = direct.is_some_and(|direct| direct.on_ack(core, env, &message));
                 core.takeover.must_move_caller =
                     doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
@@ -136,17 +146,17 @@ impl AnsweringState {
                 core.out.push_back(Effect::Checkpoint(point));
                 State::Connected(self.call)
             }
-            Event::Unacknowledged { side: MediaSide::A } => {
+            StateMachineEvent::Unacknowledged { side: MediaSide::A } => {
                 let ending = EndCause::new(200, 102, EndedBy::Switch, "no ack");
                 ClearingState::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
             }
-            Event::Response { about, message }
+            StateMachineEvent::Response { about, message }
                 if doubt.is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
             {
                 // The caller does not know the call, so expect no ACK and send no BYE.
                 core.tx.answers.clear();
                 core.paths[0].leg_mut(MediaSide::A).gone = true;
-                self.on_event(core, env, Event::Unacknowledged { side: MediaSide::A })
+                self.on_event(core, env, StateMachineEvent::Unacknowledged { side: MediaSide::A })
             }
             other => match self.call.on_event(core, env, other) {
                 // Stay in this state until the ACK, whatever else happens in the dialog.
@@ -158,7 +168,7 @@ impl AnsweringState {
 }
 
 /// Rewrites the callee's SDP for the caller.
-fn describe(core: &mut Core, offered: bool, sdp: Option<Bytes>) -> Result<Option<Bytes>, Error> {
+fn describe(core: &mut CommonState, offered: bool, sdp: Option<Bytes>) -> Result<Option<Bytes>, SdpError> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
         // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261

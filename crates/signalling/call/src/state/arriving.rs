@@ -1,19 +1,19 @@
 //! Handles the initial INVITE: identifies the sender, validates the request and reads the called number.
 
 use crate::capabilities;
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::caller::{self, Caller};
 use crate::core::encryption::MediaMismatch;
-use crate::core::event::Event;
-use crate::core::trunk_rules::{self, TooLargeError};
-use crate::core::{Core, forwarded, sip_i};
+use crate::core::event::StateMachineEvent;
+use crate::core::trunk_rules::{self, RewriteTooLargeError};
+use crate::core::{CommonState, forwarded, sip_i};
 use crate::dialog::{local, session_timers};
-use crate::effect::{Direction, Effect, MediaSide, MetricEvent as Count};
+use crate::effect::{Effect, MediaSide, MetricEvent as Count, TrunkDirection};
 use crate::identity::authentication::{self, AuthOutcome};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::media::is_keyed;
-use crate::note::Note;
-use crate::settings::UnknownSource;
+use crate::note::TraceNote;
+use crate::settings::UnknownSourcePolicy;
 use crate::setup::shaken;
 use crate::state::{AdmittingState, ClearingState, PagerMessage, State};
 use schema::Srtp;
@@ -23,22 +23,22 @@ use std::sync::Arc;
 /// The value of the `trunk` metrics label for calls from unauthenticated sources.
 const UNKNOWN_TRUNK_LABEL: &str = "unknown";
 
-pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
-    if let Event::Invite { message, flow } = event {
+pub(super) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, event: StateMachineEvent) -> State {
+    if let StateMachineEvent::Invite { message, flow } = event {
         return arrive(core, env, &message, &flow);
     }
-    if let Event::Hangup { .. } = event { ClearingState::silent(core, env) } else { State::Arriving }
+    if let StateMachineEvent::Hangup { .. } = event { ClearingState::silent(core, env) } else { State::Arriving }
 }
 
-fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) -> State {
+fn arrive(core: &mut CommonState, env: &NodeContextWithTime<'_>, invite: &Arc<Message>, flow: &Flow) -> State {
     let source = match authentication::identify_source(env, invite, flow) {
         AuthOutcome::Known(source, by) => {
-            core.note(Note::Recognised { from: source.party(), by });
+            core.note(TraceNote::Recognised { from: source.party(), by });
             source
         }
-        AuthOutcome::Stranger if env.settings.unknown_source == UnknownSource::Silent => {
-            core.count_failure(UNKNOWN_TRUNK_LABEL.into(), Direction::Ingress, 0);
-            core.note(Note::TurnedAway { code: 0 });
+        AuthOutcome::Stranger if env.settings.unknown_source == UnknownSourcePolicy::Silent => {
+            core.count_failure(UNKNOWN_TRUNK_LABEL.into(), TrunkDirection::Ingress, 0);
+            core.note(TraceNote::TurnedAway { code: 0 });
             return ClearingState::silent(core, env);
         }
         AuthOutcome::Stranger | AuthOutcome::Wrong => return turn_away(core, env, invite, flow, 403, None),
@@ -55,14 +55,14 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
 
 /// Begins the call of an authenticated `source`. `server` is the transaction of its INVITE, or 0 without one.
 pub(super) fn begin(
-    core: &mut Core,
-    env: &Env<'_>,
-    source: Source,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    source: TrunkOrUser,
     server: u32,
     invite: &Arc<Message>,
     flow: &Flow,
 ) -> State {
-    core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: Direction::Ingress }));
+    core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: TrunkDirection::Ingress }));
     let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
         return ClearingState::refused(core, env, 513, 127, "too large for the trunk's rules");
     };
@@ -84,13 +84,13 @@ pub(super) fn begin(
 /// # Errors
 /// Fails if the rules make the INVITE too large. An emergency call then continues without them.
 pub(crate) fn adopt(
-    core: &mut Core,
-    env: &Env<'_>,
-    source: Source,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    source: TrunkOrUser,
     server: u32,
     invite: &Arc<Message>,
     flow: &Flow,
-) -> Result<Arc<Message>, TooLargeError> {
+) -> Result<Arc<Message>, RewriteTooLargeError> {
     let tag = core.tag(MediaSide::A);
     let read = sip_i::received_invite(core, env, &source, invite);
     let is_too_large = read.is_err();
@@ -99,7 +99,7 @@ pub(crate) fn adopt(
     let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
     core.setup.invite = Some(Arc::clone(invite));
     let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
-    let rewritten = if is_too_large { Err(TooLargeError) } else { rewritten };
+    let rewritten = if is_too_large { Err(RewriteTooLargeError) } else { rewritten };
     let rewritten = if caller.emergency { rewritten.or(Ok(None)) } else { rewritten };
     if let Ok(Some(invite)) = &rewritten {
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
@@ -114,11 +114,11 @@ pub(crate) fn adopt(
 
 /// Rejects an authenticated INVITE that cannot become a call, for example for an unsupported extension or an invalid
 /// number. Returns the next state if it was rejected.
-fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -> Option<State> {
+fn refuse_unfit(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, invite: &Message) -> Option<State> {
     if invite.max_forwards() == Some(0) {
         return Some(ClearingState::refused(core, env, 483, 25, "too many hops"));
     }
-    if local::refuse_unknown(core, env, server, invite, &capabilities::TRANSPARENT_OPTIONS) {
+    if local::refuse_unknown(core, env, server, invite, &capabilities::END_TO_END_OPTION_TAGS) {
         return Some(ClearingState::refused(core, env, 420, 127, "extension not supported"));
     }
     if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller))
@@ -135,7 +135,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -
         return Some(ClearingState::refused(core, env, 400, 127, "no contact"));
     }
     if !core.is_placed() && lacks_keys(core, env) {
-        let unfit = MediaMismatch::BadSdp(sip::sdp::Error::NoKeys);
+        let unfit = MediaMismatch::BadSdp(sip::sdp::SdpError::NoKeys);
         core.setup.unfit = Some(unfit);
         return Some(ClearingState::refused(core, env, 488, 65, unfit.reason()));
     }
@@ -143,7 +143,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -
 }
 
 /// Whether the caller must use SRTP but offers no keys. A caller without an offer is offered keys later.
-fn lacks_keys(core: &mut Core, env: &Env<'_>) -> bool {
+fn lacks_keys(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
     let needs = |caller: &Caller| caller.source.srtp() == Srtp::Required && !caller.emergency;
     let offer = if core.caller.as_deref().is_some_and(needs) { core.callers_offer() } else { return false };
     env.settings.key_secret.is_none() || offer.is_ok_and(|offer| offer.is_some_and(|offer| !is_keyed(&offer)))
@@ -151,21 +151,21 @@ fn lacks_keys(core: &mut Core, env: &Env<'_>) -> bool {
 
 /// Rejects an unauthenticated sender, or sends it a `digest` challenge, without a CDR or a channel.
 fn turn_away(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     invite: &Arc<Message>,
     flow: &Flow,
     code: u16,
     digest: Option<String>,
 ) -> State {
     if digest.is_none() {
-        core.count_failure(UNKNOWN_TRUNK_LABEL.into(), Direction::Ingress, code);
+        core.count_failure(UNKNOWN_TRUNK_LABEL.into(), TrunkDirection::Ingress, code);
     }
-    core.note(Note::TurnedAway { code });
+    core.note(TraceNote::TurnedAway { code });
     let server = core.serve(env, MediaSide::A, flow, invite);
     core.refuse_with(env, server, code, |reply| {
         digest.into_iter().for_each(|challenge| reply.add(Name::WwwAuthenticate, challenge));
-        Core::sign(env, reply, Name::Server);
+        CommonState::sign(env, reply, Name::Server);
     });
     ClearingState::silent(core, env)
 }

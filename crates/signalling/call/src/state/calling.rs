@@ -1,22 +1,22 @@
 //! The caller waits while its route is dialled: handles its early dialogs, its CANCEL and the dialler's result.
 
-use crate::context::Env;
-use crate::core::attempt::{CallAttempt, Route};
-use crate::core::event::{Event, IncomingRequest, RequestRef};
+use crate::context::NodeContextWithTime;
+use crate::core::attempt::{CallAttempt, RouteProgress};
+use crate::core::event::{IncomingRequest, OutgoingRequestRef, StateMachineEvent};
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, reliability};
+use crate::core::{CommonState, reliability};
 use crate::dialog::{forward, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::input::ChannelRefusal;
 use crate::loops::LoopVerdict;
-use crate::note::Note;
+use crate::note::TraceNote;
 use crate::record::EndedBy;
 use crate::records::charging::EndCause;
 use crate::setup::caller_probe::CallerProbe;
 use crate::setup::dialling::{DialProgress, Dialler};
 use crate::setup::{emergency, final_response, fork, gate, preconditions};
 use crate::state::announcing::Rejection;
-use crate::state::{AnnouncingState, AnsweringState, ClearingState, State};
+use crate::state::{AnnouncingRejectionState, AnsweringState, ClearingState, State};
 use crate::transfer::{pass_through, refer};
 use primitives::clock::Instant;
 use schema::Referral;
@@ -30,11 +30,11 @@ pub(crate) struct CallingState {
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     caller_probe: Option<Box<CallerProbe>>,
     /// The callee's 2xx, while it waits for the caller's PRACK or preconditions.
-    held: Option<Box<Event>>,
+    held: Option<Box<StateMachineEvent>>,
 }
 
 impl CallingState {
-    fn new(core: &Core, env: &Env<'_>, dialling: Dialler) -> Box<Self> {
+    fn new(core: &CommonState, env: &NodeContextWithTime<'_>, dialling: Dialler) -> Box<Self> {
         Box::new(Self { dialling, caller_probe: CallerProbe::begin(core, env), held: None })
     }
 
@@ -42,11 +42,11 @@ impl CallingState {
     /// emergency call continues without one. The caller has been waiting since `since`. `hold` delays a call that
     /// may be a loop.
     pub(crate) fn plan(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         admitted: Result<(), ChannelRefusal>,
         since: Instant,
-        hold: fn(&mut Core, &Env<'_>, Instant) -> State,
+        hold: fn(&mut CommonState, &NodeContextWithTime<'_>, Instant) -> State,
     ) -> State {
         let (seed, joined) = (core.rng.next(), crate::bridge::plan(core));
         let Some(caller) = &mut core.caller else { return State::Over };
@@ -75,25 +75,25 @@ impl CallingState {
                 caller.emergency = plan.emergency;
                 let (lrn, emergency) = (caller.lrn.clone(), plan.emergency);
                 let planned = u32::try_from(plan.attempts.len()).unwrap_or(u32::MAX);
-                core.note(Note::Planned { attempts: planned, lrn, emergency });
+                core.note(TraceNote::Planned { attempts: planned, lrn, emergency });
                 if emergency {
                     emergency::prepare(core, env, &plan);
                 }
-                core.setup.route = Some(Box::new(Route::new(plan.attempts, since)));
+                core.setup.route = Some(Box::new(RouteProgress::new(plan.attempts, since)));
                 Self::begin(core, env).unwrap_or_else(|| ClearingState::refused(core, env, 404, 3, "no route"))
             }
-            Err(refusal) => AnnouncingState::enter(core, env, Rejection::Unrouted(refusal)),
+            Err(refusal) => AnnouncingRejectionState::enter(core, env, Rejection::Unrouted(refusal)),
         }
     }
 
     /// Begins to dial the call's route; `None` if it is empty.
-    pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<State> {
+    pub(crate) fn begin(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<State> {
         let dialling = Dialler::begin(core, env)?;
         Some(State::Calling(Self::new(core, env, dialling)))
     }
 
     /// Resumes the attempt that was in progress on the call's previous node.
-    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: CallAttempt) -> State {
+    pub(crate) fn resume(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: CallAttempt) -> State {
         let (dialling, progress) = Dialler::resume(core, env, attempt);
         Self::new(core, env, dialling).follow(core, env, progress)
     }
@@ -105,11 +105,15 @@ impl CallingState {
 
     /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3), or
     /// the caller has not met its preconditions.
-    pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let is_prack =
-            matches!(&event, Event::Request(IncomingRequest { message, .. }) if message.method() == Method::Prack);
+    pub(super) fn on_event(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
+        let is_prack = matches!(&event, StateMachineEvent::Request(IncomingRequest { message, .. }) if message.method() == Method::Prack);
         if core.media.has_local_preconditions(MediaSide::A)
-            && let (None, Event::Response { about, message }) = (&self.held, &event)
+            && let (None, StateMachineEvent::Response { about, message }) = (&self.held, &event)
             && matches!(message.code(), Some(200..300))
             && let Some(attempt) = self.dialling.outgoing().and_then(|outgoing| outgoing.attempt_of(about.client))
         {
@@ -117,23 +121,23 @@ impl CallingState {
         }
         let (mut waits, is_awaited) = (reliability::delays_answer(core), self.dialling.awaits(&event));
         let answer = match (self.held.take(), &event) {
-            (None, Event::Response { message, .. })
+            (None, StateMachineEvent::Response { message, .. })
                 if waits && is_awaited && matches!(message.code(), Some(200..300)) =>
             {
                 Box::new(event)
             }
             (None, _) => return self.handle(core, env, event),
-            (Some(answer), Event::Request(request)) if preconditions::is_report(core, request) => {
+            (Some(answer), StateMachineEvent::Request(request)) if preconditions::is_report(core, request) => {
                 preconditions::answer_report(core, env, request);
                 waits = reliability::delays_answer(core);
                 answer
             }
-            (Some(answer), Event::Request(request)) if is_prack => {
+            (Some(answer), StateMachineEvent::Request(request)) if is_prack => {
                 forward::request(core, env, request, None);
                 answer
             }
-            (Some(answer), Event::Timer) => answer,
-            (Some(answer), Event::Response { about, .. })
+            (Some(answer), StateMachineEvent::Timer) => answer,
+            (Some(answer), StateMachineEvent::Response { about, .. })
                 if is_awaited || about.purpose == RequestPurpose::FireAndForget =>
             {
                 answer
@@ -153,27 +157,32 @@ impl CallingState {
     }
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "`Dialler::awaits` selects among the other events")]
-    fn handle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        if let (Event::Timer, Some(caller_probe)) = (&event, &mut self.caller_probe) {
+    fn handle(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
+        if let (StateMachineEvent::Timer, Some(caller_probe)) = (&event, &mut self.caller_probe) {
             caller_probe.on_timer(core, env);
         }
         match event {
-            event if matches!(event, Event::Timer) || self.dialling.awaits(&event) => {
-                if let Event::EgressAcquired { .. } = event {
+            event if matches!(event, StateMachineEvent::Timer) || self.dialling.awaits(&event) => {
+                if let StateMachineEvent::EgressAcquired { .. } = event {
                     self.caller_probe = CallerProbe::begin(core, env);
                 }
                 let progress = self.dialling.on_event(core, env, event);
                 return self.follow(core, env, progress);
             }
-            Event::Cancelled { server, .. } if withdraw(core, env, Some(server)) => {}
-            Event::Cancelled { reason, .. } => {
+            StateMachineEvent::Cancelled { server, .. } if withdraw(core, env, Some(server)) => {}
+            StateMachineEvent::Cancelled { reason, .. } => {
                 return self.give_up(core, env, &EndCause::cancelled(), reason.as_deref());
             }
-            Event::Hangup { reason } => {
+            StateMachineEvent::Hangup { reason } => {
                 return self.give_up(core, env, &EndCause::new(503, 41, EndedBy::Switch, reason), None);
             }
             // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-            Event::Request(IncomingRequest { server, side: MediaSide::A, message, .. })
+            StateMachineEvent::Request(IncomingRequest { server, side: MediaSide::A, message, .. })
                 if message.method() == Method::Bye =>
             {
                 core.refuse(env, server, 200);
@@ -181,8 +190,11 @@ impl CallingState {
                     return self.give_up(core, env, &EndCause::new(487, 16, EndedBy::Caller, "ended early"), None);
                 }
             }
-            Event::Request(request) => self.on_request(core, env, &request),
-            Event::Response { about: RequestRef { purpose: RequestPurpose::StillWaits, .. }, message } => {
+            StateMachineEvent::Request(request) => self.on_request(core, env, &request),
+            StateMachineEvent::Response {
+                about: OutgoingRequestRef { purpose: RequestPurpose::StillWaits, .. },
+                message,
+            } => {
                 let code = message.code().unwrap_or(0);
                 if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code))
                     && !withdraw(core, env, None)
@@ -190,24 +202,30 @@ impl CallingState {
                     return self.give_up(core, env, &EndCause::cancelled(), None);
                 }
             }
-            Event::Response {
-                about: about @ RequestRef { purpose: RequestPurpose::Bridge { server }, .. },
+            StateMachineEvent::Response {
+                about: about @ OutgoingRequestRef { purpose: RequestPurpose::Bridge { server }, .. },
                 message,
             } => {
                 forward::response(core, env, about.client, server, &message);
             }
-            Event::Lost { about: RequestRef { purpose: RequestPurpose::Bridge { server }, .. }, .. } => {
-                forward::lost(core, env, server)
-            }
+            StateMachineEvent::Lost {
+                about: OutgoingRequestRef { purpose: RequestPurpose::Bridge { server }, .. },
+                ..
+            } => forward::lost(core, env, server),
             _ => {}
         }
         State::Calling(self)
     }
 
-    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: DialProgress) -> State {
+    fn follow(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        progress: DialProgress,
+    ) -> State {
         match progress {
             DialProgress::Pending | DialProgress::Rings(_) => State::Calling(self),
-            DialProgress::Failed(failed) => AnnouncingState::enter(core, env, Rejection::Failed(failed)),
+            DialProgress::Failed(failed) => AnnouncingRejectionState::enter(core, env, Rejection::Failed(failed)),
             DialProgress::Answered(mut answer) => {
                 AnsweringState::enter(core, env, &mut answer).unwrap_or_else(|error| {
                     let progress = self.dialling.reject(core, env, answer, error);
@@ -218,7 +236,7 @@ impl CallingState {
     }
 
     /// Handles a request in an early dialog.
-    fn on_request(&self, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+    fn on_request(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
         let IncomingRequest { server, side, ref message, .. } = *request;
         if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
@@ -235,7 +253,13 @@ impl CallingState {
     }
 
     /// Ends the call. Of several attempts, the first one gets the final CDR row.
-    fn give_up(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause, cancel_reason: Option<&str>) -> State {
+    fn give_up(
+        &self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        ending: &EndCause,
+        cancel_reason: Option<&str>,
+    ) -> State {
         self.dialling.give_up(core, env, cancel_reason);
         let mut attempts = self.dialling.attempts();
         let first = attempts.next();
@@ -246,7 +270,7 @@ impl CallingState {
 
 /// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
 /// Returns whether one of the two is left, so that the callee keeps ringing.
-fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
+fn withdraw(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: Option<u32>) -> bool {
     core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(CheckpointKind::Provisional)));
     let has_caller = !replaces::has_caller_left(core);
     if let Some(pending) = core.change.replacement.take_if(|pending| Some(pending.server) == server) {

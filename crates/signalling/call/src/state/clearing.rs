@@ -1,16 +1,16 @@
 //! The call has ended. Channels and ports are released at once, the final CDR is written after the media statistics,
 //! and the call remains until no peer can be waiting for a response.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::event::{Event, IncomingRequest};
+use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::dialog::bye::ByeReason;
-use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count};
+use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, TrunkDirection};
 use crate::record::{CdrOperation, CdrRow, EndedBy};
 use crate::records::answered::ConnectedCall;
-use crate::records::audio::AudioParties;
-use crate::records::charging::{self, Callee, EndCause};
+use crate::records::audio::AudioReportParties;
+use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use crate::rejection::{self, SetupResult};
 use crate::setup::dialling::FailedAttempt;
 use crate::setup::final_response;
@@ -21,23 +21,23 @@ use sip::Method;
 use std::time::Duration;
 
 /// How long a finished call keeps answering retransmissions. A peer that misses a response sends four in this time.
-const LINGER_TIME: Duration = Duration::from_secs(9);
+const ENDED_CALL_LINGER_TIME: Duration = Duration::from_secs(9);
 
 /// The same once a BYE was retransmitted: all of timer J (RFC 3261 §17.2.2). For every call, it would triple the memory
 /// of ended calls.
-const LINGER_AFTER_LOSS: Duration = Duration::from_secs(32);
+const LINGER_AFTER_REPEATED_BYE: Duration = Duration::from_secs(32);
 
 /// The overall timeout for clearing. It is longer than any chain of transactions.
 const CLEARING_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The final CDR row of an answered call, and its parties.
-type FinalRow = (Box<CdrRow>, Box<AudioParties>);
+type FinalCdrRow = (Box<CdrRow>, Box<AudioReportParties>);
 
 /// The state of an ended call that is waiting for its last transactions and media statistics.
 #[derive(Clone, Debug)]
 pub(crate) struct ClearingState {
     /// The final CDR row, held until the media statistics arrive or until `figures_until`.
-    row: Option<FinalRow>,
+    row: Option<FinalCdrRow>,
     figures_until: Instant,
     ended_at: Instant,
     /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
@@ -47,19 +47,25 @@ pub(crate) struct ClearingState {
 impl ClearingState {
     /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
     /// challenged INVITEs and those from unknown sources.
-    pub(crate) fn silent(core: &mut Core, env: &Env<'_>) -> State {
+    pub(crate) fn silent(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
         Self::enter(core, env, None, None)
     }
 
     /// Rejects the call before any attempt.
-    pub(super) fn refused(core: &mut Core, env: &Env<'_>, code: u16, q850: u16, reason: &str) -> State {
+    pub(super) fn refused(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        code: u16,
+        q850: u16,
+        reason: &str,
+    ) -> State {
         Self::ended_early(core, env, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
     }
 
     /// Ends the call before the answer, responding to the caller with the status of `ending`.
     pub(super) fn ended_early(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         attempt: Option<&CallAttempt>,
         ending: &EndCause,
     ) -> State {
@@ -77,7 +83,7 @@ impl ClearingState {
     }
 
     /// Ends the call after its last attempt failed.
-    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: &FailedAttempt) -> State {
+    pub(super) fn failed(core: &mut CommonState, env: &NodeContextWithTime<'_>, failed: &FailedAttempt) -> State {
         let FailedAttempt { attempt, ending, failure, message, .. } = failed;
         let reject = failure.reject();
         match message {
@@ -94,15 +100,15 @@ impl ClearingState {
 
     /// Ends an answered call, sending BYE to each party that did not send one.
     pub(crate) fn release(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         from: Option<MediaSide>,
         ending: &EndCause,
         why: ByeReason,
     ) -> State {
         let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
-        let parties = Box::new(AudioParties::of(core, env, call));
+        let parties = Box::new(AudioReportParties::of(core, env, call));
         core.end.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.change.reinvite = None;
@@ -135,8 +141,8 @@ impl ClearingState {
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
     /// a party's BYE is about to be answered, and when Tandem ends the call itself.
     pub(crate) fn note_end(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         from: Option<MediaSide>,
         ending: &EndCause,
@@ -145,7 +151,12 @@ impl ClearingState {
         core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(CdrOperation::End(row))));
     }
 
-    fn enter(core: &mut Core, env: &Env<'_>, row: Option<FinalRow>, bye_waits: Option<ByeReason>) -> State {
+    fn enter(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        row: Option<FinalCdrRow>,
+        bye_waits: Option<ByeReason>,
+    ) -> State {
         core.change.replacement = None;
         core.refuse_open(env);
         crate::siprec::end(core, env);
@@ -161,82 +172,89 @@ impl ClearingState {
     }
 
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
-    fn linger_until(&self, core: &Core) -> Instant {
-        self.ended_at + if core.end.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER_TIME }
+    fn linger_until(&self, core: &CommonState) -> Instant {
+        self.ended_at + if core.end.has_repeated_bye { LINGER_AFTER_REPEATED_BYE } else { ENDED_CALL_LINGER_TIME }
     }
 
-    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
         let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until(core));
         figures.into_iter().chain(linger).chain([self.ended_at + CLEARING_TIMEOUT]).min()
     }
 
-    pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+    pub(super) fn on_event(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
         match event {
-            Event::MediaFreed(stats) => {
+            StateMachineEvent::MediaFreed(stats) => {
                 if let Some((row, parties)) = &mut self.row {
                     parties.conclude(core, row, *stats);
                 }
                 self.write_row(core);
             }
-            Event::Acknowledged { side: MediaSide::A, late, .. } => {
+            StateMachineEvent::Acknowledged { side: MediaSide::A, late, .. } => {
                 if let Some(client) = late {
                     crate::dialog::ack::acknowledge(core, env, client, 0, b"");
                 }
                 self.send_waiting_bye(core, env);
             }
-            Event::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
-            Event::Request(IncomingRequest { server, message, .. }) => {
+            StateMachineEvent::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
+            StateMachineEvent::Request(IncomingRequest { server, message, .. }) => {
                 let code = if message.method() == Method::Bye { 200 } else { 481 };
                 core.refuse(env, server, code);
             }
-            Event::Response { about, message } => core.meet_stray(env, about.client, &message),
+            StateMachineEvent::Response { about, message } => core.meet_stray(env, about.client, &message),
             // A request made before the end was granted late, so release the result at once.
-            Event::Admitted(_) | Event::EgressAcquired { .. } => core.resources.release_channels(&mut core.out),
-            Event::Anchored(_) => {
+            StateMachineEvent::Admitted(_) | StateMachineEvent::EgressAcquired { .. } => {
+                core.resources.release_channels(&mut core.out)
+            }
+            StateMachineEvent::Anchored(_) => {
                 core.resources.free_media(&mut core.out);
             }
-            Event::Timer if env.now.mono >= self.figures_until => self.write_row(core),
-            Event::Timer
-            | Event::Acknowledged { .. }
-            | Event::Unacknowledged { .. }
-            | Event::Invite { .. }
-            | Event::DeliveryChecked(_)
-            | Event::Lost { .. }
-            | Event::Cancelled { .. }
-            | Event::Replied(..)
-            | Event::ForkAnswered { .. }
-            | Event::MediaSilent { .. }
-            | Event::Hangup { .. } => {}
+            StateMachineEvent::Timer if env.now.mono >= self.figures_until => self.write_row(core),
+            StateMachineEvent::Timer
+            | StateMachineEvent::Acknowledged { .. }
+            | StateMachineEvent::Unacknowledged { .. }
+            | StateMachineEvent::Invite { .. }
+            | StateMachineEvent::DeliveryChecked(_)
+            | StateMachineEvent::Lost { .. }
+            | StateMachineEvent::Cancelled { .. }
+            | StateMachineEvent::Replied(..)
+            | StateMachineEvent::ForkAnswered { .. }
+            | StateMachineEvent::MediaSilent { .. }
+            | StateMachineEvent::Hangup { .. } => {}
         }
         self.settle(core, env)
     }
 
     /// The parties of the ended call, while its media statistics are awaited.
-    pub(crate) fn parties(&self) -> Option<&AudioParties> {
+    pub(crate) fn parties(&self) -> Option<&AudioReportParties> {
         self.row.as_ref().map(|(_, parties)| &**parties)
     }
 
-    fn write_row(&mut self, core: &mut Core) {
+    fn write_row(&mut self, core: &mut CommonState) {
         if let Some((row, _)) = self.row.take() {
             write_final(core, row);
         }
     }
 
-    fn send_waiting_bye(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn send_waiting_bye(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if let Some(why) = self.bye_waits.take() {
             core.bye(env, MediaSide::A, &why);
         }
     }
 
     /// Whether media statistics, a response or an ACK are still outstanding.
-    pub(crate) fn waits(&self, core: &Core) -> bool {
+    pub(crate) fn waits(&self, core: &CommonState) -> bool {
         self.row.is_some() || self.bye_waits.is_some() || core.tx.is_needed() || core.resources.is_waiting()
     }
 
     /// Moves the call to the `Over` state if it is not waiting for anything more.
-    fn settle(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    fn settle(self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
         let waits = self.waits(core);
         if !waits {
             core.rest();
@@ -253,13 +271,13 @@ impl ClearingState {
 
 /// The CDR rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
 fn last_rows(
-    core: &Core,
-    env: &Env<'_>,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     from: Option<MediaSide>,
     ending: &EndCause,
 ) -> [Option<Box<CdrRow>>; 2] {
-    let row = |side: MediaSide, callee: &Callee, is_final| {
+    let row = |side: MediaSide, callee: &CdrCalleeFields, is_final| {
         // Each row describes a called leg, so the party on the other side counts as its caller.
         let by = match from {
             Some(from) if from == side => EndedBy::Callee,
@@ -273,17 +291,23 @@ fn last_rows(
     [other, row(call.side, &call.callee, true)]
 }
 
-/// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to the
-/// caller.
-fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&CallAttempt>, ending: &EndCause, notified: u16) {
+/// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to
+/// the caller.
+fn conclude(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: Option<&CallAttempt>,
+    ending: &EndCause,
+    notified: u16,
+) {
     crate::setup::adoption::end_remaining(core, env);
-    let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
+    let callee = attempt.map(CdrCalleeFields::of).unwrap_or_default().unanswered(core, env, attempt);
     if let Some(attempt) = attempt {
         core.count_failed_attempt(env, attempt, ending.code);
     }
     if let Some(caller) = &core.caller {
         let (trunk, customer) = (caller.source.metric(), caller.source.customer());
-        core.count_failure(trunk, Direction::Ingress, notified);
+        core.count_failure(trunk, TrunkDirection::Ingress, notified);
         // The caller may be sent an earlier attempt's response instead of the last failure.
         let is_ours = ending.by == EndedBy::Switch && ending.code == notified;
         let rejected = rejection::reason_of(notified, ending.q850, attempt.is_some()).filter(|_| is_ours);
@@ -296,7 +320,7 @@ fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&CallAttempt>, endin
     }
 }
 
-fn write_final(core: &mut Core, row: Box<CdrRow>) {
+fn write_final(core: &mut CommonState, row: Box<CdrRow>) {
     core.out.push_back(Effect::Checkpoint(CheckpointKind::Ended));
     core.out.push_back(Effect::Record(CdrOperation::Close(row)));
 }

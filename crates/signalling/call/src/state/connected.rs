@@ -1,15 +1,15 @@
 //! The established call: forwards requests between the legs and runs session timers and limits until the call ends.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::{Event, IncomingRequest, RequestRef};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::{IncomingRequest, OutgoingRequestRef, StateMachineEvent};
 use crate::core::transactions::RequestPurpose;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, replaces, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
-use crate::record::{ENDED_WHILE_DOWN, EndedBy};
+use crate::record::{CDR_REASON_ENDED_WHILE_DOWN, EndedBy};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::{Callee, EndCause};
+use crate::records::charging::{CdrCalleeFields, EndCause};
 use crate::setup::caller_probe;
 use crate::state::join::{JoiningParty, join};
 use crate::state::{ClearingState, State, TransferringState};
@@ -23,16 +23,16 @@ use std::time::Duration;
 /// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
 const RTP_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
 /// How much longer than usual a BYE is retransmitted to a party that a partition may have cut off.
-const PARTITION_BYE_EXTENSION: Duration = Duration::from_secs(90);
+const PARTITION_BYE_EXTRA_TIME: Duration = Duration::from_secs(90);
 
 impl ConnectedCall {
     /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
     /// ignored. The relay reports the timeout again if it persists.
-    pub(super) fn has_just_begun(&self, env: &Env<'_>) -> bool {
+    pub(super) fn has_just_begun(&self, env: &NodeContextWithTime<'_>) -> bool {
         env.now.mono.since(self.answered) < RTP_TIMEOUT_GRACE
     }
 
-    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let lost = self.is_lost(core).then_some(Instant::ORIGIN);
         let reinvite = core.change.reinvite.as_ref().and_then(|reinvite| reinvite.at);
         let owed = [lost, reinvite, transferor::poll_timeout(core)].into_iter().flatten();
@@ -41,16 +41,21 @@ impl ConnectedCall {
 
     /// Whether the call has lost a party and must end: the party hung up because of a transfer, which was then rolled
     /// back when the call was restored from its checkpoint.
-    pub(crate) fn is_lost(&self, core: &Core) -> bool {
+    pub(crate) fn is_lost(&self, core: &CommonState) -> bool {
         self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
     }
 
-    pub(crate) fn on_event(self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+    pub(crate) fn on_event(
+        self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
         let state = match event {
-            Event::Request(request) => self.on_request(core, env, &request),
-            Event::Response { about, message } => self.on_result(core, env, about, Some(&message)),
-            Event::Lost { about, .. } => self.on_result(core, env, about, None),
-            Event::Acknowledged { side, late, message } => {
+            StateMachineEvent::Request(request) => self.on_request(core, env, &request),
+            StateMachineEvent::Response { about, message } => self.on_result(core, env, about, Some(&message)),
+            StateMachineEvent::Lost { about, .. } => self.on_result(core, env, about, None),
+            StateMachineEvent::Acknowledged { side, late, message } => {
                 if let Some(client) = late {
                     forward::late_answer(core, env, side, client, &message);
                 }
@@ -59,32 +64,32 @@ impl ConnectedCall {
                 core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
                 State::Connected(self)
             }
-            Event::Unacknowledged { .. } => self.end(core, env, 102, "no ack"),
-            Event::Cancelled { server, reason } => {
+            StateMachineEvent::Unacknowledged { .. } => self.end(core, env, 102, "no ack"),
+            StateMachineEvent::Cancelled { server, reason } => {
                 forward::cancel(core, env, server, reason.as_deref());
                 State::Connected(self)
             }
-            Event::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
+            StateMachineEvent::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
             // A party with silence suppression sends nothing while it listens to the switch.
-            Event::MediaSilent { since } if let Some(side) = core.media.listener() => {
+            StateMachineEvent::MediaSilent { since } if let Some(side) = core.media.listener() => {
                 core.media.note_sign(since);
                 caller_probe::ask_in(core, env, side, 0);
                 State::Connected(self)
             }
-            Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
-            Event::Hangup { reason } => self.cut_off(core, env, reason),
-            Event::ForkAnswered { attempt } => {
+            StateMachineEvent::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
+            StateMachineEvent::Hangup { reason } => self.cut_off(core, env, reason),
+            StateMachineEvent::ForkAnswered { attempt } => {
                 self.record_fork(core, env, attempt);
                 State::Connected(self)
             }
-            Event::Timer => self.on_timer(core, env),
-            Event::Invite { .. }
-            | Event::Admitted(_)
-            | Event::DeliveryChecked(_)
-            | Event::EgressAcquired { .. }
-            | Event::Anchored(_)
-            | Event::Replied(..)
-            | Event::MediaFreed(_) => State::Connected(self),
+            StateMachineEvent::Timer => self.on_timer(core, env),
+            StateMachineEvent::Invite { .. }
+            | StateMachineEvent::Admitted(_)
+            | StateMachineEvent::DeliveryChecked(_)
+            | StateMachineEvent::EgressAcquired { .. }
+            | StateMachineEvent::Anchored(_)
+            | StateMachineEvent::Replied(..)
+            | StateMachineEvent::MediaFreed(_) => State::Connected(self),
         };
         if let State::Connected(call) = state { call.settle(core, env) } else { state }
     }
@@ -92,9 +97,9 @@ impl ConnectedCall {
     /// Handles the response to a request of ours, or the lack of one, which counts as a 408 (RFC 3261 §8.1.3.1).
     fn on_result(
         mut self: Box<Self>,
-        core: &mut Core,
-        env: &Env<'_>,
-        about: RequestRef,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        about: OutgoingRequestRef,
         response: Option<&Message>,
     ) -> State {
         let code = response.map_or(408, |response| response.code().unwrap_or(0));
@@ -132,7 +137,7 @@ impl ConnectedCall {
                 if let Some(side) = self.audio_watch().and_then(|it| it.probed_side(about.client)) =>
             {
                 if code == 481 && core.media.company().next().is_none() {
-                    return self.end(core, env, 41, ENDED_WHILE_DOWN);
+                    return self.end(core, env, 41, CDR_REASON_ENDED_WHILE_DOWN);
                 }
                 self.audio_watch_mut().on_response(env.now.mono, side, code);
             }
@@ -148,7 +153,12 @@ impl ConnectedCall {
         State::Connected(self)
     }
 
-    fn on_request(self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
+    fn on_request(
+        self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &IncomingRequest,
+    ) -> State {
         let IncomingRequest { server, side, ref message, .. } = *request;
         let method = message.method();
         match (method, refer::policy(core, side)) {
@@ -158,7 +168,7 @@ impl ConnectedCall {
             }
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
             (Method::Refer, policy)
-                if (policy == Referral::Refuse || self.callees().any(Callee::has_most_charges))
+                if (policy == Referral::Refuse || self.callees().any(CdrCalleeFields::has_most_charges))
                     && !refer::is_emergency(core, env, side, message) =>
             {
                 let reason = if policy == Referral::Refuse { "not allowed on the trunk" } else { "too many transfers" };
@@ -174,7 +184,12 @@ impl ConnectedCall {
         State::Connected(self)
     }
 
-    fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
+    fn on_bye(
+        mut self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &IncomingRequest,
+    ) -> State {
         let IncomingRequest { server, side, ref message, .. } = *request;
         if crate::bridge::continue_without(core, &mut self, side) {
             core.refuse(env, server, 200);
@@ -182,7 +197,8 @@ impl ConnectedCall {
             self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
-        let reason = if core.is_linked(side) && self.misses_linked_party(env) { ENDED_WHILE_DOWN } else { "bye" };
+        let reason =
+            if core.is_linked(side) && self.misses_linked_party(env) { CDR_REASON_ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
         let ending = EndCause::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.
@@ -207,7 +223,7 @@ impl ConnectedCall {
 
     /// Joins the sender of an INVITE with Replaces once the other party has accepted it. If the request has failed, the
     /// party that was to be replaced gets its media settings back.
-    fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    fn settle(mut self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
         let Some(pending) = &core.change.replacement else { return State::Connected(self) };
         if pending.accepted.is_some() {
             let (party, leg) =
@@ -223,7 +239,7 @@ impl ConnectedCall {
     }
 
     /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
-    pub(super) fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    pub(super) fn unless_left(self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
         match self.left.filter(|(side, _)| !core.is_leaving(*side)) {
             Some((side, _)) => {
                 let ending = EndCause::new(200, 16, EndedBy::Switch, "bye");
@@ -233,7 +249,7 @@ impl ConnectedCall {
         }
     }
 
-    fn on_timer(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
+    fn on_timer(self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
         if self.is_lost(core) {
             return self.end(core, env, 41, "transfer lost");
         }
@@ -249,7 +265,13 @@ impl ConnectedCall {
     }
 
     /// Ends the call from the switch. Both legs get a BYE, because a party that seems gone may still be there.
-    pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
+    pub(crate) fn end(
+        self: Box<Self>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        q850: u16,
+        reason: &str,
+    ) -> State {
         let ending = EndCause::new(200, q850, EndedBy::Switch, reason);
         // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
         ClearingState::note_end(core, env, &self, None, &ending);
@@ -258,7 +280,7 @@ impl ConnectedCall {
 
     /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
     /// because neither party caused the end.
-    fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
+    fn cut_off(self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>, reason: &str) -> State {
         let ending = EndCause::new(200, 16, EndedBy::Switch, reason);
         let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
         if !core.end.has_run_dry {
@@ -267,14 +289,20 @@ impl ConnectedCall {
         self.release(core, env, &ending, why)
     }
 
-    fn release(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause, why: ByeReason) -> State {
+    fn release(
+        &self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        ending: &EndCause,
+        why: ByeReason,
+    ) -> State {
         let state = ClearingState::release(core, env, self, None, ending, why);
         if self.audio_watch().is_some_and(|watch| watch.is_interrupted) {
             core.tx
                 .clients
                 .iter_mut()
                 .filter(|it| it.method == Method::Bye)
-                .for_each(|bye| bye.prolong(PARTITION_BYE_EXTENSION));
+                .for_each(|bye| bye.prolong(PARTITION_BYE_EXTRA_TIME));
         }
         state
     }

@@ -1,10 +1,10 @@
 //! The one way into a call for a party that was dialled, was transferred to, picked the call up or sent Replaces.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::leg::Leg;
-use crate::core::pending::{PortCheck, Transferor};
+use crate::core::pending::{RelayReachabilityCheck, Transferor};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, local};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
@@ -25,8 +25,8 @@ pub(super) struct JoiningParty<'a> {
 /// Puts `party` into the call, and returns the call's new CDR state. Unless this is the first answer, `into` is the
 /// call so far, with the leg that replaces one of its own.
 pub(super) fn join(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     party: JoiningParty<'_>,
     into: Option<(&ConnectedCall, Leg)>,
 ) -> ConnectedCall {
@@ -50,7 +50,7 @@ pub(super) fn join(
     core.setup.route = None;
     if env.locals.routes.is_some() {
         let checks_both = core.setup.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
-        core.change.port_check = Some(PortCheck { side, is_requested: false, checks_both });
+        core.change.port_check = Some(RelayReachabilityCheck { side, is_requested: false, checks_both });
     }
     steps::action::on_new_party(core, env, side);
     steps::visit::on_new_party(core, side);
@@ -73,7 +73,7 @@ pub(super) fn join(
 }
 
 /// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
-fn replace(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide, leg: Leg) {
+fn replace(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall, side: MediaSide, leg: Leg) {
     core.drop_pending(env);
     let subscription = core.change.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
     match subscription {

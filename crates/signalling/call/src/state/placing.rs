@@ -1,47 +1,52 @@
-//! A call that the API places. Its caller is a local party with the identity of a SIP user or trunk. It has an INVITE, so
-//! that it is admitted, routed, charged and taken over like that party's own call, but no transaction to respond in.
+//! A call that the API places. Its caller is a local party with the identity of a SIP user or trunk. It has an INVITE,
+//! so that it is admitted, routed, charged and taken over like that party's own call, but no transaction to respond in.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::effect::{CheckpointKind, Effect};
 use crate::identity::asserted::escaped;
-use crate::identity::source::Source;
-use crate::input::{LOCAL_FLOW, LOCAL_HOST};
+use crate::identity::source::TrunkOrUser;
+use crate::input::{ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST};
 use crate::media::local_sdp;
-use crate::note::{IdentificationMethod, Note};
+use crate::note::{IdentificationMethod, TraceNote};
 use crate::state::{ClearingState, State, arriving};
 use crate::steps::action;
 use proto::PlaceCallRequest;
 use sip::via::MAGIC_COOKIE;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::sync::Arc;
 
 /// Begins the call.
-pub(crate) fn place(core: &mut Core, env: &Env<'_>, request: PlaceCallRequest) -> State {
-    let source = Source::named(env.view, &request.source, request.is_user);
+pub(crate) fn place(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: PlaceCallRequest) -> State {
+    let source = TrunkOrUser::named(env.view, &request.source, request.is_user);
     let invite = invite(core, env, &source, &request);
     let actions = core.actions.get_or_insert_default();
     let are_queued = request.actions.into_iter().all(|action| actions.add(action));
     let Some(invite) = invite.filter(|_| are_queued) else { return ClearingState::silent(core, env) };
-    core.note(Note::Recognised { from: source.party(), by: IdentificationMethod::Api });
+    core.note(TraceNote::Recognised { from: source.party(), by: IdentificationMethod::Api });
     // No caller would retransmit its request to another node.
     core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-    arriving::begin(core, env, source, 0, &Arc::new(invite), &LOCAL_FLOW)
+    arriving::begin(core, env, source, 0, &Arc::new(invite), &ANNOUNCEMENT_PSEUDO_FLOW)
 }
 
 /// The INVITE that `source` would have sent.
-fn invite(core: &Core, env: &Env<'_>, source: &Source, request: &PlaceCallRequest) -> Option<Message> {
+fn invite(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    source: &TrunkOrUser,
+    request: &PlaceCallRequest,
+) -> Option<Message> {
     let caller = match source {
         _ if !request.caller.is_empty() => request.caller.clone(),
-        Source::User(user) => user.login().to_owned(),
-        Source::Trunk(trunk) => {
+        TrunkOrUser::User(user) => user.login().to_owned(),
+        TrunkOrUser::Trunk(trunk) => {
             trunk.ingress.as_ref()?.default_caller.map_or_else(|| "anonymous".to_owned(), |number| number.to_string())
         }
     };
     let [from, to] =
-        [&*caller, action::dialled(&request.called)?].map(|it| format!("sip:{}@{LOCAL_HOST}", escaped(it)));
-    let invite = Builder::request(Method::Invite, &to)
-        .header(Name::Via, format_args!("SIP/2.0/UDP {LOCAL_HOST};branch={MAGIC_COOKIE}{}", core.id))
+        [&*caller, action::dialled(&request.called)?].map(|it| format!("sip:{}@{ANNOUNCEMENT_URI_HOST}", escaped(it)));
+    let invite = MessageBuilder::request(Method::Invite, &to)
+        .header(Name::Via, format_args!("SIP/2.0/UDP {ANNOUNCEMENT_URI_HOST};branch={MAGIC_COOKIE}{}", core.id))
         .header(Name::MaxForwards, env.settings.max_forwards)
         .header(Name::From, format_args!("<{from}>;tag=local"))
         .header(Name::To, format_args!("<{to}>"))

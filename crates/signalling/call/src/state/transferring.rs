@@ -1,13 +1,13 @@
 //! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is set up to replace the
 //! transferor, which may also be a menu or a stream. Events for the call are handled as in the connected state.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::event::{Event, IncomingRequest};
+use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::leg::Leg;
-use crate::core::pending::OfferedCodecs;
-use crate::core::pending::{Subscription, Transfer, TransferReinvite};
+use crate::core::pending::TransferCodecStage;
+use crate::core::pending::{ReferSubscription, Transfer, TransferReinvite};
 use crate::dialog::{abandoned_invite, local};
 use crate::effect::CheckpointKind;
 use crate::effect::{Effect, MetricEvent as Count};
@@ -18,10 +18,10 @@ use crate::records::charging::EndCause;
 use crate::setup::dialling::{DialProgress, Dialler};
 use crate::state::State;
 use crate::state::join::{JoiningParty, join};
-use crate::steps::{self, DialTarget, ProgramStep, StepOutcome, action};
-use crate::transfer::attended::{self, PendingLink};
+use crate::steps::{self, IvrDialTarget, IvrStep, IvrStepOutcome, action};
+use crate::transfer::attended::{self, PendingReplacesInvite};
 use crate::transfer::codecs;
-use crate::transfer::onward::OnwardTarget;
+use crate::transfer::onward::IvrOnwardTarget;
 use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use primitives::clock::Instant;
 use schema::Referral;
 use sip::Message;
 use sip::Method;
-use sip::sdp::Error;
+use sip::sdp::SdpError;
 use std::time::Duration;
 use transcoder::Codec;
 
@@ -37,48 +37,49 @@ use transcoder::Codec;
 #[derive(Clone, Debug)]
 pub(crate) struct TransferringState {
     pub(crate) call: Box<ConnectedCall>,
-    target: NewParty,
+    target: PendingTransferTarget,
     /// When a transfer by API times out.
     until: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
-enum NewParty {
+enum PendingTransferTarget {
     Dialled(Box<Dialler>),
     /// The party of the transferor's other call.
-    Linked(PendingLink),
+    Linked(PendingReplacesInvite),
 }
 
-impl NewParty {
+impl PendingTransferTarget {
     /// Begins the new leg of the call's transfer.
-    fn call(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> Result<Self, EndCause> {
+    fn call(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall) -> Result<Self, EndCause> {
         let no_target = || refused::because(500, "no route");
         let by = core.change.transfer.as_ref().ok_or_else(no_target)?.by;
         core.media.received(by.other()).ok_or_else(|| refused::because(488, "incompatible media"))?;
-        let dial = |core: &mut Core, number: &str, referred_by| {
+        let dial = |core: &mut CommonState, number: &str, referred_by| {
             let caller = blind::transferor(core, env, by, number).ok_or_else(|| refused::because(403, "no route"))?;
             blind::plan(core, env, by, caller, referred_by).map_err(refused::by_gate)
         };
         let route = match steps::current(core, env, by) {
-            Some(ProgramStep::Join(refer)) => {
+            Some(IvrStep::Join(refer)) => {
                 let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 return attended::link(core, env, by, &asked).map(Self::Linked).map_err(not_linked);
             }
-            Some(ProgramStep::Dial(DialTarget::Referred(refer))) => {
+            Some(IvrStep::Dial(IvrDialTarget::Referred(refer))) => {
                 let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 dial(core, &asked.number, asked.referred_by)?
             }
-            Some(ProgramStep::Dial(DialTarget::Number(number))) => dial(core, &number, None)?,
-            Some(ProgramStep::Dial(DialTarget::Destination(to))) => {
-                onward::plan(core, env, call, by, OnwardTarget::Destination(&to)).map_err(refused::by_gate)?
+            Some(IvrStep::Dial(IvrDialTarget::Number(number))) => dial(core, &number, None)?,
+            Some(IvrStep::Dial(IvrDialTarget::Destination(to))) => {
+                onward::plan(core, env, call, by, IvrOnwardTarget::Destination(&to)).map_err(refused::by_gate)?
             }
-            Some(ProgramStep::Dial(DialTarget::Agents(queue, agents))) => {
-                onward::plan(core, env, call, by, OnwardTarget::Agents(&queue, &agents)).map_err(refused::by_gate)?
+            Some(IvrStep::Dial(IvrDialTarget::Agents(queue, agents))) => {
+                onward::plan(core, env, call, by, IvrOnwardTarget::Agents(&queue, &agents)).map_err(refused::by_gate)?
             }
             _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
         };
         core.setup.route = Some(Box::new(route));
-        let is_repeated = core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != OfferedCodecs::Known);
+        let is_repeated =
+            core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != TransferCodecStage::Known);
         core.out.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
         Dialler::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
     }
@@ -86,7 +87,12 @@ impl NewParty {
 
 impl TransferringState {
     /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
-    pub(super) fn refer(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
+    pub(super) fn refer(
+        call: Box<ConnectedCall>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &IncomingRequest,
+    ) -> State {
         if local::refuse_unknown(core, env, request.server, &request.message, &["norefersub"]) {
             return State::Connected(call);
         }
@@ -105,8 +111,8 @@ impl TransferringState {
     }
 
     /// Begins the transfer that a local party has chosen, or that a takeover has interrupted.
-    pub(crate) fn begin(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>) -> State {
-        match NewParty::call(core, env, &call) {
+    pub(crate) fn begin(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> State {
+        match PendingTransferTarget::call(core, env, &call) {
             Ok(target) => {
                 let seconds = core.action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
                 let until = seconds.map(|seconds| env.now.mono + Duration::from_secs(seconds.into()));
@@ -118,35 +124,42 @@ impl TransferringState {
 
     /// The attempts that are being dialled.
     pub(crate) fn attempts(&self) -> impl Iterator<Item = &CallAttempt> {
-        let dialling = if let NewParty::Dialled(dialling) = &self.target { Some(dialling) } else { None };
+        let dialling = if let PendingTransferTarget::Dialled(dialling) = &self.target { Some(dialling) } else { None };
         dialling.into_iter().flat_map(|dialling| dialling.attempts())
     }
 
-    pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self, core: &CommonState) -> Option<Instant> {
         let own = match &self.target {
-            NewParty::Dialled(dialling) => dialling.poll_timeout(),
-            NewParty::Linked(link) => Some(link.until),
+            PendingTransferTarget::Dialled(dialling) => dialling.poll_timeout(),
+            PendingTransferTarget::Linked(link) => Some(link.until),
         };
         self.call.poll_timeout(core).into_iter().chain(own).chain(self.until).min()
     }
 
-    pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let is_due = |at: Instant| matches!(event, Event::Timer) && at <= env.now.mono;
+    pub(super) fn on_event(
+        mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        event: StateMachineEvent,
+    ) -> State {
+        let is_due = |at: Instant| matches!(event, StateMachineEvent::Timer) && at <= env.now.mono;
         if self.until.take_if(|until| is_due(*until)).is_some() && self.attempts().all(|it| !it.flags.is_emergency) {
             self.cancel(core, env, &EndCause::new(480, 19, EndedBy::Switch, "no answer"));
             return fail(self.call, core, env, 480);
         }
-        if matches!(event, Event::Timer) && action::overrides_dialling(core) {
+        if matches!(event, StateMachineEvent::Timer) && action::overrides_dialling(core) {
             return State::Connected(self.suspend(core, env));
         }
         match (&mut self.target, &event) {
-            (NewParty::Dialled(dialling), _)
+            (PendingTransferTarget::Dialled(dialling), _)
                 if dialling.awaits(&event) || dialling.poll_timeout().is_some_and(is_due) =>
             {
                 let progress = dialling.on_event(core, env, event);
                 self.follow(core, env, progress)
             }
-            (NewParty::Linked(link), Event::Response { about, message }) if about.client == link.client => {
+            (PendingTransferTarget::Linked(link), StateMachineEvent::Response { about, message })
+                if about.client == link.client =>
+            {
                 match message.code().unwrap_or(0) {
                     180 => {
                         link.until = env.now.mono + env.settings.max_ring + attended::REPLACES_TIMEOUT;
@@ -163,14 +176,16 @@ impl TransferringState {
                     code => refuse(self.call, core, env, &not_linked(code)),
                 }
             }
-            (NewParty::Linked(link), Event::Lost { about, .. }) if about.client == link.client => {
+            (PendingTransferTarget::Linked(link), StateMachineEvent::Lost { about, .. })
+                if about.client == link.client =>
+            {
                 refuse(self.call, core, env, &not_linked(408))
             }
-            (NewParty::Linked(link), _) if is_due(link.until) => {
+            (PendingTransferTarget::Linked(link), _) if is_due(link.until) => {
                 abandoned_invite::give_up(core, env, link.client, None);
                 refuse(self.call, core, env, &not_linked(408))
             }
-            (_, Event::Request(IncomingRequest { message, side, .. }))
+            (_, StateMachineEvent::Request(IncomingRequest { message, side, .. }))
                 if core.is_program_dialling()
                     && (message.to_tag().is_none()
                         || message.method() == Method::Refer && refer::policy(core, *side) != Referral::Refuse) =>
@@ -181,8 +196,8 @@ impl TransferringState {
         }
     }
 
-    fn cancel(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause) {
-        if let NewParty::Dialled(dialling) = &self.target {
+    fn cancel(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, ending: &EndCause) {
+        if let PendingTransferTarget::Dialled(dialling) = &self.target {
             dialling.close(core, env, ending);
             dialling.give_up(core, env, None);
         }
@@ -192,7 +207,7 @@ impl TransferringState {
     }
 
     /// Cancels the dialling of a menu or queue, because its caller is changing. It dials again once the call is ready.
-    fn suspend(self, core: &mut Core, env: &Env<'_>) -> Box<ConnectedCall> {
+    fn suspend(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Box<ConnectedCall> {
         self.cancel(core, env, &EndCause::cancelled());
         core.setup.route = None;
         core.change.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
@@ -202,9 +217,9 @@ impl TransferringState {
     }
 
     /// Passes an event to the established call. If that ends the call, the new leg ends too.
-    fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
+    fn pass(self, core: &mut CommonState, env: &NodeContextWithTime<'_>, event: StateMachineEvent) -> State {
         let (before, had_left) = (core.out.len(), self.call.left.is_some());
-        let offerer = if let Event::Request(request) = &event {
+        let offerer = if let StateMachineEvent::Request(request) = &event {
             Some((request.side, core.media.codec_of(request.side)))
         } else {
             None
@@ -227,25 +242,25 @@ impl TransferringState {
         }
         core.paths.truncate(1);
         match &self.target {
-            NewParty::Dialled(dialling) => {
+            PendingTransferTarget::Dialled(dialling) => {
                 // Write the new leg's CDR row before the final one, without reordering the SIP messages.
                 let end = core.out.split_off(before);
                 dialling.close(core, env, &EndCause::cancelled());
                 core.out.extend(end);
                 dialling.give_up(core, env, None);
             }
-            NewParty::Linked(link) => abandoned_invite::give_up(core, env, link.client, None),
+            PendingTransferTarget::Linked(link) => abandoned_invite::give_up(core, env, link.client, None),
         }
         state
     }
 
-    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: DialProgress) -> State {
+    fn follow(mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, progress: DialProgress) -> State {
         match (progress, &mut self.target) {
             (DialProgress::Rings(code), _) => {
                 progress::report(core, env, code);
                 progress::play(core, env, self.attempts().next());
             }
-            (DialProgress::Answered(mut answer), NewParty::Dialled(dialling)) => {
+            (DialProgress::Answered(mut answer), PendingTransferTarget::Dialled(dialling)) => {
                 let (path, side) = (core.paths.swap_remove(answer.path), answer.attempt.side());
                 let new =
                     (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early));
@@ -274,17 +289,17 @@ impl TransferringState {
 }
 
 fn accept(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     request: &IncomingRequest,
-) -> Result<NewParty, EndCause> {
+) -> Result<PendingTransferTarget, EndCause> {
     let IncomingRequest { server, side, ref message, .. } = *request;
     let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
-    let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
+    let subscription = asked.subscribes.then_some(ReferSubscription { side, id, notified: 0 });
     core.change.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
-    let target = NewParty::call(core, env, call).inspect_err(|_| core.change.transfer = None)?;
+    let target = PendingTransferTarget::call(core, env, call).inspect_err(|_| core.change.transfer = None)?;
     refer::accept(core, env, server, side, &asked);
     progress::report(core, env, 100);
     Ok(target)
@@ -295,23 +310,21 @@ fn not_linked(code: u16) -> EndCause {
 }
 
 /// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.
-fn refuse(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, why: &EndCause) -> State {
+fn refuse(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>, why: &EndCause) -> State {
     let by = core.change.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
     match steps::current(core, env, by) {
-        Some(ProgramStep::Join(refer) | ProgramStep::Dial(DialTarget::Referred(refer))) => {
+        Some(IvrStep::Join(refer) | IvrStep::Dial(IvrDialTarget::Referred(refer))) => {
             refused::record_refer(core, env, by, &refer, why)
         }
-        Some(ProgramStep::Dial(DialTarget::Number(number))) => refused::record(core, env, by, &number, why),
-        Some(ProgramStep::Dial(DialTarget::Destination(to))) => {
-            refused::record_onward(core, env, (&call, by), &to, why)
-        }
+        Some(IvrStep::Dial(IvrDialTarget::Number(number))) => refused::record(core, env, by, &number, why),
+        Some(IvrStep::Dial(IvrDialTarget::Destination(to))) => refused::record_onward(core, env, (&call, by), &to, why),
         _ => {}
     }
     fail(call, core, env, why.code)
 }
 
 /// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
-fn fail(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
+fn fail(call: Box<ConnectedCall>, core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> State {
     core.setup.route = None;
     core.free_spare_ports();
     progress::report(core, env, code);
@@ -323,7 +336,7 @@ fn fail(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, code: u16) -> 
         (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
     } else if let Some(transfer) = core.change.transfer.take().filter(|_| call.left.is_none()) {
         if !is_requested {
-            steps::finish(core, env, transfer.by, StepOutcome::Failed("onward leg failed"));
+            steps::finish(core, env, transfer.by, IvrStepOutcome::Failed("onward leg failed"));
         }
         progress::restore_relay(core, env, *transfer);
     }
@@ -333,26 +346,26 @@ fn fail(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, code: u16) -> 
 /// Applies the SDP answer of the new party to the media that was offered to it, joins its leg and re-invites the
 /// remaining party. On error the call is unchanged, and the new leg is ended.
 fn connect(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     party: JoiningParty<'_>,
     (leg, media, sdp): (Option<Leg>, Option<Box<Media>>, Option<Bytes>),
     response: Option<&Message>,
-) -> Result<State, Error> {
+) -> Result<State, SdpError> {
     let (side, stays, invite) = (party.side, party.side.other(), party.invite.unwrap_or_default());
     let sent_sdp =
         core.media.last(stays).filter(|_| core.paths[0].leg(side).is_local() && core.change.reinvite.is_none());
     let former_codec = sent_sdp.as_ref().and_then(|_| core.media.codec_of(stays));
     core.paths.truncate(1);
-    let new = leg.zip(media.zip(sdp)).ok_or(Error::NoOffer);
+    let new = leg.zip(media.zip(sdp)).ok_or(SdpError::NoOffer);
     let adopted = new.and_then(|(leg, (media, sdp))| core.media.adopt(&mut core.out, *media, &sdp).map(|()| leg));
     let leg = adopted.inspect_err(|_| match response {
         Some(response) => abandoned_invite::end_fork(core, env, invite, response),
         None => core.refuse(env, invite, 488),
     })?;
     let call = join(core, env, party, Some((call, leg)));
-    let keeps_audio = |core: &Core| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
+    let keeps_audio = |core: &CommonState| sent_sdp.clone().is_some_and(|sdp| core.media.keeps_audio(stays, sdp));
     let may_be_rejected = keeps_audio(core);
     // Some phones accept a change from G.722 but then lose their audio, and transcoding it is cheap.
     let is_transcoded = !may_be_rejected

@@ -1,29 +1,29 @@
-//! The actions that the API requests, as steps. An action is for one party, and takes precedence over the program of the
-//! other side. It is authorised when it starts, because an earlier action may have changed the parties.
+//! The actions that the API requests, as steps. An action is for one party, and takes precedence over the program of
+//! the other side. It is authorised when it starts, because an earlier action may have changed the parties.
 
-use super::{DialTarget, ProgramStep, StepOutcome, begin};
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::event::Event;
+use super::{IvrDialTarget, IvrStep, IvrStepOutcome, begin};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::StateMachineEvent;
 use crate::core::pending::Transfer;
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
-use crate::media::{ANY_PARTY, BridgeMember};
+use crate::media::{BridgeMember, JOIN_ANY_PARTY_WILDCARD};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::Callee;
+use crate::records::charging::CdrCalleeFields;
 use proto::{ActionKind, ActionState, BridgeReport, CallAction};
 use schema::Destination;
 use std::time::Duration;
 
 /// How long a placed call waits for its next action. Its client may have failed, and the call is being charged.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const NEXT_API_ACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same after a failed action, such as the transfer that the call was placed for.
-const IDLE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT_AFTER_FAILED_ACTION: Duration = Duration::from_secs(5);
 /// How long another call may take to admit this one.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
+const JOIN_ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queues an action; `false` if the call has too many.
-pub(crate) fn add(core: &mut Core, action: CallAction) -> bool {
+pub(crate) fn add(core: &mut CommonState, action: CallAction) -> bool {
     core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
         CheckpointKind::Provisional
     } else {
@@ -33,7 +33,7 @@ pub(crate) fn add(core: &mut Core, action: CallAction) -> bool {
 }
 
 /// Queues the transfer that the service of the stream on `side` asks for; `false` if the call has too many actions.
-pub(super) fn hand_over(core: &mut Core, side: MediaSide, to: &Destination) -> bool {
+pub(super) fn hand_over(core: &mut CommonState, side: MediaSide, to: &Destination) -> bool {
     let (kind, is_for_caller) = (ActionKind::Transfer.into(), Some(side == MediaSide::B));
     // Its session is over, so the stream must start again if the transfer fails.
     core.media.set_stream(&mut core.out, None);
@@ -41,19 +41,19 @@ pub(super) fn hand_over(core: &mut Core, side: MediaSide, to: &Destination) -> b
 }
 
 /// The step of the action that runs in place of `side`.
-pub(super) fn step(core: &Core, side: MediaSide) -> Option<ProgramStep> {
+pub(super) fn step(core: &CommonState, side: MediaSide) -> Option<IvrStep> {
     let (_, action) = core.action().filter(|(own, _)| *own == side)?;
     let argument = action.argument.as_str();
     Some(match action.kind() {
-        ActionKind::Play => ProgramStep::Play(argument.into()),
+        ActionKind::Play => IvrStep::Play(argument.into()),
         ActionKind::Collect if action.state() == ActionState::Running && !argument.is_empty() => {
-            ProgramStep::Collect(argument.into())
+            IvrStep::Collect(argument.into())
         }
-        ActionKind::Collect => ProgramStep::Wait(Duration::from_secs(action.timeout_seconds.into())),
+        ActionKind::Collect => IvrStep::Wait(Duration::from_secs(action.timeout_seconds.into())),
         ActionKind::Transfer if core.program(side).is_some() => {
-            ProgramStep::Dial(DialTarget::Destination(destination(argument)?))
+            IvrStep::Dial(IvrDialTarget::Destination(destination(argument)?))
         }
-        ActionKind::Transfer => ProgramStep::Dial(DialTarget::Number(dialled(argument)?.to_owned())),
+        ActionKind::Transfer => IvrStep::Dial(IvrDialTarget::Number(dialled(argument)?.to_owned())),
         ActionKind::Join | ActionKind::Listen | ActionKind::Hangup => return None,
     })
 }
@@ -73,17 +73,17 @@ pub(crate) fn dialled(target: &str) -> Option<&str> {
 }
 
 /// Whether an action plays or collects in place of `side`, so that it gets the outcomes of that side's steps.
-pub(super) fn has_floor(core: &Core, side: MediaSide) -> bool {
+pub(super) fn has_floor(core: &CommonState, side: MediaSide) -> bool {
     core.action().is_some_and(|(own, it)| own == side && matches!(it.kind(), ActionKind::Play | ActionKind::Collect))
 }
 
 /// Moves that action past a step's `outcome`.
-pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &StepOutcome) {
-    let has_prompted = matches!(step(core, side), Some(ProgramStep::Collect(_)));
+pub(super) fn next(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, outcome: &IvrStepOutcome) {
+    let has_prompted = matches!(step(core, side), Some(IvrStep::Collect(_)));
     let Some(actions) = &mut core.actions else { return };
     actions.until = None;
     let Some(action) = actions.pending() else { return };
-    let continues = if let StepOutcome::Digit(key) = *outcome {
+    let continues = if let IvrStepOutcome::Digit(key) = *outcome {
         action.digits.extend((key != '#').then_some(key));
         key != '#' && action.digits.len() < action.max_digits as usize
     } else {
@@ -99,20 +99,24 @@ pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &St
     }
 }
 
-fn end(core: &mut Core, result: Result<(), (u16, &str)>) {
+fn end(core: &mut CommonState, result: Result<(), (u16, &str)>) {
     core.end_action(result);
     core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     core.report_actions();
 }
 
 /// Gives `side` back to its party or program.
-fn resume(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+fn resume(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     begin(core, env, side, Ok(()));
     core.media.end_interruption(&mut core.out, side);
 }
 
 /// Starts the next action of a call that is ready for a step, and ends a placed call that has nothing left to do.
-pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> Option<Event> {
+pub(super) fn advance(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    call: &ConnectedCall,
+) -> Option<StateMachineEvent> {
     core.actions.as_ref()?;
     core.report_actions();
     if core.action().is_some() {
@@ -120,7 +124,7 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> O
     }
     // It would leave a message of silence.
     if core.is_placed() && core.trunk_at(MediaSide::B).is_some_and(|trunk| trunk.voicemail().is_some()) {
-        return Some(Event::Hangup { reason: "party is not a person" });
+        return Some(StateMachineEvent::Hangup { reason: "party is not a person" });
     }
     let can_start = has_ready_party(core) && core.change.transfer.is_none();
     let is_idle = core.is_placed() && !core.media.has_company() && !core.has_emergency_service();
@@ -130,22 +134,22 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> O
         if let Err(reason) = start(core, env, call, &action) {
             end(core, Err((0, reason)));
         }
-        return Some(Event::Timer);
+        return Some(StateMachineEvent::Timer);
     }
     let has_failed = actions.all.last().is_some_and(|last| last.state() == ActionState::Failed);
-    let wait = if has_failed { IDLE_AFTER_FAILURE } else { IDLE_TIMEOUT };
+    let wait = if has_failed { IDLE_TIMEOUT_AFTER_FAILED_ACTION } else { NEXT_API_ACTION_TIMEOUT };
     actions.until = is_idle.then(|| actions.until.unwrap_or(env.now.mono + wait));
     let was_for_bridge = actions.all.last().is_some_and(|last| {
         matches!(last.kind(), ActionKind::Join | ActionKind::Listen) && last.state() == ActionState::Done
     });
     if is_idle && was_for_bridge {
-        return Some(Event::Hangup { reason: "bridge ended" });
+        return Some(StateMachineEvent::Hangup { reason: "bridge ended" });
     }
-    (actions.until? <= env.now.mono).then_some(Event::Hangup { reason: "no further action" })
+    (actions.until? <= env.now.mono).then_some(StateMachineEvent::Hangup { reason: "no further action" })
 }
 
 /// Whether the next action is a transfer or hangup that only the dialling of a menu or queue keeps from starting.
-pub(crate) fn overrides_dialling(core: &mut Core) -> bool {
+pub(crate) fn overrides_dialling(core: &mut CommonState) -> bool {
     let next = core.actions.as_mut().and_then(|actions| actions.pending()).map(|action| action.kind());
     matches!(next, Some(ActionKind::Transfer | ActionKind::Hangup))
         && core.is_program_dialling()
@@ -153,12 +157,17 @@ pub(crate) fn overrides_dialling(core: &mut Core) -> bool {
 }
 
 /// A placed call that has reached a menu or a queue waits for a person.
-fn has_ready_party(core: &Core) -> bool {
+fn has_ready_party(core: &CommonState) -> bool {
     core.paths[0].legs.iter().any(|leg| !leg.is_local()) && core.media.open_offer().is_none()
 }
 
 /// Fails with the reason for the action's result.
-fn start(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, action: &CallAction) -> Result<(), &'static str> {
+fn start(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    call: &ConnectedCall,
+    action: &CallAction,
+) -> Result<(), &'static str> {
     if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed() {
         return Err("emergency call");
     }
@@ -176,7 +185,7 @@ fn start(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, action: &CallActi
         }
         ActionKind::Hangup => {
             end(core, Ok(()));
-            core.events.push_back(Event::Hangup { reason: "hangup action" });
+            core.events.push_back(StateMachineEvent::Hangup { reason: "hangup action" });
             return Ok(());
         }
     }
@@ -192,7 +201,7 @@ fn start(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, action: &CallActi
 
 /// The side opposite the party that an action is for. An account acts only in place of its own party, which pays for a
 /// transfer, but it may also play to that party.
-fn acting_side(core: &Core, call: &ConnectedCall, action: &CallAction) -> Result<MediaSide, &'static str> {
+fn acting_side(core: &CommonState, call: &ConnectedCall, action: &CallAction) -> Result<MediaSide, &'static str> {
     let local = SIDES.into_iter().find(|side| core.paths[0].leg(*side).is_local());
     let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_at(core, side)));
     let own = (is_own[0] != is_own[1]).then(|| SIDES[usize::from(is_own[1])]);
@@ -208,9 +217,9 @@ fn acting_side(core: &Core, call: &ConnectedCall, action: &CallAction) -> Result
 }
 
 /// Lets the switch play and take digits in place of `side`.
-fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'static str> {
+fn take_floor(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Result<(), &'static str> {
     if core.paths[0].leg(side).is_local() {
-        let is_free = matches!(super::current(core, env, side), Some(ProgramStep::Stream(_))) || core.is_placed();
+        let is_free = matches!(super::current(core, env, side), Some(IvrStep::Stream(_))) || core.is_placed();
         return if is_free { Ok(()) } else { Err("party is using a service") };
     }
     if env.settings.engine_budget.is_spent() {
@@ -225,13 +234,13 @@ fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'s
 
 /// Checks what the gate does not: that `side` can be replaced, and that an account names only its own rows.
 fn check_transfer(
-    core: &Core,
-    env: &Env<'_>,
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     side: MediaSide,
     action: &CallAction,
 ) -> Result<(), &'static str> {
-    if call.callees().any(Callee::has_most_charges) {
+    if call.callees().any(CdrCalleeFields::has_most_charges) {
         return Err("too many transfers");
     }
     let Some(program) = core.program(side) else {
@@ -249,7 +258,7 @@ fn check_transfer(
 }
 
 /// Ends the action that a new party on `side` completes or cuts short.
-pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+pub(crate) fn on_new_party(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     let Some((own, _)) = core.action().filter(|_| core.join_action().is_none()) else { return };
     end(core, if core.has_transfer_action() { Ok(()) } else { Err((0, "party replaced")) });
     if own != side {
@@ -258,7 +267,7 @@ pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
 }
 
 /// Handles the failure of the call's transfer, and returns whether it was that of an action.
-pub(crate) fn on_failed_transfer(core: &mut Core, env: &Env<'_>, code: u16) -> bool {
+pub(crate) fn on_failed_transfer(core: &mut CommonState, env: &NodeContextWithTime<'_>, code: u16) -> bool {
     let Some((side, _)) = core.action().filter(|_| core.has_transfer_action()) else { return false };
     end(core, Err((code, sip::status::reason(code))));
     resume(core, env, side);
@@ -266,11 +275,11 @@ pub(crate) fn on_failed_transfer(core: &mut Core, env: &Env<'_>, code: u16) -> b
 }
 
 /// Asks the call that the running action names to admit this one, once on each node, and times the request out.
-fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
+fn await_admission(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<StateMachineEvent> {
     let action = core.join_action()?;
     let other = CallId::parse(action.argument.as_bytes()).filter(|other| *other != core.id);
     let request = BridgeReport {
-        join: ANY_PARTY.to_owned(),
+        join: JOIN_ANY_PARTY_WILDCARD.to_owned(),
         account: core.caller.as_ref()?.source.account().to_string(),
         is_by_staff: action.account.is_none(),
         is_listener: action.kind() == ActionKind::Listen,
@@ -280,7 +289,7 @@ fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
     let failure = match (other, *until) {
         (None, _) => (481, "no call to join"),
         (Some(other), None) => {
-            *until = Some(env.now.mono + ADMISSION_TIMEOUT);
+            *until = Some(env.now.mono + JOIN_ADMISSION_TIMEOUT);
             core.out.push_back(Effect::Bridge(Box::new((other, request))));
             return None;
         }
@@ -288,11 +297,15 @@ fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
         (_, Some(_)) => (408, "other call unavailable"),
     };
     end(core, Err(failure));
-    Some(Event::Timer)
+    Some(StateMachineEvent::Timer)
 }
 
 /// Handles the report of the call `from`, if it is the reply to that request. Returns whether it was.
-pub(crate) fn on_admission(core: &mut Core, env: &Env<'_>, (from, report): &(CallId, BridgeReport)) -> bool {
+pub(crate) fn on_admission(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    (from, report): &(CallId, BridgeReport),
+) -> bool {
     let asked = core.join_action().and_then(|action| CallId::parse(action.argument.as_bytes()));
     if asked != Some(*from) || !report.join.is_empty() {
         return false;

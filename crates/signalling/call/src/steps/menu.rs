@@ -1,53 +1,56 @@
 //! A voice menu as steps: collect, wait for further digits, then dial the option or the fallback.
 //!
-//! The menu's row is read from the tables at each step, so the call keeps only its position. The position within a prompt
-//! is the player's.
+//! The menu's row is read from the tables at each step, so the call keeps only its position. The position within a
+//! prompt is the player's.
 
-use super::{ProgramStep, StepOutcome};
-use crate::context::Env;
-use crate::core::program::{Position, Program};
+use super::{IvrStep, IvrStepOutcome};
+use crate::context::NodeContextWithTime;
+use crate::core::program::{MenuOrStreamProgram, Position};
 use crate::stored::MenuPhase as Phase;
 use schema::{Destination, Menu};
 use std::time::Duration;
 
 /// The most menus that one call may enter. Options, and fallbacks through DIDs, can form a loop.
-const MAX_MENUS: u32 = 32;
+const MAX_MENUS_ENTERED: u32 = 32;
 
 /// The CDR reason of a call that ends in a menu.
-const NO_CHOICE: &str = "no menu option chosen";
+const CDR_REASON_NO_MENU_CHOICE: &str = "no menu option chosen";
 
 /// Moves to the start of the menu with this name. Fails with the reason for ending the call.
-pub(super) fn enter(program: &mut Program, name: &str) -> Result<(), &'static str> {
+pub(super) fn enter(program: &mut MenuOrStreamProgram, name: &str) -> Result<(), &'static str> {
     program.menu = Some(Position { menu: name.to_owned(), ..Position::default() });
     count(program)
 }
 
 /// Counts a menu or queue that the call enters. Fails with the reason for ending the call.
-pub(super) fn count(program: &mut Program) -> Result<(), &'static str> {
+pub(super) fn count(program: &mut MenuOrStreamProgram) -> Result<(), &'static str> {
     program.origin.menus += 1;
-    if program.origin.menus > MAX_MENUS { Err("too many menus") } else { Ok(()) }
+    if program.origin.menus > MAX_MENUS_ENTERED { Err("too many menus") } else { Ok(()) }
 }
 
 /// The step at a position. What has been deleted from the tables is over at once.
-pub(super) fn step(env: &Env<'_>, at: &Position) -> Option<ProgramStep> {
-    let Some(menu) = env.view.tables().menus().get(&*at.menu) else { return Some(ProgramStep::Wait(Duration::ZERO)) };
-    let play =
-        if at.errors > menu.retries || menu.options.is_empty() { ProgramStep::Play } else { ProgramStep::Collect };
+pub(super) fn step(env: &NodeContextWithTime<'_>, at: &Position) -> Option<IvrStep> {
+    let Some(menu) = env.view.tables().menus().get(&*at.menu) else { return Some(IvrStep::Wait(Duration::ZERO)) };
+    let play = if at.errors > menu.retries || menu.options.is_empty() { IvrStep::Play } else { IvrStep::Collect };
     match at.phase() {
         Phase::Prompt => Some(play(menu.prompt.clone())),
-        Phase::InvalidPrompt => Some(menu.invalid_prompt.clone().map_or(ProgramStep::Wait(Duration::ZERO), play)),
-        Phase::Waiting => Some(ProgramStep::Wait(Duration::from_secs(menu.timeout_seconds.into()))),
+        Phase::InvalidPrompt => Some(menu.invalid_prompt.clone().map_or(IvrStep::Wait(Duration::ZERO), play)),
+        Phase::Waiting => Some(IvrStep::Wait(Duration::from_secs(menu.timeout_seconds.into()))),
         Phase::Chosen | Phase::Failed => None,
     }
 }
 
 /// Moves to the position that follows a step's `outcome`. Fails with the reason for ending the call.
-pub(super) fn next(env: &Env<'_>, program: &mut Program, outcome: StepOutcome) -> Result<(), &'static str> {
-    let reason = if let StepOutcome::Failed(reason) = outcome { reason } else { NO_CHOICE };
+pub(super) fn next(
+    env: &NodeContextWithTime<'_>,
+    program: &mut MenuOrStreamProgram,
+    outcome: IvrStepOutcome,
+) -> Result<(), &'static str> {
+    let reason = if let IvrStepOutcome::Failed(reason) = outcome { reason } else { CDR_REASON_NO_MENU_CHOICE };
     let (menus, at) = (env.view.tables().menus(), program.menu.as_mut().ok_or(reason)?);
     let menu = menus.get(&*at.menu).ok_or(reason)?;
     let (phase, chosen) = match (outcome, at.phase()) {
-        (StepOutcome::Digit(key), _) => {
+        (IvrStepOutcome::Digit(key), _) => {
             at.digits.push(key);
             let is_longer = |digits: &str| digits.len() > at.digits.len() && digits.starts_with(&at.digits);
             if menu.options.iter().any(|it| is_longer(&it.digits)) { (Phase::Waiting, None) } else { end_try(at, menu) }

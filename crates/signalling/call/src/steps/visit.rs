@@ -2,16 +2,16 @@
 //!
 //! Whatever depends on other callers is decided by the `coordinator` crate, to which the call reports its position.
 
-use super::{DialTarget, ProgramStep, StepOutcome, begin, menu};
-use crate::context::Env;
-use crate::core::Core;
+use super::{IvrDialTarget, IvrStep, IvrStepOutcome, begin, menu};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::party::Party;
-use crate::core::visit::VenueVisit;
+use crate::core::party::PartyIdentity;
+use crate::core::visit::QueueOrRoomVisit;
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
-use crate::record::{QUEUE_FULL, QUEUE_TIMEOUT};
+use crate::record::{CDR_REASON_QUEUE_FULL, CDR_REASON_QUEUE_TIMEOUT};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::Callee;
+use crate::records::charging::CdrCalleeFields;
 use crate::stored::{StoredVisit, VisitPhase as Phase};
 use crate::transfer::onward;
 use primitives::clock::Instant;
@@ -20,26 +20,26 @@ use schema::{Name, Queue, Room, Trunk};
 use std::sync::Arc;
 use std::time::Duration;
 
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const COORDINATOR_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a caller waits to be admitted to a room. It covers a change of coordinator.
-const ADMISSION_TIMEOUT: Duration = Duration::from_secs(15);
+const ROOM_ADMISSION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The silence that ends a PIN like `#`.
-const DIGIT_TIMEOUT: Duration = Duration::from_secs(6);
-const PIN_TRIES: u32 = 3;
-const VENUE_DELETED: &str = "queue or room deleted";
+const ROOM_PIN_DIGIT_TIMEOUT: Duration = Duration::from_secs(6);
+const MAX_ROOM_PIN_TRIES: u32 = 3;
+const QUEUE_OR_ROOM_DELETED_REASON: &str = "queue or room deleted";
 
 /// A change of position, or the reason for ending the call.
-type TransitionResult = Result<(), &'static str>;
+type QueueOrRoomTransitionResult = Result<(), &'static str>;
 
-fn queue<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Queue>> {
+fn queue<'v>(env: &NodeContextWithTime<'v>, at: &StoredVisit) -> Option<&'v Arc<Queue>> {
     env.view.tables().queues().get(at.venue.strip_prefix(Trunk::QUEUE_PREFIX)?)
 }
 
-fn room<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Room>> {
+fn room<'v>(env: &NodeContextWithTime<'v>, at: &StoredVisit) -> Option<&'v Arc<Room>> {
     env.view.tables().rooms().get(at.venue.strip_prefix(Trunk::ROOM_PREFIX)?)
 }
 
-fn visit_mut(core: &mut Core, side: MediaSide) -> Option<&mut VenueVisit> {
+fn visit_mut(core: &mut CommonState, side: MediaSide) -> Option<&mut QueueOrRoomVisit> {
     core.program_mut(side)?.visit.as_deref_mut()
 }
 
@@ -48,7 +48,7 @@ pub(super) fn music(queue: Option<&Arc<Queue>>) -> Name {
 }
 
 /// Starts the visit to the `venue` that has answered `attempt`.
-pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, venue: &str) {
+pub(super) fn start(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, venue: &str) {
     let (side, mut program) = (attempt.side(), onward::program(core, env, attempt));
     let mut at = StoredVisit { venue: venue.to_owned(), ..StoredVisit::default() };
     if room(env, &at).is_some_and(|room| room.pin.is_some()) {
@@ -57,50 +57,54 @@ pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, venue
     let entered = match &mut program {
         // Nobody could hang such a call up, and a room would hear itself.
         _ if visit_mut(core, side.other()).is_some() => Err("no caller left"),
-        Some(program) => menu::count(program).map(|()| program.visit = Some(VenueVisit::new(at))),
-        None => Err(VENUE_DELETED),
+        Some(program) => menu::count(program).map(|()| program.visit = Some(QueueOrRoomVisit::new(at))),
+        None => Err(QUEUE_OR_ROOM_DELETED_REASON),
     };
     core.set_program(side, program);
     begin(core, env, side, entered);
 }
 
 /// The step at a position.
-pub(super) fn step(env: &Env<'_>, at: &StoredVisit) -> ProgramStep {
+pub(super) fn step(env: &NodeContextWithTime<'_>, at: &StoredVisit) -> IvrStep {
     match (queue(env, at), at.phase()) {
         (Some(queue), _) if !at.agents.is_empty() => {
-            ProgramStep::Dial(DialTarget::Agents(Arc::clone(queue), at.agents.clone()))
+            IvrStep::Dial(IvrDialTarget::Agents(Arc::clone(queue), at.agents.clone()))
         }
-        (queue @ Some(_), _) | (queue, Phase::Waiting) => ProgramStep::Hold(music(queue)),
-        (None, Phase::Arriving) => ProgramStep::Wait(ADMISSION_TIMEOUT),
-        (None, Phase::Mixed) => ProgramStep::Mix,
-        (None, Phase::PinPrompt) if at.has_wrong_pin => ProgramStep::Collect("say:wrong-pin room-pin".into()),
-        (None, Phase::PinPrompt) => ProgramStep::Collect("say:room-pin".into()),
-        (None, Phase::PinDigits) => ProgramStep::Wait(DIGIT_TIMEOUT),
-        (None, Phase::Full | Phase::Locked) => ProgramStep::Play("say:room-unavailable".into()),
-        (None, Phase::WrongPin) => ProgramStep::Play("say:wrong-pin goodbye".into()),
+        (queue @ Some(_), _) | (queue, Phase::Waiting) => IvrStep::Hold(music(queue)),
+        (None, Phase::Arriving) => IvrStep::Wait(ROOM_ADMISSION_TIMEOUT),
+        (None, Phase::Mixed) => IvrStep::Mix,
+        (None, Phase::PinPrompt) if at.has_wrong_pin => IvrStep::Collect("say:wrong-pin room-pin".into()),
+        (None, Phase::PinPrompt) => IvrStep::Collect("say:room-pin".into()),
+        (None, Phase::PinDigits) => IvrStep::Wait(ROOM_PIN_DIGIT_TIMEOUT),
+        (None, Phase::Full | Phase::Locked) => IvrStep::Play("say:room-unavailable".into()),
+        (None, Phase::WrongPin) => IvrStep::Play("say:wrong-pin goodbye".into()),
     }
 }
 
 /// Moves to the position that follows a step's `outcome`.
-pub(super) fn next(env: &Env<'_>, visit: &mut VenueVisit, outcome: StepOutcome) -> TransitionResult {
+pub(super) fn next(
+    env: &NodeContextWithTime<'_>,
+    visit: &mut QueueOrRoomVisit,
+    outcome: IvrStepOutcome,
+) -> QueueOrRoomTransitionResult {
     let at = &mut visit.at;
     match (at.phase(), outcome) {
-        (Phase::PinPrompt | Phase::PinDigits, StepOutcome::Digit(key))
+        (Phase::PinPrompt | Phase::PinDigits, IvrStepOutcome::Digit(key))
             if key != '#' && at.digits.len() <= Room::MAX_PIN_DIGITS =>
         {
             at.digits.push(key);
             at.set_phase(Phase::PinDigits);
         }
-        (Phase::PinPrompt, StepOutcome::Done) => at.set_phase(Phase::PinDigits),
+        (Phase::PinPrompt, IvrStepOutcome::Done) => at.set_phase(Phase::PinDigits),
         (Phase::PinPrompt | Phase::PinDigits, _) if at.digits.is_empty() => retry_pin(at),
         // The caller learns the result only from the coordinator, which counts the guesses of all calls.
         (Phase::PinPrompt | Phase::PinDigits, _) => {
-            let (room, pin) = (room(env, at).ok_or(VENUE_DELETED)?, std::mem::take(&mut at.digits));
+            let (room, pin) = (room(env, at).ok_or(QUEUE_OR_ROOM_DELETED_REASON)?, std::mem::take(&mut at.digits));
             at.is_moderator = room.moderator_pin.as_deref() == Some(pin.as_str());
             at.has_wrong_pin = !at.is_moderator && room.pin.as_deref().is_some_and(|right| right != pin);
             at.set_phase(Phase::Arriving);
         }
-        (Phase::Arriving, StepOutcome::Done) => at.set_phase(Phase::Full),
+        (Phase::Arriving, IvrStepOutcome::Done) => at.set_phase(Phase::Full),
         (Phase::Arriving | Phase::Mixed, _) => {}
         // No agent has answered.
         (Phase::Waiting, _) => (at.round, at.agents) = (at.round + 1, Vec::new()),
@@ -114,21 +118,21 @@ pub(super) fn next(env: &Env<'_>, visit: &mut VenueVisit, outcome: StepOutcome) 
 
 fn retry_pin(at: &mut StoredVisit) {
     at.round += 1;
-    at.set_phase(if at.round < PIN_TRIES { Phase::PinPrompt } else { Phase::WrongPin });
+    at.set_phase(if at.round < MAX_ROOM_PIN_TRIES { Phase::PinPrompt } else { Phase::WrongPin });
 }
 
 /// Follows the coordinator, unless its verdict is outdated.
-pub(crate) fn on_verdict(core: &mut Core, env: &Env<'_>, verdict: VisitVerdict) {
+pub(crate) fn on_verdict(core: &mut CommonState, env: &NodeContextWithTime<'_>, verdict: VisitVerdict) {
     let is_meant = |side: &MediaSide| core.program(*side).is_some_and(|it| it.attempt == verdict.attempt);
     let Some(side) = SIDES.into_iter().find(is_meant) else { return };
-    let Some(VenueVisit { at, due, .. }) = visit_mut(core, side).filter(|it| it.at.round == verdict.round) else {
+    let Some(QueueOrRoomVisit { at, due, .. }) = visit_mut(core, side).filter(|it| it.at.round == verdict.round) else {
         return;
     };
     let before = at.clone();
     match (at.phase(), verdict.refusal()) {
         (_, VisitRefusal::Removed) => return begin(core, env, side, Err("removed from room")),
         (Phase::Arriving, VisitRefusal::Full) if let Some(queue) = queue(env, &before) => {
-            return overflow(core, env, side, queue, QUEUE_FULL);
+            return overflow(core, env, side, queue, CDR_REASON_QUEUE_FULL);
         }
         (Phase::Arriving, VisitRefusal::Full) => at.set_phase(Phase::Full),
         (Phase::Arriving, VisitRefusal::Locked) => at.set_phase(Phase::Locked),
@@ -157,8 +161,8 @@ pub(crate) fn on_verdict(core: &mut Core, env: &Env<'_>, verdict: VisitVerdict) 
 }
 
 /// Handles a key of a room's participant. A command is `*` and a digit.
-pub(super) fn on_key(core: &mut Core, side: MediaSide, key: char) {
-    let Some(VenueVisit { at, due, action }) = visit_mut(core, side) else { return };
+pub(super) fn on_key(core: &mut CommonState, side: MediaSide, key: char) {
+    let Some(QueueOrRoomVisit { at, due, action }) = visit_mut(core, side) else { return };
     let is_command = !std::mem::take(&mut at.digits).is_empty();
     match key {
         '*' => return at.digits.push(key),
@@ -179,13 +183,19 @@ const fn mute_prompt(is_muted: bool) -> &'static str {
 }
 
 /// Announces a change to a participant, who remains in the mix.
-fn confirm(core: &mut Core, side: MediaSide, prompt: &str) {
+fn confirm(core: &mut CommonState, side: MediaSide, prompt: &str) {
     core.media.set_prompt(&mut core.out, side, Some(prompt.into()), false);
     core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
 }
 
 /// Sends the caller to the queue's `on_overflow`, or ends the call with `reason`.
-fn overflow(core: &mut Core, env: &Env<'_>, side: MediaSide, queue: &Queue, reason: &'static str) {
+fn overflow(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    queue: &Queue,
+    reason: &'static str,
+) {
     core.end_visit(side, None);
     core.program_mut(side).into_iter().for_each(|program| program.next.clone_from(&queue.on_overflow));
     core.out.extend(queue.on_overflow.is_some().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
@@ -193,11 +203,11 @@ fn overflow(core: &mut Core, env: &Env<'_>, side: MediaSide, queue: &Queue, reas
 }
 
 /// Sends the report if it is due. Returns `true` if the visit has ended instead.
-pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> bool {
+pub(super) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall) -> bool {
     let (now, id, is_transferring) = (env.now.mono, core.id, core.change.transfer.is_some());
     let Some(side) = SIDES.into_iter().find(|side| visit_mut(core, *side).is_some()) else { return false };
     let Some(visit) = visit_mut(core, side).filter(|visit| visit.due <= now) else { return false };
-    visit.due = now + REPORT_INTERVAL;
+    visit.due = now + COORDINATOR_REPORT_INTERVAL;
     let Some(leg) = call.callee_of(side) else { return false };
     let (elapsed, report) = (leg.duration(now).unwrap_or_default(), visit.report(id, leg.attempt));
     visit.action = RoomAction::None;
@@ -206,11 +216,11 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> bo
     match (queue(env, &visit.at), room(env, &visit.at)) {
         (None, None) => {
             core.end_visit(side, None);
-            begin(core, env, side, Err(VENUE_DELETED));
+            begin(core, env, side, Err(QUEUE_OR_ROOM_DELETED_REASON));
             return true;
         }
         (Some(queue), _) if is_overdue(queue) && report.agents.is_empty() && !is_transferring => {
-            overflow(core, env, side, queue, QUEUE_TIMEOUT);
+            overflow(core, env, side, queue, CDR_REASON_QUEUE_TIMEOUT);
             return true;
         }
         (_, Some(room)) if report.is_mixed => core.media.set_room(&mut core.out, side, &room.name, report.is_muted),
@@ -223,21 +233,26 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> bo
 }
 
 /// The caller ID of the party now connected to the `venue` on `side`, unless the venue's account must not see it.
-fn caller_id(core: &Core, env: &Env<'_>, side: MediaSide, venue: &Callee) -> Option<String> {
+fn caller_id(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    venue: &CdrCalleeFields,
+) -> Option<String> {
     if core.paths.first()?.leg(side.other()).attempt < venue.attempt {
         return (!core.program(side)?.origin.is_hidden).then(|| venue.caller_out.to_string());
     }
-    Party::on(core, env, side.other()).shown_to(&venue.account).map(str::to_owned)
+    PartyIdentity::on(core, env, side.other()).shown_to(&venue.account).map(str::to_owned)
 }
 
 /// A party that replaces a participant on `side` inherits its place, but has not entered the moderator's PIN.
-pub(crate) fn on_new_party(core: &mut Core, side: MediaSide) {
+pub(crate) fn on_new_party(core: &mut CommonState, side: MediaSide) {
     if let Some(visit) = visit_mut(core, side.other()) {
         (visit.at.is_moderator, visit.due) = (false, Instant::ORIGIN);
     }
 }
 
 /// When [`update`] is due.
-pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     core.programs.as_ref()?.iter().flatten().find_map(|program| Some(program.visit.as_ref()?.due))
 }

@@ -1,11 +1,11 @@
 //! A mailbox as steps: the greeting and the message for a caller, and the menus for its owner. None of them dials.
 
-use super::{ProgramStep, StepOutcome};
-use crate::context::Env;
-use crate::core::Core;
+use super::{IvrStep, IvrStepOutcome};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
-use crate::core::party::Party;
-use crate::effect::voicemail::{Pin, VoicemailAction, VoicemailRecording, VoicemailReply, VoicemailRequest};
+use crate::core::party::PartyIdentity;
+use crate::effect::voicemail::{VoicemailAction, VoicemailPin, VoicemailRecording, VoicemailReply, VoicemailRequest};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::MailboxSession;
 use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
@@ -14,21 +14,21 @@ use schema::{Name, Trunk, Voicemail};
 use transcoder::Digit;
 
 /// The timeouts or wrong PINs in a row that end the call.
-const MAX_ERRORS: u32 = 3;
+const MAX_VOICEMAIL_INPUT_ERRORS: u32 = 3;
 /// The most characters of a caller ID that are kept.
-const MAX_CALLER_ID_CHARS: usize = 32;
+const MAX_VOICEMAIL_CALLER_ID_CHARS: usize = 32;
 /// The most keys that wait for a request.
-const MAX_TYPE_AHEAD: usize = 16;
+const MAX_VOICEMAIL_TYPE_AHEAD_KEYS: usize = 16;
 /// The seconds to press a key.
-const WAIT_SECONDS: usize = 5;
+const VOICEMAIL_KEY_WAIT_SECONDS: usize = 5;
 
 /// Whether the party on `side` is a mailbox.
-pub(super) fn is_on(core: &Core, side: MediaSide) -> bool {
+pub(super) fn is_on(core: &CommonState, side: MediaSide) -> bool {
     core.trunk_at(side).is_some_and(|trunk| trunk.voicemail().is_some())
 }
 
 /// Moves to the start of the mailbox that has answered `attempt`, if one has.
-pub(super) fn enter(core: &mut Core, attempt: &CallAttempt) {
+pub(super) fn enter(core: &mut CommonState, attempt: &CallAttempt) {
     let Some((user, caller)) = attempt.plan.target.voicemail().zip(core.caller.as_deref()) else { return };
     // Only the digest password replaces the PIN. A caller ID can be forged, and a transfer changes the party.
     let is_owner = attempt.requester.is_none()
@@ -39,20 +39,20 @@ pub(super) fn enter(core: &mut Core, attempt: &CallAttempt) {
     let at = Position {
         user: user.to_owned(),
         is_owner,
-        caller: shown.take(MAX_CALLER_ID_CHARS).collect(),
+        caller: shown.take(MAX_VOICEMAIL_CALLER_ID_CHARS).collect(),
         ..Position::default()
     };
     core.media.mailbox_mut(attempt.side()).at = at;
 }
 
 /// Restarts a mailbox for a party that has replaced its caller on `side`, and inherits neither access nor caller ID.
-pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+pub(crate) fn on_new_party(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     let Some(user) = core.trunk_at(side.other()).and_then(|trunk| trunk.voicemail()).map(str::to_owned) else { return };
 
     let owner = env.view.user(&user).and_then(|row| row.account.as_deref());
-    let party = Party::on(core, env, side);
+    let party = PartyIdentity::on(core, env, side);
     let number = party.shown_to(owner.unwrap_or_default()).unwrap_or_default();
-    let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_CALLER_ID_CHARS).collect();
+    let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_VOICEMAIL_CALLER_ID_CHARS).collect();
     let session = core.media.mailbox_mut(side.other());
     (session.at, session.sound) = (Position { user, caller, ..Position::default() }, None);
     session.typed.clear();
@@ -61,10 +61,10 @@ pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
 }
 
 /// The step at a position.
-pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> ProgramStep {
-    let say = |words: &str| ProgramStep::Collect(format!("say:{words}").into());
-    let wait = ["pause"; WAIT_SECONDS].join(" ");
-    let ask = |action| ProgramStep::Mailbox(at.request(side, action));
+pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> IvrStep {
+    let say = |words: &str| IvrStep::Collect(format!("say:{words}").into());
+    let wait = ["pause"; VOICEMAIL_KEY_WAIT_SECONDS].join(" ");
+    let ask = |action| IvrStep::Mailbox(at.request(side, action));
     let (id, received) = (at.id.clone(), Wall(at.received_ms));
     match at.phase() {
         _ if !at.notice.is_empty() => say(&at.notice),
@@ -72,7 +72,7 @@ pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: Medi
         Phase::Full => say("mailbox-full pause pause"),
         Phase::Greeting if id.is_empty() => say("leave-message"),
         Phase::Greeting | Phase::Playing if sound.is_some() => {
-            ProgramStep::Collect(MailboxSession::LOADED_SOUND_PROMPT.into())
+            IvrStep::Collect(MailboxSession::LOADED_SOUND_PROMPT.into())
         }
         Phase::Greeting | Phase::Playing => ask(VoicemailAction::Load(id)),
         Phase::Recording => {
@@ -88,7 +88,7 @@ pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: Medi
         Phase::Saving => ask(VoicemailAction::Save(id)),
         Phase::Pin if at.digits.is_empty() => say(&format!("enter-pin {wait}")),
         Phase::Pin => say(&wait),
-        Phase::Verifying => ask(VoicemailAction::Verify(Pin(at.digits.clone()))),
+        Phase::Verifying => ask(VoicemailAction::Verify(VoicemailPin(at.digits.clone()))),
         Phase::Menu if at.new_messages == 1 => say(&format!("you-have 1 new-message mailbox-menu {wait}")),
         Phase::Menu => say(&format!("you-have {} new-messages mailbox-menu {wait}", at.new_messages.min(999))),
         Phase::Finding => ask(VoicemailAction::Find { is_heard: at.plays_heard, after: (received, id) }),
@@ -99,7 +99,11 @@ pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: Medi
 }
 
 /// Handles the reply to a request, unless the call has moved on, and then the keys that have waited for it.
-pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (VoicemailRequest, VoicemailReply)) {
+pub(crate) fn on_reply(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    (request, reply): (VoicemailRequest, VoicemailReply),
+) {
     if core.media.mailbox(request.side).is_none_or(|session| session.pending.as_ref() != Some(&request)) {
         return;
     }
@@ -107,18 +111,23 @@ pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (Voicem
     // A recording stays pending until it is saved.
     session.pending.take_if(|it| !is_recording(it));
     let typed = std::mem::take(&mut session.typed);
-    super::finish(core, env, request.side, StepOutcome::Mailbox(reply));
+    super::finish(core, env, request.side, IvrStepOutcome::Mailbox(reply));
     typed.into_iter().for_each(|digit| super::on_digit(core, env, request.side, digit));
 }
 
 /// Handles a digit during a request. `#` ends a recording, and otherwise a party may type ahead.
-pub(super) fn on_early_digit(core: &mut Core, env: &Env<'_>, request: &VoicemailRequest, digit: Digit) {
+pub(super) fn on_early_digit(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    request: &VoicemailRequest,
+    digit: Digit,
+) {
     if !is_recording(request) {
         let typed = &mut core.media.mailbox_mut(request.side).typed;
         typed.push(digit);
-        typed.truncate(MAX_TYPE_AHEAD);
+        typed.truncate(MAX_VOICEMAIL_TYPE_AHEAD_KEYS);
     } else if digit.key() == Some('#') {
-        super::finish(core, env, request.side, StepOutcome::Done);
+        super::finish(core, env, request.side, IvrStepOutcome::Done);
     }
 }
 
@@ -132,13 +141,18 @@ pub(super) fn tone(request: &VoicemailRequest) -> Option<Name> {
 }
 
 /// Moves to the position that follows a step's `outcome`. Fails with the reason for ending the call.
-pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: StepOutcome) -> Result<(), &'static str> {
+pub(super) fn next(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    outcome: IvrStepOutcome,
+) -> Result<(), &'static str> {
     let MailboxSession { at, sound, .. } = core.media.mailbox_mut(side);
     let (had_notice, has_played) = (!std::mem::take(&mut at.notice).is_empty(), sound.take().is_some());
-    let key = if let StepOutcome::Digit(key) = outcome { Some(key) } else { None };
+    let key = if let IvrStepOutcome::Digit(key) = outcome { Some(key) } else { None };
     let before = at.phase();
     let phase = match (outcome, key) {
-        (StepOutcome::Mailbox(reply), _) => {
+        (IvrStepOutcome::Mailbox(reply), _) => {
             *sound = if let VoicemailReply::Audio(audio) = &reply { Some(audio.clone()) } else { None };
             at.after_reply(reply)
         }
@@ -171,7 +185,7 @@ impl Position {
 
     const fn retry(&mut self, phase: Phase) -> Phase {
         self.errors += 1;
-        if self.errors < MAX_ERRORS { phase } else { Phase::Goodbye }
+        if self.errors < MAX_VOICEMAIL_INPUT_ERRORS { phase } else { Phase::Goodbye }
     }
 
     fn after_prompt(&mut self) -> Phase {

@@ -1,24 +1,24 @@
 //! Takeover of an answered call from a failed node: allocates ports, then re-invites both legs in parallel. Meanwhile
 //! events are handled as in a connected call, except that new offers are rejected as glare.
 //!
-//! The parties may have hung up long ago. Until both have moved, the checkpoints and the open CDR rows therefore keep the
-//! time at which the call was last known to be up, so that a further failure does not bill the time since.
+//! The parties may have hung up long ago. Until both have moved, the checkpoints and the open CDR rows therefore keep
+//! the time at which the call was last known to be up, so that a further failure does not bill the time since.
 
 use crate::bridge;
-use crate::context::Env;
-use crate::core::event::{Event, IncomingRequest};
+use crate::context::NodeContextWithTime;
+use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, local, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, SIDES};
-use crate::record::{CdrOperation, ENDED_ELSEWHERE, ENDED_WHILE_DOWN, EndedBy};
+use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation, EndedBy};
 use crate::records::answered::{ConnectedCall, answered_legs};
 use crate::records::charging::EndCause;
 use crate::setup::final_response;
 use crate::state::{ClearingState, State};
 use crate::takeover::linked_silence;
-use crate::takeover::reinvite::{MoveFailure, ReinviteStage, TakeoverReinvite};
+use crate::takeover::reinvite::{LegTakeoverFailure, TakeoverReinvite, TakeoverReinviteStage};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
@@ -28,13 +28,13 @@ use sip::{Message, Method};
 use std::time::Duration;
 
 /// How long to wait for the ACK of a resent 200 before re-inviting the caller.
-const ACK_GRACE: Duration = Duration::from_millis(500);
+const RESENT_ANSWER_ACK_WAIT: Duration = Duration::from_millis(500);
 
 /// How long RTP may still be on its way through the previous relay after its sender has paused.
-const RTP_DRAIN_TIME: Duration = Duration::from_millis(200);
+const OLD_RELAY_DRAIN_TIME: Duration = Duration::from_millis(200);
 
 /// The most time that is billed between the failure and the BYE of a party that has not moved.
-const MAX_BYE_DELAY: Duration = Duration::from_secs(2);
+const MAX_BILLED_TAKEOVER_BYE_DELAY: Duration = Duration::from_secs(2);
 /// The body of the OPTIONS that asks a linked call to restart its media. Earlier releases ignore it.
 const RESTART_MEDIA_BODY: &[u8] = b"restart media\n";
 
@@ -62,15 +62,20 @@ pub(crate) struct TakeoverProgress {
 impl TakeoverProgress {
     /// Starts the takeover of an answered call. Returns `None` if the call is lost and no leg needs to move.
     pub(crate) fn begin(
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         call: &ConnectedCall,
         undone: Option<Box<InterruptedOperations>>,
         heard: Now,
     ) -> Option<Box<Self>> {
         // The rows on the previous node may never be closed.
         call.open_rows(core, env);
-        call.write_rows(core, &Env { now: heard, ..*env }, ENDED_WHILE_DOWN, CdrOperation::Revise);
+        call.write_rows(
+            core,
+            &NodeContextWithTime { now: heard, ..*env },
+            CDR_REASON_ENDED_WHILE_DOWN,
+            CdrOperation::Revise,
+        );
         core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         let (answers, owed) = undone.as_ref().map(|undone| (undone.answers.clone(), undone.owed)).unwrap_or_default();
         let postponed = undone.as_ref().and_then(|undone| undone.postponed);
@@ -115,20 +120,20 @@ impl TakeoverProgress {
             let callee = &mut legs[MediaSide::B.index()];
             callee.owed = Some((invite, Bytes::new()));
             if late {
-                callee.stage = ReinviteStage::Waiting;
+                callee.stage = TakeoverReinviteStage::Waiting;
             }
         }
         let mut moving = Self { heard, legs, answers, owed, ..Self::default() };
         if ports.is_empty() {
             moving.answer_again(core, env);
-            core.events.push_back(Event::Timer);
+            core.events.push_back(StateMachineEvent::Timer);
         } else {
             core.resources.anchor(&mut core.out, ports);
             moving.ports_until = Some(env.now.mono + env.settings.max_wait);
             moving.report_at = SIDES
                 .into_iter()
                 .any(|side| core.is_linked(side))
-                .then(|| env.now.mono + linked_silence::REPORT_INTERVAL);
+                .then(|| env.now.mono + linked_silence::SILENCE_REPORT_INTERVAL);
         }
         Some(Box::new(moving))
     }
@@ -136,9 +141,9 @@ impl TakeoverProgress {
     /// Re-invites only the caller, for a call that this node redialled and answered. The call's previous node may also
     /// have answered it after its last checkpoint, in which case the caller ignores this node's 2xx as a
     /// retransmission.
-    pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
+    pub(crate) fn of_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
-        core.events.push_back(Event::Timer);
+        core.events.push_back(StateMachineEvent::Timer);
         let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::default()];
         // If the caller does not move, the call ends at its answer time, because no audio has flowed.
         Box::new(Self { heard: Now::default(), legs, ..Self::default() })
@@ -148,13 +153,18 @@ impl TakeoverProgress {
     /// to reach them. Another plain re-INVITE would end the same way while either of them still sends there.
     ///
     /// A linked call is asked to restart its party at the same time, unless it is the `requester`.
-    pub(crate) fn restart(core: &mut Core, env: &Env<'_>, requester: Option<MediaSide>) -> Box<Self> {
+    pub(crate) fn restart(
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        requester: Option<MediaSide>,
+    ) -> Box<Self> {
         core.out.push_back(Effect::Event(Count::MediaRestarted));
         let mut moving = Box::new(Self { heard: env.now, is_restart: true, ..Self::default() });
         for side in SIDES.into_iter().filter(|side| Some(*side) != requester) {
             if core.is_linked(side) {
-                let request = Request::new(env, "OPTIONS", RequestPurpose::FireAndForget, RESTART_MEDIA_BODY);
-                core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {});
+                let request =
+                    OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::FireAndForget, RESTART_MEDIA_BODY);
+                core.request(env, side, OutgoingDialogRequest { content_type: "text/plain", ..request }, |_| {});
             } else {
                 moving.legs[side.index()] = TakeoverReinvite::pause(side, env.now.mono);
             }
@@ -163,7 +173,10 @@ impl TakeoverProgress {
     }
 
     /// Whether a linked call asks for [`Self::restart`].
-    pub(crate) fn is_restart_request(core: &Core, IncomingRequest { side, message, .. }: &IncomingRequest) -> bool {
+    pub(crate) fn is_restart_request(
+        core: &CommonState,
+        IncomingRequest { side, message, .. }: &IncomingRequest,
+    ) -> bool {
         core.is_linked(*side) && message.method() == Method::Options && message.body() == RESTART_MEDIA_BODY
     }
 
@@ -178,7 +191,7 @@ impl TakeoverProgress {
     }
 
     /// Lets the billed time run again, once the parties have moved.
-    pub(crate) fn finish(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) {
+    pub(crate) fn finish(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall) {
         call.write_rows(core, env, "", CdrOperation::Revise);
         if !core.out.iter().any(|effect| matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged))) {
             core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
@@ -194,13 +207,19 @@ impl TakeoverProgress {
 
     /// Handles an event while the legs are still moving.
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
-    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, call: Box<ConnectedCall>, event: Event) -> State {
+    pub(crate) fn on_event(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        call: Box<ConnectedCall>,
+        event: StateMachineEvent,
+    ) -> State {
         if self.is_restart && !self.legs.iter().any(TakeoverReinvite::is_paused) {
             self.heard = env.now;
         }
         self.note_company(core, env);
         match event {
-            Event::Anchored(ports) if self.ports_until.is_some() => match ports {
+            StateMachineEvent::Anchored(ports) if self.ports_until.is_some() => match ports {
                 Some(ports) => {
                     self.ports_until = None;
                     core.media.move_to(&mut core.out, ports);
@@ -210,15 +229,17 @@ impl TakeoverProgress {
                 }
                 None => self.backdated(call).end(core, env, 47, "no media port free"),
             },
-            Event::Response { about, message } if let Some(side) = self.side_of(about.client) => {
+            StateMachineEvent::Response { about, message } if let Some(side) = self.side_of(about.client) => {
                 let result = self.legs[side.index()].on_response(core, env, &message);
                 self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
-            Event::Lost { about, loss } if let Some(side) = self.side_of(about.client) => {
+            StateMachineEvent::Lost { about, loss } if let Some(side) = self.side_of(about.client) => {
                 let result = self.legs[side.index()].on_lost(core, env, loss);
                 self.follow(core, env, call, result.map_err(|why| (side, why)))
             }
-            Event::Acknowledged { side: MediaSide::A, message, .. } if core.paths[0].legs[0].guest.is_none() => {
+            StateMachineEvent::Acknowledged { side: MediaSide::A, message, .. }
+                if core.paths[0].legs[0].guest.is_none() =>
+            {
                 let has_read = !self.lacks_sdp && ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
@@ -229,24 +250,26 @@ impl TakeoverProgress {
                 self.on_timer(core, env, call)
             }
             // An INVITE with Replaces waits until the parties have moved.
-            Event::Request(request) if request.message.to_tag().is_none() => {
-                core.deferred.held = Some(Box::new(Event::Request(request)));
+            StateMachineEvent::Request(request) if request.message.to_tag().is_none() => {
+                core.deferred.held = Some(Box::new(StateMachineEvent::Request(request)));
                 State::Connected(call)
             }
-            Event::Request(request) => self.on_request(core, env, call, request),
-            Event::Timer => self.on_timer(core, env, call),
+            StateMachineEvent::Request(request) => self.on_request(core, env, call, request),
+            StateMachineEvent::Timer => self.on_timer(core, env, call),
             // The previous node reports what the response to the re-INVITE would have shown.
-            Event::Hangup { reason: ENDED_ELSEWHERE } => {
-                self.backdated(call).on_event(core, env, Event::Hangup { reason: ENDED_WHILE_DOWN })
-            }
-            Event::Hangup { reason } if SIDES.into_iter().any(|side| self.is_silent(core, env, side)) => {
-                self.backdated(call).on_event(core, env, Event::Hangup { reason })
+            StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE } => self.backdated(call).on_event(
+                core,
+                env,
+                StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_WHILE_DOWN },
+            ),
+            StateMachineEvent::Hangup { reason } if SIDES.into_iter().any(|side| self.is_silent(core, env, side)) => {
+                self.backdated(call).on_event(core, env, StateMachineEvent::Hangup { reason })
             }
             other => call.on_event(core, env, other),
         }
     }
 
-    fn note_company(&mut self, core: &Core, env: &Env<'_>) {
+    fn note_company(&mut self, core: &CommonState, env: &NodeContextWithTime<'_>) {
         let is_there = |side: &MediaSide| core.leg(*side).is_some_and(|leg| !leg.gone && !leg.is_local());
         let moved = SIDES.into_iter().filter(is_there).find(|side| self.legs[side.index()].is_idle());
         if let Some(side) = moved.filter(|_| core.media.hears_company(env.now.mono)) {
@@ -269,25 +292,25 @@ impl TakeoverProgress {
 
     /// Resends from this node each 200 that the call's previous node sent. A caller that missed the original moves to
     /// this node with this 200; any other party is re-invited.
-    fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn answer_again(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         for (side, answer) in SIDES.into_iter().zip(std::mem::take(&mut self.answers)) {
             let Some(former) = answer.and_then(|bytes| Message::parse(bytes).ok()) else { continue };
             self.lacks_sdp |= side == MediaSide::A && !former.has_sdp();
             final_response::answer_again(core, env, side, &former);
-            self.legs[side.index()] = TakeoverReinvite::new(side, env.now.mono + ACK_GRACE);
+            self.legs[side.index()] = TakeoverReinvite::new(side, env.now.mono + RESENT_ANSWER_ACK_WAIT);
         }
     }
 
     /// Passes the caller's SDP answer to the callee, if its ACK has waited for that.
-    fn pass_answer(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn pass_answer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if let Some((invite, true)) = self.owed {
             self.owed = Some((invite, false));
             let callee = &mut self.legs[MediaSide::B.index()];
             // A callee that has answered an offer of ours expects no SDP in the ACK.
             let answer = core.media.last(MediaSide::B).filter(|_| !core.needs_offer(MediaSide::B));
             callee.owed = Some((invite, answer.unwrap_or_default()));
-            callee.stage = ReinviteStage::Due(env.now.mono);
-            core.events.push_back(Event::Timer);
+            callee.stage = TakeoverReinviteStage::Due(env.now.mono);
+            core.events.push_back(StateMachineEvent::Timer);
         }
     }
 
@@ -298,8 +321,8 @@ impl TakeoverProgress {
 
     fn on_request(
         &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         mut call: Box<ConnectedCall>,
         request: IncomingRequest,
     ) -> State {
@@ -324,29 +347,30 @@ impl TakeoverProgress {
         let is_silent = self.is_silent(core, env, side.other());
         if method == Method::Bye && bridge::continue_without(core, &mut call, side) {
             call.left = call.left.or(is_silent.then(|| (side, self.last_audio(side))));
-            self.legs[side.index()].stage = ReinviteStage::Done;
+            self.legs[side.index()].stage = TakeoverReinviteStage::Done;
             self.legs[side.other().index()].end_silence(env.now.mono);
-            return call.on_event(core, env, Event::Request(request));
+            return call.on_event(core, env, StateMachineEvent::Request(request));
         }
         if method == Method::Bye && self.may_be_retransmitted(core, env, side) {
             core.refuse(env, server, 200);
-            let ending = EndCause::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
+            let ending = EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN);
             return ClearingState::release(core, env, &self.backdated(call), Some(side), &ending, ByeReason::cause(16));
         }
         let call = if method == Method::Bye && is_silent { self.backdated(call) } else { call };
-        call.on_event(core, env, Event::Request(request))
+        call.on_event(core, env, StateMachineEvent::Request(request))
     }
 
     /// Whether a party may have been sending its BYE to the previous node for long. If that node has relayed audio
     /// meanwhile, its own row corrects ours.
-    fn may_be_retransmitted(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
+    fn may_be_retransmitted(&self, core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> bool {
         let has_moved = self.is_restart || self.legs[side.index()].is_idle() || core.is_linked(side);
-        let is_late = self.heard.mono > Instant::ORIGIN && env.now.mono.since(self.heard.mono) > MAX_BYE_DELAY;
+        let is_late =
+            self.heard.mono > Instant::ORIGIN && env.now.mono.since(self.heard.mono) > MAX_BILLED_TAKEOVER_BYE_DELAY;
         !has_moved && is_late && !core.media.bypasses()
     }
 
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.
-    fn is_silent(&self, core: &Core, env: &Env<'_>, side: MediaSide) -> bool {
+    fn is_silent(&self, core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> bool {
         self.legs[side.index()].is_missing(env.now.mono)
             && (core.is_linked(side)
                 || core.is_linked(side.other())
@@ -357,7 +381,7 @@ impl TakeoverProgress {
 
     /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
     /// that does not ends the call.
-    fn on_timer(&mut self, core: &mut Core, env: &Env<'_>, call: Box<ConnectedCall>) -> State {
+    fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, call: Box<ConnectedCall>) -> State {
         if env.now.mono >= call.until {
             return self.backdated(call).end(core, env, 16, "duration limit");
         }
@@ -373,7 +397,7 @@ impl TakeoverProgress {
     }
 
     /// Tells a linked call that the other party is missing. The report must not overtake the link's re-INVITE.
-    fn report_silence(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn report_silence(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let now = env.now.mono;
         if self.report_at.take_if(|at| *at <= now).is_none() {
             return;
@@ -385,20 +409,20 @@ impl TakeoverProgress {
             linked_silence::report(core, env, link, self.last_audio(link).mono);
             self.legs[link.index()] = TakeoverReinvite::after_silence(link, now);
         }
-        self.report_at = Some(now + linked_silence::REPORT_INTERVAL);
+        self.report_at = Some(now + linked_silence::SILENCE_REPORT_INTERVAL);
     }
 
     /// Goes on after a step of a leg. If its party did not move, the call ends when its media was last seen.
     fn follow(
         &mut self,
-        core: &mut Core,
-        env: &Env<'_>,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
         mut call: Box<ConnectedCall>,
-        result: Result<(), (MediaSide, MoveFailure)>,
+        result: Result<(), (MediaSide, LegTakeoverFailure)>,
     ) -> State {
         let Err((side, why)) = result else {
             if !self.legs.iter().any(TakeoverReinvite::is_pausing) {
-                self.legs.iter_mut().for_each(|leg| leg.resume_by(env.now.mono + RTP_DRAIN_TIME));
+                self.legs.iter_mut().for_each(|leg| leg.resume_by(env.now.mono + OLD_RELAY_DRAIN_TIME));
             }
             if self.legs.iter().any(TakeoverReinvite::is_done) {
                 self.legs.iter_mut().for_each(|leg| leg.end_silence(env.now.mono));
@@ -410,17 +434,21 @@ impl TakeoverProgress {
             legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
             return State::Connected(call);
         };
-        if why == MoveFailure::Gone && core.is_leaving(side) {
+        if why == LegTakeoverFailure::Gone && core.is_leaving(side) {
             return self.drop_party(core, env, call, side);
         }
         let (outcome, ending) = match why {
-            MoveFailure::Gone => ("gone", EndCause::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN)),
-            MoveFailure::Silent => ("silent", EndCause::new(200, 102, EndedBy::Switch, ENDED_WHILE_DOWN)),
-            MoveFailure::Refused => ("refused", EndCause::new(200, 41, EndedBy::Switch, "party does not follow")),
+            LegTakeoverFailure::Gone => ("gone", EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN)),
+            LegTakeoverFailure::Silent => {
+                ("silent", EndCause::new(200, 102, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN))
+            }
+            LegTakeoverFailure::Refused => {
+                ("refused", EndCause::new(200, 41, EndedBy::Switch, "party does not follow"))
+            }
         };
         let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
         core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
-        let from = (why == MoveFailure::Gone).then_some(side);
+        let from = (why == LegTakeoverFailure::Gone).then_some(side);
         if (from.is_some() || core.media.hears_company(env.now.mono)) && bridge::continue_without(core, &mut call, side)
         {
             if from.is_none() {
@@ -432,9 +460,15 @@ impl TakeoverProgress {
     }
 
     /// Goes on without a party that has not moved, and whose replacement is under way.
-    fn drop_party(&mut self, core: &mut Core, env: &Env<'_>, mut call: Box<ConnectedCall>, side: MediaSide) -> State {
+    fn drop_party(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        mut call: Box<ConnectedCall>,
+        side: MediaSide,
+    ) -> State {
         core.depart(env, side);
-        (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), ReinviteStage::Done);
+        (call.left, self.legs[side.index()].stage) = (Some((side, self.heard)), TakeoverReinviteStage::Done);
         self.legs[side.other().index()].end_silence(env.now.mono);
         State::Connected(call)
     }

@@ -1,19 +1,19 @@
 //! Creates checkpoints of a call, for the node that may have to take it over.
 
 use crate::Error;
-use crate::core::Core;
-use crate::core::attempt::{CallAttempt, Route, diversion_reason};
+use crate::core::CommonState;
+use crate::core::attempt::{CallAttempt, RouteProgress, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
 use crate::effect::{MediaSide, SIDES};
-use crate::input::Hop;
-use crate::note::Party;
+use crate::input::NextHop;
+use crate::note::SourceOrDestination;
 use crate::record::address;
 use crate::record::{DealTerms, StoredCharge};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::{Callee, millis};
-use crate::records::meter::Meter;
+use crate::records::charging::{CdrCalleeFields, millis};
+use crate::records::meter::CreditMeter;
 use crate::setup::fork;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
@@ -21,8 +21,9 @@ use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
 use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
-    AnswerSnapshot, CallAttemptSnapshot, CallerSnapshot, EstablishedSnapshot, FORMAT_VERSION, InviteSnapshot,
-    LegSnapshot, PhaseSnapshot, PlannedAttemptSnapshot, RouteSnapshot, SetupSnapshot, Snapshot, TransferSnapshot,
+    CHECKPOINT_FORMAT_VERSION, CallAttemptSnapshot, CallerSnapshot, EstablishedSnapshot, InviteSnapshot, LegSnapshot,
+    PhaseSnapshot, PlannedAttemptSnapshot, RouteSnapshot, SetupSnapshot, Snapshot, TransferSnapshot,
+    UnackedAnswerSnapshot,
 };
 use ledger::credit::Money;
 use postcard::ser_flavors::Flavor;
@@ -88,12 +89,12 @@ impl Checkpoint {
 thread_local! {
     /// A reusable buffer for serialising checkpoints of unknown size. Reuse keeps it in the CPU cache and avoids
     /// reallocation.
-    static ENCODE_BUFFER: RefCell<Vec<u8>> = RefCell::default();
+    static CHECKPOINT_ENCODE_BUFFER: RefCell<Vec<u8>> = RefCell::default();
 }
 
 /// Serialises `value` into a vector without spare capacity.
 pub(crate) fn serialise(value: &impl serde::Serialize) -> Option<Vec<u8>> {
-    ENCODE_BUFFER.with_borrow_mut(|room| {
+    CHECKPOINT_ENCODE_BUFFER.with_borrow_mut(|room| {
         room.clear();
         postcard::serialize_with_flavor(value, CheckpointWriter(room)).ok()?;
         Some(room.as_slice().to_vec())
@@ -116,8 +117,8 @@ impl Flavor for CheckpointWriter<'_> {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         /// Up to this length, pushing bytes one by one is cheaper than `memcpy`.
-        const SHORT_COPY_BYTES: usize = 4;
-        if bytes.len() <= SHORT_COPY_BYTES {
+        const MAX_BYTEWISE_COPY_BYTES: usize = 4;
+        if bytes.len() <= MAX_BYTEWISE_COPY_BYTES {
             bytes.iter().for_each(|byte| self.0.push(*byte));
         } else {
             self.0.extend_from_slice(bytes);
@@ -132,7 +133,7 @@ impl Flavor for CheckpointWriter<'_> {
 
 /// Creates the checkpoint of a call, including one that is still `moving` to this node. `None` if the call has no state
 /// to replicate yet, or is clearing.
-pub(crate) fn of(core: &Core, state: &State, moving: Option<&TakeoverProgress>, now: Now) -> Option<Checkpoint> {
+pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProgress>, now: Now) -> Option<Checkpoint> {
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
@@ -153,7 +154,7 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&TakeoverProgress>, 
     let forwarding_users = setup.map(|setup| setup.forwarding_users()).unwrap_or_default();
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Checkpoint(Snapshot {
-        version: FORMAT_VERSION,
+        version: CHECKPOINT_FORMAT_VERSION,
         id: core.id,
         rng: core.rng.clone(),
         last_number: core.last_number,
@@ -211,7 +212,7 @@ fn confirmed_ms(call: &ConnectedCall, moving: Option<&TakeoverProgress>) -> Opti
     Some(millis(moving.and_then(TakeoverProgress::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
 }
 
-pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerSnapshot {
+pub(crate) fn caller_part(core: &CommonState, caller: &Caller) -> CallerSnapshot {
     CallerSnapshot {
         is_user: caller.source.trunk().is_none(),
         name: caller.source.name().clone(),
@@ -229,16 +230,16 @@ pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerSnapshot {
     }
 }
 
-fn reserved<'a>(callees: impl Iterator<Item = &'a Callee> + Clone) -> Vec<Money> {
+fn reserved<'a>(callees: impl Iterator<Item = &'a CdrCalleeFields> + Clone) -> Vec<Money> {
     let is_held = callees.clone().any(|callee| !callee.meters.is_empty());
-    let reserved = |callee: &Callee| {
+    let reserved = |callee: &CdrCalleeFields| {
         let payer = &callee.deal.as_ref()?.payer;
-        callee.meters.iter().find(|meter| meter.account() == payer).map(Meter::reserved)
+        callee.meters.iter().find(|meter| meter.account() == payer).map(CreditMeter::reserved)
     };
     callees.filter(|_| is_held).map(|callee| reserved(callee).unwrap_or_default()).collect()
 }
 
-fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
+fn leg_charges((index, callee): (u32, &CdrCalleeFields)) -> Option<LegCharges> {
     let deal = callee.deal.as_deref()?;
     let terms = DealTerms::of(deal);
     if terms.is_none() && deal.other_charges.is_empty() {
@@ -257,7 +258,7 @@ fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
 
 /// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
 /// checkpoint.
-pub(crate) fn invites(core: &Core) -> Vec<InviteSnapshot> {
+pub(crate) fn invites(core: &CommonState) -> Vec<InviteSnapshot> {
     let out = core.tx.clients.iter().filter_map(|client| {
         let given_up = client.purpose == RequestPurpose::Abandoned;
         let is_initial = given_up || client.purpose == RequestPurpose::Setup;
@@ -270,18 +271,18 @@ pub(crate) fn invites(core: &Core) -> Vec<InviteSnapshot> {
 
 /// The unacknowledged 2xx to checkpoint during a takeover: the one that the call's previous node sent to the caller,
 /// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
-fn answer_of(core: &Core, moving: &TakeoverProgress) -> Option<AnswerSnapshot> {
+fn answer_of(core: &CommonState, moving: &TakeoverProgress) -> Option<UnackedAnswerSnapshot> {
     let (invite, late) = moving.owed?;
     let bytes = answer_out(core).map(|answer| answer.bytes).or_else(|| moving.answers[0].clone())?;
-    Some(AnswerSnapshot { bytes, invite, late })
+    Some(UnackedAnswerSnapshot { bytes, invite, late })
 }
 
 /// The 2xx sent to the caller, while it waits for its ACK.
-fn answer_out(core: &Core) -> Option<AnswerSnapshot> {
+fn answer_out(core: &CommonState) -> Option<UnackedAnswerSnapshot> {
     let answer = core.tx.unacknowledged(MediaSide::A)?;
     let callee = core.tx.clients.iter().find(|client| client.purpose == RequestPurpose::Setup && client.won.is_some());
     let invite = callee.and_then(|client| Some(client.request.as_ref()?.number())).unwrap_or(1);
-    Some(AnswerSnapshot { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
+    Some(UnackedAnswerSnapshot { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
 }
 
 pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegSnapshot {
@@ -290,10 +291,16 @@ pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegSnapshot {
     LegSnapshot { dialog: leg.dialog.clone(), flow, pinned, updates, attempt, gone, timer }
 }
 
-fn held(core: &Core, call: &ConnectedCall, answer: Option<AnswerSnapshot>, now: Now) -> Option<EstablishedSnapshot> {
+fn held(
+    core: &CommonState,
+    call: &ConnectedCall,
+    answer: Option<UnackedAnswerSnapshot>,
+    now: Now,
+) -> Option<EstablishedSnapshot> {
     let path = core.paths.first()?;
-    let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
-    let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
+    let talked =
+        |callee: Option<&CdrCalleeFields>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
+    let timeless = |callee: &CdrCalleeFields| CdrCalleeFields { answered_mono: None, ..callee.clone() };
     // A takeover moves the present parties, with their own settings, before it repeats a Replaces.
     let mut media = core.media.clone();
     core.change.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
@@ -307,7 +314,12 @@ fn held(core: &Core, call: &ConnectedCall, answer: Option<AnswerSnapshot>, now: 
         other: call.other.as_deref().map(|other| Box::new(timeless(other))),
         talked: [talked(Some(&call.callee)), talked(call.other.as_deref()), now.mono.since(call.answered)],
         left: call.until.since(now.mono),
-        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
+        targets: core
+            .resources
+            .acquired_targets()
+            .iter()
+            .map(|(number, to)| (*number, SourceOrDestination::at(to)))
+            .collect(),
         transferor: core.change.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
         reinvite: core.change.reinvite.map(|reinvite| reinvite.side),
         transfer: core
@@ -319,7 +331,7 @@ fn held(core: &Core, call: &ConnectedCall, answer: Option<AnswerSnapshot>, now: 
     })
 }
 
-pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<SetupSnapshot> {
+pub(super) fn setup(core: &CommonState, state: &State, now: Now) -> Option<SetupSnapshot> {
     let dialling = if let State::Calling(state) = state { Some(&state.dialling) } else { None };
     let ringing = dialling.map_or(&[][..], |dialling| &dialling.group);
     let attempt = dialling.and_then(|dialling| dialling.attempts().next()).filter(|_| ringing.is_empty());
@@ -333,7 +345,12 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<SetupSnapsho
     Some(SetupSnapshot {
         invite: core.setup.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
-        targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
+        targets: core
+            .resources
+            .acquired_targets()
+            .iter()
+            .map(|(number, to)| (*number, SourceOrDestination::at(to)))
+            .collect(),
         attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
         route: core.setup.route.as_deref().map_or_else(RouteSnapshot::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
@@ -343,12 +360,12 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<SetupSnapsho
 }
 
 /// The route, with the attempts of a `ringing` group put back at its front.
-fn route_part(ringing: &[Attempt], route: &Route) -> RouteSnapshot {
+fn route_part(ringing: &[Attempt], route: &RouteProgress) -> RouteSnapshot {
     let attempts = ringing.iter().chain(&route.attempts).map(attempt_part).collect();
     RouteSnapshot { attempts, made: route.made, redirects: route.redirects }
 }
 
-fn try_part<'a>(attempt: &'a CallAttempt, rest: impl Iterator<Item = &'a Hop>, now: Now) -> CallAttemptSnapshot {
+fn try_part<'a>(attempt: &'a CallAttempt, rest: impl Iterator<Item = &'a NextHop>, now: Now) -> CallAttemptSnapshot {
     let since = |then: Now| (then.wall, now.mono.since(then.mono));
     CallAttemptSnapshot {
         number: attempt.number,
@@ -361,7 +378,7 @@ fn try_part<'a>(attempt: &'a CallAttempt, rest: impl Iterator<Item = &'a Hop>, n
 
 fn attempt_part(attempt: &Attempt) -> PlannedAttemptSnapshot {
     PlannedAttemptSnapshot {
-        target: Party::at(&attempt.target),
+        target: SourceOrDestination::at(&attempt.target),
         called: attempt.called.clone(),
         plan: attempt.plan.clone(),
         prefix: attempt.prefix,

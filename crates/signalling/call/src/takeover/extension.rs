@@ -1,15 +1,15 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::leg::Leg;
 use crate::core::pending::Transfer;
-use crate::core::program::Program;
+use crate::core::program::MenuOrStreamProgram;
 use crate::core::resources::LegPayers;
-use crate::core::visit::VenueVisit;
+use crate::core::visit::QueueOrRoomVisit;
 use crate::dialog::replaces;
 use crate::effect::{MediaSide, SIDES};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::records::answered::ConnectedCall;
 pub(crate) use crate::stored::{
     AttemptMember, AttemptPayer, CheckpointExtension as Extension, LegCharges, ReservedCredit, StoredGuest,
@@ -20,7 +20,7 @@ use crate::takeover::ago;
 use bytes::Bytes;
 use primitives::clock::Now;
 use rating::ChargeRole;
-use routing::{AnsweredLeg, BillTo};
+use routing::{AnsweredMenuOrStreamLeg, BillTo};
 use schema::E164;
 use sip::Message;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl AttemptPayer {
 
 impl StoredGuest {
     /// The party of a `leg` on `side`, if no attempt identifies it.
-    pub(crate) fn of(core: &Core, side: MediaSide, leg: &Leg) -> Option<Self> {
+    pub(crate) fn of(core: &CommonState, side: MediaSide, leg: &Leg) -> Option<Self> {
         let (name, is_user) = leg.guest.as_ref().map(|guest| (guest.name().to_string(), guest.trunk().is_none()))?;
         let answer = core.tx.unacknowledged(side).and_then(|answer| Some(answer.machine.response()?.to_vec()));
         Some(Self { is_leg_b: side == MediaSide::B, name, is_user, answer })
@@ -62,7 +62,7 @@ impl StoredGuest {
 
 impl StoredOnward {
     /// The programs of a call, that of side B first.
-    pub(crate) fn of(core: &Core) -> Option<Box<Self>> {
+    pub(crate) fn of(core: &CommonState) -> Option<Box<Self>> {
         let programs = SIDES.into_iter().filter_map(|side| Some((side, core.program(side)?)));
         programs.fold(None, |other, (side, program)| {
             Some(Box::new(Self {
@@ -80,23 +80,23 @@ impl StoredOnward {
     }
 
     /// The reverse of [`Self::of`]. It stops at a program that is incomplete, or whose party has been replaced.
-    pub(crate) fn restore(self, core: &mut Core, env: &Env<'_>) -> Option<()> {
+    pub(crate) fn restore(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<()> {
         let (side, origin) = (SIDES[usize::from(!self.is_side_a)], self.origin?);
         let attempt = core.paths.first().map(|path| path.leg(side).attempt).filter(|it| *it == self.attempt)?;
         let payer = Arc::unwrap_or_clone(AttemptPayer::chain(&self.payers, 0)?);
-        let answered = AnsweredLeg { number: E164::of_word(self.did)?, payer };
-        let source = Source::named(env.view, &origin.source, origin.is_user);
+        let answered = AnsweredMenuOrStreamLeg { number: E164::of_word(self.did)?, payer };
+        let source = TrunkOrUser::named(env.view, &origin.source, origin.is_user);
         let next = self.next.and_then(|next| next.parse().ok());
         core.set_program(
             side,
-            Some(Program {
+            Some(MenuOrStreamProgram {
                 attempt,
                 source,
                 origin,
                 answered,
                 next,
                 menu: self.menu,
-                visit: self.visit.map(VenueVisit::new),
+                visit: self.visit.map(QueueOrRoomVisit::new),
                 until: None,
             }),
         );
@@ -118,7 +118,7 @@ impl StoredLegPayers {
 
 /// A node that takes over resumes the transfer. An older node fails it instead.
 impl StoredTransfer {
-    pub(crate) fn of(core: &Core, call: &ConnectedCall, now: Now) -> Option<Box<Self>> {
+    pub(crate) fn of(core: &CommonState, call: &ConnectedCall, now: Now) -> Option<Box<Self>> {
         let Transfer { by, ref refer, rings, .. } = **core.change.transfer.as_ref()?;
         let refer = refer.as_ref().map(|it| it.bytes().to_vec()).or(core.has_transfer_action().then(Vec::new))?;
         let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
@@ -136,7 +136,7 @@ impl StoredTransfer {
 impl WaitingCall {
     /// The pending INVITE with Replaces, if it `is_phone`'s or else another call's. A pickup is not stored, because the
     /// INVITE that it names ends with this node.
-    pub(crate) fn of(core: &Core, is_phone: bool) -> Option<Box<Self>> {
+    pub(crate) fn of(core: &CommonState, is_phone: bool) -> Option<Box<Self>> {
         let pending = core.change.replacement.as_ref().filter(|it| it.leg.guest.is_some() == is_phone)?;
         let server =
             core.tx.servers.iter().find(|server| server.id == pending.server && core.change.transfer.is_none())?;

@@ -4,23 +4,23 @@
 //! tables.
 
 use crate::Error;
-use crate::core::attempt::Signature;
-use crate::core::pending::Subscription;
+use crate::core::attempt::SignedIdentityHeader;
+use crate::core::pending::ReferSubscription;
 use crate::core::rng::CallRng;
 use crate::effect::MediaSide;
 use crate::id::CallId;
-use crate::input::Hop;
+use crate::input::NextHop;
 use crate::media::{Media, MediaSecurity};
-use crate::note::Party;
+use crate::note::SourceOrDestination;
 use crate::record::DealTerms;
-use crate::records::charging::Callee;
-use crate::tail::{Tail, write_block};
+use crate::records::charging::CdrCalleeFields;
+use crate::tail::{AppendedFieldsReader, write_block};
 use crate::takeover::extension::{AttemptMember, AttemptPayer, Extension};
 use bytes::Bytes;
 use ledger::credit::Money;
 use primitives::clock::Wall;
 use rating::LegRating;
-use routing::{BillTo, GroupMember};
+use routing::{BillTo, RingGroupMember};
 use schema::{E164, Prefix, Ring};
 use serde::{Deserialize, Serialize};
 use sip::Flow;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Version of the format.
-pub(crate) const FORMAT_VERSION: u16 = 3;
+pub(crate) const CHECKPOINT_FORMAT_VERSION: u16 = 3;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Snapshot {
@@ -47,7 +47,7 @@ pub(crate) struct Snapshot {
     // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
     /// The Identity headers (RFC 8224) obtained from signing services for the call's attempts.
     #[serde(skip_deserializing)]
-    pub(crate) signatures: Vec<Signature>,
+    pub(crate) signatures: Vec<SignedIdentityHeader>,
     /// The pending re-INVITE ([`EstablishedSnapshot::reinvite`]) is optional: the call can continue without it.
     #[serde(skip_deserializing)]
     pub(crate) is_reinvite_news: bool,
@@ -69,10 +69,10 @@ impl Snapshot {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, Error> {
         // The version comes first: a later format need not be readable beyond it.
         let (version, _) = postcard::take_from_bytes::<u16>(bytes)?;
-        if version != FORMAT_VERSION {
+        if version != CHECKPOINT_FORMAT_VERSION {
             return Err(Error::Version(version));
         }
-        let (fixed, mut tail) = Tail::after::<Self>(bytes)?;
+        let (fixed, mut tail) = AppendedFieldsReader::after::<Self>(bytes)?;
         let mut snapshot = Self {
             signatures: tail.field()?.unwrap_or_default(),
             is_reinvite_news: tail.field()?.unwrap_or_default(),
@@ -135,29 +135,29 @@ pub(crate) struct EstablishedSnapshot {
     pub(crate) attempt: u32,
     pub(crate) media: Media,
     pub(crate) anchored: bool,
-    pub(crate) callee: Callee,
+    pub(crate) callee: CdrCalleeFields,
     /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
     pub(crate) side: MediaSide,
-    pub(crate) other: Option<Box<Callee>>,
+    pub(crate) other: Option<Box<CdrCalleeFields>>,
     /// Three elapsed times: since the leg in `callee` was answered, since the leg in `other` was answered, and since
     /// the call was first answered.
     pub(crate) talked: [Duration; 3],
     /// The time left until the call reaches its maximum duration.
     pub(crate) left: Duration,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
-    pub(crate) targets: Vec<(u32, Party)>,
+    pub(crate) targets: Vec<(u32, SourceOrDestination)>,
     /// The transferor's leg, if it has not been ended yet.
     pub(crate) transferor: Option<(MediaSide, LegSnapshot)>,
     /// The side that still needs a re-INVITE with its new peer's SDP.
     pub(crate) reinvite: Option<MediaSide>,
     pub(crate) transfer: Option<TransferSnapshot>,
     /// The 2xx to the caller that was not acknowledged yet.
-    pub(crate) answer: Option<AnswerSnapshot>,
+    pub(crate) answer: Option<UnackedAnswerSnapshot>,
 }
 
 /// A 2xx that waits for its ACK.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AnswerSnapshot {
+pub(crate) struct UnackedAnswerSnapshot {
     pub(crate) bytes: Bytes,
     /// The CSeq number of the INVITE to the callee, whose 2xx may be unacknowledged too.
     pub(crate) invite: u32,
@@ -168,7 +168,7 @@ pub(crate) struct AnswerSnapshot {
 /// A transfer in progress: enough to roll it back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TransferSnapshot {
-    pub(crate) subscription: Option<Subscription>,
+    pub(crate) subscription: Option<ReferSubscription>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -190,7 +190,7 @@ pub(crate) struct SetupSnapshot {
     pub(crate) invite: Bytes,
     pub(crate) anchored: bool,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
-    pub(crate) targets: Vec<(u32, Party)>,
+    pub(crate) targets: Vec<(u32, SourceOrDestination)>,
     /// The current attempt; `None` while waiting for the ingress channel.
     pub(crate) attempt: Option<CallAttemptSnapshot>,
     pub(crate) route: RouteSnapshot,
@@ -217,7 +217,7 @@ impl SetupSnapshot {
         let (mut payers, mut members) = (Vec::new(), Vec::new());
         for (index, attempt) in (0..).zip(self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts)) {
             payers.extend(attempt.bill_to.iter().flat_map(|it| it.chain()).map(|payer| AttemptPayer::of(index, payer)));
-            if let Some(&GroupMember { ref group, index: position, ring }) = attempt.member.as_deref() {
+            if let Some(&RingGroupMember { ref group, index: position, ring }) = attempt.member.as_deref() {
                 members.push(AttemptMember { index, group: group.to_string(), position, ring: ring.to_string() });
             }
         }
@@ -243,7 +243,7 @@ impl SetupSnapshot {
             attempt.forwarding_user = user.map(|user| user.as_str().into());
             attempt.member = members.iter().find(|member| member.index == index).map(|member| {
                 let ring = Ring::of_word(&member.ring).unwrap_or_default();
-                Arc::new(GroupMember { group: member.group.as_str().into(), index: member.position, ring })
+                Arc::new(RingGroupMember { group: member.group.as_str().into(), index: member.position, ring })
             });
         }
     }
@@ -267,7 +267,7 @@ pub(crate) struct RouteSnapshot {
 pub(crate) struct CallAttemptSnapshot {
     pub(crate) number: u32,
     pub(crate) plan: PlannedAttemptSnapshot,
-    pub(crate) hops: Vec<Hop>,
+    pub(crate) hops: Vec<NextHop>,
     /// When the attempt started: the wall-clock time, and the monotonic time elapsed since.
     pub(crate) started: (Wall, Duration),
     pub(crate) ringing: Option<(Wall, Duration)>,
@@ -276,7 +276,7 @@ pub(crate) struct CallAttemptSnapshot {
 /// A planned attempt, with its target by name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PlannedAttemptSnapshot {
-    pub(crate) target: Party,
+    pub(crate) target: SourceOrDestination,
     pub(crate) called: Arc<str>,
     pub(crate) plan: Option<Arc<str>>,
     pub(crate) prefix: Prefix,
@@ -290,5 +290,5 @@ pub(crate) struct PlannedAttemptSnapshot {
     pub(crate) bill_to: Option<Arc<BillTo>>,
     /// The member of a ring group. Stored in the extension block.
     #[serde(skip)]
-    pub(crate) member: Option<Arc<GroupMember>>,
+    pub(crate) member: Option<Arc<RingGroupMember>>,
 }

@@ -5,35 +5,35 @@
 //!
 //! A call that runs out of credit also reports the end of its audio, because a node without a lease holds its BYE back.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::event::IncomingRequest;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::{Effect, MediaSide};
-use crate::records::answered::{ConnectedCall, LinkedSilence};
+use crate::records::answered::{ConnectedCall, LinkedCallSilenceReport};
 use primitives::clock::Instant;
 use sip::Method;
 use std::time::Duration;
 
 /// The start of a report's body. The milliseconds since the last audio follow.
-const REPORT_PREFIX: &str = "silent\n";
+const SILENCE_REPORT_PREFIX: &str = "silent\n";
 /// The body of the report that the audio has ended for good.
-const CUT_OFF_BODY: &[u8] = b"cut off\n";
+const AUDIO_ENDED_REPORT_BODY: &[u8] = b"cut off\n";
 /// How often a report is sent.
-pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const SILENCE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a report counts. By then the party has returned, or its call has ended.
-const REPORT_VALIDITY: Duration = Duration::from_secs(100);
+const SILENCE_REPORT_VALIDITY: Duration = Duration::from_secs(100);
 
 /// Reports to the linked call on `side` that there has been no audio `since` then.
-pub(super) fn report(core: &mut Core, env: &Env<'_>, side: MediaSide, since: Instant) {
-    let body = format!("{REPORT_PREFIX}{}\n", env.now.mono.since(since).as_millis());
+pub(super) fn report(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, since: Instant) {
+    let body = format!("{SILENCE_REPORT_PREFIX}{}\n", env.now.mono.since(since).as_millis());
     send(core, env, side, body.as_bytes());
 }
 
 /// Reports to `side`, if that is a linked call, that the audio has ended for good.
-pub(crate) fn report_cut_off(core: &mut Core, env: &Env<'_>, side: MediaSide) {
+pub(crate) fn report_cut_off(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     if core.is_linked(side) {
-        send(core, env, side, CUT_OFF_BODY);
+        send(core, env, side, AUDIO_ENDED_REPORT_BODY);
     }
 }
 
@@ -43,37 +43,39 @@ impl Effect {
     #[must_use]
     pub fn reports_cut_off(&self) -> bool {
         matches!(self, Self::Send { bytes, to, outline, .. }
-            if to.is_between_calls() && outline.method == Method::Options && bytes.ends_with(CUT_OFF_BODY))
+            if to.is_between_calls() && outline.method == Method::Options && bytes.ends_with(AUDIO_ENDED_REPORT_BODY))
     }
 }
 
-fn send(core: &mut Core, env: &Env<'_>, side: MediaSide, body: &[u8]) {
-    let request = Request::new(env, "OPTIONS", RequestPurpose::FireAndForget, body);
-    core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {});
+fn send(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, body: &[u8]) {
+    let request = OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::FireAndForget, body);
+    core.request(env, side, OutgoingDialogRequest { content_type: "text/plain", ..request }, |_| {});
 }
 
 /// Notes a request that is a report or withdraws one. It is then answered as usual.
 pub(crate) fn on_request(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &mut ConnectedCall,
     IncomingRequest { side, message, .. }: &IncomingRequest,
 ) {
     if !core.is_linked(*side) {
         return;
     }
-    let reported_ms = || str::from_utf8(&message.body()).ok()?.strip_prefix(REPORT_PREFIX)?.trim_end().parse().ok();
+    let reported_ms =
+        || str::from_utf8(&message.body()).ok()?.strip_prefix(SILENCE_REPORT_PREFIX)?.trim_end().parse().ok();
     if message.method() == Method::Invite {
         call.early_end.iter_mut().for_each(|end| end.linked_silence = None);
-    } else if message.method() == Method::Options && message.body() == CUT_OFF_BODY {
-        call.early_end.get_or_insert_default().linked_silence = Some(LinkedSilence { since: env.now, expires: None });
+    } else if message.method() == Method::Options && message.body() == AUDIO_ENDED_REPORT_BODY {
+        call.early_end.get_or_insert_default().linked_silence =
+            Some(LinkedCallSilenceReport { since: env.now, expires: None });
         report_cut_off(core, env, side.other());
     } else if message.method() == Method::Options
         && let Some(ms) = reported_ms()
     {
         let since = super::ago(env.now, Duration::from_millis(ms));
         call.early_end.get_or_insert_default().linked_silence =
-            Some(LinkedSilence { since, expires: Some(env.now.mono + REPORT_VALIDITY) });
+            Some(LinkedCallSilenceReport { since, expires: Some(env.now.mono + SILENCE_REPORT_VALIDITY) });
         // A report must not overtake a request (RFC 3261 §12.2.2).
         let is_busy = core.tx.clients.iter().any(|it| it.side == side.other() && it.is_needed() && it.is_calling());
         if core.is_linked(side.other()) && !is_busy {

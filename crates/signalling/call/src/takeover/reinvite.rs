@@ -4,42 +4,42 @@
 //! Each leg moves independently, outside the offer/answer exchanges of [`crate::media::Media`]. Nothing is
 //! renegotiated.
 
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::core::event::NoResponseCause;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request, trunk_rules};
+use crate::core::{CommonState, OutgoingDialogRequest, trunk_rules};
 use crate::dialog::{abandoned_invite, ack, glare, local};
-use crate::effect::{Effect, MediaSide, MetricEvent as Count, TakeoverResponse};
+use crate::effect::{Effect, MediaSide, MetricEvent as Count, TakeoverReinviteResponse};
 use bytes::Bytes;
 use primitives::clock::Instant;
-use sip::session_timer::{Policy, SessionTimer};
-use sip::{Message, Method, Name, Outline};
+use sip::session_timer::{SessionTimer, SessionTimerPolicy};
+use sip::{Message, Method, Name, OutgoingMessageSummary};
 use std::time::Duration;
 
 /// The most takeover re-INVITEs sent per leg, regardless of the responses.
-const MAX_TRIES: u8 = 8;
+const MAX_TAKEOVER_REINVITES: u8 = 8;
 
 /// The number of transport errors after which the party counts as unreachable.
-const MAX_UNREACHABLE: u8 = 3;
+const MAX_TAKEOVER_TRANSPORT_ERRORS: u8 = 3;
 
 /// The delay before a rejected takeover re-INVITE is retried, if the response has no Retry-After.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const TAKEOVER_REINVITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest Retry-After that is honoured.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
+const MAX_TAKEOVER_RETRY_AFTER: Duration = Duration::from_secs(32);
 
 /// How long a party stays inactive if the other one does not respond to its pause.
-const MAX_INACTIVE_TIME: Duration = Duration::from_secs(2);
+const MAX_TAKEOVER_MEDIA_PAUSE: Duration = Duration::from_secs(2);
 
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
-const PARTY_MISSING_TIMEOUT: Duration = Duration::from_secs(5);
+const TAKEOVER_PARTY_MISSING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
-    kind: ReinviteKind,
-    pub(super) stage: ReinviteStage,
+    kind: TakeoverReinviteKind,
+    pub(super) stage: TakeoverReinviteStage,
     began: Instant,
     /// The party may have registered at another node while the takeover was postponed.
     was_postponed: bool,
@@ -48,7 +48,7 @@ pub(crate) struct TakeoverReinvite {
     tries: u8,
     unreachable: u8,
     /// The session interval adopted from a 422.
-    interval: Option<Policy>,
+    interval: Option<SessionTimerPolicy>,
     /// The party rejected a re-INVITE with only the negotiated codecs, so the next one has all codecs that the other
     /// side offered.
     broad: bool,
@@ -59,7 +59,7 @@ pub(crate) struct TakeoverReinvite {
 
 /// What the re-INVITE asks of the party.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum ReinviteKind {
+enum TakeoverReinviteKind {
     #[default]
     Move,
     /// To stop its media with `a=inactive`. The session state and the relay do not change.
@@ -70,7 +70,7 @@ enum ReinviteKind {
     Undo,
 }
 
-impl ReinviteKind {
+impl TakeoverReinviteKind {
     /// Whether the party may have audio without this re-INVITE, as when its connection has ended with a drained node.
     const fn is_optional(self) -> bool {
         matches!(self, Self::Pause | Self::Undo)
@@ -78,7 +78,7 @@ impl ReinviteKind {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum ReinviteStage {
+pub(super) enum TakeoverReinviteStage {
     /// The re-INVITE must wait until the other party has answered this party's SDP offer, or has moved.
     Waiting,
     /// The re-INVITE is due at this time.
@@ -92,7 +92,7 @@ pub(super) enum ReinviteStage {
 
 /// Why a leg has not moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MoveFailure {
+pub(crate) enum LegTakeoverFailure {
     /// The party no longer knows the dialog, so it has hung up.
     Gone,
     /// The party does not respond.
@@ -103,21 +103,26 @@ pub(crate) enum MoveFailure {
 
 impl TakeoverReinvite {
     pub(crate) fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, stage: ReinviteStage::Due(at), began: at, ..Self::default() }
+        Self { side, stage: TakeoverReinviteStage::Due(at), began: at, ..Self::default() }
     }
 
     pub(super) fn pause(side: MediaSide, at: Instant) -> Self {
-        Self { kind: ReinviteKind::Pause, ..Self::new(side, at) }
+        Self { kind: TakeoverReinviteKind::Pause, ..Self::new(side, at) }
     }
 
     /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
     pub(super) fn after_silence(side: MediaSide, now: Instant) -> Self {
-        Self { kind: ReinviteKind::Resume, stage: ReinviteStage::Waiting, has_old_answer: true, ..Self::new(side, now) }
+        Self {
+            kind: TakeoverReinviteKind::Resume,
+            stage: TakeoverReinviteStage::Waiting,
+            has_old_answer: true,
+            ..Self::new(side, now)
+        }
     }
 
     /// Stops resending the previous owner's 200, because the party has accepted or sent a re-INVITE. A later 200, to a
     /// linked call's own re-INVITE, must still be resent until its ACK.
-    pub(super) fn confirm_old_answer(&mut self, core: &mut Core) {
+    pub(super) fn confirm_old_answer(&mut self, core: &mut CommonState) {
         if !std::mem::replace(&mut self.has_old_answer, true) {
             core.tx.answers.retain(|answer| answer.side != self.side);
         }
@@ -125,28 +130,28 @@ impl TakeoverReinvite {
 
     /// Notes that the other party has moved.
     pub(super) fn end_silence(&mut self, now: Instant) {
-        if (self.kind, self.stage) == (ReinviteKind::Resume, ReinviteStage::Waiting) {
-            (self.stage, self.began) = (ReinviteStage::Due(now), now);
+        if (self.kind, self.stage) == (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Waiting) {
+            (self.stage, self.began) = (TakeoverReinviteStage::Due(now), now);
         }
     }
 
     /// Whether the leg has moved, and at most waits for [`Self::end_silence`].
     pub(super) fn is_idle(&self) -> bool {
-        self.is_done() || (self.kind, self.stage) == (ReinviteKind::Resume, ReinviteStage::Waiting)
+        self.is_done() || (self.kind, self.stage) == (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Waiting)
     }
 
     pub(super) fn is_pausing(&self) -> bool {
-        self.kind == ReinviteKind::Pause && !self.is_done()
+        self.kind == TakeoverReinviteKind::Pause && !self.is_done()
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        self.kind == ReinviteKind::Resume && !self.is_done()
+        self.kind == TakeoverReinviteKind::Resume && !self.is_done()
     }
 
     /// Brings the end of the party's pause forward, if it has accepted one.
     pub(super) fn resume_by(&mut self, latest: Instant) {
-        if let (ReinviteKind::Resume, ReinviteStage::Due(at), 0) = (self.kind, self.stage, self.tries) {
-            self.stage = ReinviteStage::Due(at.min(latest));
+        if let (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Due(at), 0) = (self.kind, self.stage, self.tries) {
+            self.stage = TakeoverReinviteStage::Due(at.min(latest));
         }
     }
 
@@ -155,65 +160,74 @@ impl TakeoverReinvite {
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.stage == ReinviteStage::Done
+        self.stage == TakeoverReinviteStage::Done
     }
 
     /// Whether the party has left the re-INVITE unanswered for so long that it is assumed to have had no audio since
     /// the takeover.
     pub(crate) fn is_missing(&self, now: Instant) -> bool {
         !self.kind.is_optional()
-            && matches!(self.stage, ReinviteStage::Out { heard: false, .. })
-            && now.since(self.began) >= PARTY_MISSING_TIMEOUT
+            && matches!(self.stage, TakeoverReinviteStage::Out { heard: false, .. })
+            && now.since(self.began) >= TAKEOVER_PARTY_MISSING_TIMEOUT
     }
 
     /// Whether a client transaction is the outstanding re-INVITE.
     pub(crate) fn awaits(&self, client: u32) -> bool {
-        matches!(self.stage, ReinviteStage::Out { client: out, .. } if out == client)
+        matches!(self.stage, TakeoverReinviteStage::Out { client: out, .. } if out == client)
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         match self.stage {
-            ReinviteStage::Due(at) => Some(at),
-            ReinviteStage::Out { until, .. } => Some(until),
-            ReinviteStage::Waiting | ReinviteStage::Done => None,
+            TakeoverReinviteStage::Due(at) => Some(at),
+            TakeoverReinviteStage::Out { until, .. } => Some(until),
+            TakeoverReinviteStage::Waiting | TakeoverReinviteStage::Done => None,
         }
     }
 
     /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
     /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
-    pub(crate) fn acknowledged(&mut self, core: &mut Core, now: Instant, has_read: bool) {
+    pub(crate) fn acknowledged(&mut self, core: &mut CommonState, now: Instant, has_read: bool) {
         match self.stage {
-            ReinviteStage::Due(_) if has_read => {
-                self.count(core, TakeoverResponse::Answered);
-                self.stage = ReinviteStage::Done;
+            TakeoverReinviteStage::Due(_) if has_read => {
+                self.count(core, TakeoverReinviteResponse::Answered);
+                self.stage = TakeoverReinviteStage::Done;
             }
-            ReinviteStage::Due(_) => self.stage = ReinviteStage::Due(now),
-            ReinviteStage::Waiting | ReinviteStage::Out { .. } | ReinviteStage::Done => {}
+            TakeoverReinviteStage::Due(_) => self.stage = TakeoverReinviteStage::Due(now),
+            TakeoverReinviteStage::Waiting | TakeoverReinviteStage::Out { .. } | TakeoverReinviteStage::Done => {}
         }
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), MoveFailure> {
+    pub(crate) fn on_timer(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+    ) -> Result<(), LegTakeoverFailure> {
         match self.stage {
-            ReinviteStage::Due(at) if env.now.mono >= at => self.send(core, env),
-            ReinviteStage::Out { client, until, .. } if env.now.mono >= until => {
+            TakeoverReinviteStage::Due(at) if env.now.mono >= at => self.send(core, env),
+            TakeoverReinviteStage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                return self.fail(core, env, MoveFailure::Silent);
+                return self.fail(core, env, LegTakeoverFailure::Silent);
             }
-            ReinviteStage::Waiting | ReinviteStage::Due(_) | ReinviteStage::Out { .. } | ReinviteStage::Done => {}
+            TakeoverReinviteStage::Waiting
+            | TakeoverReinviteStage::Due(_)
+            | TakeoverReinviteStage::Out { .. }
+            | TakeoverReinviteStage::Done => {}
         }
         Ok(())
     }
 
-    fn send(&mut self, core: &mut Core, env: &Env<'_>) {
+    fn send(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
         let body = match self.kind {
-            ReinviteKind::Move | ReinviteKind::Resume | ReinviteKind::Undo => core.media.repeat(self.side, !self.broad),
-            ReinviteKind::Pause => core.media.inactive_offer(self.side),
+            TakeoverReinviteKind::Move | TakeoverReinviteKind::Resume | TakeoverReinviteKind::Undo => {
+                core.media.repeat(self.side, !self.broad)
+            }
+            TakeoverReinviteKind::Pause => core.media.inactive_offer(self.side),
         };
         let Some(body) = body.filter(|_| !is_absent) else {
             // There is no remote party, or it was never sent SDP.
-            self.stage = ReinviteStage::Done;
+            self.stage = TakeoverReinviteStage::Done;
             return;
         };
         self.tries += 1;
@@ -223,12 +237,12 @@ impl TakeoverReinvite {
         } else {
             RequestPurpose::AfterTakeover(self.side)
         };
-        let request = Request::new(env, "INVITE", purpose, &body);
+        let request = OutgoingDialogRequest::new(env, "INVITE", purpose, &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
         let is_linked = core.is_linked(self.side);
-        let sent = core.request(env, self.side, Request { min_se, ..request }, |invite| {
+        let sent = core.request(env, self.side, OutgoingDialogRequest { min_se, ..request }, |invite| {
             if is_linked {
-                invite.add(Name::Subject, local::TAKEOVER_SUBJECT);
+                invite.add(Name::Subject, local::TAKEOVER_REINVITE_SUBJECT);
             }
         });
         if let Some(client) = sent.filter(|_| self.was_postponed) {
@@ -236,63 +250,80 @@ impl TakeoverReinvite {
         }
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
-        self.stage = sent.map_or(ReinviteStage::Done, |client| ReinviteStage::Out { client, until, heard: false });
+        self.stage = sent.map_or(TakeoverReinviteStage::Done, |client| TakeoverReinviteStage::Out {
+            client,
+            until,
+            heard: false,
+        });
     }
 
-    fn acknowledge_owed(&self, core: &mut Core, env: &Env<'_>) {
+    fn acknowledge_owed(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         let Some((invite, body)) = &self.owed else { return };
         let number = core.number();
         let Some(leg) = core.paths.first().map(|path| path.leg(self.side)) else { return };
         let flow = leg.flow;
         let ack = leg.dialog.ack(*invite, core.via(env, &flow, number), env.settings.max_forwards);
         let ack = trunk_rules::sent(core, ack.finish_with("application/sdp", body));
-        core.send(Outline::request(Method::Ack, &ack), ack, flow, 0);
+        core.send(OutgoingMessageSummary::request(Method::Ack, &ack), ack, flow, 0);
     }
 
     /// Handles a response to the outstanding re-INVITE.
-    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Result<(), MoveFailure> {
-        let ReinviteStage::Out { client, heard, .. } = self.stage else { return Ok(()) };
+    pub(crate) fn on_response(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        message: &Message,
+    ) -> Result<(), LegTakeoverFailure> {
+        let TakeoverReinviteStage::Out { client, heard, .. } = self.stage else { return Ok(()) };
         let code = message.code().unwrap_or(0);
         if code == 503 {
-            self.count(core, TakeoverResponse::Busy);
+            self.count(core, TakeoverReinviteResponse::Busy);
         }
         match code {
             // Extend the timeout only once, however many provisional responses follow.
             0..200 if heard => {}
             0..200 => {
-                self.stage =
-                    ReinviteStage::Out { client, until: env.now.mono + env.settings.timers.give_up(), heard: true }
+                self.stage = TakeoverReinviteStage::Out {
+                    client,
+                    until: env.now.mono + env.settings.timers.give_up(),
+                    heard: true,
+                }
             }
-            200..300 if self.kind == ReinviteKind::Pause => {
+            200..300 if self.kind == TakeoverReinviteKind::Pause => {
                 ack::acknowledge(core, env, client, 0, b"");
-                *self = Self { kind: ReinviteKind::Resume, ..Self::new(self.side, env.now.mono + MAX_INACTIVE_TIME) };
+                *self = Self {
+                    kind: TakeoverReinviteKind::Resume,
+                    ..Self::new(self.side, env.now.mono + MAX_TAKEOVER_MEDIA_PAUSE)
+                };
             }
-            408 if self.kind.is_optional() => return self.fail(core, env, MoveFailure::Silent),
+            408 if self.kind.is_optional() => return self.fail(core, env, LegTakeoverFailure::Silent),
             // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
-            300.. if self.kind == ReinviteKind::Pause && code != 481 => self.stage = ReinviteStage::Done,
+            300.. if self.kind == TakeoverReinviteKind::Pause && code != 481 => {
+                self.stage = TakeoverReinviteStage::Done
+            }
             200..300 => {
-                self.count(core, TakeoverResponse::Answered);
+                self.count(core, TakeoverReinviteResponse::Answered);
                 self.confirm_old_answer(core);
                 crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
-                self.stage = ReinviteStage::Done;
+                self.stage = TakeoverReinviteStage::Done;
             }
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
             415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
-            491 | 500 | 503 if self.tries < MAX_TRIES => self.postpone(core, env, message, code),
-            _ if self.kind != ReinviteKind::Move && code != 481 && self.tries < MAX_TRIES => {
+            491 | 500 | 503 if self.tries < MAX_TAKEOVER_REINVITES => self.postpone(core, env, message, code),
+            _ if self.kind != TakeoverReinviteKind::Move && code != 481 && self.tries < MAX_TAKEOVER_REINVITES => {
                 self.postpone(core, env, message, code)
             }
-            503 if self.kind == ReinviteKind::Move => return Err(MoveFailure::Refused),
+            503 if self.kind == TakeoverReinviteKind::Move => return Err(LegTakeoverFailure::Refused),
             _ if !matches!(code, 491 | 500) && self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => return self.fail(core, env, MoveFailure::Gone),
-            _ => return self.fail(core, env, MoveFailure::Refused),
+            408 | 481 => return self.fail(core, env, LegTakeoverFailure::Gone),
+            _ => return self.fail(core, env, LegTakeoverFailure::Refused),
         }
         Ok(())
     }
 
     /// Falls back to the flow through the call's previous node, and returns whether there was one. A party that knows
     /// only that address may reject requests from any other.
-    fn turn_to_previous_node(&self, core: &mut Core) -> bool {
+    fn turn_to_previous_node(&self, core: &mut CommonState) -> bool {
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(previous) = leg.previous.take() else { return false };
         leg.flow = *previous;
@@ -301,10 +332,10 @@ impl TakeoverReinvite {
 
     /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
     /// usable one.
-    fn lengthen(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> bool {
+    fn lengthen(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, message: &Message) -> bool {
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(timer) = leg.timer else { return false };
-        let policy = Policy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
+        let policy = SessionTimerPolicy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
         self.interval = policy.after_422(message);
         if let Some(longer) = self.interval {
             leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, longer.seconds, timer.we_refresh())));
@@ -313,46 +344,65 @@ impl TakeoverReinvite {
     }
 
     /// Schedules a retry after a temporary rejection.
-    fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) {
+    fn postpone(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>, message: &Message, code: u16) {
         if code == 500 {
             // Another node may have taken over before us and used higher CSeq numbers.
             core.paths[0].leg_mut(self.side).dialog.take_over(0);
         }
-        let asked = message.retry_after().map_or(RETRY_DELAY, |seconds| Duration::from_secs(seconds.into()));
-        let pause = asked.min(MAX_RETRY_AFTER) + Duration::from_millis(core.rng.next() % 475);
-        self.stage =
-            ReinviteStage::Due(env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause });
+        let asked =
+            message.retry_after().map_or(TAKEOVER_REINVITE_RETRY_DELAY, |seconds| Duration::from_secs(seconds.into()));
+        let pause = asked.min(MAX_TAKEOVER_RETRY_AFTER) + Duration::from_millis(core.rng.next() % 475);
+        self.stage = TakeoverReinviteStage::Due(
+            env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause },
+        );
     }
 
     /// Handles a re-INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: NoResponseCause) -> Result<(), MoveFailure> {
+    pub(crate) fn on_lost(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        loss: NoResponseCause,
+    ) -> Result<(), LegTakeoverFailure> {
         self.unreachable += u8::from(loss != NoResponseCause::Timeout);
-        if loss != NoResponseCause::Timeout && self.unreachable < MAX_UNREACHABLE {
-            self.stage = ReinviteStage::Due(env.now.mono + RETRY_DELAY);
+        if loss != NoResponseCause::Timeout && self.unreachable < MAX_TAKEOVER_TRANSPORT_ERRORS {
+            self.stage = TakeoverReinviteStage::Due(env.now.mono + TAKEOVER_REINVITE_RETRY_DELAY);
             return Ok(());
         }
-        self.fail(core, env, MoveFailure::Silent)
+        self.fail(core, env, LegTakeoverFailure::Silent)
     }
 
-    fn fail(&mut self, core: &mut Core, env: &Env<'_>, why: MoveFailure) -> Result<(), MoveFailure> {
+    fn fail(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        why: LegTakeoverFailure,
+    ) -> Result<(), LegTakeoverFailure> {
         match (self.kind, why) {
-            (ReinviteKind::Move | ReinviteKind::Resume, _) | (_, MoveFailure::Gone) => {
+            (TakeoverReinviteKind::Move | TakeoverReinviteKind::Resume, _) | (_, LegTakeoverFailure::Gone) => {
                 self.count(
                     core,
-                    if why == MoveFailure::Silent { TakeoverResponse::Silent } else { TakeoverResponse::Gone },
+                    if why == LegTakeoverFailure::Silent {
+                        TakeoverReinviteResponse::Silent
+                    } else {
+                        TakeoverReinviteResponse::Gone
+                    },
                 );
                 return Err(why);
             }
-            (ReinviteKind::Pause, _) => {
-                *self = Self { kind: ReinviteKind::Undo, ..Self::new(self.side, env.now.mono + RETRY_DELAY) }
+            (TakeoverReinviteKind::Pause, _) => {
+                *self = Self {
+                    kind: TakeoverReinviteKind::Undo,
+                    ..Self::new(self.side, env.now.mono + TAKEOVER_REINVITE_RETRY_DELAY)
+                }
             }
-            (ReinviteKind::Undo, _) => self.stage = ReinviteStage::Done,
+            (TakeoverReinviteKind::Undo, _) => self.stage = TakeoverReinviteStage::Done,
         }
         Ok(())
     }
 
-    fn count(&self, core: &mut Core, outcome: TakeoverResponse) {
-        let remote = core.leg(self.side).filter(|_| self.kind == ReinviteKind::Move).map(|leg| leg.flow.remote);
+    fn count(&self, core: &mut CommonState, outcome: TakeoverReinviteResponse) {
+        let remote = core.leg(self.side).filter(|_| self.kind == TakeoverReinviteKind::Move).map(|leg| leg.flow.remote);
         core.out.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
     }
 }

@@ -1,20 +1,20 @@
 //! Takeover of an unanswered call: cancels the INVITE to the callee and routes the call again, starting with the same
 //! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
-use crate::context::{Env, past};
-use crate::core::attempt::{CallAttempt, Route, diversion_reason};
+use crate::context::{NodeContextWithTime, past};
+use crate::core::attempt::{CallAttempt, RouteProgress, diversion_reason};
 use crate::core::caller::Caller;
-use crate::core::caller::FormerDialog;
-use crate::core::event::Event;
+use crate::core::caller::PreTakeoverEarlyDialog;
+use crate::core::event::StateMachineEvent;
 use crate::core::leg::Leg;
 use crate::core::reroute::{moved, way_back};
 use crate::core::resources::GrantedHops;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, reliability, response_flow};
+use crate::core::{CommonState, reliability, response_flow};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
-use crate::identity::source::Source;
-use crate::record::{ENDED_WHILE_DOWN, EndedBy};
-use crate::records::charging::{Callee, EndCause};
+use crate::identity::source::TrunkOrUser;
+use crate::record::{CDR_REASON_ENDED_WHILE_DOWN, EndedBy};
+use crate::records::charging::{CdrCalleeFields, EndCause};
 use crate::setup::adoption::end_early;
 use crate::setup::{emergency, lookups, write_invite};
 use crate::state::{AdmittingState, CallingState, State};
@@ -23,17 +23,17 @@ use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::ChargeRole;
-use routing::{Attempt, AttemptDetails, BillTo, CallerId, MissedReason};
+use routing::{Attempt, AttemptDetails, BillTo, CallerId, MissedCallReason};
 use schema::{Number, Ported};
 use sip::dialog::Dialog;
-use sip::{Builder, Message, Method, Transport};
+use sip::{Message, MessageBuilder, Method, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Restarts the call's setup on this node.
 pub(crate) fn begin(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     state: AdmittingState,
     undone: Option<Box<InterruptedOperations>>,
 ) -> State {
@@ -62,7 +62,7 @@ pub(crate) fn begin(
     }
     abandoned.into_iter().for_each(|leg| end_early(core, env, leg));
     if undone.is_overdue {
-        core.events.push_back(Event::Hangup { reason: ENDED_WHILE_DOWN });
+        core.events.push_back(StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_WHILE_DOWN });
         return State::Admitting(state);
     }
     let caller = (core.caller_id(), core.caller.as_deref().and_then(Caller::ported));
@@ -72,9 +72,11 @@ pub(crate) fn begin(
         return AdmittingState::enter(core, env, state.since);
     }
     let since = state.since;
-    let is_stored = |missed: &MissedReason| more.missed.as_deref() == Some(diversion_reason(*missed));
-    let missed = [MissedReason::Busy, MissedReason::NoAnswer, MissedReason::Unreachable].into_iter().find(is_stored);
-    core.setup.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
+    let is_stored = |missed: &MissedCallReason| more.missed.as_deref() == Some(diversion_reason(*missed));
+    let missed =
+        [MissedCallReason::Busy, MissedCallReason::NoAnswer, MissedCallReason::Unreachable].into_iter().find(is_stored);
+    core.setup.route =
+        Some(Box::new(RouteProgress { made, redirects, signatures, missed, ..RouteProgress::new(attempts, since) }));
     match setup.attempt {
         Some(part) => CallingState::resume(core, env, restore_try(env, part, caller, since)),
         None => CallingState::begin(core, env).unwrap_or_else(|| AdmittingState::enter(core, env, state.since)),
@@ -82,7 +84,7 @@ pub(crate) fn begin(
 }
 
 /// Rebuilds the caller from its INVITE, with a flow to it from this node.
-fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot) {
+fn adopt_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>, setup: &SetupSnapshot) {
     let (Some(former), Some(invite)) = (core.caller.take(), core.setup.invite.clone()) else { return };
     // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
     let is_met = match former.flow.transport {
@@ -114,21 +116,21 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot) {
 
 /// Repeats the last provisional response from this node. A caller that requires reliable provisional responses gets
 /// only 100 until the next callee responds.
-fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot) {
+fn repeat_provisional(core: &mut CommonState, env: &NodeContextWithTime<'_>, setup: &SetupSnapshot) {
     let Some(caller) = &core.caller else { return };
     let server = caller.server;
     let rang = setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some());
     if !rang || caller.required.contains(&"100rel") {
         return core.refuse(env, server, 100);
     }
-    reliability::send(core, env, (180, b""), (&caller.tag.clone(), false), Builder::finish);
+    reliability::send(core, env, (180, b""), (&caller.tag.clone(), false), MessageBuilder::finish);
 }
 
 /// Writes a row for an INVITE to a carrier that has no known dialog. It may have been answered, which only the
 /// previous node can find out.
 fn record_unknown_leg(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     setup: &SetupSnapshot,
     invites: &[InviteSnapshot],
     since: Instant,
@@ -143,11 +145,21 @@ fn record_unknown_leg(
     write_invite::write_numbers(env, caller, &mut attempt);
     core.attempts += 1;
     (attempt.number, attempt.call_id) = (core.attempts, invite.call_id().into());
-    core.close_row(env, &Callee::of(&attempt), &EndCause::new(487, 16, EndedBy::Switch, "repeated after takeover"));
+    core.close_row(
+        env,
+        &CdrCalleeFields::of(&attempt),
+        &EndCause::new(487, 16, EndedBy::Switch, "repeated after takeover"),
+    );
 }
 
-/// Keeps the previous node's early dialogs with callees for [`crate::setup::adoption`]. Returns those of abandoned INVITEs.
-fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot, invites: &[InviteSnapshot]) -> Vec<Leg> {
+/// Keeps the previous node's early dialogs with callees for [`crate::setup::adoption`]. Returns those of abandoned
+/// INVITEs.
+fn keep_early_dialogs(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    setup: &SetupSnapshot,
+    invites: &[InviteSnapshot],
+) -> Vec<Leg> {
     let invites =
         Vec::from_iter(invites.iter().filter(|out| !out.given_up).flat_map(|out| Message::parse(out.bytes.clone())));
     let (mut kept, mut abandoned) = (Vec::new(), Vec::new());
@@ -157,8 +169,8 @@ fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot, inv
         let cseq = invites.iter().find(|invite| invite.call_id() == leg.dialog.call_id()).and_then(Message::cseq);
         match core.resources.acquired_target(leg.attempt).zip(cseq) {
             Some((target, cseq)) => {
-                let callee = Source::at(target).name().clone();
-                kept.push(FormerDialog { callee, leg, invite_seq: cseq.number, caller_tag });
+                let callee = TrunkOrUser::at(target).name().clone();
+                kept.push(PreTakeoverEarlyDialog { callee, leg, invite_seq: cseq.number, caller_tag });
             }
             None => abandoned.push(leg),
         }
@@ -171,7 +183,7 @@ fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot, inv
 
 /// Asks the caller at once whether it still waits, because the previous node may have gone on to serve the whole call.
 /// The CSeq is below that of any later request.
-fn probe_caller(core: &mut Core, env: &Env<'_>) -> Option<()> {
+fn probe_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<()> {
     let (caller, invite) =
         (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.setup.invite.as_ref()?);
     let leg = Leg::new(Dialog::uas(invite, &caller.tag)?, caller.flow, caller.roams, invite, env.locals);
@@ -180,7 +192,7 @@ fn probe_caller(core: &mut Core, env: &Env<'_>) -> Option<()> {
 }
 
 fn restore_try(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     part: CallAttemptSnapshot,
     caller: (CallerId, Option<Ported>),
     since: Instant,
@@ -195,7 +207,7 @@ fn restore_try(
 }
 
 fn restore_attempt(
-    env: &Env<'_>,
+    env: &NodeContextWithTime<'_>,
     part: &PlannedAttemptSnapshot,
     (caller, ported): (CallerId, Option<Ported>),
 ) -> Attempt {

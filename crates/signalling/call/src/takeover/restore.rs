@@ -1,24 +1,24 @@
 //! Restores a call from its checkpoint: on the same node after its actor failed, or on the node that takes over.
 
-use crate::context::{Env, past};
-use crate::core::Core;
-use crate::core::actions::ActionQueue;
-use crate::core::audio_log::AudioLog;
+use crate::context::{NodeContextWithTime, past};
+use crate::core::CommonState;
+use crate::core::actions::ApiActionQueue;
+use crate::core::audio_log::AudioGapLog;
 use crate::core::caller::Caller;
 use crate::core::leg::{Leg, LegPair};
 use crate::core::pairing::{codecs_between, has_webrtc_video};
 use crate::core::pending::{TransferReinvite, Transferor};
-use crate::core::resources::Resources;
-use crate::core::trunk_rules::RuleState;
+use crate::core::resources::HeldResources;
+use crate::core::trunk_rules::TrunkRuleState;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
-use crate::identity::source::{Source, trunk_named};
-use crate::input::LOCAL_FLOW;
-use crate::media::{Media, Services};
-use crate::note::Party;
+use crate::identity::source::{TrunkOrUser, trunk_named};
+use crate::input::ANNOUNCEMENT_PSEUDO_FLOW;
+use crate::media::{Media, MediaServices};
+use crate::note::SourceOrDestination;
 use crate::record::address;
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::Callee;
+use crate::records::charging::CdrCalleeFields;
 use crate::state::{AdmittingState, State};
 use crate::takeover::ago;
 use crate::takeover::extension::{Extension, LegCharges, StoredGuest, StoredLegPayers};
@@ -27,7 +27,7 @@ use crate::takeover::undo::InterruptedOperations;
 use ledger::credit::Money;
 use primitives::clock::Instant;
 use rating::LegRating;
-use routing::Target;
+use routing::AttemptTarget;
 use sip::Message;
 use sip::session_timer::SessionTimer;
 use smallvec::SmallVec;
@@ -38,16 +38,16 @@ use std::time::Duration;
 pub(crate) fn restore(
     mut snapshot: Snapshot,
     age: Duration,
-    env: &Env<'_>,
-) -> (Core, State, Option<Box<InterruptedOperations>>) {
-    let mut core = Core::new(snapshot.id, 0);
+    env: &NodeContextWithTime<'_>,
+) -> (CommonState, State, Option<Box<InterruptedOperations>>) {
+    let mut core = CommonState::new(snapshot.id, 0);
     core.rng = snapshot.rng;
     core.last_number = snapshot.last_number;
     core.takeover.count = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
-    core.actions = snapshot.extension.actions.as_deref().map(ActionQueue::restored);
-    core.rules = RuleState::restored(env, &mut snapshot.extension);
+    core.actions = snapshot.extension.actions.as_deref().map(ApiActionQueue::restored);
+    core.rules = TrunkRuleState::restored(env, &mut snapshot.extension);
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
@@ -62,7 +62,7 @@ pub(crate) fn restore(
     };
     let targets = targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
     let payers = snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore).collect();
-    core.resources = Resources::restored(admitted, targets, payers, anchored);
+    core.resources = HeldResources::restored(admitted, targets, payers, anchored);
     let mut undone = InterruptedOperations { invites: snapshot.invites, ..InterruptedOperations::default() };
     let state = match snapshot.progress {
         PhaseSnapshot::Setup(mut setup) => {
@@ -87,12 +87,13 @@ pub(crate) fn restore(
             call.resume_paying(env, &caller, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             for StoredGuest { is_leg_b, name, is_user, answer } in snapshot.extension.guests {
                 let at = usize::from(is_leg_b);
-                core.paths[0].legs[at].guest = Some(Box::new(Source::named(env.view, &name, is_user)));
+                core.paths[0].legs[at].guest = Some(Box::new(TrunkOrUser::named(env.view, &name, is_user)));
                 undone.answers[at] = answer.map(Into::into);
             }
             core.media.security = snapshot.security;
-            core.audio = snapshot.extension.gaps.map(|gaps| AudioLog::restored(gaps, past(env.now.mono, age)));
-            let services = snapshot.extension.services.map(|it| Services::restored(*it, core.id, env.now.mono, age));
+            core.audio = snapshot.extension.gaps.map(|gaps| AudioGapLog::restored(gaps, past(env.now.mono, age)));
+            let services =
+                snapshot.extension.services.map(|it| MediaServices::restored(*it, core.id, env.now.mono, age));
             restore_media(&mut core.media, env, services, snapshot.extension.dropped_codecs as u16);
             core.change.reinvite.iter_mut().for_each(|reinvite| reinvite.vital = !snapshot.is_reinvite_news);
             let gone = SIDES.into_iter().find(|side| undone.waiting.is_some() && core.paths[0].leg(*side).gone);
@@ -112,7 +113,7 @@ pub(crate) fn restore(
 }
 
 /// Reads the parties' codec lists and video settings from the tables.
-fn restore_permitted_media(core: &mut Core, env: &Env<'_>) {
+fn restore_permitted_media(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let (parties, is_emergency) = (SIDES.map(|side| core.party(side)), core.is_emergency());
     let parties = parties.each_ref().map(Option::as_ref);
     core.media.allow(if is_emergency { [None, None] } else { codecs_between(parties) });
@@ -121,10 +122,16 @@ fn restore_permitted_media(core: &mut Core, env: &Env<'_>) {
 }
 
 /// Restores the INVITE of an unanswered call, with its transaction unless the API has placed the call.
-fn restore_invite(core: &mut Core, env: &Env<'_>, caller: &mut Caller, bytes: &bytes::Bytes, isup_acm: u32) {
+fn restore_invite(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    caller: &mut Caller,
+    bytes: &bytes::Bytes,
+    isup_acm: u32,
+) {
     let Ok(invite) = Message::parse(bytes.clone()) else { return };
     let invite = Arc::new(invite.from_source(caller.flow.remote));
-    if caller.flow != LOCAL_FLOW {
+    if caller.flow != ANNOUNCEMENT_PSEUDO_FLOW {
         caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
     }
     core.isup = crate::core::sip_i::IsupState::restored(&invite, isup_acm);
@@ -132,7 +139,12 @@ fn restore_invite(core: &mut Core, env: &Env<'_>, caller: &mut Caller, bytes: &b
 }
 
 /// Adds the media state that is in the extension block, or is derived from the rest.
-fn restore_media(media: &mut Media, env: &Env<'_>, services: Option<Services>, dropped_codecs: u16) {
+fn restore_media(
+    media: &mut Media,
+    env: &NodeContextWithTime<'_>,
+    services: Option<MediaServices>,
+    dropped_codecs: u16,
+) {
     media.set_services(services);
     [media.legs[0].dropped_codecs, media.legs[1].dropped_codecs] = dropped_codecs.to_le_bytes();
     media.restore_playback();
@@ -168,7 +180,12 @@ fn restore_rows(held: &mut EstablishedSnapshot, extension: &mut Extension) {
 }
 
 /// Restores the rates that applied when the call began.
-fn restore_deals(held: &mut EstablishedSnapshot, deals: Vec<Option<Arc<LegRating>>>, caller: &Caller, env: &Env<'_>) {
+fn restore_deals(
+    held: &mut EstablishedSnapshot,
+    deals: Vec<Option<Arc<LegRating>>>,
+    caller: &Caller,
+    env: &NodeContextWithTime<'_>,
+) {
     if deals.is_empty() {
         let called = numbers::called(env, &caller.source, &caller.called_in).unwrap_or_default();
         held.callee.deal = held.callee.deal_again(env, caller, &called);
@@ -178,7 +195,12 @@ fn restore_deals(held: &mut EstablishedSnapshot, deals: Vec<Option<Arc<LegRating
     callees.zip(deals).for_each(|(callee, deal)| callee.deal = deal);
 }
 
-fn restore_held(core: &mut Core, env: &Env<'_>, held: EstablishedSnapshot, age: Duration) -> ConnectedCall {
+fn restore_held(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    held: EstablishedSnapshot,
+    age: Duration,
+) -> ConnectedCall {
     let now = env.now.mono;
     let legs = held.legs.map(|part| restore_leg(part, age, now));
     let path = LegPair { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
@@ -189,7 +211,7 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: EstablishedSnapshot, age: 
         Box::new(Transferor { side, credentials: core.credentials_for(&leg), leg })
     });
     core.change.reinvite = held.reinvite.map(|side| TransferReinvite::new(side, now));
-    let since = |callee: Callee, talked| Callee { answered_mono: Some(past(now, talked)), ..callee };
+    let since = |callee: CdrCalleeFields, talked| CdrCalleeFields { answered_mono: Some(past(now, talked)), ..callee };
     let [of_callee, of_other, in_all] = held.talked.map(|talked| talked + age);
     let until = now + held.left.saturating_sub(age);
     let mut call = ConnectedCall::new(since(held.callee, of_callee), past(now, in_all), until);
@@ -198,9 +220,9 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: EstablishedSnapshot, age: 
     call
 }
 
-pub(crate) fn restore_caller(part: CallerSnapshot, env: &Env<'_>) -> Caller {
+pub(crate) fn restore_caller(part: CallerSnapshot, env: &NodeContextWithTime<'_>) -> Caller {
     Caller {
-        source: Source::named(env.view, &part.name, part.is_user),
+        source: TrunkOrUser::named(env.view, &part.name, part.is_user),
         server: 0,
         flow: part.flow,
         roams: part.pinned,
@@ -208,7 +230,7 @@ pub(crate) fn restore_caller(part: CallerSnapshot, env: &Env<'_>) -> Caller {
         caller_in: part.caller_in,
         called_in: part.called_in,
         called: Box::default(),
-        identity: trunk::Identity::default(),
+        identity: trunk::OutgoingCallerIdentity::default(),
         is_late_offer: false,
         stir: None,
         lrn: part.lrn,
@@ -231,15 +253,17 @@ pub(crate) fn restore_leg(part: LegSnapshot, age: Duration, now: Instant) -> Leg
     let LegSnapshot { dialog, flow, pinned, updates, attempt, gone, timer } = part;
     let timer_since = timer.map_or(now, |(_, _, ran)| past(now, ran + age));
     // An older node may run a timer towards a local party.
-    let timer = timer.filter(|_| flow != LOCAL_FLOW);
+    let timer = timer.filter(|_| flow != ANNOUNCEMENT_PSEUDO_FLOW);
     let timer = timer.map(|(seconds, we_refresh, _)| SessionTimer::new(timer_since, seconds, we_refresh));
     Leg { timer, timer_since, updates, attempt, gone, ..Leg::of_dialog((dialog, flow, pinned)) }
 }
 
-pub(crate) fn restore_target(part: &Party, env: &Env<'_>) -> Target {
+pub(crate) fn restore_target(part: &SourceOrDestination, env: &NodeContextWithTime<'_>) -> AttemptTarget {
     match part {
-        Party::Trunk(name) => Target::Trunk(trunk_named(env.view, name)),
-        Party::Line(name) if let Some(user) = env.view.user(name) => Target::User(user.clone()),
-        Party::Registered(name) | Party::Line(name) => Target::Registered(trunk_named(env.view, name)),
+        SourceOrDestination::Trunk(name) => AttemptTarget::Trunk(trunk_named(env.view, name)),
+        SourceOrDestination::Line(name) if let Some(user) = env.view.user(name) => AttemptTarget::User(user.clone()),
+        SourceOrDestination::Registered(name) | SourceOrDestination::Line(name) => {
+            AttemptTarget::Registered(trunk_named(env.view, name))
+        }
     }
 }

@@ -1,15 +1,15 @@
 //! Rolls back operations that were in progress at the checkpoint: outstanding INVITEs and transfers.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::Signature;
-use crate::core::event::Event;
-use crate::core::large_requests::TransportHistory;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::attempt::SignedIdentityHeader;
+use crate::core::event::StateMachineEvent;
+use crate::core::large_requests::RequestTransportHistory;
 use crate::core::reroute::{moved, way_back};
 use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, replaces};
 use crate::effect::SIDES;
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::setup::final_response;
 use crate::stored::WaitingCall;
 use crate::takeover::extension::Extension;
@@ -17,7 +17,7 @@ use crate::takeover::format::{InviteSnapshot, SetupSnapshot, TransferSnapshot};
 use crate::transfer::progress;
 use bytes::Bytes;
 use primitives::clock::Instant;
-use sip::{Builder, Flow, Message, Method};
+use sip::{Flow, Message, MessageBuilder, Method};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) struct InterruptedOperations {
     /// The transfer that was in progress, if any.
     pub(crate) transfer: Option<TransferSnapshot>,
     /// The state of call setup, if the call was not answered yet.
-    pub(crate) setup: Option<Box<(SetupSnapshot, Vec<Signature>, Extension)>>,
+    pub(crate) setup: Option<Box<(SetupSnapshot, Vec<SignedIdentityHeader>, Extension)>>,
     /// Our 2xx to each side, if it waits for its ACK.
     pub(crate) answers: [Option<Bytes>; 2],
     /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
@@ -47,7 +47,7 @@ pub(crate) struct InterruptedOperations {
 impl InterruptedOperations {
     /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
     /// another.
-    pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: RestoreLocation) {
+    pub(crate) fn take_back(self, core: &mut CommonState, env: &NodeContextWithTime<'_>, place: RestoreLocation) {
         // A transfer that is dialled again needs the channels of its cancelled INVITEs.
         let is_resumed = core.change.transfer.is_some() || core.programs.is_some();
         release_spare_egress(
@@ -87,7 +87,7 @@ pub(crate) enum RestoreLocation {
 }
 
 /// Releases channels that no leg, outstanding INVITE or current attempt needs.
-pub(crate) fn release_spare_egress(core: &mut Core, invites: &[InviteSnapshot], attempt: Option<u32>) {
+pub(crate) fn release_spare_egress(core: &mut CommonState, invites: &[InviteSnapshot], attempt: Option<u32>) {
     let legs = core.paths.iter().flat_map(|path| &path.legs).map(|leg| leg.attempt);
     let kept: SmallVec<[u32; 3]> = legs.chain(invites.iter().map(|out| out.attempt)).chain(attempt).collect();
     let spare = core.resources.acquired_targets().iter().map(|(attempt, _)| *attempt);
@@ -100,13 +100,20 @@ pub(crate) fn release_spare_egress(core: &mut Core, invites: &[InviteSnapshot], 
 /// Restores an outstanding INVITE to a callee as abandoned, in order to cancel it. On the same node, retransmitting the
 /// INVITE elicits the last response, after which CANCEL, or ACK and BYE, can be sent. On another node that response
 /// would go to the old node, so CANCEL is sent at once. With `keeps_channel`, its end does not release its channel.
-pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: InviteSnapshot, place: RestoreLocation, keeps_channel: bool) {
+pub(crate) fn recall(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    out: InviteSnapshot,
+    place: RestoreLocation,
+    keeps_channel: bool,
+) {
     let flow = match place {
         RestoreLocation::Here => out.flow,
         RestoreLocation::Elsewhere => moved(out.flow, env.locals),
     };
     let trunk = core.resources.acquired_target(out.attempt).and_then(|target| target.as_origin().trunk());
-    let transports = TransportHistory::new(env, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
+    let transports =
+        RequestTransportHistory::new(env, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
     let mut client = ClientTransaction::new(env, out.branch, Method::Invite, out.side, flow, out.bytes);
     client.purpose = RequestPurpose::Abandoned;
     client.attempt = if keeps_channel { 0 } else { out.attempt };
@@ -117,7 +124,7 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: InviteSnapshot, place:
     let request = client.request.as_ref().and_then(sip::SentRequest::message);
     if let Some(heard) = request.filter(|_| place == RestoreLocation::Elsewhere).and_then(|request| {
         // Feed in a synthetic 100, which stops retransmission and allows CANCEL.
-        Message::parse(Builder::response(&request, 100, None, "").finish()).ok()
+        Message::parse(MessageBuilder::response(&request, 100, None, "").finish()).ok()
     }) {
         let _ = client.handle_response(env.now.mono, &heard);
     }
@@ -130,16 +137,21 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: InviteSnapshot, place:
 
 impl WaitingCall {
     /// Lets that call or phone wait on this node, until the callee has answered or the parties have moved here.
-    pub(crate) fn resume(&self, core: &mut Core, env: &Env<'_>, place: RestoreLocation) -> Option<()> {
+    pub(crate) fn resume(
+        &self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        place: RestoreLocation,
+    ) -> Option<()> {
         let invite = Message::parse(Bytes::from(self.invite.clone())).ok()?;
         core.media.close_offer();
         let request = if let Some(sender) = &self.sender {
             let heard: Flow = postcard::from_bytes(&self.flow).ok()?;
             let flow = if place == RestoreLocation::Here { heard } else { way_back(env, heard, &invite) };
             let (side, source) =
-                (SIDES[usize::from(sender.is_leg_b)], Source::named(env.view, &sender.name, sender.is_user));
+                (SIDES[usize::from(sender.is_leg_b)], TrunkOrUser::named(env.view, &sender.name, sender.is_user));
             let invite = Arc::new(invite.from_source(heard.remote));
-            replaces::admit(core, env, (side, Some(source)), invite, &flow).map(Event::Request)
+            replaces::admit(core, env, (side, Some(source)), invite, &flow).map(StateMachineEvent::Request)
         } else {
             replaces::receive(core, env, Arc::new(invite), &Flow::between_calls())
         };

@@ -1,26 +1,27 @@
 //! A blind transfer that the switch performs itself: the route and the paying account of the new leg.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::Route;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::attempt::RouteProgress;
 use crate::core::caller::Caller;
-use crate::core::party::{Party, called_number};
-use crate::core::requester::{Payer, Requester};
+use crate::core::party::{PartyIdentity, called_number};
+use crate::core::requester::{CdrPayerFields, NewLegRequester};
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::numbers;
 use crate::setup::{emergency, gate};
 use routing::Refusal;
 use std::sync::Arc;
 
-/// Routes the new leg as a call by the [`transferor`] on `by`, so that it can transfer only to numbers that it may call.
+/// Routes the new leg as a call by the [`transferor`] on `by`, so that it can transfer only to numbers that it may
+/// call.
 pub(crate) fn plan(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     by: MediaSide,
     mut caller: Caller,
     referred_by: Option<Box<str>>,
-) -> Result<Route, Refusal> {
-    let Party { user, name, .. } = Party::on(core, env, by.other());
+) -> Result<RouteProgress, Refusal> {
+    let PartyIdentity { user, name, .. } = PartyIdentity::on(core, env, by.other());
     let plan = gate::plan_transfer(env, &caller, &user, core.rng.next())?;
     caller.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     let payer = Some(payer(&caller));
@@ -29,25 +30,30 @@ pub(crate) fn plan(
         let known_as = SIDES.map(|side| number_of(core, env, side));
         emergency::prepare_transfer(core, env, &plan, &mut caller, by, &known_as);
     }
-    let requester = Some(Arc::new(Requester { side: by, caller, payer, name, origin: None, referred_by }));
-    Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
+    let requester = Some(Arc::new(NewLegRequester { side: by, caller, payer, name, origin: None, referred_by }));
+    Ok(RouteProgress { requester, ..RouteProgress::new(plan.attempts, env.now.mono) })
 }
 
 /// The transferor's account sees the new leg's CDR as that of its own call.
-pub(super) fn payer(transferor: &Caller) -> Box<Payer> {
+pub(super) fn payer(transferor: &Caller) -> Box<CdrPayerFields> {
     let caller_in = if transferor.hidden { "anonymous".into() } else { transferor.caller_in.clone() };
-    Box::new(Payer { caller_in, ..Payer::of(transferor) })
+    Box::new(CdrPayerFields { caller_in, ..CdrPayerFields::of(transferor) })
 }
 
 /// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
 /// remaining party's number, if the transferor's policy allows it.
-pub(crate) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str) -> Option<Caller> {
+pub(crate) fn transferor(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: MediaSide,
+    target: &str,
+) -> Option<Caller> {
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
     let stays = core.paths.first()?.leg(by.other());
-    let mut party = Party::on(core, env, by.other());
+    let mut party = PartyIdentity::on(core, env, by.other());
     if stays.is_local() && caller.hidden {
-        party = Party::withheld();
+        party = PartyIdentity::withheld();
     }
     // A trunk rule may have left no number in To.
     let mut shown = number_of(core, env, by.other()).unwrap_or_default();
@@ -79,7 +85,7 @@ pub(crate) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str
 }
 
 /// The phone number of the party on `side`, as the other party knows it.
-pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<String> {
+pub(crate) fn number_of(core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> Option<String> {
     let leg = core.paths.first()?.leg(side);
     // A bridge has no number of its own.
     let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE_NAME);

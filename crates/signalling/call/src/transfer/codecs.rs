@@ -1,39 +1,48 @@
 //! Recovers a transfer whose target rejects the offered codecs. The remaining party's last SDP often names only one of
 //! its own, so it is asked for a fresh offer. If that does not help, the call is transcoded.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::pending::{OfferedCodecs, TransferReinvite};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::pending::{TransferCodecStage, TransferReinvite};
 use crate::dialog::{ack, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use crate::media::Media;
 use schema::LateOffer;
 use sip::Message;
 
 /// Lets the transfer begin again with more codecs, after `target` has rejected the `offered` media. Returns `false` if
 /// there are none.
-pub(crate) fn widen(core: &mut Core, env: &Env<'_>, offered: Option<&Media>, target: Option<&Source>) -> bool {
+pub(crate) fn widen(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    offered: Option<&Media>,
+    target: Option<&TrunkOrUser>,
+) -> bool {
     let Some((stays, codecs)) = core.change.transfer.as_ref().map(|it| (it.by.other(), it.codecs)) else {
         return false;
     };
     let may_transcode = offered.is_some_and(|media| media.could_transcode(stays))
         && core.may_transcode(env, [core.party(stays).as_ref(), target]);
     let next = match codecs {
-        OfferedCodecs::Known if can_ask(core, stays) => {
+        TransferCodecStage::Known if can_ask(core, stays) => {
             core.change.reinvite =
                 Some(TransferReinvite { asks_for_offer: true, ..TransferReinvite::news(stays, env.now.mono) });
-            OfferedCodecs::Refreshed { may_transcode }
+            TransferCodecStage::Refreshed { may_transcode }
         }
-        OfferedCodecs::Known | OfferedCodecs::Refreshed { .. } if may_transcode => OfferedCodecs::Transcoded,
-        OfferedCodecs::Known | OfferedCodecs::Refreshed { .. } | OfferedCodecs::Transcoded => return false,
+        TransferCodecStage::Known | TransferCodecStage::Refreshed { .. } if may_transcode => {
+            TransferCodecStage::Transcoded
+        }
+        TransferCodecStage::Known | TransferCodecStage::Refreshed { .. } | TransferCodecStage::Transcoded => {
+            return false;
+        }
     };
     core.change.transfer.iter_mut().for_each(|transfer| transfer.codecs = next);
     core.setup.route = None;
     true
 }
 
-fn can_ask(core: &Core, side: MediaSide) -> bool {
+fn can_ask(core: &CommonState, side: MediaSide) -> bool {
     core.change.reinvite.is_none()
         && core.media.may_have_more_codecs(side)
         && core.leg(side).is_some_and(|leg| !leg.flow.is_between_calls())
@@ -41,7 +50,13 @@ fn can_ask(core: &Core, side: MediaSide) -> bool {
 }
 
 /// Handles the final `response` to the request for an offer. The ACK keeps the session as it is.
-pub(super) fn on_offer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, response: &Message) {
+pub(super) fn on_offer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    client: u32,
+    response: &Message,
+) {
     let known = core.media.codec_count(side);
     core.change.reinvite = None;
     if response.code().is_some_and(|code| code < 300) {
@@ -56,8 +71,8 @@ pub(super) fn on_offer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: 
         core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     if let Some(transfer) = core.change.transfer.as_mut().filter(|_| core.media.codec_count(side) <= known)
-        && transfer.codecs == (OfferedCodecs::Refreshed { may_transcode: true })
+        && transfer.codecs == (TransferCodecStage::Refreshed { may_transcode: true })
     {
-        transfer.codecs = OfferedCodecs::Transcoded;
+        transfer.codecs = TransferCodecStage::Transcoded;
     }
 }

@@ -3,31 +3,35 @@
 //! The local party is replaced as in a blind transfer. The new leg is routed and charged as if the DID that led to the
 //! local party had forwarded the call.
 
-use crate::context::Env;
-use crate::core::Core;
-use crate::core::attempt::{CallAttempt, Route};
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::attempt::{CallAttempt, RouteProgress};
 use crate::core::caller::Caller;
-use crate::core::party::Party;
-use crate::core::program::{Origin, Program};
-use crate::core::requester::Requester;
+use crate::core::party::PartyIdentity;
+use crate::core::program::{MenuOrStreamProgram, Origin};
+use crate::core::requester::NewLegRequester;
 use crate::effect::MediaSide;
-use crate::identity::asserted::CallerDetails;
+use crate::identity::asserted::CopiedInviteDetails;
 use crate::records::answered::ConnectedCall;
 use crate::setup::{gate, lookups};
 use routing::Refusal;
-use routing::plan::Hints;
+use routing::plan::ExternalCallHints;
 use schema::{Destination, Name, Queue};
 use sip::Message;
 use std::sync::Arc;
-use trunk::Identity;
+use trunk::OutgoingCallerIdentity;
 use trunk::caller::DisplayNamePolicy;
 
 /// The program of the menu or stream that has answered `attempt`; `None` unless a DID led there.
-pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Option<Program> {
+pub(crate) fn program(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    attempt: &CallAttempt,
+) -> Option<MenuOrStreamProgram> {
     let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref());
     let party = attempt.payer().unwrap_or(caller);
     let transferred = attempt.requester.as_ref().map_or("", |requester| &requester.name);
-    let received = invite.map_or(transferred, |invite| CallerDetails::of(invite).from);
+    let received = invite.map_or(transferred, |invite| CopiedInviteDetails::of(invite).from);
     let forwards = invite.and_then(Message::max_forwards).map(|forwards| forwards.saturating_sub(1));
     let earlier = attempt.requester.as_ref().and_then(|requester| requester.origin.as_ref());
     let origin = Origin {
@@ -48,7 +52,7 @@ pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Opti
         menus: earlier.map_or(0, |it| it.menus),
     };
     let (source, answered) = (party.source.clone(), attempt.plan.answered(&party.source.account())?);
-    Some(Program {
+    Some(MenuOrStreamProgram {
         attempt: attempt.number,
         source,
         origin,
@@ -61,29 +65,29 @@ pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Opti
 }
 
 /// What the caller hears while the destination rings: the ringback of the DID's account, or the built-in one.
-pub(crate) fn ringback(env: &Env<'_>, program: &Program) -> Name {
+pub(crate) fn ringback(env: &NodeContextWithTime<'_>, program: &MenuOrStreamProgram) -> Name {
     let did = env.view.number(program.answered.number);
     let owner = did.and_then(|did| env.view.account(did.account.as_ref().or(env.view.tables().owner_of(&did.to))?));
     owner.and_then(|owner| owner.announcements.as_ref()?.ringback.clone()).unwrap_or_else(|| "ringback".into())
 }
 
 /// Whom a local party calls.
-pub(crate) enum OnwardTarget<'a> {
+pub(crate) enum IvrOnwardTarget<'a> {
     Destination(&'a Destination),
     Agents(&'a Queue, &'a [String]),
 }
 
 /// Routes the leg to the chosen destination.
 pub(crate) fn plan(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     by: MediaSide,
-    to: OnwardTarget<'_>,
-) -> Result<Route, Refusal> {
+    to: IvrOnwardTarget<'_>,
+) -> Result<RouteProgress, Refusal> {
     let seed = core.rng.next();
-    let Program { source, origin, answered, attempt, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
-    let party = Party::on(core, env, by.other());
+    let MenuOrStreamProgram { source, origin, answered, attempt, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
+    let party = PartyIdentity::on(core, env, by.other());
     let Origin { from, asserted, extension, privacy, shows_all_names, .. } = origin.clone();
     let names = shows_all_names.map_or(DisplayNamePolicy::None, |all| {
         if all { DisplayNamePolicy::All } else { DisplayNamePolicy::WithoutNumbers }
@@ -94,17 +98,17 @@ pub(crate) fn plan(
         (party.caller_id(env, source, number, Default::default()), party.is_withheld, party.name.clone())
     } else {
         (
-            Identity { from, asserted, privacy, names, extension: extension.map(Box::from) },
+            OutgoingCallerIdentity { from, asserted, privacy, names, extension: extension.map(Box::from) },
             origin.is_hidden,
             origin.name.clone(),
         )
     };
-    let hints = Hints { waiting_user: Some(&party.user), ..Hints::default() };
+    let hints = ExternalCallHints { waiting_user: Some(&party.user), ..ExternalCallHints::default() };
     let did = answered.number.to_string();
     let query = gate::query(env, source.origin(), &did, seed);
     let plan = match to {
-        OnwardTarget::Destination(to) => env.view.plan_onward(identity.caller_id(), hints, &query, answered, to)?,
-        OnwardTarget::Agents(queue, agents) => {
+        IvrOnwardTarget::Destination(to) => env.view.plan_onward(identity.caller_id(), hints, &query, answered, to)?,
+        IvrOnwardTarget::Agents(queue, agents) => {
             env.view.plan_agents(identity.caller_id(), hints, &query, answered, queue, agents)?
         }
     };
@@ -120,6 +124,6 @@ pub(crate) fn plan(
         ..Caller::clone(core.caller.as_ref().ok_or(Refusal::NoRoute)?)
     };
     let (payer, origin) = (call.callee_of(by).ok_or(Refusal::NoRoute)?.payer.clone(), Some(origin.clone()));
-    let requester = Some(Arc::new(Requester { side: by, caller, name, payer, origin, referred_by: None }));
-    Ok(Route { requester, ..Route::new(plan.attempts, env.now.mono) })
+    let requester = Some(Arc::new(NewLegRequester { side: by, caller, name, payer, origin, referred_by: None }));
+    Ok(RouteProgress { requester, ..RouteProgress::new(plan.attempts, env.now.mono) })
 }

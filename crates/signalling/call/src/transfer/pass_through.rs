@@ -4,8 +4,8 @@
 //! A carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target
 //! itself.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::event::IncomingRequest;
 use crate::dialog::{forward, replaces};
 use crate::identity::numbers;
@@ -17,13 +17,17 @@ use routing::Refusal;
 /// Forwards the REFER to the other leg or rejects it. Returns `false`, with nothing done, if the switch must perform
 /// the transfer itself.
 #[must_use]
-pub(crate) fn pass(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> bool {
+pub(crate) fn pass(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
     try_pass(core, env, request).inspect_err(|why| refused::reject(core, env, request, why)).unwrap_or(true)
 }
 
-fn try_pass(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> Result<bool, EndCause> {
+fn try_pass(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    request: &IncomingRequest,
+) -> Result<bool, EndCause> {
     let IncomingRequest { side, path, ref message, .. } = *request;
-    let forward = |core: &mut Core, refer_to| {
+    let forward = |core: &mut CommonState, refer_to| {
         forward::request(core, env, request, refer_to);
         Ok(true)
     };

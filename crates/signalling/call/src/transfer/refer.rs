@@ -4,8 +4,8 @@
 //! with 603. `follow` makes the switch perform the transfer (`state/transferring.rs`). A REFER that names another call
 //! of ours (`attended.rs`) is never forwarded, because only this switch knows that dialog.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::emergency::names_emergency_call;
 use crate::effect::MediaSide;
 use crate::identity::numbers;
@@ -29,7 +29,12 @@ pub(crate) struct ReferRequest {
 }
 
 /// Parses and validates a REFER from the party on `by`, or returns the status that rejects it.
-pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message) -> Result<ReferRequest, u16> {
+pub(crate) fn read(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: MediaSide,
+    message: &Message,
+) -> Result<ReferRequest, u16> {
     // RFC 3515 §2.4.2: exactly one Refer-To.
     let mut targets = message.lines(Name::ReferTo);
     let target = targets.next().and_then(NameAddr::parse).ok_or(400_u16)?;
@@ -53,11 +58,17 @@ pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message)
 }
 
 /// Accepts a REFER by responding with 202.
-pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, asked: &ReferRequest) {
+pub(crate) fn accept(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    server: u32,
+    by: MediaSide,
+    asked: &ReferRequest,
+) {
     let contact = core.contact(env, &core.paths[0].leg(by).flow, by);
     core.refuse_with(env, server, 202, |reply| {
         reply.add(Name::Contact, contact);
-        reply.add(Name::Allow, crate::capabilities::ALLOW);
+        reply.add(Name::Allow, crate::capabilities::ALLOW_HEADER_VALUE);
         if !asked.subscribes {
             reply.add_as("Refer-Sub", "false");
         }
@@ -65,7 +76,7 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide,
 }
 
 /// Whether another transfer, a re-INVITE or an ACK is pending, so that no transfer can start.
-pub(crate) fn is_busy(core: &Core) -> bool {
+pub(crate) fn is_busy(core: &CommonState) -> bool {
     let is_acknowledged = core.tx.answers.iter().all(|answer| answer.machine.is_over());
     let is_replacing = core.change.replacement.as_ref().is_some_and(|pending| pending.former.is_some());
     is_replacing || core.change.transferor.is_some() || core.change.reinvite.is_some() || !is_acknowledged
@@ -73,14 +84,19 @@ pub(crate) fn is_busy(core: &Core) -> bool {
 
 /// The policy for a REFER from this side: that of the sending trunk. A SIP user has none, so its peer's trunk decides.
 /// Between two SIP users the REFER is forwarded.
-pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
+pub(crate) fn policy(core: &CommonState, side: MediaSide) -> Referral {
     let of = |side| core.party(side).and_then(|party| party.trunk().map(|trunk| trunk.refer));
     of(side).or_else(|| of(side.other())).unwrap_or(Referral::Pass)
 }
 
 /// Whether a REFER from `side` is a transfer to an emergency service, which no policy refuses. An attended transfer may
 /// be requested in either of its calls.
-pub(crate) fn is_emergency(core: &Core, env: &Env<'_>, side: MediaSide, message: &Message) -> bool {
+pub(crate) fn is_emergency(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    message: &Message,
+) -> bool {
     let (Some(sender), Ok(ReferRequest { number, replaces, .. })) = (core.party(side), read(core, env, side, message))
     else {
         return false;

@@ -1,18 +1,18 @@
 //! The CDR row of a transfer that fails without an attempt, and would otherwise leave no record of its reason.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::event::IncomingRequest;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::record::{CallDirection, Destination, EndedBy};
 use crate::records::answered::ConnectedCall;
-use crate::records::charging::{Callee, EndCause};
+use crate::records::charging::{CdrCalleeFields, EndCause};
 use crate::transfer::{blind, refer};
 use routing::Refusal;
 use sip::Message;
 
 /// Beyond this many rows a refusal adds none, so that a party which repeats its REFER cannot fill the CDR log.
-const MAX_ROWS: u32 = 100;
+const MAX_REFUSED_TRANSFER_CDR_ROWS: u32 = 100;
 
 /// A refusal with this SIP status.
 pub(crate) fn because(code: u16, reason: &str) -> EndCause {
@@ -30,7 +30,7 @@ pub(crate) fn unreadable(code: u16) -> EndCause {
 }
 
 /// Rejects a REFER, and records why if the call is answered.
-pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &IncomingRequest, why: &EndCause) {
+pub(crate) fn reject(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest, why: &EndCause) {
     core.refuse(env, request.server, why.code);
     if core.setup.invite.is_none() {
         record_refer(core, env, request.side, &request.message, why);
@@ -38,40 +38,63 @@ pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &IncomingRequest, 
 }
 
 /// Like [`record`], for the target of a REFER.
-pub(crate) fn record_refer(core: &mut Core, env: &Env<'_>, by: MediaSide, message: &Message, why: &EndCause) {
+pub(crate) fn record_refer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: MediaSide,
+    message: &Message,
+    why: &EndCause,
+) {
     let target = refer::read(core, env, by, message).map(|asked| asked.number).unwrap_or_default();
     record(core, env, by, &target, why);
 }
 
 /// Writes the row as that of a rejected call to `number` by the party on `by`.
-pub(crate) fn record(core: &mut Core, env: &Env<'_>, by: MediaSide, number: &str, why: &EndCause) {
-    let Some(caller) = blind::transferor(core, env, by, number) else { return };
-    let destination = Destination::new(&caller.called, CallDirection::Outbound);
-    write(core, env, Callee { payer: Some(blind::payer(&caller)), destination, ..Callee::default() }, why);
-}
-
-/// Writes the row for a destination that the local party on `by` has chosen.
-pub(crate) fn record_onward(
-    core: &mut Core,
-    env: &Env<'_>,
-    (call, by): (&ConnectedCall, MediaSide),
-    to: &schema::Destination,
+pub(crate) fn record(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    by: MediaSide,
+    number: &str,
     why: &EndCause,
 ) {
-    let Some(Callee { payer, account, destination, .. }) = call.callee_of(by).cloned() else { return };
+    let Some(caller) = blind::transferor(core, env, by, number) else { return };
+    let destination = Destination::new(&caller.called, CallDirection::Outbound);
     write(
         core,
         env,
-        Callee { payer, account, destination, called_out: to.to_string().into(), ..Callee::default() },
+        CdrCalleeFields { payer: Some(blind::payer(&caller)), destination, ..CdrCalleeFields::default() },
         why,
     );
 }
 
-fn write(core: &mut Core, env: &Env<'_>, callee: Callee, why: &EndCause) {
-    if core.attempts < MAX_ROWS {
+/// Writes the row for a destination that the local party on `by` has chosen.
+pub(crate) fn record_onward(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    (call, by): (&ConnectedCall, MediaSide),
+    to: &schema::Destination,
+    why: &EndCause,
+) {
+    let Some(CdrCalleeFields { payer, account, destination, .. }) = call.callee_of(by).cloned() else { return };
+    write(
+        core,
+        env,
+        CdrCalleeFields {
+            payer,
+            account,
+            destination,
+            called_out: to.to_string().into(),
+            ..CdrCalleeFields::default()
+        },
+        why,
+    );
+}
+
+fn write(core: &mut CommonState, env: &NodeContextWithTime<'_>, callee: CdrCalleeFields, why: &EndCause) {
+    if core.attempts < MAX_REFUSED_TRANSFER_CDR_ROWS {
         core.attempts += 1;
         // A node that takes the call over must not reuse the row's number.
         core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
-        core.close_row(env, &Callee { attempt: core.attempts, started: env.now.wall, ..callee }, why);
+        core.close_row(env, &CdrCalleeFields { attempt: core.attempts, started: env.now.wall, ..callee }, why);
     }
 }

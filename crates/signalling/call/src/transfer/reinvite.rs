@@ -2,26 +2,32 @@
 //! when the peer changed the session without involving this party. It waits for a pending offer/answer exchange, and is
 //! retried after 491 (RFC 3261 §14.1).
 
-use crate::context::Env;
-use crate::core::event::Event;
+use crate::context::NodeContextWithTime;
+use crate::core::event::StateMachineEvent;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{Core, Request};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::{ack, forward, glare, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::{Message, Method};
 use std::time::Duration;
 
 /// The most times that the re-INVITE after a transfer is sent.
-const MAX_TRIES: u8 = 6;
+const MAX_TRANSFER_REINVITES: u8 = 6;
 
 /// How long to wait before checking again whether a pending offer/answer exchange has ended.
-const OFFER_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PENDING_OFFER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Handles the 2xx to a session refresh. Applies any answer to the offer that we repeated (RFC 3264 §8), and re-invites
 /// the other party if that changed the session for it.
-pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, response: &Message) {
+pub(crate) fn on_refreshed(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    client: u32,
+    response: &Message,
+) {
     session_timers::refreshed(core, env, (0, side), response);
     if response.method() == Method::Invite {
         ack::acknowledge(core, env, client, 0, b"");
@@ -36,7 +42,7 @@ pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, clie
 }
 
 /// Handles a re-INVITE that got no response. Returns whether the call can continue.
-pub(crate) fn on_lost(core: &mut Core) -> bool {
+pub(crate) fn on_lost(core: &mut CommonState) -> bool {
     let goes_on = core.change.reinvite.is_some_and(|reinvite| !reinvite.vital);
     if goes_on {
         core.media.close_offer();
@@ -46,13 +52,13 @@ pub(crate) fn on_lost(core: &mut Core) -> bool {
 }
 
 /// Sends the re-INVITE if it is due.
-pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let Some(mut reinvite) = core.change.reinvite.filter(|reinvite| reinvite.at.is_some_and(|at| at <= env.now.mono))
     else {
         return;
     };
     if is_busy(core, reinvite.side) {
-        reinvite.at = Some(env.now.mono + OFFER_POLL_INTERVAL);
+        reinvite.at = Some(env.now.mono + PENDING_OFFER_POLL_INTERVAL);
         core.change.reinvite = Some(reinvite);
         return;
     }
@@ -64,21 +70,21 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
     };
     if core.paths[0].leg(reinvite.side).is_local() {
         let is_lost = core.media.answer_locally(&mut core.out, reinvite.side, body).is_err() && reinvite.vital;
-        core.events.extend(is_lost.then_some(Event::Hangup { reason: "parties cannot be joined" }));
+        core.events.extend(is_lost.then_some(StateMachineEvent::Hangup { reason: "parties cannot be joined" }));
         core.change.reinvite = None;
         return core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     reinvite.at = None;
     reinvite.tries += 1;
     core.change.reinvite = Some(reinvite);
-    let request = Request::new(env, "INVITE", RequestPurpose::AfterTransfer(reinvite.side), &body);
+    let request = OutgoingDialogRequest::new(env, "INVITE", RequestPurpose::AfterTransfer(reinvite.side), &body);
     let new_party = core.leg(reinvite.side.other()).filter(|_| reinvite.vital);
     let identity = new_party.and_then(|leg| ConnectedIdentity::new(core, env, leg, reinvite.side));
     core.request(env, reinvite.side, request, |builder| identity.iter().for_each(|it| it.write(builder, "calling")));
 }
 
 /// Whether an offer is open or an INVITE with this leg is pending.
-fn is_busy(core: &Core, side: MediaSide) -> bool {
+fn is_busy(core: &CommonState, side: MediaSide) -> bool {
     let sent = core.tx.clients.iter().any(|client| client.side == side && client.is_reinviting());
     let came = core.tx.servers.iter().any(|server| server.method == Method::Invite && server.is_open());
     let late = core.tx.answers.iter().any(|answer| answer.late.is_some());
@@ -87,8 +93,8 @@ fn is_busy(core: &Core, side: MediaSide) -> bool {
 
 /// Handles a response to the re-INVITE. An error means that the leg is no longer usable.
 pub(crate) fn on_response(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     side: MediaSide,
     client: u32,
     message: &Message,
@@ -116,7 +122,7 @@ pub(crate) fn on_response(
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };
     }
     core.media.close_offer();
-    if !matches!(code, 491 | 500) || reinvite.tries >= MAX_TRIES {
+    if !matches!(code, 491 | 500) || reinvite.tries >= MAX_TRANSFER_REINVITES {
         core.change.reinvite = None;
         // RFC 3261 §12.2.1.2: 408 and 481 mean that the dialog is gone.
         let keeps = |codec| core.media.keep_codec(&mut core.out, env, side, codec).is_some();

@@ -2,15 +2,15 @@
 //! itself, as user agents do after a successful NOTIFY (RFC 5589 §6), or gets our BYE once that NOTIFY is answered or
 //! times out.
 
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::pending::Transferor;
 use crate::core::transactions::RequestPurpose;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 
 /// Returns whether `message` is a BYE from the detached transferor, and if so answers it and drops the leg.
-pub(crate) fn takes(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
+pub(crate) fn takes(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, message: &Message) -> bool {
     let is_its = core
         .change
         .transferor
@@ -24,23 +24,23 @@ pub(crate) fn takes(core: &mut Core, env: &Env<'_>, server: u32, message: &Messa
 }
 
 /// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.
-pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
+pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     (core.change.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
 }
 
-fn is_notified(core: &Core) -> bool {
+fn is_notified(core: &CommonState) -> bool {
     core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::Notify && client.is_needed())
 }
 
 /// Ends the transferor's leg unless a NOTIFY is pending.
-pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn end(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     if !is_notified(core) {
         end_now(core, env);
     }
 }
 
 /// Ends the transferor's leg, even if a NOTIFY is pending.
-pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
+pub(crate) fn end_now(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     let Some(Transferor { side, leg, credentials }) = core.change.transferor.take().map(|boxed| *boxed) else { return };
     core.request_detached(env, (side, leg), (Method::Bye, RequestPurpose::FireAndForget), credentials);
 }

@@ -1,7 +1,7 @@
 //! Calls that the API places and controls, and the CDRs of refused transfers.
 
-use call::effect::{EngineRequest, MediaSide, StreamRequest};
-use call::input::{ChannelRefusal, StreamEnd};
+use call::effect::{AudioStreamRequest, MediaEngineRequest, MediaSide};
+use call::input::{AudioStreamEndReason, ChannelRefusal};
 use call::{Effect, Input};
 use ledger::credit::Money;
 use proto::ActionKind::{self, Collect, Hangup, Join, Listen, Play, Transfer};
@@ -9,7 +9,7 @@ use proto::{CallAction, PlaceCallRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::{Digit, EnginePlan};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -41,9 +41,9 @@ screen = [{ name = 'all', emergency = [{ number = '112', trunks = ['t2'] }] }]
 
 /// Alice's trunk has the `more` keys.
 fn world_with(more: &str) -> World {
-    let mut script = Script { negotiates: true, ..Script::default() };
+    let mut script = AgentScript { negotiates: true, ..AgentScript::default() };
     script.answers[0].after = SECOND / 2;
-    let mut world = World::new(5, Faults::default(), script.clone(), vec![script; 3]);
+    let mut world = World::new(5, NetworkFaults::default(), script.clone(), vec![script; 3]);
     let trunks = [(1, "acme", more), (2, "carrier", ""), (3, "acme", ""), (4, "carrier", "")].map(|(host, owner, more)| {
         format!(
             "\n[[trunk]]\nname = 't{host}'\naccount = '{owner}'\n{more}\negress.gateways = ['192.0.2.{host}:5060']\n\
@@ -107,7 +107,7 @@ fn plan(world: &World) -> Option<&EnginePlan> {
     let mut effects = world.node.effects.iter().flatten().rev().filter(|(id, _)| id.call == 1);
     effects.find_map(|(_, effect)| {
         let Effect::Engine(request) = effect else { return None };
-        if let EngineRequest::Configure(plan) = &**request { Some(plan.as_ref()) } else { None }
+        if let MediaEngineRequest::Configure(plan) = &**request { Some(plan.as_ref()) } else { None }
     })?
 }
 
@@ -185,7 +185,8 @@ fn placed_call_ends_without_a_further_action() {
         world.assert_balanced_for(5);
         let row = world.node.rows.last().expect("a CDR");
         assert_eq!((&*row.reason, row.duration_ms / 1000), ("no further action", seconds));
-        let repeats = |it: &EngineRequest| matches!(it, EngineRequest::Play { playback: Some(it), .. } if it.repeats);
+        let repeats =
+            |it: &MediaEngineRequest| matches!(it, MediaEngineRequest::Play { playback: Some(it), .. } if it.repeats);
         assert!(world.node.engine.iter().any(repeats), "no RTP while the call waits");
     }
 }
@@ -195,13 +196,13 @@ fn digits_are_collected_in_a_plain_call_without_any_sip_message() {
     let mut world = talking("", TO_BOB);
     let before = world.trace();
     request(&mut world, action(Collect, "no-credit"));
-    assert!(matches!(world.node.engine.last(), Some(EngineRequest::Play { to: MediaSide::B, playback: Some(_) })));
+    assert!(matches!(world.node.engine.last(), Some(MediaEngineRequest::Play { to: MediaSide::B, playback: Some(_) })));
     callee_presses(&mut world, "789");
     assert_eq!((results(&world), plan(&world), world.trace()), (vec!["done789".into()], None, before));
     (0..20).for_each(|_| request(&mut world, CallAction { timeout_seconds: 60, ..action(Collect, "") }));
     assert!(world.node.calls[0].action_refusal().is_some());
     finish(&mut world, BOB);
-    assert_eq!(results(&world)[1..], ["call ended"; call::MAX_ACTIONS]);
+    assert_eq!(results(&world)[1..], ["call ended"; call::MAX_QUEUED_API_ACTIONS]);
 }
 
 #[test]
@@ -255,13 +256,17 @@ fn only_staff_listen_to_the_call_of_another_account() {
 #[test]
 fn caller_returns_to_the_voice_agent_if_the_transfer_is_unanswered() {
     let mut world = talking("", TO_AGENT);
-    world.agents[CAROL].script = Script::refuses(486);
+    world.agents[CAROL].script = AgentScript::refuses(486);
     request(&mut world, action(Transfer, "trunk:t4"));
     for to in ["trunk:t3", "trunk:t4"] {
-        input(&mut world, Input::Stream { attempt: 1, end: StreamEnd::Transfer(to.parse().expect("a destination")) });
+        input(
+            &mut world,
+            Input::Stream { attempt: 1, end: AudioStreamEndReason::Transfer(to.parse().expect("a destination")) },
+        );
     }
     assert_eq!(results(&world), ["destination is not the account's", "Busy Here", "done"]);
-    let starts = Vec::from_iter(world.node.streams.iter().map(|request| matches!(request, StreamRequest::Start(_))));
+    let starts =
+        Vec::from_iter(world.node.streams.iter().map(|request| matches!(request, AudioStreamRequest::Start(_))));
     assert_eq!((starts, talkers(&world)), (vec![true, false, true, false], vec![ALICE, DAVE]));
     finish(&mut world, DAVE);
 }

@@ -1,20 +1,20 @@
 //! Admission of callers, and the identity presented to the callee.
 
-use call::{Settings, UnknownSource};
+use call::{Settings, UnknownSourcePolicy};
 use sip::Name;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The caller comes from an address that no trunk has, so that only a digest lets it in.
-fn by_digest(caller: Script, more: &str) -> World {
+fn by_digest(caller: AgentScript, more: &str) -> World {
     by_digest_with(Settings::default(), caller, more)
 }
 
-fn by_digest_with(settings: Settings, caller: Script, more: &str) -> World {
-    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+fn by_digest_with(settings: Settings, caller: AgentScript, more: &str) -> World {
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.node.settings = settings;
     let toml = PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", more);
     world.node.view = view(&format!(
@@ -29,7 +29,7 @@ const OTHER_SOURCE: &str = "from = [\"198.51.100.1/32\"]";
 
 #[test]
 fn user_authenticates_by_digest_and_presents_its_own_number() {
-    let caller = Script { user: "alice", password: Some(("alice", "secret")), ..Script::hanging_up(1_000) };
+    let caller = AgentScript { user: "alice", password: Some(("alice", "secret")), ..AgentScript::hanging_up(1_000) };
     let world = by_digest(caller, OTHER_SOURCE);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let invite = world.agents[1].seen.invite.as_ref().expect("an INVITE");
@@ -61,8 +61,8 @@ password = "secret"
 plan = "retail"
 caller = "+442071230008"
 "#;
-    let caller = Script { user, password, ..Script::hanging_up(1_000) };
-    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { user, password, ..AgentScript::hanging_up(1_000) };
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     let acme = PARTNER_TABLES.replace("name = \"acme\"", "name = \"acme\"\ndomain = \"acme.example\"");
     world.node.view = view(&format!("{acme}{bravo}"));
     world.call(target);
@@ -102,8 +102,8 @@ fn a_wrong_password_and_a_wrong_name_are_not_distinguished() {
         ("alice", Some(("alice", "wrong")), [403]),
         ("alice", Some(("mallory", "wrong")), [403]),
     ] {
-        for unknown_source in [UnknownSource::Forbidden, UnknownSource::Silent] {
-            let caller = Script { user, password: credentials, ..Script::default() };
+        for unknown_source in [UnknownSourcePolicy::Forbidden, UnknownSourcePolicy::Silent] {
+            let caller = AgentScript { user, password: credentials, ..AgentScript::default() };
             let settings = Settings { unknown_source, ..Settings::default() };
             let world = by_digest_with(settings, caller, OTHER_SOURCE);
             assert_eq!(world.agents[0].seen.finals, finals, "{user} {credentials:?} {}", world.trace());
@@ -116,8 +116,8 @@ fn a_wrong_password_and_a_wrong_name_are_not_distinguished() {
 fn a_password_only_trunk_is_challenged_regardless_of_from() {
     let trunk = "username = \"pbx\"\npassword = \"s3cret\"";
     for user in ["pbx", "+442071230001"] {
-        let caller = Script { user, password: Some(("pbx", "s3cret")), ..Script::hanging_up(1_000) };
-        let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+        let caller = AgentScript { user, password: Some(("pbx", "s3cret")), ..AgentScript::hanging_up(1_000) };
+        let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
         world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", trunk));
         world.call("442071230000");
         world.run_for(MINUTE);
@@ -130,8 +130,8 @@ fn a_password_only_trunk_is_challenged_regardless_of_from() {
 fn a_trunk_that_has_a_password_and_addresses_is_challenged_at_these_only() {
     let both = "username = \"pbx\"\npassword = \"s3cret\"\nfrom = [\"ADDRESS/32\"]";
     for (address, finals) in [("192.0.2.1", [200]), ("192.0.2.7", [403])] {
-        let caller = Script { password: Some(("pbx", "s3cret")), ..Script::hanging_up(1_000) };
-        let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+        let caller = AgentScript { password: Some(("pbx", "s3cret")), ..AgentScript::hanging_up(1_000) };
+        let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
         let from = both.replace("ADDRESS", address);
         world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", &from));
         world.call("442071230000");
@@ -153,7 +153,8 @@ fn trunk_with_a_certificate_is_identified_only_by_that_certificate() {
         (beside("192.0.2.1"), vec![], [403]),
         (beside("192.0.2.7"), vec!["sip.acme.example"], [403]),
     ] {
-        let mut world = World::new(6, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
+        let mut world =
+            World::new(6, NetworkFaults::default(), AgentScript::hanging_up(1_000), vec![AgentScript::default()]);
         world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", &ingress));
         world.node.proven = Some(proven.iter().map(|name| Box::from(*name)).collect());
         world.call("442071230000");
@@ -171,8 +172,8 @@ fn trunk_certificate_is_recognised_before_any_invite() {
 }
 
 fn shown(policy: &str, headers: Vec<(&'static str, String)>) -> sip::Message {
-    let caller = Script { headers, ..Script::hanging_up(500) };
-    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { headers, ..AgentScript::hanging_up(500) };
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.node.view = view(&PARTNER_TABLES.replace("caller_policy = \"pass\"", policy));
     world.call("442071230000");
     world.run_for(MINUTE);
@@ -203,8 +204,8 @@ fn privacy_hides_the_caller_and_keeps_the_asserted_identity_for_the_carrier() {
 
 #[test]
 fn unsupported_required_extension_gets_420() {
-    let caller = Script { headers: vec![("Require", "gruu".to_owned())], ..Script::default() };
-    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { headers: vec![("Require", "gruu".to_owned())], ..AgentScript::default() };
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(MINUTE);
     world.assert_settled();
@@ -215,8 +216,8 @@ fn unsupported_required_extension_gets_420() {
 #[test]
 fn a_session_interval_below_the_minimum_is_422() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "30".to_owned())];
-    let caller = Script { headers, ..Script::default() };
-    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { headers, ..AgentScript::default() };
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(MINUTE);
     world.assert_settled();

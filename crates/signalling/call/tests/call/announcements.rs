@@ -1,10 +1,10 @@
 //! What a call plays to its parties, and when.
 
-use call::effect::{EngineRequest, MediaSide, Playback};
+use call::effect::{MediaEngineRequest, MediaSide, Playback};
 use ledger::credit::Money;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -49,8 +49,8 @@ const MOBILE: &str = "447700900123";
 /// Credit for 100 seconds.
 const CREDIT: i64 = 1_000_000;
 
-fn calling(number: &str, occasions: &str, credit: i64, callee: Script) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![callee]);
+fn calling(number: &str, occasions: &str, credit: i64, callee: AgentScript) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![callee]);
     world.node.view = view(&TABLES.replace("OCCASIONS", occasions));
     world.node.policy.credit = Some(Money(credit));
     world.call(number);
@@ -61,8 +61,8 @@ fn calling(number: &str, occasions: &str, credit: i64, callee: Script) -> World 
 /// What the engine was last asked to play to a party.
 fn played(world: &World, side: MediaSide) -> Option<&Playback> {
     world.node.engine.iter().rev().find_map(|request| match request {
-        EngineRequest::Play { to, playback } if *to == side => Some(playback.as_ref()),
-        EngineRequest::Play { .. } | EngineRequest::Configure(_) | EngineRequest::Info { .. } => None,
+        MediaEngineRequest::Play { to, playback } if *to == side => Some(playback.as_ref()),
+        MediaEngineRequest::Play { .. } | MediaEngineRequest::Configure(_) | MediaEngineRequest::Info { .. } => None,
     })?
 }
 
@@ -78,7 +78,7 @@ fn settle(world: &mut World) {
 #[test]
 fn announcement_answers_and_hangs_up_when_it_is_over() {
     for number in ["442071230000", "442071230002"] {
-        let mut world = calling(number, "", CREDIT, Script::refuses(486));
+        let mut world = calling(number, "", CREDIT, AgentScript::refuses(486));
         assert!(world.agents[0].is_talking() && hears(&world, MediaSide::A, "ringback-us"), "{}", world.trace());
         settle(&mut world);
         let row = world.node.rows.iter().find(|row| row.duration_ms > 0).expect("an answered call");
@@ -88,7 +88,7 @@ fn announcement_answers_and_hangs_up_when_it_is_over() {
 
 #[test]
 fn announcement_continues_after_a_takeover() {
-    let mut world = calling("442071230000", "", CREDIT, Script::default());
+    let mut world = calling("442071230000", "", CREDIT, AgentScript::default());
     world.node.engine.clear();
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
@@ -107,7 +107,7 @@ fn rejection_is_announced_as_free_early_media() {
         ("4930123456", CREDIT, "unknown-number", 404),
         (MOBILE, CREDIT, "unknown-number", 404),
     ] {
-        let mut world = calling(number, occasions, credit, Script::refuses(404));
+        let mut world = calling(number, occasions, credit, AgentScript::refuses(404));
         assert!(hears(&world, MediaSide::A, name), "{number}: {}", world.trace());
         assert!(world.agents[0].seen.provisionals.contains(&183) && world.agents[0].seen.finals.is_empty());
         settle(&mut world);
@@ -118,8 +118,8 @@ fn rejection_is_announced_as_free_early_media() {
 
 #[test]
 fn caller_can_cancel_during_the_announcement() {
-    let caller = Script { cancel: Some(SECOND), ..Script::default() };
-    let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { cancel: Some(SECOND), ..AgentScript::default() };
+    let mut world = World::new(5, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.node.view = view(&TABLES.replace("OCCASIONS", "unknown_number = 'unknown-number'"));
     world.call("4930123456");
     settle(&mut world);
@@ -128,7 +128,7 @@ fn caller_can_cancel_during_the_announcement() {
 
 #[test]
 fn ringback_plays_until_the_answer() {
-    let mut callee = Script::default();
+    let mut callee = AgentScript::default();
     callee.answers[0].after = SECOND * 3;
     let mut world = calling(MOBILE, "ringback = 'ringback-uk'", CREDIT, callee);
     assert!(hears(&world, MediaSide::A, "ringback-uk"), "{}", world.trace());
@@ -140,7 +140,7 @@ fn ringback_plays_until_the_answer() {
 #[test]
 fn held_party_hears_music_also_after_a_takeover() {
     for hold in ["sendonly", "inactive"] {
-        let mut world = calling(MOBILE, "hold = 'hold-music'", CREDIT, Script::default());
+        let mut world = calling(MOBILE, "hold = 'hold-music'", CREDIT, AgentScript::default());
         let reinvite = |world: &mut World, direction| {
             world.act(0, |agent, now| {
                 let body = agent.describe(direction);
@@ -162,20 +162,20 @@ fn held_party_hears_music_also_after_a_takeover() {
 
 #[test]
 fn small_reservation_that_still_grows_is_no_reason_to_warn() {
-    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT / 5, Script::default());
+    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT / 5, AgentScript::default());
     world.run_for(SECOND * 5);
     assert!(world.agents.iter().all(Agent::is_talking) && played(&world, MediaSide::A).is_none());
 }
 
 #[test]
 fn payer_is_warned_once_before_the_credit_ends() {
-    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT, Script::default());
+    let mut world = calling(MOBILE, "low_balance = 'low-balance'", CREDIT, AgentScript::default());
     world.run_for(SECOND * 40);
     assert!(played(&world, MediaSide::A).is_none());
     world.run_for(SECOND * 52);
     assert!(hears(&world, MediaSide::A, "low-balance"), "{}", world.trace());
     settle(&mut world);
-    let is_play = |request: &&EngineRequest| matches!(request, EngineRequest::Play { playback: Some(_), .. });
+    let is_play = |request: &&MediaEngineRequest| matches!(request, MediaEngineRequest::Play { playback: Some(_), .. });
     assert_eq!(world.node.engine.iter().filter(is_play).count(), 1);
 }
 
@@ -185,7 +185,7 @@ fn silent_listener_stays_while_it_answers_probes_and_pays_until_the_last() {
                 options = [{ digits = '1', to = 'trunk:egress' }]\n[[number]]\nnumber = '+442071230003'\nto = 'menu:m'";
     let departures: [fn(&mut Agent); 2] = [Agent::forget, |agent| agent.script.unresponsive = true];
     for depart in departures {
-        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = view(&(TABLES.replace("OCCASIONS", "") + menu));
         world.call("442071230003");
         world.run_for(SECOND * 15);

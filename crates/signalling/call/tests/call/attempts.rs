@@ -3,16 +3,16 @@
 use call::effect::GatewayOutcome;
 use call::input::ChannelRefusal;
 use call::record::EndedBy;
-use call::{Settings, UnknownSource};
+use call::{Settings, UnknownSourcePolicy};
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn run(callees: Vec<Script>, change: impl FnOnce(&mut World)) -> World {
-    let mut world = World::new(2, Faults::default(), Script::hanging_up(1_000), callees);
+fn run(callees: Vec<AgentScript>, change: impl FnOnce(&mut World)) -> World {
+    let mut world = World::new(2, NetworkFaults::default(), AgentScript::hanging_up(1_000), callees);
     change(&mut world);
     world.call("442071230000");
     world.run_for(MINUTE);
@@ -26,7 +26,7 @@ fn codes(world: &World) -> Vec<(u32, u16, bool)> {
 
 #[test]
 fn a_failure_of_the_reroute_list_leads_to_the_next_trunk() {
-    let world = run(vec![Script::refuses(503), Script::default()], |_| {});
+    let world = run(vec![AgentScript::refuses(503), AgentScript::default()], |_| {});
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 503, false), (2, 200, true)]);
     assert_eq!(&*world.node.rows[1].called_out, "442071230000".replacen("44", "+44", 1));
@@ -36,7 +36,7 @@ fn a_failure_of_the_reroute_list_leads_to_the_next_trunk() {
 
 #[test]
 fn a_failure_outside_the_list_goes_to_the_caller() {
-    let world = run(vec![Script::refuses(404), Script::default()], |_| {});
+    let world = run(vec![AgentScript::refuses(404), AgentScript::default()], |_| {});
     assert_eq!(world.agents[0].seen.finals, [404], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 404, true)]);
     let answer = world.agents[0].seen.answer.as_ref().expect("a final response");
@@ -45,7 +45,7 @@ fn a_failure_outside_the_list_goes_to_the_caller() {
 
 #[test]
 fn silence_for_the_trunks_timeout_leads_to_the_next_trunk() {
-    let world = run(vec![Script::unresponsive(), Script::default()], |_| {});
+    let world = run(vec![AgentScript::unresponsive(), AgentScript::default()], |_| {});
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 408, false), (2, 200, true)]);
     assert!(world.node.outcomes.contains(&("egress".to_owned(), GatewayOutcome::Timeout)));
@@ -53,7 +53,7 @@ fn silence_for_the_trunks_timeout_leads_to_the_next_trunk() {
 
 #[test]
 fn an_unreachable_gateway_leads_to_the_next_trunk_at_once() {
-    let world = run(vec![Script::unresponsive(), Script::default()], |world| {
+    let world = run(vec![AgentScript::unresponsive(), AgentScript::default()], |world| {
         world.node.policy.unreachable.push("192.0.2.2:5060".parse().unwrap());
     });
     assert_eq!(codes(&world), [(1, 503, false), (2, 200, true)], "{}", world.trace());
@@ -62,7 +62,8 @@ fn an_unreachable_gateway_leads_to_the_next_trunk_at_once() {
 
 #[test]
 fn a_full_trunk_leads_to_the_next_one() {
-    let world = run(vec![Script::default(), Script::default()], |world| world.node.policy.full.push("egress"));
+    let world =
+        run(vec![AgentScript::default(), AgentScript::default()], |world| world.node.policy.full.push("egress"));
     assert_eq!(codes(&world), [(1, 503, false), (2, 200, true)], "{}", world.trace());
     assert_eq!(world.node.rows[0].q850, 34);
     assert!(world.agents[1].seen.requests.is_empty());
@@ -70,15 +71,15 @@ fn a_full_trunk_leads_to_the_next_one() {
 
 #[test]
 fn caller_gets_the_last_failure_when_all_attempts_fail() {
-    let world = run(vec![Script::refuses(503), Script::refuses(486)], |_| {});
+    let world = run(vec![AgentScript::refuses(503), AgentScript::refuses(486)], |_| {});
     assert_eq!(world.agents[0].seen.finals, [486], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 503, false), (2, 486, true)]);
 }
 
 #[test]
 fn ring_timeout_is_recorded_as_ended_by_the_switch() {
-    let ringing = Script { answers: Vec::new(), ..Script::default() };
-    let world = run(vec![ringing, Script::default()], |world| {
+    let ringing = AgentScript { answers: Vec::new(), ..AgentScript::default() };
+    let world = run(vec![ringing, AgentScript::default()], |world| {
         world.node.settings = Settings { max_ring: Duration::from_secs(10), ..Settings::default() };
     });
     // The second trunk leads to the same person.
@@ -90,7 +91,7 @@ fn ring_timeout_is_recorded_as_ended_by_the_switch() {
 
 #[test]
 fn a_full_ingress_trunk_is_refused_without_an_attempt() {
-    let world = run(vec![Script::default()], |world| world.node.policy.admit = Some(ChannelRefusal::Channels));
+    let world = run(vec![AgentScript::default()], |world| world.node.policy.admit = Some(ChannelRefusal::Channels));
     assert_eq!(world.agents[0].seen.finals, [503], "{}", world.trace());
     let answer = world.agents[0].seen.answer.as_ref().expect("a final response");
     assert_eq!((answer.q850(), answer.get(Name::RetryAfter)), (Some(34), None));
@@ -102,7 +103,8 @@ fn a_full_ingress_trunk_is_refused_without_an_attempt() {
 fn an_emergency_call_passes_a_full_ingress_trunk() {
     let screens = "\n[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     for called in ["112", "urn:service:sos"] {
-        let mut world = World::new(2, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
+        let mut world =
+            World::new(2, NetworkFaults::default(), AgentScript::hanging_up(1_000), vec![AgentScript::default()]);
         world.node.view = view(&format!("{PARTNER_TABLES}{screens}"));
         world.node.policy.admit = Some(ChannelRefusal::Channels);
         world.call(called);
@@ -114,7 +116,7 @@ fn an_emergency_call_passes_a_full_ingress_trunk() {
 
 #[test]
 fn a_number_without_route_is_404() {
-    let mut world = World::new(2, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(2, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("819012345678");
     world.run_for(MINUTE);
     world.assert_settled();
@@ -124,14 +126,15 @@ fn a_number_without_route_is_404() {
 
 #[test]
 fn without_a_media_port_the_call_is_refused() {
-    let world = run(vec![Script::default()], |world| world.node.policy.no_ports = true);
+    let world = run(vec![AgentScript::default()], |world| world.node.policy.no_ports = true);
     assert_eq!(world.agents[0].seen.finals, [503], "{}", world.trace());
 }
 
 #[test]
 fn unknown_sources_get_403_or_no_response_and_no_cdr() {
-    for (unknown_source, finals) in [(UnknownSource::Forbidden, vec![403]), (UnknownSource::Silent, vec![])] {
-        let mut world = World::new(2, Faults::default(), Script::default(), vec![Script::default()]);
+    for (unknown_source, finals) in [(UnknownSourcePolicy::Forbidden, vec![403]), (UnknownSourcePolicy::Silent, vec![])]
+    {
+        let mut world = World::new(2, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.settings = Settings { unknown_source, ..Settings::default() };
         world.act(1, |agent, now| agent.call(now, "442071230000"));
         world.run_for(MINUTE);
@@ -142,7 +145,7 @@ fn unknown_sources_get_403_or_no_response_and_no_cdr() {
 
 #[test]
 fn a_redirection_is_followed_or_passed_by_policy() {
-    let mut moved = Script::refuses(302);
+    let mut moved = AgentScript::refuses(302);
     moved.headers = vec![("Contact", "<sip:+447700900123@192.0.2.9>".into())];
     let world = run(vec![moved], |_| {});
     let codes = codes(&world);
@@ -153,7 +156,7 @@ fn a_redirection_is_followed_or_passed_by_policy() {
 
 #[test]
 fn a_loop_ends_by_max_forwards() {
-    let mut world = World::new(2, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(2, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.act(0, |agent, now| {
         agent.script.max_forwards = 0;
         agent.call(now, "442071230000");
@@ -164,14 +167,14 @@ fn a_loop_ends_by_max_forwards() {
 }
 
 /// A carrier that answers every INVITE with the same 302.
-fn redirecting(contacts: &str) -> Script {
-    Script { headers: vec![("Contact", contacts.into())], ..Script::refuses(302) }
+fn redirecting(contacts: &str) -> AgentScript {
+    AgentScript { headers: vec![("Contact", contacts.into())], ..AgentScript::refuses(302) }
 }
 
 #[test]
 fn a_number_that_was_ported_is_called_by_its_routing_number_and_none_twice() {
     let contact = "<sip:+442071230000;rn=+442070000000;npdi@192.0.2.2>";
-    let world = run(vec![redirecting(contact), Script::refuses(486)], |_| {});
+    let world = run(vec![redirecting(contact), AgentScript::refuses(486)], |_| {});
     let invite = world.agents[1].seen.invite.as_ref().expect("called");
     assert_eq!(invite.uri(), "sip:99442071230000;rn=+442070000000;npdi@192.0.2.2:5060", "{}", world.trace());
     assert!(invite.get(Name::To).is_some_and(|to| !to.contains("rn=")), "{:?}", invite.get(Name::To));

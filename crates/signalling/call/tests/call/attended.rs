@@ -1,12 +1,12 @@
-//! Attended transfer (RFC 5589 §7): two calls with one party in common are joined, by REFER with Replaces and by INVITE with Replaces
-//! (RFC 3891). Bob's second line is Dave's agent.
+//! Attended transfer (RFC 5589 §7): two calls with one party in common are joined, by REFER with Replaces and by INVITE
+//! with Replaces (RFC 3891). Bob's second line is Dave's agent.
 
 use call::record::EndedBy;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::Answer;
+use testkit::agent::ScriptedFinalResponse;
 use testkit::tables::transfers;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -26,8 +26,12 @@ fn consulting_with(view: routing::View) -> World {
 }
 
 fn consulting_among(agents: usize, view: routing::View) -> World {
-    let mut world =
-        World::new(5, Faults::default(), Script::default(), (1..agents).map(|_| Script::default()).collect());
+    let mut world = World::new(
+        5,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        (1..agents).map(|_| AgentScript::default()).collect(),
+    );
     world.node.view = view;
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -195,8 +199,8 @@ fn unknown_dialog_cannot_be_replaced() {
 
 #[test]
 fn invite_with_replaces_moves_the_call_to_another_phone() {
-    let [alice, bob] = std::array::from_fn(|_| Script::default());
-    let mut world = World::new(5, Faults::default(), alice, vec![bob, Script::default()]);
+    let [alice, bob] = std::array::from_fn(|_| AgentScript::default());
+    let mut world = World::new(5, NetworkFaults::default(), alice, vec![bob, AgentScript::default()]);
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -219,9 +223,9 @@ fn invite_with_replaces_moves_the_call_to_another_phone() {
 #[test]
 fn attended_transfer_survives_message_loss() {
     for seed in 0..60 {
-        let faults = Faults { loss: 100, duplication: 100, jitter_ms: 20 };
+        let faults = NetworkFaults { loss: 100, duplication: 100, jitter_ms: 20 };
         let mut world = consulting();
-        world.net = testkit::net::Net::new(seed, faults);
+        world.net = testkit::net::SimulatedNetwork::new(seed, faults);
         refer(&mut world, BOB, LINE_TWO);
         world.run_for(SECOND * 60);
         assert_joined(&world);
@@ -252,10 +256,11 @@ fn linked_calls_survive_lost_messages_in_a_takeover() {
         let mut world = consulting();
         refer(&mut world, BOB, LINE_TWO);
         world.run_for(SECOND * 10);
-        world.net = testkit::net::Net::new(seed, Faults { loss: 300, duplication: 0, jitter_ms: 20 });
+        world.net =
+            testkit::net::SimulatedNetwork::new(seed, NetworkFaults { loss: 300, duplication: 0, jitter_ms: 20 });
         world.fail_over(SECOND);
         world.run_for(SECOND);
-        world.net.set_faults(Faults::default());
+        world.net.set_faults(NetworkFaults::default());
         world.run_for(SECOND * 60);
         assert_joined(&world);
     }
@@ -365,10 +370,10 @@ fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
         assert_eq!(paused(&mut world), [true; 2]);
         request(&mut world, at, false);
         assert_eq!(paused(&mut world), [false; 2]);
-        world.net.set_faults(Faults { loss: 1000, ..Faults::default() });
+        world.net.set_faults(NetworkFaults { loss: 1000, ..NetworkFaults::default() });
         request(&mut world, at, true);
         assert!(world.node.calls[at].summary(world.now).recording.is_some_and(|state| state.is_pending));
-        world.net.set_faults(Faults::default());
+        world.net.set_faults(NetworkFaults::default());
         assert_eq!(paused(&mut world), [true; 2]);
         assert!(world.agents.iter().all(|agent| !agent.seen.requests.contains(&Method::Options)));
         end(world, ALICE);
@@ -378,9 +383,13 @@ fn pause_applies_to_both_linked_calls_until_its_own_call_resumes() {
 /// Bob has transferred Alice to Carol, who responds with `code` after ringing for 50 seconds. If he `leaves`, he has
 /// also hung up both lines.
 fn transferred_while_ringing(code: u16, leaves: bool, has_offer: bool) -> World {
-    let carol = Script { answers: vec![Answer { after: SECOND * 50, code, fork: 0 }], ..Script::default() };
-    let line_two = Script { sdp: has_offer, cancel: leaves.then_some(SECOND * 2), ..Script::default() };
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(), carol, line_two]);
+    let carol = AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND * 50, code, fork: 0 }],
+        ..AgentScript::default()
+    };
+    let line_two = AgentScript { sdp: has_offer, cancel: leaves.then_some(SECOND * 2), ..AgentScript::default() };
+    let mut world =
+        World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(), carol, line_two]);
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND);

@@ -2,17 +2,22 @@
 
 use call::Input;
 use call::effect::{MediaSide, MetricEvent};
-use call::input::{AudioGaps, MediaStats, SideStats};
+use call::input::{AudioGaps, MediaSideStats, MediaStats};
 use call::record::CdrRow;
 use std::time::Duration;
 use testkit::tables::transfers;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A call from the trunk `one` to `two`. After 20 s, the relay reports that the callee has been silent for 10 s.
 fn with_silent_callee() -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = World::new(
+        5,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        vec![AgentScript::default(), AgentScript::default()],
+    );
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 20);
@@ -26,7 +31,8 @@ fn report(world: &mut World, callee: AudioGaps) {
 
 /// Hangs up, with these gaps of sides A and B in the relay's final statistics.
 fn end(world: &mut World, who: usize, silent_ms: [u32; 2]) {
-    let [a, b] = silent_ms.map(|silent_ms| SideStats { packets: 500, mos: 4.4, silent_ms, ..SideStats::default() });
+    let [a, b] =
+        silent_ms.map(|silent_ms| MediaSideStats { packets: 500, mos: 4.4, silent_ms, ..MediaSideStats::default() });
     world.node.policy.media_stats = MediaStats { a, b, ..MediaStats::default() };
     world.act(who, Agent::hang_up);
     world.run_for(SECOND * 120);
@@ -68,8 +74,8 @@ fn a_gap_that_proves_to_be_silence_suppression_leaves_no_mark_in_the_cdr() {
 fn unconfirmed_one_way_audio_leaves_the_mos_that_routing_uses() {
     let mut world = with_silent_callee();
     report(&mut world, AudioGaps::default());
-    let a = SideStats { packets: 500, mos: 4.4, ..SideStats::default() };
-    let b = SideStats { muted_seconds: 10, acknowledges_nothing: true, ..a };
+    let a = MediaSideStats { packets: 500, mos: 4.4, ..MediaSideStats::default() };
+    let b = MediaSideStats { muted_seconds: 10, acknowledges_nothing: true, ..a };
     world.node.policy.media_stats = MediaStats { a, b, ..MediaStats::default() };
     world.act(0, Agent::hang_up);
     world.run_for(SECOND * 120);
@@ -106,7 +112,7 @@ fn each_row_of_a_transferred_call_has_its_own_gaps_and_figures() {
     for side in [MediaSide::A, MediaSide::B] {
         let mut world = with_silent_callee();
         report(&mut world, AudioGaps { ended_ms: 10_000, open_ms: 0 });
-        let leg = SideStats { packets: 990, lost: 10, jitter_ms: 7.0, mos: 4.2, ..SideStats::default() };
+        let leg = MediaSideStats { packets: 990, lost: 10, jitter_ms: 7.0, mos: 4.2, ..MediaSideStats::default() };
         world.node.policy.media_stats = MediaStats { a: leg, b: leg, ..MediaStats::default() };
         world.act(side.index(), |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
         world.run_for(SECOND * 10);

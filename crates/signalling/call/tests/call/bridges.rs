@@ -1,11 +1,11 @@
 //! Further parties join a call with a Join header (RFC 3911).
 
-use call::effect::{EngineRequest, MediaSide, MediaUpdate, Protection};
+use call::effect::{MediaEncryption, MediaEngineRequest, MediaSide, RelayStreamUpdate};
 use call::input::ChannelRefusal;
 use call::{Effect, Input};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::{Digit, EnginePlan};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -30,9 +30,9 @@ screen = [{ name = 'all', emergency = [{ number = '112', trunks = ['t2'] }] }]
 ";
 
 /// Bob is the carrier, and the others are Alice's colleagues. Their trunks have further keys.
-fn idle(tables: &str, trunks: [&str; 4], script: Script) -> World {
-    let script = Script { negotiates: true, ..script };
-    let mut world = World::new(5, Faults::default(), script.clone(), vec![script; 3]);
+fn idle(tables: &str, trunks: [&str; 4], script: AgentScript) -> World {
+    let script = AgentScript { negotiates: true, ..script };
+    let mut world = World::new(5, NetworkFaults::default(), script.clone(), vec![script; 3]);
     let trunk = |(last, more): (u8, &str)| {
         let account = if last == 2 { "carrier" } else { "acme" };
         let (refer, more) = if more == PASSES_REFER { ("pass", "") } else { ("follow", more) };
@@ -48,7 +48,7 @@ fn idle(tables: &str, trunks: [&str; 4], script: Script) -> World {
 }
 
 /// Alice has called `number`.
-fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -> World {
+fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: AgentScript) -> World {
     let mut world = idle(tables, trunks, script);
     world.call(number);
     world.run_for(SECOND * 2);
@@ -56,7 +56,7 @@ fn calling_with(tables: &str, number: &str, trunks: [&str; 4], script: Script) -
 }
 
 fn calling(number: &str, trunks: [&str; 4]) -> World {
-    calling_with(TABLES, number, trunks, Script::default())
+    calling_with(TABLES, number, trunks, AgentScript::default())
 }
 
 /// Sends an INVITE with this Join header, and returns its final status.
@@ -83,12 +83,14 @@ fn effects(world: &World, call: u64) -> impl Iterator<Item = &Effect> {
     world.node.effects.iter().flatten().rev().filter(move |(id, _)| id.call == call).map(|(_, effect)| effect)
 }
 
-fn engine(world: &World, call: u64) -> impl Iterator<Item = &EngineRequest> {
+fn engine(world: &World, call: u64) -> impl Iterator<Item = &MediaEngineRequest> {
     effects(world, call).filter_map(|effect| if let Effect::Engine(it) = effect { Some(&**it) } else { None })
 }
 
 fn plan(world: &World, call: u64) -> Option<&EnginePlan> {
-    engine(world, call).find_map(|it| if let EngineRequest::Configure(plan) = it { Some(plan) } else { None })?.as_ref()
+    engine(world, call)
+        .find_map(|it| if let MediaEngineRequest::Configure(plan) = it { Some(plan) } else { None })?
+        .as_ref()
 }
 
 /// The numbers of the calls with which a call exchanges audio.
@@ -98,11 +100,11 @@ fn links(world: &World, call: u64) -> Vec<u64> {
 
 /// Whether the latest playback request for a party has a sound.
 fn plays(world: &World, call: u64, side: MediaSide) -> bool {
-    let last = engine(world, call).find(|it| matches!(it, EngineRequest::Play { to, .. } if *to == side));
-    matches!(last, Some(EngineRequest::Play { playback: Some(_), .. }))
+    let last = engine(world, call).find(|it| matches!(it, MediaEngineRequest::Play { to, .. } if *to == side));
+    matches!(last, Some(MediaEngineRequest::Play { playback: Some(_), .. }))
 }
 
-fn relay(world: &World, call: u64, side: MediaSide) -> &MediaUpdate {
+fn relay(world: &World, call: u64, side: MediaSide) -> &RelayStreamUpdate {
     let mut updates =
         effects(world, call).filter_map(|it| if let Effect::UpdateMedia(it) = it { Some(it) } else { None });
     updates.find(|update| update.side == side).expect("the call is relayed")
@@ -180,7 +182,7 @@ fn refused_join_leaves_the_call_as_it_is() {
         end(&mut world);
     }
     for (trunks, formats) in [(["media = 'bypass'"; 4], "8 101"), ([""; 4], "18 101")] {
-        let mut world = calling_with(TABLES, OUTSIDE, trunks, Script { formats, ..Script::default() });
+        let mut world = calling_with(TABLES, OUTSIDE, trunks, AgentScript { formats, ..AgentScript::default() });
         world.agents[CAROL].script.formats = "8 101";
         assert_eq!((join(&mut world, CAROL, ALICE), talking(&world)), (488, vec![ALICE, BOB]), "{formats}");
     }
@@ -267,7 +269,7 @@ fn pause_applies_to_the_recordings_of_all_calls_of_the_bridge() {
     for calls in [3..=3, 1..=3] {
         assert_eq!(paused(&world), [true; 3]);
         let mut requests = calls.flat_map(|call| engine(&world, call));
-        assert!(!requests.any(|it| matches!(it, EngineRequest::Configure(Some(plan)) if !plan.is_paused)));
+        assert!(!requests.any(|it| matches!(it, MediaEngineRequest::Configure(Some(plan)) if !plan.is_paused)));
         drop(requests);
         take_over(&mut world);
     }
@@ -324,11 +326,12 @@ fn others_go_on_when_the_transfer_by_a_party_that_has_left_fails() {
 #[test]
 fn call_with_end_to_end_keys_stays_encrypted_without_a_new_offer() {
     let tables = TABLES.replace(", announcements.hold = 'ringback'", "");
-    let mut world = calling_with(&tables, OUTSIDE, [""; 4], Script { requires_sdes: true, ..Script::default() });
-    assert_eq!(relay(&world, 1, MediaSide::A).protection, Protection::Passed);
+    let mut world =
+        calling_with(&tables, OUTSIDE, [""; 4], AgentScript { requires_sdes: true, ..AgentScript::default() });
+    assert_eq!(relay(&world, 1, MediaSide::A).protection, MediaEncryption::Passed);
     assert_eq!(join(&mut world, CAROL, ALICE), 200);
     for (call, side) in [(1, MediaSide::A), (1, MediaSide::B), (2, MediaSide::A)] {
-        assert!(matches!(relay(&world, call, side).protection, Protection::Keys { .. }));
+        assert!(matches!(relay(&world, call, side).protection, MediaEncryption::Keys { .. }));
     }
     assert!(world.agents[ALICE].seen.within.is_empty());
     end(&mut world);
@@ -363,7 +366,7 @@ fn parties_of_one_account_go_on_when_the_call_between_them_ends() {
 #[test]
 fn limits_are_suspended_while_another_call_of_the_bridge_has_an_emergency_service() {
     let tables = TABLES.replace("'112', trunks = ['t2']", "'112', trunks = ['t4']");
-    let mut world = calling_with(&tables, OUTSIDE, ["max_call_seconds = 10", "", "", ""], Script::default());
+    let mut world = calling_with(&tables, OUTSIDE, ["max_call_seconds = 10", "", "", ""], AgentScript::default());
     assert_eq!(join(&mut world, CAROL, ALICE), 200);
     world.act(CAROL, |carol, now| carol.refer(now, "<sip:112@192.0.2.100>"));
     world.run_for(SECOND * 40);
@@ -387,7 +390,7 @@ fn refer_is_followed_instead_of_splitting_the_bridge() {
 #[test]
 fn inbound_charge_ends_when_the_outside_caller_leaves() {
     let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'").replace("'49', rate", "'44', rate");
-    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], Script::default());
+    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], AgentScript::default());
     world.act(BOB, |bob, now| bob.call(now, MENU));
     world.run_for(SECOND * 2);
     assert_eq!(join(&mut world, CAROL, DAVE), 200);
@@ -403,7 +406,7 @@ fn inbound_charge_ends_when_the_outside_caller_leaves() {
 #[test]
 fn inbound_charge_ends_when_the_callers_colleague_has_left_too() {
     let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'").replace("'49', rate", "'44', rate");
-    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], Script::default());
+    let mut world = calling_with(&tables.replace("sell_deck", "inbound_deck"), "0", [""; 4], AgentScript::default());
     let (address, script) = ("192.0.2.2:5062".parse().expect("an address"), world.agents[BOB].script.clone());
     world.agents[ALICE] = Agent::new(address, world.node.address, script);
     world.agents[ALICE].name = "colleague".into();
@@ -431,7 +434,7 @@ fn access_of(world: &World, account: &str) -> [bool; 2] {
 /// Dave of acme and Bob are in a call that both record. Bob's colleague has joined it, in Alice's place.
 fn joined_by_bobs_colleague(caller: usize) -> World {
     let tables = TABLES.replace("to = 'menu:main'", "to = 'trunk:t4'");
-    let mut world = idle(&tables, ["", "record = true", "", "record = true"], Script::default());
+    let mut world = idle(&tables, ["", "record = true", "", "record = true"], AgentScript::default());
     let script = world.agents[BOB].script.clone();
     world.agents[ALICE] = Agent::new("192.0.2.2:5062".parse().expect("an address"), world.node.address, script);
     world.agents[ALICE].name = "colleague".into();

@@ -1,13 +1,13 @@
 //! WebRTC calls: keys come from a DTLS-SRTP handshake (RFC 5763), and the DTLS attributes stay on the browser's leg.
 
 use call::Input;
-use call::effect::{MediaSide, MediaUpdate, Protection};
+use call::effect::{MediaEncryption, MediaSide, RelayStreamUpdate};
 use sip::Transport;
-use sip::sdp::{Protocol, Session};
+use sip::sdp::{MediaProtocol, SessionDescription};
 use srtp::{Keys, Suite};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const ALICE: usize = 0;
@@ -30,22 +30,22 @@ pub(crate) const ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufra
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:active\r\na=mid:0\r\na=rtcp-mux\r\n";
 
-pub(crate) fn with_media(media: &'static str) -> Script {
-    Script { media: Some(media), ..Script::default() }
+pub(crate) fn with_media(media: &'static str) -> AgentScript {
+    AgentScript { media: Some(media), ..AgentScript::default() }
 }
 
 /// A partner calls a line, or is called by a browser; the node has a certificate.
-pub(crate) fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
+pub(crate) fn call(alice: &'static str, bob: AgentScript, is_web: bool) -> World {
     call_user("", alice, bob, is_web)
 }
 
 /// [`call()`], with further `keys` in the user's row.
-pub(crate) fn call_user(keys: &str, alice: &'static str, bob: Script, is_web: bool) -> World {
+pub(crate) fn call_user(keys: &str, alice: &'static str, bob: AgentScript, is_web: bool) -> World {
     let line = format!(
         "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\n{keys}\n\
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n"
     );
-    let mut world = World::new(4, Faults::default(), with_media(alice), vec![bob]);
+    let mut world = World::new(4, NetworkFaults::default(), with_media(alice), vec![bob]);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
     world.node.settings.fingerprint = Some(OUR_FINGERPRINT.into());
     world.node.policy.contacts = vec![world.agents[BOB].address];
@@ -55,11 +55,11 @@ pub(crate) fn call_user(keys: &str, alice: &'static str, bob: Script, is_web: bo
     world
 }
 
-pub(crate) fn sent_sdp(world: &World, who: usize) -> Session {
-    Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
+pub(crate) fn sent_sdp(world: &World, who: usize) -> SessionDescription {
+    SessionDescription::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
-pub(crate) fn last_update(world: &World, side: MediaSide) -> MediaUpdate {
+pub(crate) fn last_update(world: &World, side: MediaSide) -> RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
@@ -109,9 +109,9 @@ fn a_browser_calls_a_phone() {
     let ice = terms.ice.as_ref().expect("ICE");
     assert_eq!((Some(&*ice.ufrag), Some(&*ice.password)), (audio.attribute("ice-ufrag"), audio.attribute("ice-pwd")));
     assert!(!terms.active && terms.theirs.len() == 1 && browser.rtcp_mux && browser.sends && browser.receives);
-    assert_eq!((browser.protocol, browser.protection), (Protocol::Rtp, Protection::Awaited));
+    assert_eq!((browser.protocol, browser.protection), (MediaProtocol::Rtp, MediaEncryption::Awaited));
     let phone = last_update(&world, MediaSide::B);
-    assert!(!phone.rtcp_mux && phone.handshake.is_none() && phone.protection == Protection::Clear);
+    assert!(!phone.rtcp_mux && phone.handshake.is_none() && phone.protection == MediaEncryption::Clear);
     end(world);
 }
 
@@ -131,7 +131,7 @@ fn called_browser_keeps_its_keys_through_a_takeover() {
     let secured = Input::MediaSecured { side: MediaSide::B, stream: 0, ours: ours.clone(), theirs: theirs.clone() };
     world.node.input(world.now, &mut world.net, 0, secured);
     world.fail_over(SECOND);
-    assert_eq!(last_update(&world, MediaSide::B).protection, Protection::Keys { ours, theirs });
+    assert_eq!(last_update(&world, MediaSide::B).protection, MediaEncryption::Keys { ours, theirs });
     world.run_for(SECOND * 3);
     let moved = sent_sdp(&world, BOB);
     let again = moved.media(0).expect("audio");
@@ -188,7 +188,7 @@ fn a_new_handshake_after_a_takeover_gets_the_new_nodes_certificate() {
     world.run_for(SECOND);
     assert_eq!(fingerprint(&world), Some(other), "{}", world.trace());
     let update = last_update(&world, MediaSide::B);
-    assert!(update.handshake.is_some() && update.protection == Protection::Awaited, "{}", world.trace());
+    assert!(update.handshake.is_some() && update.protection == MediaEncryption::Awaited, "{}", world.trace());
     end(world);
 }
 
@@ -213,7 +213,7 @@ fn a_refused_certificate_is_offered_again_a_few_times() {
             world.node.input(world.now, &mut world.net, 0, Input::MediaRenews { side: MediaSide::B, stream: 0 });
             world.run_for(SECOND);
         }
-        let is_taken = last_update(&world, MediaSide::B).protection == Protection::Awaited;
+        let is_taken = last_update(&world, MediaSide::B).protection == MediaEncryption::Awaited;
         assert_eq!(is_taken, refusals == 1, "{}", world.trace());
         let times = invites(&world) - before;
         assert!((2..10).contains(&times), "{times}\n{}", world.trace());
@@ -250,8 +250,8 @@ fn ice_restarts_only_where_the_browser_does() {
 
 #[test]
 fn non_webrtc_websocket_client_is_offered_plain_rtp() {
-    let bob = Script {
-        answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
+    let bob = AgentScript {
+        answers: vec![testkit::agent::ScriptedFinalResponse { after: SECOND / 10, code: 488, fork: 0 }],
         ..with_media(PLAIN)
     };
     let mut world = call(PLAIN, bob, true);
@@ -292,10 +292,10 @@ const DTLS_ONLY_SDP: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
 
 /// A partner, and a line with these phones that takes encrypted audio alone; the node has a certificate.
-pub(crate) fn encrypted_line(phones: Vec<Script>) -> World {
+pub(crate) fn encrypted_line(phones: Vec<AgentScript>) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"required\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
-    let mut world = World::new(4, Faults::default(), with_media(PLAIN), phones);
+    let mut world = World::new(4, NetworkFaults::default(), with_media(PLAIN), phones);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
     world.node.settings.fingerprint = Some(OUR_FINGERPRINT.into());
     world.node.policy.contacts = world.agents[BOB..].iter().map(|phone| phone.address).collect();
@@ -314,14 +314,15 @@ fn phone_that_rejects_sdes_is_offered_dtls() {
         [(488, None, 200), (488, Some(488), 488), (480, None, 200), (480, Some(488), 480)]
     {
         let takes_it = then.is_none();
-        let refuses = |code| vec![testkit::agent::Answer { after: SECOND / 10, code, fork: 0 }];
+        let refuses = |code| vec![testkit::agent::ScriptedFinalResponse { after: SECOND / 10, code, fork: 0 }];
         // Of one that has rung, 480 would be the answer of a person.
-        let rings = if code == 480 { Vec::new() } else { Script::default().rings };
-        let mut world = encrypted_line(vec![Script { answers: refuses(code), rings, ..with_media(DTLS_ONLY_SDP) }]);
+        let rings = if code == 480 { Vec::new() } else { AgentScript::default().rings };
+        let mut world =
+            encrypted_line(vec![AgentScript { answers: refuses(code), rings, ..with_media(DTLS_ONLY_SDP) }]);
         world.call("442071230000");
         world.run_for(SECOND / 20);
         assert_eq!(proto(&world, BOB).as_deref(), Some("RTP/SAVP"));
-        world.agents[BOB].script.answers = then.map_or_else(|| Script::default().answers, refuses);
+        world.agents[BOB].script.answers = then.map_or_else(|| AgentScript::default().answers, refuses);
         world.run_for(SECOND * 3);
         let last = if (code, then) == (488, Some(488)) { "UDP/TLS/RTP/SAVP" } else { "UDP/TLS/RTP/SAVPF" };
         assert_eq!(proto(&world, BOB).as_deref(), Some(last), "{}", world.trace());
@@ -341,12 +342,12 @@ fn phone_that_rejects_sdes_is_offered_dtls() {
 #[test]
 fn phone_that_rejects_sdes_is_offered_dtls_while_another_phone_rings() {
     const SOFTPHONE: usize = 2;
-    let desk = Script { answers: Vec::new(), ..with_media(DTLS_ONLY_SDP) };
-    let soft = Script { media: Some(DTLS_ONLY_SDP), ..Script::refuses(480) };
+    let desk = AgentScript { answers: Vec::new(), ..with_media(DTLS_ONLY_SDP) };
+    let soft = AgentScript { media: Some(DTLS_ONLY_SDP), ..AgentScript::refuses(480) };
     let mut world = encrypted_line(vec![desk, soft]);
     world.call("442071230000");
     world.run_for(SECOND / 20);
-    world.agents[SOFTPHONE].script.answers = Script::default().answers;
+    world.agents[SOFTPHONE].script.answers = AgentScript::default().answers;
     world.run_for(SECOND * 3);
     assert!(world.agents[ALICE].seen.provisionals.contains(&180), "the other one rang\n{}", world.trace());
     assert_eq!(proto(&world, SOFTPHONE).as_deref(), Some("UDP/TLS/RTP/SAVPF"), "{}", world.trace());
@@ -357,7 +358,7 @@ fn phone_that_rejects_sdes_is_offered_dtls_while_another_phone_rings() {
 #[test]
 fn one_absent_phone_implies_nothing_about_the_next() {
     // The first refuses keys and a handshake with 480. The second takes neither, and is there.
-    let mut world = encrypted_line(vec![Script::refuses(480), Script::refuses(488)]);
+    let mut world = encrypted_line(vec![AgentScript::refuses(480), AgentScript::refuses(488)]);
     world.node.policy.preferences = vec![1000, 500];
     world.call("442071230000");
     world.run_for(SECOND * 60);

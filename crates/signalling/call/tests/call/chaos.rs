@@ -5,12 +5,12 @@ use call::record::EndedBy;
 use sip::Method;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Net, RandomCall, Script, World};
+use testkit::{AgentScript, NetworkFaults, RandomCallSettings, SimulatedNetwork, World};
 
 const REGISTER: &str = "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
 
-fn play(seed: u64, faults: Faults, restores: bool) -> World {
-    testkit::play(seed, &RandomCall { faults, restores, ..RandomCall::default() })
+fn play(seed: u64, faults: NetworkFaults, restores: bool) -> World {
+    testkit::play(seed, &RandomCallSettings { faults, restores, ..RandomCallSettings::default() })
 }
 
 #[test]
@@ -19,8 +19,8 @@ fn every_call_ends_once_and_releases_all_resources() {
     let all = range.end - range.start;
     let mut transferred = 0;
     for seed in range {
-        let mut rng = Net::new(seed ^ 0xF00D, Faults::default());
-        let faults = Faults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) };
+        let mut rng = SimulatedNetwork::new(seed ^ 0xF00D, NetworkFaults::default());
+        let faults = NetworkFaults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) };
         let world = play(seed, faults, false);
         // None, where every INVITE got lost.
         assert!(world.node.made <= 1, "retransmissions make no second call, seed {seed}\n{}", world.trace());
@@ -53,8 +53,8 @@ fn assert_bye_counts(world: &World, seed: u64) {
 fn restored_call_behaves_like_the_original() {
     let mut replaced = 0;
     for seed in 0..200 {
-        let plain = play(seed, Faults::default(), false);
-        let restored = play(seed, Faults::default(), true);
+        let plain = play(seed, NetworkFaults::default(), false);
+        let restored = play(seed, NetworkFaults::default(), true);
         replaced += restored.node.restored;
         assert_eq!(plain.net.trace, restored.net.trace, "seed {seed}");
         assert_eq!(plain.node.rows, restored.node.rows, "seed {seed}");
@@ -77,7 +77,7 @@ fn restored_call_behaves_like_the_original() {
 #[test]
 fn a_call_restored_while_it_rings_can_be_cleared_on_both_legs() {
     for after in [1, 50, 150, 250] {
-        let mut world = World::new(9, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(9, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.call("442071230000");
         world.run_for(Duration::from_millis(after));
         world.node.crash(world.now);
@@ -93,8 +93,8 @@ fn a_call_restored_while_it_rings_can_be_cleared_on_both_legs() {
 
 #[test]
 fn restored_call_cancels_the_second_invite_of_an_attempt() {
-    let callee = Script { asks: true, answers: Vec::new(), ..Script::default() };
-    let mut world = World::new(9, Faults::default(), Script::default(), vec![callee]);
+    let callee = AgentScript { asks: true, answers: Vec::new(), ..AgentScript::default() };
+    let mut world = World::new(9, NetworkFaults::default(), AgentScript::default(), vec![callee]);
     world.node.view = view(&PARTNER_TABLES.replace("timeout_seconds = 4", REGISTER));
     world.call("442071230000");
     world.run_for(Duration::from_secs(1));
@@ -109,7 +109,8 @@ fn restored_call_cancels_the_second_invite_of_an_attempt() {
 
 #[test]
 fn checkpoints_are_written_when_their_content_changes() {
-    let mut world = World::new(9, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
+    let mut world =
+        World::new(9, NetworkFaults::default(), AgentScript::hanging_up(1_000), vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(60));
     let points = [
@@ -120,8 +121,8 @@ fn checkpoints_are_written_when_their_content_changes() {
         CheckpointKind::Ended,
     ];
     assert_eq!(world.node.points, points, "{}", world.trace());
-    let caller = Script { sdp: false, ..Script::hanging_up(1_000) };
-    let mut world = World::new(9, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { sdp: false, ..AgentScript::hanging_up(1_000) };
+    let mut world = World::new(9, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(60));
     let points = [

@@ -2,9 +2,9 @@
 
 use call::effect::CheckpointKind;
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::tables::transfers;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -19,8 +19,8 @@ fn assert_before(world: &World, point: &str, what: &str, between: &[&str]) -> us
     at.len()
 }
 
-fn played(alice: Script, callees: Vec<Script>, seconds: u32) -> World {
-    let mut world = World::new(9, Faults::default(), alice, callees);
+fn played(alice: AgentScript, callees: Vec<AgentScript>, seconds: u32) -> World {
+    let mut world = World::new(9, NetworkFaults::default(), alice, callees);
     world.call("442071230000");
     world.run_for(SECOND * seconds);
     world
@@ -28,7 +28,7 @@ fn played(alice: Script, callees: Vec<Script>, seconds: u32) -> World {
 
 #[test]
 fn every_invite_and_answer_is_checkpointed_before_it_is_sent() {
-    let world = played(Script::hanging_up(1_000), vec![Script::refuses(503), Script::default()], 60);
+    let world = played(AgentScript::hanging_up(1_000), vec![AgentScript::refuses(503), AgentScript::default()], 60);
     assert_eq!(assert_before(&world, "Inviting", "INVITE", &[]), 2, "of each attempt");
     assert_eq!(assert_before(&world, "Provisional", "180 INVITE", &[]), 1);
     assert_eq!(assert_before(&world, "Provisional", "close", &[]), 1, "an attempt that gives way");
@@ -54,8 +54,12 @@ fn every_invite_and_answer_is_checkpointed_before_it_is_sent() {
 #[test]
 fn second_invite_of_an_attempt_is_checkpointed_like_the_first() {
     let register = "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
-    let mut world =
-        World::new(9, Faults::default(), Script::default(), vec![Script { asks: true, ..Script::default() }]);
+    let mut world = World::new(
+        9,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        vec![AgentScript { asks: true, ..AgentScript::default() }],
+    );
     world.node.view = testkit::tables::view(&testkit::tables::PARTNER_TABLES.replace("timeout_seconds = 4", register));
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -65,23 +69,24 @@ fn second_invite_of_an_attempt_is_checkpointed_like_the_first() {
 #[test]
 fn early_media_and_every_fork_are_checkpointed() {
     let rings = vec![
-        Ring { sdp: true, ..Ring::plain(100, 183) },
-        Ring { fork: 1, ..Ring::plain(200, 180) },
-        Ring { fork: 1, ..Ring::plain(250, 180) },
+        ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) },
+        ScriptedProvisionalResponse { fork: 1, ..ScriptedProvisionalResponse::plain(200, 180) },
+        ScriptedProvisionalResponse { fork: 1, ..ScriptedProvisionalResponse::plain(250, 180) },
     ];
-    let answers = vec![Answer { after: Duration::from_millis(300), code: 200, fork: 1 }];
-    let world = played(Script::hanging_up(1_000), vec![Script { rings, answers, ..Script::default() }], 60);
+    let answers = vec![ScriptedFinalResponse { after: Duration::from_millis(300), code: 200, fork: 1 }];
+    let world =
+        played(AgentScript::hanging_up(1_000), vec![AgentScript { rings, answers, ..AgentScript::default() }], 60);
     assert_eq!(assert_before(&world, "Provisional", "183 INVITE", &[]), 1);
     assert_eq!(assert_before(&world, "Provisional", "180 INVITE", &[]), 2);
 }
 
 #[test]
 fn failed_calls_checkpoint_their_end_too() {
-    let busy = played(Script::default(), vec![Script::refuses(486)], 60);
-    let cancelled = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
-    let slow = Script { answers: Vec::new(), ..Script::default() };
+    let busy = played(AgentScript::default(), vec![AgentScript::refuses(486)], 60);
+    let cancelled = AgentScript { cancel: Some(Duration::from_millis(200)), ..AgentScript::default() };
+    let slow = AgentScript { answers: Vec::new(), ..AgentScript::default() };
     let cancelled = played(cancelled, vec![slow], 200);
-    let mut denied = World::new(9, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut denied = World::new(9, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     denied.call("12345");
     denied.run_for(SECOND * 60);
     for world in [busy, cancelled, denied] {
@@ -93,15 +98,15 @@ fn failed_calls_checkpoint_their_end_too() {
 
 #[test]
 fn no_further_attempt_is_made_after_the_caller_has_left() {
-    let cancelled = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
-    let world = played(cancelled, vec![Script { answers: Vec::new(), ..Script::default() }], 60);
+    let cancelled = AgentScript { cancel: Some(Duration::from_millis(200)), ..AgentScript::default() };
+    let world = played(cancelled, vec![AgentScript { answers: Vec::new(), ..AgentScript::default() }], 60);
     let at = |what: &str| world.node.done.iter().position(|done| done == what);
     assert!(at("final") < at("487 INVITE") && at("Ended") < at("final"), "{:?}", world.node.done);
 }
 
 #[test]
 fn every_session_change_is_checkpointed() {
-    let mut world = played(Script::default(), vec![Script::default()], 2);
+    let mut world = played(AgentScript::default(), vec![AgentScript::default()], 2);
     for (method, offers) in [("INVITE", true), ("UPDATE", true), ("UPDATE", false), ("INVITE", false)] {
         world.node.points.clear();
         world.act(0, |agent, now| {
@@ -125,7 +130,8 @@ fn every_session_change_is_checkpointed() {
 
 #[test]
 fn an_offer_that_is_refused_has_used_up_a_version() {
-    let mut world = played(Script::default(), vec![Script { moves: vec![(488, &[])], ..Script::default() }], 2);
+    let mut world =
+        played(AgentScript::default(), vec![AgentScript { moves: vec![(488, &[])], ..AgentScript::default() }], 2);
     world.node.points.clear();
     world.act(0, |agent, now| {
         let body = agent.describe("sendonly");
@@ -137,7 +143,7 @@ fn an_offer_that_is_refused_has_used_up_a_version() {
 
 #[test]
 fn cseq_numbers_are_reserved_before_use() {
-    let mut world = played(Script::default(), vec![Script::default()], 2);
+    let mut world = played(AgentScript::default(), vec![AgentScript::default()], 2);
     world.node.points.clear();
     world.node.done.clear();
     for _ in 0..40 {
@@ -151,7 +157,12 @@ fn cseq_numbers_are_reserved_before_use() {
 
 #[test]
 fn transfer_is_checkpointed_like_a_call() {
-    let mut world = World::new(9, Faults::default(), Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = World::new(
+        9,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        vec![AgentScript::default(), AgentScript::default()],
+    );
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);

@@ -2,23 +2,23 @@
 
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::Ring;
+use testkit::agent::ScriptedProvisionalResponse;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
 const CARRIER: usize = 1;
 
 /// A carrier that asks with every request.
-fn guarding() -> Script {
-    Script { guards: true, ..Script::default() }
+fn guarding() -> AgentScript {
+    AgentScript { guards: true, ..AgentScript::default() }
 }
 
 /// A call through the trunk `egress`, whose password we have.
-fn calling(caller: Script, carriers: Vec<Script>, more: &str) -> World {
+fn calling(caller: AgentScript, carriers: Vec<AgentScript>, more: &str) -> World {
     let login = "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
-    let mut world = World::new(7, Faults::default(), caller, carriers);
+    let mut world = World::new(7, NetworkFaults::default(), caller, carriers);
     let toml = PARTNER_TABLES.replacen("timeout_seconds = 4", login, 1);
     world.node.view = view(&toml.replace("name = \"egress\"", &format!("name = \"egress\"\n{more}")));
     world.call("442071230000");
@@ -35,7 +35,7 @@ fn end(mut world: World, who: usize) -> World {
 
 #[test]
 fn every_request_forwarded_to_a_carrier_answers_its_challenge() {
-    let mut world = calling(Script::default(), vec![guarding()], "");
+    let mut world = calling(AgentScript::default(), vec![guarding()], "");
     world.run_for(SECOND * 2);
     for (method, body) in [("INFO", false), ("UPDATE", true), ("INVITE", true), ("INVITE", false)] {
         world.act(CALLER, |agent, now| {
@@ -57,8 +57,8 @@ fn every_request_forwarded_to_a_carrier_answers_its_challenge() {
 #[test]
 fn refreshes_that_are_challenged_keep_the_call() {
     for allow in ["INVITE, ACK, BYE, UPDATE", "INVITE, ACK, BYE"] {
-        let carrier = Script { headers: vec![("Allow", allow.to_owned())], ..guarding() };
-        let mut world = calling(Script::default(), vec![carrier], "session_expires = 90");
+        let carrier = AgentScript { headers: vec![("Allow", allow.to_owned())], ..guarding() };
+        let mut world = calling(AgentScript::default(), vec![carrier], "session_expires = 90");
         world.run_for(SECOND * 600);
         assert!(world.agents.iter().all(testkit::Agent::is_talking), "{allow}\n{}", world.trace());
         let refresh = if allow.contains("UPDATE") { Method::Update } else { Method::Invite };
@@ -70,8 +70,12 @@ fn refreshes_that_are_challenged_keep_the_call() {
 
 #[test]
 fn challenge_from_a_calling_carrier_is_answered_with_the_trunk_password() {
-    let mut world =
-        World::new(7, Faults::default(), Script { guards: true, ..Script::default() }, vec![Script::default()]);
+    let mut world = World::new(
+        7,
+        NetworkFaults::default(),
+        AgentScript { guards: true, ..AgentScript::default() },
+        vec![AgentScript::default()],
+    );
     let login = "[trunk.egress]\ngateways = [ { address = \"192.0.2.1:5060\" } ]\n\
                  register = { registrar = \"192.0.2.1\", username = \"us\", password = \"pw\" }\n[trunk.ingress]\nfrom";
     world.node.view = view(&PARTNER_TABLES.replacen("[trunk.ingress]\nfrom", login, 1));
@@ -84,8 +88,8 @@ fn challenge_from_a_calling_carrier_is_answered_with_the_trunk_password() {
 #[test]
 fn each_gateway_is_answered_with_its_own_nonce() {
     let one = "{ address = \"192.0.2.2:5060\" }";
-    let first = Script { guards: true, ..Script::refuses(503) };
-    let mut world = World::new(7, Faults::default(), Script::hanging_up(1_000), vec![first, guarding()]);
+    let first = AgentScript { guards: true, ..AgentScript::refuses(503) };
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::hanging_up(1_000), vec![first, guarding()]);
     let toml = PARTNER_TABLES.replacen(one, &format!("{one}, {{ address = \"192.0.2.3:5060\", priority = 2 }}"), 1);
     let login = "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
     world.node.view = view(&toml.replacen("timeout_seconds = 4", login, 1));
@@ -102,9 +106,9 @@ fn each_gateway_is_answered_with_its_own_nonce() {
 
 #[test]
 fn prack_refers_to_the_authenticated_invite() {
-    let ring = Ring { sdp: true, reliable: true, ..Ring::plain(50, 183) };
-    let carrier = Script { rings: vec![ring], ..guarding() };
-    let mut caller = Script::hanging_up(1_000);
+    let ring = ScriptedProvisionalResponse { sdp: true, reliable: true, ..ScriptedProvisionalResponse::plain(50, 183) };
+    let carrier = AgentScript { rings: vec![ring], ..guarding() };
+    let mut caller = AgentScript::hanging_up(1_000);
     caller.headers = vec![("Supported", "100rel".into())];
     let mut world = calling(caller, vec![carrier], "");
     world.run_for(SECOND * 60);
@@ -116,11 +120,11 @@ fn prack_refers_to_the_authenticated_invite() {
 
 #[test]
 fn a_wrong_password_is_tried_once() {
-    let mut world = calling(Script::default(), vec![Script::default(), Script::refuses(486)], "");
+    let mut world = calling(AgentScript::default(), vec![AgentScript::default(), AgentScript::refuses(486)], "");
     // A repeated nonce means that the digest response was wrong.
     let question = "Digest realm=\"carrier\", nonce=\"same\", algorithm=MD5, qop=\"auth\"";
     world.agents[CARRIER].script =
-        Script { headers: vec![("Proxy-Authenticate", question.into())], ..Script::refuses(407) };
+        AgentScript { headers: vec![("Proxy-Authenticate", question.into())], ..AgentScript::refuses(407) };
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(world.agents[CARRIER].seen.requests, [Method::Invite, Method::Invite], "{}", world.trace());

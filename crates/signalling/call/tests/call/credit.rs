@@ -4,7 +4,7 @@ use call::record::EndedBy;
 use ledger::credit::Money;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -44,7 +44,7 @@ rate = [{ prefix = "44", rate = "0.6000" }, { prefix = "49", rate = "0.6000", in
 const PREPAID: &str = "billing = \"prepaid\"\nbalance = \"1\"";
 
 fn calling(number: &str, billing: &str, credit: i64) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&TABLES.replace("BILLING", billing));
     world.node.policy.credit = Some(Money(credit));
     world.call(number);
@@ -127,7 +127,7 @@ fn lasts_within(daily: Option<Money>, rate_keys: &str, credit: i64, bundle_secon
     let limit = daily.map(|daily| format!("daily_spend_limit = '{daily}'")).unwrap_or_default();
     let billing = format!("{PREPAID}\n{limit}\nbundle = [{{ name = 'uk', minutes = 9, prefixes = ['44'] }}]");
     let tables = TABLES.replace("BILLING", &billing).replace("\"44\",", &format!("\"44\", {rate_keys}"));
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&tables);
     (world.node.policy.credit, world.node.policy.bundle_seconds) = (Some(Money(credit)), bundle_seconds);
     world.node.policy.daily_credit = daily;

@@ -1,24 +1,24 @@
 //! In-dialog requests of an answered call, and how the call ends.
 
 use call::Input;
-use call::effect::{MediaSide, MediaUpdate};
+use call::effect::{MediaSide, RelayStreamUpdate};
 use call::record::EndedBy;
-use sip::{Builder, Method, Name};
+use sip::{MessageBuilder, Method, Name};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn talking() -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(2));
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
     world
 }
 
-fn last(world: &World, side: MediaSide) -> MediaUpdate {
+fn last(world: &World, side: MediaSide) -> RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
@@ -116,13 +116,13 @@ fn offers_that_cross_get_491() {
 #[test]
 fn refer_is_passed_refused_or_followed_by_policy() {
     for (policy, expected) in [("pass", 200), ("refuse", 603), ("follow", 202)] {
-        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         let toml = PARTNER_TABLES.replace("channels = 10", &format!("channels = 10\nrefer = \"{policy}\""));
         world.node.view = view(&toml);
         world.call("442071230000");
         world.run_for(Duration::from_secs(2));
         world.act(0, |agent, now| {
-            let fill = |builder: &mut Builder| builder.add(Name::ReferTo, "<sip:+447700900000@example.com>");
+            let fill = |builder: &mut MessageBuilder| builder.add(Name::ReferTo, "<sip:+447700900000@example.com>");
             agent.request_in(now, 0, "REFER", "", b"", fill);
         });
         world.run_for(Duration::from_secs(1));
@@ -171,7 +171,7 @@ fn a_call_ended_by_the_media_timeout_lasts_until_its_last_packet() {
 
 #[test]
 fn the_duration_limit_of_a_trunk_ends_the_call() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&PARTNER_TABLES.replace("channels = 10", "channels = 10\nmax_call_seconds = 30"));
     world.call("442071230000");
     world.run_for(MINUTE * 2);
@@ -182,7 +182,7 @@ fn the_duration_limit_of_a_trunk_ends_the_call() {
 
 #[test]
 fn a_caller_that_never_acknowledges_is_ended() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_millis(250));
     world.agents[0].script.unresponsive = true;
@@ -194,7 +194,7 @@ fn a_caller_that_never_acknowledges_is_ended() {
 
 #[test]
 fn session_timers_refresh_each_leg_and_find_a_dead_one() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&PARTNER_TABLES.replace("account = \"acme\"", "account = \"acme\"\nsession_expires = 90"));
     world.call("442071230000");
     world.run_for(MINUTE * 10);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const STEP_DURATION: Duration = Duration::from_secs(5);
 const TRUNKS: &str = "
@@ -18,7 +18,7 @@ const DID: &str = "number = [{ number = '+442079460000', account = 'old', to = '
 #[test]
 fn a_call_stays_with_the_former_owner_of_a_reassigned_or_deleted_did() {
     for later in [DID.replace("old", "new"), String::new()] {
-        let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = view(&[TRUNKS, DID].concat());
         world.call("+442079460000");
         world.run_for(STEP_DURATION);

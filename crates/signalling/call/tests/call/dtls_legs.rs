@@ -5,9 +5,9 @@ use crate::browsers::{
     with_media,
 };
 use call::Input;
-use call::effect::{MediaSide, MediaUpdate, Protection};
-use testkit::agent::Answer;
-use testkit::{Script, World};
+use call::effect::{MediaEncryption, MediaSide, RelayStreamUpdate};
+use testkit::agent::ScriptedFinalResponse;
+use testkit::{AgentScript, World};
 
 const CRYPTO: &str = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
 const VIDEO: &str = "m=video 4010 RTP/AVP 102\r\na=rtpmap:102 VP8/90000\r\n";
@@ -24,7 +24,7 @@ pub(crate) fn text(world: &World, who: usize) -> String {
 /// The kind of each `m=` line in the last SDP to a party; in brackets if it is refused.
 pub(crate) fn streams(world: &World, who: usize) -> String {
     let session = sent_sdp(world, who);
-    let kind = |media: sip::sdp::Media<'_>| match media.is_rejected() {
+    let kind = |media: sip::sdp::MediaDescription<'_>| match media.is_rejected() {
         true => format!("({})", media.kind()),
         false => media.kind().to_owned(),
     };
@@ -32,18 +32,18 @@ pub(crate) fn streams(world: &World, who: usize) -> String {
 }
 
 /// The relay's last update of the one stream on which a side has a handshake.
-fn dtls_stream(world: &World, side: MediaSide) -> MediaUpdate {
+fn dtls_stream(world: &World, side: MediaSide) -> RelayStreamUpdate {
     let last = |stream| world.node.media_updates.iter().rfind(|update| (update.side, update.stream) == (side, stream));
-    let found: Vec<&MediaUpdate> = (0..4).filter_map(last).filter(|update| update.handshake.is_some()).collect();
+    let found: Vec<&RelayStreamUpdate> = (0..4).filter_map(last).filter(|update| update.handshake.is_some()).collect();
     assert_eq!(found.len(), 1, "{}", world.trace());
     found[0].clone()
 }
 
-pub(crate) fn secure(world: &mut World, side: MediaSide, stream: usize) -> Protection {
+pub(crate) fn secure(world: &mut World, side: MediaSide, stream: usize) -> MediaEncryption {
     let [ours, theirs] = keys();
     let secured = Input::MediaSecured { side, stream, ours: ours.clone(), theirs: theirs.clone() };
     world.node.input(world.now, &mut world.net, 0, secured);
-    Protection::Keys { ours, theirs }
+    MediaEncryption::Keys { ours, theirs }
 }
 
 #[test]
@@ -151,7 +151,10 @@ fn the_answer_to_a_browser_has_only_its_own_formats() {
 #[test]
 fn a_pbx_that_refuses_savpf_is_offered_savp_with_all_codecs() {
     let answer = joined(&[&ANSWER.replace("SAVPF 8", "SAVP 18")]);
-    let refuses = Script { answers: vec![Answer { after: SECOND / 10, code: 488, fork: 0 }], ..with_media(answer) };
+    let refuses = AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND / 10, code: 488, fork: 0 }],
+        ..with_media(answer)
+    };
     let mut world = encrypted_line(vec![refuses]);
     world.agents[ALICE].script.media = Some("m=audio 4000 RTP/AVP 18 2 8\r\n");
     world.call("442071230000");
@@ -159,7 +162,7 @@ fn a_pbx_that_refuses_savpf_is_offered_savp_with_all_codecs() {
         world.run_for(SECOND / 100);
         assert!(world.agents[ALICE].seen.finals.is_empty(), "{}", world.trace());
     }
-    world.agents[BOB].script.answers = Script::default().answers;
+    world.agents[BOB].script.answers = AgentScript::default().answers;
     world.run_for(SECOND * 3);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     assert!(text(&world, BOB).contains(" UDP/TLS/RTP/SAVP 18 2 8\r\n"), "{}", text(&world, BOB));

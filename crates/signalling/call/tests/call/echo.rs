@@ -1,10 +1,10 @@
 //! The echo test: who may call it, what it costs, and its limits.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide};
+use call::effect::{MediaEngineRequest, MediaSide};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ trunk = [{ name = 'ingress', account = 'acme', ingress = { from = ['192.0.2.1'],
 
 /// A call to the echo test, while the engines use `load` microseconds per second of their one core.
 fn dial(tables: &str, load: u32) -> World {
-    let mut world = World::new(7, Faults::default(), Script::default(), Vec::new());
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), Vec::new());
     world.node.view = view(tables);
     world.node.settings.engine_budget.report(0, load);
     world.call("*3246");
@@ -34,11 +34,11 @@ fn echo_is_free_survives_a_takeover_and_ends_after_two_minutes() {
     let digit = Digit { code: 5, duration_ms: 80 };
     world.node.input(world.now, &mut world.net, 0, Input::MediaDigit { to: MediaSide::B, digit });
     let requests = &world.node.engine;
-    assert!(requests.iter().any(|it| matches!(it, EngineRequest::Configure(Some(plan)) if plan.is_echo)));
+    assert!(requests.iter().any(|it| matches!(it, MediaEngineRequest::Configure(Some(plan)) if plan.is_echo)));
     assert!(
         requests
             .iter()
-            .any(|it| matches!(it, EngineRequest::Info { from: MediaSide::B, digit: back } if *back == digit))
+            .any(|it| matches!(it, MediaEngineRequest::Info { from: MediaSide::B, digit: back } if *back == digit))
     );
     world.run_for(SECOND * 300);
     world.assert_settled();

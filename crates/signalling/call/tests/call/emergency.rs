@@ -7,7 +7,7 @@ use sip::multipart::Multipart;
 use sip::{Message, Name, Transport};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const PBX: usize = 0;
@@ -58,8 +58,8 @@ postal_code = "80202"
 callback = "+13035550100"
 "#;
 
-fn world(acme: &str, caller: Script) -> World {
-    let mut world = World::new(4, Faults::default(), caller, vec![Script::default(); 2]);
+fn world(acme: &str, caller: AgentScript) -> World {
+    let mut world = World::new(4, NetworkFaults::default(), caller, vec![AgentScript::default(); 2]);
     world.node.view = view(&TABLES.replace("ACME", acme));
     world
 }
@@ -70,17 +70,17 @@ fn world_with(insertions: &[(&str, &str)]) -> World {
         assert!(tables.contains(marker), "{marker}");
         tables.replacen(marker, &format!("{marker} {text}"), 1)
     };
-    let mut world = world("", Script::default());
+    let mut world = world("", AgentScript::default());
     world.node.view = view(&insertions.iter().fold(TABLES.to_owned(), insert).replace("ACME", ""));
     world
 }
 
-fn from(user: &'static str) -> Script {
-    Script { user, ..Script::default() }
+fn from(user: &'static str) -> AgentScript {
+    AgentScript { user, ..AgentScript::default() }
 }
 
 /// Lets `who` place a new call, and returns its final status.
-fn dial(world: &mut World, who: usize, script: Script, number: &str) -> u16 {
+fn dial(world: &mut World, who: usize, script: AgentScript, number: &str) -> u16 {
     world.agents[who].script = script;
     // An agent has one Call-ID, which is derived from its name.
     for agent in &mut world.agents {
@@ -119,10 +119,10 @@ fn assert_located(invite: &Message, parts: usize) {
 
 #[test]
 fn location_goes_with_isup_and_outlasts_its_rejection() {
-    let mut world = world("", Script::default());
+    let mut world = world("", AgentScript::default());
     world.agents[CARRIER].script.refuses_isup = true;
     let iam: &[u8] = b"\x01\x00\x20\x01\x0a\x03\x02\x00\x04\x82\x10\x19\x01";
-    assert_eq!(dial(&mut world, PBX, Script { isup: vec![(0, iam)], ..from(DESK) }, "911"), 200);
+    assert_eq!(dial(&mut world, PBX, AgentScript { isup: vec![(0, iam)], ..from(DESK) }, "911"), 200);
     let first = world.agents[CARRIER].seen.isup[0].body_parts();
     assert_eq!((first.len(), &*first[1].content_type), (3, "application/pidf+xml"));
     assert!(first[2].content.ends_with(b"\x31\x30\x55\x05\x01\x00\x00"), "the callback number");
@@ -134,10 +134,10 @@ fn location_and_callback_number_go_with_any_body() {
     let withheld = vec![("Privacy", "id".to_owned())];
     for (script, number, parts, role) in [
         (from(DESK), "urn:service:sos", 2, EmergencyRole::Call),
-        (Script { sdp: false, ..from(DESK) }, "911", 1, EmergencyRole::Call),
-        (Script { multipart: true, headers: withheld, ..from(DESK) }, "933", 3, EmergencyRole::Test),
+        (AgentScript { sdp: false, ..from(DESK) }, "911", 1, EmergencyRole::Call),
+        (AgentScript { multipart: true, headers: withheld, ..from(DESK) }, "933", 3, EmergencyRole::Test),
     ] {
-        let mut world = world("", Script::default());
+        let mut world = world("", AgentScript::default());
         assert_eq!(dial(&mut world, PBX, script, number), 200);
         assert_located(sent(&world), parts);
         hang_up(&mut world, PBX);
@@ -154,10 +154,10 @@ fn location_of_a_user_overrides_that_of_its_caller_id() {
     for (location, city) in
         [("", "Denver"), ("location = { country = 'GB', city = 'Bath', street = 'S', house_number = '1' }", "Bath")]
     {
-        let mut world = world("", Script::default());
+        let mut world = world("", AgentScript::default());
         let user = format!("[[user]]\nname = 'alice'\naccount = 'acme'\npassword = 'p'\ncaller = '{DESK}'\n{location}");
         world.node.view = view(&(TABLES.replace("ACME", "").replace(r#"["192.0.2.1"]"#, r#"["192.0.2.9"]"#) + &user));
-        assert_eq!(dial(&mut world, PBX, Script { password: Some(("alice", "p")), ..from("alice") }, "911"), 200);
+        assert_eq!(dial(&mut world, PBX, AgentScript { password: Some(("alice", "p")), ..from("alice") }, "911"), 200);
         assert!(
             String::from_utf8_lossy(&sent(&world).body()).contains(&format!("<ca:A3>{city}<")),
             "{}",
@@ -180,9 +180,9 @@ fn location_survives_a_takeover_during_setup() {
 #[test]
 fn no_location_is_added_to_that_of_the_pbx_or_for_another_accounts_number() {
     let own = "<https://192.0.2.1/location/7>";
-    let supplying = Script { headers: vec![("Geolocation", own.to_owned())], ..from(DESK) };
+    let supplying = AgentScript { headers: vec![("Geolocation", own.to_owned())], ..from(DESK) };
     for (who, script, expected) in [(PBX, supplying, Some(own)), (OTHER, from(DESK), None)] {
-        let mut world = world("", Script::default());
+        let mut world = world("", AgentScript::default());
         assert_eq!(dial(&mut world, who, script, "911"), 200);
         assert_eq!(sent(&world).get_other("Geolocation"), expected);
         assert_eq!(sent(&world).get(Name::ContentType), Some("application/sdp"));
@@ -191,29 +191,32 @@ fn no_location_is_added_to_that_of_the_pbx_or_for_another_accounts_number() {
 
 #[test]
 fn carrier_that_rejects_the_location_is_called_once_more_without_it() {
-    let mut world = world("", Script::default());
-    world.agents[CARRIER].script = Script::refuses(415);
+    let mut world = world("", AgentScript::default());
+    world.agents[CARRIER].script = AgentScript::refuses(415);
     dial(&mut world, PBX, from(DESK), "911");
     assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
 }
 
 #[test]
 fn carrier_that_rejects_the_location_of_the_pbx_is_called_once_more_without_it() {
-    let mut world = world("", Script::default());
-    world.agents[CARRIER].script = Script::refuses(415);
+    let mut world = world("", AgentScript::default());
+    world.agents[CARRIER].script = AgentScript::refuses(415);
     let headers = vec![("Geolocation", "<https://pbx.example/7>".to_owned())];
-    dial(&mut world, PBX, Script { multipart: true, headers, ..from(DESK) }, "911");
+    dial(&mut world, PBX, AgentScript { multipart: true, headers, ..from(DESK) }, "911");
     assert_eq!((world.node.rows.len(), sent(&world).get(Name::ContentType)), (2, Some("application/sdp")));
     assert_eq!(sent(&world).get_other("Geolocation"), None);
 }
 
 #[test]
 fn call_without_sdp_gets_an_offer_and_is_transcoded_if_its_trunk_needs_that() {
-    let mut world = world("", Script::default());
-    world.agents[CARRIER].script = Script { negotiates: true, formats: "8", ..Script::default() };
+    let mut world = world("", AgentScript::default());
+    world.agents[CARRIER].script = AgentScript { negotiates: true, formats: "8", ..AgentScript::default() };
     let tables = TABLES.replace("ACME", "").replace(r#"name = "e911","#, r#"name = "e911", late_offer = "never","#);
     world.node.view = view(&tables);
-    assert_eq!(dial(&mut world, PBX, Script { sdp: false, negotiates: true, formats: "0", ..from(DESK) }, "911"), 200);
+    assert_eq!(
+        dial(&mut world, PBX, AgentScript { sdp: false, negotiates: true, formats: "0", ..from(DESK) }, "911"),
+        200
+    );
     assert!(sent(&world).has_sdp() && sent(&world).get_other("Geolocation").is_some());
     let relayed = &world.node.media_updates;
     assert!(!relayed.is_empty() && relayed.iter().all(|it| it.sends && it.receives), "{}", world.trace());
@@ -221,13 +224,13 @@ fn call_without_sdp_gets_an_offer_and_is_transcoded_if_its_trunk_needs_that() {
 
 #[test]
 fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
-    let mut world = world("suspended = true,", Script::default());
+    let mut world = world("suspended = true,", AgentScript::default());
     assert_eq!(dial(&mut world, PBX, from(DESK), "933"), 200);
     hang_up(&mut world, PBX);
-    assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 480, "a test call expects no callback");
+    assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), 480, "a test call expects no callback");
     assert_eq!(dial(&mut world, PBX, from(DESK), "911"), 200);
     hang_up(&mut world, PBX);
-    assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 480, "not the callback number");
+    assert_eq!(dial(&mut world, OTHER, AgentScript::default(), DESK), 480, "not the callback number");
     assert_eq!(dial(&mut world, PBX, from(DESK), RECEPTION), 403, "the account itself stays suspended");
 
     let policy = &mut world.node.policy;
@@ -243,14 +246,18 @@ fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
 
     world.node.policy.admit = None;
     world.now = world.now.after(3600 * SECOND);
-    assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 480);
+    assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), 480);
 }
 
 #[test]
 fn only_an_emergency_trunk_may_mark_a_callback_and_a_suspended_account_cannot_forward_it() {
-    let marked = || Script { headers: vec![("Priority", "psap-callback".to_owned())], ..Script::default() };
+    let marked = || AgentScript { headers: vec![("Priority", "psap-callback".to_owned())], ..AgentScript::default() };
     for (who, number, status) in [(CARRIER, DESK, 200), (OTHER, DESK, 480), (CARRIER, FORWARDING, 480)] {
-        assert_eq!(dial(&mut world("suspended = true,", Script::default()), who, marked(), number), status, "{who}");
+        assert_eq!(
+            dial(&mut world("suspended = true,", AgentScript::default()), who, marked(), number),
+            status,
+            "{who}"
+        );
     }
 }
 
@@ -323,25 +330,25 @@ fn callback_does_not_lift_the_limits_of_a_paying_caller() {
         dial(&mut world, PBX, from(DESK), "911");
         hang_up(&mut world, PBX);
         (world.node.policy.credit, world.node.policy.admit) = (credit, admit);
-        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), status);
+        assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), status);
     }
 }
 
 #[test]
 fn callback_tries_the_callers_phone_before_the_accounts_diversion() {
-    for (pbx, answers) in [(Script::default(), PBX), (Script::refuses(503), OTHER)] {
-        let mut world = world("divert = 'number:+12025550199', sell_deck = 'in',", Script::default());
+    for (pbx, answers) in [(AgentScript::default(), PBX), (AgentScript::refuses(503), OTHER)] {
+        let mut world = world("divert = 'number:+12025550199', sell_deck = 'in',", AgentScript::default());
         dial(&mut world, PBX, from(DESK), "911");
         hang_up(&mut world, PBX);
         world.agents[PBX].script = pbx;
-        dial(&mut world, CARRIER, Script::default(), RECEPTION);
+        dial(&mut world, CARRIER, AgentScript::default(), RECEPTION);
         assert!(world.agents[answers].is_talking(), "{}", world.trace());
     }
 }
 
 #[test]
 fn number_and_address_come_from_the_presented_did_or_else_a_default() {
-    let with = |name, value: &str| Script { headers: vec![(name, value.to_owned())], ..from(DESK) };
+    let with = |name, value: &str| AgentScript { headers: vec![(name, value.to_owned())], ..from(DESK) };
     let sibling = format!(
         "{{ name = 'main', account = 'acme', ingress = {{ from = ['192.0.2.9'], default_caller = '{DESK}' }} }},"
     );
@@ -356,13 +363,13 @@ fn number_and_address_come_from_the_presented_did_or_else_a_default() {
         assert_located(sent(&world), 2);
     }
     let mut world = world_with(&[]);
-    dial(&mut world, PBX, Script { user: FORWARDING, ..with("Privacy", "id") }, "911");
+    dial(&mut world, PBX, AgentScript { user: FORWARDING, ..with("Privacy", "id") }, "911");
     assert!(sent(&world).get(Name::From).is_some_and(|from| from.contains(FORWARDING)), "even if withheld");
 }
 
 #[test]
 fn every_trunk_is_tried_with_the_location_and_then_without() {
-    for (failing, rounds) in [(Script::refuses(500), 2), (Script::unresponsive(), 3)] {
+    for (failing, rounds) in [(AgentScript::refuses(500), 2), (AgentScript::unresponsive(), 3)] {
         let mut world = world_with(&[(r#""911", trunks = ["e911""#, ", 'other'")]);
         (world.agents[CARRIER].script, world.agents[OTHER].script) = (failing.clone(), failing);
         world.agents[PBX].script = from(DESK);
@@ -377,7 +384,8 @@ fn every_trunk_is_tried_with_the_location_and_then_without() {
 
 #[test]
 fn large_invite_uses_tcp_and_falls_back_to_udp() {
-    for (over_tcp, via) in [(Script::default(), "TCP"), (Script::unresponsive(), "UDP"), (Script::refuses(403), "UDP")]
+    for (over_tcp, via) in
+        [(AgentScript::default(), "TCP"), (AgentScript::unresponsive(), "UDP"), (AgentScript::refuses(403), "UDP")]
     {
         let mut world = world("", from(DESK));
         let tcp = call::LocalListener { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
@@ -385,7 +393,7 @@ fn large_invite_uses_tcp_and_falls_back_to_udp() {
         world.agents[CARRIER].script = over_tcp;
         world.call("911");
         world.run_for(Duration::from_millis(2));
-        world.agents[CARRIER].script = Script::default();
+        world.agents[CARRIER].script = AgentScript::default();
         world.run_for(5 * SECOND);
         assert!(world.agents[PBX].is_talking(), "{}", world.trace());
         assert!(sent(&world).get(Name::Via).is_some_and(|top| top.contains(via)), "{}", world.trace());
@@ -413,7 +421,7 @@ fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
         (r#""911", trunks = ["#, "'broken',"),
     ]);
     let broken = "192.0.2.4:5060".parse().expect("an address");
-    world.agents.push(Agent::new(broken, world.node.address, Script::refuses(403)));
+    world.agents.push(Agent::new(broken, world.node.address, AgentScript::refuses(403)));
     assert_eq!(dial(&mut world, PBX, from(DESK), "+12025550199"), 200);
     (world.node.policy.full, world.node.policy.credit) = (vec!["e911"], Some(Money(0)));
     // The duration limit expires while the emergency service rings.
@@ -436,10 +444,13 @@ fn transfer_carries_the_location_and_passes_limits_also_after_a_takeover() {
 
 #[test]
 fn video_is_dropped_if_ports_are_left_only_for_audio() {
-    let mut world = world("", Script::default());
+    let mut world = world("", AgentScript::default());
     world.node.policy.one_stream = true;
     world.agents[CARRIER].script.more_sdp = "m=video 0 RTP/AVP 31\r\n";
-    assert_eq!(dial(&mut world, PBX, Script { more_sdp: "m=video 5004 RTP/AVP 31\r\n", ..from(DESK) }, "911"), 200);
+    assert_eq!(
+        dial(&mut world, PBX, AgentScript { more_sdp: "m=video 5004 RTP/AVP 31\r\n", ..from(DESK) }, "911"),
+        200
+    );
     assert!(String::from_utf8_lossy(&sent(&world).body()).contains("m=video 0 "));
 }
 
@@ -450,7 +461,7 @@ fn attended_transfer_suspends_the_limits_of_the_other_call_unless_it_is_a_test()
         let mut world = world_with(&[(PBX_KEYS, "max_call_seconds = 30,"), ("from = [", "'192.0.2.4',")]);
         let address = "192.0.2.4:5060".parse().expect("an address");
         world.agents.push(Agent::new(address, world.node.address, from(DESK)));
-        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 200);
+        assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), 200);
         world.act(SECOND_LINE, |agent, now| agent.call(now, number));
         world.run_for(3 * SECOND);
         let target = format!("<sip:{number}@192.0.2.100?Replaces={}>", world.agents[other].replaces());
@@ -477,8 +488,9 @@ fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover
             (r#"name = "other","#, "account = 'acme', extensions = ['200'],"),
             (r#"["192.0.2.3"]"#, ", plan = 'us'"),
         ]);
-        world.agents[PBX].script = Script { headers: vec![("Privacy", "id".into())], ..from(DESK) };
-        world.agents[OTHER].script = Script { headers: vec![("Contact", target.to_owned())], ..Script::refuses(302) };
+        world.agents[PBX].script = AgentScript { headers: vec![("Privacy", "id".into())], ..from(DESK) };
+        world.agents[OTHER].script =
+            AgentScript { headers: vec![("Contact", target.to_owned())], ..AgentScript::refuses(302) };
         world.agents[CARRIER].script.answers[0].after = 5 * SECOND;
         (world.node.policy.full, world.node.settings.max_attempts) = (vec!["e911"], 1);
         world.call("200");
@@ -498,7 +510,7 @@ fn redirect_carries_the_callers_location_and_passes_limits_also_after_a_takeover
 fn trunk_that_may_not_transfer_still_reaches_the_emergency_service() {
     for number in ["911", "933"] {
         let mut world = world_with(&[(PBX_KEYS, "refer = 'refuse',")]);
-        assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 200);
+        assert_eq!(dial(&mut world, OTHER, AgentScript::default(), DESK), 200);
         world.act(PBX, |agent, now| agent.refer(now, &format!("<sip:{number}@192.0.2.100>")));
         world.run_for(3 * SECOND);
         assert_eq!(world.agents[CARRIER].is_talking(), number == "911", "{}", world.trace());
@@ -529,7 +541,7 @@ fn trunk_that_may_not_transfer_joins_only_a_real_emergency_call() {
         let keys = "refer = 'refuse', max_call_seconds = 10,";
         let mut world = world_with(&[(PBX_KEYS, keys), ("from = [", "'192.0.2.4',")]);
         world.agents.push(Agent::new("192.0.2.4:5060".parse().expect("an address"), world.node.address, from(DESK)));
-        assert_eq!(dial(&mut world, OTHER, Script::default(), RECEPTION), 200);
+        assert_eq!(dial(&mut world, OTHER, AgentScript::default(), RECEPTION), 200);
         // The duration limit of the first call expires while the emergency service rings.
         world.agents[CARRIER].script.answers[0].after = if by == PBX { 15 * SECOND } else { SECOND };
         world.act(SECOND_LINE, |agent, now| agent.call(now, number));
@@ -554,9 +566,9 @@ fn caller_keeps_its_place_in_the_queue_of_the_last_route() {
 #[test]
 fn transfer_and_redirect_are_followed_whatever_the_trunks_would_pass() {
     let mut world = world_with(&[(r#"name = "e911","#, "redirect = 'pass',")]);
-    assert_eq!(dial(&mut world, OTHER, Script::default(), DESK), 200);
+    assert_eq!(dial(&mut world, OTHER, AgentScript::default(), DESK), 200);
     let headers = vec![("Contact", "<sip:+13035550911@192.0.2.2>".to_owned())];
-    world.agents[CARRIER].script = Script { headers, ..Script::refuses(302) };
+    world.agents[CARRIER].script = AgentScript { headers, ..AgentScript::refuses(302) };
     world.act(PBX, |agent, now| agent.refer(now, "<sip:911@192.0.2.100>"));
     world.run_for(Duration::from_millis(300));
     assert_eq!(sent(&world).uri(), "sip:+13035550911@192.0.2.2:5060;user=phone");

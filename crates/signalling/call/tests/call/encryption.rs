@@ -1,13 +1,13 @@
 //! Which leg is encrypted, and with which keys, according to both parties' configuration (RFC 4568, RFC 8643).
 
-use call::effect::{MediaSide, Protection};
+use call::effect::{MediaEncryption, MediaSide};
 use routing::View;
-use sip::sdp::{Protocol, Session};
+use sip::sdp::{MediaProtocol, SessionDescription};
 use sip::{Method, Name};
 use srtp::Keys;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, transfers_with, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -28,8 +28,8 @@ const BOB_SAVP: &str = "m=audio 4000 RTP/SAVP 8\r\n\
 const BOB_AVP: &str = "m=audio 4000 RTP/AVP 8\r\n\
      a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj\r\n";
 
-fn with_media(media: &'static str) -> Script {
-    Script { media: Some(media), ..Script::default() }
+fn with_media(media: &'static str) -> AgentScript {
+    AgentScript { media: Some(media), ..AgentScript::default() }
 }
 
 /// The usual partners with these words in their rows.
@@ -42,35 +42,36 @@ fn partners(ingress: &str, egress: &str) -> View {
 
 fn call(tables: View, alice: &'static str, callees: &[&'static str]) -> World {
     let callees = callees.iter().map(|media| with_media(media)).collect();
-    let mut world = World::new(3, Faults::default(), with_media(alice), callees);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(alice), callees);
     world.node.view = tables;
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world
 }
 
-fn sent_sdp(world: &World, who: usize) -> Session {
-    Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
+fn sent_sdp(world: &World, who: usize) -> SessionDescription {
+    SessionDescription::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
 /// The transport protocol and keys in the SDP sent to a party.
 fn keys(world: &World, who: usize) -> (String, Vec<Keys>) {
     let session = sent_sdp(world, who);
     let media = session.media(0).expect("audio");
-    let key = |crypto: sip::sdp::Crypto<'_>| Keys::from_sdes(crypto.suite.parse().expect("known"), crypto.key);
+    let key =
+        |crypto: sip::sdp::SdpCryptoAttribute<'_>| Keys::from_sdes(crypto.suite.parse().expect("known"), crypto.key);
     (media.proto().to_owned(), media.cryptos().map(|crypto| key(crypto).expect("valid")).collect())
 }
 
-fn protection(world: &World, side: MediaSide) -> Protection {
+fn protection(world: &World, side: MediaSide) -> MediaEncryption {
     let update = world.node.media_updates.iter().rfind(|update| update.side == side).expect("steered");
-    assert_eq!(update.protocol, Protocol::Rtp, "whatever is encrypted, RTP is in it");
+    assert_eq!(update.protocol, MediaProtocol::Rtp, "whatever is encrypted, RTP is in it");
     update.protection.clone()
 }
 
 /// The relay configuration for a leg whose party has this key.
-fn sealed(ours: &Keys, theirs: &str) -> Protection {
+fn sealed(ours: &Keys, theirs: &str) -> MediaEncryption {
     let theirs = Keys::from_sdes(ours.suite(), theirs).expect("valid");
-    Protection::Keys { ours: ours.clone(), theirs }
+    MediaEncryption::Keys { ours: ours.clone(), theirs }
 }
 
 /// A party sends a re-INVITE with new SDP.
@@ -121,7 +122,7 @@ fn each_leg_is_encrypted_as_its_row_specifies() {
             assert!(egress == "off" || early.all(|update| !update.receives), "the keys come with the answer");
             for (side, sent, ours) in [(MediaSide::A, alice, &ours_a), (MediaSide::B, bob, &ours_b)] {
                 let theirs = sent.find("inline").map(|at| sent[at..].trim_end());
-                let expected = theirs.map_or(Protection::Clear, |theirs| sealed(&ours[0], theirs));
+                let expected = theirs.map_or(MediaEncryption::Clear, |theirs| sealed(&ours[0], theirs));
                 assert_eq!(protection(&world, side), expected, "{ingress} {alice} {egress} {bob}");
             }
             for (who, foreign) in [(ALICE, BOB_KEY), (BOB, ALICE_KEY)] {
@@ -155,7 +156,7 @@ fn no_form_of_a_key_reaches_the_other_leg() {
     }
     end(world);
     // Without the relay, where keys must not travel over UDP.
-    let mut world = World::new(3, Faults::default(), with_media(media), vec![with_media(media)]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(media), vec![with_media(media)]);
     world.node.view = bypassing("");
     world.node.settings.clear_keys = false;
     world.call("442071230000");
@@ -171,7 +172,7 @@ fn keys_pass_end_to_end_without_an_srtp_policy() {
         assert!(String::from_utf8_lossy(sent_sdp(&world, who).body()).contains(foreign));
     }
     let update = world.node.media_updates.last().expect("steered");
-    assert_eq!((update.protocol, &update.protection), (Protocol::Srtp, &Protection::Passed));
+    assert_eq!((update.protocol, &update.protection), (MediaProtocol::Srtp, &MediaEncryption::Passed));
     end(world);
 }
 
@@ -197,15 +198,15 @@ fn a_caller_without_a_mandatory_key_is_refused_with_a_reason() {
 #[test]
 fn carrier_without_srtp_keys_causes_failover() {
     for refuses in [true, false] {
-        let bob = if refuses { Script::refuses(488) } else { with_media(PLAIN) };
-        let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![bob, with_media(PLAIN)]);
+        let bob = if refuses { AgentScript::refuses(488) } else { with_media(PLAIN) };
+        let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![bob, with_media(PLAIN)]);
         world.node.view = partners("off", "required");
         world.call("442071230000");
         world.run_for(SECOND * 2);
         assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
         assert!(world.agents[CAROL].is_talking() && !world.agents[BOB].is_talking(), "{}", world.trace());
         assert!(
-            world.node.media_updates.iter().all(|update| update.protection == Protection::Clear),
+            world.node.media_updates.iter().all(|update| update.protection == MediaEncryption::Clear),
             "the second row says off"
         );
         let row = world.node.rows.iter().find(|row| row.attempt == 1).expect("closed");
@@ -216,7 +217,7 @@ fn carrier_without_srtp_keys_causes_failover() {
 
 #[test]
 fn the_caller_learns_that_no_callee_had_keys() {
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![Script::refuses(488)]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![AgentScript::refuses(488)]);
     world.node.view = partners("off", "required");
     // Only that one carrier goes there.
     world.call("33123456789");
@@ -230,16 +231,16 @@ fn the_caller_learns_that_no_callee_had_keys() {
 
 #[test]
 fn srtp_only_callee_is_offered_savp() {
-    let bob = Script {
-        answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
+    let bob = AgentScript {
+        answers: vec![testkit::agent::ScriptedFinalResponse { after: SECOND / 10, code: 488, fork: 0 }],
         ..with_media(BOB_SAVP)
     };
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![bob]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![bob]);
     world.node.view = partners("off", "optional");
     world.call("33123456789");
     world.run_for(SECOND / 20);
     assert_eq!(keys(&world, BOB).0, "RTP/AVP");
-    world.agents[BOB].script.answers = Script::default().answers;
+    world.agents[BOB].script.answers = AgentScript::default().answers;
     world.run_for(SECOND * 2);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     let (proto, ours) = keys(&world, BOB);
@@ -255,7 +256,7 @@ fn callee_that_answers_sdes_with_a_fingerprint_is_retried_with_dtls() {
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
     const DTLS_ANSWER: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\na=fingerprint:sha-256 \
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(SAVP_DTLS_ANSWER)]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![with_media(SAVP_DTLS_ANSWER)]);
     world.node.view = partners("off", "required");
     world.node.settings.fingerprint = Some("sha-256 0A:0B:0C".into());
     // Only that one carrier goes there.
@@ -265,7 +266,7 @@ fn callee_that_answers_sdes_with_a_fingerprint_is_retried_with_dtls() {
     world.agents[BOB].script.media = Some(DTLS_ANSWER);
     world.run_for(SECOND * 2);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
-    assert_eq!(protection(&world, MediaSide::B), Protection::Awaited);
+    assert_eq!(protection(&world, MediaSide::B), MediaEncryption::Awaited);
     assert!(
         world
             .node
@@ -290,7 +291,7 @@ fn a_hold_keeps_the_keys_and_a_new_key_is_answered_with_a_new_one() {
     reinvite(&mut world, ALICE, BOB_SAVP);
     let (_, ours) = keys(&world, ALICE);
     assert_eq!(protection(&world, MediaSide::A), sealed(&ours[0], BOB_KEY));
-    let Protection::Keys { ours: former, .. } = &before[0] else { panic!("encrypted") };
+    let MediaEncryption::Keys { ours: former, .. } = &before[0] else { panic!("encrypted") };
     assert_ne!(former, &ours[0], "whoever begins anew expects us to");
     assert_eq!(protection(&world, MediaSide::B), before[1], "the other leg is another matter");
     end(world);
@@ -315,9 +316,9 @@ fn rejected_offer_keeps_the_current_keys() {
 
 #[test]
 fn a_late_offer_brings_keys_and_an_answer_without_them_ends_the_call() {
-    let silent = |media| Script { sdp: false, ..with_media(media) };
+    let silent = |media| AgentScript { sdp: false, ..with_media(media) };
     for (srtp_policy, is_up) in [("required", false), ("optional", true)] {
-        let mut world = World::new(3, Faults::default(), silent(PLAIN), vec![with_media(PLAIN)]);
+        let mut world = World::new(3, NetworkFaults::default(), silent(PLAIN), vec![with_media(PLAIN)]);
         world.node.view = partners(srtp_policy, "off");
         world.call("442071230000");
         world.run_for(SECOND * 2);
@@ -436,8 +437,12 @@ fn restored_call_derives_the_same_keys_as_the_original() {
 
 #[test]
 fn the_transferee_keeps_our_key_and_the_new_party_gets_its_own() {
-    let mut world =
-        World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
+    let mut world = World::new(
+        3,
+        NetworkFaults::default(),
+        with_media(ALICE_SAVP),
+        vec![with_media(BOB_SAVP), with_media(BOB_SAVP)],
+    );
     world.node.view = transfers_with("srtp = \"required\"");
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -456,7 +461,8 @@ fn the_transferee_keeps_our_key_and_the_new_party_gets_its_own() {
 #[test]
 fn keys_are_sent_only_over_tls_if_clear_keys_is_off() {
     let call = |egress: &str, alice, bob| {
-        let mut world = World::new(3, Faults::default(), with_media(alice), vec![with_media(bob), with_media(PLAIN)]);
+        let mut world =
+            World::new(3, NetworkFaults::default(), with_media(alice), vec![with_media(bob), with_media(PLAIN)]);
         world.node.view = partners("off", egress);
         world.node.settings.clear_keys = false;
         world.call("442071230000");
@@ -479,7 +485,7 @@ fn keys_are_sent_only_over_tls_if_clear_keys_is_off() {
 
 #[test]
 fn callee_that_rejects_plain_rtp_gets_no_key_in_cleartext() {
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![Script::refuses(488)]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![AgentScript::refuses(488)]);
     world.node.view = partners("off", "optional");
     world.node.settings.clear_keys = false;
     world.call("33123456789");
@@ -491,13 +497,13 @@ fn callee_that_rejects_plain_rtp_gets_no_key_in_cleartext() {
 
 #[test]
 fn each_phones_answer_is_checked_against_its_own_offer() {
-    let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
+    let responds = |after, code| vec![testkit::agent::ScriptedFinalResponse { after, code, fork: 0 }];
     // The first is offered encryption alone once it has refused the choice.
-    let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
-    let plain = Script { answers: responds(SECOND, 200), ..with_media(PLAIN) };
+    let strict = AgentScript { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
+    let plain = AgentScript { answers: responds(SECOND, 200), ..with_media(PLAIN) };
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"optional\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![strict, plain]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![strict, plain]);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
     world.node.policy.contacts = world.agents[1..].iter().map(|phone| phone.address).collect();
     world.call("442071230000");
@@ -505,15 +511,15 @@ fn each_phones_answer_is_checked_against_its_own_offer() {
     assert_eq!([BOB, CAROL].map(|who| keys(&world, who).0), ["RTP/SAVP", "RTP/AVP"], "{}", world.trace());
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     assert!(world.agents[CAROL].is_talking());
-    assert_eq!(protection(&world, MediaSide::B), Protection::Clear);
+    assert_eq!(protection(&world, MediaSide::B), MediaEncryption::Clear);
     end_by(world, CAROL);
 }
 
 #[test]
 fn each_transfer_targets_answer_is_checked_against_its_own_offer() {
-    let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
-    let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
-    let plain = Script { answers: responds(SECOND, 200), ..with_media(PLAIN) };
+    let responds = |after, code| vec![testkit::agent::ScriptedFinalResponse { after, code, fork: 0 }];
+    let strict = AgentScript { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
+    let plain = AgentScript { answers: responds(SECOND, 200), ..with_media(PLAIN) };
     let partner = |name: &str, last: u8| {
         format!(
             "[[trunk]]\nname = \"{name}\"\naccount = \"acme\"\nrefer = \"follow\"\n[trunk.ingress]\nfrom = [\"192.0.2.{last}/32\"]\n\
@@ -524,7 +530,7 @@ fn each_transfer_targets_answer_is_checked_against_its_own_offer() {
                 [[user]]\nname = \"carol\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"optional\"\n\
                 [[number]]\nnumber = \"+4930123456\"\naccount = \"acme\"\nto = \"user:carol\"\n";
     let account = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n";
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(PLAIN), strict, plain]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(PLAIN), vec![with_media(PLAIN), strict, plain]);
     world.node.view = view(&[account, &partner("one", 1), &partner("two", 2), line].concat());
     world.node.policy.contacts = world.agents[CAROL..].iter().map(|phone| phone.address).collect();
     world.call("442071230000");
@@ -532,7 +538,7 @@ fn each_transfer_targets_answer_is_checked_against_its_own_offer() {
     world.act(BOB, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
     world.run_for(SECOND * 4);
     assert!(world.agents[ALICE].is_talking() && world.agents[CAROL + 1].is_talking(), "{}", world.trace());
-    assert_eq!(protection(&world, MediaSide::B), Protection::Clear);
+    assert_eq!(protection(&world, MediaSide::B), MediaEncryption::Clear);
     end_by(world, CAROL + 1);
 }
 
@@ -555,7 +561,7 @@ fn a_new_key_reaches_the_other_party_where_the_media_bypasses_us() {
 
 #[test]
 fn optional_key_is_omitted_from_cleartext_signalling() {
-    let mut world = World::new(3, Faults::default(), with_media(ALICE_AVP), vec![with_media(PLAIN)]);
+    let mut world = World::new(3, NetworkFaults::default(), with_media(ALICE_AVP), vec![with_media(PLAIN)]);
     world.node.view = bypassing("srtp = \"optional\"\n");
     world.node.settings.clear_keys = false;
     world.call("442071230000");
@@ -572,7 +578,7 @@ fn optional_key_is_omitted_from_cleartext_signalling() {
 fn undecryptable_media_ends_any_call_but_an_emergency_call() {
     let sos = "\n[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     for (number, goes_on) in [("442071230000", false), ("112", true)] {
-        let mut world = World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(PLAIN)]);
+        let mut world = World::new(3, NetworkFaults::default(), with_media(ALICE_SAVP), vec![with_media(PLAIN)]);
         world.node.view = view(&format!(
             "{}{sos}",
             PARTNER_TABLES.replace("name = \"ingress\"\n", "name = \"ingress\"\nsrtp = \"required\"\n")
@@ -595,8 +601,12 @@ fn undecryptable_media_ends_any_call_but_an_emergency_call() {
 
 #[test]
 fn bypass_call_is_rejected_if_its_key_would_pass_in_cleartext() {
-    let mut world =
-        World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
+    let mut world = World::new(
+        3,
+        NetworkFaults::default(),
+        with_media(ALICE_SAVP),
+        vec![with_media(BOB_SAVP), with_media(BOB_SAVP)],
+    );
     world.node.view = bypassing("");
     world.node.settings.clear_keys = false;
     world.call("442071230000");

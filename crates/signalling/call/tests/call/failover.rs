@@ -1,18 +1,18 @@
-//! Random calls over a random network, whose switch dies now and then and is replaced by another one at another address:
-//! whatever happens, every call has one end and one record, and everything that was taken is given back.
+//! Random calls over a random network, whose switch dies now and then and is replaced by another one at another
+//! address: whatever happens, every call has one end and one record, and everything that was taken is given back.
 
 use sip::Method;
 use std::time::Duration;
-use testkit::{Faults, Net, RandomCall, World, play, seeds};
+use testkit::{NetworkFaults, RandomCallSettings, SimulatedNetwork, World, play, seeds};
 
 /// Seeds that have shown a fault once.
 const REGRESSION_SEEDS: [u64; 1] = [14_098];
 /// Of so many seeds some are taken over: a single one is tried again.
 const MIN_SEEDS_FOR_TAKEOVER: u64 = 100;
 
-fn faults(seed: u64) -> Faults {
-    let mut rng = Net::new(seed ^ 0xF00D, Faults::default());
-    Faults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) }
+fn faults(seed: u64) -> NetworkFaults {
+    let mut rng = SimulatedNetwork::new(seed ^ 0xF00D, NetworkFaults::default());
+    NetworkFaults { loss: rng.random(300), duplication: rng.random(200), jitter_ms: rng.random(400) }
 }
 
 /// Plays seeds whose switch dies after what it does.
@@ -20,7 +20,10 @@ fn die(range: std::ops::Range<u64>) {
     let (mut taken, mut answered) = (0, 0);
     for seed in range.clone() {
         let outage = Duration::from_millis(seed % 4 * 1_000);
-        let world = play(seed, &RandomCall { faults: faults(seed), deaths: 2, outage, ..RandomCall::default() });
+        let world = play(
+            seed,
+            &RandomCallSettings { faults: faults(seed), deaths: 2, outage, ..RandomCallSettings::default() },
+        );
         world.assert_settled_for(seed);
         taken += u64::from(world.node.rows.iter().any(|row| row.takeovers > 0));
         answered += u64::from(world.node.opened.iter().any(|row| row.takeovers > 0));
@@ -36,9 +39,10 @@ fn die(range: std::ops::Range<u64>) {
 fn tear(range: std::ops::Range<u64>) {
     for seed in range {
         let outage = Duration::from_millis(seed % 4 * 1_000);
-        let how = RandomCall { faults: faults(seed), deaths: 2, torn: true, outage, ..RandomCall::default() };
+        let how =
+            RandomCallSettings { faults: faults(seed), deaths: 2, torn: true, outage, ..RandomCallSettings::default() };
         play(seed, &how).assert_balanced_for(seed);
-        let world = play(seed, &RandomCall { torn: true, deaths: 2, ..RandomCall::default() });
+        let world = play(seed, &RandomCallSettings { torn: true, deaths: 2, ..RandomCallSettings::default() });
         world.assert_balanced_for(seed);
         assert_survival(&world, seed);
     }
@@ -48,10 +52,11 @@ fn tear(range: std::ops::Range<u64>) {
 fn spare(range: std::ops::Range<u64>) {
     let mut followed = 0;
     for seed in range.clone() {
-        let world = play(seed, &RandomCall { deaths: 2, ..RandomCall::default() });
+        let world = play(seed, &RandomCallSettings { deaths: 2, ..RandomCallSettings::default() });
         world.assert_settled_for(seed);
         assert_survival(&world, seed);
-        let moved = world.node.moved.iter().filter(|(_, moved)| *moved == call::effect::TakeoverResponse::Answered);
+        let moved =
+            world.node.moved.iter().filter(|(_, moved)| *moved == call::effect::TakeoverReinviteResponse::Answered);
         followed += u64::from(moved.count() >= 2);
     }
     let all = range.end - range.start;

@@ -1,11 +1,11 @@
 //! Parties that only one node can reach: their calls survive a drain, a restart and the loss of that node.
 
-use call::EdgeDependence;
-use call::effect::TakeoverResponse;
+use call::EdgeNodeDependence;
+use call::effect::TakeoverReinviteResponse;
 use sip::Transport;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
@@ -19,7 +19,7 @@ const USER_ROW: &str = "[[user]]\nname = \"dana\"\naccount = \"acme\"\npassword 
 
 /// An answered call to a phone that has registered over a transport, or to a carrier.
 pub(crate) fn talking(phone: Option<Transport>) -> World {
-    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(11, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     if phone.is_some() {
         world.node.view = view(&format!("{PARTNER_TABLES}\n{USER_ROW}"));
         world.node.policy.contacts = vec![world.agents[CALLEE].address];
@@ -50,7 +50,7 @@ fn leave_first(world: &mut World, party: usize, is_running: bool) {
 }
 
 fn followed(world: &World) -> usize {
-    world.node.moved.iter().filter(|(_, sent)| *sent == TakeoverResponse::Answered).count()
+    world.node.moved.iter().filter(|(_, sent)| *sent == TakeoverReinviteResponse::Answered).count()
 }
 
 #[track_caller]
@@ -67,10 +67,10 @@ fn a_drained_node_stays_the_edge_of_its_phones() {
     for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
         let mut world = talking(Some(transport));
         leave_first(&mut world, CALLEE, true);
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::InProgress));
+        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
         world.run_for(SECOND / 4);
         assert_eq!(followed(&world), 2, "{transport:?}\n{}", world.trace());
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::Established));
+        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
         assert_eq!(world.node.calls[0].dependence_on(OTHER_NODE), None);
         bye_reaches(world, CALLEE);
     }
@@ -78,7 +78,7 @@ fn a_drained_node_stays_the_edge_of_its_phones() {
 
 #[test]
 fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
-    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(11, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{USER_ROW}"));
     world.node.policy.contacts = vec![world.agents[CALLEE].address];
     (world.node.policy.over, world.node.policy.edge) = (Some(Transport::Tcp), FIRST_NODE);
@@ -89,16 +89,16 @@ fn a_call_over_a_connection_needs_its_edge_until_the_answer_is_acknowledged() {
     reach_only_through(&mut world, CALLER, OTHER_NODE);
     world.run_for(SECOND);
     assert!(world.node.calls[0].is_answered(), "{}", world.trace());
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::InProgress));
+    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::InProgress));
     reach_only_through(&mut world, CALLEE, FIRST_NODE);
     world.run_for(SECOND * 5);
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::Established));
+    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
 }
 
 /// The direct copy of the 200 has the same Contact here, as with a shared address, so the ACK could be for either.
 #[test]
 fn a_late_ack_for_a_shared_contact_leaves_the_caller_at_its_edge() {
-    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(11, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     reach_only_through(&mut world, CALLER, FIRST_NODE);
     world.call("442071230000");
     world.run_for(SECOND / 5);
@@ -107,7 +107,12 @@ fn a_late_ack_for_a_shared_contact_leaves_the_caller_at_its_edge() {
     assert!(world.node.calls[0].is_answered() && !world.agents[CALLER].is_talking(), "{}", world.trace());
     reach_only_through(&mut world, CALLER, FIRST_NODE);
     world.run_for(SECOND * 5);
-    assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::Established), "{}", world.trace());
+    assert_eq!(
+        world.node.calls[0].dependence_on(FIRST_NODE),
+        Some(EdgeNodeDependence::Established),
+        "{}",
+        world.trace()
+    );
     bye_reaches(world, CALLER);
 }
 
@@ -144,7 +149,7 @@ fn a_trunk_whose_firewall_admits_one_node_is_reached_through_that_node() {
         leave_first(&mut world, party, true);
         world.run_for(SECOND * 3 / 4);
         assert_eq!(followed(&world), 2, "{}", world.trace());
-        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeDependence::Established));
+        assert_eq!(world.node.calls[0].dependence_on(FIRST_NODE), Some(EdgeNodeDependence::Established));
         bye_reaches(world, party);
     }
 }
@@ -213,7 +218,8 @@ fn any_connection_from_a_trunks_address_is_used_only_if_that_address_is_verified
     const FROM: &str = "from = [\"192.0.2.1/32\"]";
     for transport in [Transport::Tcp, Transport::Tls] {
         for (unverified, is_used) in [("[]", true), ("['192.0.2.1/32']", false)] {
-            let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+            let mut world =
+                World::new(11, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
             world.node.view = view(&PARTNER_TABLES.replace(FROM, &format!("{FROM}\nunverified = {unverified}")));
             world.node.policy.arrives_over = Some(transport);
             reach_only_through(&mut world, CALLER, FIRST_NODE);

@@ -3,21 +3,21 @@
 use call::effect::MediaSide;
 use sip::Method;
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
-use testkit::{Faults, Script, World};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-const fn ring(after: u64, code: u16, fork: u8) -> Ring {
-    Ring { after: Duration::from_millis(after), code, sdp: false, reliable: false, fork }
+const fn ring(after: u64, code: u16, fork: u8) -> ScriptedProvisionalResponse {
+    ScriptedProvisionalResponse { after: Duration::from_millis(after), code, sdp: false, reliable: false, fork }
 }
 
-const fn answer(after: u64, fork: u8) -> Answer {
-    Answer { after: Duration::from_millis(after), code: 200, fork }
+const fn answer(after: u64, fork: u8) -> ScriptedFinalResponse {
+    ScriptedFinalResponse { after: Duration::from_millis(after), code: 200, fork }
 }
 
-fn run(caller: Script, callee: Script) -> World {
-    let mut world = World::new(4, Faults::default(), caller, vec![callee]);
+fn run(caller: AgentScript, callee: AgentScript) -> World {
+    let mut world = World::new(4, NetworkFaults::default(), caller, vec![callee]);
     world.call("442071230000");
     world.run_for(MINUTE);
     world
@@ -25,12 +25,12 @@ fn run(caller: Script, callee: Script) -> World {
 
 #[test]
 fn each_fork_has_a_dialog_of_its_own_and_the_first_answer_wins() {
-    let callee = Script {
+    let callee = AgentScript {
         rings: vec![ring(50, 180, 0), ring(60, 180, 1)],
         answers: vec![answer(100, 1), answer(150, 0)],
-        ..Script::default()
+        ..AgentScript::default()
     };
-    let world = run(Script::hanging_up(2_000), callee);
+    let world = run(AgentScript::hanging_up(2_000), callee);
     world.assert_settled();
     let (caller, callee) = (&world.agents[0].seen, &world.agents[1].seen);
     assert_eq!(caller.tags.len(), 2, "{}", world.trace());
@@ -43,12 +43,12 @@ fn each_fork_has_a_dialog_of_its_own_and_the_first_answer_wins() {
 
 #[test]
 fn early_media_configures_the_relay_before_the_answer() {
-    let callee = Script {
-        rings: vec![Ring { sdp: true, ..ring(50, 183, 0) }],
+    let callee = AgentScript {
+        rings: vec![ScriptedProvisionalResponse { sdp: true, ..ring(50, 183, 0) }],
         answers: vec![answer(3_000, 0)],
-        ..Script::default()
+        ..AgentScript::default()
     };
-    let mut world = World::new(4, Faults::default(), Script::hanging_up(1_000), vec![callee]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::hanging_up(1_000), vec![callee]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(1));
     let sdp = world.agents[0].seen.sdp.clone().expect("a description");
@@ -65,14 +65,14 @@ fn early_media_configures_the_relay_before_the_answer() {
 
 #[test]
 fn answer_without_sdp_uses_the_early_sdp_of_its_fork() {
-    let early = |after, fork| Ring { sdp: true, ..ring(after, 183, fork) };
-    let callee = Script {
+    let early = |after, fork| ScriptedProvisionalResponse { sdp: true, ..ring(after, 183, fork) };
+    let callee = AgentScript {
         rings: vec![early(50, 0), early(80, 1)],
         answers: vec![answer(200, 0)],
         quiet_answer: true,
-        ..Script::default()
+        ..AgentScript::default()
     };
-    let world = run(Script::hanging_up(1_000), callee);
+    let world = run(AgentScript::hanging_up(1_000), callee);
     world.assert_settled();
     let (early, answer) = (&world.agents[1].seen, &world.agents[0].seen.answer);
     assert!(early.requests.contains(&Method::Bye), "{}", world.trace());
@@ -83,34 +83,34 @@ fn answer_without_sdp_uses_the_early_sdp_of_its_fork() {
 
 #[test]
 fn reliability_passes_from_end_to_end() {
-    let callee = Script {
-        rings: vec![Ring { sdp: true, reliable: true, ..ring(50, 183, 0) }],
+    let callee = AgentScript {
+        rings: vec![ScriptedProvisionalResponse { sdp: true, reliable: true, ..ring(50, 183, 0) }],
         answers: vec![answer(1_000, 0)],
-        ..Script::default()
+        ..AgentScript::default()
     };
-    let mut caller = Script::hanging_up(1_000);
+    let mut caller = AgentScript::hanging_up(1_000);
     caller.headers = vec![("Supported", "100rel".into())];
     let world = run(caller, callee.clone());
     world.assert_settled();
     assert_eq!(world.agents[1].seen.requests, [Method::Invite, Method::Prack, Method::Bye], "{}", world.trace());
     assert!(world.agents[0].seen.replies.contains(&(Method::Prack, 200)), "{}", world.trace());
     // A caller that does not know it is offered nothing of the kind.
-    let world = run(Script::hanging_up(1_000), callee);
+    let world = run(AgentScript::hanging_up(1_000), callee);
     let invite = world.agents[1].seen.invite.as_ref().expect("an INVITE");
     assert!(!invite.lists(sip::Name::Supported, "100rel"));
 }
 
 #[test]
 fn lost_reliable_response_is_retransmitted() {
-    let callee = Script {
-        rings: vec![Ring { sdp: true, reliable: true, ..ring(50, 183, 0) }],
+    let callee = AgentScript {
+        rings: vec![ScriptedProvisionalResponse { sdp: true, reliable: true, ..ring(50, 183, 0) }],
         answers: vec![answer(9_000, 0)],
-        ..Script::default()
+        ..AgentScript::default()
     };
     for seed in 0..20 {
-        let mut caller = Script::hanging_up(1_000);
+        let mut caller = AgentScript::hanging_up(1_000);
         caller.headers = vec![("Supported", "100rel".into())];
-        let faults = Faults { loss: 250, ..Faults::default() };
+        let faults = NetworkFaults { loss: 250, ..NetworkFaults::default() };
         let mut world = World::new(seed, faults, caller, vec![callee.clone()]);
         world.call("442071230000");
         world.run_for(Duration::from_secs(8));
@@ -120,8 +120,8 @@ fn lost_reliable_response_is_retransmitted() {
 
 #[test]
 fn a_late_offer_goes_through_200_and_ack() {
-    let caller = Script { sdp: false, hangup: Some(Duration::from_secs(1)), ..Script::default() };
-    let world = run(caller, Script::default());
+    let caller = AgentScript { sdp: false, hangup: Some(Duration::from_secs(1)), ..AgentScript::default() };
+    let world = run(caller, AgentScript::default());
     world.assert_settled();
     let offer = world.agents[0].seen.answer.as_ref().map(|answer| answer.body()).expect("a 200");
     assert!(String::from_utf8_lossy(&offer).contains("c=IN IP4 192.0.2.100"), "{}", world.trace());

@@ -3,7 +3,7 @@
 use sip::Name;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const FORWARDING_DID: &str = "+442071230000";
 const MOBILE: &str = "+447700900123";
@@ -15,8 +15,9 @@ const RECEIVED: &str = "<sip:+33700000001@inside>;index=1, <sip:+447700900123@in
 /// The Diversion and History-Info that a trunk with `keys` gets, without our host. `policy` is the caller's.
 fn sent(policy: &str, keys: &[&str], number: &str, headers: &[(&'static str, &str)]) -> [String; 2] {
     let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-    let caller = Script { headers, user: FORWARDING_DID, ..Script::default() };
-    let (mut world, keys) = (World::new(1, Faults::default(), caller, vec![Script::default()]), keys.join("\n"));
+    let caller = AgentScript { headers, user: FORWARDING_DID, ..AgentScript::default() };
+    let (mut world, keys) =
+        (World::new(1, NetworkFaults::default(), caller, vec![AgentScript::default()]), keys.join("\n"));
     world.node.view = view(&format!(
         "account = [{{ name = 'acme', currency = 'EUR', plan = 'all' }}]
          plan = [{{ name = 'all', route = [{{ prefix = '', trunks = ['out'] }}] }}]

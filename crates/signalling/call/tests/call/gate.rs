@@ -6,11 +6,11 @@
 use crate::payers::charged;
 use ledger::credit::Money;
 use proptest::prelude::*;
-use routing::{Origin, Query};
+use routing::{CallOrigin, Query};
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The agents: the calling customer, the called customer, and two carriers.
@@ -209,15 +209,16 @@ impl Case {
     fn play(&self) -> World {
         let dialled = self.dial_string().replace('#', "%23");
         let target = format!("<sip:{dialled}@192.0.2.100>");
-        let redirect = Script { headers: vec![("Contact", target.clone())], ..Script::refuses(302) };
-        let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default(); 3]);
+        let redirect = AgentScript { headers: vec![("Contact", target.clone())], ..AgentScript::refuses(302) };
+        let mut world =
+            World::new(7, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 3]);
         world.node.view = view(&self.tables());
         world.node.policy.contacts = vec![world.agents[BRAVO].address];
         let credit = if self.is_broke { Some(Money::ZERO) } else { self.caller_credit };
         world.node.policy.credit_account = Some(if self.is_broke { self.payer() } else { "acme" });
         match self.flow {
             Flow::Dialled | Flow::AlwaysForwarded | Flow::Transfer | Flow::PassedRefer => {}
-            Flow::Forwarded => world.agents[BRAVO].script = Script::refuses(486),
+            Flow::Forwarded => world.agents[BRAVO].script = AgentScript::refuses(486),
             Flow::PbxRedirect | Flow::PhoneRedirect => world.agents[BRAVO].script = redirect,
             Flow::CarrierRedirect => world.agents[LOCAL_CARRIER].script = redirect,
         }
@@ -240,7 +241,7 @@ impl Case {
         for _ in 0..3_000 / step_ms {
             world.run_for(Duration::from_millis(step_ms));
             if !world.node.rows.is_empty() {
-                world.agents[LOCAL_CARRIER].script = Script::default();
+                world.agents[LOCAL_CARRIER].script = AgentScript::default();
             }
         }
         world
@@ -285,7 +286,7 @@ proptest! {
         if case.flow == Flow::Dialled && !case.is_broke {
             // These are the two calls that `tandem route` makes.
             let (view, at) = (&world.node.view, world.now.wall);
-            let origin = Origin::Trunk(view.trunk("acme").expect("the PBX"));
+            let origin = CallOrigin::Trunk(view.trunk("acme").expect("the PBX"));
             let explained = trunk::translate::called(view, origin, &case.dial_string()).is_ok_and(|read| {
                 let query = Query { origin, called: &read.number, caller: "", at, seed: 0, explain: true, quality: None };
                 view.explain(&query).0.is_ok()

@@ -1,13 +1,13 @@
 //! Requests that cross, come twice, are taken back, or belong to nothing (RFC 3261 §8.2.2.2, §9, §14.2).
 
-use sip::{Builder, Method, Name};
+use sip::{MessageBuilder, Method, Name};
 use std::time::Duration;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn talking(callee: Script) -> World {
-    let mut world = World::new(8, Faults::default(), Script::default(), vec![callee]);
+fn talking(callee: AgentScript) -> World {
+    let mut world = World::new(8, NetworkFaults::default(), AgentScript::default(), vec![callee]);
     world.call("442071230000");
     world.run_for(SECOND * 2);
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
@@ -30,7 +30,7 @@ fn settle(mut world: World) {
 #[test]
 fn of_two_offers_that_cross_one_passes_and_one_gets_491() {
     for (first, method, second) in [(0, "INVITE", 1), (1, "INVITE", 0), (0, "UPDATE", 1), (1, "UPDATE", 0)] {
-        let mut world = talking(Script::default());
+        let mut world = talking(AgentScript::default());
         let before = [world.agents[0].seen.finals.len(), world.agents[1].seen.finals.len()];
         offer(&mut world, first, "INVITE");
         world.run_for(Duration::from_micros(500));
@@ -50,7 +50,7 @@ fn of_two_offers_that_cross_one_passes_and_one_gets_491() {
 
 #[test]
 fn second_offer_from_the_same_side_gets_500_with_retry_after() {
-    let mut world = talking(Script { broods: Some(Duration::ZERO), ..Script::default() });
+    let mut world = talking(AgentScript { broods: Some(Duration::ZERO), ..AgentScript::default() });
     offer(&mut world, 0, "INVITE");
     world.run_for(Duration::from_millis(100));
     offer(&mut world, 0, "INVITE");
@@ -63,7 +63,7 @@ fn second_offer_from_the_same_side_gets_500_with_retry_after() {
 #[test]
 fn a_bye_ends_an_unanswered_reinvite() {
     for pause in [Duration::ZERO, SECOND * 4] {
-        let mut world = talking(Script { broods: Some(pause), ..Script::default() });
+        let mut world = talking(AgentScript { broods: Some(pause), ..AgentScript::default() });
         offer(&mut world, 0, "INVITE");
         world.run_for(SECOND);
         let left = world.now.wall.0;
@@ -79,7 +79,7 @@ fn a_bye_ends_an_unanswered_reinvite() {
 
 #[test]
 fn cancel_of_a_reinvite_waits_for_the_other_sides_first_response() {
-    let mut world = talking(Script { broods: Some(SECOND * 2), ..Script::default() });
+    let mut world = talking(AgentScript { broods: Some(SECOND * 2), ..AgentScript::default() });
     offer(&mut world, 0, "INVITE");
     world.run_for(Duration::from_millis(100));
     world.act(0, testkit::Agent::cancel_reinvite);
@@ -100,7 +100,7 @@ fn cancel_of_a_reinvite_waits_for_the_other_sides_first_response() {
 #[test]
 fn request_that_overtakes_the_other_partys_ack_is_deferred() {
     for method in ["INVITE", "UPDATE", "REFER"] {
-        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.call("442071230000");
         while !world.agents[1].is_talking() {
             world.run_for(Duration::from_millis(1));
@@ -127,7 +127,7 @@ fn request_that_overtakes_the_other_partys_ack_is_deferred() {
 /// A request of the caller's with this branch and To, as a proxy that forks or a confused peer may send it.
 fn stray(world: &mut World, method: Method, cseq: u32, to: &str) -> Option<u16> {
     let (from, switch) = (world.agents[0].address, world.node.address);
-    let bytes = Builder::request(method, "sip:442071230000@192.0.2.100")
+    let bytes = MessageBuilder::request(method, "sip:442071230000@192.0.2.100")
         .header(Name::Via, format_args!("SIP/2.0/UDP {from};branch=z9hG4bK-other-way-{cseq};rport"))
         .header(Name::MaxForwards, 70)
         .header(Name::From, format_args!("<sip:+442071230001@{}>;tag=caller", from.ip()))
@@ -144,7 +144,7 @@ fn stray(world: &mut World, method: Method, cseq: u32, to: &str) -> Option<u16> 
 
 #[test]
 fn merged_invite_gets_482_and_unknown_dialog_gets_481() {
-    let mut world = talking(Script::default());
+    let mut world = talking(AgentScript::default());
     let merged = stray(&mut world, Method::Invite, 1, "<sip:442071230000@192.0.2.100>");
     assert_eq!(merged, Some(482), "{}", world.trace());
     let answer = world.agents[0].seen.answer.as_ref().expect("it was answered");

@@ -3,12 +3,12 @@
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Numbers of acme: one for a line, one that forwards to it, one that goes out again, one with a stand-in, and one of a PBX that
-/// registers.
+/// Numbers of acme: one for a line, one that forwards to it, one that goes out again, one with a stand-in, and one of a
+/// PBX that registers.
 const NUMBERS: &str = r#"
 [[user]]
 name = "alice"
@@ -57,8 +57,8 @@ fn headers(lines: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
 }
 
 /// A call to `number` over changed tables, played to its end. Lines and PBXs are registered where the first callee is.
-fn play(change: impl Fn(String) -> String, caller: Script, callees: Vec<Script>, number: &str) -> World {
-    let mut world = World::new(5, Faults::default(), caller, callees);
+fn play(change: impl Fn(String) -> String, caller: AgentScript, callees: Vec<AgentScript>, number: &str) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), caller, callees);
     world.node.view = view(&change([PARTNER_TABLES, NUMBERS].concat()));
     world.node.policy.contacts = vec![world.agents[1].address];
     world.call(number);
@@ -71,8 +71,8 @@ fn play(change: impl Fn(String) -> String, caller: Script, callees: Vec<Script>,
 
 /// The INVITE that the first callee gets for one with these headers.
 fn invited(change: impl Fn(String) -> String, lines: &[(&'static str, &str)], number: &str) -> Message {
-    let caller = Script { headers: headers(lines), ..Script::hanging_up(500) };
-    let world = play(change, caller, vec![Script::default()], number);
+    let caller = AgentScript { headers: headers(lines), ..AgentScript::hanging_up(500) };
+    let world = play(change, caller, vec![AgentScript::default()], number);
     world.agents[1].seen.invite.clone().unwrap_or_else(|| panic!("no INVITE\n{}", world.trace()))
 }
 
@@ -121,8 +121,8 @@ fn remote_party_id_alone_hides_and_names_the_caller() {
 
 #[test]
 fn a_number_stays_hidden_within_the_call() {
-    let caller = Script { headers: headers(&WITHHELD_CALLER_HEADERS[..2]), ..Script::default() };
-    let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
+    let caller = AgentScript { headers: headers(&WITHHELD_CALLER_HEADERS[..2]), ..AgentScript::default() };
+    let mut world = World::new(5, NetworkFaults::default(), caller, vec![AgentScript::default()]);
     world.node.view = view(&[PARTNER_TABLES, NUMBERS].concat());
     world.node.policy.contacts = vec![world.agents[1].address];
     world.call("442071230007");
@@ -140,15 +140,15 @@ fn a_number_stays_hidden_within_the_call() {
 
 #[test]
 fn withheld_callee_identity_is_not_shown_to_a_user() {
-    let callee = Script {
+    let callee = AgentScript {
         headers: headers(&[("P-Asserted-Identity", "<sip:+33123456700@192.0.2.2>"), ("Privacy", "id")]),
-        ..Script::default()
+        ..AgentScript::default()
     };
     let by_line = |toml: String| toml.replace("from = [\"192.0.2.1/32\"]", "from = [\"198.51.100.1/32\"]");
-    let line = Script { user: "alice", password: Some(("alice", "secret")), ..Script::hanging_up(500) };
+    let line = AgentScript { user: "alice", password: Some(("alice", "secret")), ..AgentScript::hanging_up(500) };
     for (change, caller, shown) in [
         (Box::new(by_line) as Box<dyn Fn(String) -> String>, line, None),
-        (Box::new(unchanged), Script::hanging_up(500), Some("<sip:+33123456700@192.0.2.100;user=phone>")),
+        (Box::new(unchanged), AgentScript::hanging_up(500), Some("<sip:+33123456700@192.0.2.100;user=phone>")),
     ] {
         let world = play(change, caller, vec![callee.clone()], "33123456789");
         let answer = world.agents[0].seen.answer.as_ref().expect("an answer");
@@ -274,8 +274,8 @@ fn call_to_our_registration_is_routed_by_p_called_party_id() {
         ("sip:ingress@192.0.2.100", &[("P-Called-Party-ID", "<sip:+442071230007@carrier.example>")][..]),
         ("sip:us@192.0.2.100", &[("P-Called-Party-ID", "\"Line\" <tel:+442071230007>")][..]),
     ] {
-        let caller = Script { headers: self::headers(headers), ..Script::hanging_up(500) };
-        let world = play(with_account, caller, vec![Script::default()], called);
+        let caller = AgentScript { headers: self::headers(headers), ..AgentScript::hanging_up(500) };
+        let world = play(with_account, caller, vec![AgentScript::default()], called);
         assert_eq!(world.agents[0].seen.finals, [200], "{called}\n{}", world.trace());
         assert_eq!(&*world.node.rows[0].called_in, "+442071230007");
     }
@@ -291,24 +291,24 @@ fn only_a_number_that_forwards_a_call_is_named_as_its_forwarder() {
     assert!(diversions("442071230010").is_empty(), "and that one to its own trunk");
     assert_eq!(diversions("442071230008"), ["<sip:+442071230008@192.0.2.100;user=phone>;reason=unconditional"]);
     assert_eq!(diversions("442071230009"), ["<sip:+442071230009@192.0.2.100;user=phone>;reason=unconditional"]);
-    let callees = vec![Script::refuses(480), Script::default()];
-    let world = play(unchanged, Script::hanging_up(500), callees, "442071230010");
+    let callees = vec![AgentScript::refuses(480), AgentScript::default()];
+    let world = play(unchanged, AgentScript::hanging_up(500), callees, "442071230010");
     let invite = world.agents[2].seen.invite.as_ref().expect("the stand-in is called");
     assert_eq!(invite.get(Name::Diversion), Some("<sip:+442071230010@192.0.2.100;user=phone>;reason=unavailable"));
 }
 
 #[test]
 fn retry_after_of_a_carriers_503_is_not_forwarded() {
-    let callee = Script { headers: headers(&[("Retry-After", "300")]), ..Script::refuses(503) };
-    let world = play(unchanged, Script::default(), vec![callee], "33123456789");
+    let callee = AgentScript { headers: headers(&[("Retry-After", "300")]), ..AgentScript::refuses(503) };
+    let world = play(unchanged, AgentScript::default(), vec![callee], "33123456789");
     let answer = world.agents[0].seen.answer.as_ref().expect("a refusal");
     assert_eq!((answer.code(), answer.get(Name::RetryAfter)), (Some(503), None), "{}", world.trace());
 }
 
 #[test]
 fn a_callee_that_lacks_an_extension_names_it() {
-    let callee = Script { headers: headers(&[("Unsupported", "precondition")]), ..Script::refuses(420) };
-    let caller = Script { headers: headers(&[("Require", "precondition")]), ..Script::default() };
+    let callee = AgentScript { headers: headers(&[("Unsupported", "precondition")]), ..AgentScript::refuses(420) };
+    let caller = AgentScript { headers: headers(&[("Require", "precondition")]), ..AgentScript::default() };
     let world = play(unchanged, caller, vec![callee], "33123456789");
     let answer = world.agents[0].seen.answer.as_ref().expect("a refusal");
     assert_eq!(answer.get(Name::Unsupported), Some("precondition"), "{}", world.trace());
@@ -351,8 +351,8 @@ fn a_partner_gets_the_caller_id_in_the_header_it_reads() {
 #[test]
 fn the_connected_number_is_sent_in_the_callers_format() {
     let headers = headers(&[("P-Asserted-Identity", "<sip:02071230077@192.0.2.2>")]);
-    let callee = Script { headers, ..Script::default() };
-    let world = play(british(""), Script::hanging_up(500), vec![callee], "442071230000");
+    let callee = AgentScript { headers, ..AgentScript::default() };
+    let world = play(british(""), AgentScript::hanging_up(500), vec![callee], "442071230000");
     let answer = world.agents[0].seen.answer.as_ref().expect("an answer");
     assert_eq!(
         answer.get(Name::PAssertedIdentity),
@@ -366,19 +366,19 @@ fn the_connected_number_is_sent_in_the_callers_format() {
 fn a_number_that_fits_no_rule_is_refused_with_the_rule() {
     let american =
         |toml: String| toml.replacen("[trunk.ingress]", "[trunk.numbering]\ncountry = \"US\"\n[trunk.ingress]", 1);
-    let world = play(american, Script::default(), vec![Script::default()], "00442071230000");
+    let world = play(american, AgentScript::default(), vec![AgentScript::default()], "00442071230000");
     let answer = world.agents[0].seen.answer.as_ref().expect("a refusal");
     let reason = answer.get(Name::Reason).unwrap_or_default();
     assert!(answer.code() == Some(404) && reason.starts_with("Q.850;cause=28;text=\"no number in US"), "{reason}");
     assert_eq!((world.node.rows[0].sip_code, world.node.rows[0].q850), (404, 28));
-    let world = play(unchanged, Script::default(), vec![Script::default()], "2025550199");
+    let world = play(unchanged, AgentScript::default(), vec![AgentScript::default()], "2025550199");
     let reason = &world.node.rows[0].reason;
     assert!(world.agents[0].seen.finals == [404] && reason.contains("North America"), "{reason}: it is not Egypt");
 }
 
 #[test]
 fn a_text_message_names_its_sender_as_a_call_does() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&[PARTNER_TABLES, NUMBERS].concat());
     world.node.policy.contacts = vec![world.agents[1].address];
     world.act(0, |agent, now| agent.page(now, "442071230007", "hello"));
@@ -395,11 +395,11 @@ fn forwarded_call_shows_the_original_caller_only_after_a_real_delivery() {
     let original = invited(unchanged, &[], "442071230000");
     let original = original.from().and_then(|from| from.parsed_uri()?.number()).expect("a number");
     let from = |diversion: &str, delivered_to: &str| {
-        let caller = Script { headers: headers(&[("Diversion", diversion)]), ..Script::hanging_up(500) };
-        let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
+        let caller = AgentScript { headers: headers(&[("Diversion", diversion)]), ..AgentScript::hanging_up(500) };
+        let mut world = World::new(5, NetworkFaults::default(), caller, vec![AgentScript::default()]);
         world.node.view = view(&owned([PARTNER_TABLES, NUMBERS].concat()));
         let caller = original.parse().expect("E.164");
-        world.node.policy.deliveries = vec![call::effect::CallDelivery { account: delivered_to.into(), caller }];
+        world.node.policy.deliveries = vec![call::effect::DeliveredCallerId { account: delivered_to.into(), caller }];
         world.call("442071230000");
         world.run_for(MINUTE);
         world.assert_settled();
@@ -415,8 +415,14 @@ fn forwarded_call_shows_the_original_caller_only_after_a_real_delivery() {
 fn call_to_a_pbx_with_owned_caller_ids_is_remembered() {
     let restricted = |toml: String| toml.replace("registers = true", "registers = true\ncaller_policy = \"owned\"");
     let deliveries = |world: World| world.node.policy.deliveries.len();
-    assert_eq!(deliveries(play(restricted, Script::hanging_up(500), vec![Script::default()], "442071230011")), 1);
-    assert_eq!(deliveries(play(unchanged, Script::hanging_up(500), vec![Script::default()], "442071230011")), 0);
+    assert_eq!(
+        deliveries(play(restricted, AgentScript::hanging_up(500), vec![AgentScript::default()], "442071230011")),
+        1
+    );
+    assert_eq!(
+        deliveries(play(unchanged, AgentScript::hanging_up(500), vec![AgentScript::default()], "442071230011")),
+        0
+    );
 }
 
 #[test]
@@ -429,7 +435,7 @@ fn local_tel_uri_in_diversion_is_converted_for_the_next_hop() {
 #[test]
 fn websocket_is_not_trusted_by_its_source_address() {
     for transport in [sip::Transport::Ws, sip::Transport::Wss] {
-        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.policy.arrives_over = Some(transport);
         world.call("442071230000");
         world.run_for(MINUTE);
@@ -443,9 +449,9 @@ fn anonymous_display_name_with_the_account_name_in_from_asks_for_privacy() {
         [("Anonymous", "office", Some("id")), ("Anonymous", "700123", Some("id")), ("Reception", "700123", None)]
     {
         let login = format!("username = \"{user}\"\npassword = \"x\"\ncaller_policy");
-        let caller = Script { display_name, user, password: Some((user, "x")), ..Script::hanging_up(500) };
+        let caller = AgentScript { display_name, user, password: Some((user, "x")), ..AgentScript::hanging_up(500) };
         let with_login = |toml: String| toml.replacen("caller_policy", &login, 1);
-        let world = play(with_login, caller, vec![Script::default()], "442071230000");
+        let world = play(with_login, caller, vec![AgentScript::default()], "442071230000");
         let invite = world.agents[1].seen.invite.as_ref().unwrap_or_else(|| panic!("no INVITE\n{}", world.trace()));
         assert_eq!(invite.get(Name::Privacy), privacy, "{display_name} {user}");
     }
@@ -453,6 +459,6 @@ fn anonymous_display_name_with_the_account_name_in_from_asks_for_privacy() {
 
 #[test]
 fn challenge_of_a_peer_without_credentials_is_not_reported_as_a_wrong_password() {
-    let world = play(unchanged, Script::default(), vec![Script::refuses(401); 2], "442071230010");
+    let world = play(unchanged, AgentScript::default(), vec![AgentScript::refuses(401); 2], "442071230010");
     assert_eq!(&*world.node.rows[0].reason, "challenged but no credentials are configured");
 }

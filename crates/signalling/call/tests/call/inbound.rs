@@ -3,9 +3,9 @@
 use call::record::CdrRow;
 use ledger::credit::Money;
 use std::time::Duration;
-use testkit::agent::Answer;
+use testkit::agent::ScriptedFinalResponse;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SHOP: usize = 1;
@@ -77,7 +77,7 @@ const SHOP_TRUNK_KEYS: &str =
     "account = \"shop\"\ningress = { from = [\"192.0.2.1\"], plan = \"world\", sell_deck = \"premium\" }";
 
 fn world(caller: &str) -> World {
-    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 2]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 2]);
     world.node.view = view(&TABLES.replace("CALLER", caller));
     world
 }
@@ -101,7 +101,7 @@ fn summary(row: &CdrRow) -> String {
 fn short_call(caller: &str, number: &str) -> String {
     let mut world = world(caller);
     for callee in &mut world.agents[1..] {
-        callee.script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+        callee.script.answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
     }
     world.call(number);
     world.run_for(SECOND * 2);

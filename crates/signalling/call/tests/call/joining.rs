@@ -1,12 +1,12 @@
 //! A party gets the same treatment however it enters a call.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide, Protection};
+use call::effect::{MediaEncryption, MediaEngineRequest, MediaSide};
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -26,9 +26,9 @@ account = 'acme'
 ";
 
 /// Alice has called the DID with the keys `did`. The four trunks have further keys, and the last one never answers.
-fn calling(did: &str, trunks: [&str; 4], [alice, bob, carol]: [Script; 3]) -> World {
-    let dave = Script { answers: Vec::new(), ..Script::default() };
-    let mut world = World::new(5, Faults::default(), alice, vec![bob, carol, dave]);
+fn calling(did: &str, trunks: [&str; 4], [alice, bob, carol]: [AgentScript; 3]) -> World {
+    let dave = AgentScript { answers: Vec::new(), ..AgentScript::default() };
+    let mut world = World::new(5, NetworkFaults::default(), alice, vec![bob, carol, dave]);
     let trunk = |(last, more): (u8, &str)| {
         format!(
             "\n[[trunk]]\nname = 't{last}'\naccount = 'acme'\nrefer = 'follow'\n{more}\n\
@@ -42,8 +42,8 @@ fn calling(did: &str, trunks: [&str; 4], [alice, bob, carol]: [Script; 3]) -> Wo
     world
 }
 
-fn with_bob(trunks: [&str; 4], carol: Script) -> World {
-    calling("to = 'trunk:t2'", trunks, [Script::default(), Script::default(), carol])
+fn with_bob(trunks: [&str; 4], carol: AgentScript) -> World {
+    calling("to = 'trunk:t2'", trunks, [AgentScript::default(), AgentScript::default(), carol])
 }
 
 fn transfer(world: &mut World) {
@@ -52,7 +52,7 @@ fn transfer(world: &mut World) {
 }
 
 /// Alice talks to Carol: directly, through a ring-all group, after a menu, and after a transfer by Bob.
-fn every_way(trunks: [&str; 4], alice: &Script, carol: &Script) -> [World; 4] {
+fn every_way(trunks: [&str; 4], alice: &AgentScript, carol: &AgentScript) -> [World; 4] {
     ["trunk:t3", "group:all", "menu:main", "trunk:t2"].map(|to| {
         let mut world = calling(&format!("to = '{to}'"), trunks, [alice.clone(), alice.clone(), carol.clone()]);
         if to == "menu:main" {
@@ -89,11 +89,11 @@ fn replace_bob(world: &mut World) {
 
 #[test]
 fn encrypted_caller_reaches_the_callee_encrypted() {
-    let keyed = Script { more_sdp: KEY, ..Script::default() };
+    let keyed = AgentScript { more_sdp: KEY, ..AgentScript::default() };
     for trunks in [[""; 4], ["", "", "record = true", ""], ["", "dtmf = 'info'", "", ""]] {
         for world in every_way(trunks, &keyed, &keyed) {
             let mut last = world.node.media_updates.iter().rev().take(2);
-            assert!(last.all(|update| update.protection != Protection::Clear), "{trunks:?}\n{}", world.trace());
+            assert!(last.all(|update| update.protection != MediaEncryption::Clear), "{trunks:?}\n{}", world.trace());
             end(world);
         }
     }
@@ -102,10 +102,10 @@ fn encrypted_caller_reaches_the_callee_encrypted() {
 #[test]
 fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
     for gets_in in [true, false] {
-        let mut world = with_bob(["", "", "record = true", ""], Script::default());
+        let mut world = with_bob(["", "", "record = true", ""], AgentScript::default());
         world.agents[ALICE].script.busy = u32::from(!gets_in);
         replace_bob(&mut world);
-        let has_engine = matches!(world.node.engine.last(), Some(EngineRequest::Configure(Some(_))));
+        let has_engine = matches!(world.node.engine.last(), Some(MediaEngineRequest::Configure(Some(_))));
         assert_eq!([relays(&world, CAROL), has_engine, world.node.recordings.len() == 1], [gets_in; 3]);
         end(world);
     }
@@ -115,7 +115,7 @@ fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
 fn replaces_completes_whichever_effect_the_node_fails_at() {
     for (old, stays, has_offer) in [(BOB, ALICE, true), (ALICE, BOB, true), (BOB, ALICE, false)] {
         for (fuse, hangs_up) in (0..30).flat_map(|fuse| [(fuse, false), (fuse, true)]) {
-            let mut world = with_bob([""; 4], Script { sdp: has_offer, ..Script::default() });
+            let mut world = with_bob([""; 4], AgentScript { sdp: has_offer, ..AgentScript::default() });
             let dialog = world.agents[old].replaces().replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
             world.agents[CAROL].script.headers = vec![("Replaces", dialog)];
             // Before its first effect, the checkpoint, the node has not accepted the request.
@@ -142,7 +142,7 @@ fn replaces_completes_whichever_effect_the_node_fails_at() {
 fn replaces_is_rejected_if_the_senders_requirements_cannot_be_met() {
     let required = "record = true\nrecord_required = true";
     for (others, own) in [("", "srtp = 'required'"), ("media = 'bypass'", required)] {
-        let mut world = with_bob([others, others, own, ""], Script::default());
+        let mut world = with_bob([others, others, own, ""], AgentScript::default());
         replace_bob(&mut world);
         assert_eq!(world.agents[CAROL].seen.finals, [488], "{own}\n{}", world.trace());
         reinvite(&mut world, "sendonly");
@@ -162,9 +162,10 @@ fn reinvite(world: &mut World, direction: &str) {
 #[test]
 fn sdp_of_a_183_is_acknowledged_and_serves_as_the_answer() {
     for reliable in [false, true] {
-        let rings = vec![Ring { sdp: true, reliable, ..Ring::plain(150, 183) }];
-        let carol = Script { rings, quiet_answer: true, ..Script::default() };
-        for mut world in every_way(["", "", "prack = 'local'", ""], &Script::default(), &carol) {
+        let rings =
+            vec![ScriptedProvisionalResponse { sdp: true, reliable, ..ScriptedProvisionalResponse::plain(150, 183) }];
+        let carol = AgentScript { rings, quiet_answer: true, ..AgentScript::default() };
+        for mut world in every_way(["", "", "prack = 'local'", ""], &AgentScript::default(), &carol) {
             world.act(ALICE, |alice, now| alice.request(now, "INFO", "text/plain", b"x"));
             world.run_for(SECOND);
             let seen = &world.agents[CAROL].seen;
@@ -179,8 +180,8 @@ fn sdp_of_a_183_is_acknowledged_and_serves_as_the_answer() {
 
 #[test]
 fn update_is_answered_while_a_group_or_a_transfer_target_rings() {
-    let rings = || Script { answers: Vec::new(), ..Script::default() };
-    let group = || calling("to = 'group:all'", [""; 4], [Script::default(), rings(), rings()]);
+    let rings = || AgentScript { answers: Vec::new(), ..AgentScript::default() };
+    let group = || calling("to = 'group:all'", [""; 4], [AgentScript::default(), rings(), rings()]);
     let mut transferred = with_bob([""; 4], rings());
     transfer(&mut transferred);
     for (mut world, who) in [(group(), ALICE), (group(), CAROL), (transferred, CAROL)] {
@@ -192,7 +193,8 @@ fn update_is_answered_while_a_group_or_a_transfer_target_rings() {
 
 #[test]
 fn transfer_offers_the_codecs_that_the_callers_last_answer_left_out() {
-    let mut world = with_bob(["", "", "codecs = ['PCMU']", ""], Script { formats: "0 101", ..Script::default() });
+    let mut world =
+        with_bob(["", "", "codecs = ['PCMU']", ""], AgentScript { formats: "0 101", ..AgentScript::default() });
     world.agents[ALICE].script.formats = "8 101";
     reinvite(&mut world, "sendonly");
     world.fail_over(SECOND);
@@ -207,7 +209,7 @@ fn transfer_offers_the_codecs_that_the_callers_last_answer_left_out() {
 fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
     let plays = |world: &World| {
         world.node.engine.iter().rev().find_map(|request| {
-            if let EngineRequest::Play { to: MediaSide::A, playback } = request {
+            if let MediaEngineRequest::Play { to: MediaSide::A, playback } = request {
                 Some(playback.is_some())
             } else {
                 None
@@ -215,9 +217,12 @@ fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
         })
     };
     for sdp in [true, false] {
-        let rings = vec![Ring::plain(100, 180), Ring { sdp, ..Ring::plain(2_500, 183) }];
-        let answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
-        let mut world = with_bob([""; 4], Script { rings, answers, ..Script::default() });
+        let rings = vec![
+            ScriptedProvisionalResponse::plain(100, 180),
+            ScriptedProvisionalResponse { sdp, ..ScriptedProvisionalResponse::plain(2_500, 183) },
+        ];
+        let answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
+        let mut world = with_bob([""; 4], AgentScript { rings, answers, ..AgentScript::default() });
         transfer(&mut world);
         assert_eq!(plays(&world), None);
         world.act(BOB, Agent::hang_up);
@@ -225,7 +230,7 @@ fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
             world.run_for(SECOND * seconds);
             assert_eq!((plays(&world), relays(&world, CAROL)), (Some(expected), !expected), "{}", world.trace());
         }
-        assert_eq!(world.node.engine.last(), Some(&EngineRequest::Configure(None)));
+        assert_eq!(world.node.engine.last(), Some(&MediaEngineRequest::Configure(None)));
         end(world);
     }
 }
@@ -234,11 +239,11 @@ fn caller_hears_ringback_and_then_early_media_after_the_transferor_has_left() {
 fn voicemail_gets_the_actual_reason_also_from_a_group_and_after_a_takeover() {
     let own = "to = 'trunk:t2'\nring_seconds = 1\non_busy = 'trunk:t4'\non_no_answer = 'trunk:t4'\non_unreachable = 'trunk:t4'";
     for did in [own, "to = 'group:desk'"] {
-        let rings = Script { answers: Vec::new(), ..Script::default() };
+        let rings = AgentScript { answers: Vec::new(), ..AgentScript::default() };
         for (bob, reason) in
-            [(Script::refuses(486), "user-busy"), (Script::refuses(503), "unavailable"), (rings, "no-answer")]
+            [(AgentScript::refuses(486), "user-busy"), (AgentScript::refuses(503), "unavailable"), (rings, "no-answer")]
         {
-            let mut world = calling(did, [""; 4], [Script::default(), bob, Script::default()]);
+            let mut world = calling(did, [""; 4], [AgentScript::default(), bob, AgentScript::default()]);
             for _ in 0..2 {
                 let invite = world.agents[3].seen.invite.take().expect("voicemail is called");
                 assert!(invite.get(Name::Diversion).is_some_and(|value| value.ends_with(reason)), "{did} {reason}");
@@ -251,9 +256,9 @@ fn voicemail_gets_the_actual_reason_also_from_a_group_and_after_a_takeover() {
 
 #[test]
 fn callee_is_offered_100rel_however_it_is_reached() {
-    let alice = Script { headers: vec![("Supported", "100rel".into())], ..Script::default() };
+    let alice = AgentScript { headers: vec![("Supported", "100rel".into())], ..AgentScript::default() };
     for (keys, expected) in [("", true), ("prack = 'off'", false)] {
-        for world in every_way(["", "", keys, ""], &alice, &Script::default()) {
+        for world in every_way(["", "", keys, ""], &alice, &AgentScript::default()) {
             let invite = world.agents[CAROL].seen.invite.as_ref().expect("called");
             assert_eq!(invite.lists(Name::Supported, "100rel"), expected, "{}", world.trace());
         }
@@ -262,7 +267,7 @@ fn callee_is_offered_100rel_however_it_is_reached() {
 
 #[test]
 fn party_that_joined_with_replaces_can_transfer_the_call_also_after_a_takeover() {
-    let mut world = with_bob([""; 4], Script::default());
+    let mut world = with_bob([""; 4], AgentScript::default());
     replace_bob(&mut world);
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
@@ -273,19 +278,19 @@ fn party_that_joined_with_replaces_can_transfer_the_call_also_after_a_takeover()
     end(world);
 }
 
-fn ringing() -> Script {
-    Script { answers: Vec::new(), ..Script::default() }
+fn ringing() -> AgentScript {
+    AgentScript { answers: Vec::new(), ..AgentScript::default() }
 }
 
 fn is_playing(world: &World) -> bool {
-    let last = world.node.engine.iter().rfind(|request| matches!(request, EngineRequest::Play { .. }));
-    matches!(last, Some(EngineRequest::Play { playback: Some(_), .. }))
+    let last = world.node.engine.iter().rfind(|request| matches!(request, MediaEngineRequest::Play { .. }));
+    matches!(last, Some(MediaEngineRequest::Play { playback: Some(_), .. }))
 }
 
 #[test]
 fn pickup_cancels_the_ringing_phone_and_gives_both_parties_one_codec() {
-    let carol = Script { formats: "0 8 101", ..Script::default() };
-    let mut world = calling("to = 'trunk:t2'", [""; 4], [Script::default(), ringing(), carol]);
+    let carol = AgentScript { formats: "0 8 101", ..AgentScript::default() };
+    let mut world = calling("to = 'trunk:t2'", [""; 4], [AgentScript::default(), ringing(), carol]);
     replace_bob(&mut world);
     let reason = world.agents[BOB].seen.cancel.as_ref().and_then(|cancel| cancel.get(Name::Reason));
     assert!(reason.is_some_and(|reason| reason.contains("cause=200")) && relays(&world, CAROL), "{}", world.trace());
@@ -298,15 +303,18 @@ fn pickup_cancels_the_ringing_phone_and_gives_both_parties_one_codec() {
 
 #[test]
 fn rejected_pickup_leaves_the_call_ringing() {
-    let slow = Script { answers: vec![Answer { after: SECOND * 6, code: 200, fork: 0 }], ..Script::default() };
+    let slow = AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND * 6, code: 200, fork: 0 }],
+        ..AgentScript::default()
+    };
     let stranger = "to = 'trunk:t2'\n[[trunk]]\nname = 'stranger'\ningress = { from = ['192.0.2.3'], plan = 'all', tech_prefix = '4420' }";
     for (did, keys, formats, code) in [
         ("to = 'trunk:t2'", "no_automatic_transcoding = true", "9", 488),
         ("to = 'trunk:t2'", "srtp = 'required'", "8", 488),
         (stranger, "", "8", 403),
     ] {
-        let carol = Script { formats, ..Script::default() };
-        let mut world = calling(did, ["", "", keys, ""], [Script::default(), slow.clone(), carol]);
+        let carol = AgentScript { formats, ..AgentScript::default() };
+        let mut world = calling(did, ["", "", keys, ""], [AgentScript::default(), slow.clone(), carol]);
         replace_bob(&mut world);
         world.run_for(SECOND * 4);
         assert_eq!(world.agents[CAROL].seen.finals, [code], "{}", world.trace());
@@ -317,11 +325,11 @@ fn rejected_pickup_leaves_the_call_ringing() {
 
 #[test]
 fn transferor_gets_its_audio_back_after_the_early_media_of_a_failed_target() {
-    let rings = vec![Ring { sdp: true, ..Ring::plain(100, 183) }];
-    let answers = vec![Answer { after: SECOND * 2, code: 486, fork: 0 }];
+    let rings = vec![ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) }];
+    let answers = vec![ScriptedFinalResponse { after: SECOND * 2, code: 486, fork: 0 }];
     for keys in ["", "srtp = 'required'"] {
-        let alice = Script { negotiates: true, requires_sdes: !keys.is_empty(), ..Script::default() };
-        let carol = Script { rings: rings.clone(), answers: answers.clone(), ..alice.clone() };
+        let alice = AgentScript { negotiates: true, requires_sdes: !keys.is_empty(), ..AgentScript::default() };
+        let carol = AgentScript { rings: rings.clone(), answers: answers.clone(), ..alice.clone() };
         let mut world = calling("to = 'trunk:t2'", [keys; 4], [alice.clone(), alice, carol]);
         transfer(&mut world);
         assert!(relays(&world, CAROL), "{keys}\n{}", world.trace());
@@ -333,16 +341,17 @@ fn transferor_gets_its_audio_back_after_the_early_media_of_a_failed_target() {
 
 #[test]
 fn ringback_of_a_transfer_is_encrypted_if_the_keys_passed_end_to_end() {
-    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
-    let carol = Script { answers: vec![Answer { after: SECOND * 4, code: 200, fork: 0 }], ..keyed.clone() };
+    let keyed = AgentScript { negotiates: true, requires_sdes: true, ..AgentScript::default() };
+    let carol =
+        AgentScript { answers: vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }], ..keyed.clone() };
     let mut world = calling("to = 'trunk:t2'", [""; 4], [keyed.clone(), keyed, carol]);
     transfer(&mut world);
     world.act(BOB, Agent::hang_up);
     world.run_for(SECOND);
     let alice = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("relayed");
-    assert!(is_playing(&world) && matches!(alice.protection, Protection::Keys { .. }), "{}", world.trace());
+    assert!(is_playing(&world) && matches!(alice.protection, MediaEncryption::Keys { .. }), "{}", world.trace());
     world.run_for(SECOND * 3);
-    assert!(world.node.engine.last() == Some(&EngineRequest::Configure(None)) && relays(&world, CAROL));
+    assert!(world.node.engine.last() == Some(&MediaEngineRequest::Configure(None)) && relays(&world, CAROL));
     end(world);
 }
 
@@ -350,7 +359,7 @@ fn ringback_of_a_transfer_is_encrypted_if_the_keys_passed_end_to_end() {
 fn transfer_target_gets_a_media_address_of_its_own_family() {
     let did = "to = 'trunk:t2'\n[[trunk]]\nname = 'six'\naccount = 'acme'\negress.gateways = ['[2001:db8::3]:5060']\n\
                [[number]]\nnumber = '+4930123456'\naccount = 'acme'\nto = 'trunk:six'";
-    let mut world = calling(did, [""; 4], [Script::default(), Script::default(), Script::default()]);
+    let mut world = calling(did, [""; 4], [AgentScript::default(), AgentScript::default(), AgentScript::default()]);
     let bound = "[2001:db8::100]:5060".parse().expect("an address");
     world.node.locals.sip.push(call::LocalListener {
         transport: sip::Transport::Udp,
@@ -374,11 +383,16 @@ fn transfer_target_gets_a_media_address_of_its_own_family() {
 
 #[test]
 fn keys_of_a_pickup_reach_a_caller_without_an_offer() {
-    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
-    let mut world = calling("to = 'trunk:t2'", [""; 4], [Script { sdp: false, ..keyed.clone() }, ringing(), keyed]);
+    let keyed = AgentScript { negotiates: true, requires_sdes: true, ..AgentScript::default() };
+    let mut world =
+        calling("to = 'trunk:t2'", [""; 4], [AgentScript { sdp: false, ..keyed.clone() }, ringing(), keyed]);
     replace_bob(&mut world);
     let mut last = world.node.media_updates.iter().rev().take(2);
-    assert!(relays(&world, CAROL) && last.all(|update| update.protection == Protection::Passed), "{}", world.trace());
+    assert!(
+        relays(&world, CAROL) && last.all(|update| update.protection == MediaEncryption::Passed),
+        "{}",
+        world.trace()
+    );
     end(world);
 }
 
@@ -393,14 +407,18 @@ fn offer_in_an_early_update_replaces_the_early_answer_of_a_member_or_transfer_ta
     for (to, srtp) in
         ["to = 'group:all'", "to = 'trunk:t2'"].into_iter().flat_map(|to| [(to, ""), (to, "srtp = 'required'")])
     {
-        let carol = Script {
-            rings: vec![Ring { sdp: true, reliable: true, ..Ring::plain(100, 183) }],
-            answers: vec![Answer { after: SECOND * 5, code: 200, fork: 0 }],
+        let carol = AgentScript {
+            rings: vec![ScriptedProvisionalResponse {
+                sdp: true,
+                reliable: true,
+                ..ScriptedProvisionalResponse::plain(100, 183)
+            }],
+            answers: vec![ScriptedFinalResponse { after: SECOND * 5, code: 200, fork: 0 }],
             negotiates: true,
             requires_sdes: !srtp.is_empty(),
-            ..Script::default()
+            ..AgentScript::default()
         };
-        let mut world = calling(to, ["", "", srtp, ""], [Script::default(), Script::default(), carol]);
+        let mut world = calling(to, ["", "", srtp, ""], [AgentScript::default(), AgentScript::default(), carol]);
         transfer(&mut world);
         let key = keys_of(&world.agents[CAROL]).into_iter().next();
         world.act(CAROL, |carol, now| {
@@ -414,7 +432,8 @@ fn offer_in_an_early_update_replaces_the_early_answer_of_a_member_or_transfer_ta
         assert_eq!(world.agents[CAROL].seen.replies, [(Method::Update, 200)], "{}", world.trace());
         let relayed = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B).expect("relayed");
         assert_eq!(relayed.remote, "192.0.2.3:4444".parse().ok(), "{to} {srtp}");
-        let ours = if let Protection::Keys { ours, .. } = &relayed.protection { Some(ours.to_sdes()) } else { None };
+        let ours =
+            if let MediaEncryption::Keys { ours, .. } = &relayed.protection { Some(ours.to_sdes()) } else { None };
         assert_eq!((&ours, keys_of(&world.agents[CAROL]).pop()), (&key, key.clone()));
         end(world);
     }
@@ -422,9 +441,9 @@ fn offer_in_an_early_update_replaces_the_early_answer_of_a_member_or_transfer_ta
 
 #[test]
 fn phone_keeps_its_sdes_key_when_its_peer_is_replaced() {
-    let keyed = Script { negotiates: true, requires_sdes: true, ..Script::default() };
-    let phone = Script { user: "alice", password: Some(("alice", "p")), ..keyed.clone() };
-    let mut world = World::new(5, Faults::default(), phone, vec![keyed; 2]);
+    let keyed = AgentScript { negotiates: true, requires_sdes: true, ..AgentScript::default() };
+    let phone = AgentScript { user: "alice", password: Some(("alice", "p")), ..keyed.clone() };
+    let mut world = World::new(5, NetworkFaults::default(), phone, vec![keyed; 2]);
     world.node.view = view(
         "account = [{ name = 'acme', currency = 'EUR', plan = 'all' }]
          user = [{ name = 'alice', account = 'acme', password = 'p', plan = 'all' }]

@@ -2,18 +2,18 @@
 
 use crate::trunk_options::{CALLEE, CALLER, SECOND, calling, dial, early, invite, last_sdp, with_100rel, world};
 use sip::{Message, Method, Name};
-use testkit::agent::Answer;
-use testkit::{Agent, Faults, Script, World};
+use testkit::agent::ScriptedFinalResponse;
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const NO_LATE_OFFER: &str = "late_offer = 'never'";
 const PRACK: &str = "prack = 'local'";
 
-fn caller() -> Script {
-    Script { sdp: false, negotiates: true, ..with_100rel("Supported") }
+fn caller() -> AgentScript {
+    AgentScript { sdp: false, negotiates: true, ..with_100rel("Supported") }
 }
 
-fn callee() -> Script {
-    Script { negotiates: true, ..early(false) }
+fn callee() -> AgentScript {
+    AgentScript { negotiates: true, ..early(false) }
 }
 
 /// Asserts that both parties send their audio to the node, and that the callee had SDP in every INVITE.
@@ -42,7 +42,7 @@ fn reinvites_without_sdp_move_hold_and_resume_the_call() {
 
 #[test]
 fn a_hold_can_be_ended_after_the_held_party_has_refreshed_it() {
-    let mut world = calling("", NO_LATE_OFFER, caller(), Script::default());
+    let mut world = calling("", NO_LATE_OFFER, caller(), AgentScript::default());
     world.act(CALLER, |agent, now| agent.reinvite_without_offer(now, "inactive"));
     world.run_for(SECOND);
     world.act(CALLEE, |agent, now| {
@@ -59,7 +59,7 @@ fn a_hold_can_be_ended_after_the_held_party_has_refreshed_it() {
 fn an_invite_with_replaces_and_without_sdp_gets_our_offer() {
     let mut world = calling("", NO_LATE_OFFER, caller(), callee());
     let (address, dialog) = ("192.0.2.1:5062".parse().expect("an address"), world.caller().dialog_id());
-    let script = Script { headers: vec![("Replaces", dialog)], ..caller() };
+    let script = AgentScript { headers: vec![("Replaces", dialog)], ..caller() };
     world.agents[2] = Agent::new(address, world.node.address, script);
     world.agents[2].name = "second-phone".into();
     world.act(2, |agent, now| agent.call(now, "442071230000"));
@@ -71,7 +71,7 @@ fn an_invite_with_replaces_and_without_sdp_gets_our_offer() {
 
 #[test]
 fn the_callee_is_offered_100rel_with_our_offer() {
-    let callee = Script { requires_100rel: true, quiet_answer: true, ..early(true) };
+    let callee = AgentScript { requires_100rel: true, quiet_answer: true, ..early(true) };
     let world = calling("", &format!("{NO_LATE_OFFER}\n{PRACK}"), caller(), callee);
     assert!(invite(&world).lists(Name::Supported, "100rel"));
     assert!(world.agents[CALLEE].seen.requests.contains(&Method::Prack));
@@ -81,8 +81,8 @@ fn the_callee_is_offered_100rel_with_our_offer() {
 #[test]
 fn early_media_is_negotiated_in_the_prack_and_any_fork_may_answer() {
     for (fork, srtp) in [(0, "off"), (0, "required"), (1, "off"), (1, "required")] {
-        let answers = vec![Answer { after: SECOND * 3, code: 200, fork }];
-        let callee = Script { answers, requires_sdes: srtp == "required", ..callee() };
+        let answers = vec![ScriptedFinalResponse { after: SECOND * 3, code: 200, fork }];
+        let callee = AgentScript { answers, requires_sdes: srtp == "required", ..callee() };
         let mut world = calling(PRACK, &format!("{NO_LATE_OFFER}\nsrtp = '{srtp}'"), caller(), callee);
         let relayed = &world.node.media_updates;
         assert!(relayed.len() == 2 && relayed.iter().all(|it| it.receives), "{}", world.trace());
@@ -95,7 +95,7 @@ fn early_media_is_negotiated_in_the_prack_and_any_fork_may_answer() {
 
 #[test]
 fn the_next_trunk_is_called_without_sdp_after_a_failure() {
-    let world = calling(PRACK, NO_LATE_OFFER, caller(), Script::refuses(503));
+    let world = calling(PRACK, NO_LATE_OFFER, caller(), AgentScript::refuses(503));
     assert_eq!(world.agents[2].seen.invite.as_ref().map(Message::has_sdp), Some(false));
     assert!([CALLER, 2].iter().all(|at| world.agents[*at].media_target().is_some()), "{}", world.trace());
 }
@@ -103,7 +103,8 @@ fn the_next_trunk_is_called_without_sdp_after_a_failure() {
 #[test]
 fn a_takeover_before_the_ack_moves_both_parties() {
     for ingress in ["", PRACK] {
-        let mut world = dial(world(ingress, NO_LATE_OFFER, Faults::default(), 1, caller(), callee()), SECOND / 4);
+        let mut world =
+            dial(world(ingress, NO_LATE_OFFER, NetworkFaults::default(), 1, caller(), callee()), SECOND / 4);
         world.caller().script.unresponsive = true;
         world.run_for(SECOND / 4);
         world.caller().script.unresponsive = false;
@@ -116,8 +117,8 @@ fn a_takeover_before_the_ack_moves_both_parties() {
 #[test]
 fn calls_end_cleanly_on_a_bad_network() {
     for seed in 0..60 {
-        let caller = Script { hangup: Some(SECOND), ..caller() };
-        let faults = Faults { loss: 150, duplication: 100, jitter_ms: 200 };
+        let caller = AgentScript { hangup: Some(SECOND), ..caller() };
+        let faults = NetworkFaults { loss: 150, duplication: 100, jitter_ms: 200 };
         dial(world(PRACK, NO_LATE_OFFER, faults, seed, caller, callee()), SECOND * 400).assert_settled_for(seed);
     }
 }

@@ -3,20 +3,20 @@
 use call::record::EndedBy;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn talking(callee: Script) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![callee]);
+fn talking(callee: AgentScript) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![callee]);
     world.call("442071230000");
     world.run_for(SECOND * 2);
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
     world
 }
 
-fn allowing(methods: &str) -> Script {
-    Script { headers: vec![("Allow", methods.to_owned())], ..Script::default() }
+fn allowing(methods: &str) -> AgentScript {
+    AgentScript { headers: vec![("Allow", methods.to_owned())], ..AgentScript::default() }
 }
 
 /// Sends a request, and returns its response and what the other party received.
@@ -81,7 +81,7 @@ fn an_unknown_extension_is_refused_within_a_dialog_too() {
 
 #[test]
 fn refer_that_names_one_of_our_dialogs_is_not_forwarded() {
-    let mut world = talking(Script::default());
+    let mut world = talking(AgentScript::default());
     let target = [(Name::ReferTo, "<sip:+442071230009@192.0.2.100?Replaces=a%3Bto-tag%3Db%3Bfrom-tag%3Dc>")];
     assert_eq!(ask(&mut world, 1, "REFER", &target, false), (603, vec![]), "{}", world.trace());
 }
@@ -89,7 +89,12 @@ fn refer_that_names_one_of_our_dialogs_is_not_forwarded() {
 #[test]
 fn reinvite_without_session_expires_does_not_end_the_session() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "90;refresher=uac".to_owned())];
-    let mut world = World::new(5, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
+    let mut world = World::new(
+        5,
+        NetworkFaults::default(),
+        AgentScript { headers, ..AgentScript::default() },
+        vec![AgentScript::default()],
+    );
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world.act(0, |agent, now| {

@@ -1,12 +1,12 @@
 //! External lookups and routing numbers from peers: their effect on the route, the price, the INVITE and the CDR.
 
 use crate::payers::charged;
-use call::inquiry::InquiryReply;
+use call::inquiry::ExternalQueryReply;
 use lookup::{Answer, Failure, Outcome};
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALPHA: usize = 1;
@@ -45,9 +45,9 @@ fn lookup(name: &str, keys: &str) -> String {
 
 /// A switch whose lookups get these outcomes; `None` for one that gets none.
 fn world(lookups: &str, outcomes: impl IntoIterator<Item = Option<Outcome>>) -> World {
-    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 3]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 3]);
     world.node.view = view(&(TABLES.replace("KEYS", "") + lookups));
-    world.node.policy.replies = outcomes.into_iter().map(|outcome| outcome.map(InquiryReply::Lookup)).collect();
+    world.node.policy.replies = outcomes.into_iter().map(|outcome| outcome.map(ExternalQueryReply::Lookup)).collect();
     world
 }
 
@@ -147,7 +147,7 @@ fn blocked_call_gets_603_but_an_emergency_call_is_not_looked_up() {
 fn lookup_chooses_only_among_its_trunks_and_for_numbers_that_may_be_called() {
     let row = lookup("l", "provides = 'route'\nroutes = ['alpha', 'bravo']");
     let mut chosen = world(&row, [routed(&["dip", "192.0.2.3", "alpha"])]);
-    chosen.agents[BRAVO].script = Script::refuses(503);
+    chosen.agents[BRAVO].script = AgentScript::refuses(503);
     let chosen = call(chosen, "+15555550100");
     let tried = [ALPHA, BRAVO, DIP].map(|at| chosen.agents[at].seen.invite.is_some());
     assert!(tried == [true, true, false] && chosen.agents[ALPHA].is_talking(), "{}", chosen.trace());
@@ -201,7 +201,7 @@ fn rn_in_a_302_replaces_the_route_unless_it_is_from_a_paid_carrier() {
         let mut world = world("", []);
         let name = ("P-Asserted-Identity", "\"JANE DOE\" <sip:+442071230001@h>".to_owned());
         let headers = vec![("Contact", format!("<sip:{number};npdi;rn={LRN}@h>")), name];
-        world.agents[by].script = Script { headers, ..Script::refuses(302) };
+        world.agents[by].script = AgentScript { headers, ..AgentScript::refuses(302) };
         call(world, number)
     };
     let world = redirected(DIP, "+14045550123");
@@ -223,11 +223,15 @@ fn signing_server_signs_dialled_and_forwarded_calls_that_lack_a_signature() {
     {
         let mut headers = vec![("P-Asserted-Identity", "<sip:+13125550100@a>".to_owned())];
         headers.extend(received.map(|identity| ("Identity", identity.clone())));
-        let mut world =
-            World::new(4, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
+        let mut world = World::new(
+            4,
+            NetworkFaults::default(),
+            AgentScript { headers, ..AgentScript::default() },
+            vec![AgentScript::default()],
+        );
         world.node.view = view(&tables);
         let answer = Answer { signatures: vec![servers.clone()], ..Answer::default() };
-        world.node.policy.replies = [Some(InquiryReply::Lookup(Outcome::Answered(answer)))].into();
+        world.node.policy.replies = [Some(ExternalQueryReply::Lookup(Outcome::Answered(answer)))].into();
         let world = call(world, number);
         let sent: Vec<_> = invite(&world, ALPHA).lines(Name::Identity).collect();
         assert_eq!(sent, [received.unwrap_or(&servers).as_str()], "{}", world.trace());

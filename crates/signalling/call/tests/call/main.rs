@@ -1,5 +1,5 @@
-//! Whole calls in virtual time: the switch between user agents of `testkit`, on a network that loses, doubles and delays. One
-//! program: each file is a module of it.
+//! Whole calls in virtual time: the switch between user agents of `testkit`, on a network that loses, doubles and
+//! delays. One program: each file is a module of it.
 
 mod actions;
 mod admission;

@@ -3,16 +3,17 @@
 use crate::flows::talking;
 use crate::unconfirmed::hang_up;
 use call::Input;
-use sip::sdp::{Direction, Session};
+use sip::sdp::{MediaDirection, SessionDescription};
 use sip::{Method, Transport};
 use std::time::Duration;
-use testkit::{Agent, Script, World};
+use testkit::{Agent, AgentScript, World};
 
 const SECOND: Duration = Duration::from_secs(1);
-const RESTART_DIRECTIONS: [Direction; 3] = [Direction::SendRecv, Direction::Inactive, Direction::SendRecv];
+const RESTART_DIRECTIONS: [MediaDirection; 3] =
+    [MediaDirection::SendRecv, MediaDirection::Inactive, MediaDirection::SendRecv];
 
 /// A call to a phone that has moved, and whose relay has just reported missing media.
-fn restarting(change_callee: impl FnOnce(&mut Script)) -> World {
+fn restarting(change_callee: impl FnOnce(&mut AgentScript)) -> World {
     let mut world = talking(Some(Transport::Udp));
     world.fail_over(SECOND);
     world.run_for(2 * SECOND);
@@ -26,18 +27,18 @@ fn restarting(change_callee: impl FnOnce(&mut Script)) -> World {
 
 /// The directions of the re-INVITEs that a party got. A changed SDP must have a higher version.
 #[track_caller]
-fn offers(agent: &Agent) -> Vec<Direction> {
+fn offers(agent: &Agent) -> Vec<MediaDirection> {
     let invites = agent.seen.within.iter().filter(|message| message.method() == Method::Invite);
     let bodies: Vec<_> = invites.map(sip::Message::body).collect();
     let changed = bodies.chunk_by(PartialEq::eq).map(|repeated| &repeated[0]);
     let versions = changed.map(|body| String::from_utf8_lossy(body).split(' ').nth(2)?.parse::<u64>().ok());
     assert!(versions.is_sorted_by(|earlier, later| earlier < later), "{bodies:?}");
-    let direction = |body| Session::from_bytes(body).expect("SDP").media(0).expect("audio").direction();
+    let direction = |body| SessionDescription::from_bytes(body).expect("SDP").media(0).expect("audio").direction();
     bodies.into_iter().map(direction).collect()
 }
 
 #[track_caller]
-fn assert_continues(mut world: World, expected: [&[Direction]; 2]) {
+fn assert_continues(mut world: World, expected: [&[MediaDirection]; 2]) {
     world.run_for(5 * SECOND);
     assert_eq!(world.agents.iter().map(offers).collect::<Vec<_>>(), expected, "{}", world.trace());
     assert!(world.agents.iter().all(Agent::is_talking), "{}", world.trace());
@@ -124,7 +125,7 @@ fn party_that_rejects_the_resume_is_asked_again() {
     let mut world = restarting(|_| {});
     world.run_for(SECOND / 10);
     world.callee().script.moves = vec![(480, &[])];
-    assert_continues(world, [&RESTART_DIRECTIONS, &[&RESTART_DIRECTIONS[..], &[Direction::SendRecv]].concat()]);
+    assert_continues(world, [&RESTART_DIRECTIONS, &[&RESTART_DIRECTIONS[..], &[MediaDirection::SendRecv]].concat()]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::fmt::Write as _;
 use std::time::Duration;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 /// Blocks are counted by their size, in steps of [`SIZE_CLASS_BYTES`] bytes; the last count has all that are larger.
 const SIZE_CLASSES: usize = 512;
@@ -65,7 +65,7 @@ fn weight(world: &mut World) -> (usize, String) {
 }
 
 fn talking(after: Duration) -> World {
-    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(after);
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
@@ -123,7 +123,7 @@ fn ended_call_is_kept_for_timer_j_only_if_its_bye_is_retransmitted() {
 #[test]
 fn a_whole_call_stays_within_its_allocations() {
     let allocations = || {
-        let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         let before = ALLOCATIONS.get();
         world.call("442071230000");
         world.run_for(Duration::from_secs(10));

@@ -1,13 +1,13 @@
 //! The caller's SDP and provisional responses in calls to menus and ring groups.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide, Protection};
+use call::effect::{MediaEncryption, MediaEngineRequest, MediaSide};
 use sip::Method;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -37,8 +37,8 @@ options = [{ digits = "1", to = "trunk:one" }, { digits = "2", to = "number:+442
 "#;
 
 /// A call to a DID that leads to `to`, after one second.
-fn calling(to: &str, caller: Script, callees: [Script; 2]) -> World {
-    let mut world = World::new(7, Faults::default(), caller, callees.into());
+fn calling(to: &str, caller: AgentScript, callees: [AgentScript; 2]) -> World {
+    let mut world = World::new(7, NetworkFaults::default(), caller, callees.into());
     world.node.view = view(&TABLES.replace("DESTINATION", to));
     world.call("442071230000");
     world.run_for(SECOND);
@@ -46,8 +46,8 @@ fn calling(to: &str, caller: Script, callees: [Script; 2]) -> World {
 }
 
 /// A call to the menu, in which the destination answers with the payload types `formats`.
-fn in_menu(caller: Script, formats: &'static str) -> World {
-    calling("menu:main", caller, [Script { formats, ..Script::default() }, Script::default()])
+fn in_menu(caller: AgentScript, formats: &'static str) -> World {
+    calling("menu:main", caller, [AgentScript { formats, ..AgentScript::default() }, AgentScript::default()])
 }
 
 /// Presses the key with this number, and asserts that the caller gets a re-INVITE.
@@ -59,12 +59,15 @@ fn choose(world: &mut World, code: u8) {
 }
 
 fn has_engine(world: &World) -> bool {
-    let last = world.node.engine.iter().rfind(|request| matches!(request, EngineRequest::Configure(_)));
-    matches!(last, Some(EngineRequest::Configure(Some(_))))
+    let last = world.node.engine.iter().rfind(|request| matches!(request, MediaEngineRequest::Configure(_)));
+    matches!(last, Some(MediaEngineRequest::Configure(Some(_))))
 }
 
-fn answers_after(seconds: u32) -> Script {
-    Script { answers: vec![Answer { after: SECOND * seconds, code: 200, fork: 0 }], ..Script::default() }
+fn answers_after(seconds: u32) -> AgentScript {
+    AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND * seconds, code: 200, fork: 0 }],
+        ..AgentScript::default()
+    }
 }
 
 #[track_caller]
@@ -82,9 +85,9 @@ fn caller_keeps_its_srtp_key_after_a_choice() {
     let protection = |world: &World| {
         world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("steered").protection.clone()
     };
-    let mut world = in_menu(Script { media: Some(media), ..Script::default() }, "8");
+    let mut world = in_menu(AgentScript { media: Some(media), ..AgentScript::default() }, "8");
     let before = protection(&world);
-    assert!(matches!(before, Protection::Keys { .. }), "{}", world.trace());
+    assert!(matches!(before, MediaEncryption::Keys { .. }), "{}", world.trace());
     choose(&mut world, 1);
     assert_eq!(protection(&world), before);
     hang_up(world);
@@ -92,10 +95,11 @@ fn caller_keeps_its_srtp_key_after_a_choice() {
 
 #[test]
 fn opus_caller_keeps_its_8_khz_events_in_a_second_menu() {
-    let caller = Script { formats: "111 101", more_sdp: "a=rtpmap:111 opus/48000/2\r\n", ..Script::default() };
+    let caller =
+        AgentScript { formats: "111 101", more_sdp: "a=rtpmap:111 opus/48000/2\r\n", ..AgentScript::default() };
     let mut world = in_menu(caller, "8");
     choose(&mut world, 2);
-    let offer = Session::from_bytes(world.agents[CALLER].seen.sdp.clone().expect("SDP")).expect("valid");
+    let offer = SessionDescription::from_bytes(world.agents[CALLER].seen.sdp.clone().expect("SDP")).expect("valid");
     let audio = offer.live_audio().expect("audio").1;
     assert!(audio.payloads().any(|payload| (payload.number, payload.clock) == (101, 8000)), "{}", world.trace());
     hang_up(world);
@@ -104,7 +108,7 @@ fn opus_caller_keeps_its_8_khz_events_in_a_second_menu() {
 #[test]
 fn rejected_reinvite_ends_the_call_only_if_the_dialog_is_gone() {
     for (code, formats, goes_on) in [(488, "8 101", true), (488, "0 101", true), (481, "8 101", false)] {
-        let mut world = in_menu(Script::default(), formats);
+        let mut world = in_menu(AgentScript::default(), formats);
         world.agents[CALLER].script.moves.push((code, &[]));
         choose(&mut world, 1);
         assert_eq!(world.agents[1].is_talking(), goes_on, "{code} {formats}\n{}", world.trace());
@@ -117,7 +121,7 @@ fn rejected_reinvite_ends_the_call_only_if_the_dialog_is_gone() {
 
 #[test]
 fn ring_all_group_sends_a_reliable_180_to_a_caller_that_requires_it() {
-    let caller = Script { headers: vec![("Require", "100rel".into())], ..Script::default() };
+    let caller = AgentScript { headers: vec![("Require", "100rel".into())], ..AgentScript::default() };
     let mut world = calling("group:all", caller, [answers_after(2), answers_after(9)]);
     assert_eq!(world.agents[CALLER].seen.provisionals, [100, 180], "{}", world.trace());
     assert!(world.agents[CALLER].seen.replies.contains(&(Method::Prack, 200)), "{}", world.trace());
@@ -128,10 +132,14 @@ fn ring_all_group_sends_a_reliable_180_to_a_caller_that_requires_it() {
 #[test]
 fn ringback_follows_the_early_media_of_an_earlier_member() {
     for sdp in [true, false] {
-        let first = Script { rings: vec![Ring { sdp, ..Ring::plain(100, 183) }], ..answers_after(60) };
-        let mut world = calling("group:hunt", Script::default(), [first, answers_after(1)]);
+        let first = AgentScript {
+            rings: vec![ScriptedProvisionalResponse { sdp, ..ScriptedProvisionalResponse::plain(100, 183) }],
+            ..answers_after(60)
+        };
+        let mut world = calling("group:hunt", AgentScript::default(), [first, answers_after(1)]);
         world.run_for(SECOND * 3);
-        let plays = |request: &EngineRequest| matches!(request, EngineRequest::Play { playback: Some(_), .. });
+        let plays =
+            |request: &MediaEngineRequest| matches!(request, MediaEngineRequest::Play { playback: Some(_), .. });
         assert_eq!(world.node.engine.iter().any(plays), sdp, "{}", world.trace());
         world.run_for(SECOND * 3);
         hang_up(world);
@@ -140,7 +148,7 @@ fn ringback_follows_the_early_media_of_an_earlier_member() {
 
 #[test]
 fn late_offer_caller_reaches_a_destination_without_the_menus_codec() {
-    let mut world = in_menu(Script { sdp: false, formats: "8 101", ..Script::default() }, "0 101");
+    let mut world = in_menu(AgentScript { sdp: false, formats: "8 101", ..AgentScript::default() }, "0 101");
     choose(&mut world, 1);
     assert!(world.agents[1].is_talking() && has_engine(&world), "{}", world.trace());
     hang_up(world);
@@ -148,7 +156,7 @@ fn late_offer_caller_reaches_a_destination_without_the_menus_codec() {
 
 #[test]
 fn g722_caller_keeps_its_codec_after_a_choice() {
-    let mut world = in_menu(Script { formats: "9 8 101", ..Script::default() }, "8 101");
+    let mut world = in_menu(AgentScript { formats: "9 8 101", ..AgentScript::default() }, "8 101");
     let input = Input::MediaDigit { to: MediaSide::B, digit: Digit { code: 1, duration_ms: 80 } };
     world.node.input(world.now, &mut world.net, 0, input);
     world.run_for(SECOND * 2);

@@ -1,13 +1,13 @@
 //! Ring groups and menus: who rings, who pays, and what survives a takeover.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide};
+use call::effect::{MediaEngineRequest, MediaSide};
 use ledger::credit::Money;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::Answer;
+use testkit::agent::ScriptedFinalResponse;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -82,15 +82,18 @@ prompt = "no-credit"
 on_failure = "number:+442071230000"
 "#;
 
-fn rings() -> Script {
-    Script { answers: Vec::new(), ..Script::default() }
+fn rings() -> AgentScript {
+    AgentScript { answers: Vec::new(), ..AgentScript::default() }
 }
 
-fn answers(after_ms: u64) -> Script {
-    Script { answers: vec![Answer { after: Duration::from_millis(after_ms), code: 200, fork: 0 }], ..Script::default() }
+fn answers(after_ms: u64) -> AgentScript {
+    AgentScript {
+        answers: vec![ScriptedFinalResponse { after: Duration::from_millis(after_ms), code: 200, fork: 0 }],
+        ..AgentScript::default()
+    }
 }
 
-fn world(did: &str, seed: u64, faults: Faults, caller: Script, callees: [Script; 4]) -> World {
+fn world(did: &str, seed: u64, faults: NetworkFaults, caller: AgentScript, callees: [AgentScript; 4]) -> World {
     let mut world = World::new(seed, faults, caller, callees.into());
     world.node.view = view(&TABLES.replace("DID", did));
     world.call(DID);
@@ -99,11 +102,11 @@ fn world(did: &str, seed: u64, faults: Faults, caller: Script, callees: [Script;
 }
 
 /// A call to the DID with these keys, one second after the INVITE.
-fn calling(did: &str, callees: [Script; 4]) -> World {
-    world(did, 7, Faults::default(), Script::default(), callees)
+fn calling(did: &str, callees: [AgentScript; 4]) -> World {
+    world(did, 7, NetworkFaults::default(), AgentScript::default(), callees)
 }
 
-fn in_menu(callees: [Script; 4]) -> World {
+fn in_menu(callees: [AgentScript; 4]) -> World {
     calling("to = 'menu:main'", callees)
 }
 
@@ -117,8 +120,8 @@ fn press(world: &mut World, keys: &str) {
 
 /// The built-in announcements that the caller has been played, in order.
 fn prompts(world: &World) -> Vec<&'static str> {
-    let name = |request: &EngineRequest| {
-        let EngineRequest::Play { to: MediaSide::A, playback: Some(playback) } = request else { return None };
+    let name = |request: &MediaEngineRequest| {
+        let MediaEngineRequest::Play { to: MediaSide::A, playback: Some(playback) } = request else { return None };
         prompts::BUILT_IN_NAMES.iter().copied().find(|name| prompts::built_in(name).as_ref() == Some(&playback.sound))
     };
     world.node.engine.iter().filter_map(name).collect()
@@ -183,7 +186,8 @@ fn all_members_ring_and_the_first_to_answer_gets_the_call() {
 
 #[test]
 fn outside_member_fails_over_while_the_others_ring_and_the_dids_account_pays() {
-    let mut world = calling("to = 'group:all'", [rings(), Script::refuses(603), Script::refuses(503), answers(1_000)]);
+    let mut world =
+        calling("to = 'group:all'", [rings(), AgentScript::refuses(603), AgentScript::refuses(503), answers(1_000)]);
     world.run_for(SECOND);
     talks_to(&mut world, BETA);
     let deal = world.node.rows.last().and_then(|row| row.deal.as_deref()).expect("a priced row");
@@ -193,7 +197,7 @@ fn outside_member_fails_over_while_the_others_ring_and_the_dids_account_pays() {
 
 #[test]
 fn member_without_a_free_channel_does_not_ring() {
-    let mut world = World::new(7, Faults::default(), Script::default(), vec![answers(100), answers(500)]);
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![answers(100), answers(500)]);
     world.node.view = view(&TABLES.replace("DID", "to = 'group:all'"));
     world.node.policy.full = vec!["one", "alpha", "beta"];
     world.call(DID);
@@ -205,7 +209,7 @@ fn member_without_a_free_channel_does_not_ring() {
 #[test]
 fn dids_fallback_follows_the_outcome_of_the_whole_group() {
     let did = "to = 'group:all'\non_busy = 'announcement:no-credit'\non_no_answer = 'announcement:not-allowed'";
-    let (busy, gone) = (|| Script::refuses(486), || Script::refuses(503));
+    let (busy, gone) = (|| AgentScript::refuses(486), || AgentScript::refuses(503));
     for (one, expected) in [(rings(), "not-allowed"), (busy(), "no-credit")] {
         let mut world = calling(did, [one, busy(), gone(), gone()]);
         settle(&mut world);
@@ -218,8 +222,9 @@ fn dids_fallback_follows_the_outcome_of_the_whole_group() {
 
 #[test]
 fn callers_cancel_reaches_every_member() {
-    let caller = Script { cancel: Some(SECOND * 2), ..Script::default() };
-    let mut world = world("to = 'group:all'", 7, Faults::default(), caller, [rings(), rings(), rings(), rings()]);
+    let caller = AgentScript { cancel: Some(SECOND * 2), ..AgentScript::default() };
+    let mut world =
+        world("to = 'group:all'", 7, NetworkFaults::default(), caller, [rings(), rings(), rings(), rings()]);
     settle(&mut world);
     assert!([ONE, TWO, ALPHA].iter().all(|agent| world.agents[*agent].seen.cancel.is_some()));
     assert_eq!(rows(&world), ["one", "two", "alpha"].map(|trunk| (trunk, 487, "cancelled")));
@@ -227,7 +232,7 @@ fn callers_cancel_reaches_every_member() {
 
 #[test]
 fn members_ring_in_order_and_then_the_fallback() {
-    let mut world = calling("to = 'group:hunt'", [rings(), Script::refuses(603), answers(300), rings()]);
+    let mut world = calling("to = 'group:hunt'", [rings(), AgentScript::refuses(603), answers(300), rings()]);
     assert_eq!([ONE, TWO].map(|agent| invites(&world, agent)), [1, 0]);
     world.run_for(SECOND * 6);
     talks_to(&mut world, ALPHA);
@@ -275,7 +280,7 @@ fn in_menu_by_the_minute(billing: &str) -> World {
         .replace("DID", "to = 'menu:sub'")
         .replace("connect_fee =", "initial = 60, next = 60, connect_fee =")
         .replace("inbound_deck =", &format!("{billing} inbound_deck ="));
-    let mut world = World::new(7, Faults::default(), Script::default(), vec![answers(300)]);
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![answers(300)]);
     world.node.view = view(&tables);
     world.call(DID);
     world.run_for(SECOND);
@@ -348,7 +353,7 @@ fn blocked_or_busy_choice_goes_to_the_fallback_and_then_the_call_ends() {
     assert_eq!(invites(&world, ALPHA), 0);
     talks_to(&mut world, TWO);
 
-    let mut world = in_menu([rings(), Script::refuses(486), Script::refuses(486), rings()]);
+    let mut world = in_menu([rings(), AgentScript::refuses(486), AgentScript::refuses(486), rings()]);
     press(&mut world, "12");
     settle(&mut world);
     let busy = |trunk| (trunk, 486, "the carrier refused the call");
@@ -444,12 +449,12 @@ fn loop_through_a_did_is_bounded() {
 #[test]
 fn all_resources_are_released_on_a_lossy_network() {
     for seed in 0..120 {
-        let faults = Faults { loss: 150, duplication: 100, jitter_ms: 300 };
+        let faults = NetworkFaults { loss: 150, duplication: 100, jitter_ms: 300 };
         let did = ["to = 'group:all'", "to = 'group:hunt'", "to = 'menu:endless'"][seed as usize % 3];
         let tables = TABLES.replace("DID", did).replace("number:+442071230000", "group:all");
         let cancel = (seed % 5 == 0).then_some(Duration::from_millis(seed * 10));
-        let caller = Script { cancel, ..Script::hanging_up(3_000 + seed * 30) };
-        let callees = vec![answers(900), answers(1_000), Script::refuses(503), answers(500)];
+        let caller = AgentScript { cancel, ..AgentScript::hanging_up(3_000 + seed * 30) };
+        let callees = vec![answers(900), answers(1_000), AgentScript::refuses(503), answers(500)];
         let mut world = World::new(seed, faults, caller, callees);
         world.node.view = view(&tables);
         world.call(DID);

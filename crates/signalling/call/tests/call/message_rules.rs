@@ -2,13 +2,13 @@
 
 use call::Effect;
 use routing::View;
-use rules::{Rule, Spec};
+use rules::{Rule, RuleSpec};
 use sip::multipart::Multipart;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use sip::{Message, Method, Name};
 use std::time::Duration;
 use testkit::tables::{transfers_toml, view};
-use testkit::{Agent, Faults, Net, RandomCall, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, RandomCallSettings, SimulatedNetwork, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
@@ -23,8 +23,8 @@ fn tables(keys: &str, ingress: &str, egress: &str) -> View {
     view(&with(with(transfers_toml(keys), "[trunk.ingress]", ingress), "[trunk.egress]", egress))
 }
 
-fn talking(view: View, target: &str, caller: Script) -> World {
-    let mut world = World::new(3, Faults::default(), caller, vec![Script::default(); 3]);
+fn talking(view: View, target: &str, caller: AgentScript) -> World {
+    let mut world = World::new(3, NetworkFaults::default(), caller, vec![AgentScript::default(); 3]);
     (world.node.view, world.node.effects) = (view, Some(Vec::new()));
     world.call(target);
     world.run_for(SECOND * 2);
@@ -76,7 +76,7 @@ fn a_dialog_keeps_the_addresses_that_rules_gave_its_invite() {
         { action = 'rewrite', header = 'Request-URI', part = 'user', match = '^', value = '99#' },
         { action = 'set', header = 'Request-URI', part = 'user-param:isub', value = '${part:Request-URI/user-param:isub}' },
         { action = 'set', header = 'From', part = 'host', value = 'sbc.example' }";
-    let mut world = talking(tables("", "", egress), "+442071230000;isub=7", Script::default());
+    let mut world = talking(tables("", "", egress), "+442071230000;isub=7", AgentScript::default());
     let first = invite(&world);
     assert_eq!(first.uri(), "sip:99%2302071230000;isub=7@192.0.2.2:5060;user=phone");
     take_over(&mut world);
@@ -100,8 +100,8 @@ fn a_number_that_a_rule_puts_into_the_request_uri_counts_as_dialled() {
            [[deck]]\nname = 'sell'\ncurrency = 'EUR'\nrate = [{ prefix = '44', rate = '1' }, { prefix = '447', rate = '5' }]";
     let outcome = |dialled: &str, by_rule: Option<&str>| {
         let headers = Vec::from_iter(by_rule.map(|number| ("X-Did", format!("<tel:{number}>"))));
-        let caller = Script { headers, ..Script::hanging_up(5_000) };
-        let mut world = World::new(3, Faults::default(), caller, vec![Script::default()]);
+        let caller = AgentScript { headers, ..AgentScript::hanging_up(5_000) };
+        let mut world = World::new(3, NetworkFaults::default(), caller, vec![AgentScript::default()]);
         world.node.view = view(&toml);
         world.call(dialled);
         world.run_for(SECOND * 60);
@@ -124,7 +124,7 @@ fn rules_follow_each_leg_through_transfer_takeover_and_replacement() {
         { action = 'set', on = 'sent', sdp = 'a=ptime', value = '30' },
         { action = 'add', on = 'sent', methods = 'BYE', header = 'X-Last', value = '${called}' },
         { action = 'remove', on = 'received', headers = 'X-Debug' }";
-    let mut world = talking(tables("", &rules, &rules), NUMBER, Script::default());
+    let mut world = talking(tables("", &rules, &rules), NUMBER, AgentScript::default());
     reinvite(&mut world, CALLER, "sendonly");
     reinvite(&mut world, CALLER, "sendrecv");
     world.act(CALLEE, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
@@ -160,14 +160,14 @@ fn the_payer_of_a_forwarded_call_is_the_forwarder() {
         + "[[account]]\nname = 'bravo'\ncurrency = 'EUR'\nplan = 'all'\n\
            [[number]]\nnumber = '+4930123456'\naccount = 'bravo'\nto = 'number:+442071230000'";
     for (dialled, expected) in [(NUMBER, "acme acme"), ("+4930123456", "acme bravo")] {
-        assert_eq!(invite(&talking(view(&toml), dialled, Script::default())).get_other("X-Who"), Some(expected));
+        assert_eq!(invite(&talking(view(&toml), dialled, AgentScript::default())).get_other("X-Who"), Some(expected));
     }
 }
 
 #[test]
 fn a_header_of_the_bye_is_recorded() {
     let ingress = "{ action = 'record', on = 'received', methods = 'BYE', headers = 'P-RTP-Stat' }";
-    let mut world = talking(tables("", ingress, ""), NUMBER, Script::default());
+    let mut world = talking(tables("", ingress, ""), NUMBER, AgentScript::default());
     world.act(CALLER, |agent, now| agent.request_in(now, 0, "BYE", "", b"", |bye| bye.add_as("P-RTP-Stat", "PL=2")));
     world.run_for(SECOND * 60);
     assert_eq!(world.node.rows[0].extension.headers[0].value, "PL=2");
@@ -177,7 +177,7 @@ fn a_header_of_the_bye_is_recorded() {
 fn streams(world: &World) -> [String; 2] {
     [CALLER, CALLEE].map(|party| {
         let last = sent(world).iter().rev().filter(|(to, _)| *to == party).find_map(|(_, message)| message.sdp());
-        let sdp = Session::from_bytes(last.expect("SDP")).expect("valid SDP");
+        let sdp = SessionDescription::from_bytes(last.expect("SDP")).expect("valid SDP");
         let kinds = sdp.medias().map(|it| if it.is_rejected() { format!("({})", it.kind()) } else { it.kind().into() });
         kinds.collect::<Vec<String>>().join(" ")
     })
@@ -187,7 +187,7 @@ fn streams(world: &World) -> [String; 2] {
 fn each_party_keeps_its_own_streams_when_video_is_removed() {
     const VIDEO_FIRST: &str = "m=video 4002 RTP/AVP 31\r\nm=audio 4000 RTP/AVP 8\r\n";
     let rule = "{ action = 'remove', media = 'video' }";
-    let caller = || Script { media: Some(VIDEO_FIRST), ..Script::default() };
+    let caller = || AgentScript { media: Some(VIDEO_FIRST), ..AgentScript::default() };
     for keys in ["", "media = 'bypass'"] {
         assert_eq!(streams(&talking(tables(keys, rule, ""), NUMBER, caller())), ["(video) audio"; 2], "{keys}");
         let mut world = talking(tables(keys, "", rule), NUMBER, caller());
@@ -207,7 +207,7 @@ fn each_party_keeps_its_own_streams_when_video_is_removed() {
 #[test]
 fn body_parts_are_removed_rewritten_and_added() {
     let result = |multipart, egress: &str| {
-        invite(&talking(tables("", "", egress), NUMBER, Script { multipart, ..Script::default() }))
+        invite(&talking(tables("", "", egress), NUMBER, AgentScript { multipart, ..AgentScript::default() }))
     };
     let part = |invite: &Message, at| {
         let parts = Multipart::parse(invite.get(Name::ContentType).expect("a body"), invite.body()).expect("multipart");
@@ -223,7 +223,7 @@ fn body_parts_are_removed_rewritten_and_added() {
 }
 
 /// A random rule as TOML, if validation accepts it. Many aim at what a dialog depends on.
-fn random_rule(rng: &mut Net, is_ingress: bool) -> Option<String> {
+fn random_rule(rng: &mut SimulatedNetwork, is_ingress: bool) -> Option<String> {
     let mut pick = |words: &'static str| {
         words.split('|').nth(rng.random(words.split('|').count() as u64) as usize).expect("in range")
     };
@@ -248,7 +248,7 @@ fn random_rule(rng: &mut Net, is_ingress: bool) -> Option<String> {
     let json = keys
         .iter()
         .map(|&(key, value)| (key, if key == "headers" { serde_json::json!([value]) } else { value.into() }));
-    let spec: Spec = serde_json::from_value(json.collect()).expect("the keys of a rule");
+    let spec: RuleSpec = serde_json::from_value(json.collect()).expect("the keys of a rule");
     // Another called number would rightly make another call.
     let fits = !is_ingress || spec.check_ingress().is_ok() && !keys.contains(&(header, "Request-URI"));
     let pairs = Vec::from_iter(keys.iter().map(|(key, value)| format!("{key} = '{value}'")));
@@ -262,7 +262,7 @@ fn essentials((to, message): &(usize, Message)) -> String {
     let headers = names.map(|name| message.get(name));
     let contact = message.contact().and_then(|it| it.parsed_uri()).map(|uri| (uri.host, uri.port, uri.transport()));
     let dialog = (message.from_tag(), message.to_tag(), contact, message.values(Name::Contact).count());
-    let sdp = message.sdp().map(|sdp| Session::from_bytes(sdp).expect("valid SDP"));
+    let sdp = message.sdp().map(|sdp| SessionDescription::from_bytes(sdp).expect("valid SDP"));
     let media =
         sdp.iter().flat_map(|sdp| sdp.medias()).map(|it| (it.rtp_address(), it.direction(), it.payloads().count()));
     let progress = (message.method() == Method::Notify)
@@ -273,13 +273,13 @@ fn essentials((to, message): &(usize, Message)) -> String {
 #[test]
 fn no_valid_rules_change_the_course_of_a_random_call() {
     for seed in testkit::seeds(0..150) {
-        let mut rng = Net::new(seed ^ 0x5EED, Faults::default());
+        let mut rng = SimulatedNetwork::new(seed ^ 0x5EED, NetworkFaults::default());
         let [ingress, egress] = [true, false].map(|is_ingress| {
             std::iter::repeat_with(|| random_rule(&mut rng, is_ingress)).flatten().take(6).collect::<String>()
                 + MARK_RULE
         });
-        let faults = Faults { loss: rng.random(200), duplication: rng.random(100), jitter_ms: rng.random(200) };
-        let how = RandomCall { faults, deaths: (seed % 3) as u32, ..RandomCall::default() };
+        let faults = NetworkFaults { loss: rng.random(200), duplication: rng.random(100), jitter_ms: rng.random(200) };
+        let how = RandomCallSettings { faults, deaths: (seed % 3) as u32, ..RandomCallSettings::default() };
         let [plain, ruled] = [tables("", "", ""), tables("", &ingress, &egress)].map(|view| {
             sent(&testkit::play_with(seed, &how, |it| (it.node.view, it.node.effects) = (view, Some(Vec::new()))))
         });

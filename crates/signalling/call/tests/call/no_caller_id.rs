@@ -3,7 +3,7 @@
 use sip::Name;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const TABLES: &str = r#"
 account = [{ name = "acme", currency = "USD", plan = "us" }, { name = "bolt", currency = "USD" }]
@@ -35,8 +35,8 @@ fn dial(who: usize, bobs_city: &str, dids: Dids, number: &str) -> World {
     let rows = dids.iter().enumerate().map(|(index, (to, city))| {
         format!("{{ {} number = '+1303555010{index}', account = 'acme', to = '{to}' }},", location(city))
     });
-    let bob = Script { user: "bob", password: Some(("bob", "p")), ..Script::default() };
-    let mut world = World::new(4, Faults::default(), bob, vec![Script::default(); 3]);
+    let bob = AgentScript { user: "bob", password: Some(("bob", "p")), ..AgentScript::default() };
+    let mut world = World::new(4, NetworkFaults::default(), bob, vec![AgentScript::default(); 3]);
     world.agents[PBX].script.user = "office";
     world.node.view =
         view(&TABLES.replace("BOB", &location(bobs_city)).replace("DIDS", &rows.collect::<Vec<_>>().join(" ")));
@@ -97,8 +97,8 @@ fn login_is_shown_only_within_the_account() {
 
 #[test]
 fn numeric_login_serves_as_the_caller_id() {
-    let phone = Script { user: "7001", password: Some(("7001", "p")), ..Script::default() };
-    let mut world = World::new(4, Faults::default(), phone, vec![Script::default()]);
+    let phone = AgentScript { user: "7001", password: Some(("7001", "p")), ..AgentScript::default() };
+    let mut world = World::new(4, NetworkFaults::default(), phone, vec![AgentScript::default()]);
     world.node.view = view(&TABLES.replace("BOB", "").replace("DIDS", "").replace("bob", "7001"));
     world.act(BOB, |agent, now| agent.call(now, "+12025550199"));
     world.run_for(Duration::from_secs(3));

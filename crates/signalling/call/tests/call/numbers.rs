@@ -5,7 +5,7 @@ use routing::Refusal;
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const ALPHA: usize = 1;
 const BRAVO: usize = 2;
@@ -66,7 +66,7 @@ rate = [{ prefix = "", rate = "0.01" }, { prefix = "4917", rate = "0.1" }, { pre
 "#;
 
 fn world(ingress: &str, egress: &str) -> World {
-    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 3]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 3]);
     world.node.view = view(&TABLES.replace("#IN", ingress).replace("#OUT", egress));
     world
 }
@@ -147,7 +147,7 @@ fn received_porting_prefix_is_removed_and_routes_the_call_if_the_peer_is_trusted
 fn presenting(policy: &str, from: &'static str, asserted: Option<&str>) -> World {
     let mut world = world(&format!("ingress.caller_policy = '{policy}'"), "");
     let headers = asserted.iter().map(|number| ("P-Asserted-Identity", format!("<tel:{number}>"))).collect();
-    world.agents[0].script = Script { user: from, headers, ..Script::default() };
+    world.agents[0].script = AgentScript { user: from, headers, ..AgentScript::default() };
     call(world, "+441614960000")
 }
 
@@ -189,7 +189,7 @@ fn block_delivers_the_whole_number_unless_a_longer_row_has_it() {
 #[test]
 fn forwarding_into_and_out_of_a_block_names_the_extension() {
     let mut world = world("", "");
-    world.agents[OFFICE].script = Script::refuses(486);
+    world.agents[OFFICE].script = AgentScript::refuses(486);
     let world = call(world, "+4940555555");
     assert_eq!([called(&world, OFFICE), called(&world, BRAVO)], ["+4930123477", "+493012340"]);
     let forwarders: Vec<_> = invite(&world, BRAVO).values(Name::Diversion).map(Some).map(user).collect();

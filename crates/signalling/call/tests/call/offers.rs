@@ -1,15 +1,15 @@
 //! Relay updates for offers that are not yet answered, and for parties whose SDP has no address.
 
-use call::effect::{MediaSide, MediaUpdate, NegotiationStage, UnresolvedAddress};
+use call::effect::{MediaSide, NegotiationStage, RelayStreamUpdate, UnresolvedMediaAddress};
 use std::time::Duration;
-use testkit::agent::Answer;
+use testkit::agent::ScriptedFinalResponse;
 use testkit::tables::transfers;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn call(caller: Script, callees: Vec<Script>) -> World {
-    let mut world = World::new(9, Faults::default(), caller, callees);
+fn call(caller: AgentScript, callees: Vec<AgentScript>) -> World {
+    let mut world = World::new(9, NetworkFaults::default(), caller, callees);
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world
@@ -33,8 +33,8 @@ fn end(mut world: World) {
 
 #[test]
 fn caller_receives_media_as_soon_as_it_has_offered() {
-    let world = call(Script::default(), vec![Script::refuses(503), Script::default()]);
-    let sent = |update: &MediaUpdate| (update.side, update.stage, update.receives, update.sends, update.remote);
+    let world = call(AgentScript::default(), vec![AgentScript::refuses(503), AgentScript::default()]);
+    let sent = |update: &RelayStreamUpdate| (update.side, update.stage, update.receives, update.sends, update.remote);
     let first = (MediaSide::A, NegotiationStage::Offered { to_new: true }, true, false, "192.0.2.1:4000".parse().ok());
     assert_eq!(world.node.offers.iter().map(sent).collect::<Vec<_>>(), [first; 2], "once for each carrier");
     end(world);
@@ -43,7 +43,7 @@ fn caller_receives_media_as_soon_as_it_has_offered() {
 #[test]
 fn sdp_over_a_limit_is_refused_with_a_warning_that_names_the_limit() {
     let media = "m=audio 4000 RTP/AVP 8\r\n".repeat(17).leak();
-    let world = call(Script { media: Some(media), ..Script::default() }, vec![Script::default()]);
+    let world = call(AgentScript { media: Some(media), ..AgentScript::default() }, vec![AgentScript::default()]);
     let answer = world.agents[0].seen.answer.clone().expect("refused");
     assert_eq!(answer.code(), Some(400));
     assert!(
@@ -55,7 +55,7 @@ fn sdp_over_a_limit_is_refused_with_a_warning_that_names_the_limit() {
 
 #[test]
 fn party_that_resumes_a_hold_receives_media_at_once() {
-    let mut world = call(Script::default(), vec![Script::default()]);
+    let mut world = call(AgentScript::default(), vec![AgentScript::default()]);
     offer(&mut world, "sendonly");
     assert!(world.node.offers.is_empty());
     offer(&mut world, "sendrecv");
@@ -68,8 +68,12 @@ fn party_that_resumes_a_hold_receives_media_at_once() {
 
 #[test]
 fn transferee_receives_the_ringback_of_the_target() {
-    let carol = Script { answers: vec![Answer { after: SECOND * 5, code: 200, fork: 0 }], ..Script::default() };
-    let mut world = World::new(9, Faults::default(), Script::default(), vec![Script::default(), carol]);
+    let carol = AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND * 5, code: 200, fork: 0 }],
+        ..AgentScript::default()
+    };
+    let mut world =
+        World::new(9, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(), carol]);
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -87,7 +91,7 @@ fn transferee_receives_the_ringback_of_the_target() {
 
 #[test]
 fn relay_is_given_each_partys_signalling_address() {
-    let world = call(Script::default(), vec![Script::default()]);
+    let world = call(AgentScript::default(), vec![AgentScript::default()]);
     for (side, agent) in [(MediaSide::A, 0), (MediaSide::B, 1)] {
         let update = world.node.media_updates.iter().rfind(|update| update.side == side).expect("steered");
         assert_eq!(update.host, Some(world.agents[agent].address.ip()));
@@ -97,12 +101,12 @@ fn relay_is_given_each_partys_signalling_address() {
 
 #[test]
 fn host_name_in_sdp_is_resolved() {
-    let named = |media| Script { media: Some(media), ..Script::default() };
+    let named = |media| AgentScript { media: Some(media), ..AgentScript::default() };
     let caller = named("m=audio 4000 RTP/AVP 8\r\nc=IN IP4 media-0.pbx.example\r\n");
-    let world = call(caller, vec![Script::default()]);
+    let world = call(caller, vec![AgentScript::default()]);
     let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("steered");
     let host = Some("media-0.pbx.example".into());
-    assert_eq!((&update.unknown, update.remote), (&Some(UnresolvedAddress { host, port: 4000 }), None));
+    assert_eq!((&update.unknown, update.remote), (&Some(UnresolvedMediaAddress { host, port: 4000 }), None));
     assert!(update.sends && update.receives, "it takes part");
     end(world);
 }

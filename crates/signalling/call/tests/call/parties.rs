@@ -5,7 +5,7 @@ use proto::{ActionKind, CallAction};
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
@@ -42,10 +42,10 @@ number = [
 ";
 
 fn office() -> World {
-    let caller = Script { user: CALLER_ID, display_name: "Customer", ..Script::default() };
-    let mut world = World::new(7, Faults::default(), caller, vec![Script::default(); 4]);
+    let caller = AgentScript { user: CALLER_ID, display_name: "Customer", ..AgentScript::default() };
+    let mut world = World::new(7, NetworkFaults::default(), caller, vec![AgentScript::default(); 4]);
     world.agents[ANN_CALLING].script =
-        Script { user: "ann", password: Some(("ann", "secret of ann")), ..Script::default() };
+        AgentScript { user: "ann", password: Some(("ann", "secret of ann")), ..AgentScript::default() };
     world.node.policy.users = vec!["ann", "bob"];
     world.node.policy.contacts = vec![world.agents[ANN].address, world.agents[BOB].address];
     world.node.view = view(TABLES);
@@ -185,7 +185,7 @@ fn transfer_by_api_times_out_and_leaves_the_call_as_it_was() {
 fn target_that_rejects_the_codec_is_offered_transcoding_once() {
     let mut world = office();
     [CALLER, ANN].into_iter().for_each(|party| world.agents[party].script.formats = "9");
-    world.agents[CARRIER].script = Script::refuses(488);
+    world.agents[CARRIER].script = AgentScript::refuses(488);
     dial(&mut world, CALLER, RECEPTION);
     transfer(&mut world, ANN, MOBILE, None);
     let seen = &world.agents[CARRIER].seen;
@@ -198,7 +198,7 @@ fn target_that_rejects_the_codec_is_offered_transcoding_once() {
 
 #[test]
 fn callback_to_a_shared_number_rings_the_emergency_caller_and_then_the_usual_destination() {
-    for (script, answers) in [(Script::default(), ANN), (Script::refuses(486), BOB)] {
+    for (script, answers) in [(AgentScript::default(), ANN), (AgentScript::refuses(486), BOB)] {
         let mut world = office();
         world.agents[ANN].script = script;
         dial(&mut world, ANN_CALLING, "999");
@@ -214,8 +214,8 @@ fn callback_to_a_shared_number_rings_the_emergency_caller_and_then_the_usual_des
 fn redirect_of_a_member_reaches_no_mailbox() {
     let mut world = office();
     world.agents[ANN].script =
-        Script { headers: vec![("Contact", "<sip:102@192.0.2.100>".into())], ..Script::refuses(302) };
-    world.agents[BOB].script = Script::refuses(486);
+        AgentScript { headers: vec![("Contact", "<sip:102@192.0.2.100>".into())], ..AgentScript::refuses(302) };
+    world.agents[BOB].script = AgentScript::refuses(486);
     dial(&mut world, CALLER, GROUP);
     assert_eq!(world.agents[CALLER].seen.finals, [486], "{}", world.trace());
     settle(world);
@@ -247,7 +247,7 @@ fn remaining_party_is_asked_for_its_codecs_before_the_call_is_transcoded() {
                     .replace("from = ['192.0.2.1'], ", ""),
             );
             for (party, formats) in [(CALLER, "9"), (ANN, formats), (CARRIER, "8")] {
-                world.agents[party].script = Script { formats, negotiates: true, ..Script::default() };
+                world.agents[party].script = AgentScript { formats, negotiates: true, ..AgentScript::default() };
             }
             dial(&mut world, CALLER, RECEPTION);
             if is_attended {
@@ -319,7 +319,7 @@ fn video_waits_inactive_in_a_queue_and_reaches_the_agent() {
     dial(&mut world, CALLER, QUEUE);
     let seen = &world.agents[CALLER].seen;
     let directions = [seen.answer.as_ref().and_then(Message::sdp), seen.sdp.clone()]
-        .map(|sdp| Some(sip::sdp::Session::from_bytes(sdp?).ok()?.live_video()?.1.direction().attribute()));
+        .map(|sdp| Some(sip::sdp::SessionDescription::from_bytes(sdp?).ok()?.live_video()?.1.direction().attribute()));
     assert_eq!(directions, [Some("inactive"), Some("sendrecv")], "{}", world.trace());
     settle(world);
 }

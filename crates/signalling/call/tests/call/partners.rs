@@ -1,12 +1,12 @@
 //! The examples in the operator manual: applies each page's tables and plays each call that it describes.
 
-use routing::{Origin, View};
+use routing::{CallOrigin, View};
 use schema::RequestUri;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 /// The agent indices from which a registered party calls, and at which it is called.
 const REGISTERED_CALLER: usize = 7;
@@ -72,13 +72,14 @@ fn lasting(text: &str) -> &'static str {
 
 fn play(toml: &str, call: &Call<'_>) {
     let what = format!("{} dials {}", call.from, call.dials);
-    let callees = vec![Script::default(); CONTACT];
-    let mut world = World::new(9, Faults::default(), Script::default(), callees);
+    let callees = vec![AgentScript::default(); CONTACT];
+    let mut world = World::new(9, NetworkFaults::default(), AgentScript::default(), callees);
     world.node.view = view(toml);
     world.node.policy.contacts = vec![world.agents[CONTACT].address];
     let from = place(&world.node.view, call.from).unwrap_or(REGISTERED_CALLER);
     let secret = password(toml, call.from).map(|password| (lasting(call.from), lasting(password)));
-    world.agents[from].script = Script { user: lasting(&call.shows), password: secret, ..Script::hanging_up(500) };
+    world.agents[from].script =
+        AgentScript { user: lasting(&call.shows), password: secret, ..AgentScript::hanging_up(500) };
     world.act(from, |agent, now| agent.call(now, &call.dials));
     world.run_for(Duration::from_secs(60));
     if let Ok(code) = call.to.parse::<u16>() {
@@ -96,7 +97,8 @@ fn play(toml: &str, call: &Call<'_>) {
         "{what}\n{}",
         world.trace()
     );
-    let asked = world.node.view.trunk(call.to).map(|trunk| world.node.view.notation(Origin::Trunk(trunk)).request_uri);
+    let asked =
+        world.node.view.trunk(call.to).map(|trunk| world.node.view.notation(CallOrigin::Trunk(trunk)).request_uri);
     if place(&world.node.view, call.to).is_some() || asked == Some(RequestUri::Number) {
         assert_eq!(user(invite.uri()), call.called, "{what}");
     }
@@ -148,15 +150,15 @@ on_unreachable = "trunk:away"
 
 #[test]
 fn a_missed_call_is_forwarded_by_its_reason() {
-    let rings = || Script { answers: Vec::new(), ..Script::default() };
+    let rings = || AgentScript { answers: Vec::new(), ..AgentScript::default() };
     for (phone, is_there, place, reason) in [
-        (Script::refuses(486), true, 2, "user-busy"),
-        (Script::refuses(603), true, 2, "user-busy"),
+        (AgentScript::refuses(486), true, 2, "user-busy"),
+        (AgentScript::refuses(603), true, 2, "user-busy"),
         (rings(), true, 3, "no-answer"),
         (rings(), false, 4, "unavailable"),
     ] {
-        let callees = vec![phone, Script::default(), Script::default(), Script::default()];
-        let mut world = World::new(9, Faults::default(), Script::hanging_up(500), callees);
+        let callees = vec![phone, AgentScript::default(), AgentScript::default(), AgentScript::default()];
+        let mut world = World::new(9, NetworkFaults::default(), AgentScript::hanging_up(500), callees);
         world.node.view = view(MISSED_CALL_TABLES);
         world.node.policy.contacts =
             world.agents[1..].iter().take(usize::from(is_there)).map(|phone| phone.address).collect();

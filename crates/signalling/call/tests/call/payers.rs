@@ -1,13 +1,13 @@
 //! Who pays for forwarded and redirected legs, and what the outbound gate does in particular cases.
 
 use call::record::CdrRow;
-use call::{Call, Context};
+use call::{Call, NodeContext};
 use ledger::credit::Money;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const BRAVO: usize = 1;
@@ -55,7 +55,7 @@ to = "trunk:carol"
 }
 
 fn world(tables: &str) -> World {
-    let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 4]);
+    let mut world = World::new(4, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 4]);
     world.node.view = view(tables);
     world
 }
@@ -66,8 +66,8 @@ fn call(mut world: World, number: &str) -> World {
     world
 }
 
-fn redirect(number: &str) -> Script {
-    Script { headers: vec![("Contact", format!("<sip:{number}@192.0.2.100>"))], ..Script::refuses(302) }
+fn redirect(number: &str) -> AgentScript {
+    AgentScript { headers: vec![("Contact", format!("<sip:{number}@192.0.2.100>"))], ..AgentScript::refuses(302) }
 }
 
 /// Each account that pays for the answered leg with its sell rate, from the caller on.
@@ -102,7 +102,7 @@ fn forwarding_to_a_premium_did_never_raises_the_price_of_the_caller() {
 fn the_payer_of_a_ringing_redirected_leg_survives_a_takeover() {
     let mut world = world(&tables("", ""));
     world.agents[BRAVO].script = redirect("9005550100");
-    world.agents[CAROL].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    world.agents[CAROL].script.answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
     let mut world = call(world, "3125550100");
     assert!(world.node.opened.is_empty());
     world.fail_over(SECOND);
@@ -123,7 +123,7 @@ fn round_trip(acme: &str) -> World {
 #[test]
 fn every_account_in_a_forwarding_chain_pays_for_its_own_number_also_after_takeovers() {
     let mut world = round_trip("");
-    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    world.agents[CARRIER].script.answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
     let mut world = call(world, "3125550101");
     for _ in ["ringing", "answered"] {
         world.fail_over(SECOND);
@@ -160,7 +160,7 @@ fn a_forwarded_call_ends_when_either_account_runs_out_also_after_a_takeover() {
         let mut world = call(world, "3125550101");
         let reserved = [(1, "bravo".into(), Money(3_000_000)), (1, "acme".into(), Money(10_000))];
         let node = &world.node;
-        let context = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+        let context = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
         let restored = Call::restore(&node.calls[0].checkpoint(world.now), Duration::ZERO, &context, world.now);
         assert_eq!(restored.expect("readable").reservations(), reserved);
         world.fail_over(SECOND);
@@ -294,8 +294,9 @@ fn assert_one_late_answer(rows: &[CdrRow], orderer: Option<&str>) {
 fn an_answer_that_crosses_the_cancel_is_recorded_with_its_cost() {
     let mut world = world(&tables("", ""));
     world.agents[0].script.cancel = Some(Duration::from_millis(200));
-    world.agents[CARRIER].script.rings = vec![Ring::plain(10, 180)];
-    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(199), code: 200, fork: 0 }];
+    world.agents[CARRIER].script.rings = vec![ScriptedProvisionalResponse::plain(10, 180)];
+    world.agents[CARRIER].script.answers =
+        vec![ScriptedFinalResponse { after: Duration::from_millis(199), code: 200, fork: 0 }];
     let mut world = call(world, "4155550123");
     world.run_for(SECOND * 60);
     world.assert_settled();
@@ -308,7 +309,8 @@ fn an_answer_that_crosses_the_ring_timeout_is_charged_to_the_forwarder() {
     let more = "[[number]]\nnumber = \"+13125550102\"\naccount = \"bravo\"\nto = \"number:+14155550123\"\n\
                 ring_seconds = 5\non_no_answer = \"trunk:bravo\"\n";
     let mut world = world(&tables("", more));
-    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
+    world.agents[CARRIER].script.answers =
+        vec![ScriptedFinalResponse { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
     let mut world = call(world, "3125550102");
     world.run_for(SECOND * 5);
     assert!(world.agents[BRAVO].is_talking(), "{}", world.trace());
@@ -325,7 +327,8 @@ fn credit_for_one_leg_goes_to_the_fallback_and_not_to_a_late_answer() {
     let tables = tables("billing = 'prepaid'", &more).replace("\"0.01\"", "'0.01', initial = 60");
     let mut world = world(&tables.replace("route = [", "route = [{ prefix = '1212', trunks = ['second'] },"));
     world.node.policy.credit = Some(Money(15_000));
-    world.agents[CARRIER].script.answers = vec![Answer { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
+    world.agents[CARRIER].script.answers =
+        vec![ScriptedFinalResponse { after: Duration::from_millis(4_999), code: 200, fork: 0 }];
     let mut world = call(world, "3125550102");
     world.run_for(SECOND * 5);
     assert!(world.agents[CARRIER + 1].is_talking(), "{}", world.trace());
@@ -335,7 +338,8 @@ fn credit_for_one_leg_goes_to_the_fallback_and_not_to_a_late_answer() {
 #[test]
 fn late_answer_of_a_transfer_target_is_charged_to_the_transferor() {
     let mut world = call(world(&tables("", "").replace("\ningress =", "\nrefer = 'follow'\ningress =")), "3125550100");
-    world.agents[CARRIER].script = Script { answers: Vec::new(), answer_crosses_cancel: true, ..Script::default() };
+    world.agents[CARRIER].script =
+        AgentScript { answers: Vec::new(), answer_crosses_cancel: true, ..AgentScript::default() };
     world.act(BRAVO, |agent, now| agent.refer(now, "<sip:+14155550123@192.0.2.100>"));
     world.run_for(SECOND);
     world.act(0, Agent::hang_up);
@@ -359,7 +363,7 @@ fn the_origin_is_the_asserted_number_even_if_withheld_or_from_differs() {
         ("anonymous", vec![], "acme 0.5"),
     ] {
         let mut world = world(&by_origin());
-        world.agents[0].script = Script { user, headers, ..Script::default() };
+        world.agents[0].script = AgentScript { user, headers, ..AgentScript::default() };
         assert_eq!(charged(&call(world, "+525512345678")), expected, "{user}");
     }
 }
@@ -369,7 +373,7 @@ fn a_redirected_leg_keeps_the_origin_of_the_caller_through_takeovers() {
     let mut world = world(&by_origin());
     world.agents[0].script.user = "+33142685300";
     world.agents[BRAVO].script = redirect("+525512345678");
-    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    world.agents[CARRIER].script.answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
     let mut world = call(world, "3125550100");
     world.fail_over(SECOND);
     world.run_for(SECOND * 10);
@@ -398,7 +402,7 @@ fn every_forwarder_needs_a_channel_and_keeps_it_through_takeovers() {
         assert_eq!(world.node.rows.last().map(|row| &*row.reason), Some("account limit reached"));
     }
     let mut world = round_trip("");
-    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    world.agents[CARRIER].script.answers = vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }];
     let mut world = call(world, "3125550101");
     for _ in ["ringing", "answered"] {
         world.fail_over(SECOND);
@@ -506,7 +510,7 @@ fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
     for (number, kept) in [("3125550101", vec![1]), ("4155550123", vec![])] {
         let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
         world.agents[0].script.cancel = Some(SECOND);
-        world.agents[CARRIER].script = Script::unresponsive();
+        world.agents[CARRIER].script = AgentScript::unresponsive();
         let mut world = call(world, number);
         let pending = |world: &World| world.node.calls.iter().flat_map(Call::chargeable_abandoned).collect::<Vec<_>>();
         assert_eq!((world.node.rows.len(), pending(&world)), (1, kept));
@@ -519,7 +523,7 @@ fn cancelled_forwarded_leg_keeps_its_credit_until_its_invite_is_over() {
 fn caller_pays_while_it_waits_for_the_target_of_a_transferor_that_has_hung_up() {
     for code in [200, 486] {
         let mut world = transferable("");
-        world.agents[CAROL].script.answers = vec![Answer { after: SECOND * 20, code, fork: 0 }];
+        world.agents[CAROL].script.answers = vec![ScriptedFinalResponse { after: SECOND * 20, code, fork: 0 }];
         transfer(&mut world, BRAVO, "+19005550100");
         world.act(BRAVO, Agent::hang_up);
         world.run_for(SECOND * 30);
@@ -536,7 +540,7 @@ fn blocking_lookup_of_an_account_screens_what_it_forwards_redirects_and_transfer
     {
         let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
         let outcome = lookup::Outcome::Answered(lookup::Answer { is_blocked, ..Default::default() });
-        world.node.policy.replies = [Some(call::inquiry::InquiryReply::Lookup(outcome))].into();
+        world.node.policy.replies = [Some(call::inquiry::ExternalQueryReply::Lookup(outcome))].into();
         if way == "redirect" {
             world.agents[BRAVO].script = redirect("4155550123");
         }
@@ -558,7 +562,7 @@ fn forwarded_and_transferred_numbers_are_routed_and_priced_by_their_lrn() {
         let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
         let answer = lookup::Answer { lrn: "+19005550000".parse().ok(), ..Default::default() };
         world.node.policy.replies =
-            [Some(call::inquiry::InquiryReply::Lookup(lookup::Outcome::Answered(answer)))].into();
+            [Some(call::inquiry::ExternalQueryReply::Lookup(lookup::Outcome::Answered(answer)))].into();
         let mut world = call(world, number);
         if world.agents[BRAVO].is_talking() {
             transfer(&mut world, BRAVO, "+14155550123");
@@ -593,10 +597,10 @@ fn transfer_shows_the_caller_within_the_account_and_the_transferor_outside() {
 
 #[test]
 fn unused_answer_has_its_cost_recorded_and_is_never_charged_to_the_caller() {
-    let answer = |millis, fork| Answer { after: Duration::from_millis(millis), code: 200, fork };
-    let forked = Script { answers: vec![answer(300, 0), answer(400, 1)], ..Script::default() };
-    let unusable = Script { media: Some("m=audio none\r\n"), ..Script::default() };
-    let slow = Script { slow: Some(SECOND * 12), answer_crosses_cancel: true, ..Script::default() };
+    let answer = |millis, fork| ScriptedFinalResponse { after: Duration::from_millis(millis), code: 200, fork };
+    let forked = AgentScript { answers: vec![answer(300, 0), answer(400, 1)], ..AgentScript::default() };
+    let unusable = AgentScript { media: Some("m=audio none\r\n"), ..AgentScript::default() };
+    let slow = AgentScript { slow: Some(SECOND * 12), answer_crosses_cancel: true, ..AgentScript::default() };
     for (carrier, holds_credit) in [(forked, false), (unusable, true), (slow, false)] {
         for (number, forwarder) in [("4155550123", None), ("3125550101", Some("bravo"))] {
             let mut world = world(&tables("", &did("+13125550101", "account = 'bravo'", "+14155550123")));
@@ -614,7 +618,7 @@ fn caller_pays_for_the_wait_after_a_transferring_carrier_has_hung_up() {
     for code in [200, 486] {
         let carrier = "name = 'first'\nrefer = 'follow'\ningress.from = ['192.0.2.4']";
         let mut world = call(world(&tables("", "").replace("name = \"first\"", carrier)), "4155550123");
-        world.agents[BRAVO].script.answers = vec![Answer { after: SECOND * 20, code, fork: 0 }];
+        world.agents[BRAVO].script.answers = vec![ScriptedFinalResponse { after: SECOND * 20, code, fork: 0 }];
         transfer(&mut world, CARRIER, "+13125550100");
         world.act(CARRIER, Agent::hang_up);
         world.run_for(SECOND * 25);

@@ -2,7 +2,7 @@
 
 use crate::trunk_options::{CALLEE, CALLER, SECOND, calling, dial, early, invite, last_sdp, world};
 use sip::{Method, Name};
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const QOS_UNMET: &str = "a=curr:qos local none\r\na=des:qos mandatory local sendrecv\r\n";
 const QOS_MET: &str = "a=curr:qos local sendrecv\r\na=des:qos mandatory local sendrecv\r\n";
@@ -10,9 +10,9 @@ const NO_PRACK: &str = "prack = 'off'";
 const LOCAL_PRECONDITIONS: &str = "preconditions = 'local'";
 
 /// A mobile phone that lists `precondition` in this header.
-fn mobile(header: &'static str) -> Script {
+fn mobile(header: &'static str) -> AgentScript {
     let headers = vec![("Supported", "100rel".to_owned()), (header, "precondition".to_owned())];
-    Script { headers, more_sdp: QOS_UNMET, ..Script::default() }
+    AgentScript { headers, more_sdp: QOS_UNMET, ..AgentScript::default() }
 }
 
 fn report_reservation(world: &mut World) {
@@ -38,7 +38,7 @@ fn preconditions_pass_end_to_end_by_default() {
 #[test]
 fn caller_that_only_supports_preconditions_proceeds_without_them() {
     for egress in [NO_PRACK, "preconditions = 'off'"] {
-        let world = calling("", egress, mobile("Supported"), Script::default());
+        let world = calling("", egress, mobile("Supported"), AgentScript::default());
         assert!(world.agents[CALLER].is_talking() && !callee_has_seen_any(&world), "{}", world.trace());
         assert!(!last_sdp(&world, CALLER).contains(":qos"));
     }
@@ -47,7 +47,7 @@ fn caller_that_only_supports_preconditions_proceeds_without_them() {
 #[test]
 fn the_answer_waits_for_the_callers_reservation() {
     for (ingress, egress, header, callee) in
-        [("", NO_PRACK, "Require", Script::default()), (LOCAL_PRECONDITIONS, "", "Supported", early(false))]
+        [("", NO_PRACK, "Require", AgentScript::default()), (LOCAL_PRECONDITIONS, "", "Supported", early(false))]
     {
         let mut world = calling(ingress, egress, mobile(header), callee);
         assert!(last_sdp(&world, CALLER).contains("a=conf:qos remote sendrecv"), "{}", world.trace());
@@ -66,8 +66,8 @@ fn the_answer_waits_for_the_callers_reservation() {
 #[test]
 fn a_stream_that_was_inactive_until_the_reservation_is_resumed() {
     let media = Some(&*format!("m=audio 4000 RTP/AVP 8\r\na=inactive\r\n{QOS_UNMET}").leak());
-    let callee = Script { negotiates: true, ..Script::default() };
-    let mut world = calling("", NO_PRACK, Script { media, ..mobile("Require") }, callee);
+    let callee = AgentScript { negotiates: true, ..AgentScript::default() };
+    let mut world = calling("", NO_PRACK, AgentScript { media, ..mobile("Require") }, callee);
     report_reservation(&mut world);
     assert!([CALLER, CALLEE].iter().all(|at| last_sdp(&world, *at).contains("a=sendrecv")), "{}", world.trace());
     assert!(world.node.media_updates.iter().rev().take(2).all(|it| it.sends && it.receives));
@@ -75,13 +75,15 @@ fn a_stream_that_was_inactive_until_the_reservation_is_resumed() {
 
 #[test]
 fn the_answer_does_not_wait_for_ever() {
-    let world = dial(world("", NO_PRACK, Faults::default(), 1, mobile("Require"), Script::default()), SECOND * 5);
+    let world =
+        dial(world("", NO_PRACK, NetworkFaults::default(), 1, mobile("Require"), AgentScript::default()), SECOND * 5);
     assert!(world.agents[..2].iter().all(Agent::is_talking), "{}", world.trace());
 }
 
 #[test]
 fn callee_is_offered_preconditions_for_a_caller_without_them() {
-    let world = calling("", LOCAL_PRECONDITIONS, Script::default(), Script { more_sdp: QOS_UNMET, ..early(true) });
+    let world =
+        calling("", LOCAL_PRECONDITIONS, AgentScript::default(), AgentScript { more_sdp: QOS_UNMET, ..early(true) });
     assert!(["100rel", "precondition"].iter().all(|tag| invite(&world).lists(Name::Supported, tag)));
     assert!(last_sdp(&world, CALLEE).contains("a=curr:qos local sendrecv"));
     assert!(world.agents[CALLEE].seen.requests.contains(&Method::Prack));

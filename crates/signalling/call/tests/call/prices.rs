@@ -3,7 +3,7 @@
 use call::record::CdrRow;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ fn talking(number: &str) -> World {
 }
 
 fn talking_by(tables: &str, number: &str) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(tables);
     world.call(number);
     world.run_for(SECOND * 2);
@@ -108,7 +108,7 @@ fn neither_new_prices_nor_a_takeover_change_those_of_a_call() {
 
 #[test]
 fn an_unanswered_call_has_no_price() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::refuses(486)]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::refuses(486)]);
     world.node.view = view(&TABLES.replace("SOLD", "0.0300"));
     world.call("447700900123");
     world.run_for(SECOND * 60);

@@ -1,13 +1,13 @@
 //! Queues and conference rooms, with the real coordinator.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide};
+use call::effect::{MediaEngineRequest, MediaSide};
 use coordinator::PhoneStates;
 use proto::VisitStatus;
 use sip::Method;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ fn configure(world: &mut World, queue: &str, room: &str) {
 }
 
 fn office(queue: &str, room: &str) -> World {
-    let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default(); 5]);
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 5]);
     world.agents.iter_mut().zip(CALLERS).for_each(|(caller, number)| caller.script.user = number);
     world.node.policy.users = vec!["ann", "bob"];
     world.node.policy.contacts = vec![world.agents[ANN].address, world.agents[BOB].address];
@@ -134,7 +134,7 @@ fn music_continues_while_a_call_passes_from_one_agent_to_the_next() {
     world.run_for(SECOND * 4);
     assert_eq!(answered(&world), [BOB], "{}", world.trace());
     assert_eq!(
-        world.node.engine.iter().filter(|it| matches!(it, EngineRequest::Play { playback: Some(_), .. })).count(),
+        world.node.engine.iter().filter(|it| matches!(it, MediaEngineRequest::Play { playback: Some(_), .. })).count(),
         1
     );
     settle(world);
@@ -155,7 +155,7 @@ fn ringing_agents_are_rung_again_after_a_takeover_and_released_when_the_caller_l
     world.run_for(SECOND * 2);
     assert_eq!(invites(&world), [2, 2], "{}", world.trace());
     for agent in [ANN, BOB] {
-        world.agents[agent].script = Script::default();
+        world.agents[agent].script = AgentScript::default();
     }
     hang_up(&mut world, 0);
     world.run_for(SECOND * 2);
@@ -166,11 +166,12 @@ fn ringing_agents_are_rung_again_after_a_takeover_and_released_when_the_caller_l
 #[test]
 fn agent_whose_answer_crosses_the_hangup_is_released() {
     let mut world = office("agents = ['ann']\nwrap_up_seconds = 60", "");
-    world.agents[ANN].script = Script { answers: Vec::new(), answer_crosses_cancel: true, ..Script::default() };
+    world.agents[ANN].script =
+        AgentScript { answers: Vec::new(), answer_crosses_cancel: true, ..AgentScript::default() };
     dial(&mut world, 0, SUPPORT);
     hang_up(&mut world, 0);
     assert!(world.agents[ANN].seen.requests.contains(&Method::Bye), "{}", world.trace());
-    world.agents[ANN].script = Script::default();
+    world.agents[ANN].script = AgentScript::default();
     dial(&mut world, 1, SUPPORT);
     assert_eq!(last_reason(&world), "answered by agent");
     settle(world);
@@ -255,7 +256,7 @@ fn wrong_pins_are_limited_over_all_calls() {
     world.agents.truncate(1);
     let attempt = |world: &mut World, user, pins: &[&str]| {
         let address = ([192, 0, 2, 1 + world.agents.len() as u8], 5060).into();
-        world.agents.push(Agent::new(address, world.node.address, Script { user, ..Script::default() }));
+        world.agents.push(Agent::new(address, world.node.address, AgentScript { user, ..AgentScript::default() }));
         let caller = world.agents.len() - 1;
         dial(world, caller, ROOM);
         let call = world.node.calls.len() - 1;

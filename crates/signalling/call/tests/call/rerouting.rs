@@ -3,16 +3,16 @@
 use call::effect::MediaSide;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
-use testkit::{Faults, Script, World};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
 const FIRST_CARRIER: usize = 1;
 const NEXT_CARRIER: usize = 2;
 
-fn calling(caller: Script, carriers: Vec<Script>) -> World {
-    let mut world = World::new(11, Faults::default(), caller, carriers);
+fn calling(caller: AgentScript, carriers: Vec<AgentScript>) -> World {
+    let mut world = World::new(11, NetworkFaults::default(), caller, carriers);
     world.call("442071230000");
     world
 }
@@ -23,16 +23,17 @@ fn settled(mut world: World) -> World {
     world
 }
 
-fn answers(after: Duration) -> Vec<Answer> {
-    vec![Answer { after, code: 200, fork: 0 }]
+fn answers(after: Duration) -> Vec<ScriptedFinalResponse> {
+    vec![ScriptedFinalResponse { after, code: 200, fork: 0 }]
 }
 
 #[test]
 fn answer_that_crosses_a_failover_is_released_and_not_forwarded() {
     // The first carrier sends 100, and answers while the CANCEL is in transit.
-    let first = Script { rings: Vec::new(), answers: answers(Duration::from_millis(19_999)), ..Script::default() };
-    let next = Script { answers: answers(SECOND * 5), ..Script::default() };
-    let world = settled(calling(Script::hanging_up(1_000), vec![first, next]));
+    let first =
+        AgentScript { rings: Vec::new(), answers: answers(Duration::from_millis(19_999)), ..AgentScript::default() };
+    let next = AgentScript { answers: answers(SECOND * 5), ..AgentScript::default() };
+    let world = settled(calling(AgentScript::hanging_up(1_000), vec![first, next]));
     let (caller, first, next) =
         (&world.agents[CALLER].seen, &world.agents[FIRST_CARRIER].seen, &world.agents[NEXT_CARRIER].seen);
     assert_eq!(caller.finals, [200], "{}", world.trace());
@@ -42,9 +43,9 @@ fn answer_that_crosses_a_failover_is_released_and_not_forwarded() {
 
 #[test]
 fn ringing_that_comes_too_late_does_not_reach_the_caller() {
-    let slow = Script { slow: Some(Duration::from_millis(4_300)), ..Script::default() };
-    let next = Script { rings: Vec::new(), answers: answers(SECOND * 3), ..Script::default() };
-    let world = settled(calling(Script::hanging_up(1_000), vec![slow, next]));
+    let slow = AgentScript { slow: Some(Duration::from_millis(4_300)), ..AgentScript::default() };
+    let next = AgentScript { rings: Vec::new(), answers: answers(SECOND * 3), ..AgentScript::default() };
+    let world = settled(calling(AgentScript::hanging_up(1_000), vec![slow, next]));
     assert_eq!(world.agents[CALLER].seen.provisionals, [100], "{}", world.trace());
     assert!(world.agents[FIRST_CARRIER].seen.ended, "{}", world.trace());
 }
@@ -52,14 +53,14 @@ fn ringing_that_comes_too_late_does_not_reach_the_caller() {
 #[test]
 fn no_failover_after_the_caller_cancels() {
     // While the first carrier is silent, while it has sent only 100, and while the second one rings.
-    let trying = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
-    let ringing = || Script { answers: Vec::new(), ..Script::default() };
+    let trying = || AgentScript { rings: Vec::new(), answers: Vec::new(), ..AgentScript::default() };
+    let ringing = || AgentScript { answers: Vec::new(), ..AgentScript::default() };
     for (first, after, called) in [
-        (Script::unresponsive(), SECOND * 2, false),
+        (AgentScript::unresponsive(), SECOND * 2, false),
         (trying(), SECOND * 5, false),
-        (Script::refuses(503), SECOND * 3, true),
+        (AgentScript::refuses(503), SECOND * 3, true),
     ] {
-        let caller = Script { cancel: Some(after), ..Script::default() };
+        let caller = AgentScript { cancel: Some(after), ..AgentScript::default() };
         let world = settled(calling(caller, vec![first, ringing()]));
         assert_eq!(world.agents[CALLER].seen.finals, [487], "{}", world.trace());
         let wanted: &[Method] = if called { &[Method::Invite, Method::Cancel] } else { &[] };
@@ -72,10 +73,10 @@ fn no_failover_after_the_caller_cancels() {
 #[test]
 fn early_media_of_the_carrier_that_failed_gives_way_to_the_next_one() {
     for reliable in [false, true] {
-        let early = Ring { sdp: true, reliable, ..Ring::plain(100, 183) };
-        let first = Script { rings: vec![early], port: 4100, ..Script::refuses(503) };
-        let next = Script { port: 4200, ..Script::default() };
-        let mut caller = Script::hanging_up(2_000);
+        let early = ScriptedProvisionalResponse { sdp: true, reliable, ..ScriptedProvisionalResponse::plain(100, 183) };
+        let first = AgentScript { rings: vec![early], port: 4100, ..AgentScript::refuses(503) };
+        let next = AgentScript { port: 4200, ..AgentScript::default() };
+        let mut caller = AgentScript::hanging_up(2_000);
         caller.headers = vec![("Supported", "100rel".into())];
         let mut world = calling(caller, vec![first, next]);
         world.agents[FIRST_CARRIER].script.answers[0].after = SECOND;
@@ -90,9 +91,10 @@ fn early_media_of_the_carrier_that_failed_gives_way_to_the_next_one() {
 
 #[test]
 fn the_next_carrier_gets_the_same_details_as_the_first() {
-    let mut caller = Script::hanging_up(1_000);
+    let mut caller = AgentScript::hanging_up(1_000);
     caller.headers = vec![("P-Charge-Info", "<sip:+442071230001@192.0.2.1>".into())];
-    let mut world = World::new(11, Faults::default(), caller, vec![Script::refuses(503), Script::default()]);
+    let mut world =
+        World::new(11, NetworkFaults::default(), caller, vec![AgentScript::refuses(503), AgentScript::default()]);
     world.call("sip:+442071230000;npdi;rn=+442070000000@192.0.2.100");
     let world = settled(world);
     let [first, next] = [FIRST_CARRIER, NEXT_CARRIER].map(|at| world.agents[at].seen.invite.clone().expect("called"));
@@ -107,8 +109,8 @@ fn the_next_carrier_gets_the_same_details_as_the_first() {
 #[test]
 fn redirect_loop_stops_and_the_302_is_passed_to_the_caller() {
     let contact = ("Contact", "<sip:+33199999999@192.0.2.9>".to_owned());
-    let circling = Script { headers: vec![contact], ..Script::refuses(302) };
-    let mut world = World::new(11, Faults::default(), Script::default(), vec![circling]);
+    let circling = AgentScript { headers: vec![contact], ..AgentScript::refuses(302) };
+    let mut world = World::new(11, NetworkFaults::default(), AgentScript::default(), vec![circling]);
     world.call("33123456789");
     let world = settled(world);
     assert_eq!(world.agents[FIRST_CARRIER].seen.requests, [Method::Invite; 2], "{}", world.trace());
@@ -120,12 +122,12 @@ fn redirect_loop_stops_and_the_302_is_passed_to_the_caller() {
 #[test]
 fn a_callee_specific_failure_is_returned_when_the_next_carrier_fails() {
     for (second, code) in [
-        (Script::refuses(503), 480),
-        (Script::unresponsive(), 480),
-        (Script::refuses(404), 404),
-        (Script::refuses(480), 480),
+        (AgentScript::refuses(503), 480),
+        (AgentScript::unresponsive(), 480),
+        (AgentScript::refuses(404), 404),
+        (AgentScript::refuses(480), 480),
     ] {
-        let world = settled(calling(Script::default(), vec![Script::refuses(480), second]));
+        let world = settled(calling(AgentScript::default(), vec![AgentScript::refuses(480), second]));
         let answer = world.agents[CALLER].seen.answer.as_ref().expect("refused");
         assert_eq!(answer.code(), Some(code), "{}", world.trace());
         assert_eq!(world.node.rows.len(), 2);
@@ -134,8 +136,8 @@ fn a_callee_specific_failure_is_returned_when_the_next_carrier_fails() {
 
 #[test]
 fn late_offer_comes_from_the_carrier_that_answers() {
-    let caller = Script { sdp: false, hangup: Some(SECOND), ..Script::default() };
-    let world = settled(calling(caller, vec![Script::refuses(503), Script::default()]));
+    let caller = AgentScript { sdp: false, hangup: Some(SECOND), ..AgentScript::default() };
+    let world = settled(calling(caller, vec![AgentScript::refuses(503), AgentScript::default()]));
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
     let answer = world.agents[NEXT_CARRIER].seen.sdp.clone().expect("an answer in the ACK");
     assert!(String::from_utf8_lossy(&answer).contains("c=IN IP4 192.0.2.100"), "{}", world.trace());
@@ -144,14 +146,14 @@ fn late_offer_comes_from_the_carrier_that_answers() {
 #[test]
 fn retry_after_is_forwarded_for_the_callee_but_not_for_a_carrier() {
     for code in [500, 503] {
-        let busy = || Script { headers: vec![("Retry-After", "300".into())], ..Script::refuses(code) };
-        let world = settled(calling(Script::default(), vec![busy(), busy()]));
+        let busy = || AgentScript { headers: vec![("Retry-After", "300".into())], ..AgentScript::refuses(code) };
+        let world = settled(calling(AgentScript::default(), vec![busy(), busy()]));
         let answer = world.agents[CALLER].seen.answer.clone().expect("refused");
         assert_eq!((answer.code(), answer.get(Name::RetryAfter)), (Some(code), None), "{}", world.trace());
     }
     // Retry-After for a callee is passed on to the caller.
-    let away = Script { headers: vec![("Retry-After", "300".into())], ..Script::refuses(486) };
-    let world = settled(calling(Script::default(), vec![away]));
+    let away = AgentScript { headers: vec![("Retry-After", "300".into())], ..AgentScript::refuses(486) };
+    let world = settled(calling(AgentScript::default(), vec![away]));
     let answer = world.agents[CALLER].seen.answer.clone().expect("refused");
     assert_eq!(answer.get(Name::RetryAfter), Some("300"), "{}", world.trace());
 }

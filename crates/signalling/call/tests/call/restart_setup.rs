@@ -3,8 +3,8 @@
 use call::record::EndedBy;
 use sip::{Message, Method, Name};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
-use testkit::{Faults, Script, World};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -15,12 +15,15 @@ const CAROL: usize = 2;
 const SUCCESSOR: &str = "192.0.2.101";
 
 /// Rings after 100 ms and answers after this many.
-fn answering_after(ms: u64) -> Script {
-    Script { answers: vec![Answer { after: Duration::from_millis(ms), code: 200, fork: 0 }], ..Script::default() }
+fn answering_after(ms: u64) -> AgentScript {
+    AgentScript {
+        answers: vec![ScriptedFinalResponse { after: Duration::from_millis(ms), code: 200, fork: 0 }],
+        ..AgentScript::default()
+    }
 }
 
-fn calling(alice: Script, callees: Vec<Script>) -> World {
-    let mut world = World::new(5, Faults::default(), alice, callees);
+fn calling(alice: AgentScript, callees: Vec<AgentScript>) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), alice, callees);
     world.call("442071230000");
     world
 }
@@ -49,7 +52,7 @@ fn assert_talks(mut world: World, who: usize) -> World {
 #[test]
 fn a_ringing_call_is_answered_from_the_new_node() {
     for after in [1, 50, 150, 900] {
-        let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
+        let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
         world.run_for(Duration::from_millis(after));
         let former = world.node.calls[0].summary(world.now).attempts;
         let old = world.agents[BOB].seen.invite.clone();
@@ -71,7 +74,7 @@ fn a_ringing_call_is_answered_from_the_new_node() {
 
 #[test]
 fn caller_gets_a_provisional_response_with_the_known_tag_right_after_takeover() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(5));
@@ -86,7 +89,7 @@ fn caller_gets_a_provisional_response_with_the_known_tag_right_after_takeover() 
 
 #[test]
 fn cseq_continues_above_the_former_nodes_early_dialog_requests() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(500));
     world.act(BOB, |agent, now| agent.request(now, "INFO", "text/plain", b"x"));
     world.run_for(Duration::from_millis(50));
@@ -101,7 +104,7 @@ fn cseq_continues_above_the_former_nodes_early_dialog_requests() {
 
 #[test]
 fn cseq_continues_above_all_former_nodes_however_old_the_checkpoint() {
-    let mut world = calling(Script::default(), vec![answering_after(600_000)]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(600_000)]);
     world.run_for(Duration::from_millis(500));
     for silence in [150, 1] {
         world.node.is_dead = true;
@@ -117,7 +120,7 @@ fn cseq_continues_above_all_former_nodes_however_old_the_checkpoint() {
 
 #[test]
 fn pdd_after_a_takeover_is_that_seen_by_the_caller() {
-    let mut world = calling(Script::default(), vec![Script { rings: Vec::new(), ..answering_after(5_000) }]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript { rings: Vec::new(), ..answering_after(5_000) }]);
     world.run_for(SECOND * 2);
     world.node.is_dead = true;
     world.run_for(SECOND);
@@ -131,7 +134,7 @@ fn pdd_after_a_takeover_is_that_seen_by_the_caller() {
 
 #[test]
 fn the_channels_stay_taken_until_the_call_ends() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     assert_eq!(world.node.books.acquired, 2);
@@ -143,8 +146,8 @@ fn the_channels_stay_taken_until_the_call_ends() {
 
 #[test]
 fn caller_with_early_media_gets_a_new_early_dialog() {
-    let ring = Ring { sdp: true, ..Ring::plain(100, 183) };
-    let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(1_000) }]);
+    let ring = ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) };
+    let mut world = calling(AgentScript::default(), vec![AgentScript { rings: vec![ring], ..answering_after(1_000) }]);
     world.run_for(Duration::from_millis(500));
     let tags = world.agents[ALICE].seen.tags.clone();
     world.fail_over(SECOND);
@@ -156,9 +159,9 @@ fn caller_with_early_media_gets_a_new_early_dialog() {
 
 #[test]
 fn the_rest_of_the_plan_is_tried_when_the_attempt_fails() {
-    let mut world = calling(Script::default(), vec![answering_after(60_000), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(60_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(500));
-    world.agents[BOB].script = Script::refuses(503);
+    world.agents[BOB].script = AgentScript::refuses(503);
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     let world = assert_talks(world, CAROL);
@@ -168,7 +171,7 @@ fn the_rest_of_the_plan_is_tried_when_the_attempt_fails() {
 
 #[test]
 fn an_attempt_that_has_failed_is_not_made_again() {
-    let mut world = calling(Script::default(), vec![Script::refuses(503), answering_after(1_000)]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript::refuses(503), answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
@@ -180,7 +183,8 @@ fn an_attempt_that_has_failed_is_not_made_again() {
 
 #[test]
 fn caller_can_cancel_after_a_takeover() {
-    let mut world = calling(Script { cancel: Some(SECOND), ..Script::default() }, vec![answering_after(60_000)]);
+    let mut world =
+        calling(AgentScript { cancel: Some(SECOND), ..AgentScript::default() }, vec![answering_after(60_000)]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     world.run_for(SECOND * 120);
@@ -192,7 +196,7 @@ fn caller_can_cancel_after_a_takeover() {
 
 #[test]
 fn call_cancelled_at_the_failed_node_stops_ringing() {
-    let mut world = calling(Script::default(), vec![answering_after(60_000)]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(60_000)]);
     world.run_for(Duration::from_millis(500));
     // The caller received 487, but the standby did not learn of that.
     world.act(ALICE, |alice, _| alice.forget());
@@ -210,8 +214,9 @@ fn call_cancelled_at_the_failed_node_stops_ringing() {
 #[test]
 fn waiting_caller_is_probed_and_keeps_its_call() {
     for early_media in [false, true] {
-        let ring = Ring { sdp: early_media, ..Ring::plain(100, 183) };
-        let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(60_000) }]);
+        let ring = ScriptedProvisionalResponse { sdp: early_media, ..ScriptedProvisionalResponse::plain(100, 183) };
+        let mut world =
+            calling(AgentScript::default(), vec![AgentScript { rings: vec![ring], ..answering_after(60_000) }]);
         world.run_for(Duration::from_millis(500));
         world.fail_over(SECOND);
         world.run_for(Duration::from_millis(500));
@@ -227,8 +232,8 @@ fn waiting_caller_is_probed_and_keeps_its_call() {
 
 #[test]
 fn requests_after_the_answer_are_numbered_above_all_probes() {
-    let ring = Ring { sdp: true, ..Ring::plain(100, 183) };
-    let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(5_000) }]);
+    let ring = ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) };
+    let mut world = calling(AgentScript::default(), vec![AgentScript { rings: vec![ring], ..answering_after(5_000) }]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
@@ -247,10 +252,10 @@ fn requests_after_the_answer_are_numbered_above_all_probes() {
 
 #[test]
 fn probed_caller_that_knows_only_a_failed_carriers_dialog_keeps_its_call() {
-    let rings = vec![Ring::plain(100, 180)];
-    let busy = Answer { after: Duration::from_millis(300), code: 503, fork: 0 };
-    let bob = Script { rings: rings.clone(), answers: vec![busy], ..Script::default() };
-    let mut world = calling(Script::default(), vec![bob, Script { rings, ..answering_after(60_000) }]);
+    let rings = vec![ScriptedProvisionalResponse::plain(100, 180)];
+    let busy = ScriptedFinalResponse { after: Duration::from_millis(300), code: 503, fork: 0 };
+    let bob = AgentScript { rings: rings.clone(), answers: vec![busy], ..AgentScript::default() };
+    let mut world = calling(AgentScript::default(), vec![bob, AgentScript { rings, ..answering_after(60_000) }]);
     world.run_for(SECOND);
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
@@ -262,8 +267,8 @@ fn probed_caller_that_knows_only_a_failed_carriers_dialog_keeps_its_call() {
 
 #[test]
 fn caller_is_probed_soon_after_late_ringing() {
-    let late = Script { rings: vec![Ring::plain(3_000, 180)], ..answering_after(60_000) };
-    let mut world = calling(Script::default(), vec![late]);
+    let late = AgentScript { rings: vec![ScriptedProvisionalResponse::plain(3_000, 180)], ..answering_after(60_000) };
+    let mut world = calling(AgentScript::default(), vec![late]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     // The callee rings three seconds after it is called again.
@@ -275,9 +280,10 @@ fn caller_is_probed_soon_after_late_ringing() {
 
 #[test]
 fn the_callers_early_dialog_requests_are_handled() {
-    let ring = Ring { reliable: true, sdp: true, ..Ring::plain(100, 183) };
-    let alice = Script { headers: vec![("Supported", "100rel".to_owned())], ..Script::default() };
-    let mut world = calling(alice, vec![Script { rings: vec![ring], ..answering_after(60_000) }]);
+    let ring =
+        ScriptedProvisionalResponse { reliable: true, sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) };
+    let alice = AgentScript { headers: vec![("Supported", "100rel".to_owned())], ..AgentScript::default() };
+    let mut world = calling(alice, vec![AgentScript { rings: vec![ring], ..answering_after(60_000) }]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(20));
@@ -296,7 +302,7 @@ fn the_callers_early_dialog_requests_are_handled() {
 
 #[test]
 fn callee_whose_answer_was_lost_in_the_takeover_is_cancelled_and_called_again() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(999));
     // Its 200 is on the way when the node dies.
     world.fail_over(SECOND);
@@ -309,13 +315,14 @@ fn callee_whose_answer_was_lost_in_the_takeover_is_cancelled_and_called_again() 
 /// The failed node had already sent 486, and the standby did not learn of that.
 #[test]
 fn caller_that_denies_the_dialog_is_released_and_the_cdr_has_ended_by() {
-    let busy = Answer { after: Duration::from_millis(600), code: 486, fork: 0 };
-    let mut world = calling(Script::default(), vec![Script { answers: vec![busy], ..Script::default() }]);
+    let busy = ScriptedFinalResponse { after: Duration::from_millis(600), code: 486, fork: 0 };
+    let mut world =
+        calling(AgentScript::default(), vec![AgentScript { answers: vec![busy], ..AgentScript::default() }]);
     world.run_for(Duration::from_millis(500));
     world.node.unprotected = true;
     world.run_for(Duration::from_millis(500));
     assert_eq!(world.agents[ALICE].seen.finals, [486], "{}", world.trace());
-    world.agents[BOB].script = Script::default();
+    world.agents[BOB].script = AgentScript::default();
     world.fail_over(SECOND);
     world.run_for(SECOND);
     assert!(world.agents[BOB].is_talking(), "it is called again, and answers\n{}", world.trace());
@@ -332,7 +339,7 @@ fn caller_that_denies_the_dialog_is_released_and_the_cdr_has_ended_by() {
 /// The former node was cut off while the call rang, and answered it; the new one knows only that it rang.
 #[test]
 fn a_caller_that_the_former_node_has_answered_is_moved_to_the_new_one() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
     world.node.unprotected = true;
     world.run_for(SECOND);
@@ -355,7 +362,7 @@ fn a_caller_that_the_former_node_has_answered_is_moved_to_the_new_one() {
 
 #[test]
 fn a_call_that_waits_for_its_channel_is_routed() {
-    let mut world = calling(Script::default(), vec![Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript::default()]);
     world.run_for(Duration::from_millis(1));
     let call = &world.node.calls[0];
     assert!(!call.is_answered());
@@ -367,13 +374,13 @@ fn a_call_that_waits_for_its_channel_is_routed() {
 
 #[test]
 fn lost_200_is_resent_by_the_new_node() {
-    let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript::default(), AgentScript::default()]);
     world.run_for(Duration::from_millis(302));
     // The 200 of the former node is lost.
-    world.net.set_faults(Faults { loss: 1_000, ..Faults::default() });
+    world.net.set_faults(NetworkFaults { loss: 1_000, ..NetworkFaults::default() });
     world.run_for(Duration::from_millis(5));
     assert!(world.node.opened.len() == 1 && world.agents[ALICE].seen.finals.is_empty(), "{}", world.trace());
-    world.net.set_faults(Faults::default());
+    world.net.set_faults(NetworkFaults::default());
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     let invites = world.agents[ALICE].seen.requests.iter().filter(|method| **method == Method::Invite).count();
@@ -383,7 +390,7 @@ fn lost_200_is_resent_by_the_new_node() {
 
 #[test]
 fn caller_whose_ack_went_to_the_former_node_is_reinvited() {
-    let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript::default(), AgentScript::default()]);
     world.run_for(Duration::from_millis(304));
     assert!(!world.agents[ALICE].seen.finals.is_empty() && !world.node.done.contains(&"Acknowledged".to_owned()));
     world.fail_over(SECOND);
@@ -407,10 +414,10 @@ fn caller_that_repeats_its_ack_of_the_former_200_is_reinvited() {
 fn a_repeated_ack_confirms_nothing_when_the_call_returns_to_its_first_node() {
     repeated_ack_causes_a_reinvite(|world| {
         let first = world.node.address;
-        world.net.set_faults(Faults { loss: 1_000, ..Faults::default() });
+        world.net.set_faults(NetworkFaults { loss: 1_000, ..NetworkFaults::default() });
         // The second node's checkpoint still shows no ACK.
         world.fail_over(SECOND);
-        world.net.set_faults(Faults::default());
+        world.net.set_faults(NetworkFaults::default());
         // Each takeover moves to the next address.
         world.node.address = "192.0.2.99:5060".parse().expect("an address");
         world.fail_over(SECOND);
@@ -419,7 +426,7 @@ fn a_repeated_ack_confirms_nothing_when_the_call_returns_to_its_first_node() {
 }
 
 fn repeated_ack_causes_a_reinvite(fail_over: impl FnOnce(&mut World)) {
-    let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
+    let mut world = calling(AgentScript::default(), vec![AgentScript::default(), AgentScript::default()]);
     world.run_for(Duration::from_millis(304));
     let former = world.agents[ALICE].seen.answer.clone().unwrap_or_else(|| panic!("{}", world.trace()));
     fail_over(&mut world);
@@ -449,11 +456,14 @@ fn repeated_ack_causes_a_reinvite(fail_over: impl FnOnce(&mut World)) {
 fn late_offer_completes_whichever_node_gets_the_ack() {
     // The 200 of the former node reaches the caller, or not; then its ACK goes there, or here.
     for heard in [false, true] {
-        let mut world = calling(Script { sdp: false, ..Script::default() }, vec![Script::default(), Script::default()]);
+        let mut world = calling(
+            AgentScript { sdp: false, ..AgentScript::default() },
+            vec![AgentScript::default(), AgentScript::default()],
+        );
         world.run_for(Duration::from_millis(302));
-        world.net.set_faults(Faults { loss: if heard { 0 } else { 1_000 }, ..Faults::default() });
+        world.net.set_faults(NetworkFaults { loss: if heard { 0 } else { 1_000 }, ..NetworkFaults::default() });
         world.run_for(Duration::from_millis(2));
-        world.net.set_faults(Faults::default());
+        world.net.set_faults(NetworkFaults::default());
         assert_eq!(world.agents[ALICE].seen.finals.len(), usize::from(heard), "{}", world.trace());
         world.fail_over(SECOND);
         world.run_for(SECOND * 60);
@@ -475,7 +485,7 @@ fn late_offer_completes_whichever_node_gets_the_ack() {
 
 #[test]
 fn a_callee_that_has_answered_the_failed_node_is_kept() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
     let first = initial(&world, BOB);
     world.node.is_dead = true;
@@ -489,7 +499,7 @@ fn a_callee_that_has_answered_the_failed_node_is_kept() {
 
 #[test]
 fn a_kept_callee_is_not_cancelled_again_by_the_next_takeover() {
-    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
     world.node.is_dead = true;
     for _ in 0..2 {

@@ -1,29 +1,29 @@
 //! Transcoding and DTMF conversion: what each leg is offered, and how the media engine is configured.
 
 use call::Input;
-use call::effect::{EngineRequest, MediaSide, Protection};
+use call::effect::{MediaEncryption, MediaEngineRequest, MediaSide};
 use sip::Method;
-use sip::sdp::Session;
+use sip::sdp::SessionDescription;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
-use transcoder::{Codec, CpuBudget, Digit, DigitMethod, EnginePlan, EventFormat};
+use testkit::{AgentScript, NetworkFaults, World};
+use transcoder::{Codec, CpuBudget, Digit, DigitMethod, EnginePlan, TelephoneEventFormat};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TO_PCMU: &str = "codecs = ['PCMU']\ntranscode = true";
 const TO_OPUS: &str = "codecs = ['opus']\ntranscode = true";
-const EVENTS: DigitMethod = DigitMethod::Events(EventFormat { number: 101, clock_hz: 8000 });
+const EVENTS: DigitMethod = DigitMethod::Events(TelephoneEventFormat { number: 101, clock_hz: 8000 });
 
-fn speaking(formats: &'static str) -> Script {
-    Script { formats, more_sdp: "a=rtpmap:111 opus/48000/2\r\n", ..Script::default() }
+fn speaking(formats: &'static str) -> AgentScript {
+    AgentScript { formats, more_sdp: "a=rtpmap:111 opus/48000/2\r\n", ..AgentScript::default() }
 }
 
 /// Three trunks with these settings. Prefix 44 leads to the second and then the third, and 49 to the third.
-fn world(trunks: [&str; 3], scripts: [Script; 3]) -> World {
+fn world(trunks: [&str; 3], scripts: [AgentScript; 3]) -> World {
     let [caller, others @ ..] = scripts;
-    let mut world = World::new(5, Faults::default(), caller, others.into());
+    let mut world = World::new(5, NetworkFaults::default(), caller, others.into());
     let mut toml = String::from("[[plan]]\nname = 'all'\norder = 'priority'\n");
     toml += "route = [{ prefix = '44', trunks = ['t2', 't3'] }, { prefix = '49', trunks = ['t3'] }]\n";
     for (last, more) in (1..).zip(trunks) {
@@ -36,7 +36,7 @@ fn world(trunks: [&str; 3], scripts: [Script; 3]) -> World {
     toml += "[[account]]\nname = 'acme'\ncurrency = 'EUR'\n[[account]]\nname = 'bravo'\ncurrency = 'EUR'\n";
     toml += "announcements = { hold = 'hold-music', ringback = 'ringback' }";
     world.node.view = view(&toml);
-    world.node.settings.key_secret = Some(call::KeySecret::new([7; 32]));
+    world.node.settings.key_secret = Some(call::SrtpDerivationSecret::new([7; 32]));
     world
 }
 
@@ -54,7 +54,7 @@ fn talking(trunks: [&str; 3], formats: [&'static str; 3]) -> World {
 
 /// The formats in the last SDP that an agent received.
 fn sent_sdp(world: &World, agent: usize) -> String {
-    let session = Session::from_bytes(world.agents[agent].seen.sdp.clone().expect("SDP")).expect("valid");
+    let session = SessionDescription::from_bytes(world.agents[agent].seen.sdp.clone().expect("SDP")).expect("valid");
     let audio = session.live_audio().expect("audio").1;
     audio.payloads().map(|payload| format!("{}/{}", payload.name, payload.clock / 1000)).collect::<Vec<_>>().join(" ")
 }
@@ -62,8 +62,8 @@ fn sent_sdp(world: &World, agent: usize) -> String {
 /// The plan of the engine, if it runs.
 fn plan(world: &World) -> Option<EnginePlan> {
     world.node.engine.iter().rev().find_map(|request| match request {
-        EngineRequest::Configure(plan) => Some(plan.clone()),
-        EngineRequest::Info { .. } | EngineRequest::Play { .. } => None,
+        MediaEngineRequest::Configure(plan) => Some(plan.clone()),
+        MediaEngineRequest::Info { .. } | MediaEngineRequest::Play { .. } => None,
     })?
 }
 
@@ -125,12 +125,12 @@ fn the_two_framings_of_amr_are_different_formats() {
     }
     let amr = "licensed_codecs = ['AMR']\ncodecs = ['AMR']\ntranscode = true";
     let aligned = "a=rtpmap:97 AMR/8000\r\na=fmtp:97 octet-align=1; mode-set=0,2\r\n";
-    let caller = Script { more_sdp: aligned, ..speaking("97") };
-    let callee = Script { more_sdp: "a=rtpmap:111 AMR/8000\r\n", ..speaking("111") };
+    let caller = AgentScript { more_sdp: aligned, ..speaking("97") };
+    let callee = AgentScript { more_sdp: "a=rtpmap:111 AMR/8000\r\n", ..speaking("111") };
     let world = call(world([amr, amr, ""], [caller, callee, speaking("8")]));
     let encodings = plan(&world).expect("the framings differ").legs.map(|leg| leg.encoding.expect("an encoding"));
     let framing =
-        |is_octet_aligned| Codec::Amr(transcoder::AmrFormat { band: transcoder::Band::Narrow, is_octet_aligned });
+        |is_octet_aligned| Codec::Amr(transcoder::AmrFormat { band: transcoder::AmrBand::Narrow, is_octet_aligned });
     assert_eq!(encodings.map(|it| (it.codec, it.max_bitrate)), [(framing(true), Some(5900)), (framing(false), None)]);
     let answer = world.agents[0].seen.sdp.clone().expect("SDP");
     assert!(String::from_utf8_lossy(&answer).contains("a=fmtp:97 octet-align=1; mode-set=0,2"), "{}", world.trace());
@@ -156,7 +156,7 @@ fn codec_list_of_the_caller_holds_although_it_offers_more() {
 
 #[test]
 fn late_offer_is_transcoded() {
-    let scripts = [Script { sdp: false, ..speaking("8") }, speaking("0"), speaking("8")];
+    let scripts = [AgentScript { sdp: false, ..speaking("8") }, speaking("0"), speaking("8")];
     let world = call(world(["", TO_PCMU, ""], scripts));
     assert_eq!(sent_sdp(&world, 0), "PCMU/8 PCMA/8 G722/8 opus/48");
     assert_eq!((sent_sdp(&world, 1).as_str(), codecs(&world)), ("PCMU/8", Some([Codec::Pcma, Codec::Pcmu])));
@@ -216,10 +216,12 @@ fn transcoding_survives_takeovers_and_a_change_of_the_tables() {
 #[test]
 fn keys_that_would_pass_end_to_end_terminate_here() {
     let key = "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:PS1uQCVeeCFCanVmcjkpPywjNWhcYD0mXXtxaVBR\r\n";
-    let world =
-        call(world(["", TO_PCMU, ""], ["8", "0", "8"].map(|formats| Script { more_sdp: key, ..speaking(formats) })));
+    let world = call(world(
+        ["", TO_PCMU, ""],
+        ["8", "0", "8"].map(|formats| AgentScript { more_sdp: key, ..speaking(formats) }),
+    ));
     assert_eq!(codecs(&world), Some([Codec::Pcma, Codec::Pcmu]), "{}", world.trace());
-    assert!(world.node.media_updates.iter().all(|update| matches!(update.protection, Protection::Keys { .. })));
+    assert!(world.node.media_updates.iter().all(|update| matches!(update.protection, MediaEncryption::Keys { .. })));
 }
 
 #[test]
@@ -256,7 +258,7 @@ fn info_digits_go_through_the_engine_in_both_directions() {
     world.act(0, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal= #\r\nDuration=90\r\n"));
     world.run_for(SECOND);
     let digit = Digit { code: 11, duration_ms: 90 };
-    assert_eq!(world.node.engine.last(), Some(&EngineRequest::Info { from: MediaSide::A, digit }));
+    assert_eq!(world.node.engine.last(), Some(&MediaEngineRequest::Info { from: MediaSide::A, digit }));
     assert_eq!(world.agents[0].seen.replies, [(Method::Info, 200)]);
     assert!(!world.agents[1].seen.requests.contains(&Method::Info));
     for code in [1, 1, 10] {
@@ -273,7 +275,7 @@ fn info_digits_go_through_the_engine_in_both_directions() {
 /// The parties that something was played to, in order.
 fn notified(world: &World) -> Vec<MediaSide> {
     let listener =
-        |request: &EngineRequest| if let EngineRequest::Play { to, .. } = request { Some(*to) } else { None };
+        |request: &MediaEngineRequest| if let MediaEngineRequest::Play { to, .. } = request { Some(*to) } else { None };
     world.node.engine.iter().filter_map(listener).collect()
 }
 
@@ -294,7 +296,8 @@ fn paused_recording_stays_paused_through_transfer_and_takeover() {
     world.node.engine.clear();
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
-    let is_paused = |request: &EngineRequest| matches!(request, EngineRequest::Configure(Some(plan)) if plan.is_paused);
+    let is_paused =
+        |request: &MediaEngineRequest| matches!(request, MediaEngineRequest::Configure(Some(plan)) if plan.is_paused);
     assert!(!world.node.engine.is_empty() && world.node.engine.iter().all(is_paused), "{:?}", world.node.engine);
     assert_eq!(world.node.recordings.len(), 2);
     pause(&mut world, false);
@@ -325,7 +328,7 @@ fn account_pauses_only_its_own_recording_also_after_a_takeover() {
 
 #[test]
 fn notice_waits_for_a_party_that_accepts_no_audio() {
-    let sending = Script { media: Some("m=audio 4000 RTP/AVP 8\r\na=sendonly\r\n"), ..Script::default() };
+    let sending = AgentScript { media: Some("m=audio 4000 RTP/AVP 8\r\na=sendonly\r\n"), ..AgentScript::default() };
     let mut world =
         call(world(["", "record = true\nrecord_notice = 'low-balance'", ""], [speaking("8"), sending, speaking("8")]));
     world.run_for(SECOND * 10);
@@ -354,7 +357,7 @@ fn recorded_did_rules_out_bypass_and_an_unanswered_attempt_does_not_count() {
         direct.trace()
     );
 
-    let rerouted = call(world(["", "record = true", ""], [speaking("8"), Script::refuses(503), speaking("8")]));
+    let rerouted = call(world(["", "record = true", ""], [speaking("8"), AgentScript::refuses(503), speaking("8")]));
     assert!(rerouted.agents[2].is_talking() && plan(&rerouted).is_none() && rerouted.node.recordings.is_empty());
 }
 
@@ -416,7 +419,7 @@ fn licence_of_one_trunk_covers_its_ringback_and_both_recorded_channels() {
 #[test]
 fn fax_fallback_is_offered_alone_to_a_callee_that_has_answered_one_codec() {
     let mut world = talking(["", "transcode = true\nlicensed_codecs = ['G729']", ""], ["18 8", "18", "8"]);
-    world.agents[0].script = Script { more_sdp: "a=silenceSupp:off - - - -\r\n", ..speaking("8") };
+    world.agents[0].script = AgentScript { more_sdp: "a=silenceSupp:off - - - -\r\n", ..speaking("8") };
     world.agents[1].script.formats = "8";
     reinvite(&mut world, 0, "sendrecv");
     assert_eq!(sent_sdp(&world, 1), "PCMA/8");

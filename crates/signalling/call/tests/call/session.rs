@@ -1,12 +1,12 @@
 //! The negotiated session stays in effect until both parties negotiate another, whichever party asks and even if one
 //! does not respond (RFC 3261 §14, RFC 3264 §8, RFC 4028).
 
-use call::effect::{MediaSide, MediaUpdate};
+use call::effect::{MediaSide, RelayStreamUpdate};
 use sip::{Message, Method, Name};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const FAX: &str = "m=image 4002 udptl t38\r\n";
@@ -15,12 +15,12 @@ const OTHER_CODEC: &str = "m=audio 4000 RTP/AVP 18\r\n";
 /// Without UPDATE a session is refreshed by INVITE.
 const ALLOW_WITHOUT_UPDATE: &str = "INVITE, ACK, BYE";
 
-fn allowing(methods: &str) -> Script {
-    Script { headers: vec![("Allow", methods.to_owned())], ..Script::default() }
+fn allowing(methods: &str) -> AgentScript {
+    AgentScript { headers: vec![("Allow", methods.to_owned())], ..AgentScript::default() }
 }
 
-fn talking_by(tables: &str, caller: Script, callee: Script) -> World {
-    let mut world = World::new(5, Faults::default(), caller, vec![callee]);
+fn talking_by(tables: &str, caller: AgentScript, callee: AgentScript) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), caller, vec![callee]);
     world.node.view = view(tables);
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -28,7 +28,7 @@ fn talking_by(tables: &str, caller: Script, callee: Script) -> World {
     world
 }
 
-fn talking(caller: Script, callee: Script) -> World {
+fn talking(caller: AgentScript, callee: AgentScript) -> World {
     talking_by(PARTNER_TABLES, caller, callee)
 }
 
@@ -50,7 +50,7 @@ fn text(message: &Message) -> String {
     String::from_utf8_lossy(&message.body()).into_owned()
 }
 
-fn last(world: &World, side: MediaSide) -> MediaUpdate {
+fn last(world: &World, side: MediaSide) -> RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
@@ -91,11 +91,11 @@ fn rejected_offer_is_not_sent_again() {
 
 #[test]
 fn offer_rejected_during_ringing_does_not_become_the_session() {
-    let ring = Ring { sdp: true, reliable: true, ..Ring::plain(50, 183) };
-    let answer = Answer { after: SECOND * 2, ..Script::default().answers[0] };
-    let callee = Script { rings: vec![ring], answers: vec![answer], quiet_answer: true, ..Script::default() };
-    let caller = Script { headers: vec![("Supported", "100rel".to_owned())], ..Script::default() };
-    let mut world = World::new(5, Faults::default(), caller, vec![callee]);
+    let ring = ScriptedProvisionalResponse { sdp: true, reliable: true, ..ScriptedProvisionalResponse::plain(50, 183) };
+    let answer = ScriptedFinalResponse { after: SECOND * 2, ..AgentScript::default().answers[0] };
+    let callee = AgentScript { rings: vec![ring], answers: vec![answer], quiet_answer: true, ..AgentScript::default() };
+    let caller = AgentScript { headers: vec![("Supported", "100rel".to_owned())], ..AgentScript::default() };
+    let mut world = World::new(5, NetworkFaults::default(), caller, vec![callee]);
     world.call("442071230000");
     world.run_for(SECOND);
     (world.agents[1].script.moves, world.agents[0].script.media) = (vec![(488, &[][..])], Some(OTHER_CODEC));
@@ -115,7 +115,7 @@ fn offer_rejected_during_ringing_does_not_become_the_session() {
 #[test]
 fn takeover_does_not_repeat_a_rejected_offer() {
     for who in [0, 1] {
-        let mut world = talking(Script::default(), Script::default());
+        let mut world = talking(AgentScript::default(), AgentScript::default());
         (world.agents[1 - who].script.moves, world.agents[who].script.media) = (vec![(488, &[][..])], Some(FAX));
         offer(&mut world, who, "INVITE", "sendrecv");
         world.agents[who].script.media = None;
@@ -186,7 +186,7 @@ fn restored_call_survives_rejection_of_a_nonessential_reinvite() {
 
 #[test]
 fn immediate_reinvite_from_the_callee_waits_for_the_caller() {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("442071230000");
     while !world.agents[1].is_talking() {
         world.run_for(Duration::from_millis(1));
@@ -202,7 +202,7 @@ fn immediate_reinvite_from_the_callee_waits_for_the_caller() {
 
 #[test]
 fn hold_can_be_resumed_before_its_ack_arrives() {
-    let mut world = talking(Script::default(), Script::default());
+    let mut world = talking(AgentScript::default(), AgentScript::default());
     let offer_now = |world: &mut World, direction: &str| {
         world.act(0, |agent, now| {
             let body = agent.describe(direction);
@@ -213,9 +213,9 @@ fn hold_can_be_resumed_before_its_ack_arrives() {
     while !world.net.trace.last().is_some_and(|line| line.ends_with("> 192.0.2.1:5060 SIP/2.0 200 OK")) {
         world.run_for(Duration::from_millis(1));
     }
-    world.net.set_faults(Faults { loss: 1000, ..Faults::default() });
+    world.net.set_faults(NetworkFaults { loss: 1000, ..NetworkFaults::default() });
     world.run_for(Duration::from_millis(1));
-    world.net.set_faults(Faults::default());
+    world.net.set_faults(NetworkFaults::default());
     offer_now(&mut world, "sendrecv");
     world.run_for(SECOND * 40);
     assert_eq!(world.agents[0].seen.finals.last(), Some(&200), "{}", world.trace());
@@ -283,7 +283,7 @@ fn party_that_has_lost_the_dialog_ends_the_call() {
 
 #[test]
 fn unanswered_forwarded_request_ends_neither_dialog() {
-    let mut world = talking(Script::default(), Script::default());
+    let mut world = talking(AgentScript::default(), AgentScript::default());
     world.agents[1].script.unresponsive = true;
     world.act(0, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal=1"));
     world.run_for(SECOND * 40);
@@ -302,7 +302,7 @@ fn rejected_or_lost_refresh_does_not_end_the_call() {
     assert_talking(&world);
     end(world, 0);
     // One refresh is lost, as when an SBC restarts.
-    let mut world = talking(Script::default(), allowing("INVITE, ACK, BYE, UPDATE"));
+    let mut world = talking(AgentScript::default(), allowing("INVITE, ACK, BYE, UPDATE"));
     world.run_for(SECOND * 890);
     world.agents[1].script.unresponsive = true;
     world.run_for(SECOND * 50);
@@ -330,7 +330,7 @@ fn a_party_that_wants_a_longer_session_gets_it() {
 #[test]
 fn party_that_misses_its_refresh_is_probed_before_the_session_expires() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "90;refresher=uac".to_owned())];
-    let mut world = talking(Script { headers, ..Script::default() }, Script::default());
+    let mut world = talking(AgentScript { headers, ..AgentScript::default() }, AgentScript::default());
     world.run_for(SECOND * 300);
     assert_talking(&world);
     end(world, 0);
@@ -339,7 +339,7 @@ fn party_that_misses_its_refresh_is_probed_before_the_session_expires() {
 #[test]
 fn a_short_session_lasts_until_our_own_refresh_is_lost() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "90;refresher=uas".to_owned())];
-    let mut world = talking(Script::default(), Script { headers, ..Script::default() });
+    let mut world = talking(AgentScript::default(), AgentScript { headers, ..AgentScript::default() });
     // From now on the callee has no session timer, and is silent for a while.
     world.agents[1].script.headers.clear();
     assert_eq!(offer(&mut world, 0, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
@@ -356,7 +356,7 @@ fn a_short_session_lasts_until_our_own_refresh_is_lost() {
 fn call_ends_with_its_session_interval_when_a_peer_has_vanished() {
     for refresher in ["uac", "uas"] {
         let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", format!("90;refresher={refresher}"))];
-        let mut world = talking(Script::default(), Script { headers, ..Script::default() });
+        let mut world = talking(AgentScript::default(), AgentScript { headers, ..AgentScript::default() });
         world.agents[1].script.unresponsive = true;
         world.run_for(SECOND * 200);
         let row = &world.node.rows[0];
@@ -367,7 +367,7 @@ fn call_ends_with_its_session_interval_when_a_peer_has_vanished() {
 #[test]
 fn a_bye_passes_with_its_reasons_and_pstn_details() {
     for who in [0, 1] {
-        let mut world = talking(Script::default(), Script::default());
+        let mut world = talking(AgentScript::default(), AgentScript::default());
         world.act(who, |agent, now| {
             agent.request_in(
                 now,
@@ -396,9 +396,13 @@ fn a_bye_passes_with_its_reasons_and_pstn_details() {
 fn a_cancel_passes_with_all_its_reasons_however_late_it_may_go_out() {
     let reasons = "SIP;cause=200;text=\"Call completed elsewhere\"\nQ.850;cause=26";
     for slow in [None, Some(SECOND)] {
-        let caller =
-            Script { cancel: Some(Duration::from_millis(200)), cancels_for: Some(reasons), ..Script::default() };
-        let mut world = World::new(3, Faults::default(), caller, vec![Script { slow, ..Script::default() }]);
+        let caller = AgentScript {
+            cancel: Some(Duration::from_millis(200)),
+            cancels_for: Some(reasons),
+            ..AgentScript::default()
+        };
+        let mut world =
+            World::new(3, NetworkFaults::default(), caller, vec![AgentScript { slow, ..AgentScript::default() }]);
         world.call("442071230000");
         world.run_for(SECOND * 60);
         world.assert_settled();
@@ -409,8 +413,8 @@ fn a_cancel_passes_with_all_its_reasons_however_late_it_may_go_out() {
 
 #[test]
 fn phone_that_changes_network_while_ringing_is_reached_at_its_new_address() {
-    let callee = Script { absent_at: Some("10.0.0.9:5060"), ..Script::default() };
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![callee]);
+    let callee = AgentScript { absent_at: Some("10.0.0.9:5060"), ..AgentScript::default() };
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![callee]);
     world.call("442071230000");
     world.run_for(Duration::from_millis(200));
     world.agents[1].address = "192.0.2.77:1024".parse().expect("an address");
@@ -423,8 +427,8 @@ fn phone_that_changes_network_while_ringing_is_reached_at_its_new_address() {
 
 #[test]
 fn callee_with_a_wrong_contact_is_reached_at_its_source_address() {
-    let callee = Script { absent_at: Some("192.0.2.77:5060"), ..Script::default() };
-    let mut world = talking(Script::default(), callee);
+    let callee = AgentScript { absent_at: Some("192.0.2.77:5060"), ..AgentScript::default() };
+    let mut world = talking(AgentScript::default(), callee);
     world.run_for(SECOND * 40);
     assert!(world.agents[1].seen.acks > 0 && world.agents[1].seen.timeouts == 0, "{}", world.trace());
     assert!(world.undelivered.iter().any(|line| line.starts_with("ACK")), "the Contact is tried first");

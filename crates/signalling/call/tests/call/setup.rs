@@ -3,17 +3,17 @@
 use call::record::EndedBy;
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn world(caller: Script, callee: Script) -> World {
-    World::new(1, Faults::default(), caller, vec![callee])
+fn world(caller: AgentScript, callee: AgentScript) -> World {
+    World::new(1, NetworkFaults::default(), caller, vec![callee])
 }
 
 #[test]
 fn a_call_is_set_up_and_ended_by_the_caller() {
-    let mut world = world(Script::hanging_up(5_000), Script::default());
+    let mut world = world(AgentScript::hanging_up(5_000), AgentScript::default());
     world.call("442071230000");
     world.run_for(MINUTE);
     let trace = world.trace();
@@ -36,7 +36,7 @@ fn a_call_is_set_up_and_ended_by_the_caller() {
 
 #[test]
 fn a_call_is_ended_by_the_callee() {
-    let mut world = world(Script::default(), Script::hanging_up(3_000));
+    let mut world = world(AgentScript::default(), AgentScript::hanging_up(3_000));
     world.call("442071230000");
     world.run_for(MINUTE);
     assert_eq!(world.agents[0].seen.requests, [Method::Bye], "{}", world.trace());
@@ -46,13 +46,13 @@ fn a_call_is_ended_by_the_callee() {
 
 #[test]
 fn the_callee_learns_nothing_of_the_callers_network() {
-    let mut caller = Script::hanging_up(1_000);
+    let mut caller = AgentScript::hanging_up(1_000);
     caller.headers = vec![
         ("Route", "<sip:192.0.2.100;lr>".into()),
         ("Record-Route", "<sip:192.0.2.1:5060;lr>".into()),
         ("X-Account", "a  b;c=\"d\"".into()),
     ];
-    let mut world = world(caller, Script::default());
+    let mut world = world(caller, AgentScript::default());
     world.call("442071230000");
     world.run_for(MINUTE);
     let invite = world.agents[1].seen.invite.clone().expect("an INVITE");
@@ -71,8 +71,8 @@ fn the_callee_learns_nothing_of_the_callers_network() {
 #[test]
 fn every_stream_has_ports_of_its_own_also_one_that_comes_later() {
     let video = "m=video 4002 RTP/AVP 96\r\na=rtpmap:96 VP8/90000\r\n";
-    let caller = Script { more_sdp: video, ..Script::hanging_up(2_000) };
-    let callee = Script { more_sdp: video, ..Script::default() };
+    let caller = AgentScript { more_sdp: video, ..AgentScript::hanging_up(2_000) };
+    let callee = AgentScript { more_sdp: video, ..AgentScript::default() };
     let mut world = world(caller, callee);
     world.call("442071230000");
     world.run_for(Duration::from_secs(1));
@@ -94,8 +94,8 @@ fn every_stream_has_ports_of_its_own_also_one_that_comes_later() {
 
 #[test]
 fn multipart_sdp_is_rewritten_and_other_parts_pass_unchanged() {
-    let caller = Script { multipart: true, ..Script::hanging_up(500) };
-    let mut world = world(caller, Script::default());
+    let caller = AgentScript { multipart: true, ..AgentScript::hanging_up(500) };
+    let mut world = world(caller, AgentScript::default());
     world.call("442071230000");
     world.run_for(MINUTE);
     world.assert_settled();
@@ -110,7 +110,7 @@ fn multipart_sdp_is_rewritten_and_other_parts_pass_unchanged() {
 
 #[test]
 fn a_busy_callee_is_passed_on_and_recorded() {
-    let mut world = world(Script::default(), Script::refuses(486));
+    let mut world = world(AgentScript::default(), AgentScript::refuses(486));
     world.call("442071230000");
     world.run_for(MINUTE);
     assert_eq!(world.agents[0].seen.finals, [486], "{}", world.trace());
@@ -122,8 +122,8 @@ fn a_busy_callee_is_passed_on_and_recorded() {
 
 #[test]
 fn a_cancel_while_it_rings_ends_both_legs() {
-    let caller = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
-    let mut world = world(caller, Script::default());
+    let caller = AgentScript { cancel: Some(Duration::from_millis(200)), ..AgentScript::default() };
+    let mut world = world(caller, AgentScript::default());
     world.call("442071230000");
     world.run_for(MINUTE);
     assert_eq!(world.agents[0].seen.finals, [487], "{}", world.trace());

@@ -6,7 +6,7 @@ use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const VERIFIED: (&str, &str) = ("P-Asserted-Identity", "<sip:+442071239999;verstat=TN-Validation-Passed@a;user=phone>");
@@ -18,19 +18,28 @@ const CALLED: &str = "442071230000";
 const TECH_PREFIX: &str = "tech_prefix = \"99\"";
 const NO_KEY: (&str, &str) = ("sign = 'k'", "max_age_seconds = 30");
 
-pub(crate) fn key() -> stir::Key {
+pub(crate) fn key() -> stir::PassportSigningKey {
     let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().expect("a key"));
     let list = b"\x30\x08\xa0\x06\x16\x041234".to_vec();
     params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 26], list));
     let certificate = params.self_signed(&pair).expect("signed").pem();
-    let key = stir::Key::from_pem(pair.serialize_pem().as_bytes(), certificate.as_bytes(), "https://cr.example/1");
+    let key = stir::PassportSigningKey::from_pem(
+        pair.serialize_pem().as_bytes(),
+        certificate.as_bytes(),
+        "https://cr.example/1",
+    );
     key.expect("a usable key")
 }
 
 /// A call with these headers to a trunk that signs. `changes` are replacements in the tables.
 fn calling(changes: &[(&str, &str)], headers: &[(&'static str, &str)]) -> World {
     let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-    let mut world = World::new(5, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
+    let mut world = World::new(
+        5,
+        NetworkFaults::default(),
+        AgentScript { headers, ..AgentScript::default() },
+        vec![AgentScript::default()],
+    );
     let tables = PARTNER_TABLES.replace("name = \"egress\"\n", "name = \"egress\"\nstir = { sign = 'k' }\n");
     world.node.view = view(&changes.iter().fold(tables, |tables, (from, to)| tables.replace(from, to)));
     world.node.settings.stir.configure([("k".into(), Arc::new(key()))].into(), stir::TrustStore::default());
@@ -127,7 +136,7 @@ fn emergency_call_needs_no_signature() {
     assert_eq!(world.node.rows.iter().map(|row| row.sip_code).collect::<Vec<_>>(), [428]);
 
     let screen = "[[screen]]\nname = 's'\nemergency = [{ number = '112', trunks = ['egress'] }]\n[[plan]]";
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&PARTNER_TABLES.replace(requires.0, requires.1).replace("[[plan]]", screen));
     world.call("112");
     world.run_for(SECOND);

@@ -3,9 +3,9 @@
 use isup::MessageType::{self, Acm, Anm, Con, Cpg, Iam, Rel, Rlc};
 use sip::{Message, Name};
 use std::time::Duration;
-use testkit::agent::Ring;
+use testkit::agent::ScriptedProvisionalResponse;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ const UNTRUSTED: &str = "ingress.caller_policy = 'owned'";
 
 /// The first party calls the second, with failover to the last, which prefix 49 also reaches. Each has a trunk with
 /// the given keys.
-fn call<const N: usize>(parties: [(&str, Script); N]) -> World {
+fn call<const N: usize>(parties: [(&str, AgentScript); N]) -> World {
     let mut tables = String::from("[[account]]\nname = 'acme'\ncurrency = 'EUR'\n");
     for (host, (keys, _)) in (1..).zip(&parties) {
         tables += &format!(
@@ -39,19 +39,19 @@ fn call<const N: usize>(parties: [(&str, Script); N]) -> World {
          route = [{{ prefix = '44', trunks = ['t2'{backup}] }}, {{ prefix = '49', trunks = ['t{N}'] }}]"
     );
     let mut scripts: Vec<_> = parties.into_iter().map(|(_, script)| script).collect();
-    let mut world = World::new(3, Faults::default(), scripts.remove(0), scripts);
+    let mut world = World::new(3, NetworkFaults::default(), scripts.remove(0), scripts);
     world.node.view = view(&tables);
     world.call("+442071230000");
     world.run_for(SECOND * 2);
     world
 }
 
-fn plain() -> Script {
-    Script::default()
+fn plain() -> AgentScript {
+    AgentScript::default()
 }
 
-fn exchange() -> Script {
-    Script { isup: vec![(0, IAM), (180, ACM), (200, ANM)], ..plain() }
+fn exchange() -> AgentScript {
+    AgentScript { isup: vec![(0, IAM), (180, ACM), (200, ANM)], ..plain() }
 }
 
 fn received(world: &World, who: usize) -> Vec<isup::Message> {
@@ -114,8 +114,8 @@ fn untrusted_caller_cannot_supply_an_iam() {
 #[test]
 fn transit_keeps_isup_that_agrees_with_the_headers() {
     for keys in [PASS, GENERATE] {
-        let rings = vec![Ring { sdp: true, ..Ring::plain(100, 180) }];
-        let mut world = call([(keys, exchange()), (keys, Script { rings, quiet_answer: true, ..exchange() })]);
+        let rings = vec![ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 180) }];
+        let mut world = call([(keys, exchange()), (keys, AgentScript { rings, quiet_answer: true, ..exchange() })]);
         send(&mut world, 0, "BYE", BUSY);
         settle(&mut world);
         let bytes = |who| received(&world, who).iter().map(isup::Message::to_bytes).collect::<Vec<_>>();
@@ -126,10 +126,10 @@ fn transit_keeps_isup_that_agrees_with_the_headers() {
 
 #[test]
 fn failover_follows_the_rel_and_sends_one_acm() {
-    let failing = |release: &'static [u8]| Script {
+    let failing = |release: &'static [u8]| AgentScript {
         isup: vec![(180, ACM), (500, release)],
         rings: plain().rings,
-        ..Script::refuses(500)
+        ..AgentScript::refuses(500)
     };
     let national = "isup = 'generate'\nnumbering.country = 'GB'\negress.rules = [{ action = 'called', match = '0000$', value = '0099' }]";
     let world = call([(GENERATE, exchange()), (GENERATE, failing(NO_CIRCUIT)), (national, exchange())]);
@@ -144,19 +144,20 @@ fn failover_follows_the_rel_and_sends_one_acm() {
 #[test]
 fn rel_has_the_cause_that_a_rule_maps_to() {
     let mapping = "ingress.rules = [{ action = 'map', code = 486, to_code = 503, to_cause = 34 }]";
-    let world = call([(mapping, exchange()), (PASS, Script { isup: vec![(486, BUSY)], ..Script::refuses(486) })]);
+    let world =
+        call([(mapping, exchange()), (PASS, AgentScript { isup: vec![(486, BUSY)], ..AgentScript::refuses(486) })]);
     assert_eq!(received(&world, 0)[0].cause(), Some(34));
 }
 
 #[test]
 fn answer_without_ringing_is_a_con() {
-    let world = call([(GENERATE, exchange()), (PASS, Script { rings: Vec::new(), ..plain() })]);
+    let world = call([(GENERATE, exchange()), (PASS, AgentScript { rings: Vec::new(), ..plain() })]);
     assert_eq!(kinds(&world, 0), [Con]);
 }
 
 #[test]
 fn requests_are_repeated_without_isup_after_a_415() {
-    let mut world = call([(PASS, exchange()), (PASS, Script { refuses_isup: true, ..plain() })]);
+    let mut world = call([(PASS, exchange()), (PASS, AgentScript { refuses_isup: true, ..plain() })]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     send(&mut world, 0, "BYE", BUSY);
     assert!(world.agents[1].seen.ended, "{}", world.trace());
@@ -165,8 +166,8 @@ fn requests_are_repeated_without_isup_after_a_415() {
 
 #[test]
 fn answer_that_crosses_the_cancel_is_released() {
-    let callee = Script { answer_crosses_cancel: true, ..exchange() };
-    let world = call([(PASS, Script { cancel: Some(SECOND / 5), ..plain() }), (GENERATE, callee)]);
+    let callee = AgentScript { answer_crosses_cancel: true, ..exchange() };
+    let world = call([(PASS, AgentScript { cancel: Some(SECOND / 5), ..plain() }), (GENERATE, callee)]);
     assert_eq!(kinds(&world, 1), [Iam, Rel], "{}", world.trace());
 }
 

@@ -1,12 +1,12 @@
 //! The recording session with an external recorder (SIPREC).
 
 use call::Input;
-use call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecTarget};
+use call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecStreamTarget};
 use sip::multipart::Multipart;
 use sip::{Message, Method, Name};
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The agents after the caller: the callee, the recorder's two gateways, and a transfer target.
@@ -49,21 +49,21 @@ route = [{ prefix = "44", trunks = ["egress"] }, { prefix = "49", trunks = ["tar
 
 const STREAMS: &str = "m=audio 6000 RTP/AVP 8\r\na=recvonly\r\nm=audio 6002 RTP/AVP 0\r\na=recvonly\r\n";
 
-fn recorder() -> Script {
-    Script { rings: Vec::new(), media: Some(STREAMS), ..Script::default() }
+fn recorder() -> AgentScript {
+    AgentScript { rings: Vec::new(), media: Some(STREAMS), ..AgentScript::default() }
 }
 
-fn calling_with(caller: Script, gateways: [Script; 2], is_required: bool, options: &str) -> World {
-    let others = [Script::default()].into_iter().chain(gateways).chain([Script::default()]);
-    let mut world = World::new(3, Faults::default(), caller, others.collect());
+fn calling_with(caller: AgentScript, gateways: [AgentScript; 2], is_required: bool, options: &str) -> World {
+    let others = [AgentScript::default()].into_iter().chain(gateways).chain([AgentScript::default()]);
+    let mut world = World::new(3, NetworkFaults::default(), caller, others.collect());
     world.node.view = view(&TABLES.replace("REQUIRED", &is_required.to_string()).replace("OPTIONS", options));
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world
 }
 
-fn calling(gateways: [Script; 2]) -> World {
-    calling_with(Script::default(), gateways, false, "")
+fn calling(gateways: [AgentScript; 2]) -> World {
+    calling_with(AgentScript::default(), gateways, false, "")
 }
 
 fn reports(world: &World) -> Vec<Option<SiprecFailure>> {
@@ -73,7 +73,7 @@ fn reports(world: &World) -> Vec<Option<SiprecFailure>> {
 }
 
 /// Where the streams were last directed.
-fn targets(world: &World) -> [Option<SiprecTarget>; 2] {
+fn targets(world: &World) -> [Option<SiprecStreamTarget>; 2] {
     let aim =
         |request: &SiprecRequest| if let SiprecRequest::Aim { targets, .. } = request { Some(*targets) } else { None };
     world.node.siprec.iter().rev().find_map(aim).unwrap_or_default()
@@ -107,8 +107,8 @@ fn finish(mut world: World) {
 
 #[test]
 fn each_leg_is_offered_as_a_labelled_stream_and_names_are_escaped() {
-    let caller = Script { display_name: "</name> & Co", ..Script::default() };
-    let world = calling_with(caller, [Script { guards: true, ..recorder() }, recorder()], false, "");
+    let caller = AgentScript { display_name: "</name> & Co", ..AgentScript::default() };
+    let world = calling_with(caller, [AgentScript { guards: true, ..recorder() }, recorder()], false, "");
     let [sdp, metadata] = offered(&world.agents[RECORDER]);
     assert!(
         sdp.contains("a=sendonly\r\na=label:1\r\nm=audio") && sdp.ends_with("a=sendonly\r\na=label:2\r\n"),
@@ -172,7 +172,7 @@ fn paused_session_stays_inactive_through_a_takeover() {
 
 #[test]
 fn recorder_that_has_lost_the_session_gets_a_new_one_with_the_same_metadata() {
-    let mut world = calling_with(Script::default(), [recorder(), recorder()], true, "");
+    let mut world = calling_with(AgentScript::default(), [recorder(), recorder()], true, "");
     let [_, before] = offered(&world.agents[RECORDER]);
     world.agents[RECORDER].forget();
     world.run_for(SECOND * 45);
@@ -186,7 +186,7 @@ fn recorder_that_has_lost_the_session_gets_a_new_one_with_the_same_metadata() {
 
 #[test]
 fn failed_recorder_is_retried_without_disturbing_the_call() {
-    let mut world = calling([Script::unresponsive(), Script::refuses(486)]);
+    let mut world = calling([AgentScript::unresponsive(), AgentScript::refuses(486)]);
     // The INVITE to the silent gateway is pending, which must not count as glare.
     let hold = world.caller().describe("sendonly");
     world.act(0, |caller, now| caller.request(now, "INVITE", "application/sdp", &hold));
@@ -204,8 +204,9 @@ fn failed_recorder_is_retried_without_disturbing_the_call() {
 
 #[test]
 fn required_recording_ends_the_call_only_if_all_gateways_fail() {
-    assert_parties_talk(&calling_with(Script::default(), [Script::refuses(503), recorder()], true, ""));
-    let mut world = calling_with(Script::default(), [Script::refuses(503), Script::refuses(403)], true, "");
+    assert_parties_talk(&calling_with(AgentScript::default(), [AgentScript::refuses(503), recorder()], true, ""));
+    let mut world =
+        calling_with(AgentScript::default(), [AgentScript::refuses(503), AgentScript::refuses(403)], true, "");
     world.run_for(SECOND * 60);
     world.assert_settled();
     assert_eq!(&*world.node.rows[0].reason, "recording failed");
@@ -214,16 +215,16 @@ fn required_recording_ends_the_call_only_if_all_gateways_fail() {
 #[test]
 fn rejected_stream_fails_a_gateway_only_if_recording_is_required() {
     let partial =
-        || Script { media: Some("m=audio 7000 RTP/AVP 8\r\na=recvonly\r\nm=audio 0 RTP/AVP 8\r\n"), ..recorder() };
+        || AgentScript { media: Some("m=audio 7000 RTP/AVP 8\r\na=recvonly\r\nm=audio 0 RTP/AVP 8\r\n"), ..recorder() };
     let optional = calling([partial(), recorder()]);
     assert_eq!((reports(&optional), ports(&optional)), (vec![None], [Some(7000), None]));
     finish(optional);
 
-    let spared = calling_with(Script::default(), [partial(), recorder()], true, "");
+    let spared = calling_with(AgentScript::default(), [partial(), recorder()], true, "");
     assert_eq!((reports(&spared), ports(&spared)), (vec![Some(SiprecFailure::Media), None], [Some(6000), Some(6002)]));
     finish(spared);
 
-    let mut failed = calling_with(Script::default(), [partial(), partial()], true, "");
+    let mut failed = calling_with(AgentScript::default(), [partial(), partial()], true, "");
     failed.run_for(SECOND * 60);
     failed.assert_settled();
     assert_eq!(&*failed.node.rows[0].reason, "recording failed");
@@ -250,8 +251,8 @@ fn recorder_can_pause_and_move_the_streams_and_bad_offers_are_rejected() {
 fn required_srtp_never_falls_back_to_plain_rtp() {
     const SRTP_STREAMS: &str = "m=audio 6000 RTP/SAVP 8\r\n\
         a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\nm=audio 0 RTP/SAVP 8\r\n";
-    let gateways = [recorder(), Script { media: Some(SRTP_STREAMS), ..recorder() }];
-    let world = calling_with(Script::default(), gateways, false, "srtp = \"required\"");
+    let gateways = [recorder(), AgentScript { media: Some(SRTP_STREAMS), ..recorder() }];
+    let world = calling_with(AgentScript::default(), gateways, false, "srtp = \"required\"");
     assert_eq!(reports(&world), [Some(SiprecFailure::Media), None]);
     assert_eq!(targets(&world).map(|target| Some(target?.is_encrypted)), [Some(true), None]);
     finish(world);
@@ -259,15 +260,15 @@ fn required_srtp_never_falls_back_to_plain_rtp() {
 
 #[test]
 fn call_that_ends_before_the_recorder_answers_leaves_no_session() {
-    let slow = Script { slow: Some(SECOND * 2), ..recorder() };
+    let slow = AgentScript { slow: Some(SECOND * 2), ..recorder() };
     finish(calling([slow, recorder()]));
 }
 
 #[test]
 fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
     const REQUIRED_RECORDER: usize = 4;
-    let others = vec![Script::default(), recorder(), Script::refuses(503), recorder()];
-    let mut world = World::new(3, Faults::default(), Script::default(), others);
+    let others = vec![AgentScript::default(), recorder(), AgentScript::refuses(503), recorder()];
+    let mut world = World::new(3, NetworkFaults::default(), AgentScript::default(), others);
     let tables = TABLES.replace("REQUIRED", "false").replace("OPTIONS", "");
     world.node.view = view(&tables.replace("refer =", "siprec = 'target'\nrecord_required = true\nrefer ="));
     world.call("442071230000");
@@ -277,7 +278,7 @@ fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
     assert_eq!(reports(&world), [None, None]);
     for (failing, is_talking) in [(RECORDER, true), (REQUIRED_RECORDER, false)] {
         assert!(offered(&world.agents[failing])[0].contains("192.0.2.101"), "{}", world.trace());
-        world.agents[failing].script = Script::refuses(503);
+        world.agents[failing].script = AgentScript::refuses(503);
         world.act(failing, Agent::hang_up);
         world.run_for(SECOND * 30);
         assert_eq!(world.agents[0].is_talking(), is_talking, "{}", world.trace());
@@ -289,7 +290,7 @@ fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
 fn attended_transfer_names_the_party_of_the_other_call() {
     let mut world = calling([recorder(), recorder()]);
     let (line, address) = (world.agents.len(), "192.0.2.2:5062".parse().expect("an address"));
-    world.agents.push(Agent::new(address, world.node.address, Script::default()));
+    world.agents.push(Agent::new(address, world.node.address, AgentScript::default()));
     world.act(line, |agent, now| agent.call(now, "+4930123456"));
     world.run_for(SECOND * 2);
     let target = format!("<sip:switch@192.0.2.100?Replaces={}>", world.agents[line].replaces());

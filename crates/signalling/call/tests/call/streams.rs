@@ -1,22 +1,22 @@
 //! Streams that come and go within a call, fax above all, and descriptions that are a little wrong (RFC 3264 §6, §8).
 
-use call::effect::{MediaSide, MediaUpdate};
-use sip::sdp::{Protocol, Session};
+use call::effect::{MediaSide, RelayStreamUpdate};
+use sip::sdp::{MediaProtocol, SessionDescription};
 use std::time::Duration;
-use testkit::agent::{Answer, Ring};
-use testkit::{Faults, Script, World};
+use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const AUDIO: &str = "m=audio 4000 RTP/AVP 8\r\n";
 const FAX: &str = "m=image 4002 udptl t38\r\na=T38FaxVersion:0\r\n";
 const AUDIO_THEN_FAX: &str = "m=audio 0 RTP/AVP 8\r\nm=image 4002 udptl t38\r\na=T38FaxVersion:0\r\n";
 
-fn with(media: &'static str) -> Script {
-    Script { media: Some(media), ..Script::default() }
+fn with(media: &'static str) -> AgentScript {
+    AgentScript { media: Some(media), ..AgentScript::default() }
 }
 
-fn call(caller: Script, callee: Script) -> World {
-    let mut world = World::new(6, Faults::default(), caller, vec![callee]);
+fn call(caller: AgentScript, callee: AgentScript) -> World {
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![callee]);
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world
@@ -36,7 +36,7 @@ fn reinvite(world: &mut World, agent: usize, offer: &'static str, answer: &'stat
 /// The kind and port of each `m=` line in the last SDP sent to an agent.
 fn sent_sdp(world: &World, agent: usize) -> Vec<(String, u16)> {
     let sdp = world.agents[agent].seen.sdp.clone().expect("told");
-    let session = Session::from_bytes(sdp).expect("valid");
+    let session = SessionDescription::from_bytes(sdp).expect("valid");
     session.medias().map(|media| (media.kind().to_owned(), media.port())).collect()
 }
 
@@ -44,7 +44,7 @@ fn medias<const N: usize>(medias: [(&str, u16); N]) -> Vec<(String, u16)> {
     medias.map(|(kind, port)| (kind.to_owned(), port)).to_vec()
 }
 
-fn last_update(world: &World, side: MediaSide, stream: usize) -> MediaUpdate {
+fn last_update(world: &World, side: MediaSide, stream: usize) -> RelayStreamUpdate {
     let mut media_updates = world.node.media_updates.iter();
     media_updates.rfind(|update| update.side == side && update.stream == stream).cloned().expect("steered")
 }
@@ -68,11 +68,11 @@ fn audio_goes_over_to_fax_and_back() {
         );
         for side in [MediaSide::A, MediaSide::B] {
             let fax = last_update(&world, side, 0);
-            assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
+            assert!(fax.sends && fax.receives && fax.protocol == MediaProtocol::Datagrams, "{fax:?}");
             assert_eq!(fax.remote.map(|remote| remote.port()), Some(4002));
         }
         reinvite(&mut world, agent, AUDIO, AUDIO);
-        assert_eq!(last_update(&world, MediaSide::A, 0).protocol, Protocol::Rtp);
+        assert_eq!(last_update(&world, MediaSide::A, 0).protocol, MediaProtocol::Rtp);
         end(world);
     }
 }
@@ -95,7 +95,7 @@ fn a_stream_is_added_and_gets_ports_of_its_own() {
             assert_eq!((sent_sdp(&world, 0), sent_sdp(&world, 1)), (fax(0), fax(1)), "{}", world.trace());
             let (audio, fax) = (last_update(&world, MediaSide::A, 0), last_update(&world, MediaSide::A, 1));
             assert!(!audio.sends && !audio.receives && audio.remote.is_none(), "{audio:?}");
-            assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
+            assert!(fax.sends && fax.receives && fax.protocol == MediaProtocol::Datagrams, "{fax:?}");
         }
         // A party that later omits the second line still talks to one that has it.
         reinvite(&mut world, agent, AUDIO, "m=audio 4000 RTP/AVP 8\r\nm=image 0 udptl t38\r\n");
@@ -128,7 +128,7 @@ fn fax_call_survives_a_takeover() {
     world.fail_over(SECOND);
     for side in [MediaSide::A, MediaSide::B] {
         let fax = last_update(&world, side, 1);
-        assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
+        assert!(fax.sends && fax.receives && fax.protocol == MediaProtocol::Datagrams, "{fax:?}");
     }
     world.run_for(SECOND * 2);
     assert_eq!(sent_sdp(&world, 0), medias([("audio", 0), ("image", 20_004)]), "{}", world.trace());
@@ -138,7 +138,7 @@ fn fax_call_survives_a_takeover() {
 
 #[test]
 fn after_a_refused_fax_a_refresh_repeats_what_was_agreed() {
-    let caller = Script {
+    let caller = AgentScript {
         headers: vec![
             ("Supported", "timer".to_owned()),
             ("Session-Expires", "90;refresher=uas".to_owned()),
@@ -176,15 +176,15 @@ fn answer_may_omit_rejected_streams() {
 
 #[test]
 fn an_answer_repeated_after_an_update_changes_nothing() {
-    let ring = Ring { after: SECOND, code: 183, sdp: true, reliable: true, fork: 0 };
-    let callee = |quiet_answer| Script {
+    let ring = ScriptedProvisionalResponse { after: SECOND, code: 183, sdp: true, reliable: true, fork: 0 };
+    let callee = |quiet_answer| AgentScript {
         rings: vec![ring],
-        answers: vec![Answer { after: SECOND * 4, code: 200, fork: 0 }],
+        answers: vec![ScriptedFinalResponse { after: SECOND * 4, code: 200, fork: 0 }],
         quiet_answer,
-        ..Script::default()
+        ..AgentScript::default()
     };
     for quiet in [true, false] {
-        let caller = Script { headers: vec![("Supported", "100rel".to_owned())], ..Script::default() };
+        let caller = AgentScript { headers: vec![("Supported", "100rel".to_owned())], ..AgentScript::default() };
         let mut world = call(caller, callee(quiet));
         world.act(0, |agent, now| {
             let body = agent.describe("sendrecv");
@@ -228,10 +228,11 @@ fn dtmf_is_accepted_with_either_partys_payload_type() {
 fn each_party_gets_an_address_that_it_can_send_to() {
     const V6: &str = "m=audio 4000 RTP/AVP 8\r\nc=IN IP6 2001:db8::1\r\n";
     let at = |world: &World, agent: usize| {
-        let session = Session::from_bytes(world.agents[agent].seen.sdp.clone().expect("told")).expect("valid");
+        let session =
+            SessionDescription::from_bytes(world.agents[agent].seen.sdp.clone().expect("told")).expect("valid");
         session.media(0).and_then(|media| media.rtp_address()).is_some_and(|address| address.is_ipv6())
     };
-    let mut world = World::new(6, Faults::default(), with(V6), vec![with(AUDIO)]);
+    let mut world = World::new(6, NetworkFaults::default(), with(V6), vec![with(AUDIO)]);
     world.node.policy.has_v6 = true;
     world.call("442071230000");
     world.run_for(SECOND * 2);

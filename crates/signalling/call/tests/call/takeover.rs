@@ -1,12 +1,12 @@
 //! Another node goes on with an answered call: both parties are asked in parallel to follow it.
 
-use call::effect::{MediaSide, MediaUpdate, TakeoverResponse};
+use call::effect::{MediaSide, RelayStreamUpdate, TakeoverReinviteResponse};
 use call::record::EndedBy;
 use sip::{Message, Method, Name, Transport};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, transfers, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -16,8 +16,8 @@ const CAROL: usize = 2;
 /// The switch that takes over.
 const SUCCESSOR: &str = "192.0.2.101";
 
-fn talking_by(tables: Option<&str>, alice: Script, bob: Script) -> World {
-    let mut world = World::new(5, Faults::default(), alice, vec![bob]);
+fn talking_by(tables: Option<&str>, alice: AgentScript, bob: AgentScript) -> World {
+    let mut world = World::new(5, NetworkFaults::default(), alice, vec![bob]);
     if let Some(tables) = tables {
         world.node.view = view(tables);
     }
@@ -27,12 +27,12 @@ fn talking_by(tables: Option<&str>, alice: Script, bob: Script) -> World {
     world
 }
 
-fn talking(alice: Script, bob: Script) -> World {
+fn talking(alice: AgentScript, bob: AgentScript) -> World {
     talking_by(None, alice, bob)
 }
 
 fn usual() -> World {
-    talking(Script::default(), Script::default())
+    talking(AgentScript::default(), AgentScript::default())
 }
 
 /// The last re-INVITE that a party got.
@@ -49,7 +49,7 @@ fn version(body: &str) -> u64 {
     body.split(' ').nth(2).and_then(|version| version.parse().ok()).expect("an o= line")
 }
 
-fn last_update(world: &World, side: MediaSide) -> MediaUpdate {
+fn last_update(world: &World, side: MediaSide) -> RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
@@ -89,7 +89,7 @@ fn both_parties_move_to_the_new_node_and_keep_talking() {
     }
     let moved = &world.node.moved;
     assert_eq!(moved.len(), 2, "{moved:?}");
-    assert!(moved.iter().all(|(_, outcome)| *outcome == TakeoverResponse::Answered), "{moved:?}");
+    assert!(moved.iter().all(|(_, outcome)| *outcome == TakeoverReinviteResponse::Answered), "{moved:?}");
     assert_eq!((world.node.books.acquired, world.node.books.anchored), (2, 1));
     world.run_for(SECOND * 30);
     let world = end(world, ALICE);
@@ -170,8 +170,8 @@ fn takeover_reinvite_skips_cseq_numbers_after_a_500() {
 
 #[test]
 fn cseq_continues_above_unreplicated_requests_of_the_former_owner() {
-    let bob = Script { broods: Some(SECOND * 60), ..Script::default() };
-    let mut world = talking(Script::default(), bob);
+    let bob = AgentScript { broods: Some(SECOND * 60), ..AgentScript::default() };
+    let mut world = talking(AgentScript::default(), bob);
     world.act(ALICE, |agent, now| {
         let body = agent.describe("sendonly");
         agent.request(now, "INVITE", "application/sdp", &body);
@@ -201,7 +201,11 @@ fn hangup_during_the_outage_ends_the_call_at_its_last_known_activity() {
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert_eq!((&*row.reason, row.ended_by, row.ended.0), ("ended_while_down", EndedBy::Callee, over));
     assert!(row.duration_ms.abs_diff(59_700) < 500, "{}", row.duration_ms);
-    assert!(world.node.moved.contains(&(world.agents[BOB].address, TakeoverResponse::Gone)), "{:?}", world.node.moved);
+    assert!(
+        world.node.moved.contains(&(world.agents[BOB].address, TakeoverReinviteResponse::Gone)),
+        "{:?}",
+        world.node.moved
+    );
 }
 
 #[test]
@@ -217,7 +221,7 @@ fn a_silent_party_is_gone_and_the_other_one_is_released() {
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert_eq!((&*row.reason, row.ended_by, row.ended.0), ("ended_while_down", EndedBy::Switch, over));
     assert!(
-        world.node.moved.contains(&(world.agents[BOB].address, TakeoverResponse::Silent)),
+        world.node.moved.contains(&(world.agents[BOB].address, TakeoverReinviteResponse::Silent)),
         "{:?}",
         world.node.moved
     );
@@ -225,8 +229,8 @@ fn a_silent_party_is_gone_and_the_other_one_is_released() {
 
 #[test]
 fn takeover_reinvite_without_a_final_response_times_out() {
-    let bob = Script { broods: Some(Duration::from_millis(50)), ..Script::default() };
-    let mut world = talking(Script::default(), bob);
+    let bob = AgentScript { broods: Some(Duration::from_millis(50)), ..AgentScript::default() };
+    let mut world = talking(AgentScript::default(), bob);
     world.fail_over(SECOND);
     world.run_for(SECOND * 200);
     world.assert_settled();
@@ -240,7 +244,7 @@ fn challenged_takeover_reinvite_uses_the_trunk_credentials() {
         "timeout_seconds = 4",
         "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }",
     );
-    let mut world = talking_by(Some(&tables), Script::default(), Script::default());
+    let mut world = talking_by(Some(&tables), AgentScript::default(), AgentScript::default());
     let asks: (u16, &'static [(&str, &str)]) = (407, Box::leak(Box::new([("Proxy-Authenticate", challenge)])));
     // The second question comes after a pause, and so is no refusal of the first answer.
     world.agents[BOB].script.moves = vec![asks, (491, &[]), asks];
@@ -271,7 +275,7 @@ fn takeover_reinvite_is_retried_after_a_recoverable_rejection() {
             let tries = world.agents[who].seen.requests.iter().filter(|method| **method == Method::Invite).count();
             assert_eq!(tries, if who == BOB { 3 } else { 2 }, "{code} {who}\n{}", world.trace());
             assert!(world.agents.iter().all(testkit::Agent::is_talking), "{code} {who}\n{}", world.trace());
-            let busy = world.node.moved.contains(&(world.agents[who].address, TakeoverResponse::Busy));
+            let busy = world.node.moved.contains(&(world.agents[who].address, TakeoverReinviteResponse::Busy));
             assert_eq!(busy, code == 503, "{:?}", world.node.moved);
             if code == 422 {
                 assert_eq!(asked(&world, who).session_expires().map(|expires| expires.seconds), Some(2_400));
@@ -301,7 +305,8 @@ fn hold_survives_a_takeover() {
         agent.request(now, "INVITE", "application/sdp", &body);
     });
     world.run_for(SECOND);
-    let before = [MediaSide::A, MediaSide::B].map(|side| MediaUpdate { resumes: true, ..last_update(&world, side) });
+    let before =
+        [MediaSide::A, MediaSide::B].map(|side| RelayStreamUpdate { resumes: true, ..last_update(&world, side) });
     world.node.media_updates.clear();
     world.fail_over(SECOND);
     let after = [MediaSide::A, MediaSide::B].map(|side| last_update(&world, side));
@@ -314,7 +319,7 @@ fn hold_survives_a_takeover() {
 #[test]
 fn media_that_bypasses_us_goes_on_as_it_is() {
     let tables = PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
-    let mut world = talking_by(Some(&tables), Script::default(), Script::default());
+    let mut world = talking_by(Some(&tables), AgentScript::default(), AgentScript::default());
     world.node.media_updates.clear();
     world.fail_over(SECOND);
     world.run_for(SECOND * 2);
@@ -329,7 +334,7 @@ fn media_that_bypasses_us_goes_on_as_it_is() {
 #[test]
 fn a_direct_media_move_is_signalled_to_the_other_party() {
     let tables = PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
-    let mut world = talking_by(Some(&tables), Script::default(), Script::default());
+    let mut world = talking_by(Some(&tables), AgentScript::default(), AgentScript::default());
     world.agents[BOB].script.port = 4_100;
     world.fail_over(SECOND);
     world.run_for(SECOND * 5);
@@ -339,7 +344,7 @@ fn a_direct_media_move_is_signalled_to_the_other_party() {
 
 #[test]
 fn takeover_offers_the_agreed_codecs_first_and_more_after_a_rejection() {
-    let mut world = talking(Script::default(), Script { formats: "0 101", ..Script::default() });
+    let mut world = talking(AgentScript::default(), AgentScript { formats: "0 101", ..AgentScript::default() });
     world.agents[ALICE].script.moves = vec![(488, &[])];
     world.agents[BOB].script.moves = vec![(488, &[])];
     world.fail_over(SECOND);
@@ -360,7 +365,7 @@ fn takeover_offers_the_agreed_codecs_first_and_more_after_a_rejection() {
 #[test]
 fn every_stream_moves() {
     let video = "m=video 4002 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n";
-    let script = Script { more_sdp: video, ..Script::default() };
+    let script = AgentScript { more_sdp: video, ..AgentScript::default() };
     let mut world = talking(script.clone(), script);
     world.node.media_updates.clear();
     world.fail_over(SECOND);
@@ -384,9 +389,9 @@ fn an_answer_that_is_sent_again_is_acknowledged_again() {
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(1));
     // The ACKs get lost.
-    world.net.set_faults(Faults { loss: 1_000, ..Faults::default() });
+    world.net.set_faults(NetworkFaults { loss: 1_000, ..NetworkFaults::default() });
     world.run_for(Duration::from_millis(2));
-    world.net.set_faults(Faults::default());
+    world.net.set_faults(NetworkFaults::default());
     world.run_for(SECOND * 40);
     assert!(world.agents.iter().all(|agent| agent.seen.timeouts == 0 && agent.is_talking()), "{}", world.trace());
     end(world, ALICE);
@@ -432,7 +437,7 @@ fn without_ports_the_call_ends() {
 
 #[test]
 fn in_dialog_requests_are_handled_during_a_takeover() {
-    let mut world = talking(Script::default(), Script { broods: Some(SECOND * 4), ..Script::default() });
+    let mut world = talking(AgentScript::default(), AgentScript { broods: Some(SECOND * 4), ..AgentScript::default() });
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
     for (method, body, code) in [("INFO", "x", 200), ("UPDATE", "", 200), ("UPDATE", "sdp", 491)] {
@@ -457,15 +462,19 @@ fn in_dialog_requests_are_handled_during_a_takeover() {
 
 #[test]
 fn a_transfer_under_way_is_dialled_again_and_its_result_reported() {
-    let slow = Script { answers: Vec::new(), ..Script::default() };
-    let mut world =
-        World::new(5, Faults::default(), Script::default(), vec![Script::default(), slow, Script::default()]);
+    let slow = AgentScript { answers: Vec::new(), ..AgentScript::default() };
+    let mut world = World::new(
+        5,
+        NetworkFaults::default(),
+        AgentScript::default(),
+        vec![AgentScript::default(), slow, AgentScript::default()],
+    );
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world.act(BOB, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
     world.run_for(SECOND);
-    world.agents[CAROL].script = Script::refuses(486);
+    world.agents[CAROL].script = AgentScript::refuses(486);
     world.fail_over(SECOND);
     world.run_for(SECOND * 10);
     assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(486, true)), "{}", world.trace());
@@ -479,9 +488,9 @@ fn a_transfer_under_way_is_dialled_again_and_its_result_reported() {
 fn a_joined_party_gets_its_pending_update_from_the_new_node() {
     let mut world = World::new(
         5,
-        Faults::default(),
-        Script { busy: 1, ..Script::default() },
-        vec![Script::default(), Script::default(), Script::default()],
+        NetworkFaults::default(),
+        AgentScript { busy: 1, ..AgentScript::default() },
+        vec![AgentScript::default(), AgentScript::default(), AgentScript::default()],
     );
     world.node.view = transfers();
     world.call("442071230000");
@@ -533,7 +542,7 @@ fn talking_over(transport: Transport, party: &str) -> World {
 }
 
 fn talking_to(party: &str, set: impl FnOnce(&mut World)) -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.node.view = view(&format!("{PARTNER_TABLES}\n{party}"));
     world.node.policy.contacts = vec![world.agents[BOB].address];
     set(&mut world);
@@ -557,7 +566,7 @@ fn takeover_reaches_a_phone_at_its_new_registration() {
         assert!(text(&asked(&world, BOB)).contains(SUCCESSOR), "{}", world.trace());
         let moved = &world.node.moved;
         assert!(
-            moved.len() == 2 && moved.iter().all(|(_, sent)| *sent == TakeoverResponse::Answered),
+            moved.len() == 2 && moved.iter().all(|(_, sent)| *sent == TakeoverReinviteResponse::Answered),
             "{over:?}: {moved:?}"
         );
         end(world, ALICE);

@@ -1,16 +1,16 @@
-//! Places and ways: several gateways of a trunk, carriers that ask for credentials, bypassed media, codec policies, numbers
-//! with a fallback.
+//! Places and ways: several gateways of a trunk, carriers that ask for credentials, bypassed media, codec policies,
+//! numbers with a fallback.
 
 use call::effect::{GatewayOutcome, MediaSide};
 use sip::Name;
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn run(toml: &str, callees: Vec<Script>) -> World {
-    let mut world = World::new(7, Faults::default(), Script::hanging_up(1_000), callees);
+fn run(toml: &str, callees: Vec<AgentScript>) -> World {
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::hanging_up(1_000), callees);
     world.node.view = view(toml);
     world.call("442071230000");
     world.run_for(MINUTE);
@@ -25,8 +25,8 @@ fn two_gateways() -> String {
 
 #[test]
 fn the_next_gateway_of_a_trunk_is_tried_in_the_same_attempt() {
-    for first in [Script::unresponsive(), Script::refuses(503)] {
-        let world = run(&two_gateways(), vec![first, Script::default()]);
+    for first in [AgentScript::unresponsive(), AgentScript::refuses(503)] {
+        let world = run(&two_gateways(), vec![first, AgentScript::default()]);
         assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
         let rows: Vec<_> = world.node.rows.iter().map(|row| (row.attempt, row.sip_code, &*row.egress_trunk)).collect();
         assert_eq!(rows, [(1, 200, "egress")]);
@@ -36,8 +36,8 @@ fn the_next_gateway_of_a_trunk_is_tried_in_the_same_attempt() {
 
 #[test]
 fn a_late_answer_of_a_gateway_that_was_given_up_is_ended() {
-    let slow = Script { slow: Some(Duration::from_millis(4_200)), ..Script::default() };
-    let world = run(&two_gateways(), vec![slow, Script::default()]);
+    let slow = AgentScript { slow: Some(Duration::from_millis(4_200)), ..AgentScript::default() };
+    let world = run(&two_gateways(), vec![slow, AgentScript::default()]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert!(world.agents[1].seen.ended, "cancelled once it spoke\n{}", world.trace());
     assert_eq!(world.node.rows.len(), 1);
@@ -50,7 +50,7 @@ fn challenging_carrier_gets_our_credentials() {
         "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }",
         1,
     );
-    let asking = Script { asks: true, ..Script::default() };
+    let asking = AgentScript { asks: true, ..AgentScript::default() };
     let world = run(&toml, vec![asking]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let invite = world.agents[1].seen.invite.as_ref().expect("an INVITE");
@@ -62,7 +62,8 @@ fn challenging_carrier_gets_our_credentials() {
     assert_eq!(invite.cseq().map(|cseq| cseq.number), Some(2));
     assert_eq!(world.node.rows.len(), 1);
     // Without credentials the caller is not bothered with a question that it cannot answer.
-    let world = run(PARTNER_TABLES, vec![Script { asks: true, ..Script::default() }, Script::refuses(486)]);
+    let world =
+        run(PARTNER_TABLES, vec![AgentScript { asks: true, ..AgentScript::default() }, AgentScript::refuses(486)]);
     assert_eq!(world.agents[0].seen.finals, [486], "{}", world.trace());
 }
 
@@ -70,7 +71,7 @@ fn challenging_carrier_gets_our_credentials() {
 fn bypassed_media_goes_from_end_to_end() {
     let world = run(
         &PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n"),
-        vec![Script::default()],
+        vec![AgentScript::default()],
     );
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let (to_callee, to_caller) = (world.agents[1].seen.sdp.clone(), world.agents[0].seen.sdp.clone());
@@ -89,10 +90,10 @@ fn the_codecs_of_both_trunks_are_offered_and_none_in_common_is_488() {
             2,
         )
     };
-    let world = run(&with("[\"PCMU\"]"), vec![Script::default()]);
+    let world = run(&with("[\"PCMU\"]"), vec![AgentScript::default()]);
     let offer = world.agents[1].seen.invite.as_ref().map(|invite| invite.body()).expect("an INVITE");
     assert!(String::from_utf8_lossy(&offer).contains("m=audio 20002 RTP/AVP 0 101\r\n"), "digits pass: {offer:?}");
-    let world = run(&with("[\"G729\"]"), vec![Script::default(), Script::default()]);
+    let world = run(&with("[\"G729\"]"), vec![AgentScript::default(), AgentScript::default()]);
     assert_eq!(world.agents[0].seen.finals, [488], "{}", world.trace());
 }
 
@@ -102,8 +103,8 @@ fn did_uses_its_fallback_when_its_destination_is_unreachable() {
         "{PARTNER_TABLES}\n[[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"trunk:egress\"\n\
          on_failure = \"trunk:second\"\nring_seconds = 5\n"
     );
-    let ringing = Script { answers: Vec::new(), ..Script::default() };
-    let world = run(&toml, vec![ringing, Script::default()]);
+    let ringing = AgentScript { answers: Vec::new(), ..AgentScript::default() };
+    let world = run(&toml, vec![ringing, AgentScript::default()]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let rows: Vec<_> = world.node.rows.iter().map(|row| (row.sip_code, row.q850, &*row.egress_trunk)).collect();
     assert_eq!(rows, [(480, 19, "egress"), (200, 16, "second")]);
@@ -113,9 +114,9 @@ fn did_uses_its_fallback_when_its_destination_is_unreachable() {
 fn call_without_any_sdp_is_connected() {
     let mut world = World::new(
         7,
-        Faults::default(),
-        Script { sdp: false, ..Script::hanging_up(500) },
-        vec![Script { sdp: false, ..Script::default() }],
+        NetworkFaults::default(),
+        AgentScript { sdp: false, ..AgentScript::hanging_up(500) },
+        vec![AgentScript { sdp: false, ..AgentScript::default() }],
     );
     world.call("442071230000");
     world.run_for(MINUTE);
@@ -125,12 +126,12 @@ fn call_without_any_sdp_is_connected() {
 }
 
 /// A call to a number that leads to a line.
-fn to_line(contacts: &[&str], caller: Script, callees: Vec<Script>) -> World {
+fn to_line(contacts: &[&str], caller: AgentScript, callees: Vec<AgentScript>) -> World {
     let toml = format!(
         "{PARTNER_TABLES}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n\
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:alice\"\n"
     );
-    let mut world = World::new(8, Faults::default(), caller, callees);
+    let mut world = World::new(8, NetworkFaults::default(), caller, callees);
     world.node.view = view(&toml);
     world.node.policy.contacts = contacts.iter().map(|contact| contact.parse().expect("an address")).collect();
     world.node.policy.preferences = vec![1000, 500];
@@ -144,8 +145,8 @@ fn to_line(contacts: &[&str], caller: Script, callees: Vec<Script>) -> World {
 fn a_user_is_called_at_its_contact_without_withheld_details() {
     let headers =
         vec![("P-Asserted-Identity", "<sip:+442071230001@192.0.2.1>".to_owned()), ("Privacy", "id".to_owned())];
-    let caller = Script { headers, ..Script::hanging_up(500) };
-    let world = to_line(&["192.0.2.2:5060"], caller, vec![Script::default()]);
+    let caller = AgentScript { headers, ..AgentScript::hanging_up(500) };
+    let world = to_line(&["192.0.2.2:5060"], caller, vec![AgentScript::default()]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let invite = world.agents[1].seen.invite.as_ref().expect("an INVITE");
     assert_eq!(invite.uri(), "sip:line@192.0.2.2:5060;ob");
@@ -158,8 +159,8 @@ fn a_user_is_called_at_its_contact_without_withheld_details() {
 fn the_next_contact_of_a_line_is_tried_unless_the_person_refused() {
     let both = ["192.0.2.2:5060", "192.0.2.3:5060"];
     for (code, finals) in [(480, 200), (404, 200), (486, 486), (603, 603)] {
-        let callees = vec![Script::refuses(code), Script::default()];
-        let world = to_line(&both, Script::hanging_up(500), callees);
+        let callees = vec![AgentScript::refuses(code), AgentScript::default()];
+        let world = to_line(&both, AgentScript::hanging_up(500), callees);
         assert_eq!(world.agents[0].seen.finals, [finals], "{}", world.trace());
         assert_eq!(world.node.rows.len(), 1);
     }
@@ -167,7 +168,7 @@ fn the_next_contact_of_a_line_is_tried_unless_the_person_refused() {
 
 #[test]
 fn unregistered_user_gives_480() {
-    let world = to_line(&[], Script::default(), Vec::new());
+    let world = to_line(&[], AgentScript::default(), Vec::new());
     assert_eq!(world.agents[0].seen.finals, [480], "{}", world.trace());
     assert_eq!(world.node.rows[0].q850, 20);
 }

@@ -1,14 +1,14 @@
 //! REFER that the switch follows (RFC 3515, RFC 5589): blind transfer of either party.
 
 use call::Input;
-use call::effect::{MediaSide, MediaUpdate};
+use call::effect::{MediaSide, RelayStreamUpdate};
 use call::record::EndedBy;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
-use testkit::agent::Answer;
+use testkit::agent::ScriptedFinalResponse;
 use testkit::tables::{transfers, transfers_with};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -20,9 +20,9 @@ const DAVE: usize = 3;
 const TO_CAROL: &str = "<sip:+4930123456@example.com>";
 
 /// Alice talks to Bob; Carol and Dave may be called.
-fn talking(scripts: [Script; 4]) -> World {
+fn talking(scripts: [AgentScript; 4]) -> World {
     let [alice, others @ ..] = scripts;
-    let mut world = World::new(5, Faults::default(), alice, others.into());
+    let mut world = World::new(5, NetworkFaults::default(), alice, others.into());
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -30,12 +30,12 @@ fn talking(scripts: [Script; 4]) -> World {
     world
 }
 
-fn usual() -> [Script; 4] {
-    std::array::from_fn(|_| Script::default())
+fn usual() -> [AgentScript; 4] {
+    std::array::from_fn(|_| AgentScript::default())
 }
 
-fn with_carol(carol: Script) -> [Script; 4] {
-    [Script::default(), Script::default(), carol, Script::default()]
+fn with_carol(carol: AgentScript) -> [AgentScript; 4] {
+    [AgentScript::default(), AgentScript::default(), carol, AgentScript::default()]
 }
 
 fn refer(world: &mut World, who: usize, target: &str) {
@@ -44,14 +44,14 @@ fn refer(world: &mut World, who: usize, target: &str) {
 }
 
 /// The code that a REFER is answered with, whatever it holds.
-fn answer_to(world: &mut World, who: usize, fill: impl FnOnce(&mut Builder)) -> u16 {
+fn answer_to(world: &mut World, who: usize, fill: impl FnOnce(&mut MessageBuilder)) -> u16 {
     world.act(who, |agent, now| agent.request_in(now, 0, "REFER", "", b"", fill));
     world.run_for(Duration::from_millis(50));
     let replies = &world.agents[who].seen.replies;
     replies.iter().rfind(|(method, _)| *method == Method::Refer).map_or(0, |(_, code)| *code)
 }
 
-fn last(world: &World, side: MediaSide) -> MediaUpdate {
+fn last(world: &World, side: MediaSide) -> RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|update| update.side == side).cloned().expect("steered")
 }
 
@@ -166,7 +166,7 @@ fn held_transferee_is_resumed_after_the_transfer() {
 
 #[test]
 fn a_transfer_that_fails_leaves_the_call_as_it_was() {
-    let mut world = talking(with_carol(Script::refuses(486)));
+    let mut world = talking(with_carol(AgentScript::refuses(486)));
     let media_updates = world.node.media_updates.len();
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -176,7 +176,7 @@ fn a_transfer_that_fails_leaves_the_call_as_it_was() {
     assert_eq!(world.node.media_updates.len(), media_updates);
     assert_eq!(world.node.books.acquired, 1);
     // And another one may be asked for.
-    world.agents[CAROL].script = Script::default();
+    world.agents[CAROL].script = AgentScript::default();
     world.agents[CAROL].seen = Default::default();
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -188,7 +188,7 @@ fn a_transfer_that_fails_leaves_the_call_as_it_was() {
 
 #[test]
 fn the_next_attempt_is_made_as_for_any_call() {
-    let mut world = talking(with_carol(Script::refuses(503)));
+    let mut world = talking(with_carol(AgentScript::refuses(503)));
     refer(&mut world, BOB, "<sip:+33123456789@example.com>");
     world.run_for(SECOND * 3);
     assert_eq!(world.agents[BOB].seen.notified, [(100, false), (180, false), (200, true)], "{}", world.trace());
@@ -201,7 +201,7 @@ fn the_next_attempt_is_made_as_for_any_call() {
 #[test]
 fn a_full_trunk_and_silence_fail_a_transfer_too() {
     for full in [true, false] {
-        let mut world = talking(with_carol(Script::unresponsive()));
+        let mut world = talking(with_carol(AgentScript::unresponsive()));
         if full {
             world.node.policy.full = vec!["three"];
         }
@@ -234,7 +234,7 @@ fn transfer_completes_if_the_transferor_hangs_up_after_the_202() {
 #[test]
 fn failed_transfer_ends_the_call_if_the_transferor_hung_up_after_the_202() {
     for (who, stays, by) in [(ALICE, BOB, EndedBy::Caller), (BOB, ALICE, EndedBy::Callee)] {
-        let mut world = talking(with_carol(Script::refuses(486)));
+        let mut world = talking(with_carol(AgentScript::refuses(486)));
         refer(&mut world, who, TO_CAROL);
         world.act(who, testkit::Agent::hang_up);
         let left = world.now.wall.0;
@@ -249,7 +249,7 @@ fn failed_transfer_ends_the_call_if_the_transferor_hung_up_after_the_202() {
 
 #[test]
 fn transferee_hangup_cancels_the_new_leg() {
-    let slow = Script { answers: Vec::new(), ..Script::default() };
+    let slow = AgentScript { answers: Vec::new(), ..AgentScript::default() };
     let mut world = talking(with_carol(slow));
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND);
@@ -281,9 +281,9 @@ fn no_notify_is_sent_if_the_subscription_is_declined() {
 #[test]
 fn unusable_refer_is_rejected_per_the_rfcs() {
     let mut world = talking(usual());
-    let to = |target: &'static str| move |builder: &mut Builder| builder.add(Name::ReferTo, target);
+    let to = |target: &'static str| move |builder: &mut MessageBuilder| builder.add(Name::ReferTo, target);
     assert_eq!(answer_to(&mut world, BOB, |_| {}), 400, "no Refer-To");
-    let twice = |builder: &mut Builder| {
+    let twice = |builder: &mut MessageBuilder| {
         builder.add(Name::ReferTo, TO_CAROL);
         builder.add(Name::ReferTo, TO_CAROL);
     };
@@ -294,7 +294,7 @@ fn unusable_refer_is_rejected_per_the_rfcs() {
     assert_eq!(answer_to(&mut world, BOB, to("<sip:+4930@x?Replaces=a%3Bto-tag%3Db%3Bfrom-tag%3Dc>")), 603);
     assert_eq!(answer_to(&mut world, BOB, to("<sip:+7495123456@x>")), 403, "denied to the trunk that asks");
     assert_eq!(answer_to(&mut world, BOB, to("<sip:+81312345678@x>")), 404, "no route");
-    let option = |builder: &mut Builder| {
+    let option = |builder: &mut MessageBuilder| {
         builder.add(Name::ReferTo, TO_CAROL);
         builder.add(Name::Require, "teleport");
     };
@@ -310,7 +310,7 @@ fn unusable_refer_is_rejected_per_the_rfcs() {
 
 #[test]
 fn an_answer_that_forms_no_session_is_ended_and_the_call_goes_on() {
-    let mut world = talking(with_carol(Script { sdp: false, ..Script::default() }));
+    let mut world = talking(with_carol(AgentScript { sdp: false, ..AgentScript::default() }));
     world.agents[CAROL].script.quiet_answer = true;
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -350,7 +350,7 @@ fn transfer_target_can_transfer_again() {
 
 #[test]
 fn pending_requests_of_the_transferor_do_not_affect_the_new_party() {
-    let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), usual()[1..].to_vec());
     world.node.view = transfers_with("session_expires = 90");
     world.call("442071230000");
     world.run_for(Duration::from_millis(45_290));
@@ -367,7 +367,7 @@ fn pending_requests_of_the_transferor_do_not_affect_the_new_party() {
 
 #[test]
 fn media_that_bypasses_goes_to_the_new_party_at_once() {
-    let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), usual()[1..].to_vec());
     world.node.view = transfers_with("media = \"bypass\"");
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -383,7 +383,7 @@ fn media_that_bypasses_goes_to_the_new_party_at_once() {
 
 #[test]
 fn with_bypass_the_new_party_gets_the_transferees_changed_address() {
-    let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), usual()[1..].to_vec());
     world.node.view = transfers_with("media = \"bypass\"");
     world.call("442071230000");
     world.run_for(SECOND * 2);
@@ -400,8 +400,9 @@ fn with_bypass_the_new_party_gets_the_transferees_changed_address() {
 #[test]
 fn relay_ports_are_allocated_for_a_target_and_released_if_the_transfer_fails() {
     for answers in [true, false] {
-        let carol = if answers { Script::default() } else { Script::refuses(486) };
-        let mut world = World::new(5, Faults::default(), Script::default(), with_carol(carol)[1..].to_vec());
+        let carol = if answers { AgentScript::default() } else { AgentScript::refuses(486) };
+        let mut world =
+            World::new(5, NetworkFaults::default(), AgentScript::default(), with_carol(carol)[1..].to_vec());
         world.node.view = transfers_with("media = \"bypass\"");
         world.call("442071230000");
         world.run_for(SECOND * 2);
@@ -418,7 +419,7 @@ fn relay_ports_are_allocated_for_a_target_and_released_if_the_transfer_fails() {
 
 #[test]
 fn a_refer_before_the_answer_is_refused() {
-    let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), usual()[1..].to_vec());
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(Duration::from_millis(150));
@@ -430,8 +431,8 @@ fn a_refer_before_the_answer_is_refused() {
 
 #[test]
 fn withheld_number_stays_hidden_from_the_transfer_target() {
-    let alice = Script { headers: vec![("Privacy", "id".to_owned())], ..Script::default() };
-    let mut world = talking([alice, Script::default(), Script::default(), Script::default()]);
+    let alice = AgentScript { headers: vec![("Privacy", "id".to_owned())], ..AgentScript::default() };
+    let mut world = talking([alice, AgentScript::default(), AgentScript::default(), AgentScript::default()]);
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
     let invite = world.agents[CAROL].seen.invite.as_ref().expect("called");
@@ -443,8 +444,9 @@ fn withheld_number_stays_hidden_from_the_transfer_target() {
 #[test]
 fn cdr_of_the_transferor_lacks_a_withheld_number() {
     for (privacy, expected) in [("id", "anonymous"), ("none", "+447700900123")] {
-        let alice = Script { user: "+447700900123", headers: vec![("Privacy", privacy.into())], ..Script::default() };
-        let mut world = talking([alice, Script::default(), Script::default(), Script::default()]);
+        let alice =
+            AgentScript { user: "+447700900123", headers: vec![("Privacy", privacy.into())], ..AgentScript::default() };
+        let mut world = talking([alice, AgentScript::default(), AgentScript::default(), AgentScript::default()]);
         world.fail_over(SECOND);
         world.run_for(SECOND * 5);
         refer(&mut world, BOB, TO_CAROL);
@@ -457,7 +459,10 @@ fn cdr_of_the_transferor_lacks_a_withheld_number() {
 
 #[test]
 fn a_crash_during_or_after_a_transfer_ends_every_leg() {
-    let slow = || Script { answers: vec![Answer { after: SECOND * 2, code: 200, fork: 0 }], ..Script::default() };
+    let slow = || AgentScript {
+        answers: vec![ScriptedFinalResponse { after: SECOND * 2, code: 200, fork: 0 }],
+        ..AgentScript::default()
+    };
     for after in [5, 60, 500, 2_040, 2_060, 4_000] {
         for who in [ALICE, BOB] {
             let mut world = talking(with_carol(slow()));
@@ -478,11 +483,11 @@ fn a_crash_during_or_after_a_transfer_ends_every_leg() {
 
 #[test]
 fn a_restored_call_dials_its_transfer_again_and_reports_the_result() {
-    let slow = Script { answers: Vec::new(), ..Script::default() };
+    let slow = AgentScript { answers: Vec::new(), ..AgentScript::default() };
     let mut world = talking(with_carol(slow));
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND);
-    world.agents[CAROL].script = Script::refuses(486);
+    world.agents[CAROL].script = AgentScript::refuses(486);
     world.node.crash(world.now);
     world.run_for(SECOND * 10);
     assert_eq!(world.agents[BOB].seen.notified.last(), Some(&(486, true)), "{}", world.trace());

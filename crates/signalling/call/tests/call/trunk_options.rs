@@ -3,26 +3,33 @@
 
 use sip::{Message, Method, Name, Transport};
 use std::time::Duration;
-use testkit::agent::Ring;
+use testkit::agent::ScriptedProvisionalResponse;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const CALLER: usize = 0;
 pub(crate) const CALLEE: usize = 1;
 
 /// A world with further keys on the trunks `ingress` and `egress`.
-pub(crate) fn world(ingress: &str, egress: &str, faults: Faults, seed: u64, caller: Script, callee: Script) -> World {
+pub(crate) fn world(
+    ingress: &str,
+    egress: &str,
+    faults: NetworkFaults,
+    seed: u64,
+    caller: AgentScript,
+    callee: AgentScript,
+) -> World {
     let with = |tables: &str, name: &str, keys: &str| {
         tables.replace(&format!("name = \"{name}\""), &format!("name = \"{name}\"\n{keys}"))
     };
-    let mut world = World::new(seed, faults, caller, vec![callee, Script::default()]);
+    let mut world = World::new(seed, faults, caller, vec![callee, AgentScript::default()]);
     world.node.view = view(&with(&with(PARTNER_TABLES, "ingress", ingress), "egress", egress));
     world
 }
 
-pub(crate) fn calling(ingress: &str, egress: &str, caller: Script, callee: Script) -> World {
-    dial(world(ingress, egress, Faults::default(), 1, caller, callee), SECOND * 2)
+pub(crate) fn calling(ingress: &str, egress: &str, caller: AgentScript, callee: AgentScript) -> World {
+    dial(world(ingress, egress, NetworkFaults::default(), 1, caller, callee), SECOND * 2)
 }
 
 pub(crate) fn dial(mut world: World, time: Duration) -> World {
@@ -31,12 +38,19 @@ pub(crate) fn dial(mut world: World, time: Duration) -> World {
     world
 }
 
-pub(crate) fn early(reliable: bool) -> Script {
-    Script { rings: vec![Ring { sdp: true, reliable, ..Ring::plain(100, 183) }], ..Script::default() }
+pub(crate) fn early(reliable: bool) -> AgentScript {
+    AgentScript {
+        rings: vec![ScriptedProvisionalResponse {
+            sdp: true,
+            reliable,
+            ..ScriptedProvisionalResponse::plain(100, 183)
+        }],
+        ..AgentScript::default()
+    }
 }
 
-pub(crate) fn with_100rel(header: &'static str) -> Script {
-    Script { headers: vec![(header, "100rel".to_owned())], ..Script::default() }
+pub(crate) fn with_100rel(header: &'static str) -> AgentScript {
+    AgentScript { headers: vec![(header, "100rel".to_owned())], ..AgentScript::default() }
 }
 
 pub(crate) fn invite(world: &World) -> &Message {
@@ -60,9 +74,9 @@ fn each_leg_has_prack_as_its_trunk_specifies() {
     let (local, off) = ("prack = \"local\"", "prack = \"off\"");
     for (ingress, egress, caller, is_offered, expected) in [
         ("", "", with_100rel("Supported"), true, [1, 1]),
-        ("", local, Script::default(), true, [0, 1]),
+        ("", local, AgentScript::default(), true, [0, 1]),
         (local, "", with_100rel("Supported"), false, [1, 0]),
-        (local, "", Script::default(), false, [0, 0]),
+        (local, "", AgentScript::default(), false, [0, 0]),
         (local, local, with_100rel("Supported"), true, [1, 1]),
         (off, "", with_100rel("Supported"), false, [0, 0]),
         ("", off, with_100rel("Require"), false, [1, 0]),
@@ -77,7 +91,7 @@ fn each_leg_has_prack_as_its_trunk_specifies() {
 
 /// A call whose caller is deaf from just before the 183 until `time` after its INVITE. The callee answers after 300 ms.
 fn unresponsive_until(time: Duration) -> World {
-    let world = world("prack = \"local\"", "", Faults::default(), 1, with_100rel("Supported"), early(false));
+    let world = world("prack = \"local\"", "", NetworkFaults::default(), 1, with_100rel("Supported"), early(false));
     let mut world = dial(world, Duration::from_millis(80));
     world.caller().script.unresponsive = true;
     world.run_for(time);
@@ -103,8 +117,8 @@ fn calls_with_prack_per_leg_end_cleanly_on_a_bad_network() {
     let local = "prack = \"local\"";
     for seed in 0..200 {
         let cancel = (seed % 2 == 0).then(|| Duration::from_millis(seed * 5));
-        let caller = Script { cancel, hangup: Some(SECOND), ..with_100rel("Supported") };
-        let faults = Faults { loss: 150, duplication: 100, jitter_ms: 200 };
+        let caller = AgentScript { cancel, hangup: Some(SECOND), ..with_100rel("Supported") };
+        let faults = NetworkFaults { loss: 150, duplication: 100, jitter_ms: 200 };
         dial(world(local, local, faults, seed, caller, early(true)), SECOND * 400).assert_settled_for(seed);
     }
 }
@@ -112,8 +126,8 @@ fn calls_with_prack_per_leg_end_cleanly_on_a_bad_network() {
 #[test]
 fn suppressed_early_media_becomes_ringing() {
     let headers = vec![("P-Early-Media", "sendrecv".to_owned())];
-    let callee = Script { quiet_answer: true, headers, ..early(false) };
-    let mut world = World::new(1, Faults::default(), with_100rel("Supported"), vec![callee]);
+    let callee = AgentScript { quiet_answer: true, headers, ..early(false) };
+    let mut world = World::new(1, NetworkFaults::default(), with_100rel("Supported"), vec![callee]);
     world.node.view = view(&PARTNER_TABLES.replace("timeout_seconds = 4", "early_media = \"suppress\""));
     let mut world = dial(world, Duration::from_millis(250));
     let seen = &world.agents[CALLER].seen;
@@ -129,14 +143,15 @@ fn suppressed_early_media_becomes_ringing() {
 #[test]
 fn a_node_without_the_local_address_uses_the_next_route() {
     for (address, called) in [("192.0.2.100", [true, false]), ("198.51.100.0/24", [false, true])] {
-        let world = calling("", &format!("local_address = [\"{address}\"]"), Script::default(), Script::default());
+        let world =
+            calling("", &format!("local_address = [\"{address}\"]"), AgentScript::default(), AgentScript::default());
         assert_eq!([1, 2].map(|agent| world.agents[agent].seen.invite.is_some()), called, "{address}");
     }
 }
 
 #[test]
 fn a_trunk_that_refuses_refer_does_not_see_it_in_allow() {
-    let world = calling("", "refer = \"refuse\"", Script::default(), Script::default());
+    let world = calling("", "refer = \"refuse\"", AgentScript::default(), AgentScript::default());
     let answer = world.agents[CALLER].seen.answer.as_ref().expect("answered");
     assert_eq!([answer, invite(&world)].map(|message| message.lists(Name::Allow, "REFER")), [true, false]);
     assert!(invite(&world).lists(Name::Allow, "NOTIFY"));
@@ -144,7 +159,7 @@ fn a_trunk_that_refuses_refer_does_not_see_it_in_allow() {
 
 #[test]
 fn a_hold_is_inactive_for_a_trunk_that_needs_that() {
-    let mut world = calling("", "hold = \"inactive\"", Script::default(), Script::default());
+    let mut world = calling("", "hold = \"inactive\"", AgentScript::default(), AgentScript::default());
     for (direction, expected) in [("sendonly", "a=inactive"), ("sendrecv", "a=sendrecv")] {
         world.act(CALLER, |agent, now| {
             let offer = agent.describe(direction);
@@ -160,14 +175,14 @@ fn a_hold_is_inactive_for_a_trunk_that_needs_that() {
 #[test]
 fn a_trunk_without_late_offers_gets_no_invite_without_sdp() {
     let never = "late_offer = \"never\"";
-    for callee in [Script::default(), Script { quiet_answer: true, ..early(false) }] {
-        let world = calling("", never, Script { sdp: false, formats: "0 101", ..Script::default() }, callee);
+    for callee in [AgentScript::default(), AgentScript { quiet_answer: true, ..early(false) }] {
+        let world = calling("", never, AgentScript { sdp: false, formats: "0 101", ..AgentScript::default() }, callee);
         assert!(String::from_utf8_lossy(&invite(&world).body()).contains("RTP/AVP 8 0 101"), "{}", world.trace());
         let choice = world.agents[CALLEE].seen.within.last().expect("a re-INVITE").body();
         assert!(String::from_utf8_lossy(&choice).contains("RTP/AVP 0 101"), "{}", world.trace());
         assert!(world.agents[..2].iter().all(|agent| agent.is_talking() && agent.media_target().is_some()));
     }
-    let mut world = calling("", never, Script::default(), Script::default());
+    let mut world = calling("", never, AgentScript::default(), AgentScript::default());
     let before = world.callee().seen.requests.len();
     world.act(CALLER, |agent, now| agent.request(now, "INVITE", "", b""));
     world.run_for(SECOND);
@@ -191,7 +206,7 @@ fn tenants_share_a_certificate_and_are_distinguished_by_host() {
         ([&*other, &*base].concat(), Some(("c", "@sbc.example:5060>"))),
         (other.clone(), None),
     ] {
-        let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default()]);
+        let mut world = World::new(1, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
         world.node.view = view(&(PARTNER_TABLES.replace("192.0.2.1/32", "192.0.2.9") + &trunks));
         world.node.proven = Some([Box::from("hub.example")].into());
         let (bound, advertised) = (world.node.address, "sbc.example:5060".into());

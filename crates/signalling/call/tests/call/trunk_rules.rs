@@ -4,7 +4,7 @@ use call::record::CdrRow;
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,16 +18,19 @@ fn tables(ingress: &str, egress: &str) -> String {
     tables.replacen("tech_prefix = \"99\"", &format!("rules = [{egress}]"), 1)
 }
 
-fn call(tables: &str, number: &str, caller: Script, callees: Vec<Script>) -> World {
-    let mut world = World::new(3, Faults::default(), caller, callees);
+fn call(tables: &str, number: &str, caller: AgentScript, callees: Vec<AgentScript>) -> World {
+    let mut world = World::new(3, NetworkFaults::default(), caller, callees);
     world.node.view = view(tables);
     world.call(number);
     world.run_for(SECOND * 2);
     world
 }
 
-fn sending(headers: &[(&'static str, &str)]) -> Script {
-    Script { headers: headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(), ..Script::default() }
+fn sending(headers: &[(&'static str, &str)]) -> AgentScript {
+    AgentScript {
+        headers: headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
+        ..AgentScript::default()
+    }
 }
 
 fn invite(world: &World) -> &Message {
@@ -66,7 +69,7 @@ fn a_rule_does_not_disclose_a_withheld_number_to_an_untrusted_trunk() {
     let untrusted = "name = \"egress\"\ningress = { from = [\"192.0.2.2\"], caller_policy = \"owned\" }";
     for (trunk, is_shown) in [("name = \"egress\"", true), (untrusted, false)] {
         let tables = tables("", egress).replace("name = \"egress\"", trunk);
-        let world = call(&tables, "442071230000", sending(&[("Privacy", "id")]), vec![Script::default()]);
+        let world = call(&tables, "442071230000", sending(&[("Privacy", "id")]), vec![AgentScript::default()]);
         assert_eq!(String::from_utf8_lossy(invite(&world).bytes()).contains("2071230001"), is_shown, "{trunk}");
         assert_eq!(invite(&world).get_other("X-A").is_some(), is_shown);
     }
@@ -77,7 +80,7 @@ fn ingress_numbers_are_routed_and_egress_numbers_only_written() {
     let ingress = r#"{ action = "called", match = '^8(\d{3})$', value = "+442071230${1}" }, { action = "caller", match = '0001$', value = "0009" }"#;
     let egress =
         r#"{ action = "called", match = '^\+44', value = "0" }, { action = "caller", match = '^\+', value = "00" }"#;
-    let world = call(&tables(ingress, egress), "8555", Script::default(), vec![Script::default()]);
+    let world = call(&tables(ingress, egress), "8555", AgentScript::default(), vec![AgentScript::default()]);
     assert_eq!(invite(&world).uri(), "sip:02071230555@192.0.2.2:5060");
     for header in [Name::From, Name::PAssertedIdentity] {
         assert!(invite(&world).get(header).is_some_and(|value| value.contains("<sip:00442071230009@")), "{header:?}");
@@ -91,15 +94,16 @@ fn ingress_numbers_are_routed_and_egress_numbers_only_written() {
 fn an_ingress_rule_leaves_emergency_numbers_alone() {
     let emergency = "[[screen]]\nname = \"s\"\nemergency = [{ number = \"112\", trunks = [\"egress\"] }]";
     let tables = tables(r#"{ action = "called", match = '^', value = "+442071230" }"#, "") + emergency;
-    let world = call(&tables, "112", Script::default(), vec![Script::default()]);
+    let world = call(&tables, "112", AgentScript::default(), vec![AgentScript::default()]);
     assert_eq!(invite(&world).uri(), "sip:112@192.0.2.2:5060");
 }
 
 #[test]
 fn a_mapped_response_decides_the_failover_but_not_the_health_of_the_gateway() {
     let egress = r#"{ action = "map", code = 403, to_code = 503 }"#;
-    let refusing = Script { headers: vec![("Reason", "Q.850;cause=21".into())], ..Script::refuses(403) };
-    let world = call(&tables("", egress), "442071230000", Script::default(), vec![refusing, Script::default()]);
+    let refusing = AgentScript { headers: vec![("Reason", "Q.850;cause=21".into())], ..AgentScript::refuses(403) };
+    let world =
+        call(&tables("", egress), "442071230000", AgentScript::default(), vec![refusing, AgentScript::default()]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::GatewayOutcome::Alive));
     assert_eq!(rows(world).iter().map(|row| row.sip_code).collect::<Vec<_>>(), [503, 200]);
@@ -108,7 +112,7 @@ fn a_mapped_response_decides_the_failover_but_not_the_health_of_the_gateway() {
 #[test]
 fn the_caller_gets_the_mapped_form_of_our_own_rejection() {
     let ingress = r#"{ action = "map", cause = 3, to_code = 503, to_cause = 34 }"#;
-    let world = call(&tables(ingress, ""), "81312345678", Script::default(), vec![Script::default()]);
+    let world = call(&tables(ingress, ""), "81312345678", AgentScript::default(), vec![AgentScript::default()]);
     let last = world.agents[0].seen.last.as_ref().expect("a response");
     assert_eq!((last.code(), last.q850()), (Some(503), Some(34)), "{}", world.trace());
     assert_eq!(rows(world)[0].sip_code, 404);
@@ -120,7 +124,7 @@ fn recorded_headers_stay_with_their_attempt_across_a_takeover() {
         r#"{ action = "record", headers = "X-Order" }"#,
         r#"{ action = "record", on = "responses", headers = "X-*" }"#,
     );
-    let busy = Script { headers: vec![("X-Ref", "b".into())], ..Script::refuses(503) };
+    let busy = AgentScript { headers: vec![("X-Ref", "b".into())], ..AgentScript::refuses(503) };
     let mut world = call(&tables, "442071230000", sending(&[("x-order", "a")]), vec![busy, sending(&[("X-Ref", "c")])]);
     world.fail_over(SECOND);
     world.run_for(SECOND * 5);

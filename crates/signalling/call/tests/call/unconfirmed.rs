@@ -1,15 +1,15 @@
 //! Until its parties confirm a takeover, a call is billed only up to when it was last known to be up.
 
-use call::record::{CdrOperation, ENDED_ELSEWHERE};
-use call::{Call, Checkpoint, Context, Effect, Input};
+use call::record::{CDR_REASON_ENDED_ELSEWHERE, CdrOperation};
+use call::{Call, Checkpoint, Effect, Input, NodeContext};
 use std::time::Duration;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLEE: usize = 1;
 
 fn talking() -> World {
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     world.call("442071230000");
     world.run_for(SECOND * 20);
     world
@@ -49,7 +49,7 @@ fn further_takeovers_keep_the_time_of_the_first_failure() {
 #[test]
 fn hangup_reported_by_the_previous_node_is_backdated() {
     let (mut world, heard) = unconfirmed();
-    hang_up(&mut world, ENDED_ELSEWHERE);
+    hang_up(&mut world, CDR_REASON_ENDED_ELSEWHERE);
     assert_ends(world, "ended_while_down", heard);
 }
 
@@ -74,7 +74,7 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
     for seconds in [2, 5] {
         bytes = Checkpoint::unconfirmed(&bytes, now.mono, now.mono + SECOND * seconds).expect("readable");
     }
-    let cx = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+    let cx = NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
     let mut call = Call::restore(&bytes, SECOND * 9, &cx, now.after(SECOND * 9)).expect("readable");
     call.take_over(&cx, now.after(SECOND * 9), SECOND);
     let end = |effect| if let Effect::Record(CdrOperation::Revise(row)) = effect { Some(row.ended.0) } else { None };
@@ -84,8 +84,8 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
 /// Reports to a node without a lease that the callee has sent no audio for this long.
 fn report_quiet(world: &mut World, quiet: Duration) {
     let node = &mut world.node;
-    let cx = call::Context { view: &node.view, settings: &node.settings, locals: &node.locals };
-    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], call::Connectivity::CutOff);
+    let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+    node.calls[0].watch_audio(&cx, world.now, [Some(Duration::ZERO), Some(quiet)], call::NodeConnectivity::CutOff);
     // Any input makes the node execute the call's effects.
     node.input(world.now, &mut world.net, 0, Input::RecordingLost);
     world.run_for(SECOND);

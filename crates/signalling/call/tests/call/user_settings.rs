@@ -3,7 +3,7 @@
 use crate::browsers::{SECOND, end, sent_sdp};
 use sip::Name;
 use testkit::tables::{PARTNER_TABLES, view};
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const CARRIER: usize = 1;
 const SECOND_CARRIER: usize = 2;
@@ -12,9 +12,9 @@ const BEN: usize = 4;
 const DID: &str = "[[number]]\nnumber = '+442071230000'\naccount = 'acme'\nto = 'user:ann'\n";
 
 /// Ann has extension 101 and this `phone`. Each user's row ends with its `keys`.
-fn office(keys: [&str; 2], phone: Script) -> World {
+fn office(keys: [&str; 2], phone: AgentScript) -> World {
     let user = |name| format!("[[user]]\nname = '{name}'\naccount = 'acme'\npassword = 'x'\nplan = 'retail'");
-    let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(); 4]);
+    let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 4]);
     world.agents[ANN].script = phone;
     let partners = PARTNER_TABLES.replace("account = \"acme\"\n[trunk.egress]", "[trunk.egress]");
     world.node.view =
@@ -24,8 +24,8 @@ fn office(keys: [&str; 2], phone: Script) -> World {
     world
 }
 
-fn rings() -> Script {
-    Script { answers: Vec::new(), ..Script::default() }
+fn rings() -> AgentScript {
+    AgentScript { answers: Vec::new(), ..AgentScript::default() }
 }
 
 /// Ends the call once it is answered, and returns the trunk of each attempt, or `phone`.
@@ -50,11 +50,11 @@ fn each_reason_has_its_destination_by_extension_name_or_did() {
     let keys = "on_busy = 'user:ben'\non_no_answer = 'number:+33123456789'\non_unreachable = 'trunk:second'";
     for (dialled, did) in [("101", ""), ("ann", ""), ("+442071230000", DID)] {
         for (phone, expected) in [
-            (Script::default(), "phone"),
-            (Script::refuses(486), "phone phone"),
+            (AgentScript::default(), "phone"),
+            (AgentScript::refuses(486), "phone phone"),
             (rings(), "phone egress"),
-            (Script::unresponsive(), "phone second"),
-            (Script::refuses(403), "phone"),
+            (AgentScript::unresponsive(), "phone second"),
+            (AgentScript::refuses(403), "phone"),
         ] {
             let mut world = office([keys, did], phone);
             world.call(dialled);
@@ -68,8 +68,8 @@ fn forwarded_call_names_a_did_of_the_account_and_fails_over_between_carriers() {
     let conditional = "on_busy = 'number:+447700900123'\non_no_answer = 'number:+447700900123'";
     let always = "forward_to = 'number:+447700900123'";
     for (keys, did, reason) in [(conditional, DID, "user-busy"), (always, DID, "unconditional"), (always, "", "")] {
-        let mut world = office([keys, did], Script::refuses(486));
-        world.agents[CARRIER].script = Script::refuses(503);
+        let mut world = office([keys, did], AgentScript::refuses(486));
+        world.agents[CARRIER].script = AgentScript::refuses(503);
         world.call("101");
         world.run_for(SECOND * 5);
         assert_eq!(world.agents[ANN].seen.invite.is_some(), keys == conditional);
@@ -108,7 +108,7 @@ fn mailbox_of_the_called_user_follows_all_else_also_after_a_takeover() {
 fn loop_and_forbidden_country_are_rejected() {
     let abroad = "forward_to = 'number:+33123456789'\ncountries = ['GB']";
     for (keys, code) in [(["forward_to = 'user:ben'", "forward_to = 'user:ann'"], 482), ([abroad, ""], 403)] {
-        let mut world = office(keys, Script::default());
+        let mut world = office(keys, AgentScript::default());
         world.call("101");
         world.run_for(SECOND * 5);
         assert_eq!(world.agents[0].seen.finals, [code], "{}", world.trace());
@@ -118,7 +118,7 @@ fn loop_and_forbidden_country_are_rejected() {
 #[test]
 fn group_rings_a_member_whatever_its_forwarding() {
     let group = format!("[[group]]\nname = 'all'\nmembers = ['user:ann']\n{}", DID.replace("user:ann", "group:all"));
-    let mut world = office(["forward_to = 'trunk:second'\nvoicemail = true", &group], Script::refuses(486));
+    let mut world = office(["forward_to = 'trunk:second'\nvoicemail = true", &group], AgentScript::refuses(486));
     world.call("+442071230000");
     assert_eq!(attempts(world), "phone");
 }

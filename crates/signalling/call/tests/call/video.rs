@@ -2,7 +2,7 @@
 
 use crate::browsers::{ALICE, ANSWER, BOB, PLAIN, SECOND, call_user, end, reinvite, sent_sdp, with_media};
 use crate::dtls_legs::{joined, secure, streams, text};
-use call::effect::{MediaSide, MediaUpdate, Protection};
+use call::effect::{MediaEncryption, MediaSide, RelayStreamUpdate};
 use testkit::World;
 
 const VP8: &str = "m=video 4010 RTP/AVP 96\r\na=rtpmap:96 VP8/90000\r\n";
@@ -18,7 +18,7 @@ fn call(phone: &'static str, browser: &'static str) -> World {
     call_user("webrtc_video = true", phone, with_media(browser), true)
 }
 
-fn browsers_update(world: &World, stream: usize) -> &MediaUpdate {
+fn browsers_update(world: &World, stream: usize) -> &RelayStreamUpdate {
     world.node.media_updates.iter().rfind(|it| (it.side, it.stream) == (MediaSide::B, stream)).expect("configured")
 }
 
@@ -33,7 +33,7 @@ fn video_shares_the_transport_of_the_audio_through_reinvites_and_a_takeover() {
             let transports: Vec<_> = sdp.medias().map(|it| (it.port(), it.attribute("ice-ufrag"))).collect();
             assert_eq!(transports[0], transports[1], "{step}");
             assert!(!streams(world, ALICE).contains('(') && !text(world, ALICE).contains("rtx"), "{step}");
-            assert_eq!((update.bundle.map(usize::from), &update.protection), (Some(audio), &Protection::Awaited));
+            assert_eq!((update.bundle.map(usize::from), &update.protection), (Some(audio), &MediaEncryption::Awaited));
             assert!(update.sends && update.receives && update.handshake.is_none(), "{step}: {update:?}");
         };
         check(&world, "answer");

@@ -1,13 +1,13 @@
 //! Mailboxes: the ways to them, who may listen, and what survives a takeover. The tests reply in place of the node.
 
 use call::Input;
-use call::effect::voicemail::{Pin, VoicemailAction, VoicemailReply};
-use call::effect::{EngineRequest, MediaSide};
+use call::effect::voicemail::{VoicemailAction, VoicemailPin, VoicemailReply};
+use call::effect::{MediaEngineRequest, MediaSide};
 use primitives::clock::Wall;
 use prompts::Sound;
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -33,17 +33,18 @@ number = '+442071230000'
 account = 'acme'
 ";
 
-fn dial(did: &str, caller: Script, number: &str) -> World {
+fn dial(did: &str, caller: AgentScript, number: &str) -> World {
     let ingress = if caller.password.is_some() { "192.0.2.99" } else { "192.0.2.1" };
-    let mut world = World::new(7, Faults::default(), caller, vec![Script::default(), Script::refuses(486)]);
+    let mut world =
+        World::new(7, NetworkFaults::default(), caller, vec![AgentScript::default(), AgentScript::refuses(486)]);
     world.node.view = view(&(TABLES.replace("INGRESS", ingress) + did));
     world.call(number);
     world.run_for(SECOND * 10);
     world
 }
 
-fn phone(user: &'static str) -> Script {
-    Script { user, password: Some((user, "p")), ..Script::default() }
+fn phone(user: &'static str) -> AgentScript {
+    AgentScript { user, password: Some((user, "p")), ..AgentScript::default() }
 }
 
 fn opened(is_full: bool) -> VoicemailReply {
@@ -74,8 +75,8 @@ fn press(world: &mut World, keys: &str) {
 }
 
 fn played(world: &World) -> Sound {
-    let sound = |request: &EngineRequest| {
-        let EngineRequest::Play { playback: Some(playback), .. } = request else { return None };
+    let sound = |request: &MediaEngineRequest| {
+        let MediaEngineRequest::Play { playback: Some(playback), .. } = request else { return None };
         Some(playback.sound.clone())
     };
     world.node.engine.iter().rev().find_map(sound).unwrap_or_default()
@@ -107,7 +108,7 @@ fn every_route_to_a_mailbox_makes_one_recording_that_survives_a_takeover() {
         [TO_MAILBOX, "to = 'group:all'", "to = 'menu:main'", "to = 'trunk:pbx'", "to = 'user:alice'", failed_forward]
     {
         println!("{did}");
-        let mut world = dial(did, Script::default(), DID);
+        let mut world = dial(did, AgentScript::default(), DID);
         if world.agents[1].is_talking() {
             world.act(1, |agent, now| agent.refer(now, "<sip:*98201@192.0.2.100>"));
             world.run_for(SECOND * 2);
@@ -131,7 +132,8 @@ fn every_route_to_a_mailbox_makes_one_recording_that_survives_a_takeover() {
 #[test]
 fn message_has_the_caller_id_unless_it_is_withheld() {
     for (privacy, shown) in [("none", "+447700900555"), ("id", "")] {
-        let caller = Script { user: "+447700900555", headers: vec![("Privacy", privacy.into())], ..Script::default() };
+        let caller =
+            AgentScript { user: "+447700900555", headers: vec![("Privacy", privacy.into())], ..AgentScript::default() };
         let mut world = dial(TO_MAILBOX, caller, DID);
         reply(&mut world, VoicemailAction::Open, opened(false));
         press(&mut world, "#");
@@ -146,7 +148,7 @@ fn message_has_the_caller_id_unless_it_is_withheld() {
 
 #[test]
 fn only_the_users_own_phone_needs_no_pin() {
-    let forged = Script { user: DID, ..Script::default() };
+    let forged = AgentScript { user: DID, ..AgentScript::default() };
     for (caller, number, words) in [
         (phone("alice"), "*97", "you-have 2 new-messages mailbox-menu"),
         (phone("bob"), "*98201", "leave-message"),
@@ -156,7 +158,7 @@ fn only_the_users_own_phone_needs_no_pin() {
         reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, words);
     }
-    for (caller, number) in [(phone("bob"), "*97"), (Script::default(), "*98201")] {
+    for (caller, number) in [(phone("bob"), "*97"), (AgentScript::default(), "*98201")] {
         assert!(dial(TO_MAILBOX, caller, number).node.voicemail.is_empty());
     }
 }
@@ -190,19 +192,19 @@ fn attended_transfer_in_either_call_closes_the_open_mailbox() {
         reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, "leave-message");
         press(&mut world, "*2718#");
-        assert_eq!(asked(&world), VoicemailAction::Verify(Pin("2718".into())));
+        assert_eq!(asked(&world), VoicemailAction::Verify(VoicemailPin("2718".into())));
     }
 }
 
 #[test]
 fn mailbox_takes_a_channel_of_its_account() {
-    let world = dial(TO_MAILBOX, Script::default(), DID);
+    let world = dial(TO_MAILBOX, AgentScript::default(), DID);
     assert!(world.node.calls.iter().flat_map(call::Call::accounts).any(|it| &**it == "acme"));
 }
 
 #[test]
 fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
-    let mut world = dial(TO_MAILBOX, Script::default(), DID);
+    let mut world = dial(TO_MAILBOX, AgentScript::default(), DID);
     reply(&mut world, VoicemailAction::Open, opened(true));
     assert_says(&world, "mailbox-full");
     press(&mut world, "*");
@@ -210,7 +212,7 @@ fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
         press(&mut world, "27");
         take_over(&mut world);
         press(&mut world, "18#");
-        reply(&mut world, VoicemailAction::Verify(Pin("2718".into())), VoicemailReply::Nothing);
+        reply(&mut world, VoicemailAction::Verify(VoicemailPin("2718".into())), VoicemailReply::Nothing);
         assert_says(&world, "wrong-pin");
     }
     press(&mut world, "1");
@@ -220,12 +222,12 @@ fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
 
 #[test]
 fn owner_types_ahead_hears_a_message_across_a_takeover_and_deletes_it() {
-    let mut world = dial(TO_MAILBOX, Script::default(), DID);
+    let mut world = dial(TO_MAILBOX, AgentScript::default(), DID);
     let (sound, id) = (Sound::from_ulaw(vec![7; 40_000]), || "m".to_owned());
     let find = |at, id| VoicemailAction::Find { is_heard: false, after: (Wall(at), id) };
     press(&mut world, "*2718#1");
     reply(&mut world, VoicemailAction::Open, opened(false));
-    reply(&mut world, VoicemailAction::Verify(Pin("2718".into())), VoicemailReply::Done);
+    reply(&mut world, VoicemailAction::Verify(VoicemailPin("2718".into())), VoicemailReply::Done);
     reply(&mut world, VoicemailAction::Open, opened(false));
     reply(&mut world, find(0, String::new()), VoicemailReply::Found(Wall(5), id(), "+4420".into()));
     reply(&mut world, VoicemailAction::Load(id()), VoicemailReply::Audio(sound.clone()));

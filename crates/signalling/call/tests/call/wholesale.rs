@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use testkit::tables::view;
-use testkit::{Faults, Script, World};
+use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ACME: usize = 0;
@@ -22,8 +22,8 @@ trunk = [
     { name = 'beta', egress = { gateways = ['192.0.2.3:5060'] } },
 ]";
 
-fn market(tables: &str, alpha: Script) -> World {
-    let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default(); 6]);
+fn market(tables: &str, alpha: AgentScript) -> World {
+    let mut world = World::new(7, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 6]);
     (world.node.view, world.agents[ALPHA].script) = (view(tables), alpha);
     world
 }
@@ -34,8 +34,12 @@ fn dial(world: &mut World, party: usize, wait: Duration) {
 }
 
 /// A vendor that only sends 100 Trying.
-fn trying() -> Script {
-    Script { rings: vec![testkit::agent::Ring::plain(1, 100)], answers: Vec::new(), ..Script::default() }
+fn trying() -> AgentScript {
+    AgentScript {
+        rings: vec![testkit::agent::ScriptedProvisionalResponse::plain(1, 100)],
+        answers: Vec::new(),
+        ..AgentScript::default()
+    }
 }
 
 #[test]
@@ -52,7 +56,7 @@ fn only_a_carriers_own_refusal_leads_to_the_next_vendor() {
         (&business, 402, 402),
         (&limited, 402, 503),
     ] {
-        let mut world = market(tables, Script::refuses(refusal));
+        let mut world = market(tables, AgentScript::refuses(refusal));
         dial(&mut world, ACME, SECOND * 3);
         assert_eq!(world.agents[ACME].seen.finals, [result], "{}", world.trace());
         let row = &world.node.rows[0].extension;
@@ -64,10 +68,10 @@ fn only_a_carriers_own_refusal_leads_to_the_next_vendor() {
 #[test]
 fn neither_side_learns_the_other_even_after_a_takeover() {
     let headers = [("Organization", "Secret Ltd"), ("X-Gateway", "Secret 1"), ("X-Campaign", "spring")];
-    let script = Script {
+    let script = AgentScript {
         headers: headers.map(|(name, value)| (name, value.to_owned())).into(),
         more_sdp: "a=tool:Secret\r\n",
-        ..Script::default()
+        ..AgentScript::default()
     };
     let mut world = market(TABLES, script.clone());
     (world.agents[ACME].script, world.node.effects) = (script, Some(Vec::new()));
@@ -133,7 +137,7 @@ fn gateway_that_sends_trying_is_alive() {
 fn calls_between_the_same_numbers_survive_a_long_pdd_at_one_site_or_two() {
     for (pause, last_site) in [(SECOND / 2, 1), (SECOND * 3 / 2, 0), (SECOND * 3 / 2, 1)] {
         let mut slow = trying();
-        slow.rings.push(testkit::agent::Ring::plain(6_000, 180));
+        slow.rings.push(testkit::agent::ScriptedProvisionalResponse::plain(6_000, 180));
         let mut sites = [(); 2].map(|()| market(&TABLES.replace("['alpha', 'beta']", "['alpha']"), slow.clone()));
         let calls = [(0, ACME, pause), (0, ACME_LINES[0], pause), (last_site, ACME_LINES[1], SECOND * 9)];
         sites.iter().for_each(|site| drop(site.node.settings.loops.take_unsent(true)));
@@ -155,7 +159,7 @@ fn calls_between_the_same_numbers_survive_a_long_pdd_at_one_site_or_two() {
 
 #[test]
 fn full_trunk_uses_up_no_attempt() {
-    let mut world = market(&TABLES.replace("route =", "max_attempts = 1, route ="), Script::default());
+    let mut world = market(&TABLES.replace("route =", "max_attempts = 1, route ="), AgentScript::default());
     world.node.policy.full.push("alpha");
     dial(&mut world, ACME, SECOND * 3);
     assert!(world.agents[BETA].is_talking(), "{}", world.trace());

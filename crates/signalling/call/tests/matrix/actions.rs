@@ -2,7 +2,7 @@
 
 use super::scene::{MOBILE, PBX, Scene};
 use call::Input;
-use call::input::StreamEnd;
+use call::input::AudioStreamEndReason;
 use proto::{ActionKind, ActionState, CallAction};
 use testkit::Agent;
 
@@ -20,7 +20,7 @@ pub(super) fn transfer_and_leave(scene: &mut Scene) {
 
 pub(super) fn hand_over(scene: &mut Scene) {
     let person = schema::Destination::Number(MOBILE.parse().expect("a number"));
-    scene.input(Input::Stream { attempt: 1, end: StreamEnd::Transfer(person) });
+    scene.input(Input::Stream { attempt: 1, end: AudioStreamEndReason::Transfer(person) });
 }
 
 /// Starts to collect a digit that the caller never sends. Afterwards the call must be as it was.

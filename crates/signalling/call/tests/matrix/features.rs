@@ -10,11 +10,11 @@ use super::setup::Check::{
 };
 use super::setup::Table::{Acme, AcmeIngress, AcmeTrunks, BothAccounts, CallerTrunk, Did, Root, Screen, TargetTrunk};
 use super::setup::{Setup, Table, Takeover};
-use call::inquiry::InquiryReply;
+use call::inquiry::ExternalQueryReply;
 use ledger::credit::Money;
 use lookup::Answer;
-use testkit::Script;
-use testkit::agent::Ring;
+use testkit::AgentScript;
+use testkit::agent::ScriptedProvisionalResponse;
 
 /// A name, and what it changes in a plain call and its expected result.
 pub(super) type Feature = (&'static str, fn(Setup) -> Setup);
@@ -138,7 +138,7 @@ fn srtp_required(setup: Setup, trunk: Table, party: usize) -> Setup {
 }
 
 fn first_carrier(setup: Setup, code: u16) -> Setup {
-    setup.with(|it| it.has_first_carrier = true).party(FIRST_CARRIER, |carrier| *carrier = Script::refuses(code))
+    setup.with(|it| it.has_first_carrier = true).party(FIRST_CARRIER, |carrier| *carrier = AgentScript::refuses(code))
 }
 
 fn refused(setup: Setup) -> Setup {
@@ -167,7 +167,7 @@ fn prepaid(setup: Setup, credit_millionths: i64) -> Setup {
 
 fn looked_up(setup: Setup, answer: Answer) -> Setup {
     let row = "lookup = [{ name = 'dip', url = 'sip:192.0.2.99', provides = ['lrn', 'block'], prefixes = ['4477'] }]";
-    let reply = Some(InquiryReply::Lookup(lookup::Outcome::Answered(answer)));
+    let reply = Some(ExternalQueryReply::Lookup(lookup::Outcome::Answered(answer)));
     setup.key(Root, row).with(|it| it.policy.replies = vec![reply; 3].into())
 }
 
@@ -175,27 +175,28 @@ fn ported(setup: Setup, lrn: &str) -> Setup {
     looked_up(setup, Answer { lrn: lrn.parse().ok(), ..Answer::default() })
 }
 
-fn pcma_only(script: &mut Script) {
+fn pcma_only(script: &mut AgentScript) {
     script.formats = "8 101";
 }
 
-fn pcmu_only(script: &mut Script) {
+fn pcmu_only(script: &mut AgentScript) {
     script.formats = "0 101";
 }
 
-fn sdes(script: &mut Script) {
+fn sdes(script: &mut AgentScript) {
     script.requires_sdes = true;
 }
 
-fn requires_100rel(script: &mut Script) {
+fn requires_100rel(script: &mut AgentScript) {
     (script.requires_100rel, script.rings[0].reliable) = (true, true);
 }
 
-fn requires_preconditions(script: &mut Script) {
+fn requires_preconditions(script: &mut AgentScript) {
     script.headers.extend([("Supported", "100rel".to_owned()), ("Require", "precondition".to_owned())]);
     script.more_sdp = "a=curr:qos local sendrecv\r\na=des:qos mandatory local sendrecv\r\n";
 }
 
-fn answers_in_183(script: &mut Script) {
-    (script.rings[0], script.quiet_answer) = (Ring { sdp: true, ..Ring::plain(100, 183) }, true);
+fn answers_in_183(script: &mut AgentScript) {
+    (script.rings[0], script.quiet_answer) =
+        (ScriptedProvisionalResponse { sdp: true, ..ScriptedProvisionalResponse::plain(100, 183) }, true);
 }

@@ -7,7 +7,7 @@ use super::scene::{
     lose_stream, pick_up, press, refer, replace, replace_and_leave,
 };
 use super::setup::{Check, Setup, Table};
-use testkit::Script;
+use testkit::AgentScript;
 
 pub(super) const DIRECT: &str = "direct";
 const TO_PBX: &str = "to = 'trunk:pbx'";
@@ -70,19 +70,20 @@ fn target_calls(setup: Setup) -> Setup {
     setup.with(|it| it.target_calls = true).ignore(Check::Price).ignore(Check::FraudCount).ignore(Check::Ringback)
 }
 
-fn rings(script: &mut Script) {
+fn rings(script: &mut AgentScript) {
     script.answers.clear();
 }
 
-fn answers_too_late(script: &mut Script) {
+fn answers_too_late(script: &mut AgentScript) {
     rings(script);
     script.answer_crosses_cancel = true;
 }
 
-fn busy(script: &mut Script) {
-    *script = Script::refuses(486);
+fn busy(script: &mut AgentScript) {
+    *script = AgentScript::refuses(486);
 }
 
-fn redirects(script: &mut Script) {
-    *script = Script { headers: vec![("Contact", format!("<sip:{MOBILE}@192.0.2.100>"))], ..Script::refuses(302) };
+fn redirects(script: &mut AgentScript) {
+    *script =
+        AgentScript { headers: vec![("Contact", format!("<sip:{MOBILE}@192.0.2.100>"))], ..AgentScript::refuses(302) };
 }

@@ -2,15 +2,15 @@
 //! relay is a model that follows addresses, directions, payload types and keys.
 
 use super::scene::Scene;
-use call::effect::{EngineRequest, MediaUpdate, NegotiationStage, Protection};
+use call::effect::{MediaEncryption, MediaEngineRequest, NegotiationStage, RelayStreamUpdate};
 use call::{CallId, Effect};
 use primitives::clock::Now;
-use sip::sdp::{Media, Session};
+use sip::sdp::{MediaDescription, SessionDescription};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 use testkit::{Agent, World};
-use transcoder::{Engine, EnginePlan, Output};
+use transcoder::{Engine, EngineOutput, EnginePlan};
 
 const FRAMES: u8 = 32;
 const EVENT_PAYLOAD_TYPE: u8 = 101;
@@ -67,7 +67,7 @@ fn speech_and_digits(codec: u8, rtp: RtpNumbering) -> Vec<Packet> {
 /// One call's relay session. Arrays are indexed by side.
 #[derive(Default)]
 struct RelaySession<'a> {
-    sides: [Option<&'a MediaUpdate>; 2],
+    sides: [Option<&'a RelayStreamUpdate>; 2],
     plan: Option<&'a EnginePlan>,
     is_playing: [bool; 2],
     is_recorded: bool,
@@ -87,14 +87,14 @@ impl RelaySession<'_> {
         let (end, mut packets) = (packets.last().map_or(0, |last| last.tick + 10), packets.into_iter().peekable());
         for tick in 0..end {
             let at = now.mono + Duration::from_millis(20) * tick;
-            let mut out = |to: usize, output: Output<'_>| match output {
-                Output::Rtp(bytes) if to != from => sent.push(parse(tick, bytes)),
-                Output::Digit(digit) => info.extend(digit.key()),
-                Output::Rtp(_) | Output::Rtcp(_) | Output::Undecodable => {}
+            let mut out = |to: usize, output: EngineOutput<'_>| match output {
+                EngineOutput::Rtp(bytes) if to != from => sent.push(parse(tick, bytes)),
+                EngineOutput::Digit(digit) => info.extend(digit.key()),
+                EngineOutput::Rtp(_) | EngineOutput::Rtcp(_) | EngineOutput::Undecodable => {}
             };
             while let Some(packet) = packets.next_if(|packet| packet.tick == tick) {
                 let Packet { payload_type, marker, sequence, timestamp, ssrc, ref payload, .. } = packet;
-                let packet = transcoder::Packet { payload_type, marker, sequence, timestamp, ssrc, payload };
+                let packet = transcoder::ReceivedRtpPacket { payload_type, marker, sequence, timestamp, ssrc, payload };
                 engine.handle_packet(at, from, &packet, &mut out);
             }
             engine.handle_timeout(at, &mut out);
@@ -121,9 +121,10 @@ struct Endpoint {
 
 impl Endpoint {
     fn of(agent: &Agent) -> Option<Self> {
-        let [own, other] = [&agent.sent_sdp, &agent.seen.sdp].map(|sdp| Session::from_bytes(sdp.clone()?).ok());
+        let [own, other] =
+            [&agent.sent_sdp, &agent.seen.sdp].map(|sdp| SessionDescription::from_bytes(sdp.clone()?).ok());
         let (own, other) = (own.as_ref()?.live_audio()?.1, other.as_ref()?.live_audio()?.1);
-        let key = |of: &Media<'_>, peer: &Media<'_>| {
+        let key = |of: &MediaDescription<'_>, peer: &MediaDescription<'_>| {
             Some(of.cryptos().find(|line| peer.cryptos().any(|it| it.tag == line.tag))?.key.to_owned())
         };
         let shared = other.payloads().filter(|payload| own.payloads().any(|it| it.number == payload.number));
@@ -164,10 +165,10 @@ impl<'a> Relay<'a> {
                 let side = &mut session.sides[update.side.index()];
                 *side = side.filter(|_| update.stage != NegotiationStage::Agreed).or(Some(&**update));
             } else if let Effect::Engine(request) = effect {
-                if let EngineRequest::Configure(plan) = &**request {
+                if let MediaEngineRequest::Configure(plan) = &**request {
                     session.plan = plan.as_ref();
                     session.is_playing = session.is_playing.map(|is_playing| is_playing && plan.is_some());
-                } else if let EngineRequest::Play { to, playback } = &**request {
+                } else if let MediaEngineRequest::Play { to, playback } = &**request {
                     let repeats = playback.as_ref().is_some_and(|playback| playback.repeats);
                     session.is_playing[to.index()] = repeats && session.plan.is_some();
                 }
@@ -207,10 +208,13 @@ impl<'a> Relay<'a> {
                 .find_map(|(call, it)| Some((*call, it, it.sides[side].filter(|side| side.remote == Some(to))?)))
                 .ok_or("wrong address")?;
             match &outgoing.protection {
-                Protection::Keys { ours, .. } if key == Some(ours.to_sdes()) => key = None,
-                Protection::Clear if key.is_none() => {}
-                Protection::Passed if session.plan.is_none() => {}
-                Protection::Keys { .. } | Protection::Clear | Protection::Passed | Protection::Awaited => {
+                MediaEncryption::Keys { ours, .. } if key == Some(ours.to_sdes()) => key = None,
+                MediaEncryption::Clear if key.is_none() => {}
+                MediaEncryption::Passed if session.plan.is_none() => {}
+                MediaEncryption::Keys { .. }
+                | MediaEncryption::Clear
+                | MediaEncryption::Passed
+                | MediaEncryption::Awaited => {
                     return Err("wrong key");
                 }
             }
@@ -219,9 +223,9 @@ impl<'a> Relay<'a> {
             }
             let incoming = session.sides[1 - side].filter(|it| it.sends && outgoing.receives).ok_or("not relayed")?;
             match &incoming.protection {
-                Protection::Keys { theirs, .. } if key.is_none() => key = Some(theirs.to_sdes()),
-                Protection::Clear | Protection::Passed => {}
-                Protection::Keys { .. } | Protection::Awaited => return Err("wrong key"),
+                MediaEncryption::Keys { theirs, .. } if key.is_none() => key = Some(theirs.to_sdes()),
+                MediaEncryption::Clear | MediaEncryption::Passed => {}
+                MediaEncryption::Keys { .. } | MediaEncryption::Awaited => return Err("wrong key"),
             }
             (to, from) = (self.address(1 - side), incoming.remote.ok_or("no source")?);
             path.push((call, 1 - side));

@@ -9,7 +9,7 @@ use proto::{ActionKind, ActionState, BridgeReport, CallAction};
 use sip::Name;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 use transcoder::Digit;
 
 const CALLER: usize = 0;
@@ -92,12 +92,12 @@ impl Run {
     fn new(case: Case) -> Self {
         let mut world = World::new(
             7,
-            Faults::default(),
-            Script { user: CALLER_ID, ..Script::default() },
-            vec![Script::default(); 3],
+            NetworkFaults::default(),
+            AgentScript { user: CALLER_ID, ..AgentScript::default() },
+            vec![AgentScript::default(); 3],
         );
         world.agents[SECOND_LINE].script =
-            Script { user: "ann", password: Some(("ann", "secret")), ..Script::default() };
+            AgentScript { user: "ann", password: Some(("ann", "secret")), ..AgentScript::default() };
         world.node.policy.users = vec!["ann", "tom"];
         world.node.policy.contacts = vec![world.agents[RECEPTION].address, world.agents[TARGET].address];
         world.node.view = testkit::tables::view(&case.tables());

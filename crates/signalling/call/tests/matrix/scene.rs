@@ -1,7 +1,7 @@
 //! A running case: its parties and their actions.
 
 use call::effect::MediaSide;
-use call::input::StreamEnd;
+use call::input::AudioStreamEndReason;
 use call::{CallId, Effect, Input};
 use std::time::Duration;
 use testkit::{Agent, World};
@@ -127,7 +127,7 @@ pub(super) fn press<const KEY: u8>(scene: &mut Scene) {
 
 pub(super) fn lose_stream(scene: &mut Scene) {
     let fallback = schema::Destination::Number(MOBILE.parse().expect("a number"));
-    scene.input(Input::Stream { attempt: 1, end: StreamEnd::Unreachable(fallback) });
+    scene.input(Input::Stream { attempt: 1, end: AudioStreamEndReason::Unreachable(fallback) });
 }
 
 /// The PBX transfers the caller, and hangs up without waiting for the result.

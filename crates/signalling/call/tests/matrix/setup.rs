@@ -9,8 +9,8 @@ use super::scene::{
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
-use testkit::node::Policy;
-use testkit::{Faults, Script, World};
+use testkit::node::SimulatedNodeConditions;
+use testkit::{AgentScript, NetworkFaults, World};
 
 /// One aspect of a call's result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,8 +77,8 @@ pub(super) struct Setup {
     /// The steps after it has joined.
     pub(super) talking: Vec<SceneStep>,
     pub(super) takeover: Option<Takeover>,
-    pub(super) scripts: [Script; PARTIES],
-    pub(super) policy: Policy,
+    pub(super) scripts: [AgentScript; PARTIES],
+    pub(super) policy: SimulatedNodeConditions,
     pub(super) rtp: RtpNumbering,
     pub(super) is_direct: bool,
     pub(super) is_emergency: bool,
@@ -163,7 +163,7 @@ impl Setup {
         self.with(|setup| setup.keys.push((table, toml)))
     }
 
-    pub(super) fn party(self, party: usize, change: impl FnOnce(&mut Script)) -> Self {
+    pub(super) fn party(self, party: usize, change: impl FnOnce(&mut AgentScript)) -> Self {
         self.with(|setup| change(&mut setup.scripts[party]))
     }
 
@@ -194,7 +194,8 @@ impl Setup {
     }
 
     pub(super) fn scene(&self, view: routing::View) -> Scene {
-        let mut world = World::new(7, Faults::default(), self.scripts[CALLER].clone(), self.scripts[1..].to_vec());
+        let mut world =
+            World::new(7, NetworkFaults::default(), self.scripts[CALLER].clone(), self.scripts[1..].to_vec());
         (world.node.view, world.node.policy) = (view, self.policy.clone());
         Scene::new(world, if self.is_emergency { "112" } else { MOBILE })
     }

@@ -5,8 +5,8 @@ use super::join_methods::DIRECT;
 use super::scene::{CALLER, TARGET};
 use super::setup::{Check, Table};
 use super::{Case, names};
-use call::inquiry::{Inquiry, InquiryReply};
-use messaging::{Change, Outcome};
+use call::inquiry::{ExternalQuery, ExternalQueryReply};
+use messaging::{Change, ChangeOutcome};
 use std::time::Duration;
 
 /// A text makes no lookup, and takes no channel of its account.
@@ -18,15 +18,16 @@ fn send(case: &Case) -> [bool; 3] {
     let tables = setup.tables().replace("egress.buy_deck", "messages = true\negress.buy_deck");
     let mut scene = setup.scene(testkit::tables::view(&tables));
     let (world, number) = (&mut scene.world, scene.number);
-    let outcome = if setup.policy.credit.is_some_and(|it| it.0 == 0) { Outcome::NoCredit } else { Outcome::Done };
-    world.node.policy.replies = [Some(InquiryReply::Messaging(Some(outcome)))].into();
+    let outcome =
+        if setup.policy.credit.is_some_and(|it| it.0 == 0) { ChangeOutcome::NoCredit } else { ChangeOutcome::Done };
+    world.node.policy.replies = [Some(ExternalQueryReply::Messaging(Some(outcome)))].into();
     world.act(CALLER, |agent, now| agent.page(now, number, "hello"));
     world.run_for(Duration::from_secs(90));
     assert!(world.node.calls.is_empty() && world.node.books.is_balanced(), "{}", case.name());
-    let is_charged = outcome == Outcome::Done
+    let is_charged = outcome == ChangeOutcome::Done
         && matches!(
             world.node.policy.inquiries.last(),
-            Some(Inquiry::Messaging(Change::Charge { .. } | Change::Settle { is_sent: true, .. }))
+            Some(ExternalQuery::Messaging(Change::Charge { .. } | Change::Settle { is_sent: true, .. }))
         );
     [
         !world.agents[TARGET].seen.requests.is_empty(),

@@ -7,7 +7,7 @@
 //! other user gets one attempt, until [`MAX_GUESSED_USERS`] of them have failed.
 
 use super::generations::GenerationalTable;
-use super::{Event, MonitorOutput, Notice, Peer};
+use super::{AuthLogNotice, AuthMonitorOutput, ClusterAuthEvent, RequestSender};
 use crate::network;
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
@@ -18,30 +18,30 @@ use std::time::Duration;
 
 /// The burst of failed authentications allowed per source. A phone that retries an old password every few seconds
 /// never uses it up.
-const SOURCE_ALLOWANCE: u32 = 20;
+const AUTH_FAILURE_BURST_PER_SOURCE: u32 = 20;
 /// How many failed authentications of a source get a response. Each further guess costs the sender a SIP timeout.
-const MAX_ANSWERED_FAILURES: u32 = 10;
+const MAX_ANSWERED_AUTH_FAILURES: u32 = 10;
 /// The burst of failed authentications allowed per user, from all sources.
-const USER_ALLOWANCE: u32 = 50;
+const AUTH_FAILURE_BURST_PER_USER: u32 = 50;
 /// The number of users with a recent wrong password at which a source's ban applies to all users.
 const MAX_GUESSED_USERS: usize = 20;
 /// The failures during a ban after which the source's requests are dropped. Forgotten phones do not send that many.
-const FLOOD_THRESHOLD: u32 = 1_000;
+const BANNED_FAILURES_BEFORE_DROP: u32 = 1_000;
 /// How long a request is retransmitted (RFC 3261 §17.1.2.2, Timer F).
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(32);
 /// The time after which one failure is forgiven.
 const FAILURE_REFILL_INTERVAL: Duration = Duration::from_secs(5);
 /// The burst of requests without credentials allowed for a source at which no user has authenticated.
-const PROBE_ALLOWANCE: u32 = 100;
-const PROBE_REFILL_INTERVAL: Duration = Duration::from_secs(1);
+const UNAUTHENTICATED_REQUEST_BURST: u32 = 100;
+const UNAUTHENTICATED_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long requests without credentials must go on before their source is banned. When a large office starts, all its
 /// phones are challenged before one answers.
-const PROBE_TIME: Duration = Duration::from_secs(10);
+const MIN_SCAN_TIME_BEFORE_BAN: Duration = Duration::from_secs(10);
 const BAN_DURATION: Duration = Duration::from_secs(600);
 /// The logging interval for a source that keeps failing.
-const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+const FAILING_SOURCE_LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The most sources and users that are tracked.
-const MAX_SUBJECTS: usize = 65_536;
+const MAX_TRACKED_SOURCES_AND_USERS: usize = 65_536;
 
 /// What is banned.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -107,7 +107,7 @@ pub struct Ban {
 
 /// A leaky bucket that counts the recent failures of one source or user.
 #[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
+struct AuthFailureBucket {
     level: u32,
     /// The time up to which the bucket has been drained.
     at: Instant,
@@ -115,7 +115,7 @@ struct Bucket {
     since: Instant,
 }
 
-impl Bucket {
+impl AuthFailureBucket {
     fn add(&mut self, now: Instant, refill: Duration) -> u32 {
         let leaked = u32::try_from(now.since(self.at).as_micros() / refill.as_micros()).unwrap_or(u32::MAX);
         if leaked >= self.level {
@@ -130,8 +130,8 @@ impl Bucket {
 
 #[derive(Debug, Default)]
 struct FailureRecord {
-    failures: Bucket,
-    probes: Bucket,
+    failures: AuthFailureBucket,
+    probes: AuthFailureBucket,
     last_failure: Option<Instant>,
     /// Each user whose password was wrong at this source, and when it last was.
     guessed: Vec<(Box<str>, Instant)>,
@@ -153,7 +153,7 @@ impl FailureRecord {
 
     fn is_blocked(&self, now: Instant) -> bool {
         self.is_banned(now)
-            && (self.failures_in_ban > FLOOD_THRESHOLD || matches!(self.ban, Some((BanCause::Scanning, _))))
+            && (self.failures_in_ban > BANNED_FAILURES_BEFORE_DROP || matches!(self.ban, Some((BanCause::Scanning, _))))
     }
 
     /// Whether this source has had its attempt at the password of `user`.
@@ -177,7 +177,7 @@ impl FailureRecord {
     fn is_needed(&self, now: Instant) -> bool {
         self.is_banned(now)
             || self.has_failed(now)
-            || now.since(self.probes.at) < PROBE_REFILL_INTERVAL * self.probes.level
+            || now.since(self.probes.at) < UNAUTHENTICATED_REFILL_INTERVAL * self.probes.level
     }
 }
 
@@ -185,7 +185,7 @@ impl FailureRecord {
 pub(super) struct Bans {
     records: BTreeMap<BanSubject, FailureRecord>,
     /// When each recently failed request arrived, by its hash.
-    failed: GenerationalTable<Instant, MAX_SUBJECTS>,
+    failed: GenerationalTable<Instant, MAX_TRACKED_SOURCES_AND_USERS>,
     /// When the table was last searched for records to drop.
     swept: Instant,
 }
@@ -209,17 +209,17 @@ impl Bans {
     pub(super) fn is_throttled(&self, source: IpAddr) -> bool {
         self.records
             .get(&BanSubject::Source(source))
-            .is_some_and(|record| record.failures.level > MAX_ANSWERED_FAILURES)
+            .is_some_and(|record| record.failures.level > MAX_ANSWERED_AUTH_FAILURES)
     }
 
     /// Records a failed authentication on this node.
     pub(super) fn fail(
         &mut self,
         now: Instant,
-        peer: Peer,
+        peer: RequestSender,
         user: Option<&str>,
         request: u64,
-        output: &mut MonitorOutput,
+        output: &mut AuthMonitorOutput,
     ) {
         if self.is_repeated(now, request) {
             return;
@@ -229,18 +229,20 @@ impl Bans {
         if let Some(record) = self.record(now, BanSubject::Source(source), output) {
             // The challenge was answered, so it was not part of a scan.
             record.probes.level = record.probes.level.saturating_sub(1);
-            if record.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
+            if record.logged.is_none_or(|at| now.since(at) >= FAILING_SOURCE_LOG_INTERVAL) {
                 record.logged = Some(now);
-                output.note(Notice::Failing { source, user: user.map(Into::into) });
+                output.note(AuthLogNotice::Failing { source, user: user.map(Into::into) });
             }
         }
         if peer.is_trunk {
             return;
         }
         self.count(now, source, user, output);
-        output.send(Event::Failed { source, user: user.map(Into::into) });
-        let user = user.map(|user| (BanSubject::User(user.into()), USER_ALLOWANCE));
-        for (subject, allowance) in [(BanSubject::Source(source), SOURCE_ALLOWANCE)].into_iter().chain(user) {
+        output.send(ClusterAuthEvent::Failed { source, user: user.map(Into::into) });
+        let user = user.map(|user| (BanSubject::User(user.into()), AUTH_FAILURE_BURST_PER_USER));
+        for (subject, allowance) in
+            [(BanSubject::Source(source), AUTH_FAILURE_BURST_PER_SOURCE)].into_iter().chain(user)
+        {
             if self.records.get(&subject).is_some_and(|record| record.failures.level > allowance) {
                 self.begin(now, subject, BanCause::Guessing, output);
             }
@@ -249,7 +251,7 @@ impl Bans {
 
     /// Counts a failed authentication seen on any node. Only the node that sees the failure that exceeds the allowance
     /// begins the ban.
-    pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut MonitorOutput) {
+    pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut AuthMonitorOutput) {
         for subject in [BanSubject::Source(source)].into_iter().chain(user.map(|user| BanSubject::User(user.into()))) {
             let guessed = user.filter(|_| subject == BanSubject::Source(source));
             if let Some(record) = self.record(now, subject, output) {
@@ -259,33 +261,33 @@ impl Bans {
                 record.failures_in_ban = record.failures_in_ban.saturating_add(1);
                 record.last_failure = Some(now);
                 // The level must be able to leak away during a ban.
-                record.failures.level = record.failures.level.min(2 * USER_ALLOWANCE);
+                record.failures.level = record.failures.level.min(2 * AUTH_FAILURE_BURST_PER_USER);
                 record.failures.add(now, FAILURE_REFILL_INTERVAL);
             }
         }
     }
 
     /// Records a request without credentials from a source at which no user has authenticated.
-    pub(super) fn probe(&mut self, now: Instant, source: IpAddr, output: &mut MonitorOutput) {
+    pub(super) fn probe(&mut self, now: Instant, source: IpAddr, output: &mut AuthMonitorOutput) {
         let Some(record) = self.record(now, BanSubject::Source(source), output) else { return };
-        record.probes.level = record.probes.level.min(2 * PROBE_ALLOWANCE);
-        if record.probes.add(now, PROBE_REFILL_INTERVAL) > PROBE_ALLOWANCE
-            && now.since(record.probes.since) >= PROBE_TIME
+        record.probes.level = record.probes.level.min(2 * UNAUTHENTICATED_REQUEST_BURST);
+        if record.probes.add(now, UNAUTHENTICATED_REFILL_INTERVAL) > UNAUTHENTICATED_REQUEST_BURST
+            && now.since(record.probes.since) >= MIN_SCAN_TIME_BEFORE_BAN
         {
             self.begin(now, BanSubject::Source(source), BanCause::Scanning, output);
         }
     }
 
-    fn begin(&mut self, now: Instant, subject: BanSubject, reason: BanCause, output: &mut MonitorOutput) {
+    fn begin(&mut self, now: Instant, subject: BanSubject, reason: BanCause, output: &mut AuthMonitorOutput) {
         let Some(record) = self.records.get_mut(&subject).filter(|record| record.accepts(now, reason)) else { return };
         (record.ban, record.failures_in_ban) = (Some((reason, now + BAN_DURATION)), 0);
         let ban = Ban { subject, reason, remaining: BAN_DURATION };
-        output.note(Notice::Banned(ban.clone()));
-        output.send(Event::Banned(ban));
+        output.note(AuthLogNotice::Banned(ban.clone()));
+        output.send(ClusterAuthEvent::Banned(ban));
     }
 
     /// Applies another node's ban.
-    pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut MonitorOutput) {
+    pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut AuthMonitorOutput) {
         if let Some(record) = self.record(now, ban.subject, output).filter(|record| record.accepts(now, ban.reason)) {
             (record.ban, record.failures_in_ban) = (Some((ban.reason, now + ban.remaining.min(BAN_DURATION))), 0);
         }
@@ -304,29 +306,34 @@ impl Bans {
     }
 
     /// One failure for each user that a banned source has guessed at, for a node that has missed them.
-    pub(super) fn guesses(&self, now: Instant) -> Vec<Event> {
+    pub(super) fn guesses(&self, now: Instant) -> Vec<ClusterAuthEvent> {
         let mut events = Vec::new();
         for (subject, record) in self.records.iter().filter(|(_, record)| record.is_banned(now)) {
             let BanSubject::Source(source) = *subject else { continue };
             let recent = record.guessed.iter().filter(|(_, at)| now.since(*at) < BAN_DURATION);
-            events.extend(recent.map(|(user, _)| Event::Failed { source, user: Some(user.clone()) }));
+            events.extend(recent.map(|(user, _)| ClusterAuthEvent::Failed { source, user: Some(user.clone()) }));
         }
         events
     }
 
     /// The record of a subject; `None` if it is new and there is no room.
-    fn record(&mut self, now: Instant, subject: BanSubject, output: &mut MonitorOutput) -> Option<&mut FailureRecord> {
-        if self.records.len() >= MAX_SUBJECTS && !self.records.contains_key(&subject) {
+    fn record(
+        &mut self,
+        now: Instant,
+        subject: BanSubject,
+        output: &mut AuthMonitorOutput,
+    ) -> Option<&mut FailureRecord> {
+        if self.records.len() >= MAX_TRACKED_SOURCES_AND_USERS && !self.records.contains_key(&subject) {
             // A flood from ever new addresses gets here with every request.
             if now.since(self.swept) >= FAILURE_REFILL_INTERVAL {
                 self.swept = now;
                 self.records.retain(|_, record| record.is_needed(now));
-                if self.records.len() >= MAX_SUBJECTS {
+                if self.records.len() >= MAX_TRACKED_SOURCES_AND_USERS {
                     // Forged source addresses must not keep real guessers out of the table.
                     self.records.retain(|_, record| record.is_banned(now) || record.failures.level > 1);
                 }
             }
-            if self.records.len() >= MAX_SUBJECTS {
+            if self.records.len() >= MAX_TRACKED_SOURCES_AND_USERS {
                 output.overflows += 1;
                 return None;
             }

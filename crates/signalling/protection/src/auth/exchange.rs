@@ -1,22 +1,22 @@
 //! The digest authentication of one request, with every step reported to the monitor.
 
-use super::{Attempt, Monitor, Peer, hash};
+use super::{AuthAttempt, AuthMonitor, RequestSender, hash};
 use primitives::clock::Now;
 use sip::Message;
-use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
+use sip::digest::{Challenger, Credentials, DigestAlgorithm, DigestVerdict, Ha1};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A request that needs digest authentication.
 #[derive(Debug)]
 pub struct DigestExchange<'a> {
     /// The node's monitor of authentication failures and bans.
-    pub monitor: &'a Monitor,
+    pub monitor: &'a AuthMonitor,
     /// The challenger for the sender's realm.
     pub challenger: Challenger,
     /// The time.
     pub now: Now,
     /// The sender.
-    pub peer: Peer,
+    pub peer: RequestSender,
     /// The request.
     pub request: &'a Message,
     /// Set by [`Self::verify`] if the password is right and only a ban made it fail. The sender must not learn this.
@@ -45,7 +45,7 @@ impl DigestExchange<'_> {
     /// The value of WWW-Authenticate for a challenge. `stale` is set in reply to a correct password with an unusable
     /// nonce; otherwise the request had no credentials.
     #[must_use]
-    pub fn challenge(&self, algorithm: Algorithm, stale: bool) -> String {
+    pub fn challenge(&self, algorithm: DigestAlgorithm, stale: bool) -> String {
         if !stale {
             self.monitor.unauthenticated(self.now.mono, self.peer);
         }
@@ -60,22 +60,29 @@ impl DigestExchange<'_> {
     ) -> Option<&'s Ha1> {
         let (method, uri) = (self.request.method_text(), self.request.uri());
         secrets.find(|secret| {
-            self.challenger.verify(self.now.wall, credentials, method, uri, secret, Algorithm::Md5) != Verdict::Wrong
+            self.challenger.verify(self.now.wall, credentials, method, uri, secret, DigestAlgorithm::Md5)
+                != DigestVerdict::Wrong
         })
     }
 
     /// Verifies credentials. `user` is the name and secret of the user that they name, if it exists. An unknown user
     /// is treated like a wrong password, so that names cannot be enumerated. `least` is the weakest algorithm allowed.
     #[must_use]
-    pub fn verify(&self, credentials: &Credentials<'_>, user: Option<(&str, &Ha1)>, least: Algorithm) -> Verdict {
+    pub fn verify(
+        &self,
+        credentials: &Credentials<'_>,
+        user: Option<(&str, &Ha1)>,
+        least: DigestAlgorithm,
+    ) -> DigestVerdict {
         let dummy = Ha1 { md5: String::new(), sha256: Some(String::new()) };
         let (request, secret) = (self.request, user.map_or(&dummy, |(_, secret)| secret));
         let verdict =
             self.challenger.verify(self.now.wall, credentials, request.method_text(), request.uri(), secret, least);
         let attempt =
-            Attempt { user: user.map(|(name, _)| name), peer: self.peer, request: request.bytes(), credentials };
+            AuthAttempt { user: user.map(|(name, _)| name), peer: self.peer, request: request.bytes(), credentials };
         let reviewed = self.monitor.review(self.now, attempt, verdict);
-        self.failed_by_ban.store(reviewed == Verdict::Wrong && verdict != Verdict::Wrong, Ordering::Relaxed);
+        self.failed_by_ban
+            .store(reviewed == DigestVerdict::Wrong && verdict != DigestVerdict::Wrong, Ordering::Relaxed);
         reviewed
     }
 }

@@ -3,7 +3,7 @@
 //! The response covers the nonce and the nonce count, so this also works for clients that send no count (RFC 2069).
 
 use super::generations::GenerationalTable;
-use super::{Event, MonitorOutput, hash};
+use super::{AuthMonitorOutput, ClusterAuthEvent, hash};
 use primitives::clock::{Instant, Now, Wall};
 use serde::{Deserialize, Serialize};
 use sip::digest::Credentials;
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 /// The most digest responses remembered per generation of the replay table. When a response is forgotten, all nonces as
 /// old as its own become stale.
-const GENERATION_CAPACITY: usize = 400_000;
-const GENERATION_PERIOD: Duration = Duration::from_secs(3600);
+const REPLAY_GENERATION_CAPACITY: usize = 400_000;
+const REPLAY_GENERATION_PERIOD: Duration = Duration::from_secs(3600);
 /// How long the same request may be retransmitted: 64 × T1 (RFC 3261 §17.1.2.2), and a margin for queues.
 const RETRANSMISSION_WINDOW: Duration = Duration::from_secs(40);
 
@@ -36,7 +36,7 @@ struct ReplayEntry {
 
 #[derive(Debug, Default)]
 pub(super) struct ReplayGuard {
-    used: GenerationalTable<ReplayEntry, GENERATION_CAPACITY>,
+    used: GenerationalTable<ReplayEntry, REPLAY_GENERATION_CAPACITY>,
     /// Nonces issued before this Unix second may have uses that this node no longer knows.
     horizon: u64,
 }
@@ -52,7 +52,7 @@ impl ReplayGuard {
         now: Now,
         credentials: &Credentials<'_>,
         request: u64,
-        output: &mut MonitorOutput,
+        output: &mut AuthMonitorOutput,
     ) -> bool {
         // If the clock was set back, even new nonces would otherwise be too old.
         self.horizon = self.horizon.min(now.wall.0 / 1_000);
@@ -65,12 +65,13 @@ impl ReplayGuard {
         let Some(issued) = credentials.issued().filter(|issued| *issued >= self.horizon) else { return false };
         let used = DigestUsage { response, request, issued };
         self.record(now.mono, used);
-        output.send(Event::Used(used));
+        output.send(ClusterAuthEvent::Used(used));
         true
     }
 
     pub(super) fn record(&mut self, now: Instant, DigestUsage { response, request, issued }: DigestUsage) {
-        let forgotten = self.used.insert(now, GENERATION_PERIOD, response, ReplayEntry { request, issued, at: now });
+        let forgotten =
+            self.used.insert(now, REPLAY_GENERATION_PERIOD, response, ReplayEntry { request, issued, at: now });
         let newest = forgotten.iter().flat_map(|entries| entries.values()).map(|entry| entry.issued).max();
         self.horizon = self.horizon.max(newest.map_or(0, |issued| issued.saturating_add(1)));
     }

@@ -3,26 +3,26 @@
 use super::*;
 use primitives::clock::Wall;
 
-const VALID: Verdict = Verdict::Valid { nc: Some(1) };
+const VALID: DigestVerdict = DigestVerdict::Valid { nc: Some(1) };
 const OFFICE: &str = "192.0.2.1";
 const GUESSER: &str = "198.51.100.66";
 /// A user name that is not in the tables.
 const DELETED: &str = "deleted";
 
 struct World {
-    nodes: [Monitor; 2],
+    nodes: [AuthMonitor; 2],
     now: Now,
     serial: u64,
 }
 
-fn peer(address: &str) -> Peer {
-    Peer { address: address.parse().unwrap(), is_trunk: false }
+fn peer(address: &str) -> RequestSender {
+    RequestSender { address: address.parse().unwrap(), is_trunk: false }
 }
 
 impl World {
     fn new() -> Self {
         let now = Now { mono: Instant::from_micros(1 << 40), wall: Wall(1_800_000_000_000) };
-        Self { nodes: [Monitor::new(now), Monitor::new(now)], now, serial: 0 }
+        Self { nodes: [AuthMonitor::new(now), AuthMonitor::new(now)], now, serial: 0 }
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -45,21 +45,21 @@ impl World {
     fn send(
         &self,
         node: usize,
-        peer: Peer,
+        peer: RequestSender,
         user: &str,
         [authorization, request]: [&str; 2],
-        verdict: Verdict,
-    ) -> Verdict {
+        verdict: DigestVerdict,
+    ) -> DigestVerdict {
         let credentials = &Credentials::parse(authorization).unwrap();
         let attempt =
-            Attempt { user: (user != DELETED).then_some(user), peer, request: request.as_bytes(), credentials };
+            AuthAttempt { user: (user != DELETED).then_some(user), peer, request: request.as_bytes(), credentials };
         let verdict = self.nodes[node].review(self.now, attempt, verdict);
         self.exchange();
         verdict
     }
 
     /// One new request; successive ones go to alternate nodes.
-    fn attempt(&mut self, peer: Peer, user: &str, verdict: Verdict) -> Verdict {
+    fn attempt(&mut self, peer: RequestSender, user: &str, verdict: DigestVerdict) -> DigestVerdict {
         let authorization = self.authorization();
         self.send(self.serial as usize % 2, peer, user, [&authorization, &authorization], verdict)
     }
@@ -69,7 +69,7 @@ impl World {
     }
 
     fn guess(&mut self, address: &str, user: &str, times: usize) {
-        (0..times).for_each(|_| _ = self.attempt(peer(address), user, Verdict::Wrong));
+        (0..times).for_each(|_| _ = self.attempt(peer(address), user, DigestVerdict::Wrong));
     }
 
     /// The bans, on which both nodes must agree.
@@ -94,7 +94,11 @@ fn failures_on_all_nodes_add_up_to_one_ban_that_expires() {
     assert!(world.nodes[0].is_throttled(peer(GUESSER).address) && world.bans().is_empty());
     world.guess(GUESSER, "alice", 1);
     assert_eq!(world.bans(), ["198.51.100.66 guessing"]);
-    assert_eq!(world.attempt(peer(GUESSER), "alice", Verdict::Stale), Verdict::Wrong, "a right guess does not show");
+    assert_eq!(
+        world.attempt(peer(GUESSER), "alice", DigestVerdict::Stale),
+        DigestVerdict::Wrong,
+        "a right guess does not show"
+    );
     world.wait(599);
     assert!(!world.logs_in(GUESSER, "alice"));
     world.wait(1);
@@ -152,8 +156,8 @@ fn old_passwords_retransmissions_and_trunks_cause_no_ban() {
         world.guess(OFFICE, "alice", 1);
     }
     for _ in 0..100 {
-        world.send(0, peer(GUESSER), "bob", [&authorization, "request"], Verdict::Wrong);
-        world.attempt(Peer { is_trunk: true, ..peer("192.0.2.9") }, "pbx", Verdict::Wrong);
+        world.send(0, peer(GUESSER), "bob", [&authorization, "request"], DigestVerdict::Wrong);
+        world.attempt(RequestSender { is_trunk: true, ..peer("192.0.2.9") }, "pbx", DigestVerdict::Wrong);
     }
     assert!(world.bans().is_empty());
 }
@@ -179,7 +183,7 @@ fn a_node_that_was_away_learns_bans_and_trust() {
     let mut world = World::new();
     assert!(world.logs_in(OFFICE, "alice"));
     world.guess(OFFICE, "bob", 21);
-    world.nodes[1] = Monitor::new(world.now);
+    world.nodes[1] = AuthMonitor::new(world.now);
     world.nodes[1].apply(world.now.mono, world.nodes[0].snapshot(world.now.mono));
     assert_eq!(world.bans(), ["192.0.2.1 guessing"]);
     assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"));
@@ -190,7 +194,8 @@ fn a_node_that_was_away_learns_bans_and_trust() {
 fn forged_addresses_do_not_keep_a_guesser_out_of_the_table() {
     let mut world = World::new();
     for host in 0..70_000_u32 {
-        world.nodes[0].unauthenticated(world.now.mono, Peer { address: host.to_be_bytes().into(), is_trunk: false });
+        world.nodes[0]
+            .unauthenticated(world.now.mono, RequestSender { address: host.to_be_bytes().into(), is_trunk: false });
     }
     assert!(world.nodes[0].take_output().overflows <= 70_000 - 65_536);
     world.wait(5);
@@ -207,19 +212,19 @@ fn credentials_are_valid_for_one_request_and_its_retransmissions() {
     assert_eq!(send(&world, 0, OFFICE, [&used, "first"]), VALID);
     for node in 0..2 {
         assert_eq!(send(&world, node, OFFICE, [&used, "first"]), VALID);
-        assert_eq!(send(&world, node, OFFICE, [&used, "second"]), Verdict::Stale);
-        assert_eq!(send(&world, node, OFFICE, [&other_case, "second"]), Verdict::Stale);
-        assert_eq!(send(&world, node, GUESSER, [&used, "first"]), Verdict::Stale);
+        assert_eq!(send(&world, node, OFFICE, [&used, "second"]), DigestVerdict::Stale);
+        assert_eq!(send(&world, node, OFFICE, [&other_case, "second"]), DigestVerdict::Stale);
+        assert_eq!(send(&world, node, GUESSER, [&used, "first"]), DigestVerdict::Stale);
     }
     world.wait(40);
-    assert_eq!(send(&world, 0, OFFICE, [&used, "first"]), Verdict::Stale);
-    world.nodes[0] = Monitor::new(world.now);
-    assert_eq!(send(&world, 0, OFFICE, [&used, "second"]), Verdict::Stale, "after a restart");
+    assert_eq!(send(&world, 0, OFFICE, [&used, "first"]), DigestVerdict::Stale);
+    world.nodes[0] = AuthMonitor::new(world.now);
+    assert_eq!(send(&world, 0, OFFICE, [&used, "second"]), DigestVerdict::Stale, "after a restart");
     for _ in 0..3 {
         world.wait(3_600);
         assert!(world.logs_in(OFFICE, "alice"));
     }
-    assert_eq!(send(&world, 1, OFFICE, [&used, "second"]), Verdict::Stale, "after it was forgotten");
+    assert_eq!(send(&world, 1, OFFICE, [&used, "second"]), DigestVerdict::Stale, "after it was forgotten");
     world.now.wall.0 -= 5 * 3_600_000;
     assert!(world.logs_in(OFFICE, "alice") && world.logs_in(OFFICE, "alice"), "after the clock was set back");
 }
@@ -229,7 +234,7 @@ fn interleaved_retransmissions_count_once_and_keep_their_verdict() {
     let mut world = World::new();
     let requests: Vec<String> = (0..13).map(|_| world.authorization()).collect();
     for _ in 0..11 {
-        requests.iter().for_each(|it| _ = world.send(0, peer(OFFICE), DELETED, [it, it], Verdict::Wrong));
+        requests.iter().for_each(|it| _ = world.send(0, peer(OFFICE), DELETED, [it, it], DigestVerdict::Wrong));
         world.wait(3);
     }
     assert!(world.bans().is_empty());
@@ -237,7 +242,7 @@ fn interleaved_retransmissions_count_once_and_keep_their_verdict() {
     world.wait(599);
     let right = world.authorization();
     for _ in 0..2 {
-        assert_eq!(world.send(0, peer(GUESSER), "alice", [&right, &right], VALID), Verdict::Wrong);
+        assert_eq!(world.send(0, peer(GUESSER), "alice", [&right, &right], VALID), DigestVerdict::Wrong);
         world.wait(2);
     }
 }
@@ -262,7 +267,8 @@ fn a_banned_guesser_gets_one_attempt_at_each_of_twenty_users_and_is_dropped_if_i
     world.guess(GUESSER, DELETED, 21);
     let mut checked = 0;
     for user in (0..1_000).map(|guess| (guess / 2 % 100).to_string()) {
-        let is_open = |node: &Monitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
+        let is_open =
+            |node: &AuthMonitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
         checked += usize::from(world.nodes.iter().any(is_open));
         world.guess(GUESSER, &user, 1);
     }
@@ -277,7 +283,7 @@ fn a_banned_guesser_tests_fewer_passwords_than_one_that_stays_below_the_allowanc
         let guess = |nth: &u64| {
             let user = (nth % users).to_string();
             let is_open =
-                |node: &Monitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
+                |node: &AuthMonitor| !node.lock().bans.applies(world.now.mono, peer(GUESSER).address, Some(&user));
             let is_tested = world.nodes.iter().any(is_open);
             world.guess(GUESSER, &user, 1);
             world.wait(every_seconds);

@@ -16,7 +16,7 @@ const REGISTER_US: u64 = 200;
 const REJECTION_US: u64 = 10;
 
 /// Requests per second from one source, during these seconds.
-struct Load(Source, u64, Range<u64>);
+struct Load(FairShareGroup, u64, Range<u64>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
@@ -35,7 +35,7 @@ struct Outcome {
     deferred: Vec<usize>,
     /// For each in-dialog message: its arrival and its delay, in microseconds.
     delays: Vec<(u64, u64)>,
-    controller: Controller,
+    controller: OverloadController,
 }
 
 impl Outcome {
@@ -58,8 +58,8 @@ impl Outcome {
     }
 }
 
-fn trunk(name: &str) -> Source {
-    Source::Trunk(name.into())
+fn trunk(name: &str) -> FairShareGroup {
+    FairShareGroup::Trunk(name.into())
 }
 
 /// Runs `loads` over UDP, with `stalls` given as start and length in milliseconds.
@@ -86,10 +86,11 @@ fn run_over(is_retransmitted: bool, loads: &[Load], stalls: &[(u64, u64)]) -> Ou
             Work::New { load, first_sent } => {
                 let source = &loads[load].0;
                 let delay = Duration::from_micros(now - at);
-                let request = Request { source: source.clone(), delay, needs_challenge: false, is_retransmitted };
+                let request =
+                    AdmissionRequest { source: source.clone(), delay, needs_challenge: false, is_retransmitted };
                 let decision = outcome.controller.decide(Instant::from_micros(now), request);
-                let is_admitted = decision == Decision::Admit;
-                if decision == Decision::Defer {
+                let is_admitted = decision == AdmissionDecision::Admit;
+                if decision == AdmissionDecision::Defer {
                     // The interval starts at T1 and doubles.
                     queue.push(Reverse((2 * at - first_sent + SECOND / 2, work)));
                     outcome.deferred.push(load);
@@ -101,7 +102,7 @@ fn run_over(is_retransmitted: bool, loads: &[Load], stalls: &[(u64, u64)]) -> Ou
                 }
                 if !is_admitted {
                     REJECTION_US
-                } else if *source == Source::Registrations {
+                } else if *source == FairShareGroup::Registrations {
                     REGISTER_US
                 } else {
                     let later = |(after, cost_us)| Reverse((now + after, Work::InDialog { cost_us }));
@@ -164,7 +165,7 @@ fn a_flood_from_one_trunk_spares_the_others() {
     let loads = [
         Load(trunk("flood"), 10 * PEAK_CPS, 2..20),
         Load(trunk("b"), 200, 0..20),
-        Load(Source::Unidentified, 100, 0..20),
+        Load(FairShareGroup::Unidentified, 100, 0..20),
     ];
     let outcome = run(&loads, &[]);
     assert_eq!([1, 2].map(|load| outcome.rejected(load, 0..20)), [0, 0]);
@@ -188,14 +189,15 @@ fn small_trunks_are_limited_too_if_rejecting_the_flood_is_not_enough() {
 
 #[test]
 fn a_registration_storm_yields_to_calls() {
-    let outcome = run(&[Load(trunk("a"), PEAK_CPS / 2, 0..15), Load(Source::Registrations, 10_000, 2..15)], &[]);
+    let outcome =
+        run(&[Load(trunk("a"), PEAK_CPS / 2, 0..15), Load(FairShareGroup::Registrations, 10_000, 2..15)], &[]);
     assert_eq!(outcome.rejected(0, 0..15), 0);
     assert!(outcome.admitted_per_second(1, 5..15) > 2_000, "registrations get the rest");
 }
 
 #[test]
 fn a_flood_of_calls_does_not_starve_registrations() {
-    let outcome = run(&[Load(trunk("a"), 10 * PEAK_CPS, 0..15), Load(Source::Registrations, 100, 0..15)], &[]);
+    let outcome = run(&[Load(trunk("a"), 10 * PEAK_CPS, 0..15), Load(FairShareGroup::Registrations, 100, 0..15)], &[]);
     assert_eq!(outcome.rejected(1, 6..15), 0);
 }
 
@@ -204,7 +206,7 @@ fn stalls_reject_nothing() {
     let every_second: Vec<_> = (1..10).map(|second| (second * 1_000, 300)).collect();
     for (rate, stalls) in [(800, vec![(2_000, 900)]), (500, vec![(2_000, 2_000)]), (300, every_second)] {
         let outcome = run(&[Load(trunk("a"), rate, 0..15)], &stalls);
-        assert!(outcome.longest_delay(0..15) > ONSET_DELAY);
+        assert!(outcome.longest_delay(0..15) > OVERLOAD_ONSET_QUEUE_DELAY);
         assert_eq!(outcome.rejected(0, 0..15), 0, "{rate} calls per second, stalls {stalls:?}");
         assert!(outcome.longest_setup < Duration::from_secs(4), "{:?}, stalls {stalls:?}", outcome.longest_setup);
     }

@@ -12,7 +12,7 @@ const LIMITS: Limits = Limits {
     max_expires: 7200,
     default_expires: 3600,
     shorten_permille: 0,
-    overflow: OverflowPolicy::Refuse,
+    overflow: ContactOverflowPolicy::Refuse,
 };
 
 fn flow(port: u16, connection: u64) -> Flow {
@@ -183,7 +183,7 @@ fn one_contact_too_many_is_refused_or_replaces_the_oldest() {
     assert_eq!(code(bind(&mut aor, at(9), "sip:d@h", 100, 2)), 403);
     assert_eq!(code(bind(&mut aor, at(9), "sip:a@h", 100, 2)), 200);
     let contacts = [contact("sip:d@h")];
-    let limits = Limits { overflow: OverflowPolicy::ReplaceOldest, ..LIMITS };
+    let limits = Limits { overflow: ContactOverflowPolicy::ReplaceOldest, ..LIMITS };
     assert_eq!(code(aor.register(at(10), &request(&contacts, "call", 3), &limits)), 200);
     assert_eq!(uris(&aor, at(10)), ["sip:d@h", "sip:a@h", "sip:c@h"]);
     let flood = [contact("sip:1@h"), contact("sip:2@h"), contact("sip:3@h"), contact("sip:4@h")];
@@ -259,7 +259,7 @@ fn restarted_pbx_is_called_once_at_its_newest_usable_contact() {
 #[test]
 fn closed_connections_and_restarts_do_not_evict_a_live_phone() {
     for is_restart in [false, true] {
-        let (mut aor, limits) = (alice(), Limits { overflow: OverflowPolicy::ReplaceOldest, ..LIMITS });
+        let (mut aor, limits) = (alice(), Limits { overflow: ContactOverflowPolicy::ReplaceOldest, ..LIMITS });
         aor.register(at(0), &request(&[contact("sip:desk@h")], "desk", 1), &limits).unwrap();
         for round in 1..10 {
             let uri = if is_restart { format!("sip:s@h;line={round}") } else { format!("sip:app{round}@h") };

@@ -1,9 +1,9 @@
 //! A customer whose calls may go by any of many vendors, each with a long price list of its own.
 
 use primitives::clock::Wall;
-use routing::{Origin, Query, View};
+use routing::{CallOrigin, Query, View};
 use rust_decimal::Decimal;
-use schema::{Breakout, Change, Document, Price, Tables};
+use schema::{Change, DestinationName, Document, Price, Tables};
 use std::fmt::Write as _;
 
 /// When the calls are made.
@@ -39,7 +39,7 @@ fn prices(codes: u64, rng: &mut SeededRng) -> impl Iterator<Item = Price> + '_ {
         Price {
             prefix: code.to_string()[..digits].parse().expect("digits"),
             rate: Decimal::new(rng.below(5_000) as i64, 4),
-            qualifier: schema::Qualifier::NONE,
+            qualifier: schema::RateQualifier::NONE,
             first_rate: None,
             short_calls: schema::ShortCalls::NONE,
             connect_fee: Decimal::ZERO,
@@ -48,13 +48,13 @@ fn prices(codes: u64, rng: &mut SeededRng) -> impl Iterator<Item = Price> + '_ {
             from: None,
             to: None,
             closed: false,
-            destination: Breakout::NONE,
+            destination: DestinationName::NONE,
         }
     })
 }
 
-/// Adds qualifiers to every vendor's deck: its own EEA zone, a surcharge per country for other callers, and for one code
-/// in eight a rate for an origin, a jurisdiction or a band.
+/// Adds qualifiers to every vendor's deck: its own EEA zone, a surcharge per country for other callers, and for one
+/// code in eight a rate for an origin, a jurisdiction or a band.
 pub(crate) fn qualified(plain: &View) -> View {
     let mut tables = plain.tables().clone();
     let mut text = "band = [{ name = \"peak\", hours = \"Mon-Fri 00:00-18:00 Europe/Berlin\" },\
@@ -120,6 +120,6 @@ pub(crate) fn view(vendors: u64, codes: u64) -> View {
 
 /// A call of the customer.
 pub(crate) fn call<'a>(view: &'a View, called: &'a str, seed: u64) -> Query<'a> {
-    let origin = Origin::Trunk(view.trunk("pbx").expect("the customer"));
+    let origin = CallOrigin::Trunk(view.trunk("pbx").expect("the customer"));
     Query { origin, called, caller: "", at: CALL_TIME, seed, explain: false, quality: None }
 }

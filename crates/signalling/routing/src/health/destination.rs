@@ -1,31 +1,31 @@
 //! The trunks of one destination, judged against each other.
 
-use super::monitor::{FaultMonitor, MonitorPhase, evidence};
-use super::sample::{AnswerPattern, AttemptOutcome, Mean, Sample};
-use super::{CustomerId, Fault, HealthVerdict, MAX_CUSTOMERS};
+use super::monitor::{FaultMonitor, FaultMonitorPhase, evidence};
+use super::sample::{AttemptOutcome, DecayingMean, FalseAnswerDetector, RecentTrunkResults};
+use super::{CustomerId, HealthVerdict, MAX_HEALTH_CUSTOMERS_PER_ROUTE, TrunkDemotionCause};
 use primitives::clock::Wall;
 use schema::{Name, Prefix, RoutePolicy};
 use smallvec::SmallVec;
 
 /// The weight of past calls is halved at this interval.
-const HALF_LIFE_MS: u64 = 15 * 60_000;
+const HEALTH_STATS_HALF_LIFE_MS: u64 = 15 * 60_000;
 /// The attempts from which a customer's usual ASR is estimated, and the weight of its ASR to other destinations.
-pub(super) const ASR_WINDOW: f32 = 400.0;
+pub(super) const ASR_WINDOW_ATTEMPTS: f32 = 400.0;
 pub(super) const ASR_PRIOR_WEIGHT: f32 = 30.0;
 /// The fraction of the usual ASR that a failing trunk has.
-const FAILING_ASR: f32 = 0.25;
+const FAILING_TO_USUAL_ASR_RATIO: f32 = 0.25;
 /// The fractions of an honest and of a dishonest trunk's calls that look falsely answered.
-const USUAL_FALSE_ANSWERS: f32 = 0.1;
-const FAULTY_FALSE_ANSWERS: f32 = 0.5;
+const USUAL_FALSE_ANSWER_RATE: f32 = 0.1;
+const FAULTY_FALSE_ANSWER_RATE: f32 = 0.5;
 /// If this many trunks miss a limit and none meets it, the cause is the traffic.
-const MAX_MISSING_TRUNKS: usize = 3;
+const MAX_TRUNKS_MISSING_QUALITY_LIMIT: usize = 3;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct TrunkHealth {
     pub(super) name: Name,
-    pub(super) total: Sample,
-    customers: Vec<(CustomerId, Sample)>,
-    pattern: AnswerPattern,
+    pub(super) total: RecentTrunkResults,
+    customers: Vec<(CustomerId, RecentTrunkResults)>,
+    pattern: FalseAnswerDetector,
     failures: FaultMonitor,
     false_answers: FaultMonitor,
 }
@@ -34,7 +34,7 @@ pub(super) struct TrunkHealth {
 pub(super) struct DestinationHealth {
     pub(super) trunks: Vec<TrunkHealth>,
     /// Each customer's answers on healthy trunks.
-    usual: Vec<(CustomerId, Mean)>,
+    usual: Vec<(CustomerId, DecayingMean)>,
     pub(super) last_call: Wall,
     pub(super) last_number: Prefix,
 }
@@ -42,7 +42,7 @@ pub(super) struct DestinationHealth {
 /// The entry of `customer`. In a full list, it replaces the one of the lowest `weight`.
 fn entry<T: Default>(list: &mut Vec<(CustomerId, T)>, customer: CustomerId, weight: impl Fn(&T) -> f32) -> &mut T {
     let at = list.iter().position(|(id, _)| *id == customer).unwrap_or_else(|| {
-        if list.len() == MAX_CUSTOMERS {
+        if list.len() == MAX_HEALTH_CUSTOMERS_PER_ROUTE {
             list.sort_unstable_by(|a, b| weight(&b.1).total_cmp(&weight(&a.1)));
             list.pop();
         }
@@ -53,13 +53,13 @@ fn entry<T: Default>(list: &mut Vec<(CustomerId, T)>, customer: CustomerId, weig
 }
 
 impl TrunkHealth {
-    fn sample(&self, customer: CustomerId) -> Sample {
+    fn sample(&self, customer: CustomerId) -> RecentTrunkResults {
         self.customers.iter().find(|(id, _)| *id == customer).map(|(_, sample)| *sample).unwrap_or_default()
     }
 
     /// The calls by which floors are judged for `customer`: its own, or else all but those of the largest other one.
-    fn floor_sample(&self, customer: CustomerId) -> Sample {
-        Some(self.sample(customer)).filter(Sample::is_sufficient).unwrap_or_else(|| {
+    fn floor_sample(&self, customer: CustomerId) -> RecentTrunkResults {
+        Some(self.sample(customer)).filter(RecentTrunkResults::is_sufficient).unwrap_or_else(|| {
             let others = self.customers.iter().filter(|(id, _)| *id != customer).map(|(_, sample)| *sample);
             let mut rest = self.total;
             rest.add(others.max_by(|a, b| a.answers.count.total_cmp(&b.answers.count)).unwrap_or_default(), -1.0);
@@ -68,12 +68,23 @@ impl TrunkHealth {
     }
 
     /// `phase` reads a monitor for the customers in question.
-    fn verdict(&self, with_failures: bool, phase: impl Fn(&FaultMonitor) -> MonitorPhase) -> Option<HealthVerdict> {
-        match (phase(&self.false_answers), if with_failures { phase(&self.failures) } else { MonitorPhase::Healthy }) {
-            (MonitorPhase::DemotedUntil(until), _) => Some(HealthVerdict::Demoted(Fault::FalseAnswers, until)),
-            (_, MonitorPhase::DemotedUntil(until)) => Some(HealthVerdict::Demoted(Fault::Failures, until)),
-            (MonitorPhase::Healthy, MonitorPhase::Healthy) => None,
-            (MonitorPhase::Compared, _) | (_, MonitorPhase::Compared) => Some(HealthVerdict::Compared),
+    fn verdict(
+        &self,
+        with_failures: bool,
+        phase: impl Fn(&FaultMonitor) -> FaultMonitorPhase,
+    ) -> Option<HealthVerdict> {
+        match (
+            phase(&self.false_answers),
+            if with_failures { phase(&self.failures) } else { FaultMonitorPhase::Healthy },
+        ) {
+            (FaultMonitorPhase::DemotedUntil(until), _) => {
+                Some(HealthVerdict::Demoted(TrunkDemotionCause::FalseAnswers, until))
+            }
+            (_, FaultMonitorPhase::DemotedUntil(until)) => {
+                Some(HealthVerdict::Demoted(TrunkDemotionCause::Failures, until))
+            }
+            (FaultMonitorPhase::Healthy, FaultMonitorPhase::Healthy) => None,
+            (FaultMonitorPhase::Compared, _) | (_, FaultMonitorPhase::Compared) => Some(HealthVerdict::Compared),
         }
     }
 
@@ -86,8 +97,12 @@ impl TrunkHealth {
 impl DestinationHealth {
     /// The weight that the stored calls have at `now`.
     pub(super) fn weight(&self, now: Wall) -> f32 {
-        0.5_f32
-            .powi((now.0 / HALF_LIFE_MS).saturating_sub(self.last_call.0 / HALF_LIFE_MS).try_into().unwrap_or(i32::MAX))
+        0.5_f32.powi(
+            (now.0 / HEALTH_STATS_HALF_LIFE_MS)
+                .saturating_sub(self.last_call.0 / HEALTH_STATS_HALF_LIFE_MS)
+                .try_into()
+                .unwrap_or(i32::MAX),
+        )
     }
 
     pub(super) fn largest_customer(&self) -> CustomerId {
@@ -109,7 +124,7 @@ impl DestinationHealth {
         }
         self.last_call = self.last_call.max(now);
         let trunk = &mut self.trunks[at];
-        let event = Sample::of(outcome, &mut trunk.pattern);
+        let event = RecentTrunkResults::of(outcome, &mut trunk.pattern);
         trunk.total.add(event, 1.0);
         entry(&mut trunk.customers, customer, |sample| sample.answers.count).add(event, 1.0);
         match outcome {
@@ -118,42 +133,42 @@ impl DestinationHealth {
         }
     }
 
-    fn count_attempt(&mut self, now: Wall, at: usize, (customer, elsewhere): (CustomerId, f32), answer: Mean) {
+    fn count_attempt(&mut self, now: Wall, at: usize, (customer, elsewhere): (CustomerId, f32), answer: DecayingMean) {
         let (trunk, usual) = (&mut self.trunks[at], entry(&mut self.usual, customer, |usual| usual.count));
         // The lower bound keeps testing other trunks while nothing is answered.
         let asr = usual.towards(elsewhere, ASR_PRIOR_WEIGHT).clamp(0.1, 0.6);
         let asr = trunk.failures.stratum(customer).map_or(asr, |stratum| *stratum.usual_asr.get_or_insert(asr));
-        trunk.failures.observe(now, customer, answer, evidence(answer, asr, asr * FAILING_ASR));
+        trunk.failures.observe(now, customer, answer, evidence(answer, asr, asr * FAILING_TO_USUAL_ASR_RATIO));
         trunk.failures.judge(now, |it| it.observed < it.expected / 2.0);
-        if matches!(trunk.failures.phase(now), MonitorPhase::DemotedUntil(_))
-            || matches!(trunk.false_answers.phase(now), MonitorPhase::DemotedUntil(_))
+        if matches!(trunk.failures.phase(now), FaultMonitorPhase::DemotedUntil(_))
+            || matches!(trunk.false_answers.phase(now), FaultMonitorPhase::DemotedUntil(_))
         {
             return;
         }
         if trunk.overall(now).is_none() {
-            usual.slide(answer, ASR_WINDOW);
+            usual.slide(answer, ASR_WINDOW_ATTEMPTS);
         }
         for (_, other) in self
             .trunks
             .iter_mut()
             .enumerate()
-            .filter(|(index, it)| *index != at && it.failures.phase(now) == MonitorPhase::Compared)
+            .filter(|(index, it)| *index != at && it.failures.phase(now) == FaultMonitorPhase::Compared)
         {
             other.failures.stratum(customer).into_iter().for_each(|stratum| stratum.others.add(answer, 1.0));
         }
     }
 
-    fn count_call(&mut self, now: Wall, at: usize, customer: CustomerId, sign: Mean) {
-        let mut others = Mean::default();
+    fn count_call(&mut self, now: Wall, at: usize, customer: CustomerId, sign: DecayingMean) {
+        let mut others = DecayingMean::default();
         for (index, other) in self.trunks.iter().enumerate() {
-            if index != at && !matches!(other.false_answers.phase(now), MonitorPhase::DemotedUntil(_)) {
+            if index != at && !matches!(other.false_answers.phase(now), FaultMonitorPhase::DemotedUntil(_)) {
                 others.add(other.sample(customer).false_answers, 1.0);
             }
         }
-        let (usual, monitor) = (others.towards(USUAL_FALSE_ANSWERS, 4.0), &mut self.trunks[at].false_answers);
+        let (usual, monitor) = (others.towards(USUAL_FALSE_ANSWER_RATE, 4.0), &mut self.trunks[at].false_answers);
         // Calls to an answering machine look like this on every trunk.
-        let evidence = if usual < FAULTY_FALSE_ANSWERS {
-            evidence(sign, usual.max(USUAL_FALSE_ANSWERS), FAULTY_FALSE_ANSWERS)
+        let evidence = if usual < FAULTY_FALSE_ANSWER_RATE {
+            evidence(sign, usual.max(USUAL_FALSE_ANSWER_RATE), FAULTY_FALSE_ANSWER_RATE)
         } else {
             -1.0
         };
@@ -177,14 +192,14 @@ impl DestinationHealth {
                 let sample = trunk.floor_sample(customer);
                 let limit = trunk.total.missed_ceiling(policy).or_else(|| sample.missed_floor(policy));
                 is_met |= limit.is_none() && sample.is_sufficient();
-                let review = Wall((now.0 / HALF_LIFE_MS + 1) * HALF_LIFE_MS);
-                missed.extend(
-                    limit.map(|limit| (trunk.name.clone(), HealthVerdict::Demoted(Fault::Limit(limit), review))),
-                );
+                let review = Wall((now.0 / HEALTH_STATS_HALF_LIFE_MS + 1) * HEALTH_STATS_HALF_LIFE_MS);
+                missed.extend(limit.map(|limit| {
+                    (trunk.name.clone(), HealthVerdict::Demoted(TrunkDemotionCause::Limit(limit), review))
+                }));
             }
             verdicts.extend(verdict.map(|verdict| (trunk.name.clone(), verdict)));
         }
-        if is_met || missed.len() < MAX_MISSING_TRUNKS {
+        if is_met || missed.len() < MAX_TRUNKS_MISSING_QUALITY_LIMIT {
             verdicts.insert_many(0, missed);
         }
         verdicts

@@ -4,17 +4,17 @@ use primitives::clock::Wall;
 use schema::RoutePolicy;
 
 /// The fewest attempts from which an ASR is judged.
-const MIN_ATTEMPTS: f32 = 20.0;
+const MIN_ATTEMPTS_FOR_ASR: f32 = 20.0;
 /// The fewest calls from which an ACD or PDD is judged.
-const MIN_CALLS: f32 = 10.0;
+const MIN_CALLS_FOR_ACD_PDD: f32 = 10.0;
 /// A figure must miss its limit by this many standard errors (95 % confidence).
 const CONFIDENCE_Z_SCORE: f32 = 1.64;
 /// A caller needs a moment to notice a false answer, and then hangs up within this time.
-const EARLY_HANGUP_MS: std::ops::Range<u32> = 500..15_000;
+const FALSE_ANSWER_HANGUP_RANGE_MS: std::ops::Range<u32> = 500..15_000;
 /// An answer after less ringing than this has not rung.
-const MIN_RINGING_MS: u32 = 500;
+const MIN_GENUINE_RINGING_MS: u32 = 500;
 /// Two answer times that differ by no more than this come from a timer.
-const UNIFORM_MS: u32 = 100;
+const SAME_ANSWER_TIME_TOLERANCE_MS: u32 = 100;
 
 /// What has happened to an attempt. An answer is reported at once, because waiting for the hangup would lower the ASR.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,31 +54,37 @@ impl CallTimes {
 
 /// Recognises the calls of one trunk and destination that look falsely answered.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AnswerPattern {
+pub struct FalseAnswerDetector {
     last_answer_ms: Option<u32>,
 }
 
-impl AnswerPattern {
+impl FalseAnswerDetector {
     /// Why the next call looks falsely answered, if it does. One such call proves nothing.
     pub fn sign(&mut self, call: CallTimes) -> Option<&'static str> {
-        if !EARLY_HANGUP_MS.contains(&call.talk_ms) {
+        if !FALSE_ANSWER_HANGUP_RANGE_MS.contains(&call.talk_ms) {
             return None;
         }
-        let is_uniform =
-            self.last_answer_ms.replace(call.answer_ms).is_some_and(|last| last.abs_diff(call.answer_ms) <= UNIFORM_MS);
-        if call.ringing_ms < MIN_RINGING_MS { Some("no ringing") } else { is_uniform.then_some("uniform answer time") }
+        let is_uniform = self
+            .last_answer_ms
+            .replace(call.answer_ms)
+            .is_some_and(|last| last.abs_diff(call.answer_ms) <= SAME_ANSWER_TIME_TOLERANCE_MS);
+        if call.ringing_ms < MIN_GENUINE_RINGING_MS {
+            Some("no ringing")
+        } else {
+            is_uniform.then_some("uniform answer time")
+        }
     }
 }
 
 /// A count of events and the sum of their values. Both fade with time.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Mean {
+pub struct DecayingMean {
     /// The number of events.
     pub count: f32,
     pub(super) sum: f32,
 }
 
-impl Mean {
+impl DecayingMean {
     pub(super) fn of(value: impl Into<f32>) -> Self {
         Self { count: 1.0, sum: value.into() }
     }
@@ -109,20 +115,20 @@ impl Mean {
 
 /// The recent results of a trunk for a destination.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub struct Sample {
+pub struct RecentTrunkResults {
     /// The attempts, and the fraction that was answered.
-    pub answers: Mean,
+    pub answers: DecayingMean,
     /// The ended calls, and their seconds.
-    pub talk: Mean,
+    pub talk: DecayingMean,
     /// The post-dial delays in seconds.
-    pub pdd: Mean,
+    pub pdd: DecayingMean,
     /// The ended calls, and the fraction that looks falsely answered.
-    pub false_answers: Mean,
+    pub false_answers: DecayingMean,
 }
 
 /// A limit of a plan or route that a trunk misses, with the measured figure.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum MissedLimit {
+pub enum MissedQualityLimit {
     /// In percent.
     Asr(f32),
     /// In seconds.
@@ -131,16 +137,18 @@ pub enum MissedLimit {
     Pdd(f32),
 }
 
-impl Sample {
-    pub(super) fn of(outcome: AttemptOutcome, pattern: &mut AnswerPattern) -> Self {
-        let seconds = |ms: u32| Mean::of(std::time::Duration::from_millis(ms.into()).as_secs_f32());
+impl RecentTrunkResults {
+    pub(super) fn of(outcome: AttemptOutcome, pattern: &mut FalseAnswerDetector) -> Self {
+        let seconds = |ms: u32| DecayingMean::of(std::time::Duration::from_millis(ms.into()).as_secs_f32());
         match outcome {
-            AttemptOutcome::Completed { is_answered, pdd_ms } => {
-                Self { answers: Mean::of(is_answered), pdd: pdd_ms.map(seconds).unwrap_or_default(), ..Self::default() }
-            }
+            AttemptOutcome::Completed { is_answered, pdd_ms } => Self {
+                answers: DecayingMean::of(is_answered),
+                pdd: pdd_ms.map(seconds).unwrap_or_default(),
+                ..Self::default()
+            },
             AttemptOutcome::Ended(call) => Self {
                 talk: seconds(call.talk_ms),
-                false_answers: Mean::of(pattern.sign(call).is_some()),
+                false_answers: DecayingMean::of(pattern.sign(call).is_some()),
                 ..Self::default()
             },
         }
@@ -154,24 +162,24 @@ impl Sample {
     }
 
     pub(super) fn is_sufficient(&self) -> bool {
-        self.answers.count >= MIN_ATTEMPTS
+        self.answers.count >= MIN_ATTEMPTS_FOR_ASR
     }
 
     /// The limit on ASR or ACD that these calls miss beyond doubt.
-    pub(super) fn missed_floor(&self, policy: &RoutePolicy) -> Option<MissedLimit> {
+    pub(super) fn missed_floor(&self, policy: &RoutePolicy) -> Option<MissedQualityLimit> {
         let (asr, floor) = (self.answers.value().filter(|_| self.is_sufficient())?, limit(policy.min_asr) / 100.0);
         if asr + CONFIDENCE_Z_SCORE * (floor * (1.0 - floor) / self.answers.count).sqrt() < floor {
-            return Some(MissedLimit::Asr(asr * 100.0));
+            return Some(MissedQualityLimit::Asr(asr * 100.0));
         }
         // Short calls end first, so the ACD is too low while many calls are still up.
-        let acd = self.talk.value().filter(|_| self.talk.count >= MIN_CALLS.max(self.answers.sum * 0.9))?;
+        let acd = self.talk.value().filter(|_| self.talk.count >= MIN_CALLS_FOR_ACD_PDD.max(self.answers.sum * 0.9))?;
         (acd * (1.0 + CONFIDENCE_Z_SCORE / self.talk.count.sqrt()) < limit(policy.min_acd_seconds))
-            .then_some(MissedLimit::Acd(acd))
+            .then_some(MissedQualityLimit::Acd(acd))
     }
 
-    pub(super) fn missed_ceiling(&self, policy: &RoutePolicy) -> Option<MissedLimit> {
-        policy.max_pdd_seconds.filter(|_| self.pdd.count >= MIN_CALLS)?;
-        self.pdd.value().filter(|pdd| *pdd > limit(policy.max_pdd_seconds)).map(MissedLimit::Pdd)
+    pub(super) fn missed_ceiling(&self, policy: &RoutePolicy) -> Option<MissedQualityLimit> {
+        policy.max_pdd_seconds.filter(|_| self.pdd.count >= MIN_CALLS_FOR_ACD_PDD)?;
+        self.pdd.value().filter(|pdd| *pdd > limit(policy.max_pdd_seconds)).map(MissedQualityLimit::Pdd)
     }
 }
 

@@ -3,39 +3,39 @@
 //!
 //! These never reject a change. Large decks are sampled, so that the change is not delayed.
 
-use super::lcr::{Buyer, ExclusionReason, PricingContext};
-use super::{Origin, origin_routes};
+use super::lcr::{ExclusionReason, PayerAndRatedNumber, PricingContext};
+use super::{CallOrigin, origin_routes};
 use crate::CallerId;
-use crate::view::{PlanIndex, SampleCall, View};
+use crate::view::{PlanIndex, PriceWarningSampleCall, View};
 use primitives::clock::Wall;
 use rating::exchange;
 use rust_decimal::Decimal;
 use schema::tables::DeckRows;
-use schema::{CowMap, Currency, Document, Kind, Name, Prefix, Qualifier, Row, RowKey, country};
+use schema::{CowMap, Currency, Document, Kind, Name, Prefix, RateQualifier, Row, RowKey, country};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The number of prefixes sampled per deck.
-const SAMPLED_PREFIXES: usize = 2_000;
+const SAMPLED_PREFIXES_PER_DECK: usize = 2_000;
 /// The most prefixes checked for losses, for all customers together. Each prefix is rated for every trunk of its route.
-const MAX_CHECKED_PREFIXES: usize = 20_000;
+const MAX_LOSS_CHECK_PREFIXES: usize = 20_000;
 /// The most changed routes per plan that are checked in addition to the sample.
-const MAX_CHECKED_ROUTES: usize = 100;
+const MAX_LOSS_CHECK_CHANGED_ROUTES: usize = 100;
 /// Rates that expire within this time cause a warning.
-const EXPIRY_WARNING_MS: u64 = 7 * 24 * 3_600_000;
+const RATE_EXPIRY_WARNING_MS: u64 = 7 * 24 * 3_600_000;
 /// Maximum customers named per group with the same rates.
-const MAX_NAMED_CUSTOMERS: usize = 10;
+const MAX_CUSTOMERS_NAMED_IN_WARNING: usize = 10;
 
 /// A warning for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Warning {
+pub struct PricingWarning {
     /// One line.
     pub text: String,
     /// The plan, sell deck and prefix, if it reports calls that lose money on every trunk.
     loss: Option<(Name, Name, Prefix)>,
 }
 
-impl Warning {
+impl PricingWarning {
     /// Whether both report the same thing. Their counts of further prefixes may differ.
     #[must_use]
     pub fn repeats(&self, other: &Self) -> bool {
@@ -43,7 +43,7 @@ impl Warning {
     }
 }
 
-impl From<String> for Warning {
+impl From<String> for PricingWarning {
     fn from(text: String) -> Self {
         Self { text, loss: None }
     }
@@ -51,16 +51,16 @@ impl From<String> for Warning {
 
 /// What [`advice`] examines.
 #[derive(Debug, Default)]
-pub struct AdviceScope {
+pub struct PricingAdviceScope {
     /// The accounts that may lack a sell deck.
     pub accounts: BTreeSet<Name>,
     /// The customers whose routes and prices are compared.
-    pub buyers: Vec<BuyerGroup>,
+    pub buyers: Vec<SameDeckAndPlanCustomers>,
     /// The decks whose rates may expire.
     decks: BTreeSet<Name>,
 }
 
-impl AdviceScope {
+impl PricingAdviceScope {
     /// The tables that concern money.
     pub const PRICING_TABLES: [Kind; 7] =
         [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange, Kind::Zone, Kind::Band];
@@ -118,7 +118,7 @@ impl AdviceScope {
         affected.buyers = all_buyers(after);
         affected.buyers.retain_mut(|buyers| {
             if let Some(routes) = plans.get(&buyers.plan) {
-                buyers.routes = routes.iter().take(MAX_CHECKED_ROUTES).copied().collect();
+                buyers.routes = routes.iter().take(MAX_LOSS_CHECK_CHANGED_ROUTES).copied().collect();
             } else if !is_global && !has_new_terms(&buyers.deck) {
                 buyers.keep_new_since(before);
             }
@@ -135,15 +135,15 @@ fn buy_deck<'v>(view: &'v View, trunk: &str) -> Option<&'v Name> {
 
 /// Returns the warnings for a change, one per kind. `view` must already include the change.
 #[must_use]
-pub fn advice(view: &View, affected: &AdviceScope, now: Wall) -> Vec<Warning> {
+pub fn advice(view: &View, affected: &PricingAdviceScope, now: Wall) -> Vec<PricingWarning> {
     if view.tables().decks().is_empty() {
         return Vec::new();
     }
-    let AdviceScope { accounts, buyers, decks } = affected;
+    let PricingAdviceScope { accounts, buyers, decks } = affected;
     let free = accounts.iter().filter(|account| view.callers(account).any(|(_, _, deck)| deck.is_none()));
     let free =
         free.map(|account| format!("account {account}: its calls are not priced, because it has no `sell_deck`"));
-    let share = (MAX_CHECKED_PREFIXES / buyers.len().max(1)).clamp(1, SAMPLED_PREFIXES);
+    let share = (MAX_LOSS_CHECK_PREFIXES / buyers.len().max(1)).clamp(1, SAMPLED_PREFIXES_PER_DECK);
     let paid = buyers.iter().map(|buyers| &buyers.plan).collect::<BTreeSet<_>>();
     let paid: BTreeMap<&Name, BTreeSet<Currency>> = paid.into_iter().map(|plan| (plan, paid_in(view, plan))).collect();
     let apart = buyers.iter().filter_map(|buyers| buyers.incomparable(view, &paid[&buyers.plan], now));
@@ -156,17 +156,17 @@ pub fn advice(view: &View, affected: &AdviceScope, now: Wall) -> Vec<Warning> {
 }
 
 /// The first line, with a count of the remaining ones.
-fn first_of(mut lines: impl Iterator<Item = impl Into<Warning>>) -> Option<Warning> {
-    let first: Warning = lines.next()?.into();
+fn first_of(mut lines: impl Iterator<Item = impl Into<PricingWarning>>) -> Option<PricingWarning> {
+    let first: PricingWarning = lines.next()?.into();
     Some(match lines.count() {
         0 => first,
-        more => Warning { text: format!("{} (and {more} more)", first.text), ..first },
+        more => PricingWarning { text: format!("{} (and {more} more)", first.text), ..first },
     })
 }
 
 /// Customers with the same sell deck and routing plan, who all lose money on the same destinations.
 #[derive(Debug)]
-pub struct BuyerGroup {
+pub struct SameDeckAndPlanCustomers {
     /// The customers' routing plan.
     pub plan: Name,
     /// The customers' sell deck.
@@ -175,13 +175,13 @@ pub struct BuyerGroup {
     /// The prefixes of the plan's changed routes.
     routes: Vec<Prefix>,
     /// The kinds of calls to examine.
-    calls: Rc<[SampleCall]>,
+    calls: Rc<[PriceWarningSampleCall]>,
 }
 
 /// All customers with a sell deck.
-pub(super) fn all_buyers(view: &View) -> Vec<BuyerGroup> {
-    let calls: Rc<[SampleCall]> = view.sample_calls().into();
-    let groups = view.buyers().iter().map(|((plan, deck), accounts)| BuyerGroup {
+pub(super) fn all_buyers(view: &View) -> Vec<SameDeckAndPlanCustomers> {
+    let calls: Rc<[PriceWarningSampleCall]> = view.sample_calls().into();
+    let groups = view.buyers().iter().map(|((plan, deck), accounts)| SameDeckAndPlanCustomers {
         plan: plan.clone(),
         deck: deck.clone(),
         accounts: accounts.clone(),
@@ -198,16 +198,21 @@ fn paid_in(view: &View, plan: &str) -> BTreeSet<Currency> {
     decks.map(|deck| deck.head.currency).collect()
 }
 
-impl BuyerGroup {
+impl SameDeckAndPlanCustomers {
     /// Formats account names: `account acme`, or `accounts acme, beta and 3 more`.
     #[must_use]
     pub fn who(&self) -> String {
-        let named =
-            self.accounts.keys().take(MAX_NAMED_CUSTOMERS).map(|account| &**account).collect::<Vec<_>>().join(", ");
+        let named = self
+            .accounts
+            .keys()
+            .take(MAX_CUSTOMERS_NAMED_IN_WARNING)
+            .map(|account| &**account)
+            .collect::<Vec<_>>()
+            .join(", ");
         match self.accounts.len() {
             1 => format!("account {named}"),
-            count if count > MAX_NAMED_CUSTOMERS => {
-                format!("accounts {named} and {} more", count - MAX_NAMED_CUSTOMERS)
+            count if count > MAX_CUSTOMERS_NAMED_IN_WARNING => {
+                format!("accounts {named} and {} more", count - MAX_CUSTOMERS_NAMED_IN_WARNING)
             }
             _ => format!("accounts {named}"),
         }
@@ -216,7 +221,7 @@ impl BuyerGroup {
     /// A trunk or SIP user whose calls stand for those of all these customers. `None` if they are suspended, or if the
     /// first of them does not call by this plan and deck in `view`.
     #[must_use]
-    pub fn caller<'v>(&'v self, view: &'v View) -> Option<Origin<'v>> {
+    pub fn caller<'v>(&'v self, view: &'v View) -> Option<CallOrigin<'v>> {
         let account = self.accounts.keys().find(|account| !view.is_suspended(Some(account)))?;
         let mut callers = view.callers(account);
         callers.find(|(_, plan, deck)| **plan == self.plan && *deck == Some(&self.deck)).map(|(origin, ..)| origin)
@@ -291,7 +296,7 @@ impl BuyerGroup {
     }
 
     /// Warns about the first prefix of these customers' sell deck that loses money on every trunk.
-    fn losing(&self, view: &View, now: Wall, share: usize) -> Option<Warning> {
+    fn losing(&self, view: &View, now: Wall, share: usize) -> Option<PricingWarning> {
         let most = share / self.calls.len();
         let mut losses = self.sample(view, most).into_iter().filter_map(|code| self.loss(view, code, now, &mut 0));
         let first = losses.next()?;
@@ -304,17 +309,30 @@ impl BuyerGroup {
     }
 
     /// A prefix's sell price and cheapest cost, if the cost is higher. Adds the number of deck lookups to `asked`.
-    pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<Loss> {
+    pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<LossMakingPrefix> {
         self.calls.iter().find_map(|call| self.loss_of(view, (code, call), now, asked))
     }
 
-    fn loss_of(&self, view: &View, (code, call): (Prefix, &SampleCall), now: Wall, asked: &mut usize) -> Option<Loss> {
+    fn loss_of(
+        &self,
+        view: &View,
+        (code, call): (Prefix, &PriceWarningSampleCall),
+        now: Wall,
+        asked: &mut usize,
+    ) -> Option<LossMakingPrefix> {
         let class = call.class(code);
         let mut routes = view.plan_index(&self.plan)?.matches(code);
         let route = routes.find_map(|(_, routes)| origin_routes::closest(routes.iter().rev(), class.origins))?;
         let (account, deck) = (self.accounts.keys().next(), Some(&self.deck));
-        let buyer =
-            Buyer { account, deck, number: code, is_short: false, sold_as: None, caller: CallerId::default(), at: now };
+        let buyer = PayerAndRatedNumber {
+            account,
+            deck,
+            number: code,
+            is_short: false,
+            sold_as: None,
+            caller: CallerId::default(),
+            at: now,
+        };
         *asked += 1;
         let mut trade = PricingContext::study(view, buyer, class).ok()?;
         let (sold, currency) = trade.sold()?;
@@ -330,12 +348,12 @@ impl BuyerGroup {
             }
             best = best.max(profit);
         }
-        best.map(|best| Loss { code, qualifier: call.qualifier, sold, cost: sold - best, currency })
+        best.map(|best| LossMakingPrefix { code, qualifier: call.qualifier, sold, cost: sold - best, currency })
     }
 
     /// Formats a loss warning; `more` describes the other affected prefixes.
-    pub(super) fn describe(&self, loss: &Loss, more: &str) -> Warning {
-        let Loss { code, qualifier, sold, cost, currency } = loss;
+    pub(super) fn describe(&self, loss: &LossMakingPrefix, more: &str) -> PricingWarning {
+        let LossMakingPrefix { code, qualifier, sold, cost, currency } = loss;
         let conditions = qualifier.as_str().trim_end_matches(",surcharge");
         let code = if qualifier.is_none() { code.to_string() } else { format!("{code} with {conditions}") };
         let (sold, cost) = (sold.normalize(), cost.normalize());
@@ -344,16 +362,16 @@ impl BuyerGroup {
             self.who(),
             self.plan
         );
-        Warning { text, loss: Some((self.plan.clone(), self.deck.clone(), loss.code)) }
+        PricingWarning { text, loss: Some((self.plan.clone(), self.deck.clone(), loss.code)) }
     }
 }
 
 /// A prefix that loses money on every trunk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Loss {
+pub(super) struct LossMakingPrefix {
     pub(super) code: Prefix,
     /// The kind of call that loses money.
-    qualifier: Qualifier,
+    qualifier: RateQualifier,
     /// The sell price of a three-minute call.
     sold: Decimal,
     /// The cost of a three-minute call on the cheapest trunk, in the currency of the sell price.
@@ -392,9 +410,9 @@ fn decks_in_use(view: &View) -> BTreeSet<Name> {
 
 /// Warns about a deck with rates that expire soon and have no successor.
 fn ending(view: &View, name: &str, now: Wall) -> Option<String> {
-    let soon = Wall(now.0 + EXPIRY_WARNING_MS);
+    let soon = Wall(now.0 + RATE_EXPIRY_WARNING_MS);
     let deck = view.deck(name)?;
-    let every = deck.len() / SAMPLED_PREFIXES + 1;
+    let every = deck.len() / SAMPLED_PREFIXES_PER_DECK + 1;
     let is_open = |price: &schema::Price| {
         price.from.is_none_or(|from| from <= now) && price.to.is_some_and(|to| to > now && to <= soon)
     };

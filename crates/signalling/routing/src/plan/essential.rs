@@ -3,9 +3,9 @@
 
 mod scope;
 
-pub use scope::ChangedRows;
+pub use scope::EssentialCallChangedRows;
 
-use super::{Origin, Plan, Query, Refusal, gate, planner};
+use super::{CallOrigin, PlannedAttempts, Query, Refusal, gate, planner};
 use crate::view::View;
 use primitives::clock::Wall;
 use schema::phone::normalised;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Why a call is essential.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum CallKind {
+pub enum EssentialCallKind {
     /// A trunk or SIP user dials an emergency number.
     Emergency,
     /// It dials a helpline.
@@ -29,7 +29,7 @@ pub enum CallKind {
 
 /// What is wrong with an essential call.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Defect {
+pub enum EssentialCallDefect {
     /// It fails, for this reason.
     Fails(String),
     /// It fails while this trunk is down, although the plan has another carrier.
@@ -42,11 +42,11 @@ pub enum Defect {
 
 /// An essential call with a defect.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct DefectiveCall {
+pub struct DefectiveEssentialCall {
     /// Why it is essential.
-    pub kind: CallKind,
+    pub kind: EssentialCallKind,
     /// What is wrong.
-    pub defect: Defect,
+    pub defect: EssentialCallDefect,
     /// The row that places, receives or forwards it.
     pub row: RowKey,
     /// The number or destination that is called.
@@ -55,7 +55,7 @@ pub struct DefectiveCall {
     pub account: Option<Name>,
 }
 
-impl Defect {
+impl EssentialCallDefect {
     /// Whether the call fails even with all carriers up.
     #[must_use]
     pub const fn is_failure(&self) -> bool {
@@ -65,20 +65,25 @@ impl Defect {
 
 /// The defects of all essential calls. It plans a call to every DID.
 #[must_use]
-pub fn defective_calls(view: &View, at: Wall) -> Vec<DefectiveCall> {
-    let mut prober = Prober::new(view, at);
+pub fn defective_calls(view: &View, at: Wall) -> Vec<DefectiveEssentialCall> {
+    let mut prober = EssentialCallChecker::new(view, at);
     scope::all_rows(view.tables()).flat_map(|row| prober.defects(&row)).collect()
 }
 
 /// The defects that a change adds. It plans only the calls that the `changed` rows can affect.
 #[must_use]
-pub fn new_defects([before, after]: [&View; 2], changed: &ChangedRows, at: Wall) -> Vec<DefectiveCall> {
-    let (mut old, mut new, mut found) = (Prober::new(before, at), Prober::new(after, at), Vec::new());
+pub fn new_defects(
+    [before, after]: [&View; 2],
+    changed: &EssentialCallChangedRows,
+    at: Wall,
+) -> Vec<DefectiveEssentialCall> {
+    let (mut old, mut new, mut found) =
+        (EssentialCallChecker::new(before, at), EssentialCallChecker::new(after, at), Vec::new());
     for key in changed.affected([before, after], at) {
         let defects = after.tables().get(&key).map(|row| new.defects(&row)).unwrap_or_default();
         let was = (!defects.is_empty()).then(|| before.tables().get(&key)).flatten();
         let known = was.map(|row| old.defects(&row)).unwrap_or_default();
-        let is_known = |call: &DefectiveCall| {
+        let is_known = |call: &DefectiveEssentialCall| {
             let mut same = known.iter().filter(|it| (it.kind, &it.to) == (call.kind, &call.to));
             same.any(|it| it.defect == call.defect || it.defect.is_failure() && call.defect.is_failure())
         };
@@ -88,51 +93,52 @@ pub fn new_defects([before, after]: [&View; 2], changed: &ChangedRows, at: Wall)
 }
 
 /// The kind, the called number and the defect of some calls.
-type Defects = Vec<(CallKind, String, Defect)>;
+type EssentialCallDefects = Vec<(EssentialCallKind, String, EssentialCallDefect)>;
 
 /// The account, plan and country of a SIP user.
-type UserClass = (Option<Name>, Option<Name>, Option<Country>);
+type UserAccountPlanCountry = (Option<Name>, Option<Name>, Option<Country>);
 
-struct Prober<'v> {
+struct EssentialCallChecker<'v> {
     view: &'v View,
     at: Wall,
     /// Stands for the carrier that delivers calls to DIDs.
     carrier: Trunk,
     /// The results for SIP users without restrictions of their own.
-    users: BTreeMap<UserClass, Defects>,
+    users: BTreeMap<UserAccountPlanCountry, EssentialCallDefects>,
 }
 
-impl<'v> Prober<'v> {
+impl<'v> EssentialCallChecker<'v> {
     fn new(view: &'v View, at: Wall) -> Self {
         Self { view, at, carrier: Trunk::named(""), users: BTreeMap::new() }
     }
 
-    const fn query<'q>(&self, origin: Origin<'q>, called: &'q str) -> Query<'q> {
+    const fn query<'q>(&self, origin: CallOrigin<'q>, called: &'q str) -> Query<'q> {
         Query { origin, called, caller: "", at: self.at, seed: 0, explain: false, quality: None }
     }
 
-    fn defects(&mut self, row: &Row) -> Vec<DefectiveCall> {
+    fn defects(&mut self, row: &Row) -> Vec<DefectiveEssentialCall> {
         let account = if let Row::Number(did) = row { gate::owner(self.view, did) } else { row.account() };
         let mut defects = self.outgoing(row);
         if self.view.is_suspended(account) {
-            defects.retain(|(kind, ..)| *kind == CallKind::Emergency);
+            defects.retain(|(kind, ..)| *kind == EssentialCallKind::Emergency);
         } else {
             defects.extend(self.incoming(row));
         }
-        let call = |(kind, to, defect)| DefectiveCall { kind, defect, row: row.key(), to, account: account.cloned() };
+        let call =
+            |(kind, to, defect)| DefectiveEssentialCall { kind, defect, row: row.key(), to, account: account.cloned() };
         defects.into_iter().map(call).collect()
     }
 
-    fn outgoing(&mut self, row: &Row) -> Defects {
+    fn outgoing(&mut self, row: &Row) -> EssentialCallDefects {
         let account = row.account().and_then(|name| self.view.account(name));
         // A carrier serves its own subscribers' emergency calls.
         let Some(account) = account.filter(|it| it.kind != Some(AccountKind::Carrier)) else { return Vec::new() };
         if let Row::Trunk(trunk) = row {
             let of_customer = trunk.ingress.as_ref().filter(|it| it.plan.is_some() || account.sell_deck.is_some());
-            return of_customer.map(|it| self.dialled(Origin::Trunk(trunk), it.plan.as_ref())).unwrap_or_default();
+            return of_customer.map(|it| self.dialled(CallOrigin::Trunk(trunk), it.plan.as_ref())).unwrap_or_default();
         }
         let Row::User(user) = row else { return Vec::new() };
-        let (origin, plan) = (Origin::User(user), user.plan.as_ref().or(account.plan.as_ref()));
+        let (origin, plan) = (CallOrigin::User(user), user.plan.as_ref().or(account.plan.as_ref()));
         if user.is_restricted() {
             return self.dialled(origin, plan);
         }
@@ -141,18 +147,18 @@ impl<'v> Prober<'v> {
         self.users.entry(class).or_insert(defects).clone()
     }
 
-    fn dialled(&self, origin: Origin<'_>, plan: Option<&Name>) -> Defects {
+    fn dialled(&self, origin: CallOrigin<'_>, plan: Option<&Name>) -> EssentialCallDefects {
         let Some(country) = self.view.notation(origin).country else { return Vec::new() };
-        let emergency = country.emergency_numbers().map(|number| (CallKind::Emergency, number));
-        let all = emergency.chain(country.helplines().map(|number| (CallKind::Helpline, number)));
-        let probe = |(kind, number): (CallKind, &str)| {
+        let emergency = country.emergency_numbers().map(|number| (EssentialCallKind::Emergency, number));
+        let all = emergency.chain(country.helplines().map(|number| (EssentialCallKind::Helpline, number)));
+        let probe = |(kind, number): (EssentialCallKind, &str)| {
             let mut listed = self.view.tables().screens().values().flat_map(|screen| &screen.emergency);
-            let is_unlisted = kind == CallKind::Emergency
+            let is_unlisted = kind == EssentialCallKind::Emergency
                 && self.view.emergency(origin, number).is_none_or(|used| !listed.any(|entry| entry == used));
             let defect =
                 match self.judge(self.view.plan(&self.query(origin, number)), plan, Prefix::leading(country.code())) {
-                    Some(failure @ Defect::Fails(_)) => failure,
-                    _ if is_unlisted => Defect::Unlisted(country),
+                    Some(failure @ EssentialCallDefect::Fails(_)) => failure,
+                    _ if is_unlisted => EssentialCallDefect::Unlisted(country),
                     other => other?,
                 };
             Some((kind, number.to_owned(), defect))
@@ -160,11 +166,11 @@ impl<'v> Prober<'v> {
         all.filter_map(probe).collect()
     }
 
-    fn incoming(&self, row: &Row) -> Defects {
+    fn incoming(&self, row: &Row) -> EssentialCallDefects {
         let (mut defects, mut stored) = (Vec::new(), scope::destinations(row));
         let Some(did) = (!stored.is_empty()).then(|| self.forwarding_did(row)).flatten() else { return defects };
         let called = did.number.to_string();
-        let query = self.query(Origin::Trunk(&self.carrier), &called);
+        let query = self.query(CallOrigin::Trunk(&self.carrier), &called);
         if let Row::Number(_) = row {
             let failure = match normalised(did.number) == did.number {
                 true => self.view.plan(&query).err().map(|refusal| refusal.to_string()),
@@ -174,17 +180,18 @@ impl<'v> Prober<'v> {
             if matches!(stored[..], [Destination::Trunk(_) | Destination::User(_)]) {
                 stored.clear();
             }
-            defects.extend(failure.map(|why| (CallKind::Did, called.clone(), Defect::Fails(why))));
+            defects
+                .extend(failure.map(|why| (EssentialCallKind::Did, called.clone(), EssentialCallDefect::Fails(why))));
         }
         for to in stored {
             let number = if let Destination::Number(number) = to { Some(*number) } else { None };
             let defect = match self.judge(planner::forwarded(self.view, &query, &did, to), None, Prefix::EMPTY) {
-                Some(failure @ Defect::Fails(_)) => Some(failure),
-                _ if number.is_some_and(|number| normalised(number) != number) => Some(Defect::Misspelt),
+                Some(failure @ EssentialCallDefect::Fails(_)) => Some(failure),
+                _ if number.is_some_and(|number| normalised(number) != number) => Some(EssentialCallDefect::Misspelt),
                 other => other.filter(|_| number.is_some()),
             };
             let name = || number.map_or_else(|| to.to_string().replacen(':', " ", 1), |number| number.to_string());
-            defects.extend(defect.map(|defect| (CallKind::Destination, name(), defect)));
+            defects.extend(defect.map(|defect| (EssentialCallKind::Destination, name(), defect)));
         }
         defects
     }
@@ -207,16 +214,21 @@ impl<'v> Prober<'v> {
 
     /// The router plans all attempts in advance, so a call survives each carrier's outage if they have two targets.
     /// That is expected if the plan has a second carrier for `ordinary` numbers.
-    fn judge(&self, planned: Result<Plan, Refusal>, plan: Option<&Name>, ordinary: Prefix) -> Option<Defect> {
+    fn judge(
+        &self,
+        planned: Result<PlannedAttempts, Refusal>,
+        plan: Option<&Name>,
+        ordinary: Prefix,
+    ) -> Option<EssentialCallDefect> {
         let planned = match planned {
             Ok(planned) => planned,
-            Err(refusal) => return Some(Defect::Fails(refusal.to_string())),
+            Err(refusal) => return Some(EssentialCallDefect::Fails(refusal.to_string())),
         };
         let is_usable =
             |trunk: &Arc<Trunk>| !trunk.is_disabled(self.at) && !self.view.is_suspended(trunk.account.as_ref());
         let mut usable = planned.attempts.iter().filter(|it| it.target.trunk().is_none_or(is_usable));
         let Some(first) = usable.next() else {
-            return Some(Defect::Fails("their trunks are out of service".to_owned()));
+            return Some(EssentialCallDefect::Fails("their trunks are out of service".to_owned()));
         };
         let only = first
             .target
@@ -227,6 +239,6 @@ impl<'v> Prober<'v> {
         let mut others = routes.iter().flat_map(|route| route.trunks.iter()).filter(|item| item.trunk != only.name);
         others
             .any(|item| self.view.trunk(&item.trunk).is_some_and(is_usable))
-            .then(|| Defect::NoFailover(only.name.clone()))
+            .then(|| EssentialCallDefect::NoFailover(only.name.clone()))
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! As in [`super::forwarders`], this is derived from the tables and the attempts, so the call stores nothing for it.
 
-use super::{Attempt, MAX_NUMBERS, Target, gate};
+use super::{Attempt, AttemptTarget, MAX_DIDS_EXAMINED_PER_CALL, gate};
 use crate::view::View;
 use schema::MAX_FORWARD_CHAIN;
 use schema::digits::E164;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Why a destination did not take a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MissedReason {
+pub enum MissedCallReason {
     /// Busy, or declined.
     Busy,
     /// It rang without answer.
@@ -24,9 +24,9 @@ pub enum MissedReason {
 
 /// A DID's destinations, in the order in which they are tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Branch {
+pub(super) enum ForwardingBranch {
     To,
-    When(MissedReason),
+    When(MissedCallReason),
     Failure,
     /// The mailbox of the user, or of the DID's user.
     Mailbox,
@@ -34,42 +34,46 @@ pub(super) enum Branch {
 
 /// A row that has branches.
 #[derive(Clone, PartialEq, Eq)]
-enum Fork {
+enum ForwardingDidOrUser {
     Did(E164),
     User(Name),
 }
 
 /// The path to an attempt: each DID and SIP user with the branch taken.
-type AttemptPath = SmallVec<[(Fork, Branch); 4]>;
+type ForwardingPath = SmallVec<[(ForwardingDidOrUser, ForwardingBranch); 4]>;
 
 /// Maximum paths examined per attempt, since DIDs may lead to it many times.
-const MAX_PATHS: usize = 16;
+const MAX_FORWARDING_PATHS_EXAMINED: usize = 16;
 
 /// A DID's destinations with their conditions, in the order in which they are tried. A diversion replaces them all.
-pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<Item = (Branch, &'v Destination)> {
+pub(super) fn branches<'v>(
+    view: &'v View,
+    number: &'v Number,
+) -> impl Iterator<Item = (ForwardingBranch, &'v Destination)> {
     let diversion = gate::diversion(view, number).filter(|_| number.user().is_none());
     let by_reason = number.by_reason.as_deref();
-    let when = |missed, destination: Option<_>| Some((Branch::When(missed), destination?));
+    let when = |missed, destination: Option<_>| Some((ForwardingBranch::When(missed), destination?));
     [
-        Some((Branch::To, diversion.unwrap_or(&number.to))),
-        when(MissedReason::Busy, by_reason.and_then(|by| by.busy.as_ref())),
-        when(MissedReason::NoAnswer, by_reason.and_then(|by| by.no_answer.as_ref())),
-        when(MissedReason::Unreachable, by_reason.and_then(|by| by.unreachable.as_ref())),
-        number.on_failure.as_ref().map(|destination| (Branch::Failure, destination)),
+        Some((ForwardingBranch::To, diversion.unwrap_or(&number.to))),
+        when(MissedCallReason::Busy, by_reason.and_then(|by| by.busy.as_ref())),
+        when(MissedCallReason::NoAnswer, by_reason.and_then(|by| by.no_answer.as_ref())),
+        when(MissedCallReason::Unreachable, by_reason.and_then(|by| by.unreachable.as_ref())),
+        number.on_failure.as_ref().map(|destination| (ForwardingBranch::Failure, destination)),
     ]
     .into_iter()
     .flatten()
-    .filter(move |(branch, _)| diversion.is_none() || *branch == Branch::To)
+    .filter(move |(branch, _)| diversion.is_none() || *branch == ForwardingBranch::To)
 }
 
-/// Like [`branches`], for a SIP user. Its own phones are [`Branch::To`] unless that is listed, which replaces all others.
-pub(super) fn user_branches(user: &User) -> impl Iterator<Item = (Branch, &Destination)> {
+/// Like [`branches`], for a SIP user. Its own phones are [`ForwardingBranch::To`] unless that is listed, which replaces
+/// all others.
+pub(super) fn user_branches(user: &User) -> impl Iterator<Item = (ForwardingBranch, &Destination)> {
     user.forwarding.iter().flat_map(|forwarding| {
         let all = [
-            (Branch::To, &forwarding.forward_to),
-            (Branch::When(MissedReason::Busy), &forwarding.on_busy),
-            (Branch::When(MissedReason::NoAnswer), &forwarding.on_no_answer),
-            (Branch::When(MissedReason::Unreachable), &forwarding.on_unreachable),
+            (ForwardingBranch::To, &forwarding.forward_to),
+            (ForwardingBranch::When(MissedCallReason::Busy), &forwarding.on_busy),
+            (ForwardingBranch::When(MissedCallReason::NoAnswer), &forwarding.on_no_answer),
+            (ForwardingBranch::When(MissedCallReason::Unreachable), &forwarding.on_unreachable),
         ];
         let count = if forwarding.forward_to.is_some() { 1 } else { all.len() };
         all.into_iter().take(count).filter_map(|(branch, to)| Some((branch, to.as_ref()?)))
@@ -88,13 +92,13 @@ pub(crate) fn stands_in(
     dialled: &str,
     failed: &Attempt,
     next: &Attempt,
-    why: Option<MissedReason>,
+    why: Option<MissedCallReason>,
 ) -> Option<bool> {
     if let (Some(member), Some(row)) = (&failed.member, &failed.forwarded_by) {
         if let Some(next) = next.member.as_ref().filter(|next| next.group == member.group) {
             return (next.index != member.index).then_some(true);
         }
-        if *member.group == *super::GroupMember::CALLBACK_GROUP {
+        if *member.group == *super::RingGroupMember::CALLBACK_GROUP {
             return Some(true);
         }
         let fallback = view.tables().groups().get(&member.group).and_then(|group| group.on_failure.as_ref());
@@ -108,7 +112,7 @@ pub(crate) fn stands_in(
         decide(view, [failed, next], why, |search| search.through_number(first, first.reached_as(dialled)))
     });
     // An extension, a menu or a redirect reaches a user on no path from a DID.
-    let called = if let Target::User(user) = &failed.target { Some(&user.name) } else { None };
+    let called = if let AttemptTarget::User(user) = &failed.target { Some(&user.name) } else { None };
     let [earlier, later] = [failed, next].map(|attempt| attempt.forwarded_by.as_ref().and_then(|row| row.user()));
     let mut users = [later, earlier, called].into_iter().flatten().filter_map(|name| view.user(name));
     by_did.or_else(|| users.find_map(|user| decide(view, [failed, next], why, |search| search.through_user(user))))
@@ -118,11 +122,11 @@ pub(crate) fn stands_in(
 fn decide(
     view: &View,
     attempts: [&Attempt; 2],
-    why: Option<MissedReason>,
-    begin: impl Fn(&mut PathSearch<'_>),
+    why: Option<MissedCallReason>,
+    begin: impl Fn(&mut ForwardingPathSearch<'_>),
 ) -> Option<bool> {
     let [from, to] = attempts.map(|attempt| {
-        let mut search = PathSearch::new(view, attempt);
+        let mut search = ForwardingPathSearch::new(view, attempt);
         begin(&mut search);
         search.found
     });
@@ -134,52 +138,62 @@ fn decide(
 }
 
 /// Whether a DID or user falls back from one of its branches to another for this reason.
-fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<MissedReason>) -> bool {
+fn fits(
+    view: &View,
+    fork: &ForwardingDidOrUser,
+    from: ForwardingBranch,
+    to: ForwardingBranch,
+    why: Option<MissedCallReason>,
+) -> bool {
     let applies = |missed| {
-        let Fork::Did(number) = fork else { return false };
-        view.number(*number).is_some_and(|row| branches(view, row).any(|(branch, _)| branch == Branch::When(missed)))
+        let ForwardingDidOrUser::Did(number) = fork else { return false };
+        view.number(*number)
+            .is_some_and(|row| branches(view, row).any(|(branch, _)| branch == ForwardingBranch::When(missed)))
     };
     match (from, to) {
-        (_, Branch::Mailbox) => true,
-        (Branch::To, Branch::When(missed)) => why == Some(missed),
+        (_, ForwardingBranch::Mailbox) => true,
+        (ForwardingBranch::To, ForwardingBranch::When(missed)) => why == Some(missed),
         // `on_failure` does not apply to busy.
-        (Branch::To, Branch::Failure) => why.is_some_and(|why| why != MissedReason::Busy && !applies(why)),
-        (Branch::When(_), Branch::Failure) => why.is_some(),
-        (_, Branch::To) | (Branch::When(_) | Branch::Failure | Branch::Mailbox, _) => false,
+        (ForwardingBranch::To, ForwardingBranch::Failure) => {
+            why.is_some_and(|why| why != MissedCallReason::Busy && !applies(why))
+        }
+        (ForwardingBranch::When(_), ForwardingBranch::Failure) => why.is_some(),
+        (_, ForwardingBranch::To)
+        | (ForwardingBranch::When(_) | ForwardingBranch::Failure | ForwardingBranch::Mailbox, _) => false,
     }
 }
 
 /// Whether an attempt results from a destination that the DID `row` leads to.
 pub(super) fn reaches(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
-    let mut search = PathSearch::new(view, attempt);
+    let mut search = ForwardingPathSearch::new(view, attempt);
     search.follow(row, destination);
     !search.found.is_empty()
 }
 
 /// The branch on which the SIP user that `to` names has forwarded a call to this attempt, if it has.
-pub(super) fn forwarded_by_user(view: &View, to: &Destination, attempt: &Attempt) -> Option<Branch> {
+pub(super) fn forwarded_by_user(view: &View, to: &Destination, attempt: &Attempt) -> Option<ForwardingBranch> {
     let Destination::User(name) = to else { return None };
-    if matches!(&attempt.target, Target::User(user) if user.name == *name) {
+    if matches!(&attempt.target, AttemptTarget::User(user) if user.name == *name) {
         return None;
     }
-    let mut search = PathSearch::new(view, attempt);
+    let mut search = ForwardingPathSearch::new(view, attempt);
     search.through_user(view.user(name)?);
     Some(search.found.first()?.first()?.1)
 }
 
 /// A search for the paths to an attempt.
-struct PathSearch<'s> {
+struct ForwardingPathSearch<'s> {
     view: &'s View,
     attempt: &'s Attempt,
-    way: AttemptPath,
-    found: Vec<AttemptPath>,
+    way: ForwardingPath,
+    found: Vec<ForwardingPath>,
     /// The remaining budget of DIDs, groups and menus to examine, the same as in planning.
     left: u32,
 }
 
-impl<'s> PathSearch<'s> {
+impl<'s> ForwardingPathSearch<'s> {
     fn new(view: &'s View, attempt: &'s Attempt) -> Self {
-        Self { view, attempt, way: AttemptPath::new(), found: Vec::new(), left: MAX_NUMBERS }
+        Self { view, attempt, way: ForwardingPath::new(), found: Vec::new(), left: MAX_DIDS_EXAMINED_PER_CALL }
     }
 
     /// Takes one step from the budget, and returns whether there was one.
@@ -190,18 +204,18 @@ impl<'s> PathSearch<'s> {
     }
 
     /// Whether the path may continue through `fork`. Like the planner, it allows a chain of DIDs and one of users.
-    fn enters(&mut self, fork: &Fork) -> bool {
+    fn enters(&mut self, fork: &ForwardingDidOrUser) -> bool {
         self.way.len() <= 2 * MAX_FORWARD_CHAIN && self.way.iter().all(|(passed, _)| passed != fork) && self.step()
     }
 
-    fn take(&mut self, fork: &Fork, branch: Branch, go_on: impl FnOnce(&mut Self)) {
+    fn take(&mut self, fork: &ForwardingDidOrUser, branch: ForwardingBranch, go_on: impl FnOnce(&mut Self)) {
         self.way.push((fork.clone(), branch));
         go_on(self);
         self.way.pop();
     }
 
     fn end_if(&mut self, is_end: bool) {
-        if is_end && self.found.len() < MAX_PATHS {
+        if is_end && self.found.len() < MAX_FORWARDING_PATHS_EXAMINED {
             self.found.push(self.way.clone());
         }
     }
@@ -211,7 +225,7 @@ impl<'s> PathSearch<'s> {
         if row.user().is_some() {
             return self.follow(row, &row.to);
         }
-        let fork = Fork::Did(reached);
+        let fork = ForwardingDidOrUser::Did(reached);
         if self.enters(&fork) {
             for (branch, destination) in branches(self.view, row) {
                 self.take(&fork, branch, |search| search.follow(row, destination));
@@ -221,10 +235,12 @@ impl<'s> PathSearch<'s> {
     }
 
     fn through_user(&mut self, user: &User) {
-        let fork = Fork::User(user.name.clone());
+        let fork = ForwardingDidOrUser::User(user.name.clone());
         if self.enters(&fork) {
-            let is_called = matches!(&self.attempt.target, Target::User(called) if called.name == user.name);
-            self.take(&fork, Branch::To, |search| search.end_if(is_called && search.attempt.member.is_none()));
+            let is_called = matches!(&self.attempt.target, AttemptTarget::User(called) if called.name == user.name);
+            self.take(&fork, ForwardingBranch::To, |search| {
+                search.end_if(is_called && search.attempt.member.is_none())
+            });
             let row = Number::of_user(user, self.attempt.did().unwrap_or_else(E164::unassigned));
             for (branch, destination) in user_branches(user) {
                 self.take(&fork, branch, |search| search.follow(&row, destination));
@@ -233,9 +249,9 @@ impl<'s> PathSearch<'s> {
         }
     }
 
-    fn try_mailbox(&mut self, fork: &Fork, user: &User) {
+    fn try_mailbox(&mut self, fork: &ForwardingDidOrUser, user: &User) {
         let is_its = self.attempt.target.voicemail() == Some(&*user.name);
-        self.take(fork, Branch::Mailbox, |search| search.end_if(is_its));
+        self.take(fork, ForwardingBranch::Mailbox, |search| search.end_if(is_its));
     }
 
     /// Follows one destination. The same attempt may have been planned for another DID first.

@@ -3,8 +3,8 @@
 //! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
 //! user or trunk does not count as forwarding, but it stands for a user that forwards.
 
-use super::fallback::{self, Branch, MissedReason, branches};
-use super::{Attempt, MAX_NUMBERS};
+use super::fallback::{self, ForwardingBranch, MissedCallReason, branches};
+use super::{Attempt, MAX_DIDS_EXAMINED_PER_CALL};
 use crate::view::View;
 use schema::MAX_FORWARD_CHAIN;
 use schema::digits::E164;
@@ -13,24 +13,24 @@ use smallvec::SmallVec;
 
 /// A number that has forwarded a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Forwarder {
+pub struct ForwardingNumber {
     /// The DID that forwarded the call.
     pub number: E164,
     /// Whether the DID forwarded the call after a failure rather than unconditionally.
     pub on_failure: bool,
     /// The failure reason, if the DID has a destination specific to it.
-    pub missed: Option<MissedReason>,
+    pub missed: Option<MissedCallReason>,
 }
 
 /// The forwarding DIDs, most recent first, as Diversion lists them.
-pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
+pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[ForwardingNumber; 1]> {
     let mut found = SmallVec::new();
     let Some(last) = &attempt.forwarded_by else { return found };
     let first = E164::dialled(dialled).and_then(|number| view.number(number));
     // An extension leads to the DID of its user.
     let first = first.unwrap_or(last);
     let reached = first.reached_as(E164::dialled(dialled).filter(|it| first.covers(*it)).or_else(|| attempt.did()));
-    if follow(view, (&**first, reached), attempt, &mut found, MAX_FORWARD_CHAIN, &mut { MAX_NUMBERS }) {
+    if follow(view, (&**first, reached), attempt, &mut found, MAX_FORWARD_CHAIN, &mut { MAX_DIDS_EXAMINED_PER_CALL }) {
         found.retain(|forwarder| forwarder.number != E164::unassigned());
         return found;
     }
@@ -38,7 +38,7 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     found.clear();
     let number = last.reached_as(Some(reached));
     if *attempt.called != *number.to_string() && number != E164::unassigned() {
-        found.push(Forwarder { number, on_failure: false, missed: None });
+        found.push(ForwardingNumber { number, on_failure: false, missed: None });
     }
     found
 }
@@ -51,7 +51,7 @@ fn follow(
     view: &View,
     (row, reached): (&Number, E164),
     attempt: &Attempt,
-    found: &mut SmallVec<[Forwarder; 1]>,
+    found: &mut SmallVec<[ForwardingNumber; 1]>,
     left: usize,
     numbers: &mut u32,
 ) -> bool {
@@ -59,8 +59,8 @@ fn follow(
     *numbers = rest;
     for (branch, destination) in branches(view, row) {
         if let Some(own) = fallback::forwarded_by_user(view, destination, attempt) {
-            let missed = if let Branch::When(missed) = own { Some(missed) } else { None };
-            found.push(Forwarder { number: reached, on_failure: own != Branch::To, missed });
+            let missed = if let ForwardingBranch::When(missed) = own { Some(missed) } else { None };
+            found.push(ForwardingNumber { number: reached, on_failure: own != ForwardingBranch::To, missed });
             return true;
         }
         let next = if let Destination::Number(number) = destination {
@@ -73,11 +73,11 @@ fn follow(
             None => is_end(view, (row, reached), destination, attempt),
         };
         if leads {
-            let on_failure = branch != Branch::To || is_groups_fallback(view, row, destination, attempt);
+            let on_failure = branch != ForwardingBranch::To || is_groups_fallback(view, row, destination, attempt);
             let leaves = next.is_none() && *attempt.called != *reached.to_string();
             if on_failure || leaves || matches!(destination, Destination::Number(_)) {
-                let missed = if let Branch::When(missed) = branch { Some(missed) } else { None };
-                found.push(Forwarder { number: reached, on_failure, missed });
+                let missed = if let ForwardingBranch::When(missed) = branch { Some(missed) } else { None };
+                found.push(ForwardingNumber { number: reached, on_failure, missed });
             }
             return true;
         }
@@ -104,7 +104,7 @@ fn is_end(view: &View, (row, reached): (&Number, E164), destination: &Destinatio
                     && attempt.target.trunk().is_some_and(|trunk| trunk.name == *name)
             }
             Destination::User(name) => {
-                calls(reached) && matches!(&attempt.target, super::Target::User(user) if user.name == *name)
+                calls(reached) && matches!(&attempt.target, super::AttemptTarget::User(user) if user.name == *name)
             }
             Destination::Voicemail(user) => calls(reached) && attempt.target.voicemail() == Some(user),
             Destination::Stream(name) => calls(reached) && attempt.target.stream() == Some(name),

@@ -1,16 +1,16 @@
 //! The checks that every outbound leg passes, whether its number was dialled, forwarded, redirected or transferred:
-//! screening, authorisation by the payer's sell deck, and its [`Restrictions`]. The planner applies them to each number
-//! that it follows.
+//! screening, authorisation by the payer's sell deck, and its [`PayerRestrictions`]. The planner applies them to each
+//! number that it follows.
 
-use super::lcr::{Buyer, PricingContext};
-pub(super) use super::restrictions::FRAUD_BLOCK;
-use super::restrictions::{LegRequest, Restrictions};
-use super::{Attempt, AttemptDetails, BillTo, Origin, Refusal};
+use super::lcr::{PayerAndRatedNumber, PricingContext};
+pub(super) use super::restrictions::FRAUD_BLOCK_REFUSAL;
+use super::restrictions::{LegRequest, PayerRestrictions};
+use super::{Attempt, AttemptDetails, BillTo, CallOrigin, Refusal};
 use crate::CallerId;
 use crate::called::{CalledNumber, CalledNumberError, NumberKind};
 use crate::view::View;
 use primitives::clock::Wall;
-use rating::{ChargeRole, Quote};
+use rating::{ChargeRole, RateLookupResult};
 use schema::tables::IndexTerm;
 use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
 use std::sync::Arc;
@@ -57,8 +57,8 @@ pub(super) fn screen_ported(
     check_blocklists(view, trunk, ported.route_digits())?;
     let deck = view.deck_name(payer).and_then(|deck| view.tables().deck_chain(deck)).filter(|deck| deck.has_closed());
     match deck.map(|deck| view.quote(&deck, (ported.number.digits(), false), caller.network(), at)) {
-        Some(Quote::Closed(_)) => Err(Refusal::DeniedCalled("price list")),
-        Some(Quote::Unknown | Quote::Price(_)) | None => Ok(()),
+        Some(RateLookupResult::Closed(_)) => Err(Refusal::DeniedCalled("price list")),
+        Some(RateLookupResult::Unknown | RateLookupResult::Price(_)) | None => Ok(()),
     }
 }
 
@@ -69,8 +69,8 @@ pub fn is_domestic_lrn(ported: Ported) -> bool {
     country(ported.number.digits()) == country(ported.route_digits())
 }
 
-/// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a rate
-/// if the account has a spending limit, because unrated calls would bypass the limit.
+/// Rejects a destination that a fraud incident or the paying account's sell deck blocks. Also rejects one without a
+/// rate if the account has a spending limit, because unrated calls would bypass the limit.
 pub(super) fn authorize(
     view: &View,
     payer: &BillTo,
@@ -80,7 +80,7 @@ pub(super) fn authorize(
     at: Wall,
 ) -> Result<(), Refusal> {
     if view.fraud_block(&payer.account, called).is_some() {
-        return Err(FRAUD_BLOCK);
+        return Err(FRAUD_BLOCK_REFUSAL);
     }
     let Some(account) = view.account(&payer.account) else { return Ok(()) };
     let is_to_did = || called.routed_number().is_some_and(|number| view.active_number(number).is_some());
@@ -90,19 +90,19 @@ pub(super) fn authorize(
             view.quote(&deck, view.rated_digits(called, ported), caller.network(), at)
         }
         // A carrier has no sell deck, and must reach our DIDs whatever limits its account has.
-        None if account.is_limited() && !(payer.role == ChargeRole::Caller && is_to_did()) => Quote::Unknown,
+        None if account.is_limited() && !(payer.role == ChargeRole::Caller && is_to_did()) => RateLookupResult::Unknown,
         Some(_) | None => return Ok(()),
     };
     match quote {
-        Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
+        RateLookupResult::Closed(_) => Err(Refusal::DeniedCalled("price list")),
 
-        Quote::Unknown if account.is_limited() => Err(Refusal::Unpriced),
-        Quote::Unknown | Quote::Price(_) => Ok(()),
+        RateLookupResult::Unknown if account.is_limited() => Err(Refusal::Unpriced),
+        RateLookupResult::Unknown | RateLookupResult::Price(_) => Ok(()),
     }
 }
 
 /// Whether a leg to `callee` stays within the payer's account and uses no paid carrier. Such a leg is free.
-pub(super) fn is_internal(payer: &str, callee: Origin<'_>) -> bool {
+pub(super) fn is_internal(payer: &str, callee: CallOrigin<'_>) -> bool {
     let is_paid = callee.trunk().and_then(|trunk| trunk.egress.as_ref()).is_some_and(|to| to.buy_deck.is_some());
     !is_paid && callee.account().is_some_and(|account| **account == *payer)
 }
@@ -158,8 +158,8 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &CalledNum
         .min_by_key(|trunk| (screen(view, Some(*trunk), called).is_err(), trunk.sell_deck().is_none()))
 }
 
-/// The deck by which `owner` pays for a call that its DID forwards, unless it is the account's own. A trunk that the DID
-/// does not name lends its deck only to an account without one.
+/// The deck by which `owner` pays for a call that its DID forwards, unless it is the account's own. A trunk that the
+/// DID does not name lends its deck only to an account without one.
 pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &CalledNumber) -> Option<Name> {
     if !matches!(row.to, Destination::Trunk(_)) && view.sell_deck(owner, None).is_some() {
         return None;
@@ -178,7 +178,7 @@ impl View {
     /// Whether a screen, or `deny` or `allow` of `origin`, forbids a routing number (RFC 4694). Only its leading digits
     /// count, because it need not be an E.164 number.
     #[must_use]
-    pub fn blocks_routing_number(&self, origin: Origin<'_>, number: &str) -> bool {
+    pub fn blocks_routing_number(&self, origin: CallOrigin<'_>, number: &str) -> bool {
         let called = CalledNumber { kind: NumberKind::International, digits: Prefix::leading(number), number: None };
         screen(self, origin.trunk(), &called).is_err()
     }
@@ -191,7 +191,7 @@ impl View {
     /// deck blocks it or its cost violates the plan's margin.
     pub fn carrier_redirect(
         &self,
-        origin: Origin<'_>,
+        origin: CallOrigin<'_>,
         redirected: &Attempt,
         number: &str,
         at: Wall,
@@ -203,11 +203,12 @@ impl View {
         screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row, &called)), &called)?;
         let bill_to = redirected.payer(originator);
         if let Some(trunk) = redirected.target.trunk()
-            && !is_internal(sale.payer, Origin::Trunk(trunk))
+            && !is_internal(sale.payer, CallOrigin::Trunk(trunk))
         {
             authorize(self, &bill_to, &called, redirected.ported, redirected.caller, at)?;
             let account = self.account(sale.payer).map(|account| &**account);
-            if let Some(restrictions) = Restrictions::of(self, account, origin, redirected.forwarded_by.as_deref()) {
+            if let Some(restrictions) = PayerRestrictions::of(self, account, origin, redirected.forwarded_by.as_deref())
+            {
                 let (payer, trunk) = (&BillTo { number: number.into(), ..bill_to.clone() }, Some(&**trunk));
                 let request = LegRequest { payer, trunk, ported: redirected.ported, caller: redirected.caller, at };
                 restrictions.check(request).map_err(|(refusal, _)| refusal)?;
@@ -216,7 +217,8 @@ impl View {
             let sold_as =
                 CalledNumber::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));
             let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
-            let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
+            let buyer =
+                PayerAndRatedNumber { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
             let study = || PricingContext::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
             let trade = plan.map_or_else(study, |plan| PricingContext::of(self, plan, plan.order, buyer));

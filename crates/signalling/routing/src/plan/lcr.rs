@@ -2,11 +2,11 @@
 //! which trunks that excludes.
 
 use crate::CallerId;
-use crate::view::{Cost, Margin, PlanIndex, View};
+use crate::view::{BuyCostLookup, MinimumMargin, PlanIndex, View};
 use primitives::clock::Wall;
-use rating::{BilledAmount, Quote, TYPICAL_CALL_MS, Tariff, exchange};
+use rating::{BilledAmount, RateLookupResult, TYPICAL_CALL_MS, Tariff, exchange};
 use rust_decimal::Decimal;
-use schema::{CallClass, Currency, Name, Order, Prefix, Trunk};
+use schema::{CallRatingClass, Currency, Name, Order, Prefix, Trunk};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) type TrunkQuotes<'t> = SmallVec<[(&'t Arc<Trunk>, TrunkQuote); 8]>;
 
 /// The paying account and the number being rated.
 #[derive(Clone, Copy)]
-pub(super) struct Buyer<'v> {
+pub(super) struct PayerAndRatedNumber<'v> {
     /// The account whose sell deck applies, if any.
     pub(super) account: Option<&'v Name>,
     /// The sell deck, if it is not that of `account`.
@@ -33,11 +33,11 @@ pub(super) struct Buyer<'v> {
 /// The pricing context shared by all trunks of a route.
 pub(super) struct PricingContext<'v> {
     view: &'v View,
-    buyer: Buyer<'v>,
+    buyer: PayerAndRatedNumber<'v>,
     /// The call's class by the caller's network number.
-    class: CallClass<'v>,
+    class: CallRatingClass<'v>,
     by_cost: bool,
-    margin: Option<Margin>,
+    margin: Option<MinimumMargin>,
     /// The duration in milliseconds of a short call that must also earn the margin.
     short_ms: Option<u64>,
     /// The sell tariff, if the sell deck has one for the number.
@@ -101,14 +101,18 @@ impl<'v> PricingContext<'v> {
         view: &'v View,
         plan: &PlanIndex,
         order: Order,
-        buyer: Buyer<'v>,
+        buyer: PayerAndRatedNumber<'v>,
     ) -> Result<Self, BlockedPrefixError> {
         let class = view.classify(buyer.caller.network(), buyer.number, buyer.at);
         Ok(Self { short_ms: plan.short_call_ms, ..Self::by(view, order == Order::Cost, plan.margin, buyer, class)? })
     }
 
     /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.
-    pub(super) fn study(view: &'v View, buyer: Buyer<'v>, class: CallClass<'v>) -> Result<Self, BlockedPrefixError> {
+    pub(super) fn study(
+        view: &'v View,
+        buyer: PayerAndRatedNumber<'v>,
+        class: CallRatingClass<'v>,
+    ) -> Result<Self, BlockedPrefixError> {
         Ok(Self { is_study: true, ..Self::by(view, true, None, buyer, class)? })
     }
 
@@ -116,9 +120,9 @@ impl<'v> PricingContext<'v> {
     fn by(
         view: &'v View,
         by_cost: bool,
-        margin: Option<Margin>,
-        buyer: Buyer<'v>,
-        class: CallClass<'v>,
+        margin: Option<MinimumMargin>,
+        buyer: PayerAndRatedNumber<'v>,
+        class: CallRatingClass<'v>,
     ) -> Result<Self, BlockedPrefixError> {
         let deck = buyer.account.and_then(|account| view.tables().deck_chain(view.sell_deck(account, buyer.deck)?));
         let mut trade = Self {
@@ -140,15 +144,15 @@ impl<'v> PricingContext<'v> {
         let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
         let quote = match buyer.sold_as {
             Some(sold_as) => view.quote(&deck, sold_as, buyer.caller.network(), buyer.at),
-            None => Quote::of_call(&deck, number, is_short, buyer.at, &trade.class),
+            None => RateLookupResult::of_call(&deck, number, is_short, buyer.at, &trade.class),
         };
         trade.sell_tariff = quote.tariff();
         trade.sold = match quote {
-            Quote::Closed(prefix) => return Err(BlockedPrefixError(prefix)),
+            RateLookupResult::Closed(prefix) => return Err(BlockedPrefixError(prefix)),
             // Rate decks do not list emergency numbers.
-            Quote::Unknown if is_short => SellPrice::Freely,
-            Quote::Unknown => SellPrice::Unpriced,
-            Quote::Price(tariff) => SellPrice::At(tariff.charge(TYPICAL_CALL_MS), tariff.currency),
+            RateLookupResult::Unknown if is_short => SellPrice::Freely,
+            RateLookupResult::Unknown => SellPrice::Unpriced,
+            RateLookupResult::Price(tariff) => SellPrice::At(tariff.charge(TYPICAL_CALL_MS), tariff.currency),
         };
         trade.currency = Some(deck.head().currency);
         Ok(trade)
@@ -174,7 +178,7 @@ impl<'v> PricingContext<'v> {
 
     /// Computes the cost and profit on each trunk.
     pub(super) fn offers<'t>(&mut self, trunks: &[&'t Arc<Trunk>]) -> TrunkQuotes<'t> {
-        let (view, Buyer { number, is_short, caller, at, .. }) = (self.view, self.buyer);
+        let (view, PayerAndRatedNumber { number, is_short, caller, at, .. }) = (self.view, self.buyer);
         let market = view.market();
         // The cost cache does not handle short numbers.
         let costs = if is_short || self.is_study { SmallVec::new() } else { market.costs(number, at, &self.class) };
@@ -189,10 +193,10 @@ impl<'v> PricingContext<'v> {
             // The cached costs are those of the network number, which a few trunks do not receive.
             let other =
                 deck.is_qualified.then(|| view.caller_at(caller, trunk)).filter(|sent| *sent != caller.network());
-            let quote = |class: &CallClass<'_>| match (view.tables().deck_chain(name), other) {
+            let quote = |class: &CallRatingClass<'_>| match (view.tables().deck_chain(name), other) {
                 (Some(chain), Some(sent)) => view.quote(&chain, (number, is_short), sent, at),
-                (Some(chain), None) => Quote::of_call(&chain, number, is_short, at, class),
-                (None, _) => Quote::Unknown,
+                (Some(chain), None) => RateLookupResult::of_call(&chain, number, is_short, at, class),
+                (None, _) => RateLookupResult::Unknown,
             };
             let cost = costs.get(place).copied().flatten().filter(|_| other.is_none());
             let cost = cost.unwrap_or_else(|| quote(&self.class).into());
@@ -207,7 +211,7 @@ impl<'v> PricingContext<'v> {
     }
 
     /// Checks the margin of a short call, on which the first increments and connection fees weigh the most.
-    fn check_short_call(&mut self, bought: Quote) -> Option<ExclusionReason> {
+    fn check_short_call(&mut self, bought: RateLookupResult) -> Option<ExclusionReason> {
         let (duration_ms, margin, sold, bought) = (self.short_ms?, self.margin?, self.sell_tariff?, bought.tariff()?);
         let cost = bought.charge(duration_ms).amount.saturating_mul(self.rate(bought.currency, sold.currency)?);
         let price = sold.charge(duration_ms).amount;
@@ -215,14 +219,14 @@ impl<'v> PricingContext<'v> {
         (!margin.allows(price, profit, duration_ms)).then_some(ExclusionReason::ShortCall(profit))
     }
 
-    fn offer(&mut self, cost: Cost, currency: Currency) -> TrunkQuote {
+    fn offer(&mut self, cost: BuyCostLookup, currency: Currency) -> TrunkQuote {
         match cost {
-            Cost::Closed(prefix) => {
+            BuyCostLookup::Closed(prefix) => {
                 TrunkQuote { why_not: Some(ExclusionReason::Closed(prefix)), ..TrunkQuote::default() }
             }
-            Cost::Unknown => self.unknown(ExclusionReason::Unpriced),
-            Cost::Amount(amount) if self.is_asked() => self.weigh(amount, currency),
-            Cost::Amount(_) => TrunkQuote::default(),
+            BuyCostLookup::Unknown => self.unknown(ExclusionReason::Unpriced),
+            BuyCostLookup::Amount(amount) if self.is_asked() => self.weigh(amount, currency),
+            BuyCostLookup::Amount(_) => TrunkQuote::default(),
         }
     }
 
@@ -311,8 +315,8 @@ impl<'v> PricingContext<'v> {
                 format!("the rate deck of {buyer} has no rate for this number, so the call earns nothing")
             }
             ExclusionReason::Margin => match self.margin {
-                Some(Margin::Percent(least)) => format!("it earns less than {least}% of the price"),
-                Some(Margin::Amount(least)) => format!("it earns less than {least} per minute"),
+                Some(MinimumMargin::Percent(least)) => format!("it earns less than {least}% of the price"),
+                Some(MinimumMargin::Amount(least)) => format!("it earns less than {least} per minute"),
                 None => "it earns too little".to_owned(),
             },
             ExclusionReason::ShortCall(profit) => {

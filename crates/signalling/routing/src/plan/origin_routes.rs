@@ -1,12 +1,12 @@
 //! Chooses among the routes of one prefix by the caller's origin.
 
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::tables::RouteVariant;
 
 /// The route for the most specific of the caller's `origins`, or else one without an origin. Of equals, the first.
 pub(super) fn closest<'o>(
     openings: impl Iterator<Item = &'o RouteVariant>,
-    origins: &[Label],
+    origins: &[ZoneOrBandName],
 ) -> Option<&'o RouteVariant> {
     let ranked = openings.filter_map(|opening| match &opening.origin {
         None => Some((origins.len(), opening)),

@@ -9,17 +9,17 @@ mod steering;
 mod users;
 mod voicemail;
 
-use super::fallback::{Branch, branches, user_of};
+use super::fallback::{ForwardingBranch, branches, user_of};
 use super::gate;
-use super::restrictions::Restrictions;
+use super::restrictions::PayerRestrictions;
 use super::{
-    AnsweredLeg, Attempt, AttemptDetails, BillTo, Candidate, GroupMember, Hints, MAX_NUMBERS, MissedReason, Origin,
-    Plan, Query, Refusal, Target,
+    AnsweredMenuOrStreamLeg, Attempt, AttemptDetails, AttemptTarget, BillTo, CallOrigin, Candidate, ExternalCallHints,
+    MAX_DIDS_EXAMINED_PER_CALL, MissedCallReason, PlannedAttempts, Query, Refusal, RingGroupMember,
 };
 use crate::CallerId;
 use crate::called::CalledNumber;
 use crate::view::View;
-use attempt_context::{AttemptContext, by_words, when};
+use attempt_context::{DidForwardingContext, by_words, when};
 use rating::ChargeRole;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
@@ -30,7 +30,7 @@ use std::sync::Arc;
 /// Maximum attempts per call, regardless of its DIDs and plans. The members of ring groups have their own limit.
 const MAX_ATTEMPTS: usize = 32;
 /// Default ring time in seconds before a forwarding on no answer, or a mailbox.
-const RING_SECONDS: u32 = 30;
+const DEFAULT_RING_SECONDS: u32 = 30;
 
 /// Routes a call. Also returns the candidates, so that they are available when routing fails. `redirected` is the
 /// attempt that `query.origin` answered with a 3xx, with the account that placed that call.
@@ -38,9 +38,9 @@ pub(crate) fn plan(
     view: &View,
     query: &Query<'_>,
     caller: CallerId,
-    hints: Hints<'_>,
+    hints: ExternalCallHints<'_>,
     redirected: Option<(&Attempt, &str)>,
-) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+) -> (Result<PlannedAttempts, Refusal>, Vec<Candidate>) {
     let mut planner = Planner { hints, is_redirect: redirected.is_some(), ..Planner::new(view, query, caller) };
     let dialled: Arc<str> = query.called.into();
     let deck = query.origin.trunk().and_then(Trunk::sell_deck).cloned();
@@ -74,20 +74,25 @@ pub(crate) fn onward(
     view: &View,
     query: &Query<'_>,
     caller: CallerId,
-    hints: Hints<'_>,
-    answered: &AnsweredLeg,
+    hints: ExternalCallHints<'_>,
+    answered: &AnsweredMenuOrStreamLeg,
     to: &Destination,
-) -> Result<Plan, Refusal> {
+) -> Result<PlannedAttempts, Refusal> {
     after_answer(view, query, caller, hints, answered, |planner, row, led| planner.lead_to(row, to, led))
 }
 
 /// Plans the leg to a stored destination, for a call that has reached `row` from a caller who pays nothing.
-pub(super) fn forwarded(view: &View, query: &Query<'_>, row: &Arc<Number>, to: &Destination) -> Result<Plan, Refusal> {
+pub(super) fn forwarded(
+    view: &View,
+    query: &Query<'_>,
+    row: &Arc<Number>,
+    to: &Destination,
+) -> Result<PlannedAttempts, Refusal> {
     let mut planner =
         Planner { is_redirect: true, reached: Some(row.number), ..Planner::new(view, query, CallerId::default()) };
     let (account, number) = (Name::default(), query.called.into());
     planner.requests.push(BillTo { account, number, role: ChargeRole::Caller, deck: None, previous: None });
-    let outcome = planner.lead_to(row, to, AttemptContext { by: Some(row), ..AttemptContext::default() });
+    let outcome = planner.lead_to(row, to, DidForwardingContext { by: Some(row), ..DidForwardingContext::default() });
     planner.finish(outcome).0
 }
 
@@ -96,33 +101,38 @@ fn after_answer<'a>(
     view: &'a View,
     query: &'a Query<'a>,
     caller: CallerId,
-    hints: Hints<'a>,
-    answered: &AnsweredLeg,
-    route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, AttemptContext<'a>) -> Result<(), Refusal>,
-) -> Result<Plan, Refusal> {
+    hints: ExternalCallHints<'a>,
+    answered: &AnsweredMenuOrStreamLeg,
+    route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, DidForwardingContext<'a>) -> Result<(), Refusal>,
+) -> Result<PlannedAttempts, Refusal> {
     let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
     let mut planner =
         Planner { hints, is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
     planner.requests.push(answered.payer.clone());
-    let led = AttemptContext { by: Some(row), ..AttemptContext::default() };
+    let led = DidForwardingContext { by: Some(row), ..DidForwardingContext::default() };
     let outcome = planner.check_owner(row).and_then(|()| route(&mut planner, row, led));
     planner.finish(outcome).0
 }
 
 /// Routes the outside number of an `attempt` again, by its LRN.
-pub(crate) fn ported(view: &View, query: &Query<'_>, attempt: &Attempt, ported: Ported) -> Result<Plan, Refusal> {
+pub(crate) fn ported(
+    view: &View,
+    query: &Query<'_>,
+    attempt: &Attempt,
+    ported: Ported,
+) -> Result<PlannedAttempts, Refusal> {
     let mut planner = Planner {
-        hints: Hints { ported: Some(ported), ..Hints::default() },
+        hints: ExternalCallHints { ported: Some(ported), ..ExternalCallHints::default() },
         is_redirect: true,
         member: attempt.member.clone(),
-        room: if attempt.member.is_some() { groups::MEMBER_ATTEMPTS } else { MAX_ATTEMPTS },
+        room: if attempt.member.is_some() { groups::MAX_RING_GROUP_MEMBER_ATTEMPTS } else { MAX_ATTEMPTS },
         ..Planner::new(view, query, attempt.caller)
     };
     planner.requests.push(attempt.payer(query.origin.account().map_or("", |account| account)));
-    let led = AttemptContext {
+    let led = DidForwardingContext {
         by: attempt.forwarded_by.as_ref(),
         ring_seconds: attempt.ring_seconds,
-        ..AttemptContext::default()
+        ..DidForwardingContext::default()
     };
     let plan = attempt.plan.as_deref().ok_or(Refusal::NoPlan)?;
     let outcome = planner.by_plan(plan, &attempt.called, &CalledNumber::parse(&attempt.called)?, led);
@@ -133,14 +143,14 @@ struct Planner<'a> {
     view: &'a View,
     query: &'a Query<'a>,
     caller: CallerId,
-    hints: Hints<'a>,
+    hints: ExternalCallHints<'a>,
     /// The DID's own destination is being planned for an emergency callback that would otherwise be rejected.
     is_calling_back: bool,
     /// [`View::is_unlisted_emergency`] of the dialled number.
     is_unlisted_emergency: bool,
     /// The caller's country, if configured.
     country: Option<Country>,
-    plan: Plan,
+    plan: PlannedAttempts,
     /// The number that is being routed, which is longer than that of its DID in a block.
     reached: Option<E164>,
     chain: SmallVec<[E164; MAX_FORWARD_CHAIN]>,
@@ -158,7 +168,7 @@ struct Planner<'a> {
     /// Why a target that is out of service was skipped. It is the refusal if no other target remains.
     skipped: Option<Refusal>,
     /// The member of a ring group that is being planned.
-    member: Option<Arc<GroupMember>>,
+    member: Option<Arc<RingGroupMember>>,
     /// The most attempts that the plan may have at this point.
     room: usize,
     /// The ring groups that have been planned.
@@ -175,11 +185,11 @@ impl<'a> Planner<'a> {
             view,
             query,
             caller,
-            hints: Hints::default(),
+            hints: ExternalCallHints::default(),
             is_calling_back: false,
             is_unlisted_emergency: view.is_unlisted_emergency(query.origin, query.called),
             country: view.notation(query.origin).country,
-            plan: Plan::default(),
+            plan: PlannedAttempts::default(),
             reached: None,
             chain: SmallVec::new(),
             numbers: 0,
@@ -196,7 +206,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn finish(self, outcome: Result<(), Refusal>) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+    fn finish(self, outcome: Result<(), Refusal>) -> (Result<PlannedAttempts, Refusal>, Vec<Candidate>) {
         match outcome {
             Ok(()) if !self.plan.attempts.is_empty() => (Ok(self.plan), Vec::new()),
             Ok(()) | Err(Refusal::NoRoute) => (Err(self.skipped.unwrap_or(Refusal::NoRoute)), self.plan.candidates),
@@ -228,13 +238,13 @@ impl<'a> Planner<'a> {
             return Err(self.blocked("caller not allowed"));
         }
         if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
-            return self.push_user(&user.name, dialled, AttemptContext::default());
+            return self.push_user(&user.name, dialled, DidForwardingContext::default());
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
         }
         if let Some(user) = self.dialled_mailbox(dialled) {
-            return self.push_mailbox(user, dialled, AttemptContext::default());
+            return self.push_mailbox(user, dialled, DidForwardingContext::default());
         }
         if **dialled == *Trunk::ECHO_NUMBER && self.call_echo(dialled) {
             return Ok(());
@@ -261,9 +271,12 @@ impl<'a> Planner<'a> {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
             }
-            None => {
-                self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, AttemptContext::default())
-            }
+            None => self.by_plan(
+                self.plan_of_origin().ok_or(Refusal::NoPlan)?,
+                dialled,
+                &called,
+                DidForwardingContext::default(),
+            ),
         }
     }
 
@@ -273,7 +286,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Records that `account` forwards the call to `number`. The previous account in the chain still pays for the
-    /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's trunk.
+    /// number that it called, if that number is outside its own account. `deck` is the sell deck of the account's
+    /// trunk.
     fn request(&mut self, account: Name, number: Arc<str>, deck: Option<Name>) {
         let last = self.requester();
         let is_other = last.account != account && !last.account.is_empty();
@@ -288,7 +302,7 @@ impl<'a> Planner<'a> {
 
     /// The paying accounts and billed numbers: each account that sent the call outside itself pays for the number that
     /// it requested. Forwarding or redirecting therefore never changes the caller's price.
-    fn bill_to(&self, target: &Target, called: &str) -> Option<Arc<BillTo>> {
+    fn bill_to(&self, target: &AttemptTarget, called: &str) -> Option<Arc<BillTo>> {
         let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
         let index = self.requests.iter().rposition(pays).unwrap_or(0);
         let is_as_dialled = index == 0 && !self.is_redirect && *self.requests[0].number == *called;
@@ -313,7 +327,7 @@ impl<'a> Planner<'a> {
         let user = self.users.last().filter(|(dids, _)| *dids == self.chain.len()).map(|(_, row)| row);
         let forwarder = user.or_else(|| view.number(*self.chain.last()?)).map(|row| &**row);
         let restrictions =
-            Restrictions::of(view, view.account(account).map(|row| &**row), self.query.origin, forwarder);
+            PayerRestrictions::of(view, view.account(account).map(|row| &**row), self.query.origin, forwarder);
         let verdict = gate::authorize(view, payer, &CalledNumber::parse(number)?, None, self.caller, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
@@ -323,8 +337,8 @@ impl<'a> Planner<'a> {
 
     fn plan_of_origin(&self) -> Option<&'a str> {
         match self.query.origin {
-            Origin::Trunk(trunk) => trunk.ingress.as_ref()?.plan.as_deref(),
-            Origin::User(user) => user.plan.as_deref().or_else(|| self.plan_of_account(user.account.as_ref())),
+            CallOrigin::Trunk(trunk) => trunk.ingress.as_ref()?.plan.as_deref(),
+            CallOrigin::User(user) => user.plan.as_deref().or_else(|| self.plan_of_account(user.account.as_ref())),
         }
     }
 
@@ -362,7 +376,7 @@ impl<'a> Planner<'a> {
         trunks.sort_by_key(|trunk| self.is_out_of_service(trunk));
         trunks
             .into_iter()
-            .for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, AttemptContext::default()));
+            .for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, DidForwardingContext::default()));
         if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
     }
 
@@ -370,14 +384,17 @@ impl<'a> Planner<'a> {
     fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
         self.numbers += 1;
         let reached = row.reached_as(self.reached);
-        if self.chain.len() == MAX_FORWARD_CHAIN || self.chain.contains(&reached) || self.numbers > MAX_NUMBERS {
+        if self.chain.len() == MAX_FORWARD_CHAIN
+            || self.chain.contains(&reached)
+            || self.numbers > MAX_DIDS_EXAMINED_PER_CALL
+        {
             self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
         self.check_owner(row)?;
         self.authorize_on_net(row)?;
         if let Some(to) = row.texts_to.as_deref().filter(|_| self.hints.is_direct) {
-            return self.lead_to(row, to, AttemptContext { by: Some(row), ..AttemptContext::default() });
+            return self.lead_to(row, to, DidForwardingContext { by: Some(row), ..DidForwardingContext::default() });
         }
         let charged = self.inbound.len();
         let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
@@ -391,7 +408,7 @@ impl<'a> Planner<'a> {
             self.plan.number.get_or_insert_with(|| row.clone());
         }
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
-        let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
+        let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(DEFAULT_RING_SECONDS));
         let rings = if self.is_diverted(row) || self.member.is_some() { ring_seconds } else { rings };
         let mut first = Err(Refusal::NoRoute);
         let mut leads = false;
@@ -399,21 +416,27 @@ impl<'a> Planner<'a> {
         for (branch, destination) in branches(self.view, row) {
             // A destination that was not called cannot be busy or unanswered.
             let may_follow = first.is_ok()
-                || matches!(branch, Branch::To | Branch::Failure | Branch::When(MissedReason::Unreachable));
+                || matches!(
+                    branch,
+                    ForwardingBranch::To
+                        | ForwardingBranch::Failure
+                        | ForwardingBranch::When(MissedCallReason::Unreachable)
+                );
             // A member's own forwarding, for example to voicemail, would take the call from the other members.
-            if !may_follow || (self.member.is_some() && branch != Branch::To) {
+            if !may_follow || (self.member.is_some() && branch != ForwardingBranch::To) {
                 continue;
             }
-            let rings = if branch == Branch::To { rings } else { None };
-            let led = AttemptContext { by: Some(row), when: when(branch), via: "", ring_seconds: rings, called: None };
+            let rings = if branch == ForwardingBranch::To { rings } else { None };
+            let led =
+                DidForwardingContext { by: Some(row), when: when(branch), via: "", ring_seconds: rings, called: None };
             let led = self.lead_to(row, destination, led);
             leads |= led.is_ok();
-            if branch == Branch::To {
+            if branch == ForwardingBranch::To {
                 first = led;
             }
         }
         if let Some(user) = mailbox {
-            let led = AttemptContext { by: Some(row), ..AttemptContext::default() };
+            let led = DidForwardingContext { by: Some(row), ..DidForwardingContext::default() };
             leads |= self.end_at_mailbox(user, &reached.to_string().into(), led).is_ok();
         }
         self.chain.pop();
@@ -425,7 +448,7 @@ impl<'a> Planner<'a> {
         &mut self,
         row: &Arc<Number>,
         destination: &Destination,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let reached = row.reached_as(self.reached);
         let text = |number: E164| -> Arc<str> { led.called.cloned().unwrap_or_else(|| number.to_string().into()) };
@@ -437,7 +460,7 @@ impl<'a> Planner<'a> {
             Destination::Queue(_) | Destination::Room(_) => {
                 let account = gate::owner(self.view, row).cloned();
                 let trunk = Trunk { account, session_expires: 0, ..Trunk::named(&destination.to_string()) };
-                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
+                self.push(AttemptTarget::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::Trunk(trunk) => {
@@ -452,12 +475,12 @@ impl<'a> Planner<'a> {
             Destination::Voicemail(user) => self.push_mailbox(user, &text(reached), led),
             Destination::Announcement(name) => {
                 let trunk = Trunk::of_announcement(name, gate::owner(self.view, row).cloned());
-                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
+                self.push(AttemptTarget::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::Stream(name) => {
                 let trunk = Trunk::of_stream(name, gate::owner(self.view, row).cloned());
-                self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
+                self.push(AttemptTarget::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::Plan(plan) => self.forward(row, reached, |planner, text| {
@@ -502,8 +525,8 @@ impl<'a> Planner<'a> {
     /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
     /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
     /// no longer counts as the caller's.
-    fn returns(&self, trunk: &Trunk, called: &CalledNumber, led: AttemptContext<'_>) -> bool {
-        let Origin::Trunk(from) = self.query.origin else { return false };
+    fn returns(&self, trunk: &Trunk, called: &CalledNumber, led: DidForwardingContext<'_>) -> bool {
+        let CallOrigin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
             // A call that is forwarded to another number does not come back.
             return led.by.is_none_or(|row| called.number.is_some_and(|number| row.covers(number)));
@@ -521,7 +544,7 @@ impl<'a> Planner<'a> {
         called: &Arc<str>,
         plan: Option<&Name>,
         prefix: Prefix,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) {
         if let Some(trunk) = self.view.trunk(name) {
             self.push_known(trunk, called, plan, prefix, led);
@@ -534,7 +557,7 @@ impl<'a> Planner<'a> {
         called: &Arc<str>,
         plan: Option<&Name>,
         prefix: Prefix,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) {
         if let Err(refusal) = self.check_trunk(trunk, plan, prefix, led) {
             self.skipped = Some(refusal);
@@ -544,7 +567,7 @@ impl<'a> Planner<'a> {
         // A short number means something else in another country. Emergency numbers have their own trunks.
         let is_short = !called.starts_with('+') && plan.is_some();
         if is_short
-            && let Some((here, there)) = self.country.zip(self.view.notation(Origin::Trunk(trunk)).country)
+            && let Some((here, there)) = self.country.zip(self.view.notation(CallOrigin::Trunk(trunk)).country)
             && here != there
         {
             let why = || format!("{called} is a short number in {here}, but the trunk is in {there}");
@@ -557,20 +580,20 @@ impl<'a> Planner<'a> {
             });
         }
         if trunk.registers() {
-            self.push(Target::Registered(trunk.clone()), called, plan, prefix, led);
+            self.push(AttemptTarget::Registered(trunk.clone()), called, plan, prefix, led);
         }
         if trunk.egress.as_ref().is_some_and(|egress| !egress.gateways.is_empty()) {
-            self.push(Target::Trunk(trunk.clone()), called, plan, prefix, led);
+            self.push(AttemptTarget::Trunk(trunk.clone()), called, plan, prefix, led);
         }
     }
 
     fn push(
         &mut self,
-        target: Target,
+        target: AttemptTarget,
         called: &Arc<str>,
         plan: Option<&Name>,
         prefix: Prefix,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) {
         let attempts = &self.plan.attempts;
         if self.is_full() {
@@ -611,7 +634,7 @@ impl<'a> Planner<'a> {
                 called: called.clone(),
                 plan: plan.cloned(),
                 prefix,
-                ring_seconds: led.ring_seconds.or(self.mailbox.map(|_| RING_SECONDS)),
+                ring_seconds: led.ring_seconds.or(self.mailbox.map(|_| DEFAULT_RING_SECONDS)),
                 forwarded_by: led.by.cloned(),
                 bill_to,
                 caller: self.caller,

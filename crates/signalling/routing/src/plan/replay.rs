@@ -1,17 +1,17 @@
 //! Simulates a configuration change on past calls by routing each with both the current and the proposed tables.
 
-use super::{Attempt, Origin, Query, Refusal};
-use crate::quality::Quality;
+use super::{Attempt, CallOrigin, Query, Refusal};
+use crate::quality::CarrierRuntimeState;
 use crate::view::View;
 use primitives::clock::Wall;
-use rating::Bill;
+use rating::CdrPrices;
 use rust_decimal::Decimal;
 use schema::{Currency, Name};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Maximum route changes and customers listed, most frequent first.
-const MAX_LISTED: usize = 10;
+const MAX_LISTED_REPLAY_CHANGES: usize = 10;
 
 /// A past call.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,20 +36,20 @@ pub struct ReplayContext<'t> {
     /// The simulated time, which selects the rates in effect.
     pub at: Wall,
     /// The trunk quality statistics up to that time.
-    pub quality: &'t Quality,
+    pub quality: &'t CarrierRuntimeState,
 }
 
 /// A call's first routing target and its rating there.
-struct RatedTarget {
+struct ReplayRatedTarget {
     target: String,
     payer: Name,
-    bill: Bill,
+    bill: CdrPrices,
     /// What other accounts pay for the same call.
     other_revenue: Vec<(Currency, Decimal)>,
 }
 
 /// The values with the current and with the proposed tables.
-type BeforeAndAfter = [Decimal; 2];
+type AmountBeforeAndAfter = [Decimal; 2];
 
 /// The totals over all replayed calls.
 #[derive(Default)]
@@ -58,8 +58,8 @@ struct ReplayTotals {
     moved: BTreeMap<(String, String), u64>,
     refused: BTreeMap<String, u64>,
     let_through: u64,
-    costs: BTreeMap<Currency, BeforeAndAfter>,
-    profits: BTreeMap<Currency, BeforeAndAfter>,
+    costs: BTreeMap<Currency, AmountBeforeAndAfter>,
+    profits: BTreeMap<Currency, AmountBeforeAndAfter>,
     /// Customers whose calls would cost more than they pay: call count and total loss.
     losses: BTreeMap<(Name, Currency), (u64, Decimal)>,
 }
@@ -81,24 +81,24 @@ fn way(
     ReplayContext { view, at, quality }: ReplayContext<'_>,
     call: &PastCall,
     seed: u64,
-) -> Result<RatedTarget, Refusal> {
+) -> Result<ReplayRatedTarget, Refusal> {
     let (origin, attempts) = route(view, call, (at, seed), Some(quality))?;
     let first = attempts.first().ok_or(Refusal::NoRoute)?;
     let sale = first.sale(origin.account().map_or("", |account| account), at);
     let deal = view.deal(&sale);
-    let bill = Bill::of(deal.as_ref(), call.talked_ms);
+    let bill = CdrPrices::of(deal.as_ref(), call.talked_ms);
     let others = deal.iter().flat_map(|deal| &deal.other_charges);
     let revenue = |charge: &rating::Charge| {
         let amount = charge.tariff.charge(call.talked_ms).amount;
         (charge.tariff.currency, if charge.role.pays() { amount } else { -amount })
     };
     let other_revenue = others.map(revenue).collect();
-    Ok(RatedTarget { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
+    Ok(ReplayRatedTarget { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
 }
 
 /// Adds an amount to the per-currency sums for the current or the proposed tables, as selected by `side`.
 fn add(
-    sums: &mut BTreeMap<Currency, BeforeAndAfter>,
+    sums: &mut BTreeMap<Currency, AmountBeforeAndAfter>,
     side: usize,
     currency: Option<Currency>,
     amount: Option<Decimal>,
@@ -113,18 +113,18 @@ fn route<'v>(
     view: &'v View,
     call: &PastCall,
     (at, seed): (Wall, u64),
-    quality: Option<&Quality>,
-) -> Result<(Origin<'v>, Vec<Attempt>), Refusal> {
-    let origin = Origin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
+    quality: Option<&CarrierRuntimeState>,
+) -> Result<(CallOrigin<'v>, Vec<Attempt>), Refusal> {
+    let origin = CallOrigin::Trunk(view.trunk(&call.trunk).ok_or(Refusal::NoPlan)?);
     let query = Query { origin, called: &call.called, caller: &call.caller, at, seed, explain: false, quality };
     Ok((origin, view.plan(&query)?.attempts.into_iter().collect()))
 }
 
 /// Routes and prices past calls one by one, each at its own time of day and with all vendors healthy.
 #[derive(Debug)]
-pub struct Replayer(View);
+pub struct PastCallReplayer(View);
 
-impl Replayer {
+impl PastCallReplayer {
     /// Replays calls with these tables.
     #[must_use]
     pub fn new(view: &View) -> Self {
@@ -142,16 +142,16 @@ impl Replayer {
 
     /// The tariffs of an attempt of the last call.
     #[must_use]
-    pub fn deal(&self, sale: &crate::view::Sale<'_>) -> Option<rating::LegRating> {
+    pub fn deal(&self, sale: &crate::view::CallRatingInputs<'_>) -> Option<rating::LegRating> {
         self.0.deal(sale)
     }
 }
 
 impl ReplayTotals {
-    fn count(&mut self, ways: [Result<RatedTarget, Refusal>; 2]) {
+    fn count(&mut self, ways: [Result<ReplayRatedTarget, Refusal>; 2]) {
         self.calls += 1;
         for (side, way) in ways.iter().enumerate() {
-            let Ok(RatedTarget { bill, other_revenue, .. }) = way else { continue };
+            let Ok(ReplayRatedTarget { bill, other_revenue, .. }) = way else { continue };
             add(&mut self.costs, side, bill.buy_currency, bill.buy_amount);
             add(&mut self.profits, side, bill.currency, bill.profit);
             for (currency, amount) in other_revenue {
@@ -159,7 +159,7 @@ impl ReplayTotals {
             }
         }
         let [was, is] = ways;
-        if let Ok(RatedTarget { bill, payer, .. }) = &is
+        if let Ok(ReplayRatedTarget { bill, payer, .. }) = &is
             && let (Some(currency), Some(profit)) = (bill.currency, bill.profit)
             && profit < Decimal::ZERO
         {
@@ -186,14 +186,16 @@ impl ReplayTotals {
         let mut ways: Vec<_> = self.moved.into_iter().collect();
         ways.sort_by_key(|(_, calls)| Reverse(*calls));
         lines.extend(
-            ways.into_iter().take(MAX_LISTED).map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")),
+            ways.into_iter()
+                .take(MAX_LISTED_REPLAY_CHANGES)
+                .map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")),
         );
         lines.extend(self.refused.into_iter().map(|(why, calls)| format!("{calls} would be refused: {why}")));
         lines.extend(
             (self.let_through > 0).then(|| format!("{} that are now rejected would be allowed", self.let_through)),
         );
         for (what, sums) in [("cost", self.costs), ("profit", self.profits)] {
-            let sum = |(currency, [was, is]): (Currency, BeforeAndAfter)| match was == is {
+            let sum = |(currency, [was, is]): (Currency, AmountBeforeAndAfter)| match was == is {
                 true => format!("{what} {} {currency}, as before", is.normalize()),
                 false => format!("{what} {} {currency}, not {}", is.normalize(), was.normalize()),
             };
@@ -201,7 +203,7 @@ impl ReplayTotals {
         }
         let mut losses: Vec<_> = self.losses.into_iter().collect();
         losses.sort_by_key(|(_, (calls, _))| Reverse(*calls));
-        lines.extend(losses.into_iter().take(MAX_LISTED).map(|((payer, currency), (calls, loss))| {
+        lines.extend(losses.into_iter().take(MAX_LISTED_REPLAY_CHANGES).map(|((payer, currency), (calls, loss))| {
             format!(
                 "account {payer}: calls sold below cost: {calls}, with a total loss of {} {currency}",
                 loss.normalize()

@@ -6,10 +6,10 @@
 //! `447` unprofitable. A deck with a million prefixes may exceed the time budget. It is then sampled evenly, and the
 //! result states the coverage.
 
-use super::advice::{BuyerGroup, Loss, Warning, all_buyers};
+use super::advice::{LossMakingPrefix, PricingWarning, SameDeckAndPlanCustomers, all_buyers};
 use crate::view::View;
 use primitives::clock::Wall;
-use rating::{Quote, TYPICAL_CALL_MS, Tariff};
+use rating::{RateLookupResult, TYPICAL_CALL_MS, Tariff};
 use schema::tables::DeckRows;
 use schema::{Name, Prefix, Trunk};
 use std::cmp::Ordering;
@@ -18,11 +18,11 @@ use std::sync::Arc;
 
 /// The number of prefixes checked for losses in one pass, spread over the whole deck. Later passes check those in
 /// between.
-const PREFIXES_PER_PASS: usize = 1_000;
+const LOSS_CHECK_PREFIXES_PER_PASS: usize = 1_000;
 /// Maximum prefixes listed per kind of change.
-const MAX_LISTED_PREFIXES: usize = 5;
+const MAX_LISTED_REPRICED_PREFIXES: usize = 5;
 /// Maximum customers listed; those with the same rates count as one.
-const MAX_LISTED_CUSTOMERS: usize = 20;
+const MAX_LISTED_REPRICING_CUSTOMERS: usize = 20;
 
 /// How a prefix's rate changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,23 +37,23 @@ enum RateChange {
 
 /// The effect of a deck's changed rates.
 #[derive(Debug, Default)]
-pub struct Repricing {
+pub struct RateDeckChangeImpact {
     /// A line that counts the prefixes that rise, fall, open and close.
     pub summary: Option<String>,
     /// The customers who are sold below cost on every trunk.
-    pub losses: Vec<Warning>,
+    pub losses: Vec<PricingWarning>,
     /// A line that says how many prefixes were checked, unless all were.
     pub coverage: Option<String>,
     /// The customers who pay by the deck, or whose plan has a trunk that is paid by it.
-    pub buyers: Vec<BuyerGroup>,
+    pub buyers: Vec<SameDeckAndPlanCustomers>,
 }
 
 /// Describes how `after` changes a deck's rates, as of when all its new rates are in effect. `looks` is the budget of
 /// rate lookups for all customers together; a million take about a second.
 #[must_use]
-pub fn repriced(before: &View, after: &View, deck: &str, then: Wall, looks: usize) -> Repricing {
-    let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Repricing::default() };
-    let change = DeckVersions { before, view: after, was, is, then, looks };
+pub fn repriced(before: &View, after: &View, deck: &str, then: Wall, looks: usize) -> RateDeckChangeImpact {
+    let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return RateDeckChangeImpact::default() };
+    let change = OldAndNewDeck { before, view: after, was, is, then, looks };
     change.sold_below_cost(&change.ways())
 }
 
@@ -67,8 +67,9 @@ fn describe(ways: &[(Prefix, RateChange)]) -> Option<String> {
     ];
     let kinds = kinds.into_iter().filter_map(|(wanted, word)| {
         let codes = || ways.iter().filter(move |(_, way)| *way == wanted).map(|(code, _)| code.to_string());
-        let (count, first) = (codes().count(), codes().take(MAX_LISTED_PREFIXES).collect::<Vec<_>>().join(", "));
-        let more = if count > MAX_LISTED_PREFIXES { ", …" } else { "" };
+        let (count, first) =
+            (codes().count(), codes().take(MAX_LISTED_REPRICED_PREFIXES).collect::<Vec<_>>().join(", "));
+        let more = if count > MAX_LISTED_REPRICED_PREFIXES { ", …" } else { "" };
         (count > 0).then(|| format!("that {word}: {count} ({first}{more})"))
     });
     let kinds: Vec<String> = kinds.collect();
@@ -76,7 +77,7 @@ fn describe(ways: &[(Prefix, RateChange)]) -> Option<String> {
 }
 
 /// The old and new versions of a rate deck.
-struct DeckVersions<'v> {
+struct OldAndNewDeck<'v> {
     before: &'v View,
     /// The view with the new deck.
     view: &'v View,
@@ -87,7 +88,7 @@ struct DeckVersions<'v> {
     looks: usize,
 }
 
-impl DeckVersions<'_> {
+impl OldAndNewDeck<'_> {
     /// Every prefix that changes. A new prefix is compared with the shorter one that covered it.
     fn ways(&self) -> Vec<(Prefix, RateChange)> {
         let mut codes = Vec::new();
@@ -100,7 +101,7 @@ impl DeckVersions<'_> {
         calls.retain(|call| call.qualifier.is_none() || self.is.qualifiers().any(|used| used == call.qualifier));
         let changed = |code: Prefix| {
             let ways = calls.iter().filter_map(|call| {
-                let quote = |chain| Quote::of_call(chain, code, false, self.then, &call.class(code));
+                let quote = |chain| RateLookupResult::of_call(chain, code, false, self.then, &call.class(code));
                 way(quote(&was), quote(&is))
             });
             // An increase for any kind of call counts as an increase.
@@ -116,7 +117,7 @@ impl DeckVersions<'_> {
     }
 
     /// Lists customers who would pay less than the cheapest trunk charges, on prefixes whose margin got worse.
-    fn sold_below_cost(&self, ways: &[(Prefix, RateChange)]) -> Repricing {
+    fn sold_below_cost(&self, ways: &[(Prefix, RateChange)]) -> RateDeckChangeImpact {
         let is_paid_by = |trunk: &&Arc<Trunk>| {
             trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref()).is_some_and(|bought| self.affects(bought))
         };
@@ -135,55 +136,66 @@ impl DeckVersions<'_> {
             RateChange::Opens => true,
         };
         let codes: Vec<Prefix> = ways.iter().filter(|(_, way)| is_worse(*way)).map(|(code, _)| *code).collect();
-        let every = codes.len().div_ceil(PREFIXES_PER_PASS).max(1);
+        let every = codes.len().div_ceil(LOSS_CHECK_PREFIXES_PER_PASS).max(1);
         let (mut looks, mut least, mut losses) = (self.looks, codes.len(), Vec::new());
         for (place, who) in buyers.iter().enumerate() {
             let share = looks / (buyers.len() - place);
-            let mut survey = LossCheck { list: self, who, looks: share, first: None, losing: 0 };
+            let mut survey = BelowCostCheck { list: self, who, looks: share, first: None, losing: 0 };
             let spread = (0..every).flat_map(|first| codes.iter().skip(first).step_by(every));
             least = least.min(spread.take_while(|code| survey.look_at(**code)).count());
             looks = looks - share + survey.looks;
             losses.extend(survey.describe().map(|line| (line, who.accounts.len())));
         }
 
-        let more: usize = losses.iter().skip(MAX_LISTED_CUSTOMERS).map(|(_, customers)| customers).sum();
-        let mut lines: Vec<Warning> = losses.into_iter().take(MAX_LISTED_CUSTOMERS).map(|(line, _)| line).collect();
+        let more: usize = losses.iter().skip(MAX_LISTED_REPRICING_CUSTOMERS).map(|(_, customers)| customers).sum();
+        let mut lines: Vec<PricingWarning> =
+            losses.into_iter().take(MAX_LISTED_REPRICING_CUSTOMERS).map(|(line, _)| line).collect();
         lines.extend((more > 0).then(|| format!("and {more} more customers are sold below cost").into()));
         let left_out =
             || format!("checked {least} of {} prefixes per customer: more may be sold below cost", codes.len());
-        Repricing { summary: describe(ways), losses: lines, coverage: (least < codes.len()).then(left_out), buyers }
+        RateDeckChangeImpact {
+            summary: describe(ways),
+            losses: lines,
+            coverage: (least < codes.len()).then(left_out),
+            buyers,
+        }
     }
 }
 
 /// Classifies a rate change by the price of a three-minute call, then of shorter calls, which reveal changed billing
 /// increments.
-fn way(was: Quote, is: Quote) -> Option<RateChange> {
+fn way(was: RateLookupResult, is: RateLookupResult) -> Option<RateChange> {
     let weight = |tariff: Tariff| [TYPICAL_CALL_MS, 61_000, 1_000].map(|length| tariff.charge(length).amount);
     match (was, is) {
-        (Quote::Price(was), Quote::Price(is)) => match weight(is).cmp(&weight(was)) {
+        (RateLookupResult::Price(was), RateLookupResult::Price(is)) => match weight(is).cmp(&weight(was)) {
             Ordering::Greater => Some(RateChange::Rises),
             Ordering::Less => Some(RateChange::Falls),
             Ordering::Equal => None,
         },
-        (Quote::Closed(_) | Quote::Unknown, Quote::Price(_)) => Some(RateChange::Opens),
-        (Quote::Price(_) | Quote::Unknown, Quote::Closed(_)) => Some(RateChange::Closes),
-        (Quote::Price(_), Quote::Unknown) => Some(RateChange::Ends),
-        (Quote::Closed(_), Quote::Closed(_) | Quote::Unknown) | (Quote::Unknown, Quote::Unknown) => None,
+        (RateLookupResult::Closed(_) | RateLookupResult::Unknown, RateLookupResult::Price(_)) => {
+            Some(RateChange::Opens)
+        }
+        (RateLookupResult::Price(_) | RateLookupResult::Unknown, RateLookupResult::Closed(_)) => {
+            Some(RateChange::Closes)
+        }
+        (RateLookupResult::Price(_), RateLookupResult::Unknown) => Some(RateChange::Ends),
+        (RateLookupResult::Closed(_), RateLookupResult::Closed(_) | RateLookupResult::Unknown)
+        | (RateLookupResult::Unknown, RateLookupResult::Unknown) => None,
     }
 }
 
 /// A loss check for one group of customers with the same rates.
-struct LossCheck<'s> {
-    list: &'s DeckVersions<'s>,
-    who: &'s BuyerGroup,
+struct BelowCostCheck<'s> {
+    list: &'s OldAndNewDeck<'s>,
+    who: &'s SameDeckAndPlanCustomers,
     /// The number of rate lookups that may still be made for this group of customers.
     looks: usize,
     /// The first loss-making prefix, and the number of such prefixes.
-    first: Option<Loss>,
+    first: Option<LossMakingPrefix>,
     losing: usize,
 }
 
-impl LossCheck<'_> {
+impl BelowCostCheck<'_> {
     /// Checks a prefix and those that depend on it; returns `false` once the budget is used up.
     fn look_at(&mut self, code: Prefix) -> bool {
         self.look(code);
@@ -210,7 +222,7 @@ impl LossCheck<'_> {
     /// The longer prefixes, in the opposite (sell or buy) decks and in routes, to which this prefix's rate applies
     /// because the deck has nothing more specific.
     fn below(&mut self, code: Prefix) -> Vec<Prefix> {
-        let DeckVersions { view, was, is, then, .. } = *self.list;
+        let OldAndNewDeck { view, was, is, then, .. } = *self.list;
         let with_bases =
             |name: &str| view.tables().deck_chain(name).map_or_else(Vec::new, |chain| chain.decks().to_vec());
         let mut others: Vec<&Arc<DeckRows>> = match self.list.affects(&self.who.deck) {
@@ -240,7 +252,7 @@ impl LossCheck<'_> {
         codes
     }
 
-    fn describe(&self) -> Option<Warning> {
+    fn describe(&self) -> Option<PricingWarning> {
         let more = match self.losing.saturating_sub(1) {
             0 => String::new(),
             more => format!(", and {more} more prefixes"),

@@ -1,21 +1,21 @@
 //! The part of the gate that depends on who asks for a leg and on its carrier: allowed countries, the maximum rate, and
 //! the high-risk calls of an account with a fraud incident.
 
-use super::{BillTo, Origin, Refusal};
+use super::{BillTo, CallOrigin, Refusal};
 use crate::CallerId;
 use crate::called::{CalledNumber, NumberKind};
-use crate::view::{Sale, View};
+use crate::view::{CallRatingInputs, View};
 use fraud::Incident;
 use primitives::clock::Wall;
 use schema::country::Country;
 use schema::{Account, Destination, Number, Ported, Prefix, Trunk, User};
 
 /// The refusal of a destination that a fraud incident blocks.
-pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
+pub(super) const FRAUD_BLOCK_REFUSAL: Refusal = Refusal::DeniedCalled("fraud control");
 
 /// Emergency numbers that need no price and no active account even if no screen lists them, so that a gap in the tables
 /// cannot block them.
-const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
+const ALWAYS_ALLOWED_EMERGENCY_NUMBERS: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
 
 /// The most symbols of a service code that cannot hold a phone number.
 const MAX_SERVICE_CODE_LEN: usize = 7;
@@ -23,14 +23,14 @@ const MAX_SERVICE_CODE_LEN: usize = 7;
 /// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
 #[must_use]
 pub fn is_well_known_emergency(called: &str) -> bool {
-    WELL_KNOWN_EMERGENCY.contains(&called)
+    ALWAYS_ALLOWED_EMERGENCY_NUMBERS.contains(&called)
 }
 
 impl View {
     /// Whether `dialled` is an emergency number for this caller even if no screen lists it. Such a call follows the
     /// plan, but no suspension, blocked caller ID, restriction or missing price stops it.
     #[must_use]
-    pub fn is_unlisted_emergency(&self, of: Origin<'_>, dialled: &str) -> bool {
+    pub fn is_unlisted_emergency(&self, of: CallOrigin<'_>, dialled: &str) -> bool {
         let is_national = || self.notation(of).country.is_some_and(|country| country.is_emergency(dialled));
         dialled.len() <= MAX_SERVICE_CODE_LEN && (is_well_known_emergency(dialled) || is_national())
     }
@@ -58,31 +58,31 @@ pub(super) struct LegRequest<'r> {
 }
 
 /// A refusal, and its reason for a route's explanation.
-pub(super) type Denial = (Refusal, String);
+pub(super) type ExplainedRefusal = (Refusal, String);
 
 /// What restricts the legs of one payer.
 #[derive(Clone, Copy)]
-pub(super) struct Restrictions<'v> {
+pub(super) struct PayerRestrictions<'v> {
     view: &'v View,
-    origin: Origin<'v>,
+    origin: CallOrigin<'v>,
     account: Option<&'v Account>,
     user: Option<&'v User>,
     incident: Option<&'v Incident>,
 }
 
-impl<'v> Restrictions<'v> {
+impl<'v> PayerRestrictions<'v> {
     /// The restrictions of the paying `account`, and of its SIP user that is the `origin` or to which the `forwarder`
     /// routes. `None` if there are none.
     #[inline]
     pub(super) fn of(
         view: &'v View,
         account: Option<&'v Account>,
-        origin: Origin<'v>,
+        origin: CallOrigin<'v>,
         forwarder: Option<&Number>,
     ) -> Option<Self> {
         let user = match (forwarder.map(|row| &row.to), origin) {
             (Some(Destination::User(name)), _) => view.user(name).map(|user| &**user),
-            (None, Origin::User(user)) => Some(user),
+            (None, CallOrigin::User(user)) => Some(user),
             _ => None,
         };
         let user = user.filter(|user| user.is_restricted() && user.account.as_ref() == account.map(|row| &row.name));
@@ -92,14 +92,14 @@ impl<'v> Restrictions<'v> {
     }
 
     /// Rejects a leg that breaks a restriction, unless it is an emergency call.
-    pub(super) fn check(&self, request: LegRequest<'_>) -> Result<(), Denial> {
+    pub(super) fn check(&self, request: LegRequest<'_>) -> Result<(), ExplainedRefusal> {
         let LegRequest { payer, trunk, ported, caller, at } = request;
         let called = CalledNumber::parse(&payer.number).map_err(|_| (Refusal::InvalidNumber, String::new()))?;
         if self.is_emergency(&called) {
             return Ok(());
         }
         self.check_country(&called)?;
-        let sale = Sale {
+        let sale = CallRatingInputs {
             payer: &payer.account,
             taker: trunk.and_then(|trunk| trunk.account.as_deref()).unwrap_or(""),
             trunk,
@@ -112,7 +112,9 @@ impl<'v> Restrictions<'v> {
             ported,
         };
         match self.incident.filter(|_| self.view.fraud_leg(&sale).is_some_and(|leg| leg.is_high_risk())) {
-            Some(incident) => Err((FRAUD_BLOCK, format!("fraud incident {} blocks high-risk calls", incident.id))),
+            Some(incident) => {
+                Err((FRAUD_BLOCK_REFUSAL, format!("fraud incident {} blocks high-risk calls", incident.id)))
+            }
             None => self.check_rate(&sale, &called),
         }
     }
@@ -129,7 +131,7 @@ impl<'v> Restrictions<'v> {
         forms.any(|form| self.view.is_unlisted_emergency(self.origin, form))
     }
 
-    fn check_country(&self, called: &CalledNumber) -> Result<(), Denial> {
+    fn check_country(&self, called: &CalledNumber) -> Result<(), ExplainedRefusal> {
         let number = called.number.map(schema::E164::digits);
         let is_code =
             called.kind == NumberKind::ServiceCode && number.is_none() && called.digits.len() <= MAX_SERVICE_CODE_LEN;
@@ -157,7 +159,7 @@ impl<'v> Restrictions<'v> {
         Ok(())
     }
 
-    fn check_rate(&self, sale: &Sale<'_>, called: &CalledNumber) -> Result<(), Denial> {
+    fn check_rate(&self, sale: &CallRatingInputs<'_>, called: &CalledNumber) -> Result<(), ExplainedRefusal> {
         let limits = [self.account.and_then(|account| account.max_rate), self.user.and_then(|user| user.max_rate)];
         let Some(most) = limits.into_iter().flatten().min() else { return Ok(()) };
         let tariff = self.view.deal(sale).and_then(|deal| deal.sold.or(deal.bought));

@@ -3,17 +3,17 @@
 use super::View;
 use crate::CallerId;
 use crate::called::{CalledNumber, NumberKind};
-use crate::plan::{BillTo, Origin, is_domestic_lrn};
+use crate::plan::{BillTo, CallOrigin, is_domestic_lrn};
 use primitives::clock::Wall;
-use rating::{Charge, ChargeRole, LegRating, Quote, RatingBasis, Tariff, covering_bundle, exchange};
+use rating::{Charge, ChargeRole, LegRating, RateLookupResult, RatingBasis, Tariff, covering_bundle, exchange};
 use schema::digits::Prefix;
-use schema::qualifier::Label;
+use schema::qualifier::ZoneOrBandName;
 use schema::tables::DeckChain;
-use schema::{CallClass, Name, Ported, RoutingNumber, Trunk};
+use schema::{CallRatingClass, Name, Ported, RoutingNumber, Trunk};
 
 /// The details of a call that determine its rates.
 #[derive(Clone, Copy, Debug)]
-pub struct Sale<'a> {
+pub struct CallRatingInputs<'a> {
     /// The account that pays; empty if there is none.
     pub payer: &'a str,
     /// The account that is called; empty if there is none.
@@ -37,7 +37,7 @@ pub struct Sale<'a> {
     pub ported: Option<Ported>,
 }
 
-impl<'a> Sale<'a> {
+impl<'a> CallRatingInputs<'a> {
     /// The accounts that are charged or paid besides `payer` and the egress vendor, latest first.
     fn earlier(&self) -> impl Iterator<Item = &'a BillTo> + use<'a> {
         self.bill_to.into_iter().flat_map(BillTo::chain).skip(1)
@@ -83,7 +83,7 @@ impl View {
         }
     }
 
-    fn tariff(&self, deck: &str, number: &str, caller: Prefix, sale: &Sale<'_>) -> Option<Tariff> {
+    fn tariff(&self, deck: &str, number: &str, caller: Prefix, sale: &CallRatingInputs<'_>) -> Option<Tariff> {
         let chain = self.tables().deck_chain(deck)?;
         let (digits, is_short) = self.rated_digits(&CalledNumber::parse(number).ok()?, sale.ported);
         self.quote(&chain, (digits, is_short), caller, sale.at).tariff()
@@ -96,18 +96,18 @@ impl View {
         (digits, is_short): (Prefix, bool),
         caller: Prefix,
         at: Wall,
-    ) -> Quote {
-        let class = if chain.is_qualified() { self.classify(caller, digits, at) } else { CallClass::default() };
-        Quote::of_call(chain, digits, is_short, at, &class)
+    ) -> RateLookupResult {
+        let class = if chain.is_qualified() { self.classify(caller, digits, at) } else { CallRatingClass::default() };
+        RateLookupResult::of_call(chain, digits, is_short, at, &class)
     }
 
     /// The caller digits that the vendor behind `trunk` bills by.
     pub(crate) fn caller_at(&self, caller: CallerId, trunk: &Trunk) -> Prefix {
-        caller.sent_to(trunk, || self.notation(Origin::Trunk(trunk)))
+        caller.sent_to(trunk, || self.notation(CallOrigin::Trunk(trunk)))
     }
 
     /// The caller digits that a sale's egress vendor bills by.
-    pub(super) fn vendor_caller(&self, sale: &Sale<'_>) -> Prefix {
+    pub(super) fn vendor_caller(&self, sale: &CallRatingInputs<'_>) -> Prefix {
         sale.trunk
             .filter(|_| self.has_qualifiers)
             .map_or(sale.caller.network(), |trunk| self.caller_at(sale.caller, trunk))
@@ -120,7 +120,7 @@ impl View {
 
     /// The name of the deck that prices the calls of a trunk or SIP user.
     #[must_use]
-    pub fn sell_deck_of<'v>(&'v self, origin: Origin<'v>) -> Option<&'v Name> {
+    pub fn sell_deck_of<'v>(&'v self, origin: CallOrigin<'v>) -> Option<&'v Name> {
         self.sell_deck(origin.account()?, origin.trunk().and_then(Trunk::sell_deck))
     }
 
@@ -130,14 +130,14 @@ impl View {
     }
 
     /// One party's charge; `None` if its deck has no rate for the number.
-    fn charge(&self, party: &BillTo, sale: &Sale<'_>) -> Option<Charge> {
+    fn charge(&self, party: &BillTo, sale: &CallRatingInputs<'_>) -> Option<Charge> {
         let deck = self.deck_name(party)?.clone();
         let tariff = self.tariff(&deck, &party.number, sale.caller.network(), sale)?;
         Some(Charge { role: party.role, account: party.account.clone(), number: party.number.clone(), deck, tariff })
     }
 
     /// The charges beyond the payer's and the vendor's, in the order in which the call passed their accounts.
-    fn other_charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
+    fn other_charges(&self, sale: &CallRatingInputs<'_>) -> Vec<Charge> {
         let charge = |earlier: &BillTo| self.charge(earlier, sale);
         let mut charges: Vec<_> = sale.earlier().filter_map(charge).collect();
         charges.reverse();
@@ -146,7 +146,7 @@ impl View {
 
     /// All charges of [`View::deal`] as one list, from the caller's to the vendor's.
     #[must_use]
-    pub fn charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
+    pub fn charges(&self, sale: &CallRatingInputs<'_>) -> Vec<Charge> {
         let Some(deal) = self.deal(sale) else { return Vec::new() };
         let role = sale.bill_to.map_or(ChargeRole::Caller, |bill_to| bill_to.role);
         let sold = deal.sold.zip(self.sell_deck(sale.payer, sale.trunk_deck())).map(|(tariff, deck)| Charge {
@@ -168,7 +168,7 @@ impl View {
 
     /// Like [`View::deal`], with the [`RatingBasis`] of each tariff. A call is charged by this deal.
     #[must_use]
-    pub fn binding_deal(&self, sale: &Sale<'_>) -> Option<LegRating> {
+    pub fn binding_deal(&self, sale: &CallRatingInputs<'_>) -> Option<LegRating> {
         let mut deal = self.deal(sale)?;
         if let Some((tariff, deck)) = deal.sold.as_mut().zip(self.sell_deck(sale.payer, sale.trunk_deck())) {
             tariff.basis = self.basis(sale, (ChargeRole::Caller, sale.payer), deck, sale.sold_as, tariff);
@@ -184,7 +184,7 @@ impl View {
 
     fn basis(
         &self,
-        sale: &Sale<'_>,
+        sale: &CallRatingInputs<'_>,
         (role, account): (ChargeRole, &str),
         deck: &str,
         number: &str,
@@ -196,21 +196,21 @@ impl View {
         let number = called.number.filter(|_| !is_short_code).map_or(Prefix::EMPTY, schema::E164::digits);
         let bundle = account.and_then(|account| covering_bundle(&account.bundles, role, number, tariff.prefix));
         Some(RatingBasis {
-            deck: Label::of(deck),
+            deck: ZoneOrBandName::of(deck),
             digits,
             is_short_code,
             caller,
             at: sale.at,
             jurisdiction: if self.has_states() { self.jurisdiction(caller, digits) } else { None },
-            bundle: bundle.map(|bundle| (Label::of(&bundle.name), bundle.minutes)),
+            bundle: bundle.map(|bundle| (ZoneOrBandName::of(&bundle.name), bundle.minutes)),
             conversion: account.and_then(|account| tariff.conversion(self.tables(), account.currency, sale.at)),
         })
     }
 
     /// The charges of a call leg. `None` if no party has a rate, or the call stays within one account.
     #[must_use]
-    pub fn deal(&self, sale: &Sale<'_>) -> Option<LegRating> {
-        let Sale { payer, called, sold_as, at, is_ours, .. } = *sale;
+    pub fn deal(&self, sale: &CallRatingInputs<'_>) -> Option<LegRating> {
+        let CallRatingInputs { payer, called, sold_as, at, is_ours, .. } = *sale;
         let account = (!sale.is_internal()).then(|| self.account(payer)).flatten();
         let sell_deck = account.and_then(|account| sale.trunk_deck().or(account.sell_deck.as_ref()));
         let sold = sell_deck.and_then(|deck| self.tariff(deck, sold_as, sale.caller.network(), sale));

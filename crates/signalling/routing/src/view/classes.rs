@@ -4,29 +4,29 @@ use super::View;
 use crate::index::PrefixIndex;
 use primitives::clock::Wall;
 use schema::hours::Hours;
-use schema::qualifier::{INVALID_ORIGIN, Label};
+use schema::qualifier::{INVALID_CALLER_ORIGIN, ZoneOrBandName};
 use schema::tables::Tables;
-use schema::{CallClass, E164, Jurisdiction, Prefix, Qualifier, Zone, country};
+use schema::{CallRatingClass, E164, Jurisdiction, Prefix, RateQualifier, Zone, country};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most kinds of calls for which price warnings are computed.
-const MAX_SAMPLES: usize = 32;
+const MAX_PRICE_WARNING_SAMPLE_CALLS: usize = 32;
 
 /// A kind of call that price warnings examine: one that meets a qualifier in use.
 #[derive(Debug)]
-pub(crate) struct SampleCall {
-    pub(crate) qualifier: Qualifier,
-    origins: Box<[Label]>,
+pub(crate) struct PriceWarningSampleCall {
+    pub(crate) qualifier: RateQualifier,
+    origins: Box<[ZoneOrBandName]>,
     jurisdiction: Jurisdiction,
-    bands: SmallVec<[Label; 8]>,
+    bands: SmallVec<[ZoneOrBandName; 8]>,
 }
 
-impl SampleCall {
+impl PriceWarningSampleCall {
     /// The class of such a call to `called`.
-    pub(crate) fn class(&self, called: Prefix) -> CallClass<'_> {
+    pub(crate) fn class(&self, called: Prefix) -> CallRatingClass<'_> {
         let jurisdiction = is_north_american(called).then_some(self.jurisdiction);
-        CallClass { origins: &self.origins, jurisdiction, bands: self.bands.clone() }
+        CallRatingClass { origins: &self.origins, jurisdiction, bands: self.bands.clone() }
     }
 }
 
@@ -36,24 +36,24 @@ fn is_north_american(number: Prefix) -> bool {
 
 /// The indexes of the zones, states and bands.
 #[derive(Debug)]
-pub(super) struct QualifierIndex {
+pub(super) struct RateQualifierIndex {
     zones: PrefixIndex,
     /// For each prefix in `zones`, every zone that contains its numbers, most specific first.
-    zone_lists: Vec<Box<[Label]>>,
-    invalid: [Label; 1],
+    zone_lists: Vec<Box<[ZoneOrBandName]>>,
+    invalid: [ZoneOrBandName; 1],
     states: PrefixIndex,
-    state_names: Vec<Label>,
+    state_names: Vec<ZoneOrBandName>,
     /// Shortest first.
-    bands: Vec<(Label, Hours)>,
+    bands: Vec<(ZoneOrBandName, Hours)>,
 }
 
-impl Default for QualifierIndex {
+impl Default for RateQualifierIndex {
     fn default() -> Self {
         Self::build(&Tables::default())
     }
 }
 
-impl QualifierIndex {
+impl RateQualifierIndex {
     pub(super) fn build(tables: &Tables) -> Self {
         let (zones, zone_lists) = index_zones(tables);
         let numbered = tables.states().values().zip(0u32..);
@@ -62,33 +62,33 @@ impl QualifierIndex {
         states.sort_unstable();
         states.dedup_by_key(|(prefix, _)| *prefix);
         let mut bands: Vec<_> =
-            tables.bands().values().map(|band| (Label::of(&band.name), band.hours.clone())).collect();
+            tables.bands().values().map(|band| (ZoneOrBandName::of(&band.name), band.hours.clone())).collect();
         bands.sort_by_key(|(_, hours)| hours.minutes());
         Self {
             zones,
             zone_lists,
-            invalid: [Label::of(INVALID_ORIGIN)],
+            invalid: [ZoneOrBandName::of(INVALID_CALLER_ORIGIN)],
             states: PrefixIndex::build(states.into_iter()),
-            state_names: tables.states().keys().map(|name| Label::of(name)).collect(),
+            state_names: tables.states().keys().map(|name| ZoneOrBandName::of(name)).collect(),
             bands,
         }
     }
 
-    fn zones_of(&self, number: Prefix) -> &[Label] {
+    fn zones_of(&self, number: Prefix) -> &[ZoneOrBandName] {
         self.zones.longest(number).map_or(&[], |(_, list)| &self.zone_lists[list as usize])
     }
 
-    fn bands_at(&self, at: Wall) -> SmallVec<[Label; 8]> {
+    fn bands_at(&self, at: Wall) -> SmallVec<[ZoneOrBandName; 8]> {
         self.bands.iter().filter(|(_, hours)| hours.open_at(at)).map(|(label, _)| *label).collect()
     }
 }
 
-fn index_zones(tables: &Tables) -> (PrefixIndex, Vec<Box<[Label]>>) {
+fn index_zones(tables: &Tables) -> (PrefixIndex, Vec<Box<[ZoneOrBandName]>>) {
     let mut zones: Vec<&Zone> = tables.zones().values().map(|zone| &**zone).collect();
     zones.sort_by_key(|zone| zone.prefixes.len());
-    let mut own: BTreeMap<Prefix, Vec<Label>> = BTreeMap::new();
+    let mut own: BTreeMap<Prefix, Vec<ZoneOrBandName>> = BTreeMap::new();
     for zone in zones {
-        let label = Label::of(&zone.name);
+        let label = ZoneOrBandName::of(&zone.name);
         zone.prefixes.iter().for_each(|prefix| own.entry(*prefix).or_default().push(label));
     }
     let containing = |prefix: &Prefix| {
@@ -100,7 +100,7 @@ fn index_zones(tables: &Tables) -> (PrefixIndex, Vec<Box<[Label]>>) {
 
 impl View {
     /// The zones that contain a caller, most specific first, or only `invalid`.
-    pub(crate) fn origins(&self, caller: Prefix) -> &[Label] {
+    pub(crate) fn origins(&self, caller: Prefix) -> &[ZoneOrBandName] {
         let classes = &*self.classes;
         if !country::is_valid_caller(caller) {
             return &classes.invalid;
@@ -109,7 +109,7 @@ impl View {
     }
 
     /// The state of a North American number, by its LRN if it is ported.
-    pub(crate) fn state_of(&self, number: Prefix) -> Option<Label> {
+    pub(crate) fn state_of(&self, number: Prefix) -> Option<ZoneOrBandName> {
         let number = E164::of_word(number.word()).filter(|_| country::is_valid_caller(number))?;
         let (_, state) = self
             .classes
@@ -121,12 +121,16 @@ impl View {
     /// Classifies a call from `caller` to the rated digits `called` (the LRN of a ported number) that starts at `at`.
     /// If no deck has qualifiers, the class does not matter and is not computed.
     #[must_use]
-    pub fn classify(&self, caller: Prefix, called: Prefix, at: Wall) -> CallClass<'_> {
+    pub fn classify(&self, caller: Prefix, called: Prefix, at: Wall) -> CallRatingClass<'_> {
         if !self.has_qualifiers {
-            return CallClass::default();
+            return CallRatingClass::default();
         }
         let jurisdiction = self.jurisdiction(caller, called);
-        CallClass { origins: self.origins(caller), jurisdiction, bands: self.classes.bands_at(self.schedule_time(at)) }
+        CallRatingClass {
+            origins: self.origins(caller),
+            jurisdiction,
+            bands: self.classes.bands_at(self.schedule_time(at)),
+        }
     }
 
     /// The jurisdiction of a call to the rated digits `called`; `None` outside North America.
@@ -147,26 +151,31 @@ impl View {
     }
 
     /// An unqualified call, then one for each qualifier that a deck uses.
-    pub(crate) fn sample_calls(&self) -> Vec<SampleCall> {
+    pub(crate) fn sample_calls(&self) -> Vec<PriceWarningSampleCall> {
         const HOUR_MS: u64 = 3_600_000;
         /// Any week will do; this one begins on 2026-01-05.
-        const MONDAY_MS: u64 = 1_767_571_200_000;
+        const REFERENCE_MONDAY_UNIX_MS: u64 = 1_767_571_200_000;
         let (tables, classes) = (self.tables(), &*self.classes);
-        let sample = |qualifier: Qualifier| {
+        let sample = |qualifier: RateQualifier| {
             let conditions = qualifier.conditions();
-            let origins = conditions.origin.map_or(&[] as &[Label], |name| {
+            let origins = conditions.origin.map_or(&[] as &[ZoneOrBandName], |name| {
                 let prefix = tables.zones().get(name).and_then(|zone| zone.prefixes.first());
                 prefix.map_or(&classes.invalid[..], |prefix| classes.zones_of(*prefix))
             });
             let bands = conditions.band.and_then(|name| {
                 let hours = &tables.bands().get(name)?.hours;
-                let mut week = (0..7 * 24).map(|hour| Wall(MONDAY_MS + hour * HOUR_MS));
+                let mut week = (0..7 * 24).map(|hour| Wall(REFERENCE_MONDAY_UNIX_MS + hour * HOUR_MS));
                 week.find(|at| hours.open_at(*at)).map(|at| classes.bands_at(at))
             });
             let jurisdiction = conditions.jurisdiction.unwrap_or(Jurisdiction::Interstate);
-            SampleCall { qualifier, origins: origins.into(), jurisdiction, bands: bands.unwrap_or_default() }
+            PriceWarningSampleCall {
+                qualifier,
+                origins: origins.into(),
+                jurisdiction,
+                bands: bands.unwrap_or_default(),
+            }
         };
-        let used: BTreeSet<Qualifier> = tables.decks().values().flat_map(|deck| deck.qualifiers()).collect();
-        std::iter::once(Qualifier::NONE).chain(used).take(MAX_SAMPLES).map(sample).collect()
+        let used: BTreeSet<RateQualifier> = tables.decks().values().flat_map(|deck| deck.qualifiers()).collect();
+        std::iter::once(RateQualifier::NONE).chain(used).take(MAX_PRICE_WARNING_SAMPLE_CALLS).map(sample).collect()
     }
 }

@@ -10,12 +10,12 @@
 mod qualified;
 
 use primitives::clock::Wall;
-use rating::{AMOUNT_DECIMALS, Quote, TYPICAL_CALL_MS};
+use rating::{AMOUNT_DECIMALS, RateLookupResult, TYPICAL_CALL_MS};
 use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use schema::digits::Prefix;
 use schema::tables::{DeckChain, DeckRows, Tables};
-use schema::{CallClass, Currency, Name, Price, Qualifier};
+use schema::{CallRatingClass, Currency, Name, Price, RateQualifier};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,15 +23,15 @@ use std::sync::{Arc, OnceLock};
 
 /// The number of leading digits that select a cache bucket (shelf). With fewer, filling a bucket takes longer; with
 /// more, there are more buckets to fill.
-const BUCKET_DIGITS: usize = 4;
+const COST_CACHE_BUCKET_DIGITS: usize = 4;
 
 /// The most costs per cache bucket; filling this many delays the first call by a few milliseconds. Above it, each deck
 /// is queried directly.
-const MAX_BUCKET_COSTS: usize = 1 << 17;
+const MAX_COSTS_PER_CACHE_BUCKET: usize = 1 << 17;
 
 /// The result of looking up a number in a buy deck.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Cost {
+pub(crate) enum BuyCostLookup {
     /// The cost of the standard call, in the deck's currency.
     Amount(Decimal),
     /// The number is blocked by this prefix.
@@ -40,17 +40,17 @@ pub(crate) enum Cost {
     Unknown,
 }
 
-impl From<Quote> for Cost {
-    fn from(quote: Quote) -> Self {
+impl From<RateLookupResult> for BuyCostLookup {
+    fn from(quote: RateLookupResult) -> Self {
         match quote {
-            Quote::Price(tariff) => Self::Amount(tariff.charge(TYPICAL_CALL_MS).amount),
-            Quote::Closed(prefix) => Self::Closed(prefix),
-            Quote::Unknown => Self::Unknown,
+            RateLookupResult::Price(tariff) => Self::Amount(tariff.charge(TYPICAL_CALL_MS).amount),
+            RateLookupResult::Closed(prefix) => Self::Closed(prefix),
+            RateLookupResult::Unknown => Self::Unknown,
         }
     }
 }
 
-impl Cost {
+impl BuyCostLookup {
     /// The cost in a cache row; `None` if the deck must be queried directly.
     fn unpacked(units: u32, prefix: Prefix) -> Option<Self> {
         match units {
@@ -100,7 +100,7 @@ pub(crate) struct CostCache {
     lists: Vec<BuyDeck>,
     places: FxHashMap<Name, usize>,
     /// The cache buckets, indexed by leading digits. `None` if a bucket would have too many costs.
-    buckets: Vec<OnceLock<Option<Arc<CostBucket>>>>,
+    buckets: Vec<OnceLock<Option<Arc<CostCacheBucket>>>>,
 }
 
 impl CostCache {
@@ -134,7 +134,7 @@ impl CostCache {
 
     fn of(lists: Vec<BuyDeck>) -> Self {
         let places = lists.iter().enumerate().map(|(place, list)| (list.name().clone(), place)).collect();
-        let buckets = if lists.is_empty() { 0 } else { 10usize.pow(BUCKET_DIGITS as u32) };
+        let buckets = if lists.is_empty() { 0 } else { 10usize.pow(COST_CACHE_BUCKET_DIGITS as u32) };
         Self { lists, places, buckets: std::iter::repeat_with(OnceLock::new).take(buckets).collect() }
     }
 
@@ -146,13 +146,22 @@ impl CostCache {
 
     /// Each deck's cost for the standard call to `number` starting at `at`. `None` where the deck must be queried
     /// directly.
-    pub(crate) fn costs(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> SmallVec<[Option<Cost>; 64]> {
+    pub(crate) fn costs(
+        &self,
+        number: Prefix,
+        at: Wall,
+        class: &CallRatingClass<'_>,
+    ) -> SmallVec<[Option<BuyCostLookup>; 64]> {
         let buckets = buckets_of(number);
         let bucket = self.buckets.get(buckets.start).filter(|_| buckets.len() == 1);
         let bucket = bucket.and_then(|bucket| {
-            bucket.get_or_init(|| CostBucket::fill(&self.lists, number.first(BUCKET_DIGITS)).map(Arc::new)).as_ref()
+            bucket
+                .get_or_init(|| {
+                    CostCacheBucket::fill(&self.lists, number.first(COST_CACHE_BUCKET_DIGITS)).map(Arc::new)
+                })
+                .as_ref()
         });
-        let mut costs = SmallVec::from_elem(bucket.map(|_| Cost::Unknown), self.lists.len());
+        let mut costs = SmallVec::from_elem(bucket.map(|_| BuyCostLookup::Unknown), self.lists.len());
         match bucket {
             Some(bucket) if bucket.is_qualified => bucket.read_qualified(number, at, class, &mut costs),
             Some(bucket) => bucket.read(number, at, &mut costs),
@@ -172,30 +181,30 @@ fn buy_decks(tables: &Tables) -> Vec<BuyDeck> {
 /// The cache buckets that a prefix covers; none if it contains non-digits.
 fn buckets_of(code: Prefix) -> Range<usize> {
     let mut first = 0;
-    for symbol in code.symbols().take(BUCKET_DIGITS) {
+    for symbol in code.symbols().take(COST_CACHE_BUCKET_DIGITS) {
         if !symbol.is_ascii_digit() {
             return 0..0;
         }
         first = first * 10 + usize::from(symbol - b'0');
     }
-    let each = 10usize.pow(BUCKET_DIGITS.saturating_sub(code.len()) as u32);
+    let each = 10usize.pow(COST_CACHE_BUCKET_DIGITS.saturating_sub(code.len()) as u32);
     first * each..(first + 1) * each
 }
 
 /// One bucket of the LCR cost cache: every buy deck's costs for the numbers with the same leading digits.
 #[derive(Debug)]
-struct CostBucket {
+struct CostCacheBucket {
     /// The prefixes in sorted order, including the shorter ones that cover the whole bucket.
-    codes: Box<[CachedPrefix]>,
+    codes: Box<[CostCachePrefix]>,
     /// The costs, ordered by prefix, deck (a base before its exceptions) and effective date.
-    rows: Box<[CostRow]>,
+    rows: Box<[CostCacheRow]>,
     /// The conditions of the rows; the first has none.
-    spans: SmallVec<[RateScope; 4]>,
+    spans: SmallVec<[RateValidityAndQualifier; 4]>,
     is_qualified: bool,
 }
 
 #[derive(Debug)]
-struct CachedPrefix {
+struct CostCachePrefix {
     prefix: Prefix,
     /// One plus the index of this prefix's parent (its next shorter prefix); 0 if there is none.
     outer: u32,
@@ -204,7 +213,7 @@ struct CachedPrefix {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct CostRow {
+struct CostCacheRow {
     /// The cost in units of an amount's last decimal place, or `COST_BLOCKED` or `COST_NOT_CACHED`.
     cost: u32,
     list: u16,
@@ -217,10 +226,10 @@ const COST_NOT_CACHED: u32 = u32::MAX - 1;
 
 /// A rate's validity period and qualifier, which many rows share.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct RateScope {
+struct RateValidityAndQualifier {
     from: Option<Wall>,
     to: Option<Wall>,
-    qualifier: Qualifier,
+    qualifier: RateQualifier,
     is_surcharge: bool,
     /// The position of the rate's deck in its chain; 0 is the buy deck itself.
     level: u8,
@@ -229,18 +238,18 @@ struct RateScope {
     is_additive: bool,
 }
 
-impl RateScope {
+impl RateValidityAndQualifier {
     fn holds(&self, at: Wall) -> bool {
         self.from.is_none_or(|from| from <= at) && self.to.is_none_or(|to| to > at)
     }
 }
 
 /// The packed cost of the standard call at one rate of a deck, and the rate's conditions.
-fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, RateScope) {
+fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, RateValidityAndQualifier) {
     let is_surcharge = price.qualifier.is_surcharge();
     // A surcharge has no increments of its own.
     let price = if is_surcharge { Price { initial: 1, next: 1, ..price } } else { price };
-    let quote = Quote::of_price(&list.decks[0], Some(price), false);
+    let quote = RateLookupResult::of_price(&list.decks[0], Some(price), false);
     let is_additive = list.is_qualified
         && quote.tariff().is_some_and(|tariff| {
             let is_exact =
@@ -248,27 +257,39 @@ fn cached(list: &BuyDeck, level: u8, price: Price) -> (u32, RateScope) {
             let is_flat = tariff.first_rate.is_none() && tariff.short_calls.is_none();
             is_exact && is_flat && tariff.billed(TYPICAL_CALL_MS) * 1000 == TYPICAL_CALL_MS
         });
-    let cost = match Cost::from(quote) {
-        Cost::Closed(_) => COST_BLOCKED,
-        Cost::Amount(amount) => packed(amount),
-        Cost::Unknown => COST_NOT_CACHED,
+    let cost = match BuyCostLookup::from(quote) {
+        BuyCostLookup::Closed(_) => COST_BLOCKED,
+        BuyCostLookup::Amount(amount) => packed(amount),
+        BuyCostLookup::Unknown => COST_NOT_CACHED,
     };
-    (cost, RateScope { from: price.from, to: price.to, qualifier: price.qualifier, is_surcharge, level, is_additive })
+    (
+        cost,
+        RateValidityAndQualifier {
+            from: price.from,
+            to: price.to,
+            qualifier: price.qualifier,
+            is_surcharge,
+            level,
+            is_additive,
+        },
+    )
 }
 
-impl CostBucket {
+impl CostCacheBucket {
     /// Builds a cache bucket from each deck's rates for numbers starting with `digits`. `None` if they do not fit.
     fn fill(lists: &[BuyDeck], digits: Prefix) -> Option<Self> {
-        let mut rows: Vec<(Prefix, CostRow)> = Vec::new();
-        let (mut spans, mut known): (SmallVec<[RateScope; 4]>, _) =
-            (SmallVec::from_elem(RateScope::default(), 1), FxHashMap::from_iter([(RateScope::default(), 0)]));
+        let mut rows: Vec<(Prefix, CostCacheRow)> = Vec::new();
+        let (mut spans, mut known): (SmallVec<[RateValidityAndQualifier; 4]>, _) = (
+            SmallVec::from_elem(RateValidityAndQualifier::default(), 1),
+            FxHashMap::from_iter([(RateValidityAndQualifier::default(), 0)]),
+        );
         for (place, list) in lists.iter().enumerate() {
             let place = u16::try_from(place).ok()?;
             let decks = list.decks.iter().enumerate().rev();
             for (level, price) in
                 decks.flat_map(|(level, deck)| deck.prices_around(digits).map(move |price| (level, price)))
             {
-                if rows.len() == MAX_BUCKET_COSTS {
+                if rows.len() == MAX_COSTS_PER_CACHE_BUCKET {
                     return None;
                 }
                 let (cost, span) = cached(list, u8::try_from(level).ok()?, price);
@@ -278,7 +299,7 @@ impl CostBucket {
                     known.insert(span, number);
                     Some(number)
                 })?;
-                rows.push((price.prefix, CostRow { cost, list: place, span }));
+                rows.push((price.prefix, CostCacheRow { cost, list: place, span }));
             }
         }
         // Each deck's rows are already sorted, which this sort exploits.
@@ -289,7 +310,7 @@ impl CostBucket {
     }
 
     /// The prefixes of `number`, longest first, each with its rows.
-    fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[CostRow])> {
+    fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[CostCacheRow])> {
         // Every prefix of the number is also a prefix of the last entry not above it.
         let last = self.codes.partition_point(|code| code.prefix <= number).checked_sub(1);
         let outward = std::iter::successors(last, |at| (self.codes[*at].outer as usize).checked_sub(1));
@@ -300,13 +321,13 @@ impl CostBucket {
     }
 
     /// Fills in each deck's cost: the most recent rate of the longest prefix that has one in effect at `at`.
-    fn read(&self, number: Prefix, at: Wall, costs: &mut [Option<Cost>]) {
+    fn read(&self, number: Prefix, at: Wall, costs: &mut [Option<BuyCostLookup>]) {
         let mut left = costs.len();
         for (prefix, rows) in self.matches(number) {
             for row in rows.iter().rev() {
                 let cost = &mut costs[usize::from(row.list)];
-                if matches!(cost, Some(Cost::Unknown)) && self.spans[usize::from(row.span)].holds(at) {
-                    *cost = Cost::unpacked(row.cost, prefix);
+                if matches!(cost, Some(BuyCostLookup::Unknown)) && self.spans[usize::from(row.span)].holds(at) {
+                    *cost = BuyCostLookup::unpacked(row.cost, prefix);
                     left -= 1;
                 }
             }
@@ -318,8 +339,8 @@ impl CostBucket {
 }
 
 /// Builds the prefix entries for sorted rows.
-fn codes(rows: impl Iterator<Item = Prefix>) -> Box<[CachedPrefix]> {
-    let mut codes: Vec<CachedPrefix> = Vec::new();
+fn codes(rows: impl Iterator<Item = Prefix>) -> Box<[CostCachePrefix]> {
+    let mut codes: Vec<CostCachePrefix> = Vec::new();
     for (end, prefix) in (1..).zip(rows) {
         if let Some(last) = codes.last_mut().filter(|last| last.prefix == prefix) {
             last.end = end;
@@ -329,7 +350,7 @@ fn codes(rows: impl Iterator<Item = Prefix>) -> Box<[CachedPrefix]> {
         while outer > 0 && !codes[outer - 1].prefix.begins(prefix) {
             outer = codes[outer - 1].outer as usize;
         }
-        codes.push(CachedPrefix { prefix, outer: outer as u32, end });
+        codes.push(CostCachePrefix { prefix, outer: outer as u32, end });
     }
     codes.into()
 }

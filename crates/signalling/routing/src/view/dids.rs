@@ -1,7 +1,7 @@
 //! Which DID a call reaches, by the DID's status.
 
 use super::View;
-use crate::plan::{Origin, Refusal};
+use crate::plan::{CallOrigin, Refusal};
 use schema::{E164, Number, NumberStatus, Trunk};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl View {
 
     /// The DID that `origin` reaches by dialling this number.
     #[must_use]
-    pub fn number_from(&self, origin: Origin<'_>, number: E164) -> Option<&Arc<Number>> {
+    pub fn number_from(&self, origin: CallOrigin<'_>, number: E164) -> Option<&Arc<Number>> {
         self.reach(origin.trunk(), number).ok().flatten()
     }
 

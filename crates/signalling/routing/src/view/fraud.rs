@@ -1,30 +1,30 @@
 //! Fraud control in routing: the legs that it counts, and the destinations that it blocks.
 
-use super::{Sale, View};
+use super::{CallRatingInputs, View};
 use crate::called::{CalledNumber, NumberKind};
-use fraud::{BlockIndex, Incident, Leg};
+use fraud::{BlockingIncidentIndex, Incident, MonitoredLeg};
 use schema::Prefix;
 use std::sync::Arc;
 
 /// The fewest digits of a number that fraud control sees. Emergency numbers are shorter, even with a country code.
-const MIN_DIGITS: usize = 7;
+const MIN_FRAUD_CHECKED_DIGITS: usize = 7;
 
 /// The international number in `called`; `None` for short codes, which are never counted or blocked.
 fn international(called: &CalledNumber) -> Option<Prefix> {
     let digits = called.number?.digits();
-    (called.kind != NumberKind::Short && digits.len() >= MIN_DIGITS).then_some(digits)
+    (called.kind != NumberKind::Short && digits.len() >= MIN_FRAUD_CHECKED_DIGITS).then_some(digits)
 }
 
 impl View {
     /// This view with other fraud blocks. They change without a new revision of the tables.
     #[must_use]
-    pub fn with_blocks(self, blocks: BlockIndex) -> Self {
+    pub fn with_blocks(self, blocks: BlockingIncidentIndex) -> Self {
         Self { blocks: Arc::new(blocks), ..self }
     }
 
     /// The fraud incidents that block or end calls.
     #[must_use]
-    pub fn blocks(&self) -> &BlockIndex {
+    pub fn blocks(&self) -> &BlockingIncidentIndex {
         &self.blocks
     }
 
@@ -35,13 +35,13 @@ impl View {
 
     /// The leg as fraud control counts it; `None` for an ordinary one.
     #[must_use]
-    pub fn fraud_leg(&self, sale: &Sale<'_>) -> Option<Leg> {
+    pub fn fraud_leg(&self, sale: &CallRatingInputs<'_>) -> Option<MonitoredLeg> {
         let account = self.account(sale.payer).filter(|_| !sale.is_internal())?;
         let (number, deal) = (international(&CalledNumber::parse(sale.called).ok()?)?, self.deal(sale));
         // A carrier that delivers a call to one of our DIDs spends nothing.
         if sale.is_ours && deal.as_ref().is_none_or(|deal| deal.sold.is_none()) {
             return None;
         }
-        Leg::classify(self.tables(), account, number, deal.as_ref(), sale.at)
+        MonitoredLeg::classify(self.tables(), account, number, deal.as_ref(), sale.at)
     }
 }

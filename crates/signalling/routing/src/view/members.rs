@@ -1,7 +1,7 @@
 //! Each account's SIP users, extensions and limits. A change rebuilds only the entries of the accounts it affects.
 
 use super::{View, pool_name};
-use crate::plan::Origin;
+use crate::plan::CallOrigin;
 use rustc_hash::FxHashMap;
 use schema::Destination;
 use schema::tables::{IndexTerm, Tables};
@@ -21,10 +21,10 @@ pub enum ExtensionOwner<'a> {
 }
 
 /// A routing plan and a sell deck.
-pub(crate) type Product = (Name, Name);
+pub(crate) type PlanAndSellDeck = (Name, Name);
 
 /// A trunk or SIP user that places calls, with its plan and sell deck.
-type Caller<'t> = (Origin<'t>, &'t Name, Option<&'t Name>);
+type CallerWithPlanAndDeck<'t> = (CallOrigin<'t>, &'t Name, Option<&'t Name>);
 
 /// The per-account indexes.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +39,7 @@ pub(super) struct AccountIndex {
     /// The wholesale partners.
     pub(super) carriers: Arc<rustc_hash::FxHashSet<Name>>,
     /// The accounts that call by each plan and sell deck.
-    buyers: CowMap<Product, CowMap<Name, ()>>,
+    buyers: CowMap<PlanAndSellDeck, CowMap<Name, ()>>,
 }
 
 /// One account's SIP users and extensions.
@@ -122,35 +122,35 @@ impl AccountIndex {
         venue.map(|(_, to)| ExtensionOwner::Venue(to)).or_else(|| self.members.get(account)?.find(dialled))
     }
 
-    fn products(&self, tables: &Tables, account: &str) -> BTreeSet<Product> {
+    fn products(&self, tables: &Tables, account: &str) -> BTreeSet<PlanAndSellDeck> {
         self.callers(tables, account).filter_map(|(_, plan, deck)| Some((plan.clone(), deck?.clone()))).collect()
     }
 
-    fn callers<'t>(&'t self, tables: &'t Tables, account: &'t str) -> impl Iterator<Item = Caller<'t>> {
+    fn callers<'t>(&'t self, tables: &'t Tables, account: &'t str) -> impl Iterator<Item = CallerWithPlanAndDeck<'t>> {
         let row = tables.accounts().get(account);
         let (plan, deck) = (row.and_then(|row| row.plan.as_ref()), row.and_then(|row| row.sell_deck.as_ref()));
         let trunks = tables.trunks().find(IndexTerm::Account(account)).filter_map(move |trunk| {
-            Some((Origin::Trunk(trunk), trunk.ingress.as_ref()?.plan.as_ref()?, trunk.sell_deck().or(deck)))
+            Some((CallOrigin::Trunk(trunk), trunk.ingress.as_ref()?.plan.as_ref()?, trunk.sell_deck().or(deck)))
         });
         let users = self.members.get(account).into_iter().flat_map(|members| members.one_per_plan());
-        trunks.chain(users.filter_map(move |user| Some((Origin::User(user), user.plan.as_ref().or(plan)?, deck))))
+        trunks.chain(users.filter_map(move |user| Some((CallOrigin::User(user), user.plan.as_ref().or(plan)?, deck))))
     }
 }
 
 impl View {
     /// The accounts that call by each plan and sell deck.
-    pub(crate) const fn buyers(&self) -> &CowMap<Product, CowMap<Name, ()>> {
+    pub(crate) const fn buyers(&self) -> &CowMap<PlanAndSellDeck, CowMap<Name, ()>> {
         &self.accounts.buyers
     }
 
     /// An account's trunks that have a plan, and one of its SIP users per plan.
-    pub(crate) fn callers<'v>(&'v self, account: &'v str) -> impl Iterator<Item = Caller<'v>> {
+    pub(crate) fn callers<'v>(&'v self, account: &'v str) -> impl Iterator<Item = CallerWithPlanAndDeck<'v>> {
         self.accounts.callers(&self.tables, account)
     }
 
     /// Whether `dialled` begins like an extension of the caller's account, or is as long as one. The length alone does
     /// not count after 0, 1 or 9, with which public services begin.
-    pub(crate) fn resembles_extension(&self, of: Origin<'_>, dialled: &str) -> bool {
+    pub(crate) fn resembles_extension(&self, of: CallOrigin<'_>, dialled: &str) -> bool {
         let members = of.account().and_then(|account| self.accounts.members.get(account));
         members.zip(shape(dialled)).is_some_and(|(members, (first, length))| {
             members.shapes.iter().any(|known| known.0 == first || (known.1 == length && matches!(first, b'2'..=b'8')))

@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 /// The minimum profit on a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Margin {
+pub(crate) enum MinimumMargin {
     /// An amount per minute, in the sell currency.
     Amount(Decimal),
     /// As a percentage of the sell price.
     Percent(Decimal),
 }
 
-impl Margin {
+impl MinimumMargin {
     fn of(plan: &PlanHead) -> Option<Self> {
         plan.margin.map(Self::Amount).or(plan.margin_percent.map(Self::Percent))
     }
@@ -43,7 +43,7 @@ pub(crate) struct PlanIndex {
     /// Whether some route is ordered by quality, and whether some route uses health.
     pub(crate) has_quality: bool,
     pub(crate) has_health: bool,
-    pub(crate) margin: Option<Margin>,
+    pub(crate) margin: Option<MinimumMargin>,
     /// The duration in milliseconds of a short call that must also earn the margin.
     pub(crate) short_call_ms: Option<u64>,
     index: PrefixIndex,
@@ -74,7 +74,7 @@ impl PlanIndex {
             policy,
             has_quality,
             has_health,
-            margin: Margin::of(head),
+            margin: MinimumMargin::of(head),
             short_call_ms,
             index,
             lists,

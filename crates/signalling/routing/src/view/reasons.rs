@@ -1,18 +1,18 @@
 //! Explains rate qualifiers for `tandem route`: how a call is classified, and why each charge has its rate.
 
-use super::{Sale, View};
+use super::{CallRatingInputs, View};
 use crate::CallerId;
 use crate::called::CalledNumber;
 use primitives::clock::Wall;
 use rating::{Charge, ChargeRole};
-use schema::qualifier::{INVALID_ORIGIN, Label};
+use schema::qualifier::{INVALID_CALLER_ORIGIN, ZoneOrBandName};
 use schema::tables::{DeckChain, MatchedRate};
-use schema::{CallClass, Prefix, Price};
+use schema::{CallRatingClass, Prefix, Price};
 
 /// The most rates listed as passed over for one charge.
-const MAX_SKIPPED_RATES: usize = 6;
+const MAX_LISTED_SKIPPED_RATES: usize = 6;
 
-fn listed(labels: &[Label]) -> String {
+fn listed(labels: &[ZoneOrBandName]) -> String {
     labels.iter().map(|label| label.as_str()).collect::<Vec<_>>().join(", ")
 }
 
@@ -37,7 +37,7 @@ impl View {
         }
         if let Some(jurisdiction) = class.jurisdiction {
             let [from, to] = [self.state_of(caller), self.state_of(digits)]
-                .map(|state| state.map_or("an unknown state", Label::as_str));
+                .map(|state| state.map_or("an unknown state", ZoneOrBandName::as_str));
             lines.push(format!("jurisdiction: {jurisdiction}, from {from} to {to}"));
         }
         if self.has_qualifiers && !tables.bands().is_empty() {
@@ -49,15 +49,17 @@ impl View {
     fn describe_origin(&self, caller: Prefix) -> String {
         match self.origins(caller) {
             [] => format!("+{caller} is in no zone"),
-            [only] if only.as_str() == INVALID_ORIGIN && caller.is_empty() => "invalid (no E.164 caller ID)".to_owned(),
-            [only] if only.as_str() == INVALID_ORIGIN => format!("invalid (+{caller} fits no numbering plan)"),
+            [only] if only.as_str() == INVALID_CALLER_ORIGIN && caller.is_empty() => {
+                "invalid (no E.164 caller ID)".to_owned()
+            }
+            [only] if only.as_str() == INVALID_CALLER_ORIGIN => format!("invalid (+{caller} fits no numbering plan)"),
             zones => format!("+{caller} is in zone {}", listed(zones)),
         }
     }
 
     /// Explains the rate of one of a sale's charges. Empty if its deck has neither qualifiers nor a base.
     #[must_use]
-    pub fn describe_rate(&self, sale: &Sale<'_>, charge: &Charge) -> Vec<String> {
+    pub fn describe_rate(&self, sale: &CallRatingInputs<'_>, charge: &Charge) -> Vec<String> {
         let chain =
             self.tables().deck_chain(&charge.deck).filter(|chain| chain.is_qualified() || chain.decks().len() > 1);
         let Some((chain, called)) = chain.zip(CalledNumber::parse(&charge.number).ok()) else { return Vec::new() };
@@ -86,7 +88,7 @@ fn passed_over(
     chosen: MatchedRate<'_>,
     number: Prefix,
     at: Wall,
-    class: &CallClass<'_>,
+    class: &CallRatingClass<'_>,
 ) -> Vec<String> {
     let all = chain.decks().iter().flat_map(|deck| deck.prices_around(number).map(|price| (&deck.head.name, price)));
     let rivals = all.filter(|(deck, price)| {
@@ -105,5 +107,5 @@ fn passed_over(
         };
         format!("not prefix {}: {why}", named(&price))
     };
-    rivals.take(MAX_SKIPPED_RATES).map(line).collect()
+    rivals.take(MAX_LISTED_SKIPPED_RATES).map(line).collect()
 }

@@ -10,13 +10,14 @@ use std::collections::BTreeSet;
 /// Well-known emergency numbers that people dial in any country.
 pub(super) const GLOBAL_EMERGENCY_NUMBERS: [&str; 3] = ["112", "911", "999"];
 /// The usual prefixes for an outside line, which a PBX may fail to remove.
-const OUTSIDE_LINE: [char; 2] = ['9', '0'];
+const OUTSIDE_LINE_PREFIXES: [char; 2] = ['9', '0'];
 /// The most characters before an emergency number: `+` and a country code.
 const MAX_EMERGENCY_PREFIX_LEN: usize = 4;
 /// The sub-services of `urn:service:sos` (RFC 5031 §4.2) that have their own numbers in some countries.
 const SOS_SERVICES: [&str; 3] = ["police", "fire", "ambulance"];
-/// The numbers of [`SOS_SERVICES`]. They depend on the country: 112 is the fire service in Germany, the police in Korea.
-const SERVICE_NUMBERS: [(&str, [&str; 3]); 7] = [
+/// The numbers of [`SOS_SERVICES`]. They depend on the country: 112 is the fire service in Germany, the police in
+/// Korea.
+const SOS_SERVICE_NUMBERS_BY_COUNTRY: [(&str, [&str; 3]); 7] = [
     ("BR", ["190", "193", "192"]),
     ("CH", ["117", "118", "144"]),
     ("CN", ["110", "119", "120"]),
@@ -35,7 +36,8 @@ pub(crate) struct Screening {
     /// The contacts of the first screen that has any.
     pub(crate) redress: Option<Box<Redress>>,
     emergency: Vec<Emergency>,
-    /// [`GLOBAL_EMERGENCY_NUMBERS`] on the trunks of the first entry without a country, for callers whom no listed number suits.
+    /// [`GLOBAL_EMERGENCY_NUMBERS`] on the trunks of the first entry without a country, for callers whom no listed
+    /// number suits.
     fallbacks: Vec<Emergency>,
 }
 
@@ -121,7 +123,8 @@ impl Screening {
             })
         };
         let own = || {
-            let (_, numbers) = SERVICE_NUMBERS.iter().find(|(name, _)| country.map(Country::as_str) == Some(*name))?;
+            let (_, numbers) =
+                SOS_SERVICE_NUMBERS_BY_COUNTRY.iter().find(|(name, _)| country.map(Country::as_str) == Some(*name))?;
             listed(&[numbers[SOS_SERVICES.iter().position(|known| known.eq_ignore_ascii_case(service))?]])
         };
         own().or_else(|| listed(&GLOBAL_EMERGENCY_NUMBERS))
@@ -133,7 +136,7 @@ impl Screening {
         if GLOBAL_EMERGENCY_NUMBERS.contains(&called.strip_prefix('+').unwrap_or(called)) {
             return self.default_for(Some(country?));
         }
-        let rest = called.strip_prefix(OUTSIDE_LINE).unwrap_or(called);
+        let rest = called.strip_prefix(OUTSIDE_LINE_PREFIXES).unwrap_or(called);
         let number: Prefix = if rest == "1911" { "911" } else { rest }.parse().ok()?;
         // With a prefix, a two-digit number cannot be told from another short code.
         self.serving(country, |entry| entry.number == number && number.len() > 2)

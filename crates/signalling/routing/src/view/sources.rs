@@ -9,14 +9,14 @@ use std::sync::Arc;
 /// The trunks by source address block, with one map per prefix length in use, longest first. Real configurations have
 /// few lengths.
 #[derive(Debug, Default)]
-pub(super) struct SourceIndex {
-    v4: Vec<(u8, TrunksByBlock)>,
-    v6: Vec<(u8, TrunksByBlock)>,
+pub(super) struct TrunkSourceAddressIndex {
+    v4: Vec<(u8, TrunksByCidrBlock)>,
+    v6: Vec<(u8, TrunksByCidrBlock)>,
 }
 
-type TrunksByBlock = FxHashMap<IpAddr, Vec<Arc<Trunk>>>;
+type TrunksByCidrBlock = FxHashMap<IpAddr, Vec<Arc<Trunk>>>;
 
-impl SourceIndex {
+impl TrunkSourceAddressIndex {
     pub(super) fn build<'a>(trunks: impl Iterator<Item = &'a Arc<Trunk>>) -> Self {
         let mut sources = Self::default();
         let mut unverified = Vec::new();
@@ -56,7 +56,7 @@ impl SourceIndex {
     fn add(&mut self, block: Cidr, trunk: &Arc<Trunk>) {
         let family = if block.network().is_ipv4() { &mut self.v4 } else { &mut self.v6 };
         let at = family.iter().position(|(length, _)| *length == block.length()).unwrap_or_else(|| {
-            family.push((block.length(), TrunksByBlock::default()));
+            family.push((block.length(), TrunksByCidrBlock::default()));
             family.len() - 1
         });
         let here = family[at].1.entry(block.network()).or_default();
@@ -76,7 +76,7 @@ mod tests {
         Arc::new(Trunk { ingress: Some(Ingress { from, ..Ingress::default() }), ..Trunk::named(name) })
     }
 
-    fn names(sources: &SourceIndex, address: &str) -> Vec<String> {
+    fn names(sources: &TrunkSourceAddressIndex, address: &str) -> Vec<String> {
         sources.holding(address.parse().unwrap()).iter().map(|trunk| trunk.name.to_string()).collect()
     }
 
@@ -84,7 +84,7 @@ mod tests {
     fn the_most_specific_block_that_holds_the_address_wins() {
         let trunks =
             [trunk("wide", &["10.0.0.0/8", "2001:db8::/32"]), trunk("narrow", &["10.1.2.0/24", "2001:db8:1::1"])];
-        let sources = SourceIndex::build(trunks.iter());
+        let sources = TrunkSourceAddressIndex::build(trunks.iter());
         assert_eq!(names(&sources, "10.1.2.3"), ["narrow"]);
         assert_eq!(names(&sources, "10.1.3.3"), ["wide"]);
         assert_eq!(names(&sources, "11.1.3.3"), [] as [&str; 0]);
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn trunks_may_share_a_block() {
         let trunks = [trunk("a", &["10.0.0.1"]), trunk("b", &["10.0.0.1/32"]), trunk("all", &["0.0.0.0/0"])];
-        let sources = SourceIndex::build(trunks.iter());
+        let sources = TrunkSourceAddressIndex::build(trunks.iter());
         assert_eq!(names(&sources, "10.0.0.1"), ["a", "b"]);
         assert_eq!(names(&sources, "10.0.0.2"), ["all"]);
     }

@@ -1,8 +1,8 @@
 //! The customers that a change affects.
 
 use primitives::clock::Wall;
-use routing::plan::{AdviceScope, BuyerGroup};
-use routing::{RebuildScope, View};
+use routing::plan::{PricingAdviceScope, SameDeckAndPlanCustomers};
+use routing::{IndexRebuildScope, View};
 use schema::{ApplyScope, Document, Row, Tables};
 
 const TABLES: &str = r#"
@@ -34,12 +34,12 @@ deck = [
 
 /// The warnings for a document that `view` includes.
 pub(crate) fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
-    let affected = AdviceScope::by_document(view, document).unwrap_or_default();
+    let affected = PricingAdviceScope::by_document(view, document).unwrap_or_default();
     routing::plan::advice(view, &affected, now).into_iter().map(|warning| warning.text).collect()
 }
 
-fn groups(affected: &AdviceScope) -> String {
-    let describe = |buyers: &BuyerGroup| format!("{} by {}/{}", buyers.who(), buyers.plan, buyers.deck);
+fn groups(affected: &PricingAdviceScope) -> String {
+    let describe = |buyers: &SameDeckAndPlanCustomers| format!("{} by {}/{}", buyers.who(), buyers.plan, buyers.deck);
     affected.buyers.iter().map(describe).collect::<Vec<_>>().join("; ")
 }
 
@@ -49,11 +49,11 @@ fn declare(before: &View, text: &str) -> (View, String) {
     let mut tables: Tables = before.tables().clone();
     let change = tables.plan_change(&document, ApplyScope::Declare).expect("it is valid");
     tables.apply_unchecked(&change);
-    let after = View::rebuild(before, &tables, &RebuildScope::by(&change), 1);
-    let all = |view: &View| AdviceScope::by_document(view, &document).as_ref().map(groups);
+    let after = View::rebuild(before, &tables, &IndexRebuildScope::by(&change), 1);
+    let all = |view: &View| PricingAdviceScope::by_document(view, &document).as_ref().map(groups);
     assert_eq!(all(&after), all(&View::build(&tables, 1)), "the index is updated as if it were built");
     let keys: Vec<_> = change.put.iter().map(Row::key).chain(change.delete).collect();
-    let affected = groups(&AdviceScope::by_rows(before, &after, &keys, Wall(0)));
+    let affected = groups(&PricingAdviceScope::by_rows(before, &after, &keys, Wall(0)));
     (after, affected)
 }
 

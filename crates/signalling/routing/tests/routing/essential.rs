@@ -2,8 +2,11 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::plan::essential::{CallKind, ChangedRows, Defect, DefectiveCall, defective_calls, new_defects};
-use routing::{Origin, Query, View};
+use routing::plan::essential::{
+    DefectiveEssentialCall, EssentialCallChangedRows, EssentialCallDefect, EssentialCallKind, defective_calls,
+    new_defects,
+};
+use routing::{CallOrigin, Query, View};
 use schema::{RowDiff, RowKey};
 use std::collections::BTreeSet;
 
@@ -52,8 +55,8 @@ fn view(choices: &[usize]) -> View {
     view_of(&String::from_iter(parts))
 }
 
-fn preview(before: &View, after: &View) -> Vec<DefectiveCall> {
-    let mut changed = ChangedRows::default();
+fn preview(before: &View, after: &View) -> Vec<DefectiveEssentialCall> {
+    let mut changed = EssentialCallChangedRows::default();
     before.tables().steps(after.tables(), |step| match step {
         RowDiff::Added(row) | RowDiff::Changed(row) => changed.add(&row.key(), false),
         RowDiff::Gone(key, _) => changed.add(&key, false),
@@ -62,11 +65,11 @@ fn preview(before: &View, after: &View) -> Vec<DefectiveCall> {
 }
 
 fn connects(view: &View, trunk: &str, called: &str) -> bool {
-    let origin = Origin::Trunk(view.trunk(trunk).expect("a trunk"));
+    let origin = CallOrigin::Trunk(view.trunk(trunk).expect("a trunk"));
     view.plan(&Query { origin, called, caller: "", at: NOW, seed: 0, explain: false, quality: None }).is_ok()
 }
 
-fn failures(calls: Vec<DefectiveCall>) -> BTreeSet<(CallKind, RowKey, String)> {
+fn failures(calls: Vec<DefectiveEssentialCall>) -> BTreeSet<(EssentialCallKind, RowKey, String)> {
     calls.into_iter().filter(|it| it.defect.is_failure()).map(|it| (it.kind, it.row, it.to)).collect()
 }
 
@@ -106,7 +109,7 @@ fn a_second_carrier_is_expected_to_carry_emergency_calls_too() {
     let (one_carrier, two_carriers) = (view(&[0, 0, 0, 0, 1, 0, 1]), view(&[0, 0, 0, 0, 0, 0, 1]));
     assert_eq!(defective_calls(&one_carrier, NOW), []);
     let named = BTreeSet::from_iter(preview(&one_carrier, &two_carriers).into_iter().map(|it| (it.to, it.defect)));
-    assert_eq!(named, [("112".to_owned(), Defect::NoFailover("a".into()))].into());
+    assert_eq!(named, [("112".to_owned(), EssentialCallDefect::NoFailover("a".into()))].into());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::{CallerId, Hints, Origin, Query, Refusal};
+use routing::{CallOrigin, CallerId, ExternalCallHints, Query, Refusal};
 use schema::Ported;
 
 const DID: &str = "+12025550100";
@@ -39,10 +39,11 @@ const PRICED: &str = "sell_deck = 'sell'";
 /// The payer and the sell prefix of a call. `keys` are those of the PBX, and `to` is the DID's.
 fn sold(keys: &str, to: &str, from: &str, called: &str, lrn: &str) -> Result<String, Refusal> {
     let view = view_of(&TABLES.replace("KEYS", keys).replace("TO", to));
-    let (origin, at) = (Origin::Trunk(view.trunk(from).expect("a trunk")), Wall(1_795_258_800_000));
+    let (origin, at) = (CallOrigin::Trunk(view.trunk(from).expect("a trunk")), Wall(1_795_258_800_000));
     let query = Query { origin, called, caller: "", at, seed: 1, explain: false, quality: None };
     let ported = lrn.parse().ok().map(|lrn| Ported { number: called.parse().expect("E.164"), lrn });
-    let plan = view.plan_with(CallerId::default(), Hints { ported, ..Hints::default() }, &query)?;
+    let plan =
+        view.plan_with(CallerId::default(), ExternalCallHints { ported, ..ExternalCallHints::default() }, &query)?;
     let deal = view.deal(&plan.attempts[0].sale(origin.account().expect("an account"), at)).expect("a deal");
     Ok(format!("{} {}", deal.payer, deal.sold.expect("a sell rate").prefix))
 }

@@ -2,7 +2,7 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::{Origin, Query, Refusal};
+use routing::{CallOrigin, Query, Refusal};
 
 /// `ACME`, `VENDOR` and `ALPHA` stand for further keys of those rows. No screen lists an emergency number.
 const TABLES: &str = r#"
@@ -30,7 +30,7 @@ fn trunks((row, keys): (&str, &str), from: &str, called: &str) -> Result<String,
     let text =
         ["ACME", "VENDOR", "ALPHA"].iter().fold(TABLES.replace(row, keys), |text, row| text.replace(row, "cps = 0"));
     let view = view_of(&text);
-    let origin = Origin::Trunk(view.trunk(from).expect("it exists"));
+    let origin = CallOrigin::Trunk(view.trunk(from).expect("it exists"));
     let plan =
         view.plan(&Query { origin, called, caller: "", at: Wall(1000), seed: 0, explain: false, quality: None })?;
     let names: Vec<&str> = plan.attempts.iter().filter_map(|attempt| Some(&*attempt.target.trunk()?.name)).collect();

@@ -5,7 +5,7 @@ use crate::{read, view_of};
 use primitives::clock::Wall;
 use routing::plan::{PastCall, ReplayContext, replay};
 use routing::quality::FinishedAttempt;
-use routing::{Candidate, Origin, Quality, Query, Refusal, View};
+use routing::{CallOrigin, Candidate, CarrierRuntimeState, Query, Refusal, View};
 
 /// 2026-03-01.
 const MARCH: Wall = Wall(1_772_323_200_000);
@@ -126,7 +126,7 @@ impl CallOutcome {
 }
 
 fn call(view: &View, from: &str, called: &str, at: Wall) -> CallOutcome {
-    let origin = Origin::Trunk(view.trunk(from).expect("a trunk"));
+    let origin = CallOrigin::Trunk(view.trunk(from).expect("a trunk"));
     let query = Query { origin, called, caller: "", at, seed: 1, explain: false, quality: None };
     let (result, candidates) = view.explain(&query);
     let tries = result.as_ref().map_or_else(
@@ -310,7 +310,7 @@ fn a_partner_is_found_by_the_name_in_its_certificate() {
 fn quality_order_prefers_the_recent_best_and_demotes_failing_trunks() {
     let view = view("order = \"quality\"");
     assert!(view.goes_by_quality());
-    let quality = Quality::default();
+    let quality = CarrierRuntimeState::default();
     let note = |trunk: &str, country: &str, is_delivered: bool| {
         let finished = FinishedAttempt { is_delivered, talked_ms: None, pdd_ms: None, mos: 0.0 };
         (0..30).for_each(|_| quality.note(1, &trunk.into(), country.parse().expect("digits"), &finished, MARCH));
@@ -319,7 +319,7 @@ fn quality_order_prefers_the_recent_best_and_demotes_failing_trunks() {
     note("alpha", "44", false);
     // The route is the same one, for all the world.
     note("beta", "233", false);
-    let origin = Origin::Trunk(view.trunk("pbx").expect("a trunk"));
+    let origin = CallOrigin::Trunk(view.trunk("pbx").expect("a trunk"));
     let query = Query {
         origin,
         called: "+442012345678",
@@ -352,7 +352,7 @@ fn quality_order_prefers_the_recent_best_and_demotes_failing_trunks() {
     let tried = |view, quality| ReplayContext { view, at: MARCH, quality };
     let outcome = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
     assert_eq!(outcome(&quality)[1], "1 via trunk beta instead of trunk alpha");
-    assert_eq!(outcome(&Quality::default())[0], "of 1 calls 0 would take another route");
+    assert_eq!(outcome(&CarrierRuntimeState::default())[0], "of 1 calls 0 would take another route");
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn replay_of_past_calls_shows_the_effect_of_a_change() {
     };
     let calls = || ["+442012345678", "+442012345679", "+33123456789", "+4930123456"].map(made);
     let (before, after) = (view("order = \"priority\""), view("order = \"cost\"\nmargin = \"0\""));
-    let quality = Quality::default();
+    let quality = CarrierRuntimeState::default();
     let replay = |after: &View, calls: Vec<PastCall>| {
         replay([&before, after].map(|view| ReplayContext { view, at: MARCH, quality: &quality }), calls)
     };
@@ -411,7 +411,7 @@ fn calls_that_are_replayed_share_trunks_by_their_weights() {
         started: MARCH,
         talked_ms: 60_000,
     };
-    let quality = Quality::default();
+    let quality = CarrierRuntimeState::default();
     let outcome = |after: [u32; 2]| {
         let views = [shared([1, 0]), shared(after)];
         replay(views.each_ref().map(|view| ReplayContext { view, at: MARCH, quality: &quality }), (0..1_000).map(made))
@@ -447,9 +447,9 @@ fn the_sell_deck_of_a_trunk_decides_margin_and_blocked_prefixes() {
 
 #[test]
 fn a_vendor_without_credit_is_skipped() {
-    let (view, quality) = (view(""), Quality::default());
+    let (view, quality) = (view(""), CarrierRuntimeState::default());
     quality.exhausted.replace(["trader".into()].into());
-    let origin = Origin::Trunk(view.trunk("pbx").expect("a trunk"));
+    let origin = CallOrigin::Trunk(view.trunk("pbx").expect("a trunk"));
     let called = "+442012345678";
     let query = Query { origin, called, caller: "", at: MARCH, seed: 1, explain: false, quality: Some(&quality) };
     let (plan, candidates) = view.explain(&query);
@@ -468,6 +468,6 @@ fn a_change_of_rounding_reaches_the_cost_cache() {
     let row = schema::Row::Deck(schema::Deck { rounding, ..schema::Deck::clone(head) }.into());
     let change = schema::Change { put: vec![row], delete: Vec::new() };
     tables.apply(&change).expect("valid");
-    let after = View::rebuild(&before, &tables, &routing::RebuildScope::by(&change), 2);
+    let after = View::rebuild(&before, &tables, &routing::IndexRebuildScope::by(&change), 2);
     assert_eq!(call(&after, "pbx", "+442012345678", MARCH).money("beta").0, "0.1 EUR");
 }

@@ -5,8 +5,8 @@
 use crate::view_of;
 use primitives::clock::Wall;
 use primitives::splitmix::mix;
-use routing::health::{AttemptOutcome, CallTimes, CustomerId, HealthVerdict, Observation};
-use routing::{Origin, Quality, Query, View};
+use routing::health::{AttemptObservation, AttemptOutcome, CallTimes, CustomerId, HealthVerdict};
+use routing::{CallOrigin, CarrierRuntimeState, Query, View};
 use schema::{Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -174,7 +174,7 @@ impl Market {
     }
 
     fn run(&self, router: Router, calls: &[Call]) -> Totals {
-        let (view, quality) = (self.view(router == Router::Health), Quality::default());
+        let (view, quality) = (self.view(router == Router::Health), CarrierRuntimeState::default());
         let (mut totals, mut due, mut fixed_plans) = (Totals::default(), BTreeMap::new(), BTreeMap::new());
         let (mut used, mut faulty, mut demoted) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for call in calls.iter().copied() {
@@ -186,7 +186,7 @@ impl Market {
                     demoted.insert((vendor, destination));
                 }
             }
-            let origin = Origin::Trunk(view.trunk(&format!("c{}", call.customer)).unwrap());
+            let origin = CallOrigin::Trunk(view.trunk(&format!("c{}", call.customer)).unwrap());
             let (called, at) = (&format!("+{}123456", prefix(call.destination)), Wall(call.at_ms.into()));
             if router == Router::Health {
                 fixed_plans.clear();
@@ -219,8 +219,13 @@ impl Market {
                     .chain(ended);
                 for (delay_ms, outcome) in outcomes.filter(|_| router == Router::Health) {
                     let (destination, number) = (Prefix::leading(&prefix(call.destination)), Prefix::leading(called));
-                    let observation =
-                        Observation { trunk: trunk.clone(), destination, number, customer: origin.customer(), outcome };
+                    let observation = AttemptObservation {
+                        trunk: trunk.clone(),
+                        destination,
+                        number,
+                        customer: origin.customer(),
+                        outcome,
+                    };
                     due.insert((call.at_ms + delay_ms, call.id, vendor), (call.destination, observation));
                 }
                 if let Some((times, is_real)) = answer {

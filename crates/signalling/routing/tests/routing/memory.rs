@@ -4,9 +4,9 @@
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 
 use primitives::clock::Wall;
-use routing::{RebuildScope, View};
+use routing::{IndexRebuildScope, View};
 use rust_decimal::Decimal;
-use schema::{Breakout, Change, E164, Row, Tables};
+use schema::{Change, DestinationName, E164, Row, Tables};
 use schema::{Deck, Ported, Price};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -60,7 +60,7 @@ fn price(at: u64) -> Price {
     Price {
         prefix: (1_000_000 + at).to_string().parse().expect("digits"),
         rate: Decimal::new(at as i64, 6),
-        qualifier: schema::Qualifier::NONE,
+        qualifier: schema::RateQualifier::NONE,
         first_rate: None,
         short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::new(at as i64 % 7, 2),
@@ -69,7 +69,7 @@ fn price(at: u64) -> Price {
         from: Some(Wall(1_767_225_600_000 + at)),
         to: Some(Wall(1_798_761_600_000)),
         closed: at.is_multiple_of(100),
-        destination: Breakout::named(["Ghana", "Ghana mobile"][at as usize % 2]),
+        destination: DestinationName::named(["Ghana", "Ghana mobile"][at as usize % 2]),
     }
 }
 
@@ -109,7 +109,7 @@ fn a_rate_weighs_at_most_sixty_bytes_with_the_view() {
         let change = Change { put: vec![row(500_000), row(2_000_000)], delete: vec![row(7).key()] };
         let mut after = tables.clone();
         after.apply(&change).expect("it applies");
-        let view = View::rebuild(&view, &after, &RebuildScope::by(&change), 2);
+        let view = View::rebuild(&view, &after, &IndexRebuildScope::by(&change), 2);
         (after, view)
     });
     println!("a change of three rates: {beside} bytes");

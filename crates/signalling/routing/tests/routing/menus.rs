@@ -2,7 +2,7 @@
 
 use crate::{complaints, tables_of, view_of};
 use primitives::clock::Wall;
-use routing::{Origin, Query};
+use routing::{CallOrigin, Query};
 
 /// Two Wednesdays at 13:30 UTC, which is 09:30 and 08:30 in New York.
 const SUMMER: Wall = Wall(1_782_912_600_000);
@@ -41,7 +41,7 @@ on_closed = "user:bob"
 /// The explanation of a call from alice, one line per candidate.
 fn explained(called: &str, at: Wall) -> Vec<String> {
     let view = view_of(TABLES);
-    let origin = Origin::User(view.user("alice").expect("a user"));
+    let origin = CallOrigin::User(view.user("alice").expect("a user"));
     let (_, candidates) =
         view.explain(&Query { origin, called, caller: "", at, seed: 0, explain: true, quality: None });
     let line = |one: &routing::Candidate| {
@@ -82,7 +82,7 @@ fn menu_is_open_by_local_time_and_each_option_is_explained() {
 fn ring_time_of_a_did_replaces_that_of_its_group() {
     for (key, seconds) in [("ring_seconds = 7", 7), ("on_no_answer = 'user:bob'", 20)] {
         let view = view_of(&TABLES.replace("0001\",", &format!("0001\", {key},")));
-        let (origin, called) = (Origin::User(view.user("alice").expect("a user")), "+442071230001");
+        let (origin, called) = (CallOrigin::User(view.user("alice").expect("a user")), "+442071230001");
         let plan = view.plan(&Query { origin, called, caller: "", at: SUMMER, seed: 0, explain: false, quality: None });
         let members = plan.expect("a plan").attempts.into_iter().filter(|attempt| attempt.member.is_some());
         assert_eq!(Vec::from_iter(members.map(|attempt| attempt.ring_seconds)), [Some(seconds); 2], "{key}");

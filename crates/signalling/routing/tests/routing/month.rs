@@ -4,13 +4,13 @@
 //! 20,000 calls are always rated, or as many as `MONTH_CALLS` specifies. A whole month has 1,000,000.
 
 use crate::tables_of;
-use importer::{DeletionPolicy, ImportList, RateOptions, Rates};
+use importer::{DeletedPrefixPolicy, ImportList, RateOptions, Rates};
 use ledger::credit::{AccountBook, BalanceOperation, Day};
 use ledger::{ApplyContext, Change, Ledger};
 use placement::Cluster;
 use primitives::clock::Wall;
-use rating::{Bill, LegRating};
-use routing::{Sale, View};
+use rating::{CdrPrices, LegRating};
+use routing::{CallRatingInputs, View};
 use rust_decimal::Decimal;
 use schema::Tables;
 use std::collections::HashMap;
@@ -93,7 +93,7 @@ fn import(tables: &mut Tables, deck: &str, sheet: &Sheet) {
         replace: false,
         dates: None,
         decimal: None,
-        deleted: DeletionPolicy::Closed,
+        deleted: DeletedPrefixPolicy::Closed,
         now: Wall(MONTH_START_MS),
     };
     let mut reader = Rates::new(Path::new(deck), options);
@@ -206,7 +206,7 @@ fn a_month_of_calls_matches_integer_arithmetic() {
         let (at, talked_ms) = (MONTH_START_MS + rng.below(31 * DAY), 1 + rng.below(3_600_000));
         let (payer, called) = (format!("customer{customer}"), format!("+{number}"));
         let trunk = view.trunk(&format!("carrier{carrier}")).expect("a carrier");
-        let sale = Sale {
+        let sale = CallRatingInputs {
             ported: None,
             caller: routing::CallerId::default(),
             payer: &payer,
@@ -219,7 +219,7 @@ fn a_month_of_calls_matches_integer_arithmetic() {
             bill_to: None,
         };
         let deal = view.deal(&sale);
-        let bill = Bill::of(deal.as_ref(), talked_ms);
+        let bill = CdrPrices::of(deal.as_ref(), talked_ms);
 
         let seconds = talked_ms.div_ceil(1000);
         let sell = found(&sold[customer], &number, at).map(|line| charge(line, seconds));

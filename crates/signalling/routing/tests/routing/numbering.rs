@@ -2,7 +2,7 @@
 
 use crate::{complaints, view_of};
 use primitives::clock::Wall;
-use routing::{MissedReason, Origin, Plan, Query, Refusal, View};
+use routing::{CallOrigin, MissedCallReason, PlannedAttempts, Query, Refusal, View};
 
 const TABLES: &str = r#"
 [[account]]
@@ -105,10 +105,10 @@ emergency = [
 ]
 "#;
 
-fn plan(view: &View, from: &str, called: &str) -> Result<Plan, Refusal> {
+fn plan(view: &View, from: &str, called: &str) -> Result<PlannedAttempts, Refusal> {
     let origin = match view.trunk(from) {
-        Some(trunk) => Origin::Trunk(trunk),
-        None => Origin::User(view.user(from).expect("a trunk or a user")),
+        Some(trunk) => CallOrigin::Trunk(trunk),
+        None => CallOrigin::User(view.user(from).expect("a trunk or a user")),
     };
     view.plan(&Query { origin, called, caller: "", at: Wall(0), seed: 1, explain: false, quality: None })
 }
@@ -199,18 +199,18 @@ fn a_missed_call_is_forwarded_by_its_reason() {
         };
         (failed + 1..plan.attempts.len()).find(stands_in)
     };
-    assert_eq!(next(0, Some(MissedReason::Busy)), Some(1));
-    assert_eq!(next(0, Some(MissedReason::NoAnswer)), Some(2));
-    assert_eq!(next(0, Some(MissedReason::Unreachable)), Some(3));
+    assert_eq!(next(0, Some(MissedCallReason::Busy)), Some(1));
+    assert_eq!(next(0, Some(MissedCallReason::NoAnswer)), Some(2));
+    assert_eq!(next(0, Some(MissedCallReason::Unreachable)), Some(3));
     assert_eq!(next(0, None), None, "what is refused for another reason is refused");
-    assert_eq!(next(1, Some(MissedReason::Unreachable)), Some(4), "who stands in is not there either");
-    assert_eq!(next(4, Some(MissedReason::Unreachable)), None);
+    assert_eq!(next(1, Some(MissedCallReason::Unreachable)), Some(4), "who stands in is not there either");
+    assert_eq!(next(4, Some(MissedCallReason::Unreachable)), None);
     // Another number that leads there has its own word for those that are busy.
     let plan = self::plan(&view, "old", "+442071230102").expect("a plan");
     let last = plan.attempts.last().expect("one");
     assert_eq!(last.target.to_string(), "trunk british");
-    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedReason::Busy)), Some(true));
-    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedReason::NoAnswer)), Some(false));
+    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedCallReason::Busy)), Some(true));
+    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedCallReason::NoAnswer)), Some(false));
 }
 
 #[track_caller]

@@ -2,7 +2,7 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::{Origin, Plan, Query, Refusal, Target, View};
+use routing::{AttemptTarget, CallOrigin, PlannedAttempts, Query, Refusal, View};
 
 const TABLES: &str = r#"
 [[account]]
@@ -137,10 +137,10 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    fn to(&self, called: &str) -> Result<Plan, Refusal> {
+    fn to(&self, called: &str) -> Result<PlannedAttempts, Refusal> {
         let origin = match self.view.trunk(self.from) {
-            Some(trunk) => Origin::Trunk(trunk),
-            None => Origin::User(self.view.user(self.from).expect("a trunk or a user")),
+            Some(trunk) => CallOrigin::Trunk(trunk),
+            None => CallOrigin::User(self.view.user(self.from).expect("a trunk or a user")),
         };
         let query = Query { origin, called, caller: self.caller, at: self.at, seed: 1, explain: false, quality: None };
         let (result, candidates) = self.view.explain(&query);
@@ -166,7 +166,7 @@ impl Call<'_> {
     }
 }
 
-fn words(result: &Result<Plan, Refusal>) -> Vec<String> {
+fn words(result: &Result<PlannedAttempts, Refusal>) -> Vec<String> {
     match result {
         Err(refusal) => vec![format!("{} {refusal}", refusal.sip_code())],
         Ok(plan) => plan.attempts.iter().map(|attempt| format!("{} {}", attempt.target, attempt.called)).collect(),
@@ -239,7 +239,7 @@ fn did_is_routed_to_its_destination() {
     assert_eq!(call.tries("+442071230001"), ["user alice +442071230001"]);
     assert_eq!(call.tries("+442071230002"), ["user alice +442071230001"]);
     assert_eq!(call.tries("+442071230003"), ["trunk gamma +442071230003"]);
-    assert!(matches!(call.to("+442071230001").unwrap().attempts[0].target, Target::User(_)));
+    assert!(matches!(call.to("+442071230001").unwrap().attempts[0].target, AttemptTarget::User(_)));
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn circular_did_fallbacks_terminate() {
     let view = view_of(TABLES);
     let tries = call(&view, "carrier").tries("+442071230004");
     assert_eq!(tries, ["user alice +442071230004", "user bob +442071230005"]);
-    let origin = Origin::Trunk(view.trunk("carrier").unwrap());
+    let origin = CallOrigin::Trunk(view.trunk("carrier").unwrap());
     let query =
         Query { origin, called: "+442071230004", caller: "", at: SATURDAY, seed: 1, explain: true, quality: None };
     let (_, candidates) = view.explain(&query);
@@ -332,7 +332,7 @@ fn an_explanation_reports_what_became_of_each_candidate() {
     let view = view_of(TABLES);
     let trunk = view.trunk("alpha").unwrap();
     let query = Query {
-        origin: Origin::Trunk(trunk),
+        origin: CallOrigin::Trunk(trunk),
         called: "+447012345678",
         caller: "",
         at: SATURDAY,
@@ -348,6 +348,6 @@ fn an_explanation_reports_what_became_of_each_candidate() {
     assert_eq!(result.unwrap_err(), Refusal::NoRoute);
     assert!(candidates[0].what == "trunk alpha" && candidates[0].why.contains("hairpin"));
     let bob = view.user("bob").unwrap();
-    let (_, candidates) = view.explain(&Query { origin: Origin::User(bob), ..query });
+    let (_, candidates) = view.explain(&Query { origin: CallOrigin::User(bob), ..query });
     assert!(candidates[0].why.contains("order = \"cost\""), "{candidates:?}");
 }

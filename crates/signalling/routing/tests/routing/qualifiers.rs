@@ -4,7 +4,7 @@ use crate::affected::advice;
 use crate::{complaints, read, tables_of, view_of};
 use importer::date;
 use routing::plan::{PastCall, ReplayContext, replay};
-use routing::{CallerId, Origin, Plan, Quality, Query, RebuildScope, Refusal, View};
+use routing::{CallOrigin, CallerId, CarrierRuntimeState, IndexRebuildScope, PlannedAttempts, Query, Refusal, View};
 use schema::{ApplyScope, Change, Kind, RowKey, Tables};
 
 const FRANCE: &str = "+33142685300";
@@ -79,8 +79,8 @@ base = "list"
 rate = [{ prefix = "48", rate = "0.08", to = "2027-02-01" }, { prefix = "4871", rate = "0.9" }]
 "#;
 
-fn plan(view: &View, caller: CallerId, called: &str, at: &str) -> Result<Plan, Refusal> {
-    let (origin, at) = (Origin::Trunk(view.trunk("pbx").expect("a trunk")), date(at).expect("a time"));
+fn plan(view: &View, caller: CallerId, called: &str, at: &str) -> Result<PlannedAttempts, Refusal> {
+    let (origin, at) = (CallOrigin::Trunk(view.trunk("pbx").expect("a trunk")), date(at).expect("a time"));
     view.plan_from(caller, &Query { origin, called, caller: "", at, seed: 1, explain: false, quality: None })
 }
 
@@ -218,7 +218,7 @@ fn routes_are_chosen_by_origin_and_follow_a_changed_zone() {
     let mut tables = view.tables().clone();
     let change = crate::change_of(&tables, "zone = [{ name = \"eea\", prefixes = [\"233\"] }]", ApplyScope::Merge);
     tables.apply(&change).expect("it applies");
-    assert_eq!(route(&View::rebuild(&view, &tables, &RebuildScope::by(&change), 2), GHANA), "flat 0.05");
+    assert_eq!(route(&View::rebuild(&view, &tables, &IndexRebuildScope::by(&change), 2), GHANA), "flat 0.05");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn warnings_and_replay_see_a_loss_on_one_origin() {
     let lines = changes.summary.into_iter().chain(changes.losses.into_iter().map(|loss| loss.text));
     let changes = lines.collect::<Vec<_>>().join("\n");
     assert!(changes.contains("that fall: 1 (43)") && changes.contains("account acme"), "{changes}");
-    let quality = Quality::default();
+    let quality = CarrierRuntimeState::default();
     let made = |caller: &str| PastCall {
         trunk: "pbx".into(),
         called: VIENNA.into(),
@@ -273,7 +273,7 @@ fn warnings_and_replay_see_a_loss_on_one_origin() {
 #[test]
 fn replay_prices_each_call_in_the_band_of_its_start() {
     let (before, after) = (view_of(TABLES), view_of(&TABLES.replace("\"0.07\", band", "\"0.005\", band")));
-    let (quality, at) = (Quality::default(), date(MONDAY).expect("a time"));
+    let (quality, at) = (CarrierRuntimeState::default(), date(MONDAY).expect("a time"));
     let made = |started: &str| {
         let started = date(started).expect("a time");
         PastCall {

@@ -2,7 +2,7 @@
 
 use crate::{read, view_of};
 use primitives::clock::Wall;
-use routing::{CallerId, Origin, Plan, Query, Refusal, View};
+use routing::{CallOrigin, CallerId, PlannedAttempts, Query, Refusal, View};
 
 const CALL_TIME: Wall = Wall(1_795_258_800_000);
 const PARIS: &str = "+33123456789";
@@ -49,12 +49,12 @@ fn tables(account: &str, user: &str) -> String {
 }
 
 fn query<'a>(view: &'a View, from: &str, called: &'a str) -> Query<'a> {
-    let trunk = view.trunk(from).map(|trunk| Origin::Trunk(trunk));
-    let origin = trunk.unwrap_or_else(|| Origin::User(view.user(from).expect("a user")));
+    let trunk = view.trunk(from).map(|trunk| CallOrigin::Trunk(trunk));
+    let origin = trunk.unwrap_or_else(|| CallOrigin::User(view.user(from).expect("a user")));
     Query { origin, called, caller: "", at: CALL_TIME, seed: 1, explain: false, quality: None }
 }
 
-fn plan(view: &View, from: &str, called: &str) -> Result<Plan, Refusal> {
+fn plan(view: &View, from: &str, called: &str) -> Result<PlannedAttempts, Refusal> {
     view.plan(&query(view, from, called))
 }
 

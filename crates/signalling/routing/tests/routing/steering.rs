@@ -3,9 +3,9 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::health::{AttemptOutcome, CallTimes, Observation};
-use routing::volumes::Volume;
-use routing::{Origin, Plan, Quality, Query, Refusal, View};
+use routing::health::{AttemptObservation, AttemptOutcome, CallTimes};
+use routing::volumes::MonthlyTrunkVolume;
+use routing::{CallOrigin, CarrierRuntimeState, PlannedAttempts, Query, Refusal, View};
 use schema::Prefix;
 
 const GHANA: &str = "+233241234567";
@@ -16,7 +16,7 @@ const FALSE_ANSWER: CallTimes = CallTimes { answer_ms: 300, ringing_ms: 0, talk_
 
 struct Switch {
     view: View,
-    quality: Quality,
+    quality: CarrierRuntimeState,
     now: Wall,
 }
 
@@ -32,11 +32,11 @@ impl Switch {
                 {{ name = 'beta', egress = {{ {beta} gateways = ['192.0.2.4'] }} }},
             ]\n[[plan]]\nname = 'all'\n[[plan.route]]\nprefix = ''\n{route}\n{trunks}"
         ));
-        Self { view, quality: Quality::default(), now: Wall(10 * DAY_MS) }
+        Self { view, quality: CarrierRuntimeState::default(), now: Wall(10 * DAY_MS) }
     }
 
-    fn plan(&self, customer: &str, called: &str, explain: bool) -> Result<Plan, Refusal> {
-        let (origin, at) = (Origin::Trunk(self.view.trunk(customer).unwrap()), self.now);
+    fn plan(&self, customer: &str, called: &str, explain: bool) -> Result<PlannedAttempts, Refusal> {
+        let (origin, at) = (CallOrigin::Trunk(self.view.trunk(customer).unwrap()), self.now);
         self.view.plan(&Query { origin, called, caller: "", at, seed: at.0, explain, quality: Some(&self.quality) })
     }
 
@@ -46,7 +46,7 @@ impl Switch {
             self.now.0 += 1_000;
             let trunk = self.plan(from, called, false).unwrap().attempts[0].target.trunk().unwrap().name.clone();
             let (answer, customer) =
-                (answers[usize::from(*trunk == *"beta")], Origin::Trunk(self.view.trunk(from).unwrap()).customer());
+                (answers[usize::from(*trunk == *"beta")], CallOrigin::Trunk(self.view.trunk(from).unwrap()).customer());
             let completed = AttemptOutcome::Completed {
                 is_answered: answer.is_some(),
                 pdd_ms: answer.map(|it| it.answer_ms - it.ringing_ms),
@@ -54,9 +54,10 @@ impl Switch {
             for outcome in [completed].into_iter().chain(answer.map(AttemptOutcome::Ended)) {
                 let (destination, number) =
                     (routing::quality::destination(Prefix::EMPTY, called), Prefix::leading(called));
-                self.quality
-                    .health
-                    .observe(self.now, &Observation { trunk: trunk.clone(), destination, number, customer, outcome });
+                self.quality.health.observe(
+                    self.now,
+                    &AttemptObservation { trunk: trunk.clone(), destination, number, customer, outcome },
+                );
             }
             *trunk == *"alpha"
         };
@@ -123,7 +124,10 @@ fn percentages_apply_only_to_healthy_trunks() {
 fn trunk_goes_first_while_behind_its_commitment_and_is_skipped_at_its_cap() {
     let switch = Switch::new("", "commitment_minutes = 3000, cap_minutes = 4000,");
     for (minutes, order) in [(1_299, "beta alpha"), (1_300, "alpha beta"), (4_000, "alpha")] {
-        switch.quality.volumes.replace(vec![("beta".into(), Volume { month: Wall(0)..Wall(30 * DAY_MS), minutes })]);
+        switch
+            .quality
+            .volumes
+            .replace(vec![("beta".into(), MonthlyTrunkVolume { month: Wall(0)..Wall(30 * DAY_MS), minutes })]);
         let plan = switch.plan("acme", GHANA, false).unwrap();
         assert_eq!(Vec::from_iter(plan.attempts.iter().map(|it| &*it.target.trunk().unwrap().name)).join(" "), order);
     }

@@ -1,9 +1,9 @@
 //! Routing and fraud control together, in virtual time: thefts are cheap, and ordinary calls are left alone.
 
 use crate::view_of;
-use fraud::{Meter, Monitor, Observation, Store};
+use fraud::{AccountMonitor, IncidentAndHistoryStore, LegEvent, LegUsageMeter};
 use primitives::clock::{Instant, Now, Wall};
-use routing::{Origin, Query, View};
+use routing::{CallOrigin, Query, View};
 use std::time::Duration;
 
 /// The seconds between checks. It is the longest that a cluster normally takes to act.
@@ -14,9 +14,9 @@ const SATELLITE: &str = "+88216012345";
 /// One account with the detectors' actions and no limits.
 struct Office {
     view: View,
-    meter: Meter<u64>,
-    monitor: Monitor,
-    store: Store,
+    meter: LegUsageMeter<u64>,
+    monitor: AccountMonitor,
+    store: IncidentAndHistoryStore,
     seconds: u64,
     calls: u64,
 }
@@ -51,13 +51,13 @@ impl Office {
 
     /// Places calls that are answered at once, unless routing rejects them.
     fn dial(&mut self, calls: u64, called: &str) -> bool {
-        let (origin, now) = (Origin::Trunk(self.view.trunk("pbx").expect("a trunk")), self.now());
+        let (origin, now) = (CallOrigin::Trunk(self.view.trunk("pbx").expect("a trunk")), self.now());
         let query = Query { origin, called, caller: "", at: now.wall, seed: 1, explain: false, quality: None };
         let Ok(plan) = self.view.plan(&query) else { return false };
         let Some(leg) = self.view.fraud_leg(&plan.attempts[0].sale("a", now.wall)) else { return true };
         for call in self.calls..self.calls + calls {
-            self.meter.observe(now.mono, (call, 1), Observation::Attempted(Box::new(leg.clone())));
-            self.meter.observe(now.mono, (call, 1), Observation::Answered);
+            self.meter.observe(now.mono, (call, 1), LegEvent::Attempted(Box::new(leg.clone())));
+            self.meter.observe(now.mono, (call, 1), LegEvent::Answered);
         }
         self.calls += calls;
         true
@@ -77,7 +77,7 @@ impl Office {
             self.view = self.view.with_blocks(self.store.blocks());
             let ended = self.meter.legs().filter(|(_, leg)| self.view.blocks().ends(self.view.tables(), leg));
             for call in ended.map(|(call, _)| call).collect::<Vec<_>>() {
-                self.meter.observe(now.mono, (call, 1), Observation::Ended(Duration::from_secs(self.seconds)));
+                self.meter.observe(now.mono, (call, 1), LegEvent::Ended(Duration::from_secs(self.seconds)));
             }
         }
         self

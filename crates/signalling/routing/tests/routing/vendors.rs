@@ -3,7 +3,7 @@
 #[path = "../../benches/vendors/world.rs"]
 mod world;
 
-use rating::{Quote, TYPICAL_CALL_MS};
+use rating::{RateLookupResult, TYPICAL_CALL_MS};
 use schema::Prefix;
 use world::{CALL_TIME, CALLERS, SeededRng, call, qualified, view};
 
@@ -16,7 +16,7 @@ fn of_many_vendors_the_cheapest_come_first() {
         let plan = view.plan(&call(&view, &called, rng.0)).expect("a plan");
         let cost = |trunk: &str| {
             let deck = view.deck(&trunk.replace('t', "d")).expect("its list");
-            Quote::of(deck, Prefix::leading(&called), false, CALL_TIME)
+            RateLookupResult::of(deck, Prefix::leading(&called), false, CALL_TIME)
                 .tariff()
                 .expect("a price")
                 .charge(TYPICAL_CALL_MS)

@@ -2,7 +2,7 @@
 
 use crate::{change_of, tables_of};
 use primitives::clock::Wall;
-use routing::{Origin, Query, RebuildScope, View};
+use routing::{CallOrigin, IndexRebuildScope, Query, View};
 use schema::{ApplyScope, Prefix};
 
 const TABLES: &str = r#"
@@ -59,13 +59,13 @@ fn a_view_rebuilt_shows_what_changed() {
     let change = change_of(&before, more, ApplyScope::Merge);
     let mut after = before.clone();
     after.apply(&change).unwrap();
-    let rebuilt = View::rebuild(&view, &after, &RebuildScope::by(&change), 2);
+    let rebuilt = View::rebuild(&view, &after, &IndexRebuildScope::by(&change), 2);
     assert_eq!(rebuilt.revision, 2);
     assert_eq!(&*rebuilt.trunks_from("10.1.1.1".parse().unwrap())[0].name, "new");
     assert_eq!(rebuilt.users_of_account("a").len(), 2);
     assert!(rebuilt.trunk("new").is_some());
     assert!(view.trunk("new").is_none(), "the view that calls still hold stays as it was");
-    let back = View::rebuild(&rebuilt, &before, &RebuildScope::by(&change.inverse(&before)), 3);
+    let back = View::rebuild(&rebuilt, &before, &IndexRebuildScope::by(&change.inverse(&before)), 3);
     assert!(back.trunk("new").is_none());
     assert_eq!(back.users_of_account("a").len(), 1);
 }
@@ -78,7 +78,7 @@ fn a_plan_that_changes_is_indexed_again_and_its_trunks_are_read_afresh() {
     let mut tables = tables_of(&format!("{trunks}{plan}"));
     let mut view = View::build(&tables, 1);
     let channels = |view: &View, called: &str| {
-        let origin = Origin::Trunk(view.trunk("in").unwrap());
+        let origin = CallOrigin::Trunk(view.trunk("in").unwrap());
         let query = Query { origin, called, caller: "", at: Wall(0), seed: 0, explain: false, quality: None };
         view.plan(&query).ok().map(|plan| plan.attempts[0].target.trunk().unwrap().channels)
     };
@@ -86,7 +86,7 @@ fn a_plan_that_changes_is_indexed_again_and_its_trunks_are_read_afresh() {
     for text in [plan.replace("44", "49"), trunks.replace("channels = 1", "channels = 2")] {
         let change = change_of(&tables, &text, ApplyScope::Merge);
         tables.apply(&change).unwrap();
-        view = View::rebuild(&view, &tables, &RebuildScope::by(&change), view.revision + 1);
+        view = View::rebuild(&view, &tables, &IndexRebuildScope::by(&change), view.revision + 1);
     }
     assert_eq!((channels(&view, "+4420123"), channels(&view, "+4930123")), (None, Some(2)));
 }

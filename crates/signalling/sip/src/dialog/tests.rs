@@ -129,7 +129,7 @@ fn missing_contact_or_unsuitable_response_forms_no_dialog() {
 fn takeover_repeats_no_cseq() {
     let mut dialog = Dialog::uas(&invite(""), "near").expect("a dialog");
     let mut checkpoint = dialog.clone();
-    for _ in 0..3 * RESERVED_SEQS {
+    for _ in 0..3 * RESERVED_CSEQ_COUNT {
         if dialog.ceiling() != checkpoint.ceiling() {
             checkpoint = dialog.clone();
         }

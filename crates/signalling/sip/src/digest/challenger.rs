@@ -1,19 +1,19 @@
 //! The server side: stateless nonces and verification of digest responses.
 
-use super::credentials::{Credentials, TIME_DIGITS, issued};
+use super::credentials::{Credentials, NONCE_TIMESTAMP_HEX_DIGITS, issued};
 use super::params::quoted;
 use super::response::{DigestInput, same_digest};
 use crate::uri::Uri;
 use primitives::clock::Wall;
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::time::Duration;
 
 /// The number of bytes of the challenged request's hash in a nonce.
-const SALT_BYTES: usize = 4;
+const NONCE_SALT_BYTES: usize = 4;
 /// The number of hexadecimal digits of the HMAC in a nonce.
-const HMAC_DIGITS: usize = 32;
+const NONCE_HMAC_HEX_DIGITS: usize = 32;
 
 /// Issues and verifies digest challenges statelessly: any node with the same secret accepts the nonce.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub struct Challenger {
 
 /// The result of verifying credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum DigestVerdict {
     /// The credentials are valid. `nc` is the nonce count, for replay detection.
     Valid {
         /// The nonce count; `None` from an RFC 2069 client.
@@ -64,14 +64,14 @@ impl Challenger {
     /// RFC 8760 §2.3 allows several, but many peers mishandle that: sofia-sip (FreeSWITCH) and Twinkle answer only the
     /// last, others only the first, and some give up on any that is not MD5.
     #[must_use]
-    pub fn challenge(&self, wall: Wall, algorithm: Algorithm, stale: bool) -> String {
+    pub fn challenge(&self, wall: Wall, algorithm: DigestAlgorithm, stale: bool) -> String {
         self.challenge_request(b"", wall, algorithm, stale)
     }
 
     /// Like [`Self::challenge`], with a nonce of its own for this request. A client then never computes the same
     /// response twice, even without a client nonce, so a repeated response is a replay.
     #[must_use]
-    pub fn challenge_request(&self, request: &[u8], wall: Wall, algorithm: Algorithm, stale: bool) -> String {
+    pub fn challenge_request(&self, request: &[u8], wall: Wall, algorithm: DigestAlgorithm, stale: bool) -> String {
         let (realm, nonce) = (quoted(&self.realm), self.nonce(wall.0 / 1_000, request));
         let (algorithm, stale) = (algorithm.token(), if stale { ", stale=true" } else { "" });
         format!("Digest realm=\"{realm}\", nonce=\"{nonce}\", algorithm={algorithm}, qop=\"auth\"{stale}")
@@ -87,28 +87,28 @@ impl Challenger {
         method: &str,
         request_uri: &str,
         ha1: &Ha1,
-        least: Algorithm,
-    ) -> Verdict {
+        least: DigestAlgorithm,
+    ) -> DigestVerdict {
         if credentials.realm != quoted(&self.realm) {
-            return Verdict::Wrong;
+            return DigestVerdict::Wrong;
         }
         let (nc, qop) = match qop_of(credentials) {
             Ok(parts) => parts,
             Err(verdict) => return verdict,
         };
         if !same_resource(credentials.uri, request_uri) {
-            return Verdict::Malformed;
+            return DigestVerdict::Malformed;
         }
-        let Some(algorithm) = credentials.known_algorithm() else { return Verdict::Wrong };
-        let Some(secret) = ha1.under(algorithm) else { return Verdict::Wrong };
+        let Some(algorithm) = credentials.known_algorithm() else { return DigestVerdict::Wrong };
+        let Some(secret) = ha1.under(algorithm) else { return DigestVerdict::Wrong };
         let input = DigestInput { nonce: credentials.nonce, qop, method, uri: credentials.uri };
         if !same_digest(&input.digest(algorithm, secret), credentials.response) {
-            return Verdict::Wrong;
+            return DigestVerdict::Wrong;
         }
         if algorithm >= least && self.is_fresh(credentials.nonce, wall) {
-            Verdict::Valid { nc }
+            DigestVerdict::Valid { nc }
         } else {
-            Verdict::Stale
+            DigestVerdict::Stale
         }
     }
 
@@ -121,8 +121,8 @@ impl Challenger {
     }
 
     fn nonce(&self, seconds: u64, request: &[u8]) -> String {
-        let salt = primitives::secret::hex(&Sha256::digest(request)[..SALT_BYTES]);
-        let signed = format!("{seconds:0width$x}{salt}", width = TIME_DIGITS);
+        let salt = primitives::secret::hex(&Sha256::digest(request)[..NONCE_SALT_BYTES]);
+        let signed = format!("{seconds:0width$x}{salt}", width = NONCE_TIMESTAMP_HEX_DIGITS);
         let proof = self.proof(&signed);
         signed + &proof
     }
@@ -130,11 +130,11 @@ impl Challenger {
     /// When a nonce was issued, in seconds since 1970; `None` if it is not ours. Also accepts the unsalted nonces of
     /// earlier releases.
     fn made_at(&self, nonce: &str) -> Option<u64> {
-        let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(HMAC_DIGITS)?)?;
+        let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(NONCE_HMAC_HEX_DIGITS)?)?;
         issued(signed).filter(|_| same_digest(&self.proof(signed), proof))
     }
 
-    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, truncated to [`HMAC_DIGITS`] hexadecimal digits.
+    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, truncated to [`NONCE_HMAC_HEX_DIGITS`] hexadecimal digits.
     fn proof(&self, signed: &str) -> String {
         let pad = |byte: u8| {
             let mut block = [byte; 64];
@@ -146,7 +146,7 @@ impl Challenger {
         let inner = Sha256::new().chain_update(pad(0x36)).chain_update(signed).chain_update(&*self.realm).finalize();
         let outer = Sha256::new().chain_update(pad(0x5c)).chain_update(inner).finalize();
         let mut proof = primitives::secret::hex(&outer);
-        proof.truncate(HMAC_DIGITS);
+        proof.truncate(NONCE_HMAC_HEX_DIGITS);
         proof
     }
 }
@@ -154,7 +154,7 @@ impl Challenger {
 type Qop<'a> = (Option<u32>, Option<(&'a str, &'a str)>);
 
 /// The nonce count, and `nc` with `cnonce` for the digest.
-fn qop_of<'a>(credentials: &Credentials<'a>) -> Result<Qop<'a>, Verdict> {
+fn qop_of<'a>(credentials: &Credentials<'a>) -> Result<Qop<'a>, DigestVerdict> {
     let qop = credentials.qop;
     if qop.is_empty() {
         return Ok((None, None));
@@ -166,7 +166,7 @@ fn qop_of<'a>(credentials: &Credentials<'a>) -> Result<Qop<'a>, Verdict> {
     let nc = u32::from_str_radix(credentials.nc, 16).ok().filter(|nc| well_formed && *nc > 0);
     match nc {
         Some(nc) => Ok((Some(nc), Some((credentials.nc, credentials.cnonce)))),
-        None => Err(Verdict::Malformed),
+        None => Err(DigestVerdict::Malformed),
     }
 }
 

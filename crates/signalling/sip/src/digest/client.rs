@@ -5,7 +5,7 @@ use super::response::DigestInput;
 use crate::message::Message;
 use crate::name::Name;
 use crate::param::split_outside_quotes;
-use primitives::secret::{Algorithm, Ha1};
+use primitives::secret::{DigestAlgorithm, Ha1};
 use std::fmt;
 
 /// A digest challenge that we can answer. It is kept while its nonce is valid, and the nonce count `nc` increases with
@@ -13,7 +13,7 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Challenge {
     proxy: bool,
-    algorithm: Algorithm,
+    algorithm: DigestAlgorithm,
     /// The realm as raw text, because the digest is computed over that.
     realm: Box<str>,
     nonce: Box<str>,
@@ -34,10 +34,9 @@ impl Challenge {
         let mut best: Option<Self> = None;
         for one in response.lines(name).flat_map(split_challenges) {
             let Some(challenge) = Self::parse(one, proxy) else { continue };
-            if best
-                .as_ref()
-                .is_none_or(|best| best.algorithm == Algorithm::Md5 && challenge.algorithm == Algorithm::Sha256)
-            {
+            if best.as_ref().is_none_or(|best| {
+                best.algorithm == DigestAlgorithm::Md5 && challenge.algorithm == DigestAlgorithm::Sha256
+            }) {
                 best = Some(challenge);
             }
         }
@@ -52,7 +51,7 @@ impl Challenge {
         for (name, proxy) in [(Name::WwwAuthenticate, false), (Name::ProxyAuthenticate, true)] {
             for challenge in response.lines(name).flat_map(split_challenges).filter_map(|one| Self::parse(one, proxy)) {
                 match all.iter_mut().find(|known| known.same_realm(&challenge)) {
-                    Some(known) if known.algorithm == Algorithm::Md5 => *known = challenge,
+                    Some(known) if known.algorithm == DigestAlgorithm::Md5 => *known = challenge,
                     Some(_) => {}
                     None => all.push(challenge),
                 }
@@ -75,7 +74,7 @@ impl Challenge {
                 () => {}
             }
         }
-        let algorithm = Algorithm::of_token(algorithm)?;
+        let algorithm = DigestAlgorithm::of_token(algorithm)?;
         let has_auth = |list: &str| list.split(',').any(|one| one.trim().eq_ignore_ascii_case("auth"));
         if qop.is_some_and(|list| !has_auth(list)) {
             return None;
@@ -129,7 +128,7 @@ impl Challenge {
     pub fn authorize_with(&mut self, username: &str, ha1: &Ha1, method: &str, uri: &str, cnonce_seed: u64) -> String {
         self.nc = self.nc.saturating_add(1);
         let nc = format!("{:08x}", self.nc);
-        let mut cnonce = Algorithm::Sha256.hex(format!("{cnonce_seed:x}:{}", self.nonce).as_bytes());
+        let mut cnonce = DigestAlgorithm::Sha256.hex(format!("{cnonce_seed:x}:{}", self.nonce).as_bytes());
         cnonce.truncate(16);
         let qop = self.qop.then_some((&*nc, &*cnonce));
         let input = DigestInput { nonce: &self.nonce, qop, method, uri };

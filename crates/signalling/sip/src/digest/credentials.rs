@@ -3,14 +3,14 @@
 use super::params::{digest_params, pairs, unquoted};
 use crate::message::Message;
 use crate::name::Name;
-use primitives::secret::Algorithm;
+use primitives::secret::DigestAlgorithm;
 
 /// The number of hexadecimal digits of the timestamp in a nonce.
-pub(super) const TIME_DIGITS: usize = 10;
+pub(super) const NONCE_TIMESTAMP_HEX_DIGITS: usize = 10;
 
 /// The time at the start of one of our nonces, in seconds since 1970.
 pub(super) fn issued(nonce: &str) -> Option<u64> {
-    u64::from_str_radix(nonce.get(..TIME_DIGITS)?, 16).ok()
+    u64::from_str_radix(nonce.get(..NONCE_TIMESTAMP_HEX_DIGITS)?, 16).ok()
 }
 
 /// Parsed digest credentials that borrow the header's text. Values are raw: without quotes, and with escapes untouched.
@@ -88,10 +88,10 @@ impl<'a> Credentials<'a> {
 
     /// The algorithm, if we support it.
     #[must_use]
-    pub fn known_algorithm(&self) -> Option<Algorithm> {
+    pub fn known_algorithm(&self) -> Option<DigestAlgorithm> {
         match self.algorithm {
-            "" => Some(Algorithm::Md5),
-            token => Algorithm::of_token(token),
+            "" => Some(DigestAlgorithm::Md5),
+            token => DigestAlgorithm::of_token(token),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The request-digest itself (RFC 7616 §3.4.1).
 
-use primitives::secret::Algorithm;
+use primitives::secret::DigestAlgorithm;
 
 /// Everything but the secret that goes into a digest, as raw text.
 pub(super) struct DigestInput<'a> {
@@ -13,7 +13,7 @@ pub(super) struct DigestInput<'a> {
 
 impl DigestInput<'_> {
     /// The lower-case hexadecimal digest for the secret `ha1`.
-    pub(super) fn digest(&self, algorithm: Algorithm, ha1: &str) -> String {
+    pub(super) fn digest(&self, algorithm: DigestAlgorithm, ha1: &str) -> String {
         let ha2 = algorithm.hex(format!("{}:{}", self.method, self.uri).as_bytes());
         let text = match self.qop {
             Some((nc, cnonce)) => format!("{ha1}:{}:{nc}:{cnonce}:auth:{ha2}", self.nonce),

@@ -4,9 +4,9 @@ use super::Srv;
 
 /// A small seeded generator (splitmix64): for spreading load, never for secrets.
 #[derive(Clone, Debug)]
-pub(super) struct ShuffleRng(u64);
+pub(super) struct SrvShuffleRng(u64);
 
-impl ShuffleRng {
+impl SrvShuffleRng {
     pub(super) const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -17,7 +17,7 @@ impl ShuffleRng {
     }
 }
 
-pub(super) fn by_priority(mut records: Vec<Srv>, shuffle: &mut ShuffleRng) -> Vec<Srv> {
+pub(super) fn by_priority(mut records: Vec<Srv>, shuffle: &mut SrvShuffleRng) -> Vec<Srv> {
     // Zero weights go first in their group, so they are selected only when zero is drawn.
     records.sort_by_key(|record| (record.priority, record.weight != 0));
     let mut ordered = Vec::with_capacity(records.len());

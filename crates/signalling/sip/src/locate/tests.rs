@@ -2,8 +2,8 @@ use super::*;
 
 const ALL_TRANSPORTS: [Transport; 3] = [Transport::Udp, Transport::Tcp, Transport::Tls];
 
-fn locate(uri: &str) -> Locator {
-    Locator::uri(&Uri::parse(uri).expect("a URI"), &ALL_TRANSPORTS, 1)
+fn locate(uri: &str) -> DnsServerLocator {
+    DnsServerLocator::uri(&Uri::parse(uri).expect("a URI"), &ALL_TRANSPORTS, 1)
 }
 
 fn srv(priority: u16, weight: u16, port: u16, target: &str) -> Srv {
@@ -22,7 +22,7 @@ fn naptr(order: u16, preference: u16, service: &str, replacement: &str) -> Naptr
 }
 
 /// Runs the search against a zone, and answers the names asked and the targets found.
-fn run(mut locate: Locator, zone: impl Fn(&DnsQuery) -> Option<DnsAnswer>) -> (Vec<DnsQuery>, Vec<String>) {
+fn run(mut locate: DnsServerLocator, zone: impl Fn(&DnsQuery) -> Option<DnsAnswer>) -> (Vec<DnsQuery>, Vec<String>) {
     let mut asked = Vec::new();
     while let Some(query) = locate.next_query() {
         let none = match &query {
@@ -150,8 +150,9 @@ fn duplicate_targets_are_tried_once() {
 
 #[test]
 fn a_configured_host_names_its_transport() {
-    let to =
-        |name, port, transport| run(Locator::host(name, port, transport, &ALL_TRANSPORTS, 1), |_| host("192.0.2.7")).1;
+    let to = |name, port, transport| {
+        run(DnsServerLocator::host(name, port, transport, &ALL_TRANSPORTS, 1), |_| host("192.0.2.7")).1
+    };
     assert_eq!(to("gw.example.com", Some(5080), Some(Transport::Tls)), ["tls 192.0.2.7:5080"]);
     assert_eq!(to("192.0.2.8", None, None), ["udp 192.0.2.8:5060"]);
     assert_eq!(to("2001:db8::8", None, Some(Transport::Tcp)), ["tcp [2001:db8::8]:5060"]);
@@ -163,13 +164,13 @@ fn weights_share_the_load() {
     let mut first = [0_u32; 2];
     for seed in 0..4_000 {
         let records = vec![srv(1, 10, 1, "a"), srv(1, 30, 2, "b"), srv(0, 0, 3, "c")];
-        let ordered = by_priority(records, &mut ShuffleRng::new(seed));
+        let ordered = by_priority(records, &mut SrvShuffleRng::new(seed));
         assert_eq!(ordered[0].target, "c");
         first[usize::from(ordered[1].port - 1)] += 1;
     }
     assert!((800..1_300).contains(&first[0]), "{first:?}");
     let zero_first =
-        |seed| by_priority(vec![srv(1, 9, 1, "a"), srv(1, 0, 2, "zero")], &mut ShuffleRng::new(seed))[0].port == 2;
+        |seed| by_priority(vec![srv(1, 9, 1, "a"), srv(1, 0, 2, "zero")], &mut SrvShuffleRng::new(seed))[0].port == 2;
     let drawn = (0..1_000).filter(|seed| zero_first(*seed)).count();
     assert!((50..200).contains(&drawn), "weight zero has a small chance, not none: {drawn}");
 }
@@ -178,10 +179,10 @@ fn weights_share_the_load() {
 fn queries_are_bounded_in_an_endless_zone() {
     let many = |_: &DnsQuery| Some(DnsAnswer::Srv((0..200).map(|n| srv(n, 0, 1, &format!("h{n}"))).collect()));
     let (asked, _) = run(locate("sip:example.com;transport=udp"), many);
-    assert!(asked.len() <= MAX_QUERIES);
+    assert!(asked.len() <= MAX_DNS_QUERIES_PER_URI);
     let wide = |query: &DnsQuery| match query {
         DnsQuery::Host(_) => Some(DnsAnswer::Host((0..200).map(|n| IpAddr::from([192, 0, 2, n])).collect())),
         DnsQuery::Naptr(_) | DnsQuery::Srv(_) => None,
     };
-    assert_eq!(run(locate("sip:example.com:5060"), wide).1.len(), MAX_TARGETS);
+    assert_eq!(run(locate("sip:example.com:5060"), wide).1.len(), MAX_RESOLVED_TARGETS);
 }

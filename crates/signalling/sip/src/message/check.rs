@@ -1,7 +1,7 @@
 //! Validates a message against RFC 3261 before it is processed.
 
 use super::text::MessageText;
-use super::{Field, Message, StartLine, bit};
+use super::{HeaderField, Message, StartLine, bit};
 use crate::addr::NameAddr;
 use crate::method::Method;
 use crate::name::Name;
@@ -56,7 +56,7 @@ fn lines(message: &Message) -> Result<(), Reject> {
         return Ok(());
     }
     // `Message::lines` skips non-UTF-8 values, so no significant header may be hidden that way.
-    let hidden = |field: &Field| !is_prose(field.name) && message.text.get(field.value).is_none();
+    let hidden = |field: &HeaderField| !is_prose(field.name) && message.text.get(field.value).is_none();
     if message.fields.iter().any(hidden) { Err(reject(400, "Header is not UTF-8")) } else { Ok(()) }
 }
 

@@ -1,9 +1,9 @@
 //! Indexes a message's bytes: start line, header lines and body.
 
-use super::charset::{self, OriginalAddresses};
+use super::charset::{self, OriginalFromAndTo};
 use super::header_cache::HeaderCache;
 use super::text::MessageText;
-use super::{Field, MAX_FIELDS, MAX_MESSAGE_BYTES, Message, Span, StartLine, bit};
+use super::{HeaderField, MAX_HEADER_LINES, MAX_MESSAGE_BYTES, Message, Span, StartLine, bit};
 use crate::method::Method;
 use crate::name::Name;
 use crate::param::decimal;
@@ -25,7 +25,7 @@ pub enum ParseError {
     /// The first line is neither a request line nor a status line.
     #[error("the SIP message has an invalid start line")]
     StartLine,
-    /// More than [`MAX_FIELDS`] header lines.
+    /// More than [`MAX_HEADER_LINES`] header lines.
     #[error("the SIP message has too many headers")]
     TooManyHeaders,
     /// The header section never ends, or has no header that can be read.
@@ -61,7 +61,7 @@ pub(super) fn parse(bytes: Bytes) -> Result<Message, ParseError> {
 }
 
 /// Builds the message from its index and bytes.
-fn whole(index: HeaderIndex, text: MessageText, written: Option<Box<OriginalAddresses>>) -> Message {
+fn whole(index: HeaderIndex, text: MessageText, written: Option<Box<OriginalFromAndTo>>) -> Message {
     let bytes = text.bytes();
     let available = bytes.len() - index.body;
     let length =
@@ -94,7 +94,7 @@ fn whole(index: HeaderIndex, text: MessageText, written: Option<Box<OriginalAddr
 /// The result of one pass over the header section.
 struct HeaderIndex {
     start: (StartLine, Span, Span, Span),
-    fields: Vec<Field>,
+    fields: Vec<HeaderField>,
     present: u64,
     repeated: u64,
     /// The first Content-Length, if it is a number.
@@ -108,7 +108,7 @@ struct HeaderIndex {
 /// Indexes the start line and the header lines. Returns `None` if a line is folded, so that the message must be
 /// unfolded first.
 fn index(bytes: &[u8]) -> Result<Option<HeaderIndex>, ParseError> {
-    let mut lines = Lines { bytes, at: 0, line_ends: 0 };
+    let mut lines = MessageLines { bytes, at: 0, line_ends: 0 };
     let line = lines.next().ok_or(ParseError::StartLine)?;
     let start = start_line(bytes, line)?;
     let mut fields = Vec::with_capacity(INITIAL_FIELD_CAPACITY);
@@ -121,7 +121,7 @@ fn index(bytes: &[u8]) -> Result<Option<HeaderIndex>, ParseError> {
         if bytes.get(lines.at).is_some_and(|byte| is_blank(*byte)) {
             return Ok(None);
         }
-        if fields.len() == MAX_FIELDS {
+        if fields.len() == MAX_HEADER_LINES {
             return Err(ParseError::TooManyHeaders);
         }
         let field = field(bytes, line);
@@ -144,14 +144,14 @@ fn span(start: usize, end: usize) -> Span {
 }
 
 /// An iterator over the lines of a message. Lines end with CRLF, or with a bare LF from non-compliant senders.
-struct Lines<'a> {
+struct MessageLines<'a> {
     bytes: &'a [u8],
     at: usize,
     /// How many lines so far ended with CRLF.
     line_ends: usize,
 }
 
-impl Lines<'_> {
+impl MessageLines<'_> {
     fn next(&mut self) -> Option<Span> {
         if self.at >= self.bytes.len() {
             return None;
@@ -250,7 +250,7 @@ const TOKEN_CHARS: [bool; 256] = {
 };
 
 /// Indexes one header line. A line without a colon gets an empty name, which `check` rejects.
-fn field(bytes: &[u8], line: Span) -> Field {
+fn field(bytes: &[u8], line: Span) -> HeaderField {
     let text = line.of(bytes);
     let base = usize::from(line.start);
     let colon = memchr(b':', text).unwrap_or(0);
@@ -259,7 +259,7 @@ fn field(bytes: &[u8], line: Span) -> Field {
     let lead = text[value_from..].iter().take_while(|b| is_blank(**b)).count();
     let start = value_from + lead;
     let end = start.max(trim_end(text));
-    Field {
+    HeaderField {
         name: Name::of(&text[..name_end]),
         name_at: span(base, base + name_end),
         value: span(base + start, base + end),

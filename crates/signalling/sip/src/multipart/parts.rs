@@ -1,7 +1,7 @@
 //! A body as a list of parts, for adding, changing and removing them.
 
 use super::Multipart;
-use crate::build::Builder;
+use crate::build::MessageBuilder;
 use crate::message::Message;
 use crate::name::Name;
 use crate::param::split_outside_quotes;
@@ -10,7 +10,7 @@ use memchr::memmem;
 use std::hash::{DefaultHasher, Hasher as _};
 
 /// The type of a body whose parts are independent.
-pub const MIXED: &str = "multipart/mixed";
+pub const MULTIPART_MIXED_TYPE: &str = "multipart/mixed";
 
 /// A whole body, or one part of a multipart body.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,7 +51,8 @@ impl BodyPart {
 }
 
 /// Returns the Content-Type and the body for `parts` (RFC 2046 §5.1.1). The type is `kind` with a new boundary, or
-/// [`MIXED`] if that is not a multipart type. No part contains the boundary, so a peer cannot forge a part within its own.
+/// [`MULTIPART_MIXED_TYPE`] if that is not a multipart type. No part contains the boundary, so a peer cannot forge a
+/// part within its own.
 #[must_use]
 pub fn join(kind: &str, parts: &[BodyPart]) -> (String, Vec<u8>) {
     let mut hasher = DefaultHasher::new();
@@ -73,12 +74,12 @@ pub fn join(kind: &str, parts: &[BodyPart]) -> (String, Vec<u8>) {
         out.extend_from_slice(b"\r\n");
     }
     out.extend_from_slice(format!("--{boundary}--\r\n").as_bytes());
-    let kind = if starts_with(kind, "multipart/") { kind } else { MIXED };
+    let kind = if starts_with(kind, "multipart/") { kind } else { MULTIPART_MIXED_TYPE };
     let kept = Vec::from_iter(split_outside_quotes(kind, b';').filter(|it| !starts_with(it.trim(), "boundary")));
     (format!("{};boundary={boundary}", kept.join(";")), out)
 }
 
-/// Whether a message header belongs to the body, and so is written by [`Builder::finish_with_parts`].
+/// Whether a message header belongs to the body, and so is written by [`MessageBuilder::finish_with_parts`].
 #[must_use]
 pub fn describes_body(name: &str) -> bool {
     is_content_header(name) || name.eq_ignore_ascii_case("MIME-Version")
@@ -104,7 +105,7 @@ impl Message {
     }
 }
 
-impl Builder {
+impl MessageBuilder {
     /// Completes the message with these parts. A single one becomes the whole body; for several, see [`join`].
     #[must_use]
     pub fn finish_with_parts(mut self, kind: &str, parts: &[BodyPart]) -> Bytes {

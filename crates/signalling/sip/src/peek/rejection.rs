@@ -1,6 +1,6 @@
 //! Writes a 503 from a request's raw lines, for a node that has no time to parse it (RFC 3261 §8.2.7).
 
-use super::{CALL_ID, CSEQ, FROM, Peek, TO, VIA, next_header};
+use super::{CALL_ID, CSEQ, FROM, TO, UnparsedMessagePeek, VIA, next_header};
 use crate::flow::Flow;
 use crate::param::find_outside_quotes;
 use crate::via::Via;
@@ -10,7 +10,7 @@ use std::io::Write as _;
 
 /// How long a peer applies the overload control value `oc` (RFC 7339), in milliseconds. Every rejection renews it, so
 /// it expires soon after the overload.
-const VALIDITY_MS: u32 = 1_000;
+const OVERLOAD_CONTROL_VALIDITY_MS: u32 = 1_000;
 
 /// What a 503 tells the sender of a request.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub struct OverloadRejection<'a> {
     pub now: Wall,
 }
 
-impl Peek<'_> {
+impl UnparsedMessagePeek<'_> {
     /// The 503 for this request and the flow to send it on; `None` without a readable Via.
     #[must_use]
     pub fn reject(&self, mut flow: Flow, rejection: OverloadRejection<'_>) -> Option<(Bytes, Flow)> {
@@ -45,7 +45,10 @@ impl Peek<'_> {
         }
         if loss {
             let (percent, seconds, ms) = (rejection.loss_percent, rejection.now.0 / 1_000, rejection.now.0 % 1_000);
-            let _ = write!(out, ";oc={percent};oc-algo=\"loss\";oc-validity={VALIDITY_MS};oc-seq={seconds}.{ms:03}");
+            let _ = write!(
+                out,
+                ";oc={percent};oc-algo=\"loss\";oc-validity={OVERLOAD_CONTROL_VALIDITY_MS};oc-seq={seconds}.{ms:03}"
+            );
         }
         out.extend_from_slice(others.as_bytes());
         out.extend_from_slice(b"\r\n");
@@ -112,7 +115,7 @@ mod tests {
         let flow = Flow::new(Transport::Udp, "192.0.2.1:5060".parse().unwrap(), "192.0.2.2:4000".parse().unwrap());
         let rejection =
             OverloadRejection { tag: "t", retry_after_s: 3, loss_percent: 80, now: Wall(1_800_000_000_042) };
-        let (response, flow) = Peek::of(request.as_bytes()).unwrap().reject(flow, rejection)?;
+        let (response, flow) = UnparsedMessagePeek::of(request.as_bytes()).unwrap().reject(flow, rejection)?;
         assert!(Message::parse(response.clone()).unwrap().check().is_ok());
         Some((String::from_utf8(response.to_vec()).unwrap(), flow.remote.port()))
     }

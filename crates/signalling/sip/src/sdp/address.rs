@@ -5,14 +5,14 @@ use std::net::IpAddr;
 
 /// Where media goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Host<'a> {
+pub enum SdpConnectionHost<'a> {
     /// An IP address. A mismatch with the preceding `IP4` or `IP6` is tolerated.
     Ip(IpAddr),
     /// A name that the caller has to resolve before it can send.
     Name(&'a str),
 }
 
-impl<'a> Host<'a> {
+impl<'a> SdpConnectionHost<'a> {
     /// Parses `IN IP4 192.0.2.1`, with or without a multicast TTL and count after a slash; `None` if malformed.
     pub(super) fn parse(value: &'a str) -> Option<Self> {
         let mut words = value.split_ascii_whitespace();
@@ -56,20 +56,32 @@ mod tests {
 
     #[test]
     fn addresses_of_every_kind_are_read() {
-        assert_eq!(Host::parse("IN IP4 192.0.2.1"), Some(Host::Ip("192.0.2.1".parse().unwrap())));
-        assert_eq!(Host::parse("IN IP4 224.2.1.1/127/3"), Some(Host::Ip("224.2.1.1".parse().unwrap())));
-        assert_eq!(Host::parse("in ip6 2001:db8::1"), Some(Host::Ip("2001:db8::1".parse().unwrap())));
-        assert_eq!(Host::parse("IN IP4 media.example.net"), Some(Host::Name("media.example.net")));
+        assert_eq!(
+            SdpConnectionHost::parse("IN IP4 192.0.2.1"),
+            Some(SdpConnectionHost::Ip("192.0.2.1".parse().unwrap()))
+        );
+        assert_eq!(
+            SdpConnectionHost::parse("IN IP4 224.2.1.1/127/3"),
+            Some(SdpConnectionHost::Ip("224.2.1.1".parse().unwrap()))
+        );
+        assert_eq!(
+            SdpConnectionHost::parse("in ip6 2001:db8::1"),
+            Some(SdpConnectionHost::Ip("2001:db8::1".parse().unwrap()))
+        );
+        assert_eq!(
+            SdpConnectionHost::parse("IN IP4 media.example.net"),
+            Some(SdpConnectionHost::Name("media.example.net"))
+        );
         for bad in ["", "IN", "IN IP4", "ATM NSAP 47", "IN IP5 192.0.2.1", "IN IP4 /127"] {
-            assert_eq!(Host::parse(bad), None, "{bad:?}");
+            assert_eq!(SdpConnectionHost::parse(bad), None, "{bad:?}");
         }
     }
 
     #[test]
     fn old_hold_addresses_are_known() {
         for held in ["IN IP4 0.0.0.0", "IN IP6 ::", "IN IP4 x.INVALID", "IN IP4 x.invalid."] {
-            assert!(Host::parse(held).is_some_and(Host::is_hold), "{held}");
+            assert!(SdpConnectionHost::parse(held).is_some_and(SdpConnectionHost::is_hold), "{held}");
         }
-        assert!(!Host::parse("IN IP4 192.0.2.1").unwrap().is_hold());
+        assert!(!SdpConnectionHost::parse("IN IP4 192.0.2.1").unwrap().is_hold());
     }
 }

@@ -1,9 +1,9 @@
 //! Aligns an SDP's `m=` lines with the other SDP's in number and order (RFC 3264 §6, §8). Some user agents break this
 //! rule although their intent is clear. No line is ever modified.
 
-use super::Error;
-use super::media::Media;
-use super::session::Session;
+use super::SdpError;
+use super::media::MediaDescription;
+use super::session::SessionDescription;
 use smallvec::SmallVec;
 use std::io::Write as _;
 
@@ -17,17 +17,20 @@ pub fn media_count(body: &[u8]) -> usize {
 /// dropped.
 ///
 /// # Errors
-/// [`Error::MediaCount`] if the answer accepts no offered stream and is not simply a rejection.
-pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
-    let is_alike = |(offered, declared): (Media<'_>, Media<'_>)| is_same_kind(&offered, &declared);
+/// [`SdpError::MediaCount`] if the answer accepts no offered stream and is not simply a rejection.
+pub fn answering(offer: &SessionDescription, answer: SessionDescription) -> Result<SessionDescription, SdpError> {
+    let is_alike =
+        |(offered, declared): (MediaDescription<'_>, MediaDescription<'_>)| is_same_kind(&offered, &declared);
     if offer.media_count() == answer.media_count() && offer.medias().zip(answer.medias()).all(is_alike) {
         return Ok(answer);
     }
-    let mut left: SmallVec<[Option<Media<'_>>; 4]> = answer.medias().map(Some).collect();
+    let mut left: SmallVec<[Option<MediaDescription<'_>>; 4]> = answer.medias().map(Some).collect();
     let mut out = session_part(&answer);
     let mut is_live = false;
     for (index, offered) in offer.medias().enumerate() {
-        let fits = |declared: &Option<Media<'_>>| declared.is_some_and(|declared| is_same_kind(&offered, &declared));
+        let fits = |declared: &Option<MediaDescription<'_>>| {
+            declared.is_some_and(|declared| is_same_kind(&offered, &declared))
+        };
         let at = if left.get(index).is_some_and(fits) { Some(index) } else { left.iter().position(fits) };
         match at.and_then(|at| left[at].take()) {
             Some(declared) => {
@@ -39,30 +42,35 @@ pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
     }
     let means_more = answer.media_count() == 0 || left.iter().flatten().any(|declared| !declared.is_rejected());
     if !is_live && means_more {
-        let count = |session: &Session| u16::try_from(session.media_count()).unwrap_or(u16::MAX);
-        return Err(Error::MediaCount { offer: count(offer), answer: count(&answer) });
+        let count = |session: &SessionDescription| u16::try_from(session.media_count()).unwrap_or(u16::MAX);
+        return Err(SdpError::MediaCount { offer: count(offer), answer: count(&answer) });
     }
-    Session::from_bytes(out.into())
+    SessionDescription::from_bytes(out.into())
 }
 
 /// Pads an offer to at least as many streams as `former`, the previous SDP on the leg. Missing streams are marked as
 /// rejected.
 #[must_use]
-pub fn following(offer: Session, former: &Session) -> Session {
+pub fn following(offer: SessionDescription, former: &SessionDescription) -> SessionDescription {
     if offer.media_count() >= former.media_count() {
         return offer;
     }
     let mut out = session_part(&offer);
     offer.medias().flat_map(|media| media.lines()).for_each(|line| push(&mut out, line.whole(offer.body())));
     former.medias().skip(offer.media_count()).for_each(|gone| refuse(&mut out, &gone));
-    Session::from_bytes(out.into()).unwrap_or(offer)
+    SessionDescription::from_bytes(out.into()).unwrap_or(offer)
 }
 
 /// Reorders `session` to match the `m=` lines of `like`: its audio becomes stream `audio`, its video becomes stream
 /// `video`, which may follow the last one, and all other streams are rejected. `None` if it has no live audio, or
 /// `like` has no stream `audio`.
 #[must_use]
-pub fn rearranged(session: &Session, audio: usize, video: Option<usize>, like: &Session) -> Option<Session> {
+pub fn rearranged(
+    session: &SessionDescription,
+    audio: usize,
+    video: Option<usize>,
+    like: &SessionDescription,
+) -> Option<SessionDescription> {
     let audio = (audio, session.live_audio().filter(|_| audio < like.media_count())?.1);
     let kept = [Some(audio), video.zip(session.live_video().map(|(_, media)| media))];
     let mut out = session_part(session);
@@ -72,15 +80,15 @@ pub fn rearranged(session: &Session, audio: usize, video: Option<usize>, like: &
             None => like.media(at).iter().for_each(|other| refuse(&mut out, other)),
         }
     }
-    Session::from_bytes(out.into()).ok()
+    SessionDescription::from_bytes(out.into()).ok()
 }
 
 /// Whether an answer's `m=` line can correspond to an offered one.
-fn is_same_kind(offered: &Media<'_>, declared: &Media<'_>) -> bool {
+fn is_same_kind(offered: &MediaDescription<'_>, declared: &MediaDescription<'_>) -> bool {
     offered.kind().eq_ignore_ascii_case(declared.kind()) && offered.is_rtp() == declared.is_rtp()
 }
 
-fn session_part(session: &Session) -> Vec<u8> {
+fn session_part(session: &SessionDescription) -> Vec<u8> {
     let mut out = Vec::with_capacity(session.body().len() + 64);
     session.session_lines().iter().for_each(|line| push(&mut out, line.whole(session.body())));
     out
@@ -93,12 +101,12 @@ pub(super) fn push(out: &mut Vec<u8>, line: &[u8]) {
 }
 
 /// Appends a rejected stream (port 0) of this kind. A format is required but ignored.
-fn refuse(out: &mut Vec<u8>, media: &Media<'_>) {
+fn refuse(out: &mut Vec<u8>, media: &MediaDescription<'_>) {
     refuse_as(out, media, media.proto());
 }
 
 /// Appends a rejected stream with a different transport protocol.
-pub(super) fn refuse_as(out: &mut Vec<u8>, media: &Media<'_>, proto: &str) {
+pub(super) fn refuse_as(out: &mut Vec<u8>, media: &MediaDescription<'_>, proto: &str) {
     let format = media.formats().next().unwrap_or("0");
     // A write to a vector cannot fail.
     let _ = write!(out, "m={} 0 {proto} {format}\r\n", media.kind());
@@ -116,11 +124,11 @@ mod tests {
     const NO_VIDEO: &str = "m=video 0 RTP/AVP 96\r\n";
     const NO_FAX: &str = "m=image 0 udptl t38\r\n";
 
-    fn session(medias: &[&str]) -> Session {
-        Session::parse([SESSION_LINES, &medias.concat()].concat().as_bytes()).unwrap()
+    fn session(medias: &[&str]) -> SessionDescription {
+        SessionDescription::parse([SESSION_LINES, &medias.concat()].concat().as_bytes()).unwrap()
     }
 
-    fn answered(offer: &[&str], answer: &[&str]) -> Result<String, Error> {
+    fn answered(offer: &[&str], answer: &[&str]) -> Result<String, SdpError> {
         let answer = answering(&session(offer), session(answer))?;
         Ok(String::from_utf8(answer.body()[SESSION_LINES.len()..].to_vec()).unwrap())
     }
@@ -138,8 +146,8 @@ mod tests {
 
     #[test]
     fn answer_with_unrelated_media_cannot_be_aligned() {
-        assert_eq!(answered(&[FAX], &[AUDIO]), Err(Error::MediaCount { offer: 1, answer: 1 }));
-        assert_eq!(answered(&[AUDIO], &[]), Err(Error::MediaCount { offer: 1, answer: 0 }));
+        assert_eq!(answered(&[FAX], &[AUDIO]), Err(SdpError::MediaCount { offer: 1, answer: 1 }));
+        assert_eq!(answered(&[AUDIO], &[]), Err(SdpError::MediaCount { offer: 1, answer: 0 }));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Whether the SDP's sender sends and receives a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash, Serialize, Deserialize)]
-pub enum Direction {
+pub enum MediaDirection {
     /// Sends and receives; the default.
     #[default]
     SendRecv,
@@ -16,7 +16,7 @@ pub enum Direction {
     Inactive,
 }
 
-impl Direction {
+impl MediaDirection {
     /// Parses a direction attribute's name; `None` for any other attribute.
     #[must_use]
     pub fn from_attribute(name: &str) -> Option<Self> {

@@ -4,17 +4,17 @@
 //! A browser rejects a whole SDP for one line that it does not expect, so no line of the other leg is copied. Only its
 //! codecs, direction, packet time and bandwidth are used.
 
-use super::Error;
+use super::SdpError;
 use super::address::write_ip;
 use super::align::refuse_as;
-use super::direction::Direction;
-use super::keying::Keying;
-use super::media::Media;
-use super::origin::Origin;
-use super::payload::Payload;
-use super::plan::{DtlsLeg, MediaTarget, Rewrite};
+use super::direction::MediaDirection;
+use super::keying::SrtpKeying;
+use super::media::MediaDescription;
+use super::origin::LocalSdpOrigin;
+use super::payload::RtpPayloadFormat;
+use super::plan::{DtlsLeg, MediaSectionHandling, SdpRewritePlan};
 use super::policy;
-use super::session::Session;
+use super::session::SessionDescription;
 use bytes::Bytes;
 use primitives::codec::is_webrtc_video;
 use smallvec::SmallVec;
@@ -34,24 +34,24 @@ const RESERVED_PAYLOAD_TYPES: [u8; 3] = [1, 2, 19];
 const RTCP_CONFLICT_TYPES: RangeInclusive<u8> = 64..=95;
 const DYNAMIC_PAYLOAD_TYPES: RangeInclusive<u8> = 96..=127;
 
-type Payloads<'a> = SmallVec<[Payload<'a>; 8]>;
+type RtpPayloadFormats<'a> = SmallVec<[RtpPayloadFormat<'a>; 8]>;
 
 /// An active stream of the new SDP.
-struct Stream<'a> {
-    source: Media<'a>,
+struct DtlsSdpStream<'a> {
+    source: MediaDescription<'a>,
     address: SocketAddr,
-    direction: Direction,
-    payloads: Payloads<'a>,
-    keying: &'a Keying,
+    direction: MediaDirection,
+    payloads: RtpPayloadFormats<'a>,
+    keying: &'a SrtpKeying,
 }
 
 /// An `m=` section of the new SDP.
-enum Section<'s, 'a> {
-    Active(&'s Stream<'a>),
-    Rejected(Media<'a>),
+enum DtlsSdpSection<'s, 'a> {
+    Active(&'s DtlsSdpStream<'a>),
+    Rejected(MediaDescription<'a>),
 }
 
-impl Section<'_, '_> {
+impl DtlsSdpSection<'_, '_> {
     fn bundled_mid(&self) -> Option<&str> {
         let Self::Active(stream) = self else { return None };
         stream.keying.attributes.iter().find_map(|attribute| attribute.strip_prefix("mid:"))
@@ -60,16 +60,22 @@ impl Section<'_, '_> {
 
 impl<'a> DtlsLeg<'a> {
     /// Writes the SDP for this leg, from the streams of `session` that `plan` relays and encrypts.
-    pub(super) fn write(&self, session: &'a Session, origin: &Origin, plan: &Rewrite<'a>) -> Result<Bytes, Error> {
-        let of_kind = |is_video: bool, beside: &[Payload<'a>]| {
+    pub(super) fn write(
+        &self,
+        session: &'a SessionDescription,
+        origin: &LocalSdpOrigin,
+        plan: &SdpRewritePlan<'a>,
+    ) -> Result<Bytes, SdpError> {
+        let of_kind = |is_video: bool, beside: &[RtpPayloadFormat<'a>]| {
             let mut medias = session.medias().enumerate().filter(|(_, media)| media.is_video() == is_video);
             medias.find_map(|(index, media)| self.stream_of(media, index, plan, beside))
         };
         let audio = of_kind(false, &[]);
-        let video =
-            audio.as_ref().and_then(|audio| Some(Stream { address: audio.address, ..of_kind(true, &audio.payloads)? }));
+        let video = audio
+            .as_ref()
+            .and_then(|audio| Some(DtlsSdpStream { address: audio.address, ..of_kind(true, &audio.payloads)? }));
         if audio.is_none() && session.medias().any(|media| !media.is_rejected()) {
-            return Err(Error::NoCommonCodec);
+            return Err(SdpError::NoCommonCodec);
         }
         // Writes to a vector cannot fail.
         let mut out = Vec::with_capacity(768);
@@ -79,24 +85,24 @@ impl<'a> DtlsLeg<'a> {
         connection(&mut out, audio.as_ref().map_or(origin.address, |audio| audio.address.ip()));
         out.extend_from_slice(b"t=0 0\r\n");
         let layout = self.layout.or(audio.is_none().then_some(session));
-        let mut sections: Vec<_> = layout.iter().flat_map(|it| it.medias()).map(Section::Rejected).collect();
+        let mut sections: Vec<_> = layout.iter().flat_map(|it| it.medias()).map(DtlsSdpSection::Rejected).collect();
         for stream in audio.iter().chain(&video) {
             let alike = layout.iter().flat_map(|it| it.medias()).enumerate();
             let alike = alike.filter(|(_, media)| media.kind().eq_ignore_ascii_case(stream.source.kind()));
             match alike.min_by_key(|(_, media)| media.is_rejected()) {
-                Some((index, _)) => sections[index] = Section::Active(stream),
-                None => sections.push(Section::Active(stream)),
+                Some((index, _)) => sections[index] = DtlsSdpSection::Active(stream),
+                None => sections.push(DtlsSdpSection::Active(stream)),
             }
         }
         attributes(&mut out, plan.session);
-        let mids: Vec<&str> = sections.iter().filter_map(Section::bundled_mid).collect();
+        let mids: Vec<&str> = sections.iter().filter_map(DtlsSdpSection::bundled_mid).collect();
         if self.bundles && !mids.is_empty() {
             let _ = write!(out, "a=group:BUNDLE {}\r\n", mids.join(" "));
         }
         for section in &sections {
             match section {
-                Section::Active(stream) => stream.write(&mut out),
-                Section::Rejected(media) => refused(&mut out, media),
+                DtlsSdpSection::Active(stream) => stream.write(&mut out),
+                DtlsSdpSection::Rejected(media) => refused(&mut out, media),
             }
         }
         Ok(out.into())
@@ -105,17 +111,17 @@ impl<'a> DtlsLeg<'a> {
     /// The stream to write for `source`. `beside` are the formats of the stream that shares its port.
     fn stream_of(
         &self,
-        source: Media<'a>,
+        source: MediaDescription<'a>,
         index: usize,
-        plan: &Rewrite<'a>,
-        beside: &[Payload<'a>],
-    ) -> Option<Stream<'a>> {
-        let Some(MediaTarget::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else {
+        plan: &SdpRewritePlan<'a>,
+        beside: &[RtpPayloadFormat<'a>],
+    ) -> Option<DtlsSdpStream<'a>> {
+        let Some(MediaSectionHandling::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else {
             return None;
         };
         let keying = plan.keying.get(index)?.as_ref()?;
         let formats = plan.codecs.map_or_else(|| source.formats().collect(), |allowed| policy::apply(&source, allowed));
-        let mut listed: Payloads<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
+        let mut listed: RtpPayloadFormats<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
         if source.is_video() {
             listed.retain(|payload| is_webrtc_video(payload.name));
         } else if self.is_webrtc {
@@ -127,40 +133,43 @@ impl<'a> DtlsLeg<'a> {
             None => self.offered(&listed, beside),
         };
         let (declared, allowed) =
-            (source.direction(), offer.map_or(Direction::SendRecv, |offer| offer.direction().reversed()));
-        let direction = Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
+            (source.direction(), offer.map_or(MediaDirection::SendRecv, |offer| offer.direction().reversed()));
+        let direction =
+            MediaDirection::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
         let direction = plan.direction.unwrap_or(direction);
-        has_codec(&payloads).then_some(Stream { source, address: address.rtp, direction, payloads, keying })
+        has_codec(&payloads).then_some(DtlsSdpStream { source, address: address.rtp, direction, payloads, keying })
     }
 
     /// The formats to offer. A format whose payload type the peer cannot use is renumbered, and the relay translates
     /// it.
-    fn offered(&self, listed: &[Payload<'a>], beside: &[Payload<'a>]) -> Payloads<'a> {
-        let known: Payloads<'a> = self.audio.iter().chain(&self.video).flat_map(Media::payloads).collect();
-        let is_usable = |payload: &Payload<'_>| {
+    fn offered(&self, listed: &[RtpPayloadFormat<'a>], beside: &[RtpPayloadFormat<'a>]) -> RtpPayloadFormats<'a> {
+        let known: RtpPayloadFormats<'a> =
+            self.audio.iter().chain(&self.video).flat_map(MediaDescription::payloads).collect();
+        let is_usable = |payload: &RtpPayloadFormat<'_>| {
             let is_known = known.iter().any(|own| own.same_codec(payload));
             !self.is_webrtc || is_known || WEBRTC_CODECS.contains(&payload.name) || is_webrtc_video(payload.name)
         };
-        let mut usable: Payloads<'a> = listed.iter().copied().filter(is_usable).collect();
+        let mut usable: RtpPayloadFormats<'a> = listed.iter().copied().filter(is_usable).collect();
         if !has_codec(&usable) && self.audio.is_none() {
             // Not every WebSocket client is a browser, so leave the decision to this one while the user's other phones
             // ring.
             usable = listed.into();
         }
-        let mut payloads = Payloads::new();
+        let mut payloads = RtpPayloadFormats::new();
         for payload in usable {
             let is_reserved = |number: &u8| {
                 RTCP_CONFLICT_TYPES.contains(number) || (self.is_webrtc && RESERVED_PAYLOAD_TYPES.contains(number))
             };
             let is_free = |number: &u8| {
-                let means_another = |other: &Payload<'_>| other.number == *number && !other.same_codec(&payload);
+                let means_another =
+                    |other: &RtpPayloadFormat<'_>| other.number == *number && !other.same_codec(&payload);
                 !is_reserved(number) && !known.iter().chain(listed).chain(beside).any(means_another)
             };
             let own = payload.counterpart(&known).map(|own| own.number);
             let unused = DYNAMIC_PAYLOAD_TYPES.filter(|number| payloads.iter().all(|taken| taken.number != *number));
             let number = std::iter::once(payload.number).chain(own).chain(unused).find(is_free);
             if let Some(number) = number {
-                push_new(&mut payloads, Payload { number, ..payload });
+                push_new(&mut payloads, RtpPayloadFormat { number, ..payload });
             }
         }
         payloads
@@ -168,29 +177,29 @@ impl<'a> DtlsLeg<'a> {
 }
 
 /// The formats of an answer: those that the peer has offered, with its payload types (RFC 3264 §6.1).
-fn answered<'a>(listed: &[Payload<'a>], offer: &Media<'a>) -> Payloads<'a> {
-    let (mut payloads, offered) = (Payloads::new(), offer.payloads().collect::<Payloads<'a>>());
+fn answered<'a>(listed: &[RtpPayloadFormat<'a>], offer: &MediaDescription<'a>) -> RtpPayloadFormats<'a> {
+    let (mut payloads, offered) = (RtpPayloadFormats::new(), offer.payloads().collect::<RtpPayloadFormats<'a>>());
     for payload in listed {
         if let Some(offered) = payload.counterpart(&offered) {
             // A browser fails the whole call for a video profile that it has not offered.
             let fmtp = if offer.is_video() { offered.fmtp } else { payload.fmtp };
-            push_new(&mut payloads, Payload { number: offered.number, fmtp, ..*payload });
+            push_new(&mut payloads, RtpPayloadFormat { number: offered.number, fmtp, ..*payload });
         }
     }
     payloads
 }
 
-fn push_new<'a>(payloads: &mut Payloads<'a>, payload: Payload<'a>) {
+fn push_new<'a>(payloads: &mut RtpPayloadFormats<'a>, payload: RtpPayloadFormat<'a>) {
     if payloads.iter().all(|taken| taken.number != payload.number) {
         payloads.push(payload);
     }
 }
 
-fn has_codec(payloads: &[Payload<'_>]) -> bool {
+fn has_codec(payloads: &[RtpPayloadFormat<'_>]) -> bool {
     payloads.iter().any(|payload| !payload.is_auxiliary())
 }
 
-impl Stream<'_> {
+impl DtlsSdpStream<'_> {
     fn write(&self, out: &mut Vec<u8>) {
         let kind = if self.source.is_video() { "video" } else { "audio" };
         let _ = write!(out, "m={kind} {} {}", self.address.port(), self.keying.proto);
@@ -204,7 +213,7 @@ impl Stream<'_> {
             }
         }
         for payload in &self.payloads {
-            let Payload { number, name, clock, channels, .. } = *payload;
+            let RtpPayloadFormat { number, name, clock, channels, .. } = *payload;
             let _ = match channels {
                 1 => write!(out, "a=rtpmap:{number} {name}/{clock}\r\n"),
                 _ => write!(out, "a=rtpmap:{number} {name}/{clock}/{channels}\r\n"),
@@ -227,7 +236,7 @@ impl Stream<'_> {
 }
 
 /// The value of `a=fmtp`. For codecs whose parameters browsers parse, malformed parameters are dropped.
-fn parameters(payload: &Payload<'_>) -> Option<String> {
+fn parameters(payload: &RtpPayloadFormat<'_>) -> Option<String> {
     let is_number = |text: &str| text.parse::<u32>().is_ok();
     let parts = |separator: char| payload.fmtp.unwrap_or_default().split(separator).map(str::trim);
     let parameters = match payload.name {
@@ -255,7 +264,7 @@ fn parameters(payload: &Payload<'_>) -> Option<String> {
 }
 
 /// Writes a stream that the peer offered and we reject. It keeps its `a=mid` (RFC 8829 §5.3.1).
-fn refused(out: &mut Vec<u8>, media: &Media<'_>) {
+fn refused(out: &mut Vec<u8>, media: &MediaDescription<'_>) {
     refuse_as(out, media, media.proto());
     if let Some(mid) = media.attribute("mid") {
         let _ = write!(out, "a=mid:{mid}\r\n");

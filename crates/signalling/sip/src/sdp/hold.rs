@@ -1,10 +1,10 @@
 //! Hold handling: limits an answer's directions to its offer's (RFC 3264 §6.1), and takes a party's SDP off hold. Only
 //! direction attributes change.
 
-use super::Error;
+use super::SdpError;
 use super::align::{answering, push};
-use super::direction::Direction;
-use super::session::Session;
+use super::direction::MediaDirection;
+use super::session::SessionDescription;
 use smallvec::SmallVec;
 
 /// Aligns an answer with its offer and limits its directions to those that the offer allows (RFC 3264 §6, §6.1). Some
@@ -12,24 +12,24 @@ use smallvec::SmallVec;
 ///
 /// # Errors
 /// As [`answering`].
-pub fn agreeing(offer: &Session, answer: Session) -> Result<Session, Error> {
+pub fn agreeing(offer: &SessionDescription, answer: SessionDescription) -> Result<SessionDescription, SdpError> {
     let answer = answering(offer, answer)?;
     let declared = || answer.medias().map(|media| media.direction());
     let allowed = offer.medias().map(|media| media.direction().reversed());
-    let both = |(declared, allowed): (Direction, Direction)| {
-        Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives())
+    let both = |(declared, allowed): (MediaDirection, MediaDirection)| {
+        MediaDirection::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives())
     };
-    let right: SmallVec<[Direction; 4]> = declared().zip(allowed).map(both).collect();
+    let right: SmallVec<[MediaDirection; 4]> = declared().zip(allowed).map(both).collect();
     if declared().eq(right.iter().copied()) { Ok(answer) } else { with_directions(&answer, &right) }
 }
 
 /// Sets all directions to `sendrecv`. A party put on hold for a transfer has answered that hold, which would otherwise
 /// be offered to the next party.
 #[must_use]
-pub fn resumed(session: Session) -> Session {
+pub fn resumed(session: SessionDescription) -> SessionDescription {
     let body = session.body();
     let lines = || session.session_lines().iter().chain(session.medias().flat_map(|media| media.lines()));
-    let is_hold = |direction: Direction| direction != Direction::SendRecv;
+    let is_hold = |direction: MediaDirection| direction != MediaDirection::SendRecv;
     if !lines().any(|line| line.direction(body).is_some_and(is_hold)) {
         return session;
     }
@@ -40,23 +40,26 @@ pub fn resumed(session: Session) -> Session {
             None => push(&mut out, line.whole(body)),
         }
     }
-    Session::from_bytes(out.into()).unwrap_or(session)
+    SessionDescription::from_bytes(out.into()).unwrap_or(session)
 }
 
 /// Lets all audio streams send, so that a party on hold accepts music.
 ///
 /// # Errors
 /// Fails if the result exceeds a limit of this module.
-pub fn sending(session: &Session) -> Result<Session, Error> {
-    let directions: SmallVec<[Direction; 4]> = session
+pub fn sending(session: &SessionDescription) -> Result<SessionDescription, SdpError> {
+    let directions: SmallVec<[MediaDirection; 4]> = session
         .medias()
-        .map(|media| Direction::of(media.is_audio() || media.direction().sends(), media.direction().receives()))
+        .map(|media| MediaDirection::of(media.is_audio() || media.direction().sends(), media.direction().receives()))
         .collect();
     with_directions(session, &directions)
 }
 
 /// Replaces all direction attributes with the given ones, one per stream.
-pub(super) fn with_directions(session: &Session, directions: &[Direction]) -> Result<Session, Error> {
+pub(super) fn with_directions(
+    session: &SessionDescription,
+    directions: &[MediaDirection],
+) -> Result<SessionDescription, SdpError> {
     let body = session.body();
     let mut out = Vec::with_capacity(body.len() + 32);
     for line in session.session_lines().iter().filter(|line| line.direction(body).is_none()) {
@@ -68,21 +71,21 @@ pub(super) fn with_directions(session: &Session, directions: &[Direction]) -> Re
         }
         push(&mut out, ["a=", direction.attribute()].concat().as_bytes());
     }
-    Session::from_bytes(out.into())
+    SessionDescription::from_bytes(out.into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn session(directions: [&str; 2]) -> Session {
+    fn session(directions: [&str; 2]) -> SessionDescription {
         let [of_all, own] =
             directions.map(|declared| if declared.is_empty() { String::new() } else { format!("a={declared}\r\n") });
         let text = format!("v=0\r\nc=IN IP4 192.0.2.1\r\n{of_all}m=audio 4000 RTP/AVP 0\r\n{own}a=ptime:20\r\n");
-        Session::parse(text.as_bytes()).unwrap()
+        SessionDescription::parse(text.as_bytes()).unwrap()
     }
 
-    fn direction(session: &Session) -> &'static str {
+    fn direction(session: &SessionDescription) -> &'static str {
         session.media(0).unwrap().direction().attribute()
     }
 

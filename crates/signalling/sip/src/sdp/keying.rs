@@ -6,7 +6,7 @@ use std::fmt;
 
 /// An `a=crypto` line (RFC 4568 §9.1).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Crypto<'a> {
+pub struct SdpCryptoAttribute<'a> {
     /// The tag that the answer repeats.
     pub tag: u32,
     /// The suite, such as `AES_CM_128_HMAC_SHA1_80`.
@@ -26,13 +26,13 @@ pub struct Fingerprint<'a> {
     pub value: &'a str,
 }
 
-impl fmt::Debug for Crypto<'_> {
+impl fmt::Debug for SdpCryptoAttribute<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Crypto").field("tag", &self.tag).field("suite", &self.suite).finish_non_exhaustive()
     }
 }
 
-impl<'a> Crypto<'a> {
+impl<'a> SdpCryptoAttribute<'a> {
     /// Reads the value of the attribute.
     pub(super) fn parse(value: &'a str) -> Option<Self> {
         let (tag, rest) = word(value)?;
@@ -66,7 +66,7 @@ fn word(text: &str) -> Option<(&str, &str)> {
 
 /// A stream's keying on the outgoing leg, which replaces the other leg's keying attributes.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Keying {
+pub struct SrtpKeying {
     /// The transport protocol, such as `RTP/SAVP`.
     pub proto: String,
     /// Attributes without their `a=`. They override the other leg's attributes of the same name.
@@ -75,14 +75,14 @@ pub struct Keying {
     pub strips: &'static [&'static str],
 }
 
-impl fmt::Debug for Keying {
+impl fmt::Debug for SrtpKeying {
     /// Omits the attributes, which may hold keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keying").field("proto", &self.proto).finish_non_exhaustive()
     }
 }
 
-impl Keying {
+impl SrtpKeying {
     /// Whether an attribute from the other leg is kept.
     pub(super) fn keeps(&self, name: &str, value: &str) -> bool {
         let is_own = |own: &String| own.split(':').next() == Some(name);
@@ -133,14 +133,14 @@ mod tests {
     #[test]
     fn lines_are_read_as_phones_write_them() {
         let line = "1 AES_CM_128_HMAC_SHA1_80 inline:aaaa|2^20|1:4;inline:bbbb|2^20|2:4 WSH=128 -x=1";
-        let crypto = Crypto::parse(line).unwrap();
+        let crypto = SdpCryptoAttribute::parse(line).unwrap();
         assert_eq!((crypto.tag, crypto.suite), (1, "AES_CM_128_HMAC_SHA1_80"));
         assert_eq!(crypto.keys().collect::<Vec<_>>(), ["inline:aaaa|2^20|1:4", "inline:bbbb|2^20|2:4"]);
         assert!(crypto.is_plain());
-        let bare = Crypto::parse("  7  F8_128_HMAC_SHA1_80\tinline:aaaa").unwrap();
+        let bare = SdpCryptoAttribute::parse("  7  F8_128_HMAC_SHA1_80\tinline:aaaa").unwrap();
         assert_eq!((bare.tag, bare.key, bare.parameters), (7, "inline:aaaa", ""));
         for bad in ["", "1", "1 SUITE", "x SUITE inline:a"] {
-            assert_eq!(Crypto::parse(bad), None, "{bad:?}");
+            assert_eq!(SdpCryptoAttribute::parse(bad), None, "{bad:?}");
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
     fn crypto_line_with_restrictive_session_parameters_is_not_plain() {
         for parameters in ["KDR=1", "UNENCRYPTED_SRTCP", "WSH=64 UNAUTHENTICATED_SRTP", "FEC_ORDER=FEC_SRTP"] {
             let line = format!("1 AES_CM_128_HMAC_SHA1_80 inline:a {parameters}");
-            assert!(!Crypto::parse(&line).unwrap().is_plain(), "{parameters}");
+            assert!(!SdpCryptoAttribute::parse(&line).unwrap().is_plain(), "{parameters}");
         }
     }
 }

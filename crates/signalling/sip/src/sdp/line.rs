@@ -1,11 +1,11 @@
 //! Splits an SDP body into lines, without interpreting values.
 
-use super::direction::Direction;
-use super::{Error, MAX_BYTES, MAX_LINES};
+use super::direction::MediaDirection;
+use super::{MAX_SDP_BYTES, MAX_SDP_LINES, SdpError};
 
 /// One `letter=value` line as a range of the body. The line itself begins two bytes before the value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Line {
+pub(super) struct SdpLine {
     /// The letter before the `=`.
     pub(super) letter: u8,
     /// First byte of the value.
@@ -14,7 +14,7 @@ pub(super) struct Line {
     pub(super) end: u32,
 }
 
-impl Line {
+impl SdpLine {
     /// The value's bytes.
     pub(super) fn value(self, body: &[u8]) -> &[u8] {
         &body[self.start as usize..self.end as usize]
@@ -42,9 +42,9 @@ impl Line {
     }
 
     /// The direction, if this is a direction attribute.
-    pub(super) fn direction(self, body: &[u8]) -> Option<Direction> {
+    pub(super) fn direction(self, body: &[u8]) -> Option<MediaDirection> {
         // All four names have eight letters.
-        (self.letter == b'a' && self.end - self.start == 8).then(|| Direction::from_attribute(self.text(body)))?
+        (self.letter == b'a' && self.end - self.start == 8).then(|| MediaDirection::from_attribute(self.text(body)))?
     }
 
     /// Name and value of an `a=` line; the value is empty where there is none.
@@ -58,17 +58,17 @@ impl Line {
 }
 
 /// Splits a body into its lines. CRLF and a bare LF both end one; blank lines are skipped.
-pub(super) fn split(body: &[u8]) -> Result<Vec<Line>, Error> {
-    if body.len() > MAX_BYTES {
-        return Err(Error::TooLong);
+pub(super) fn split(body: &[u8]) -> Result<Vec<SdpLine>, SdpError> {
+    if body.len() > MAX_SDP_BYTES {
+        return Err(SdpError::TooLong);
     }
-    let mut lines = Vec::with_capacity(memchr::memchr_iter(b'\n', body).count().min(MAX_LINES) + 1);
+    let mut lines = Vec::with_capacity(memchr::memchr_iter(b'\n', body).count().min(MAX_SDP_LINES) + 1);
     let mut start = 0;
     for (index, end) in memchr::memchr_iter(b'\n', body).chain(std::iter::once(body.len())).enumerate() {
         let raw = trimmed(&body[start..end]);
         if !raw.is_empty() {
-            if lines.len() == MAX_LINES {
-                return Err(Error::TooManyLines);
+            if lines.len() == MAX_SDP_LINES {
+                return Err(SdpError::TooManyLines);
             }
             lines.push(one(raw, start, index)?);
         }
@@ -88,16 +88,16 @@ fn trimmed(raw: &[u8]) -> &[u8] {
 }
 
 /// Reads one line that is not blank.
-fn one(raw: &[u8], start: usize, index: usize) -> Result<Line, Error> {
-    let bad = Error::Line { line: number(index) };
+fn one(raw: &[u8], start: usize, index: usize) -> Result<SdpLine, SdpError> {
+    let bad = SdpError::Line { line: number(index) };
     match raw {
         [letter, b'=', value @ ..] if letter.is_ascii_alphabetic() => {
             // A bare CR or NUL could make the next parser see two lines.
             if value.iter().any(|byte| matches!(byte, b'\r' | 0)) {
                 return Err(bad);
             }
-            let at = |offset: usize| u32::try_from(offset).map_err(|_| Error::TooLong);
-            Ok(Line { letter: *letter, start: at(start + 2)?, end: at(start + raw.len())? })
+            let at = |offset: usize| u32::try_from(offset).map_err(|_| SdpError::TooLong);
+            Ok(SdpLine { letter: *letter, start: at(start + 2)?, end: at(start + raw.len())? })
         }
         _ => Err(bad),
     }
@@ -131,15 +131,15 @@ mod tests {
 
     #[test]
     fn a_bare_cr_or_nul_inside_a_value_is_refused() {
-        assert_eq!(split(b"v=0\r\ns=a\rb\r\n"), Err(Error::Line { line: 2 }));
-        assert_eq!(split(b"v=0\r\ns=a\0b\r\n"), Err(Error::Line { line: 2 }));
-        assert_eq!(split(b"v=0\r\nnonsense\r\n"), Err(Error::Line { line: 2 }));
+        assert_eq!(split(b"v=0\r\ns=a\rb\r\n"), Err(SdpError::Line { line: 2 }));
+        assert_eq!(split(b"v=0\r\ns=a\0b\r\n"), Err(SdpError::Line { line: 2 }));
+        assert_eq!(split(b"v=0\r\nnonsense\r\n"), Err(SdpError::Line { line: 2 }));
     }
 
     #[test]
     fn limits_hold() {
-        assert_eq!(split(&vec![b'a'; MAX_BYTES + 1]), Err(Error::TooLong));
-        assert_eq!(split("a=x\n".repeat(MAX_LINES + 1).as_bytes()), Err(Error::TooManyLines));
-        assert_eq!(split("a=x\n".repeat(MAX_LINES).as_bytes()).map(|lines| lines.len()), Ok(MAX_LINES));
+        assert_eq!(split(&vec![b'a'; MAX_SDP_BYTES + 1]), Err(SdpError::TooLong));
+        assert_eq!(split("a=x\n".repeat(MAX_SDP_LINES + 1).as_bytes()), Err(SdpError::TooManyLines));
+        assert_eq!(split("a=x\n".repeat(MAX_SDP_LINES).as_bytes()).map(|lines| lines.len()), Ok(MAX_SDP_LINES));
     }
 }

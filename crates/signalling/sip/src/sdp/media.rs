@@ -1,22 +1,22 @@
 //! One media description: the `m=` line and what follows it. It never outlives its session.
 
-use super::address::Host;
-use super::direction::Direction;
-use super::keying::{Crypto, Fingerprint};
-use super::line::Line;
-use super::payload::Payload;
-use super::protocol::Protocol;
-use super::{Error, MAX_FORMATS};
+use super::address::SdpConnectionHost;
+use super::direction::MediaDirection;
+use super::keying::{Fingerprint, SdpCryptoAttribute};
+use super::line::SdpLine;
+use super::payload::RtpPayloadFormat;
+use super::protocol::MediaProtocol;
+use super::{MAX_SDP_FORMATS_PER_MEDIA, SdpError};
 use std::fmt;
 use std::net::SocketAddr;
 
 /// A view of one media description (RFC 8866 §5.14).
 #[derive(Clone, Copy)]
-pub struct Media<'a> {
+pub struct MediaDescription<'a> {
     body: &'a [u8],
     /// The session-level lines, before the first `m=`.
-    of_all: &'a [Line],
-    lines: &'a [Line],
+    of_all: &'a [SdpLine],
+    lines: &'a [SdpLine],
     head: MediaLine,
 }
 
@@ -31,10 +31,10 @@ pub(super) struct MediaLine {
     proto: (u16, u16),
     is_rtp: bool,
     /// The protocol class. Set last, because it depends on the following lines.
-    pub(super) protocol: Protocol,
+    pub(super) protocol: MediaProtocol,
 }
 
-impl fmt::Debug for Media<'_> {
+impl fmt::Debug for MediaDescription<'_> {
     /// Omits the lines, which may hold keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Media").field("kind", &self.kind()).field("port", &self.port()).finish_non_exhaustive()
@@ -43,13 +43,13 @@ impl fmt::Debug for Media<'_> {
 
 impl MediaLine {
     /// Parses the value of an `m=` line. `number` is its line number, counted from 1, for errors.
-    pub(super) fn read(value: &str, number: u16) -> Result<Self, Error> {
-        let bad = Error::Media { line: number };
+    pub(super) fn read(value: &str, number: u16) -> Result<Self, SdpError> {
+        let bad = SdpError::Media { line: number };
         let mut words = value.split_ascii_whitespace();
         let (kind, port, proto) = (words.next().ok_or(bad)?, words.next().ok_or(bad)?, words.next().ok_or(bad)?);
         let (port, port_count) = read_port(port).ok_or(bad)?;
-        if words.count() > MAX_FORMATS {
-            return Err(Error::TooManyFormats { line: number });
+        if words.count() > MAX_SDP_FORMATS_PER_MEDIA {
+            return Err(SdpError::TooManyFormats { line: number });
         }
         let place = |word: &str| {
             let start = word.as_ptr().addr() - value.as_ptr().addr();
@@ -57,7 +57,7 @@ impl MediaLine {
         };
         let (kind, proto_at) = (place(kind).ok_or(bad)?, place(proto).ok_or(bad)?);
         let is_rtp = proto.split('/').any(|part| part.eq_ignore_ascii_case("RTP"));
-        let protocol = Protocol::Connection;
+        let protocol = MediaProtocol::Connection;
         Ok(Self { line: number - 1, kind, port, port_count, proto: proto_at, is_rtp, protocol })
     }
 }
@@ -68,8 +68,8 @@ fn read_port(word: &str) -> Option<(u16, u16)> {
     Some((port.parse().ok()?, count.parse().ok()?))
 }
 
-impl<'a> Media<'a> {
-    pub(super) const fn new(body: &'a [u8], of_all: &'a [Line], lines: &'a [Line], head: MediaLine) -> Self {
+impl<'a> MediaDescription<'a> {
+    pub(super) const fn new(body: &'a [u8], of_all: &'a [SdpLine], lines: &'a [SdpLine], head: MediaLine) -> Self {
         Self { body, of_all, lines, head }
     }
 
@@ -122,7 +122,7 @@ impl<'a> Media<'a> {
 
     /// The class of its transport protocol.
     #[must_use]
-    pub const fn protocol(&self) -> Protocol {
+    pub const fn protocol(&self) -> MediaProtocol {
         self.head.protocol
     }
 
@@ -134,17 +134,18 @@ impl<'a> Media<'a> {
 
     /// The address for this media: its own `c=`, else the session's.
     #[must_use]
-    pub fn connection(&self) -> Option<Host<'a>> {
+    pub fn connection(&self) -> Option<SdpConnectionHost<'a>> {
         self.own_connection().or_else(|| self.connection_in(self.of_all))
     }
 
     /// The SDP sender's direction. An old-style hold address counts as not receiving, except with DTLS-SRTP, because
     /// browsers use that address until they know their own.
     #[must_use]
-    pub fn direction(&self) -> Direction {
+    pub fn direction(&self) -> MediaDirection {
         let declared = self.own_direction().or_else(|| self.direction_in(self.of_all)).unwrap_or_default();
-        let held = self.protocol() != Protocol::DtlsSrtp && self.connection().is_some_and(Host::is_hold);
-        Direction::of(declared.sends(), declared.receives() && !held)
+        let held =
+            self.protocol() != MediaProtocol::DtlsSrtp && self.connection().is_some_and(SdpConnectionHost::is_hold);
+        MediaDirection::of(declared.sends(), declared.receives() && !held)
     }
 
     /// Where to send RTP. `None` if the media is rejected, on an old-style hold, or addressed by a host name.
@@ -160,8 +161,8 @@ impl<'a> Media<'a> {
         let port = Some(self.port()).filter(|port| *port != 0)?;
         match self.connection() {
             None => Some((None, port)),
-            Some(host @ Host::Name(name)) if !host.is_hold() => Some((Some(name), port)),
-            Some(Host::Name(_) | Host::Ip(_)) => None,
+            Some(host @ SdpConnectionHost::Name(name)) if !host.is_hold() => Some((Some(name), port)),
+            Some(SdpConnectionHost::Name(_) | SdpConnectionHost::Ip(_)) => None,
         }
     }
 
@@ -177,7 +178,7 @@ impl<'a> Media<'a> {
             return Some(SocketAddr::new(rtp.ip(), rtp.port().checked_add(1)?));
         };
         let (port, host) = value.trim().split_once(' ').unwrap_or((value.trim(), ""));
-        let ip = Host::parse(host).map_or(Some(rtp.ip()), Host::ip)?;
+        let ip = SdpConnectionHost::parse(host).map_or(Some(rtp.ip()), SdpConnectionHost::ip)?;
         Some(SocketAddr::new(ip, port.parse().ok().filter(|port| *port != 0)?))
     }
 
@@ -188,14 +189,14 @@ impl<'a> Media<'a> {
     }
 
     /// The RTP payload types that are static or mapped, in order of preference.
-    pub fn payloads(&self) -> impl Iterator<Item = Payload<'a>> + use<'a> {
+    pub fn payloads(&self) -> impl Iterator<Item = RtpPayloadFormat<'a>> + use<'a> {
         let media = *self;
         self.formats().filter_map(move |format| media.payload(format))
     }
 
     /// Resolves one of its formats; `None` if it is neither static nor mapped.
-    pub(super) fn payload(&self, format: &str) -> Option<Payload<'a>> {
-        Payload::read(format, self.of_format("rtpmap", format), self.of_format("fmtp", format))
+    pub(super) fn payload(&self, format: &str) -> Option<RtpPayloadFormat<'a>> {
+        RtpPayloadFormat::read(format, self.of_format("rtpmap", format), self.of_format("fmtp", format))
     }
 
     /// The value of the first attribute `name` for `format`, without the format.
@@ -232,8 +233,8 @@ impl<'a> Media<'a> {
     }
 
     /// SDES keys that are offered or accepted.
-    pub fn cryptos(&self) -> impl Iterator<Item = Crypto<'a>> + use<'a> {
-        self.values("crypto").filter_map(Crypto::parse)
+    pub fn cryptos(&self) -> impl Iterator<Item = SdpCryptoAttribute<'a>> + use<'a> {
+        self.values("crypto").filter_map(SdpCryptoAttribute::parse)
     }
 
     /// ICE candidates as written.
@@ -287,20 +288,20 @@ impl<'a> Media<'a> {
     }
 
     /// The `c=` line of the media itself.
-    pub(super) fn own_connection(&self) -> Option<Host<'a>> {
+    pub(super) fn own_connection(&self) -> Option<SdpConnectionHost<'a>> {
         self.connection_in(self.lines)
     }
 
     /// The direction attribute of the media itself.
-    pub(super) fn own_direction(&self) -> Option<Direction> {
+    pub(super) fn own_direction(&self) -> Option<MediaDirection> {
         self.direction_in(self.lines)
     }
 
-    fn connection_in(&self, lines: &[Line]) -> Option<Host<'a>> {
-        Host::parse(lines.iter().find(|line| line.letter == b'c')?.text(self.body))
+    fn connection_in(&self, lines: &[SdpLine]) -> Option<SdpConnectionHost<'a>> {
+        SdpConnectionHost::parse(lines.iter().find(|line| line.letter == b'c')?.text(self.body))
     }
 
-    fn direction_in(&self, lines: &[Line]) -> Option<Direction> {
+    fn direction_in(&self, lines: &[SdpLine]) -> Option<MediaDirection> {
         lines.iter().find_map(|line| line.direction(self.body))
     }
 
@@ -309,7 +310,7 @@ impl<'a> Media<'a> {
     }
 
     /// All lines, the `m=` line first.
-    pub(super) fn lines(&self) -> &'a [Line] {
+    pub(super) fn lines(&self) -> &'a [SdpLine] {
         self.lines
     }
 
@@ -322,17 +323,19 @@ impl<'a> Media<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ALL, BARESIP, IPV6, LINPHONE, MIXED, PJSIP, T38, WEBRTC};
-    use super::super::session::Session;
+    use super::super::samples::{
+        ALL_SDP_SAMPLES, BARESIP_SDP, IPV6_SDP, LINPHONE_SDP, MIXED_MEDIA_SDP, PJSIP_SDP, T38_SDP, WEBRTC_SDP,
+    };
+    use super::super::session::SessionDescription;
     use super::*;
 
-    fn session(body: &str) -> Session {
-        Session::parse(body.as_bytes()).unwrap()
+    fn session(body: &str) -> SessionDescription {
+        SessionDescription::parse(body.as_bytes()).unwrap()
     }
 
     #[test]
     fn every_sample_is_read() {
-        for body in ALL {
+        for body in ALL_SDP_SAMPLES {
             let session = session(body);
             assert!(session.media_count() > 0 && session.origin().is_some() && session.name().is_some());
             assert_eq!(session.time(), Some("0 0"));
@@ -341,34 +344,34 @@ mod tests {
 
     #[test]
     fn addresses_follow_the_rules_of_rtcp() {
-        let pjsip = session(PJSIP);
+        let pjsip = session(PJSIP_SDP);
         let audio = pjsip.media(0).unwrap();
         assert_eq!(audio.rtp_address(), "192.0.2.10:4000".parse().ok());
         assert_eq!(audio.rtcp_address(false), "192.0.2.10:4001".parse().ok());
-        let elsewhere = session(&PJSIP.replace("rtcp:4001 IN IP4 192.0.2.10", "rtcp:53020 IN IP4 198.51.100.9"));
+        let elsewhere = session(&PJSIP_SDP.replace("rtcp:4001 IN IP4 192.0.2.10", "rtcp:53020 IN IP4 198.51.100.9"));
         assert_eq!(elsewhere.media(0).unwrap().rtcp_address(false), "198.51.100.9:53020".parse().ok());
         assert_eq!(elsewhere.media(0).unwrap().rtcp_address(true), "192.0.2.10:4000".parse().ok());
-        let v6 = session(IPV6);
+        let v6 = session(IPV6_SDP);
         assert_eq!(v6.media(0).unwrap().rtcp_address(false), "[2001:db8::60]:6001".parse().ok());
-        assert!(session(WEBRTC).media(0).unwrap().rtcp_mux());
+        assert!(session(WEBRTC_SDP).media(0).unwrap().rtcp_mux());
     }
 
     #[test]
     fn host_name_is_returned_unresolved() {
-        let mixed = session(MIXED);
+        let mixed = session(MIXED_MEDIA_SDP);
         assert_eq!(mixed.media(0).unwrap().rtp_address(), None);
-        assert_eq!(mixed.media(0).unwrap().connection(), Some(Host::Name("media.example.net")));
+        assert_eq!(mixed.media(0).unwrap().connection(), Some(SdpConnectionHost::Name("media.example.net")));
         let port = mixed.media(0).unwrap().port();
         assert_eq!(mixed.media(0).unwrap().unknown_host(), Some((Some("media.example.net"), port)));
         let unknown = |body: &str| session(body).media(0).unwrap().unknown_host().map(|(_, port)| port);
         assert_eq!(unknown("v=0\r\nm=audio 4 RTP/AVP 0\r\n"), Some(4), "nothing is said");
         assert_eq!(unknown("v=0\r\nc=IN IP4 x.invalid\r\nm=audio 4 RTP/AVP 0\r\n"), None, "a hold");
-        assert_eq!((unknown(PJSIP), unknown("v=0\r\nm=audio 0 RTP/AVP 0\r\n")), (None, None));
+        assert_eq!((unknown(PJSIP_SDP), unknown("v=0\r\nm=audio 0 RTP/AVP 0\r\n")), (None, None));
     }
 
     #[test]
     fn payloads_are_static_or_mapped() {
-        let pjsip = session(PJSIP);
+        let pjsip = session(PJSIP_SDP);
         let audio = pjsip.media(0).unwrap();
         let names: Vec<_> = audio.payloads().map(|payload| (payload.number, payload.name, payload.clock)).collect();
         assert_eq!(
@@ -390,26 +393,27 @@ mod tests {
 
     #[test]
     fn events_are_found_by_clock() {
-        let webrtc = session(WEBRTC);
+        let webrtc = session(WEBRTC_SDP);
         let audio = webrtc.media(0).unwrap();
         assert_eq!((audio.telephone_event(48000), audio.telephone_event(8000)), (Some(110), Some(126)));
-        assert_eq!(session(T38).media(0).unwrap().telephone_event(8000), None);
+        assert_eq!(session(T38_SDP).media(0).unwrap().telephone_event(8000), None);
     }
 
     #[test]
     fn directions_come_from_media_session_or_address() {
         let of = |body: &str| session(body).media(0).unwrap().direction();
-        assert_eq!(of(BARESIP), Direction::SendRecv);
-        assert_eq!(of(IPV6), Direction::RecvOnly);
-        assert_eq!(of("v=0\r\na=sendonly\r\nm=audio 4 RTP/AVP 0\r\n"), Direction::SendOnly);
-        assert_eq!(of("v=0\r\na=sendonly\r\nm=audio 4 RTP/AVP 0\r\na=inactive\r\n"), Direction::Inactive);
-        assert_eq!(of("v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 4 RTP/AVP 0\r\n"), Direction::SendOnly);
-        assert_eq!(of("v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 4 RTP/AVP 0\r\na=recvonly\r\n"), Direction::Inactive);
+        assert_eq!(of(BARESIP_SDP), MediaDirection::SendRecv);
+        assert_eq!(of(IPV6_SDP), MediaDirection::RecvOnly);
+        assert_eq!(of("v=0\r\na=sendonly\r\nm=audio 4 RTP/AVP 0\r\n"), MediaDirection::SendOnly);
+        assert_eq!(of("v=0\r\na=sendonly\r\nm=audio 4 RTP/AVP 0\r\na=inactive\r\n"), MediaDirection::Inactive);
+        assert_eq!(of("v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 4 RTP/AVP 0\r\n"), MediaDirection::SendOnly);
+        assert_eq!(of("v=0\r\nc=IN IP4 0.0.0.0\r\nm=audio 4 RTP/AVP 0\r\na=recvonly\r\n"), MediaDirection::Inactive);
     }
 
     #[test]
     fn the_rest_of_a_media_description_is_read() {
-        let (v6, linphone, webrtc, t38) = (session(IPV6), session(LINPHONE), session(WEBRTC), session(T38));
+        let (v6, linphone, webrtc, t38) =
+            (session(IPV6_SDP), session(LINPHONE_SDP), session(WEBRTC_SDP), session(T38_SDP));
         let key = v6.media(0).unwrap().cryptos().next().unwrap();
         assert_eq!((key.tag, key.suite), (1, "AES_CM_128_HMAC_SHA1_80"));
         assert!(!format!("{key:?} {v6:?}").contains("inline"), "a key must not reach a log");
@@ -418,10 +422,10 @@ mod tests {
         assert_eq!((web.setup(), web.fingerprint().map(|print| print.hash)), (Some("actpass"), Some("sha-256")));
         assert!(t38.media(0).unwrap().is_rejected());
         let fax = t38.media(1).unwrap();
-        assert_eq!((fax.kind(), fax.is_rtp(), fax.protocol()), ("image", false, Protocol::Datagrams));
+        assert_eq!((fax.kind(), fax.is_rtp(), fax.protocol()), ("image", false, MediaProtocol::Datagrams));
         assert_eq!(fax.formats().collect::<Vec<_>>(), ["t38"]);
-        let pjsip = session(PJSIP);
+        let pjsip = session(PJSIP_SDP);
         assert_eq!(pjsip.media(0).unwrap().bandwidths().collect::<Vec<_>>(), [("TIAS", "64000")]);
-        assert_eq!(session(BARESIP).media(0).unwrap().ptime(), Some(20));
+        assert_eq!(session(BARESIP_SDP).media(0).unwrap().ptime(), Some(20));
     }
 }

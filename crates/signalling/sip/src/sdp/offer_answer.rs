@@ -5,7 +5,7 @@
 //! offer, and the ACK the answer.
 
 use super::align::media_count;
-use super::{Error, MAX_FORKS};
+use super::{MAX_EARLY_ANSWERS_PER_OFFER, SdpError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -24,7 +24,7 @@ pub enum OfferState {
 
 /// How an answer from the other side relates to earlier answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AnswerKind {
+pub enum SdpAnswerRepetition {
     /// The first answer to this offer.
     New,
     /// The same answer again, as a 200 repeats that of a 183.
@@ -94,12 +94,12 @@ impl OfferAnswer {
     /// Records an offer of ours.
     ///
     /// # Errors
-    /// [`Error::Glare`] if the other side's offer is open, [`Error::Unanswered`] if one of ours is.
-    pub fn local_offer(&mut self, body: Bytes) -> Result<(), Error> {
+    /// [`SdpError::Glare`] if the other side's offer is open, [`SdpError::Unanswered`] if one of ours is.
+    pub fn local_offer(&mut self, body: Bytes) -> Result<(), SdpError> {
         match self.state {
             OfferState::Stable => self.open(OfferState::LocalOffer, body),
-            OfferState::LocalOffer => return Err(Error::Unanswered),
-            OfferState::RemoteOffer => return Err(Error::Glare),
+            OfferState::LocalOffer => return Err(SdpError::Unanswered),
+            OfferState::RemoteOffer => return Err(SdpError::Glare),
         }
         Ok(())
     }
@@ -107,13 +107,13 @@ impl OfferAnswer {
     /// Records an offer from the other side.
     ///
     /// # Errors
-    /// [`Error::Glare`] (491) if ours is open, [`Error::Unanswered`] (500 with Retry-After) if an earlier one of
+    /// [`SdpError::Glare`] (491) if ours is open, [`SdpError::Unanswered`] (500 with Retry-After) if an earlier one of
     /// theirs is.
-    pub fn remote_offer(&mut self, body: Bytes) -> Result<(), Error> {
+    pub fn remote_offer(&mut self, body: Bytes) -> Result<(), SdpError> {
         match self.state {
             OfferState::Stable => self.open(OfferState::RemoteOffer, body),
-            OfferState::LocalOffer => return Err(Error::Glare),
-            OfferState::RemoteOffer => return Err(Error::Unanswered),
+            OfferState::LocalOffer => return Err(SdpError::Glare),
+            OfferState::RemoteOffer => return Err(SdpError::Unanswered),
         }
         Ok(())
     }
@@ -121,8 +121,9 @@ impl OfferAnswer {
     /// Records our answer to the other side's offer, sent in a 2xx, an ACK or a reliable provisional response.
     ///
     /// # Errors
-    /// [`Error::NoOffer`], or [`Error::MediaCount`] if the answer and the offer have different numbers of `m=` lines.
-    pub fn local_answer(&mut self, body: Bytes) -> Result<(), Error> {
+    /// [`SdpError::NoOffer`], or [`SdpError::MediaCount`] if the answer and the offer have different numbers of `m=`
+    /// lines.
+    pub fn local_answer(&mut self, body: Bytes) -> Result<(), SdpError> {
         let offer = self.offer_in(OfferState::RemoteOffer)?;
         same_count(&offer, &body)?;
         self.settle(body, offer);
@@ -135,8 +136,8 @@ impl OfferAnswer {
     /// UPDATE. Another fork may answer after one has answered reliably; the last answer wins.
     ///
     /// # Errors
-    /// [`Error::NoOffer`], or [`Error::MediaCount`].
-    pub fn remote_answer(&mut self, tag: &str, body: Bytes) -> Result<AnswerKind, Error> {
+    /// [`SdpError::NoOffer`], or [`SdpError::MediaCount`].
+    pub fn remote_answer(&mut self, tag: &str, body: Bytes) -> Result<SdpAnswerRepetition, SdpError> {
         let answered = self.note(tag, &body)?;
         self.finish(body);
         Ok(answered)
@@ -147,12 +148,12 @@ impl OfferAnswer {
     /// other forks may still answer.
     ///
     /// # Errors
-    /// [`Error::NoOffer`], [`Error::MediaCount`], or [`Error::TooManyForks`].
-    pub fn early_answer(&mut self, tag: &str, body: Bytes, reliable: bool) -> Result<AnswerKind, Error> {
+    /// [`SdpError::NoOffer`], [`SdpError::MediaCount`], or [`SdpError::TooManyForks`].
+    pub fn early_answer(&mut self, tag: &str, body: Bytes, reliable: bool) -> Result<SdpAnswerRepetition, SdpError> {
         let answered = self.note(tag, &body)?;
         let Some(offer) = self.offer.clone() else { return Ok(answered) };
-        if !self.early.iter().any(|early| &*early.tag == tag) && self.early.len() == MAX_FORKS {
-            return Err(Error::TooManyForks);
+        if !self.early.iter().any(|early| &*early.tag == tag) && self.early.len() == MAX_EARLY_ANSWERS_PER_OFFER {
+            return Err(SdpError::TooManyForks);
         }
         self.early.retain(|early| &*early.tag != tag);
         self.early.push(EarlyAnswer { tag: tag.into(), body: body.clone() });
@@ -166,13 +167,13 @@ impl OfferAnswer {
     /// tag becomes final. Does nothing if we have no offer pending.
     ///
     /// # Errors
-    /// [`Error::NoOffer`] if this fork never answered our offer, so the call has no media.
-    pub fn confirm(&mut self, tag: &str) -> Result<(), Error> {
+    /// [`SdpError::NoOffer`] if this fork never answered our offer, so the call has no media.
+    pub fn confirm(&mut self, tag: &str) -> Result<(), SdpError> {
         match self.early(tag).cloned() {
             Some(body) => self.finish(body),
             // The offer may still be stored after another fork answered it reliably. That answer does not apply to this
             // fork.
-            None if self.offer.is_some() && self.state != OfferState::RemoteOffer => return Err(Error::NoOffer),
+            None if self.offer.is_some() && self.state != OfferState::RemoteOffer => return Err(SdpError::NoOffer),
             None => {}
         }
         Ok(())
@@ -198,24 +199,24 @@ impl OfferAnswer {
         self.early.clear();
     }
 
-    fn offer_in(&self, state: OfferState) -> Result<Bytes, Error> {
-        self.offer.clone().filter(|_| self.state == state).ok_or(Error::NoOffer)
+    fn offer_in(&self, state: OfferState) -> Result<Bytes, SdpError> {
+        self.offer.clone().filter(|_| self.state == state).ok_or(SdpError::NoOffer)
     }
 
     /// Validates an answer to our offer and compares it with earlier ones.
-    fn note(&self, tag: &str, body: &Bytes) -> Result<AnswerKind, Error> {
+    fn note(&self, tag: &str, body: &Bytes) -> Result<SdpAnswerRepetition, SdpError> {
         if self.state == OfferState::Stable && self.offer.is_none() {
             // A 2xx that repeats the answer after the exchange ended is a retransmission, not an error.
             let repeated = self.remote.as_ref() == Some(body);
-            return if repeated { Ok(AnswerKind::Repeated) } else { Err(Error::NoOffer) };
+            return if repeated { Ok(SdpAnswerRepetition::Repeated) } else { Err(SdpError::NoOffer) };
         }
-        let offer = self.offer.as_ref().filter(|_| self.state != OfferState::RemoteOffer).ok_or(Error::NoOffer)?;
+        let offer = self.offer.as_ref().filter(|_| self.state != OfferState::RemoteOffer).ok_or(SdpError::NoOffer)?;
         same_count(offer, body)?;
         Ok(match self.early(tag) {
-            Some(early) if early == body => AnswerKind::Repeated,
-            Some(_) => AnswerKind::Changed,
-            None if self.early.is_empty() => AnswerKind::New,
-            None => AnswerKind::Changed,
+            Some(early) if early == body => SdpAnswerRepetition::Repeated,
+            Some(_) => SdpAnswerRepetition::Changed,
+            None if self.early.is_empty() => SdpAnswerRepetition::New,
+            None => SdpAnswerRepetition::Changed,
         })
     }
 
@@ -235,10 +236,10 @@ impl OfferAnswer {
 }
 
 /// Checks that offer and answer have the same number of `m=` lines.
-fn same_count(offer: &[u8], answer: &[u8]) -> Result<(), Error> {
+fn same_count(offer: &[u8], answer: &[u8]) -> Result<(), SdpError> {
     let count = |body| u16::try_from(media_count(body)).unwrap_or(u16::MAX);
     let (offer, answer) = (count(offer), count(answer));
-    if offer == answer { Ok(()) } else { Err(Error::MediaCount { offer, answer }) }
+    if offer == answer { Ok(()) } else { Err(SdpError::MediaCount { offer, answer }) }
 }
 
 #[cfg(test)]
@@ -267,23 +268,23 @@ mod tests {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
         assert_eq!(leg.remote_offer(body("x", 1)).map_err(|error| error.status()), Err(491));
-        assert_eq!(leg.local_offer(body("x", 1)), Err(Error::Unanswered));
+        assert_eq!(leg.local_offer(body("x", 1)), Err(SdpError::Unanswered));
         let mut leg = OfferAnswer::new();
         leg.remote_offer(body("o", 1)).unwrap();
         assert_eq!(leg.remote_offer(body("x", 1)).map_err(|error| error.status()), Err(500));
-        assert_eq!(leg.local_offer(body("x", 1)), Err(Error::Glare));
+        assert_eq!(leg.local_offer(body("x", 1)), Err(SdpError::Glare));
     }
 
     #[test]
     fn an_answer_needs_an_offer_and_as_many_media() {
         let mut leg = OfferAnswer::new();
-        assert_eq!(leg.local_answer(body("a", 1)), Err(Error::NoOffer));
-        assert_eq!(leg.remote_answer("t", body("a", 1)), Err(Error::NoOffer));
+        assert_eq!(leg.local_answer(body("a", 1)), Err(SdpError::NoOffer));
+        assert_eq!(leg.remote_answer("t", body("a", 1)), Err(SdpError::NoOffer));
         leg.local_offer(body("o", 2)).unwrap();
-        assert_eq!(leg.local_answer(body("a", 2)), Err(Error::NoOffer));
-        assert_eq!(leg.remote_answer("t", body("a", 1)), Err(Error::MediaCount { offer: 2, answer: 1 }));
+        assert_eq!(leg.local_answer(body("a", 2)), Err(SdpError::NoOffer));
+        assert_eq!(leg.remote_answer("t", body("a", 1)), Err(SdpError::MediaCount { offer: 2, answer: 1 }));
         assert_eq!(leg.state(), OfferState::LocalOffer);
-        assert_eq!(leg.remote_answer("t", body("a", 2)), Ok(AnswerKind::New));
+        assert_eq!(leg.remote_answer("t", body("a", 2)), Ok(SdpAnswerRepetition::New));
     }
 
     #[test]
@@ -314,11 +315,11 @@ mod tests {
     fn a_preview_leaves_the_offer_open_and_the_2xx_decides() {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
-        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(AnswerKind::New));
-        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(AnswerKind::Repeated));
-        assert_eq!(leg.early_answer("two", body("2", 1), false), Ok(AnswerKind::Changed));
+        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(SdpAnswerRepetition::New));
+        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(SdpAnswerRepetition::Repeated));
+        assert_eq!(leg.early_answer("two", body("2", 1), false), Ok(SdpAnswerRepetition::Changed));
         assert_eq!((leg.state(), leg.remote()), (OfferState::LocalOffer, None));
-        assert_eq!(leg.remote_answer("one", body("1", 1)), Ok(AnswerKind::Repeated));
+        assert_eq!(leg.remote_answer("one", body("1", 1)), Ok(SdpAnswerRepetition::Repeated));
         assert_eq!((leg.state(), leg.remote(), leg.early("two")), (OfferState::Stable, Some(&body("1", 1)), None));
     }
 
@@ -329,11 +330,11 @@ mod tests {
         leg.early_answer("one", body("1", 1), true).unwrap();
         assert_eq!((leg.state(), leg.remote()), (OfferState::Stable, Some(&body("1", 1))));
         leg.early_answer("two", body("2", 1), true).unwrap();
-        assert_eq!(leg.confirm("three"), Err(Error::NoOffer));
+        assert_eq!(leg.confirm("three"), Err(SdpError::NoOffer));
         leg.confirm("two").unwrap();
         assert_eq!((leg.local(), leg.remote()), (Some(&body("o", 1)), Some(&body("2", 1))));
-        assert_eq!(leg.remote_answer("two", body("2", 1)), Ok(AnswerKind::Repeated));
-        assert_eq!(leg.remote_answer("two", body("9", 1)), Err(Error::NoOffer));
+        assert_eq!(leg.remote_answer("two", body("2", 1)), Ok(SdpAnswerRepetition::Repeated));
+        assert_eq!(leg.remote_answer("two", body("9", 1)), Err(SdpError::NoOffer));
     }
 
     #[test]
@@ -351,10 +352,10 @@ mod tests {
     fn forks_are_limited() {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
-        for fork in 0..MAX_FORKS {
+        for fork in 0..MAX_EARLY_ANSWERS_PER_OFFER {
             leg.early_answer(&fork.to_string(), body("a", 1), false).unwrap();
         }
-        assert_eq!(leg.early_answer("one more", body("a", 1), false), Err(Error::TooManyForks));
-        assert_eq!(leg.early_answer("0", body("b", 1), false), Ok(AnswerKind::Changed));
+        assert_eq!(leg.early_answer("one more", body("a", 1), false), Err(SdpError::TooManyForks));
+        assert_eq!(leg.early_answer("0", body("b", 1), false), Ok(SdpAnswerRepetition::Changed));
     }
 }

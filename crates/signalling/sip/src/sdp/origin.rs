@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 /// Our own `o=` line (RFC 8866 §5.2). It hides the origin of the other leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Origin {
+pub struct LocalSdpOrigin {
     /// The session ID, which is fixed for a leg.
     pub id: u64,
     /// Incremented for each SDP that differs from the last.
@@ -15,7 +15,7 @@ pub struct Origin {
     pub address: IpAddr,
 }
 
-impl Origin {
+impl LocalSdpOrigin {
     /// The user name in every description that we write.
     pub const USERNAME: &'static str = "tandem";
 

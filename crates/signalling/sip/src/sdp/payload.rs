@@ -4,7 +4,7 @@ use primitives::codec::codec_name;
 
 /// One RTP format of a media description.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Payload<'a> {
+pub struct RtpPayloadFormat<'a> {
     /// The payload type, 0–127.
     pub number: u8,
     /// The encoding's registered name, or the name as written if it is unknown. Compare case-insensitively.
@@ -17,7 +17,7 @@ pub struct Payload<'a> {
     pub fmtp: Option<&'a str>,
 }
 
-impl<'a> Payload<'a> {
+impl<'a> RtpPayloadFormat<'a> {
     /// Resolves a format from its `a=rtpmap` and `a=fmtp` values; `None` if it is neither static nor mapped.
     pub(super) fn read(format: &str, map: Option<&'a str>, fmtp: Option<&'a str>) -> Option<Self> {
         let number: u8 = format.parse().ok().filter(|number| *number < 128)?;
@@ -26,15 +26,16 @@ impl<'a> Payload<'a> {
 
     /// True if both are the same encoding at the same rate, whatever their numbers and parameters.
     #[must_use]
-    pub fn same_codec(&self, other: &Payload<'_>) -> bool {
+    pub fn same_codec(&self, other: &RtpPayloadFormat<'_>) -> bool {
         self.clock == other.clock && self.channels == other.channels && self.name.eq_ignore_ascii_case(other.name)
     }
 
     /// The format among `others` that this one stands for. A codec may be listed several times with different
     /// parameters, so the same payload type is preferred, and then H.264's packetization mode (RFC 6184 §8.2.2).
-    pub(super) fn counterpart<'o>(&self, others: &[Payload<'o>]) -> Option<Payload<'o>> {
+    pub(super) fn counterpart<'o>(&self, others: &[RtpPayloadFormat<'o>]) -> Option<RtpPayloadFormat<'o>> {
         let same = || others.iter().filter(|other| other.same_codec(self));
-        let is_fragmented = |it: &Payload<'_>| it.fmtp.is_some_and(|fmtp| fmtp.contains("packetization-mode=1"));
+        let is_fragmented =
+            |it: &RtpPayloadFormat<'_>| it.fmtp.is_some_and(|fmtp| fmtp.contains("packetization-mode=1"));
         let closest = || same().min_by_key(|other| is_fragmented(other) != is_fragmented(self));
         same().find(|other| other.number == self.number).or_else(closest).copied()
     }
@@ -48,7 +49,7 @@ impl<'a> Payload<'a> {
 }
 
 /// Resolves a payload type number and its optional `a=rtpmap` value.
-fn resolve(number: u8, map: Option<&str>) -> Option<Payload<'_>> {
+fn resolve(number: u8, map: Option<&str>) -> Option<RtpPayloadFormat<'_>> {
     match (map.and_then(|map| read_map(number, map)), fixed(number)) {
         // A static type keeps its standard meaning unless its line names another known codec. Some user agents write a
         // nonstandard name, rate or channel count.
@@ -59,7 +60,7 @@ fn resolve(number: u8, map: Option<&str>) -> Option<Payload<'_>> {
 }
 
 /// The standard form of an `a=rtpmap` value, if the value is nonstandard.
-pub(super) fn corrected(value: &str) -> Option<Payload<'_>> {
+pub(super) fn corrected(value: &str) -> Option<RtpPayloadFormat<'_>> {
     let (format, map) = value.trim_start().split_once([' ', '\t'])?;
     let number = format.parse().ok().filter(|number| *number < 128)?;
     let payload = resolve(number, Some(map.trim()))?;
@@ -71,7 +72,7 @@ pub(super) fn corrected(value: &str) -> Option<Payload<'_>> {
 }
 
 /// Reads `PCMA/8000` or `opus/48000/2`.
-fn read_map(number: u8, map: &str) -> Option<Payload<'_>> {
+fn read_map(number: u8, map: &str) -> Option<RtpPayloadFormat<'_>> {
     let mut parts = map.split('/');
     let written = parts.next().map(str::trim).filter(|name| !name.is_empty())?;
     let name = codec_name(written).unwrap_or(written);
@@ -79,7 +80,7 @@ fn read_map(number: u8, map: &str) -> Option<Payload<'_>> {
     let channels = parts.next().and_then(|channels| channels.trim().parse().ok()).unwrap_or(1);
     // RFC 7587 §7: always 2 in the line, whatever is sent; some leave it out.
     let channels = if name == "opus" { 2 } else { channels };
-    Some(Payload { number, name, clock, channels, fmtp: None })
+    Some(RtpPayloadFormat { number, name, clock, channels, fmtp: None })
 }
 
 /// Whether a name is that of a known codec other than `fixed`.
@@ -88,7 +89,7 @@ fn is_other(name: &str, fixed: &str) -> bool {
 }
 
 /// The static assignments of RFC 3551 §6 that are still in use.
-fn fixed(number: u8) -> Option<Payload<'static>> {
+fn fixed(number: u8) -> Option<RtpPayloadFormat<'static>> {
     let (name, clock, channels) = match number {
         0 => ("PCMU", 8000, 1),
         // Reserved since RFC 3551, but still used with its old meaning: G.721, now G.726 at 32 kbit/s.
@@ -121,17 +122,17 @@ fn fixed(number: u8) -> Option<Payload<'static>> {
         34 => ("H263", 90000, 1),
         _ => return None,
     };
-    Some(Payload { number, name, clock, channels, fmtp: None })
+    Some(RtpPayloadFormat { number, name, clock, channels, fmtp: None })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::Session;
+    use super::super::session::SessionDescription;
 
     /// Name, clock and channels of the only format.
     fn read(format: u8, map: &str) -> (String, u32, u8) {
         let body = format!("v=0\r\nm=audio 4 RTP/AVP {format}\r\na=rtpmap:{format} {map}\r\n");
-        let session = Session::parse(body.as_bytes()).unwrap();
+        let session = SessionDescription::parse(body.as_bytes()).unwrap();
         let payload = session.media(0).unwrap().payloads().next().unwrap();
         (payload.name.to_owned(), payload.clock, payload.channels)
     }

@@ -1,19 +1,19 @@
 //! QoS preconditions (RFC 3312) for an endpoint whose own resources are always available.
 
 use super::align::push;
-use super::direction::Direction;
-use super::media::Media;
-use super::session::Session;
+use super::direction::MediaDirection;
+use super::media::MediaDescription;
+use super::session::SessionDescription;
 
-const DIRECTIONS: [(&str, Direction); 4] = [
-    ("none", Direction::Inactive),
-    ("send", Direction::SendOnly),
-    ("recv", Direction::RecvOnly),
-    ("sendrecv", Direction::SendRecv),
+const PRECONDITION_DIRECTION_NAMES: [(&str, MediaDirection); 4] = [
+    ("none", MediaDirection::Inactive),
+    ("send", MediaDirection::SendOnly),
+    ("recv", MediaDirection::RecvOnly),
+    ("sendrecv", MediaDirection::SendRecv),
 ];
 
 /// Our side is ready, and the peer may reserve its own.
-const FIRST_OFFER: &str = "a=curr:qos local sendrecv\r\na=curr:qos remote none\r\n\
+const FIRST_OFFER_PRECONDITION_LINES: &str = "a=curr:qos local sendrecv\r\na=curr:qos remote none\r\n\
                            a=des:qos mandatory local sendrecv\r\na=des:qos optional remote sendrecv\r\n";
 
 /// The precondition attributes that replace those of a description.
@@ -24,27 +24,27 @@ pub enum PreconditionStatus<'a> {
     /// Those of the first offer to a peer.
     FirstOffer,
     /// Those of a later offer to a peer whose last SDP is given.
-    Offer(&'a Session),
+    Offer(&'a SessionDescription),
     /// Those of the answer to this offer. They ask the peer to confirm a reservation that is still missing.
-    Answer(&'a Session),
+    Answer(&'a SessionDescription),
 }
 
 /// One `a=des` attribute with its current status, from its sender's point of view.
-struct DesiredStatus<'a> {
+struct DesiredPreconditionStatus<'a> {
     strength: &'a str,
     /// `local`, `remote` or `e2e`.
     segment: &'a str,
-    wanted: Direction,
-    current: Direction,
+    wanted: MediaDirection,
+    current: MediaDirection,
 }
 
-impl DesiredStatus<'_> {
+impl DesiredPreconditionStatus<'_> {
     /// The directions that are reserved once our part is counted. End to end, each party reserves what it sends.
-    fn reserved(&self) -> Direction {
+    fn reserved(&self) -> MediaDirection {
         match self.segment {
             "local" => self.current,
-            "e2e" => Direction::of(self.current.sends(), true),
-            _ => Direction::SendRecv,
+            "e2e" => MediaDirection::of(self.current.sends(), true),
+            _ => MediaDirection::SendRecv,
         }
     }
 
@@ -55,14 +55,20 @@ impl DesiredStatus<'_> {
     }
 }
 
-fn desired<'a>(stream: &Media<'a>) -> Vec<DesiredStatus<'a>> {
-    let direction = |word: &str| DIRECTIONS.into_iter().find(|(known, _)| *known == word).map(|(_, it)| it);
-    let (mut all, mut states) = (Vec::<DesiredStatus<'a>>::new(), Vec::<(&str, Direction)>::new());
+fn desired<'a>(stream: &MediaDescription<'a>) -> Vec<DesiredPreconditionStatus<'a>> {
+    let direction =
+        |word: &str| PRECONDITION_DIRECTION_NAMES.into_iter().find(|(known, _)| *known == word).map(|(_, it)| it);
+    let (mut all, mut states) = (Vec::<DesiredPreconditionStatus<'a>>::new(), Vec::<(&str, MediaDirection)>::new());
     for (name, value) in stream.attributes().filter(|_| !stream.is_rejected()) {
         match (name, &*Vec::from_iter(value.split_ascii_whitespace())) {
             ("des", &["qos", strength, segment, word]) => {
-                let current = Direction::Inactive;
-                all.extend(direction(word).map(|wanted| DesiredStatus { strength, segment, wanted, current }));
+                let current = MediaDirection::Inactive;
+                all.extend(direction(word).map(|wanted| DesiredPreconditionStatus {
+                    strength,
+                    segment,
+                    wanted,
+                    current,
+                }));
             }
             ("curr", &["qos", segment, word]) => states.extend(direction(word).map(|current| (segment, current))),
             _ => {}
@@ -82,37 +88,39 @@ pub fn are_in(body: &[u8]) -> bool {
 
 /// Whether the sender of `session` still has to make a mandatory reservation.
 #[must_use]
-pub fn are_unmet(session: &Session) -> bool {
-    session.medias().any(|stream| desired(&stream).iter().any(DesiredStatus::is_unmet))
+pub fn are_unmet(session: &SessionDescription) -> bool {
+    session.medias().any(|stream| desired(&stream).iter().any(DesiredPreconditionStatus::is_unmet))
 }
 
 /// `session` with our `status` in place of its own preconditions; `None` if it needs no change or would be too long.
 #[must_use]
-pub fn replaced(session: &Session, status: PreconditionStatus<'_>) -> Option<Session> {
+pub fn replaced(session: &SessionDescription, status: PreconditionStatus<'_>) -> Option<SessionDescription> {
     let body = session.body();
     if matches!(status, PreconditionStatus::Omitted) && !are_in(body) {
         return None;
     }
-    let mut out = Vec::with_capacity(body.len() + FIRST_OFFER.len());
+    let mut out = Vec::with_capacity(body.len() + FIRST_OFFER_PRECONDITION_LINES.len());
     session.session_lines().iter().for_each(|line| push(&mut out, line.whole(body)));
     for (index, stream) in session.medias().enumerate() {
         let kept = stream.lines().iter().filter(|it| !matches!(it.attribute(body), Some(("curr" | "des" | "conf", _))));
         kept.for_each(|line| push(&mut out, line.whole(body)));
         match status {
             PreconditionStatus::Omitted => {}
-            PreconditionStatus::FirstOffer => out.extend_from_slice(FIRST_OFFER.as_bytes()),
+            PreconditionStatus::FirstOffer => out.extend_from_slice(FIRST_OFFER_PRECONDITION_LINES.as_bytes()),
             PreconditionStatus::Offer(peer) | PreconditionStatus::Answer(peer) => {
                 let theirs = peer.media(index).map(|stream| desired(&stream)).unwrap_or_default();
                 mirror(&mut out, &theirs, matches!(status, PreconditionStatus::Answer(_)));
             }
         }
     }
-    Session::from_bytes(out.into()).ok()
+    SessionDescription::from_bytes(out.into()).ok()
 }
 
 /// Writes a peer's preconditions from our point of view (RFC 3312 §5.2).
-fn mirror(out: &mut Vec<u8>, theirs: &[DesiredStatus<'_>], asks_to_confirm: bool) {
-    let word = |of_peer: Direction| DIRECTIONS.into_iter().find(|it| it.1 == of_peer.reversed()).map_or("", |it| it.0);
+fn mirror(out: &mut Vec<u8>, theirs: &[DesiredPreconditionStatus<'_>], asks_to_confirm: bool) {
+    let word = |of_peer: MediaDirection| {
+        PRECONDITION_DIRECTION_NAMES.into_iter().find(|it| it.1 == of_peer.reversed()).map_or("", |it| it.0)
+    };
     let [mut current, mut wanted, mut confirm]: [Vec<String>; 3] = Default::default();
     for (segment, ours) in [("remote", "local"), ("local", "remote"), ("e2e", "e2e")] {
         // A segment has at most one attribute per direction.
@@ -130,9 +138,10 @@ fn mirror(out: &mut Vec<u8>, theirs: &[DesiredStatus<'_>], asks_to_confirm: bool
 mod tests {
     use super::*;
 
-    fn session(attributes: &str) -> Session {
+    fn session(attributes: &str) -> SessionDescription {
         let lines = String::from_iter(attributes.split_terminator(", ").map(|it| ["a=", it, "\r\n"].concat()));
-        Session::parse(format!("v=0\r\nc=IN IP4 192.0.2.1\r\nm=audio 4000 RTP/AVP 0\r\n{lines}").as_bytes()).unwrap()
+        SessionDescription::parse(format!("v=0\r\nc=IN IP4 192.0.2.1\r\nm=audio 4000 RTP/AVP 0\r\n{lines}").as_bytes())
+            .unwrap()
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 /// The transport protocol of a media stream (RFC 8866 §5.14), as far as a relay has to know it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Protocol {
+pub enum MediaProtocol {
     /// RTP in the clear.
     Rtp,
     /// SRTP with keys in the SDP (SDES, RFC 4568).
@@ -15,7 +15,7 @@ pub enum Protocol {
     Connection,
 }
 
-impl Protocol {
+impl MediaProtocol {
     /// Classifies the `m=` line's protocol, given whether the media has a fingerprint and SDES keys.
     pub(super) fn of(proto: &str, has_fingerprint: impl Fn() -> bool, has_keys: impl Fn() -> bool) -> Self {
         // Fast path for the usual case.
@@ -46,26 +46,26 @@ impl Protocol {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::Session;
+    use super::super::session::SessionDescription;
     use super::*;
 
-    fn of(proto: &str, more: &str) -> Protocol {
-        let session = Session::parse(format!("v=0\r\nm=audio 4 {proto} 0\r\n{more}").as_bytes()).unwrap();
+    fn of(proto: &str, more: &str) -> MediaProtocol {
+        let session = SessionDescription::parse(format!("v=0\r\nm=audio 4 {proto} 0\r\n{more}").as_bytes()).unwrap();
         session.media(0).unwrap().protocol()
     }
 
     #[test]
     fn protocol_is_classified_by_its_name_and_keying_attributes() {
         let fingerprint = "a=fingerprint:sha-256 AB\r\n";
-        assert_eq!((of("RTP/AVP", ""), of("rtp/avpf", fingerprint)), (Protocol::Rtp, Protocol::Rtp));
-        assert_eq!(of("RTP/SAVP", "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:k\r\n"), Protocol::Srtp);
-        assert_eq!(of("UDP/TLS/RTP/SAVPF", fingerprint), Protocol::DtlsSrtp);
-        assert_eq!(of("RTP/SAVPF", fingerprint), Protocol::DtlsSrtp);
+        assert_eq!((of("RTP/AVP", ""), of("rtp/avpf", fingerprint)), (MediaProtocol::Rtp, MediaProtocol::Rtp));
+        assert_eq!(of("RTP/SAVP", "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:k\r\n"), MediaProtocol::Srtp);
+        assert_eq!(of("UDP/TLS/RTP/SAVPF", fingerprint), MediaProtocol::DtlsSrtp);
+        assert_eq!(of("RTP/SAVPF", fingerprint), MediaProtocol::DtlsSrtp);
         for datagrams in ["udptl", "UDPTL", "UDP", "UDP/TLS/BFCP", "UDP/DTLS/SCTP", "DTLS/SCTP"] {
-            assert_eq!(of(datagrams, ""), Protocol::Datagrams, "{datagrams}");
+            assert_eq!(of(datagrams, ""), MediaProtocol::Datagrams, "{datagrams}");
         }
         for connection in ["TCP/MSRP", "TCP", "TCP/RTP/AVP", "TCP/TLS/BFCP", "H.323c"] {
-            assert_eq!(of(connection, ""), Protocol::Connection, "{connection}");
+            assert_eq!(of(connection, ""), MediaProtocol::Connection, "{connection}");
         }
     }
 }

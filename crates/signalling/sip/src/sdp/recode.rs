@@ -1,18 +1,18 @@
 //! Replaces the formats of streams, for legs that use different codecs or DTMF methods.
 
-use super::Error;
+use super::SdpError;
 use super::align::push;
-use super::media::Media;
-use super::payload::Payload;
+use super::media::MediaDescription;
+use super::payload::RtpPayloadFormat;
 use super::policy::format_of;
-use super::session::Session;
+use super::session::SessionDescription;
 use std::io::Write as _;
 
 /// The new formats of one stream.
 #[derive(Clone, Debug, Default)]
-pub struct Recoding<'a> {
+pub struct ReplacementStreamFormats<'a> {
     /// The formats, in order of preference.
-    pub payloads: Vec<Payload<'a>>,
+    pub payloads: Vec<RtpPayloadFormat<'a>>,
     /// The packet time in milliseconds that replaces `a=ptime` and `a=maxptime`; `None` keeps them.
     pub ptime: Option<u16>,
 }
@@ -22,7 +22,10 @@ pub struct Recoding<'a> {
 ///
 /// # Errors
 /// Fails if the result exceeds a limit of this module.
-pub fn recoded(session: &Session, streams: &[Option<Recoding<'_>>]) -> Result<Session, Error> {
+pub fn recoded(
+    session: &SessionDescription,
+    streams: &[Option<ReplacementStreamFormats<'_>>],
+) -> Result<SessionDescription, SdpError> {
     let body = session.body();
     let mut out = Vec::with_capacity(body.len() + 192);
     session.session_lines().iter().for_each(|line| push(&mut out, line.whole(body)));
@@ -32,10 +35,10 @@ pub fn recoded(session: &Session, streams: &[Option<Recoding<'_>>]) -> Result<Se
             None => media.lines().iter().for_each(|line| push(&mut out, line.whole(body))),
         }
     }
-    Session::from_bytes(out.into())
+    SessionDescription::from_bytes(out.into())
 }
 
-fn write_stream(out: &mut Vec<u8>, body: &[u8], media: &Media<'_>, recoding: &Recoding<'_>) {
+fn write_stream(out: &mut Vec<u8>, body: &[u8], media: &MediaDescription<'_>, recoding: &ReplacementStreamFormats<'_>) {
     // Writes to a vector cannot fail.
     let _ = write!(out, "m={} {} {}", media.kind(), media.port(), media.proto());
     for payload in &recoding.payloads {
@@ -54,7 +57,7 @@ fn write_stream(out: &mut Vec<u8>, body: &[u8], media: &Media<'_>, recoding: &Re
             push(out, line.whole(body));
         }
     }
-    for Payload { number, name, clock, channels, fmtp } in &recoding.payloads {
+    for RtpPayloadFormat { number, name, clock, channels, fmtp } in &recoding.payloads {
         let _ = match channels {
             1 => write!(out, "a=rtpmap:{number} {name}/{clock}\r\n"),
             _ => write!(out, "a=rtpmap:{number} {name}/{clock}/{channels}\r\n"),

@@ -5,19 +5,19 @@
 //! is encrypted separately, keys are replaced too. A rejected stream loses its attributes. All other lines keep their
 //! bytes and their order.
 
-use super::Error;
-use super::address::{Host, write_ip};
+use super::SdpError;
+use super::address::{SdpConnectionHost, write_ip};
 use super::align;
-use super::direction::Direction;
-use super::keying::{Keying, has_key, is_dtls, is_keying};
-use super::line::Line;
-use super::media::Media;
-use super::origin::Origin;
+use super::direction::MediaDirection;
+use super::keying::{SrtpKeying, has_key, is_dtls, is_keying};
+use super::line::SdpLine;
+use super::media::MediaDescription;
+use super::origin::LocalSdpOrigin;
 use super::payload;
-use super::plan::{MediaAddress, MediaTarget, Rewrite};
-use super::policy::{self, Formats};
-use super::protocol::Protocol;
-use super::session::Session;
+use super::plan::{MediaSectionHandling, RelayMediaAddress, SdpRewritePlan};
+use super::policy::{self, FilteredSdpFormats};
+use super::protocol::MediaProtocol;
+use super::session::SessionDescription;
 use bytes::Bytes;
 use primitives::codec::is_webrtc_video;
 use smallvec::SmallVec;
@@ -27,66 +27,72 @@ use std::net::{IpAddr, SocketAddr};
 /// Writes the new SDP. The same input always gives the same bytes.
 ///
 /// # Errors
-/// [`Error::NoCommonCodec`] if the input had live media and none remains.
-pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result<Bytes, Error> {
+/// [`SdpError::NoCommonCodec`] if the input had live media and none remains.
+pub fn rewrite(
+    session: &SessionDescription,
+    origin: &LocalSdpOrigin,
+    plan: &SdpRewritePlan<'_>,
+) -> Result<Bytes, SdpError> {
     if let Some(leg) = &plan.dtls_leg {
         return leg.write(session, origin, plan);
     }
-    let actions: SmallVec<[MediaAction<'_>; 4]> =
-        session.medias().enumerate().map(|(index, media)| MediaAction::of(&media, index, plan)).collect();
+    let actions: SmallVec<[MediaSectionRewrite<'_>; 4]> =
+        session.medias().enumerate().map(|(index, media)| MediaSectionRewrite::of(&media, index, plan)).collect();
     let is_live = session.medias().any(|media| !media.is_rejected());
-    if is_live && actions.iter().all(|action| action.target == MediaTarget::Reject) {
-        return Err(Error::NoCommonCodec);
+    if is_live && actions.iter().all(|action| action.target == MediaSectionHandling::Reject) {
+        return Err(SdpError::NoCommonCodec);
     }
     let mut writer = SdpWriter { session, origin, plan, out: Vec::with_capacity(session.body().len() + 128) };
     writer.session_part();
     for (media, action) in session.medias().zip(&actions) {
         match action.target {
-            MediaTarget::Pass => writer.passed(&media),
-            MediaTarget::Relay(address) => writer.media_part(&media, action, address),
-            MediaTarget::Reject => writer.refused(&media, action),
+            MediaSectionHandling::Pass => writer.passed(&media),
+            MediaSectionHandling::Relay(address) => writer.media_part(&media, action, address),
+            MediaSectionHandling::Reject => writer.refused(&media, action),
         }
     }
     Ok(writer.out.into())
 }
 
 /// How one media description is rewritten.
-struct MediaAction<'a> {
-    target: MediaTarget,
+struct MediaSectionRewrite<'a> {
+    target: MediaSectionHandling,
     /// The remaining formats, if a codec policy applied.
-    formats: Option<Formats<'a>>,
+    formats: Option<FilteredSdpFormats<'a>>,
     /// The direction that the offer allows.
-    allows: Direction,
-    keying: Option<&'a Keying>,
+    allows: MediaDirection,
+    keying: Option<&'a SrtpKeying>,
 }
 
-impl<'a> MediaAction<'a> {
-    fn of(media: &Media<'a>, index: usize, plan: &Rewrite<'a>) -> Self {
-        let target = plan.media.get(index).copied().unwrap_or(MediaTarget::Reject);
+impl<'a> MediaSectionRewrite<'a> {
+    fn of(media: &MediaDescription<'a>, index: usize, plan: &SdpRewritePlan<'a>) -> Self {
+        let target = plan.media.get(index).copied().unwrap_or(MediaSectionHandling::Reject);
         let offered = plan.offer.and_then(|offer| offer.media(index));
-        let allows = offered.map_or(Direction::SendRecv, |offered| offered.direction().reversed());
+        let allows = offered.map_or(MediaDirection::SendRecv, |offered| offered.direction().reversed());
         let keying = plan.keying.get(index).and_then(Option::as_ref);
-        if media.is_rejected() || target == MediaTarget::Reject {
-            return Self { target: MediaTarget::Reject, formats: None, allows, keying };
+        if media.is_rejected() || target == MediaSectionHandling::Reject {
+            return Self { target: MediaSectionHandling::Reject, formats: None, allows, keying };
         }
         let allowed = plan.codecs.filter(|_| media.is_rtp());
         let mut formats = allowed.map(|allowed| policy::apply(media, allowed));
-        if keying.is_some() && media.protocol() == Protocol::DtlsSrtp && media.is_video() {
+        if keying.is_some() && media.protocol() == MediaProtocol::DtlsSrtp && media.is_video() {
             // A browser lists dozens of formats, most of them for retransmissions and error correction.
             let formats = formats.get_or_insert_with(|| media.formats().collect());
             formats.retain(|format| media.payload(format).is_some_and(|payload| is_webrtc_video(payload.name)));
         }
         match formats {
-            Some(formats) if formats.is_empty() => Self { target: MediaTarget::Reject, formats: None, allows, keying },
+            Some(formats) if formats.is_empty() => {
+                Self { target: MediaSectionHandling::Reject, formats: None, allows, keying }
+            }
             formats => Self { target, formats, allows, keying },
         }
     }
 }
 
 struct SdpWriter<'a, 'p> {
-    session: &'a Session,
-    origin: &'p Origin,
-    plan: &'p Rewrite<'p>,
+    session: &'a SessionDescription,
+    origin: &'p LocalSdpOrigin,
+    plan: &'p SdpRewritePlan<'p>,
     out: Vec<u8>,
 }
 
@@ -127,7 +133,7 @@ impl<'a> SdpWriter<'a, '_> {
 
     /// Writes a media description that bypasses the relay. It needs its own `c=`, because the session's address has
     /// changed.
-    fn passed(&mut self, media: &Media<'a>) {
+    fn passed(&mut self, media: &MediaDescription<'a>) {
         let inherited = self.session.session_lines().iter().find(|line| line.letter == b'c');
         let mut missing = inherited.filter(|_| media.own_connection().is_none());
         for line in media.lines() {
@@ -145,7 +151,7 @@ impl<'a> SdpWriter<'a, '_> {
 
     /// Writes a rejected stream. Its formats and attributes are meaningless (RFC 3264 §8.2), except that `a=mid`
     /// identifies it.
-    fn refused(&mut self, media: &Media<'a>, action: &MediaAction<'a>) {
+    fn refused(&mut self, media: &MediaDescription<'a>, action: &MediaSectionRewrite<'a>) {
         let proto = action.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         align::refuse_as(&mut self.out, media, proto);
         if media.own_connection().is_some() || self.session.connection().is_none() {
@@ -157,7 +163,12 @@ impl<'a> SdpWriter<'a, '_> {
     }
 
     /// Writes a media description that goes through the relay.
-    fn media_part(&mut self, media: &Media<'a>, action: &MediaAction<'a>, address: MediaAddress) {
+    fn media_part(
+        &mut self,
+        media: &MediaDescription<'a>,
+        action: &MediaSectionRewrite<'a>,
+        address: RelayMediaAddress,
+    ) {
         let ip = address.rtp.ip();
         let uses_dtls = action.keying.is_none() && media.protocol().may_use_dtls();
         let mut connection = self.connection_to_add(media, ip);
@@ -175,7 +186,7 @@ impl<'a> SdpWriter<'a, '_> {
                 (b'm', _) => self.media_line(media, action, address),
                 (b'c', _) => self.connection(ip),
                 (_, Some(("rtcp", _))) => self.rtcp(ip, rtcp.take()),
-                (_, Some((name, _))) if replaces_direction && Direction::from_attribute(name).is_some() => {
+                (_, Some((name, _))) if replaces_direction && MediaDirection::from_attribute(name).is_some() => {
                     self.direction(direction.take());
                 }
                 (_, Some((name, value))) if !keeps(name, value, action) || (!uses_dtls && is_dtls(name)) => {}
@@ -194,22 +205,22 @@ impl<'a> SdpWriter<'a, '_> {
     }
 
     /// The address for a media-level `c=`, if one is needed and missing.
-    fn connection_to_add(&self, media: &Media<'a>, ip: IpAddr) -> Option<IpAddr> {
+    fn connection_to_add(&self, media: &MediaDescription<'a>, ip: IpAddr) -> Option<IpAddr> {
         let inherits = self.session.connection().is_some() && ip == self.origin.address;
         (media.own_connection().is_none() && !inherits).then_some(ip)
     }
 
     /// The replacement direction, if any: the plan's override, the direction limited by the offer, or a hold expressed
     /// only by the address 0.0.0.0, which the rewrite would lose.
-    fn new_direction(&self, media: &Media<'a>, allowed: Direction) -> Option<Direction> {
-        let held = media.connection().is_some_and(Host::is_hold);
+    fn new_direction(&self, media: &MediaDescription<'a>, allowed: MediaDirection) -> Option<MediaDirection> {
+        let held = media.connection().is_some_and(SdpConnectionHost::is_hold);
         let declared = media.direction();
-        let right = Direction::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
+        let right = MediaDirection::of(declared.sends() && allowed.sends(), declared.receives() && allowed.receives());
         self.plan.direction.or_else(|| (held || right != declared).then_some(right))
     }
 
     fn keeps_for_session(&self, name: &str, value: &str) -> bool {
-        let replaced = self.plan.direction.is_some() && Direction::from_attribute(name).is_some();
+        let replaced = self.plan.direction.is_some() && MediaDirection::from_attribute(name).is_some();
         let bundle = name == "group" && value.trim_start().starts_with("BUNDLE");
         let is_rekeyed = !self.plan.keying.is_empty() && is_keying(name, value);
         !(replaced || bundle || is_rekeyed || is_ice(name) || (is_dtls(name) && !self.uses_dtls()))
@@ -223,7 +234,7 @@ impl<'a> SdpWriter<'a, '_> {
     }
 
     /// Writes `a=rtpmap` with the registered codec name, since the peer may not know a nonstandard one.
-    fn rtpmap(&mut self, line: Line, value: &str) {
+    fn rtpmap(&mut self, line: SdpLine, value: &str) {
         let Some(payload) = payload::corrected(value) else { return self.line(line) };
         let _ = write!(self.out, "a=rtpmap:{} {}/{}", payload.number, payload.name, payload.clock);
         if payload.channels != 1 {
@@ -232,7 +243,12 @@ impl<'a> SdpWriter<'a, '_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn media_line(&mut self, media: &Media<'a>, action: &MediaAction<'a>, address: MediaAddress) {
+    fn media_line(
+        &mut self,
+        media: &MediaDescription<'a>,
+        action: &MediaSectionRewrite<'a>,
+        address: RelayMediaAddress,
+    ) {
         let port = address.rtp.port();
         let proto = action.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         let _ = write!(self.out, "m={} {port} {proto}", media.kind());
@@ -268,7 +284,7 @@ impl<'a> SdpWriter<'a, '_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn direction(&mut self, direction: Option<Direction>) {
+    fn direction(&mut self, direction: Option<MediaDirection>) {
         if let Some(direction) = direction {
             let _ = write!(self.out, "a={}\r\n", direction.attribute());
         }
@@ -282,7 +298,7 @@ impl<'a> SdpWriter<'a, '_> {
     }
 
     /// Copies a session-level line, unless it has a key that must not leave its leg.
-    fn line(&mut self, line: Line) {
+    fn line(&mut self, line: SdpLine) {
         if self.plan.is_anonymous {
             let is_private = |(name, _): (&str, _)| {
                 matches!(name, "tool" | "ssrc" | "ssrc-group") || name.starts_with("x-") || name.starts_with("X-")
@@ -303,7 +319,7 @@ impl<'a> SdpWriter<'a, '_> {
 }
 
 /// The address for `a=rtcp`, if the sender had one and does not multiplex, or if RTCP is not on the next port.
-fn new_rtcp(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
+fn new_rtcp(media: &MediaDescription<'_>, address: RelayMediaAddress) -> Option<SocketAddr> {
     if !media.is_rtp() {
         return None;
     }
@@ -314,7 +330,7 @@ fn new_rtcp(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
 }
 
 /// True if a media attribute is kept.
-fn keeps(name: &str, value: &str, action: &MediaAction<'_>) -> bool {
+fn keeps(name: &str, value: &str, action: &MediaSectionRewrite<'_>) -> bool {
     let of_removed = match &action.formats {
         Some(kept) => policy::format_of(name, value).is_some_and(|format| !kept.contains(&format)),
         None => false,

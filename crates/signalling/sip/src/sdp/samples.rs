@@ -1,7 +1,7 @@
 //! SDP samples from real user agents, with documentation addresses, for tests.
 
 /// A pjsip softphone: RTCP attribute, TIAS bandwidth, G.729, DTMF on 101.
-pub(super) const PJSIP: &str = "v=0\r\n\
+pub(super) const PJSIP_SDP: &str = "v=0\r\n\
     o=- 3973500000 3973500000 IN IP4 192.0.2.10\r\n\
     s=pjmedia\r\n\
     b=AS:84\r\n\
@@ -24,7 +24,7 @@ pub(super) const PJSIP: &str = "v=0\r\n\
     a=ssrc:1523651020 cname:4f8d2c3b1a0e5d6f\r\n";
 
 /// baresip: session-level address, a direction and a label, no attribute for RTCP.
-pub(super) const BARESIP: &str = "v=0\r\n\
+pub(super) const BARESIP_SDP: &str = "v=0\r\n\
     o=- 1764000001 764100002 IN IP4 192.0.2.20\r\n\
     s=-\r\n\
     c=IN IP4 192.0.2.20\r\n\
@@ -41,7 +41,7 @@ pub(super) const BARESIP: &str = "v=0\r\n\
     a=ptime:20\r\n";
 
 /// linphone: audio and video, feedback attributes, ICE at both levels.
-pub(super) const LINPHONE: &str = "v=0\r\n\
+pub(super) const LINPHONE_SDP: &str = "v=0\r\n\
     o=alice 1822 2093 IN IP4 192.0.2.30\r\n\
     s=Talk\r\n\
     c=IN IP4 192.0.2.30\r\n\
@@ -67,7 +67,7 @@ pub(super) const LINPHONE: &str = "v=0\r\n\
     a=rtcp-fb:98 nack pli\r\n";
 
 /// Asterisk: PCMU only with events, maxptime.
-pub(super) const ASTERISK: &str = "v=0\r\n\
+pub(super) const ASTERISK_SDP: &str = "v=0\r\n\
     o=- 1083842910 3 IN IP4 192.0.2.40\r\n\
     s=Asterisk\r\n\
     c=IN IP4 192.0.2.40\r\n\
@@ -81,7 +81,7 @@ pub(super) const ASTERISK: &str = "v=0\r\n\
     a=sendrecv\r\n";
 
 /// A browser: BUNDLE, DTLS, ICE, RTCP multiplexed, port 9 and the unspecified address.
-pub(super) const WEBRTC: &str = "v=0\r\n\
+pub(super) const WEBRTC_SDP: &str = "v=0\r\n\
     o=- 4611733054762223410 2 IN IP4 127.0.0.1\r\n\
     s=-\r\n\
     t=0 0\r\n\
@@ -115,7 +115,7 @@ pub(super) const WEBRTC: &str = "v=0\r\n\
     a=ssrc:3570614608 cname:4TOk42mSjXCkVIa6\r\n";
 
 /// A gateway switching to fax: the audio is disabled and T.38 replaces it.
-pub(super) const T38: &str = "v=0\r\n\
+pub(super) const T38_SDP: &str = "v=0\r\n\
     o=gw 20023 20024 IN IP4 192.0.2.50\r\n\
     s=SIP Call\r\n\
     c=IN IP4 192.0.2.50\r\n\
@@ -127,7 +127,7 @@ pub(super) const T38: &str = "v=0\r\n\
     a=T38FaxUdpEC:t38UDPRedundancy\r\n";
 
 /// IPv6, SDES keys, LF only, no end after the last line.
-pub(super) const IPV6: &str = "v=0\n\
+pub(super) const IPV6_SDP: &str = "v=0\n\
     o=- 25678 753849 IN IP6 2001:db8::60\n\
     s=-\n\
     c=IN IP6 2001:db8::60\n\
@@ -137,7 +137,7 @@ pub(super) const IPV6: &str = "v=0\n\
     a=recvonly";
 
 /// Audio, a message session over TCP that inherits the session's address, and a name instead of an address.
-pub(super) const MIXED: &str = "v=0\r\n\
+pub(super) const MIXED_MEDIA_SDP: &str = "v=0\r\n\
     o=- 1 1 IN IP4 192.0.2.70\r\n\
     s=-\r\n\
     c=IN IP4 192.0.2.70\r\n\
@@ -150,7 +150,8 @@ pub(super) const MIXED: &str = "v=0\r\n\
     a=path:msrp://192.0.2.70:2855/s1;tcp\r\n";
 
 /// All the SDP samples of this module.
-pub(super) const ALL: [&str; 8] = [PJSIP, BARESIP, LINPHONE, ASTERISK, WEBRTC, T38, IPV6, MIXED];
+pub(super) const ALL_SDP_SAMPLES: [&str; 8] =
+    [PJSIP_SDP, BARESIP_SDP, LINPHONE_SDP, ASTERISK_SDP, WEBRTC_SDP, T38_SDP, IPV6_SDP, MIXED_MEDIA_SDP];
 
 /// A small generator for property tests: the same seed gives the same run.
 pub(super) struct SeededRng(pub(super) u64);

@@ -1,11 +1,11 @@
 //! A session description that keeps the bytes it was read from. It never changes them.
 
-use super::address::Host;
-use super::direction::Direction;
-use super::line::{self, Line};
-use super::media::{Media, MediaLine};
-use super::protocol::Protocol;
-use super::{Error, MAX_MEDIA};
+use super::address::SdpConnectionHost;
+use super::direction::MediaDirection;
+use super::line::{self, SdpLine};
+use super::media::{MediaDescription, MediaLine};
+use super::protocol::MediaProtocol;
+use super::{MAX_SDP_MEDIA_SECTIONS, SdpError};
 use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -15,16 +15,16 @@ use std::ops::Range;
 
 /// A session description (RFC 8866): the body and an index of its lines.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Session {
+pub struct SessionDescription {
     body: Bytes,
-    lines: Vec<Line>,
+    lines: Vec<SdpLine>,
     /// Each `m=` line.
     media: SmallVec<[MediaLine; 2]>,
 }
 
 /// A peer's `o=` line (RFC 8866 §5.2). Identifiers are kept as text, because some exceed 64 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RemoteOrigin<'a> {
+pub struct RemoteSdpOrigin<'a> {
     /// The user's login, often `-`.
     pub username: &'a str,
     /// The session identifier.
@@ -35,7 +35,7 @@ pub struct RemoteOrigin<'a> {
     pub address: &'a str,
 }
 
-impl fmt::Debug for Session {
+impl fmt::Debug for SessionDescription {
     /// Shows sizes only, because a body may contain SRTP keys, which must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (bytes, media) = (self.body.len(), self.media.len());
@@ -44,28 +44,28 @@ impl fmt::Debug for Session {
 }
 
 /// Serialised as its body.
-impl Serialize for Session {
+impl Serialize for SessionDescription {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         self.body.serialize(to)
     }
 }
 
-impl<'de> Deserialize<'de> for Session {
+impl<'de> Deserialize<'de> for SessionDescription {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         Self::from_bytes(Bytes::deserialize(from)?).map_err(D::Error::custom)
     }
 }
 
-impl Session {
+impl SessionDescription {
     /// Parses a copy of a body.
     ///
     /// # Errors
     /// Fails if a limit of this module is exceeded, the body does not start with `v=0`, or a required line is
     /// malformed.
-    pub fn parse(body: &[u8]) -> Result<Self, Error> {
+    pub fn parse(body: &[u8]) -> Result<Self, SdpError> {
         // Reject before copying, so that a huge body costs nothing.
-        if body.len() > super::MAX_BYTES {
-            return Err(Error::TooLong);
+        if body.len() > super::MAX_SDP_BYTES {
+            return Err(SdpError::TooLong);
         }
         Self::from_bytes(Bytes::copy_from_slice(body))
     }
@@ -73,19 +73,21 @@ impl Session {
     /// Reads a body without copying it.
     ///
     /// # Errors
-    /// As [`Session::parse`].
-    pub fn from_bytes(body: Bytes) -> Result<Self, Error> {
+    /// As [`SessionDescription::parse`].
+    pub fn from_bytes(body: Bytes) -> Result<Self, SdpError> {
         let lines = line::split(&body)?;
         if lines.first().is_none_or(|first| first.letter != b'v' || first.text(&body).trim() != "0") {
-            return Err(Error::Version);
+            return Err(SdpError::Version);
         }
         let mut media = SmallVec::new();
         for (index, line) in lines.iter().enumerate() {
             let number = u16::try_from(index + 1).unwrap_or(u16::MAX);
             match line.letter {
-                b'm' if media.len() == MAX_MEDIA => return Err(Error::TooManyMedia),
+                b'm' if media.len() == MAX_SDP_MEDIA_SECTIONS => return Err(SdpError::TooManyMedia),
                 b'm' => media.push(MediaLine::read(line.text(&body), number)?),
-                b'c' if Host::parse(line.text(&body)).is_none() => return Err(Error::Connection { line: number }),
+                b'c' if SdpConnectionHost::parse(line.text(&body)).is_none() => {
+                    return Err(SdpError::Connection { line: number });
+                }
                 _ => {}
             }
         }
@@ -93,7 +95,7 @@ impl Session {
         for index in 0..session.media.len() {
             let media = session.media_at(index);
             let (is_printed, has_keys) = (|| media.fingerprint().is_some(), || media.cryptos().next().is_some());
-            let protocol = Protocol::of(media.proto(), is_printed, has_keys);
+            let protocol = MediaProtocol::of(media.proto(), is_printed, has_keys);
             session.media[index].protocol = protocol;
         }
         Ok(session)
@@ -107,10 +109,10 @@ impl Session {
 
     /// The `o=` line, if there is one that can be read.
     #[must_use]
-    pub fn origin(&self) -> Option<RemoteOrigin<'_>> {
+    pub fn origin(&self) -> Option<RemoteSdpOrigin<'_>> {
         let mut words = self.value(b'o')?.split_ascii_whitespace();
         let (username, id, version) = (words.next()?, words.next()?, words.next()?);
-        Some(RemoteOrigin { username, id, version, address: words.nth(2)? })
+        Some(RemoteSdpOrigin { username, id, version, address: words.nth(2)? })
     }
 
     /// The session's name, if given.
@@ -127,13 +129,13 @@ impl Session {
 
     /// The default address for media without their own.
     #[must_use]
-    pub fn connection(&self) -> Option<Host<'_>> {
-        Host::parse(self.value(b'c')?)
+    pub fn connection(&self) -> Option<SdpConnectionHost<'_>> {
+        SdpConnectionHost::parse(self.value(b'c')?)
     }
 
     /// The default direction for media without their own.
     #[must_use]
-    pub fn direction(&self) -> Direction {
+    pub fn direction(&self) -> MediaDirection {
         self.session_lines().iter().find_map(|line| line.direction(&self.body)).unwrap_or_default()
     }
 
@@ -156,43 +158,43 @@ impl Session {
 
     /// One media description, in the order of the body.
     #[must_use]
-    pub fn media(&self, index: usize) -> Option<Media<'_>> {
+    pub fn media(&self, index: usize) -> Option<MediaDescription<'_>> {
         (index < self.media.len()).then(|| self.media_at(index))
     }
 
     /// All media descriptions in order.
-    pub fn medias(&self) -> impl Iterator<Item = Media<'_>> {
+    pub fn medias(&self) -> impl Iterator<Item = MediaDescription<'_>> {
         (0..self.media.len()).map(|index| self.media_at(index))
     }
 
     /// The first audio stream over RTP that is not refused, and its index.
     #[must_use]
-    pub fn live_audio(&self) -> Option<(usize, Media<'_>)> {
+    pub fn live_audio(&self) -> Option<(usize, MediaDescription<'_>)> {
         self.medias().enumerate().find(|(_, media)| media.is_audio() && !media.is_rejected())
     }
 
     /// The first video stream that is not rejected, with its index.
     #[must_use]
-    pub fn live_video(&self) -> Option<(usize, Media<'_>)> {
+    pub fn live_video(&self) -> Option<(usize, MediaDescription<'_>)> {
         self.medias().enumerate().find(|(_, media)| media.is_video() && !media.is_rejected())
     }
 
     /// The lines before the first `m=`.
-    pub(super) fn session_lines(&self) -> &[Line] {
+    pub(super) fn session_lines(&self) -> &[SdpLine] {
         let end = self.media.first().map_or(self.lines.len(), |first| usize::from(first.line));
         &self.lines[..end]
     }
 
     /// The SDP lines in a range of line indices.
-    pub(super) fn lines(&self, range: Range<u16>) -> &[Line] {
+    pub(super) fn lines(&self, range: Range<u16>) -> &[SdpLine] {
         &self.lines[usize::from(range.start)..usize::from(range.end)]
     }
 
     /// The media description at a valid index. Its lines extend to the next `m=`.
-    fn media_at(&self, index: usize) -> Media<'_> {
+    fn media_at(&self, index: usize) -> MediaDescription<'_> {
         let total = u16::try_from(self.lines.len()).unwrap_or(u16::MAX);
         let (head, next) = (self.media[index], self.media.get(index + 1).map_or(total, |next| next.line));
-        Media::new(&self.body, self.session_lines(), self.lines(head.line..next), head)
+        MediaDescription::new(&self.body, self.session_lines(), self.lines(head.line..next), head)
     }
 
     /// The value of the first session line with this letter.
@@ -203,28 +205,28 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ALL, BARESIP, SeededRng};
+    use super::super::samples::{ALL_SDP_SAMPLES, BARESIP_SDP, SeededRng};
     use super::*;
 
     #[test]
     fn parse_error_reports_its_line() {
-        let refused = |body: &str| Session::parse(body.as_bytes()).unwrap_err();
-        assert_eq!(refused(""), Error::Version);
-        assert_eq!(refused("s=-\r\nv=0\r\n"), Error::Version);
-        assert_eq!(refused("v=1\r\n"), Error::Version);
-        assert_eq!(refused("v=0\r\nc=IN IP4\r\n"), Error::Connection { line: 2 });
+        let refused = |body: &str| SessionDescription::parse(body.as_bytes()).unwrap_err();
+        assert_eq!(refused(""), SdpError::Version);
+        assert_eq!(refused("s=-\r\nv=0\r\n"), SdpError::Version);
+        assert_eq!(refused("v=1\r\n"), SdpError::Version);
+        assert_eq!(refused("v=0\r\nc=IN IP4\r\n"), SdpError::Connection { line: 2 });
         for media in ["audio", "audio 70000 RTP/AVP 0", "audio x RTP/AVP 0", "audio 4000", "audio 4000/x RTP/AVP 0"] {
-            assert_eq!(refused(&format!("v=0\r\nm={media}\r\n")), Error::Media { line: 2 }, "{media}");
+            assert_eq!(refused(&format!("v=0\r\nm={media}\r\n")), SdpError::Media { line: 2 }, "{media}");
         }
-        let formats = " 0".repeat(super::super::MAX_FORMATS + 1);
-        assert_eq!(refused(&format!("v=0\r\nm=audio 4 RTP/AVP{formats}\r\n")), Error::TooManyFormats { line: 2 });
-        let media = "m=audio 4 RTP/AVP 0\r\n".repeat(MAX_MEDIA + 1);
-        assert_eq!(refused(&format!("v=0\r\n{media}")), Error::TooManyMedia);
+        let formats = " 0".repeat(super::super::MAX_SDP_FORMATS_PER_MEDIA + 1);
+        assert_eq!(refused(&format!("v=0\r\nm=audio 4 RTP/AVP{formats}\r\n")), SdpError::TooManyFormats { line: 2 });
+        let media = "m=audio 4 RTP/AVP 0\r\n".repeat(MAX_SDP_MEDIA_SECTIONS + 1);
+        assert_eq!(refused(&format!("v=0\r\n{media}")), SdpError::TooManyMedia);
     }
 
     #[test]
     fn the_origin_of_the_other_side_is_read() {
-        let session = Session::parse(BARESIP.as_bytes()).unwrap();
+        let session = SessionDescription::parse(BARESIP_SDP.as_bytes()).unwrap();
         let origin = session.origin().unwrap();
         assert_eq!((origin.id, origin.version, origin.address), ("1764000001", "764100002", "192.0.2.20"));
         assert_eq!(session.attribute("tool"), Some("baresip 2.0.1"));
@@ -234,7 +236,7 @@ mod tests {
     fn arbitrary_bytes_never_panic() {
         let mut random = SeededRng(7);
         for round in 0..20_000 {
-            let mut body = ALL[round % ALL.len()].as_bytes().to_vec();
+            let mut body = ALL_SDP_SAMPLES[round % ALL_SDP_SAMPLES.len()].as_bytes().to_vec();
             for _ in 0..1 + random.below(6) {
                 let at = random.below(body.len());
                 if body.is_empty() {
@@ -247,7 +249,7 @@ mod tests {
                     _ => drop(body.drain(at..(at + random.below(40)).min(body.len()))),
                 }
             }
-            let Ok(session) = Session::parse(&body) else { continue };
+            let Ok(session) = SessionDescription::parse(&body) else { continue };
             for media in session.medias() {
                 let _ = (media.rtp_address(), media.rtcp_address(false), media.direction(), media.payloads().count());
                 let _ = (media.cryptos().count(), media.fingerprint(), media.ptime(), media.kind(), media.proto());

@@ -14,7 +14,7 @@ fn response(headers: &str) -> Message {
 }
 
 fn agreed(headers: &str) -> (u32, Option<Refresher>, bool) {
-    let agreed = Policy::default().answer(at(0), &message(headers)).expect("agreed");
+    let agreed = SessionTimerPolicy::default().answer(at(0), &message(headers)).expect("agreed");
     assert_eq!(agreed.timer.we_refresh(), agreed.session_expires.refresher == Some(Refresher::Uas));
     assert_eq!(agreed.timer.seconds(), agreed.session_expires.seconds);
     (agreed.session_expires.seconds, agreed.session_expires.refresher, agreed.require)
@@ -40,27 +40,27 @@ fn an_interval_is_lowered_to_ours_but_not_below_their_minimum() {
 
 #[test]
 fn short_interval_is_rejected_only_if_the_peer_supports_timers() {
-    let policy = Policy { seconds: 1_800, min_seconds: 300 };
+    let policy = SessionTimerPolicy { seconds: 1_800, min_seconds: 300 };
     let short = "Session-Expires: 120\r\n";
     let refused = policy.answer(at(0), &message(&format!("Supported: timer\r\n{short}")));
     assert_eq!(refused, Err(IntervalTooSmallError { min_seconds: 300 }));
     assert_eq!(policy.answer(at(0), &message(short)).map(|agreed| agreed.session_expires.seconds), Ok(300));
-    let least = Policy { seconds: 10, min_seconds: 1 };
+    let least = SessionTimerPolicy { seconds: 10, min_seconds: 1 };
     assert_eq!(least.offer(), (SessionExpires { seconds: 90, refresher: None }, 90));
 }
 
 #[test]
 fn a_422_raises_what_we_ask_for_but_only_if_it_names_more() {
-    let raised = Policy::default().after_422(&response("Min-SE: 3600\r\n")).expect("another attempt");
+    let raised = SessionTimerPolicy::default().after_422(&response("Min-SE: 3600\r\n")).expect("another attempt");
     assert_eq!(raised.offer(), (SessionExpires { seconds: 3_600, refresher: None }, 3_600));
     assert_eq!(raised.after_422(&response("Min-SE: 3600\r\n")), None);
-    assert_eq!(Policy::default().after_422(&response("")), None);
-    assert_eq!(Policy::default().after_422(&response("Min-SE: 4294967295\r\n")), None);
+    assert_eq!(SessionTimerPolicy::default().after_422(&response("")), None);
+    assert_eq!(SessionTimerPolicy::default().after_422(&response("Min-SE: 4294967295\r\n")), None);
 }
 
 #[test]
 fn the_uac_follows_the_2xx() {
-    let timer = |headers: &str| Policy::default().answered(at(0), &response(headers));
+    let timer = |headers: &str| SessionTimerPolicy::default().answered(at(0), &response(headers));
     assert_eq!(timer(""), None);
     assert_eq!(timer("Session-Expires: 5\r\n"), None);
     assert_eq!(timer("Session-Expires: 200;refresher=uas\r\n"), Some(SessionTimer::new(at(0), 200, false)));

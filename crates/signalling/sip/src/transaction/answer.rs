@@ -2,7 +2,7 @@
 //! its PRACK (RFC 3262 §3). Both also apply to reliable transports, since a later hop may be unreliable.
 
 use super::resend::{Retransmission, RetransmitAction};
-use super::{Action, Timers};
+use super::{Timers, TransactionAction};
 use crate::header::{CSeq, RAck};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -38,9 +38,9 @@ impl AnswerRetransmit {
         self.resend.as_ref().map(Retransmission::poll_timeout)
     }
 
-    /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without ACK; the dialog is then established and
-    /// must be ended with BYE.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    /// Handles a timer expiry. Returns [`TransactionAction::Timeout`] after 64·T1 without ACK; the dialog is then
+    /// established and must be ended with BYE.
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         expire(&mut self.resend, now)
     }
 
@@ -84,9 +84,9 @@ impl ReliableProvisional {
         self.resend.as_ref().map(Retransmission::poll_timeout)
     }
 
-    /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without PRACK; the INVITE is then rejected with
-    /// a 5xx.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    /// Handles a timer expiry. Returns [`TransactionAction::Timeout`] after 64·T1 without PRACK; the INVITE is then
+    /// rejected with a 5xx.
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         expire(&mut self.resend, now)
     }
 
@@ -97,13 +97,13 @@ impl ReliableProvisional {
     }
 }
 
-fn expire(resend: &mut Option<Retransmission>, now: Instant) -> Action {
+fn expire(resend: &mut Option<Retransmission>, now: Instant) -> TransactionAction {
     match resend.as_mut().map(|resend| resend.handle_timeout(now)) {
-        Some(RetransmitAction::Send(bytes)) => Action::Send(bytes),
+        Some(RetransmitAction::Send(bytes)) => TransactionAction::Send(bytes),
         Some(RetransmitAction::GiveUp) => {
             *resend = None;
-            Action::Timeout
+            TransactionAction::Timeout
         }
-        Some(RetransmitAction::Nothing) | None => Action::Nothing,
+        Some(RetransmitAction::Nothing) | None => TransactionAction::Nothing,
     }
 }

@@ -1,7 +1,7 @@
 //! The INVITE client transaction (RFC 3261 §17.1.1, RFC 6026 §7.2).
 
 use super::resend::{Retransmission, RetransmitAction};
-use super::{Action, Timers, ack_for, cancel_for};
+use super::{Timers, TransactionAction, ack_for, cancel_for};
 use crate::message::Message;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -54,10 +54,10 @@ impl ClientInvite {
 
     /// Handles a response with our branch and CSeq method INVITE.
     ///
-    /// Failures are acknowledged here ([`Action::SendAndDeliver`]); the ACK of a 2xx belongs to the dialog. A 2xx in
-    /// the accepted state is delivered again, because it is either a retransmission that needs another ACK or comes
-    /// from another fork.
-    pub fn handle_response(&mut self, now: Instant, response: &Message) -> Action {
+    /// Failures are acknowledged here ([`TransactionAction::SendAndDeliver`]); the ACK of a 2xx belongs to the dialog.
+    /// A 2xx in the accepted state is delivered again, because it is either a retransmission that needs another ACK or
+    /// comes from another fork.
+    pub fn handle_response(&mut self, now: Instant, response: &Message) -> TransactionAction {
         let code = response.code().unwrap_or(0);
         match &mut self.state {
             ClientInviteState::Calling(resend) => {
@@ -68,10 +68,10 @@ impl ClientInvite {
                 let (request, give_up) = (request.clone(), *give_up);
                 self.advance(now, code, request, give_up, response)
             }
-            ClientInviteState::Completed { ack, .. } if code >= 300 => Action::Send(ack.clone()),
-            ClientInviteState::Accepted { .. } if (200..300).contains(&code) => Action::Deliver,
+            ClientInviteState::Completed { ack, .. } if code >= 300 => TransactionAction::Send(ack.clone()),
+            ClientInviteState::Accepted { .. } if (200..300).contains(&code) => TransactionAction::Deliver,
             ClientInviteState::Completed { .. } | ClientInviteState::Accepted { .. } | ClientInviteState::Over => {
-                Action::Nothing
+                TransactionAction::Nothing
             }
         }
     }
@@ -83,20 +83,20 @@ impl ClientInvite {
         request: Bytes,
         give_up: Option<Instant>,
         response: &Message,
-    ) -> Action {
+    ) -> TransactionAction {
         match code {
             100..200 => {
                 self.state = ClientInviteState::Proceeding { request, give_up };
-                Action::Deliver
+                TransactionAction::Deliver
             }
             200..300 => {
                 self.state = ClientInviteState::Accepted { until: now + self.timers.give_up() };
-                Action::Deliver
+                TransactionAction::Deliver
             }
             300..700 => {
                 let Ok(request) = Message::parse(request) else {
                     self.state = ClientInviteState::Over;
-                    return Action::Deliver;
+                    return TransactionAction::Deliver;
                 };
                 let ack = ack_for(&request, response);
                 // Over a reliable transport timer D is zero: nothing will be retransmitted to us.
@@ -105,16 +105,17 @@ impl ClientInvite {
                 } else {
                     ClientInviteState::Completed { ack: ack.clone(), until: now + self.timers.d() }
                 };
-                Action::SendAndDeliver(ack)
+                TransactionAction::SendAndDeliver(ack)
             }
-            _ => Action::Nothing,
+            _ => TransactionAction::Nothing,
         }
     }
 
     /// Builds the CANCEL, which goes out in a [`super::ClientNonInvite`] of its own, to where the INVITE went.
     ///
     /// `None` before the first provisional response (RFC 3261 §9.1: the caller waits for it) and after the final one.
-    /// Once cancelled, the machine waits 64·T1 for the final response and then ends with [`Action::Timeout`].
+    /// Once cancelled, the machine waits 64·T1 for the final response and then ends with
+    /// [`TransactionAction::Timeout`].
     #[must_use]
     pub fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
         let until = now + self.timers.give_up();
@@ -148,21 +149,23 @@ impl ClientInvite {
     }
 
     /// Handles a timer expiry. Safe to call when nothing is due.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         match &mut self.state {
             ClientInviteState::Calling(resend) => match resend.handle_timeout(now) {
-                RetransmitAction::Nothing => Action::Nothing,
-                RetransmitAction::Send(bytes) => Action::Send(bytes),
-                RetransmitAction::GiveUp => self.end(Action::Timeout),
+                RetransmitAction::Nothing => TransactionAction::Nothing,
+                RetransmitAction::Send(bytes) => TransactionAction::Send(bytes),
+                RetransmitAction::GiveUp => self.end(TransactionAction::Timeout),
             },
-            ClientInviteState::Proceeding { give_up: Some(until), .. } if now >= *until => self.end(Action::Timeout),
+            ClientInviteState::Proceeding { give_up: Some(until), .. } if now >= *until => {
+                self.end(TransactionAction::Timeout)
+            }
             ClientInviteState::Completed { until, .. } | ClientInviteState::Accepted { until } if now >= *until => {
-                self.end(Action::Over)
+                self.end(TransactionAction::Over)
             }
             ClientInviteState::Proceeding { .. }
             | ClientInviteState::Completed { .. }
             | ClientInviteState::Accepted { .. }
-            | ClientInviteState::Over => Action::Nothing,
+            | ClientInviteState::Over => TransactionAction::Nothing,
         }
     }
 
@@ -171,7 +174,7 @@ impl ClientInvite {
         self.state = ClientInviteState::Over;
     }
 
-    fn end(&mut self, action: Action) -> Action {
+    fn end(&mut self, action: TransactionAction) -> TransactionAction {
         self.state = ClientInviteState::Over;
         action
     }

@@ -1,7 +1,7 @@
 //! The non-INVITE client transaction (RFC 3261 §17.1.2).
 
 use super::resend::{Retransmission, RetransmitAction};
-use super::{Action, Timers};
+use super::{Timers, TransactionAction};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -49,11 +49,11 @@ impl ClientNonInvite {
     }
 
     /// Handles a response with our branch and method.
-    pub fn handle_response(&mut self, now: Instant, code: u16) -> Action {
+    pub fn handle_response(&mut self, now: Instant, code: u16) -> TransactionAction {
         match (&mut self.state, code) {
             (ClientNonInviteState::Waiting(resend), 100..200) => {
                 resend.slow_down();
-                Action::Deliver
+                TransactionAction::Deliver
             }
             (ClientNonInviteState::Waiting(_), 200..700) => {
                 self.state = if self.reliable {
@@ -61,9 +61,9 @@ impl ClientNonInvite {
                 } else {
                     ClientNonInviteState::Completed { until: now + Duration::from_millis(u64::from(self.t4_ms)) }
                 };
-                Action::Deliver
+                TransactionAction::Deliver
             }
-            _ => Action::Nothing,
+            _ => TransactionAction::Nothing,
         }
     }
 
@@ -87,15 +87,15 @@ impl ClientNonInvite {
     }
 
     /// Handles a timer expiry. Safe to call when nothing is due.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         match &mut self.state {
             ClientNonInviteState::Waiting(resend) => match resend.handle_timeout(now) {
-                RetransmitAction::Nothing => Action::Nothing,
-                RetransmitAction::Send(bytes) => Action::Send(bytes),
-                RetransmitAction::GiveUp => self.end(Action::Timeout),
+                RetransmitAction::Nothing => TransactionAction::Nothing,
+                RetransmitAction::Send(bytes) => TransactionAction::Send(bytes),
+                RetransmitAction::GiveUp => self.end(TransactionAction::Timeout),
             },
-            ClientNonInviteState::Completed { until } if now >= *until => self.end(Action::Over),
-            ClientNonInviteState::Completed { .. } | ClientNonInviteState::Over => Action::Nothing,
+            ClientNonInviteState::Completed { until } if now >= *until => self.end(TransactionAction::Over),
+            ClientNonInviteState::Completed { .. } | ClientNonInviteState::Over => TransactionAction::Nothing,
         }
     }
 
@@ -104,7 +104,7 @@ impl ClientNonInvite {
         self.state = ClientNonInviteState::Over;
     }
 
-    fn end(&mut self, action: Action) -> Action {
+    fn end(&mut self, action: TransactionAction) -> TransactionAction {
         self.state = ClientNonInviteState::Over;
         action
     }

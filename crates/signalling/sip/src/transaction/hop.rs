@@ -1,6 +1,6 @@
 //! The two hop-by-hop requests that follow the INVITE's path: the ACK of a failure, and CANCEL.
 
-use crate::build::Builder;
+use crate::build::MessageBuilder;
 use crate::message::Message;
 use crate::method::Method;
 use crate::name::Name;
@@ -27,8 +27,8 @@ pub fn cancel_for(request: &Message, reason: Option<&str>) -> Bytes {
 }
 
 /// Builds a request with another method but the same Request-URI, top Via, routes, From, Call-ID and CSeq number.
-fn along(request: &Message, method: Method) -> Builder {
-    let mut builder = Builder::request(method, request.uri());
+fn along(request: &Message, method: Method) -> MessageBuilder {
+    let mut builder = MessageBuilder::request(method, request.uri());
     builder.add_pieces(Name::Via, &[request.values(Name::Via).next().unwrap_or("")]);
     builder.copy_ref(request, &[Name::Route]);
     builder.add_number(Name::MaxForwards, 70);

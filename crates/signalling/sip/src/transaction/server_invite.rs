@@ -1,7 +1,7 @@
 //! The INVITE server transaction (RFC 3261 §17.2.1, RFC 6026 §7.1).
 
 use super::resend::{Retransmission, RetransmitAction};
-use super::{Action, Timers};
+use super::{Timers, TransactionAction};
 use crate::method::Method;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -42,43 +42,46 @@ impl ServerInvite {
 
     /// Handles an INVITE or ACK with the same branch.
     ///
-    /// Returns [`Action::Deliver`] only for the ACK of a 2xx that reuses the INVITE's branch, as some peers do contrary
-    /// to RFC 3261 §13.2.2.4.
-    pub fn handle_request(&mut self, now: Instant, method: Method) -> Action {
+    /// Returns [`TransactionAction::Deliver`] only for the ACK of a 2xx that reuses the INVITE's branch, as some peers
+    /// do contrary to RFC 3261 §13.2.2.4.
+    pub fn handle_request(&mut self, now: Instant, method: Method) -> TransactionAction {
         match (&mut self.state, method) {
-            (ServerInviteState::Proceeding { last: Some(bytes) }, Method::Invite) => Action::Send(bytes.clone()),
-            (ServerInviteState::Completed(resend), Method::Invite) => Action::Send(resend.bytes.clone()),
+            (ServerInviteState::Proceeding { last: Some(bytes) }, Method::Invite) => {
+                TransactionAction::Send(bytes.clone())
+            }
+            (ServerInviteState::Completed(resend), Method::Invite) => TransactionAction::Send(resend.bytes.clone()),
             (ServerInviteState::Completed(_), Method::Ack) => {
                 if self.reliable {
-                    return self.end(Action::Over);
+                    return self.end(TransactionAction::Over);
                 }
                 self.state = ServerInviteState::Confirmed { until: now + self.timers.t4() };
-                Action::Nothing
+                TransactionAction::Nothing
             }
-            (ServerInviteState::Accepted { .. }, Method::Ack) => Action::Deliver,
-            _ => Action::Nothing,
+            (ServerInviteState::Accepted { .. }, Method::Ack) => TransactionAction::Deliver,
+            _ => TransactionAction::Nothing,
         }
     }
 
-    /// Sends a response. Returns [`Action::Send`], or [`Action::Nothing`] if the state no longer allows it.
-    pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
+    /// Sends a response. Returns [`TransactionAction::Send`], or [`TransactionAction::Nothing`] if the state no longer
+    /// allows it.
+    pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> TransactionAction {
         match (&mut self.state, code) {
             (ServerInviteState::Proceeding { last }, 100..200) => {
                 *last = Some(bytes.clone());
-                Action::Send(bytes)
+                TransactionAction::Send(bytes)
             }
             (ServerInviteState::Proceeding { .. }, 200..300) => {
                 self.state = ServerInviteState::Accepted { until: now + self.timers.give_up() };
-                Action::Send(bytes)
+                TransactionAction::Send(bytes)
             }
             (ServerInviteState::Proceeding { .. }, 300..700) => {
                 // Timer G runs over unreliable transports only, timer H over all.
                 let resend = Retransmission::new(now, bytes.clone(), self.reliable, &self.timers, self.timers.t2_ms);
                 self.state = ServerInviteState::Completed(resend);
-                Action::Send(bytes)
+                TransactionAction::Send(bytes)
             }
-            (ServerInviteState::Accepted { .. }, 200..300) => Action::Send(bytes),
-            _ => Action::Nothing,
+            (ServerInviteState::Accepted { .. }, 200..300) => TransactionAction::Send(bytes),
+            _ => TransactionAction::Nothing,
         }
     }
 
@@ -92,22 +95,22 @@ impl ServerInvite {
         }
     }
 
-    /// Handles a timer expiry. [`Action::Timeout`] means that the ACK of a failure never arrived. Safe to call when
-    /// nothing is due.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    /// Handles a timer expiry. [`TransactionAction::Timeout`] means that the ACK of a failure never arrived. Safe to
+    /// call when nothing is due.
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         match &mut self.state {
             ServerInviteState::Completed(resend) => match resend.handle_timeout(now) {
-                RetransmitAction::Nothing => Action::Nothing,
-                RetransmitAction::Send(bytes) => Action::Send(bytes),
-                RetransmitAction::GiveUp => self.end(Action::Timeout),
+                RetransmitAction::Nothing => TransactionAction::Nothing,
+                RetransmitAction::Send(bytes) => TransactionAction::Send(bytes),
+                RetransmitAction::GiveUp => self.end(TransactionAction::Timeout),
             },
             ServerInviteState::Confirmed { until } | ServerInviteState::Accepted { until } if now >= *until => {
-                self.end(Action::Over)
+                self.end(TransactionAction::Over)
             }
             ServerInviteState::Proceeding { .. }
             | ServerInviteState::Confirmed { .. }
             | ServerInviteState::Accepted { .. }
-            | ServerInviteState::Over => Action::Nothing,
+            | ServerInviteState::Over => TransactionAction::Nothing,
         }
     }
 
@@ -122,7 +125,7 @@ impl ServerInvite {
         self.state = ServerInviteState::Over;
     }
 
-    fn end(&mut self, action: Action) -> Action {
+    fn end(&mut self, action: TransactionAction) -> TransactionAction {
         self.state = ServerInviteState::Over;
         action
     }

@@ -1,6 +1,6 @@
 //! The non-INVITE server transaction (RFC 3261 §17.2.2).
 
-use super::{Action, Timers};
+use super::{Timers, TransactionAction};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -36,21 +36,22 @@ impl ServerNonInvite {
     }
 
     /// Handles a retransmission of the request.
-    pub fn handle_request(&mut self) -> Action {
+    pub fn handle_request(&mut self) -> TransactionAction {
         match &self.state {
             ServerNonInviteState::Open { last: Some(bytes) } | ServerNonInviteState::Completed { last: bytes, .. } => {
-                Action::Send(bytes.clone())
+                TransactionAction::Send(bytes.clone())
             }
-            ServerNonInviteState::Open { last: None } | ServerNonInviteState::Over => Action::Nothing,
+            ServerNonInviteState::Open { last: None } | ServerNonInviteState::Over => TransactionAction::Nothing,
         }
     }
 
-    /// Sends a response. Returns [`Action::Send`], or [`Action::Nothing`] if a final response was already sent.
-    pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
+    /// Sends a response. Returns [`TransactionAction::Send`], or [`TransactionAction::Nothing`] if a final response was
+    /// already sent.
+    pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> TransactionAction {
         match (&mut self.state, code) {
             (ServerNonInviteState::Open { last }, 100..200) => {
                 *last = Some(bytes.clone());
-                Action::Send(bytes)
+                TransactionAction::Send(bytes)
             }
             (ServerNonInviteState::Open { .. }, 200..700) => {
                 self.state = if self.linger_ms == 0 {
@@ -59,9 +60,9 @@ impl ServerNonInvite {
                     let until = now + Duration::from_millis(u64::from(self.linger_ms));
                     ServerNonInviteState::Completed { last: bytes.clone(), until }
                 };
-                Action::Send(bytes)
+                TransactionAction::Send(bytes)
             }
-            _ => Action::Nothing,
+            _ => TransactionAction::Nothing,
         }
     }
 
@@ -75,14 +76,14 @@ impl ServerNonInvite {
     }
 
     /// Handles a timer expiry. Safe to call when nothing is due.
-    pub fn handle_timeout(&mut self, now: Instant) -> Action {
+    pub fn handle_timeout(&mut self, now: Instant) -> TransactionAction {
         match &self.state {
             ServerNonInviteState::Completed { until, .. } if now >= *until => {
                 self.state = ServerNonInviteState::Over;
-                Action::Over
+                TransactionAction::Over
             }
             ServerNonInviteState::Open { .. } | ServerNonInviteState::Completed { .. } | ServerNonInviteState::Over => {
-                Action::Nothing
+                TransactionAction::Nothing
             }
         }
     }

@@ -3,7 +3,7 @@
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 
 use bytes::Bytes;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use sip::{Message, Name};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -69,6 +69,6 @@ fn an_invite_is_read_with_two_allocations() {
 #[test]
 fn a_peek_allocates_nothing() {
     let bytes = invite();
-    let (count, peek) = allocations(|| Peek::of(&bytes).is_some_and(|peek| peek.cseq() == Some(2)));
+    let (count, peek) = allocations(|| UnparsedMessagePeek::of(&bytes).is_some_and(|peek| peek.cseq() == Some(2)));
     assert_eq!((count, peek), (0, true));
 }

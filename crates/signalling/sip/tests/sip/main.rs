@@ -1,4 +1,5 @@
-//! SIP messages through the public interface: what every input keeps to, what the torture tests ask, what reading costs.
+//! SIP messages through the public interface: what every input keeps to, what the torture tests ask, what reading
+//! costs.
 
 mod allocations;
 mod properties;

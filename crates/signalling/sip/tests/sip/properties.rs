@@ -4,17 +4,17 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
-use sip::digest::{Algorithm, Challenge, Challenger, Credentials, Ha1};
+use sip::digest::{Challenge, Challenger, Credentials, DigestAlgorithm, Ha1};
 use sip::frame::{Frame, FrameError, Framer};
 use sip::multipart::Multipart;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use sip::uri::Uri;
 use sip::via::Via;
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 
 /// Touches everything that can be read from a message.
 fn read_all(bytes: &[u8]) {
-    let _ = Peek::of(bytes);
+    let _ = UnparsedMessagePeek::of(bytes);
     let Ok(message) = Message::parse(Bytes::copy_from_slice(bytes)) else { return };
     let _ = (message.check(), message.cseq(), message.from(), message.to(), message.contact(), message.top_via());
     let _ =
@@ -32,12 +32,12 @@ fn read_all(bytes: &[u8]) {
         let value = std::str::from_utf8(message.field_value(field)).unwrap_or("");
         read_value(value);
     }
-    let mut copy = Builder::request(Method::Other, "sip:h");
+    let mut copy = MessageBuilder::request(Method::Other, "sip:h");
     for field in message.fields() {
         copy.field_ref(&message, field);
     }
     let _ = Message::parse(copy.finish());
-    let _ = Message::parse(Builder::response(&message, 400, None, "t").finish());
+    let _ = Message::parse(MessageBuilder::response(&message, 400, None, "t").finish());
 }
 
 fn read_value(value: &str) {
@@ -178,7 +178,7 @@ proptest! {
     fn valid_messages_parse_and_peek_agrees(bytes in lawful()) {
         let message = Message::parse(Bytes::copy_from_slice(&bytes)).expect("a message");
         prop_assert_eq!(message.check(), Ok(()), "{}", String::from_utf8_lossy(&bytes));
-        let peek = Peek::of(&bytes).expect("a message");
+        let peek = UnparsedMessagePeek::of(&bytes).expect("a message");
         prop_assert_eq!(peek.code, message.code());
         prop_assert_eq!(peek.method, message.is_request().then(|| message.method()));
         prop_assert_eq!(peek.cseq_method(), message.cseq().map(|cseq| cseq.method));
@@ -194,7 +194,7 @@ proptest! {
     #[test]
     fn copied_headers_parse_back_unchanged(bytes in lawful()) {
         let message = Message::parse(Bytes::from(bytes)).expect("a message");
-        let mut copy = Builder::request_as("COPY", "sip:h");
+        let mut copy = MessageBuilder::request_as("COPY", "sip:h");
         for field in message.fields().iter().filter(|field| !matches!(field.name, Name::ContentLength | Name::ContentType)) {
             copy.field_ref(&message, field);
         }
@@ -203,7 +203,7 @@ proptest! {
             prop_assert!(copy.lines(name).eq(message.lines(name)));
         }
         prop_assert_eq!(copy.body(), message.body());
-        let response = Message::parse(Builder::response(&message, 486, None, "ours").finish()).expect("a response");
+        let response = Message::parse(MessageBuilder::response(&message, 486, None, "ours").finish()).expect("a response");
         prop_assert_eq!(response.check(), Ok(()));
         prop_assert_eq!(response.to_tag(), message.to_tag().or(Some("ours")));
     }
@@ -231,26 +231,26 @@ proptest! {
     #[test]
     fn server_accepts_the_clients_digest_response(
         username in "[ -~é]{1,12}", password in "\\PC{0,12}", secret in any::<[u8; 32]>(), method in token(), uri in uri(), seed in any::<u64>(),
-        algorithm in prop_oneof![Just(Algorithm::Md5), Just(Algorithm::Sha256)],
+        algorithm in prop_oneof![Just(DigestAlgorithm::Md5), Just(DigestAlgorithm::Sha256)],
     ) {
         let wall = primitives::clock::Wall(1_700_000_000_000);
         let challenger = Challenger::new(secret, "realm", std::time::Duration::from_secs(60));
-        let mut asked = Builder::status(401);
+        let mut asked = MessageBuilder::status(401);
         asked.add(Name::WwwAuthenticate, challenger.challenge(wall, algorithm, false));
         let asked = Message::parse(asked.finish()).expect("a message");
         let (_, value) = sip::digest::answer(&asked, &username, &password, &method, &uri, seed).expect("an answer");
         let credentials = Credentials::parse(&value).expect("credentials");
         prop_assert_eq!(credentials.username(), username.clone());
         let ha1 = Ha1::of_password(&username, "realm", &password);
-        prop_assert_eq!(challenger.verify(wall, &credentials, &method, &uri, &ha1, algorithm), sip::digest::Verdict::Valid { nc: Some(1) });
+        prop_assert_eq!(challenger.verify(wall, &credentials, &method, &uri, &ha1, algorithm), sip::digest::DigestVerdict::Valid { nc: Some(1) });
         let other = Ha1::of_password(&username, "realm", &format!("{password}x"));
-        prop_assert_eq!(challenger.verify(wall, &credentials, &method, &uri, &other, algorithm), sip::digest::Verdict::Wrong);
+        prop_assert_eq!(challenger.verify(wall, &credentials, &method, &uri, &other, algorithm), sip::digest::DigestVerdict::Wrong);
     }
 
     #[test]
     fn a_dialog_survives_its_checkpoint(request in lawful(), contact in address(), routes in proptest::collection::vec(uri(), 0..4)) {
         let message = Message::parse(Bytes::from(request)).expect("a message");
-        let mut invite = Builder::request(Method::Invite, "sip:us").copy(&message, &[Name::Via, Name::From, Name::To, Name::CallId, Name::CSeq]);
+        let mut invite = MessageBuilder::request(Method::Invite, "sip:us").copy(&message, &[Name::Via, Name::From, Name::To, Name::CallId, Name::CSeq]);
         invite.add(Name::Contact, &contact);
         for route in &routes {
             invite.add(Name::RecordRoute, format_args!("<{route}>"));

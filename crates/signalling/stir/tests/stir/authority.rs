@@ -5,7 +5,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName, DnType, IsCa, KeyPair,
     date_time_ymd,
 };
-use stir::{ListKind, Service, TrustList, TrustStore};
+use stir::{SignerVerifier, TrustList, TrustListKind, TrustStore};
 
 /// A time in 2027.
 pub(crate) const NOW: Wall = Wall(1_800_000_000_000);
@@ -49,13 +49,13 @@ impl TestCa {
     pub(crate) fn trust(&self, crl: Option<&[u8]>) -> TrustStore {
         let mut trust = TrustStore::from_pem(self.root.as_bytes()).expect("a CA");
         if let Some(crl) = crl {
-            trust.add(&TrustList::parse(ListKind::Revocations, crl).expect("a CRL"));
+            trust.add(&TrustList::parse(TrustListKind::Revocations, crl).expect("a CRL"));
         }
         trust
     }
 
-    pub(crate) fn service(&self, crl: Option<&[u8]>) -> Service {
-        let service = Service::default();
+    pub(crate) fn service(&self, crl: Option<&[u8]>) -> SignerVerifier {
+        let service = SignerVerifier::default();
         service.configure([].into(), self.trust(crl));
         service
     }

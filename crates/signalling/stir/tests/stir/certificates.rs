@@ -5,11 +5,11 @@ use crate::pki::{SIGNS_CERTIFICATES, SIGNS_CRLS, Subject, critical, der, name, p
 use primitives::clock::Wall;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use stir::{Service, TrustStore};
+use stir::{SignerVerifier, TrustStore};
 
 /// What is wrong with a chain; empty if it is valid.
 pub(crate) fn fault_under(trust: TrustStore, chain: &[u8], at: Wall) -> String {
-    let service = Service::default();
+    let service = SignerVerifier::default();
     service.configure([].into(), trust);
     let failure = service.store(&URL.into(), Some(chain), at).err();
     failure.map(|failure| failure.to_string().replace("signer's certificate ", "")).unwrap_or_default()

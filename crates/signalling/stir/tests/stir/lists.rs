@@ -4,16 +4,16 @@ use crate::authority::NOW;
 use crate::certificates::fault_under;
 use crate::pki::{SIGNER_URL, SIGNS_CRLS, SIGNS_DATA, Subject, critical, pem, policies, usage};
 use primitives::clock::Wall;
-use stir::{ListKind, LoadError, TrustList, TrustStore};
+use stir::{LoadError, TrustList, TrustListKind, TrustStore};
 
 const TOMORROW: u64 = NOW.0 / 1000 + 86_400;
 
 fn authorities(file: &str) -> TrustList {
-    TrustList::parse(ListKind::Authorities, file.as_bytes()).expect("CAs")
+    TrustList::parse(TrustListKind::Authorities, file.as_bytes()).expect("CAs")
 }
 
 fn revocations(file: &[u8]) -> TrustList {
-    TrustList::parse(ListKind::Revocations, file).expect("a CRL")
+    TrustList::parse(TrustListKind::Revocations, file).expect("a CRL")
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn signed_list_of_cas_needs_the_administrators_signature() {
         trust.add(&list);
         assert_eq!(fault_under(trust, &root.issue_der(&Subject::provider("signer")), NOW), "");
     }
-    assert!(TrustList::parse(ListKind::Authorities, signer.ca_list(6, TOMORROW, &[]).as_bytes()).is_err());
+    assert!(TrustList::parse(TrustListKind::Authorities, signer.ca_list(6, TOMORROW, &[]).as_bytes()).is_err());
 }
 
 #[test]

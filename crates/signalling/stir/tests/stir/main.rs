@@ -10,7 +10,7 @@ use authority::{NOW, SPC, TestCa, URL};
 use primitives::clock::Wall;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
-use stir::{Call, Failure, Key, LoadError, Passports, Service, TrustStore};
+use stir::{Call, LoadError, PassportSigningKey, Passports, SignerVerifier, TrustStore, VerificationFailure};
 
 const CALLER: &str = "12025550111";
 const CALLED: &str = "13035550122";
@@ -24,21 +24,21 @@ const fn seconds(offset: i64) -> Wall {
 }
 
 /// A service that has cached the certificate of the returned key.
-fn trusting() -> (Service, Key, TestCa) {
+fn trusting() -> (SignerVerifier, PassportSigningKey, TestCa) {
     let authority = TestCa::new("root");
     let (key, pem) = authority.issue(7, Some(SPC), 2040);
     let service = authority.service(None);
     assert_eq!(service.store(&URL.into(), Some(pem.as_bytes()), NOW), Ok(()));
-    (service, Key::from_pem(key.as_bytes(), pem.as_bytes(), URL).expect("a usable key"), authority)
+    (service, PassportSigningKey::from_pem(key.as_bytes(), pem.as_bytes(), URL).expect("a usable key"), authority)
 }
 
-fn verify(service: &Service, identities: &[&str], call: &Call<'_>) -> Result<(), Failure> {
+fn verify(service: &SignerVerifier, identities: &[&str], call: &Call<'_>) -> Result<(), VerificationFailure> {
     let passports = Passports::parse(identities.iter().copied());
     let chains = passports.chains(call)?;
     chains.iter().map(|chain| service.verify(chain, call.at)).reduce(Result::or).expect("there is a chain")
 }
 
-fn shaken(key: &Key) -> String {
+fn shaken(key: &PassportSigningKey) -> String {
     key.shaken(CALLER, CALLED, NOW, "A", ORIGID)
 }
 
@@ -46,14 +46,14 @@ fn shaken(key: &Key) -> String {
 fn signature_passes_only_for_its_numbers_and_its_time() {
     let (service, key, _) = trusting();
     let identity = shaken(&key);
-    let code = |call| verify(&service, &[&identity], &call).map_err(Failure::code);
+    let code = |call| verify(&service, &[&identity], &call).map_err(VerificationFailure::code);
     assert_eq!(code(CALL), Ok(()));
     assert_eq!(code(Call { caller: FORWARDED, ..CALL }), Err(438));
     assert_eq!(code(Call { called: &[FORWARDED], to: &[FORWARDED], ..CALL }), Err(438));
     assert_eq!(code(Call { called: &[FORWARDED], ..CALL }), Err(428), "replayed with the signed number in To");
     let at = |offset| code(Call { at: seconds(offset), ..CALL });
     assert_eq!([-61, -60, 60, 61].map(at), [Err(403), Ok(()), Ok(()), Err(403)]);
-    assert_eq!(verify(&service, &[], &CALL), Err(Failure::Unsigned));
+    assert_eq!(verify(&service, &[], &CALL), Err(VerificationFailure::Unsigned));
 }
 
 #[test]
@@ -77,15 +77,17 @@ fn diversions_lead_from_the_signed_number_to_the_called_one() {
     let call = Call { called: &[FORWARDED], to: &[FORWARDED], at: later, ..CALL };
     assert_eq!(verify(&service, &[&second, &identity, &first], &call), Ok(()), "in any order, and late");
     assert!(verify(&service, &[&identity, &second], &call).is_err(), "a link is missing");
-    assert_eq!(verify(&service, &[&first, &second], &call), Err(Failure::Unsigned));
+    assert_eq!(verify(&service, &[&first, &second], &call), Err(VerificationFailure::Unsigned));
     let of_another_call = key.div(FORWARDED, FORWARDED, later, CALLED);
     assert!(verify(&service, &[&identity, &of_another_call], &call).is_err());
     let circle = key.div(CALLER, CALLED, NOW, "15055550144");
     assert!(verify(&service, &[&identity, &first, &circle], &call).is_err());
 
     let (other, pem) = authority.issue(8, Some(SPC), 2040);
-    let forged = Key::from_pem(other.as_bytes(), pem.as_bytes(), URL).unwrap().div(CALLER, FORWARDED, later, CALLED);
-    assert_eq!(verify(&service, &[&identity, &forged], &call), Err(Failure::Invalid("signature is wrong")));
+    let forged = PassportSigningKey::from_pem(other.as_bytes(), pem.as_bytes(), URL)
+        .unwrap()
+        .div(CALLER, FORWARDED, later, CALLED);
+    assert_eq!(verify(&service, &[&identity, &forged], &call), Err(VerificationFailure::Invalid("signature is wrong")));
     assert_eq!(verify(&service, &[&identity, &forged, &first, &second], &call), Ok(()), "one valid chain suffices");
 
     let passports = Passports::parse([&*identity, &first].into_iter());
@@ -122,19 +124,27 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
     let chain = passports.chains(&CALL).unwrap().remove(0);
     let is_missing = |offset| !service.missing(&chain, seconds(offset)).is_empty();
     assert_eq!([3599, 3600].map(is_missing), [false, true]);
-    assert_eq!(service.store(&URL.into(), None, seconds(3600)), Err(Failure::Unavailable));
+    assert_eq!(service.store(&URL.into(), None, seconds(3600)), Err(VerificationFailure::Unavailable));
     assert_eq!((service.verify(&chain, seconds(3600)), [3659, 3660].map(is_missing)), (Ok(()), [false, true]));
-    assert_eq!(service.verify(&chain, seconds(500_000_000)).map_err(Failure::code), Err(437), "expired meanwhile");
+    assert_eq!(
+        service.verify(&chain, seconds(500_000_000)).map_err(VerificationFailure::code),
+        Err(437),
+        "expired meanwhile"
+    );
 
     let under = |trust: TrustStore| {
         service.configure([].into(), trust);
-        verify(&service, &[&identity], &CALL).map_err(Failure::code)
+        verify(&service, &[&identity], &CALL).map_err(VerificationFailure::code)
     };
     let revoking = |serial| authority.trust(Some(&authority::indirect_crl(("root intermediate", serial))));
     assert_eq!((under(revoking(8)), is_missing(0)), (Ok(()), false));
     assert_eq!((under(revoking(7)), is_missing(0)), (Err(437), true));
-    assert_eq!(service.store(&URL.into(), None, NOW), Err(Failure::Unavailable));
-    assert_eq!(verify(&service, &[&identity], &CALL).map_err(Failure::code), Err(437), "an outage does not undo it");
+    assert_eq!(service.store(&URL.into(), None, NOW), Err(VerificationFailure::Unavailable));
+    assert_eq!(
+        verify(&service, &[&identity], &CALL).map_err(VerificationFailure::code),
+        Err(437),
+        "an outage does not undo it"
+    );
     assert_eq!(under(TestCa::new("root").trust(None)), Err(437), "its CA was removed");
     for (offset, expected) in [(0, Ok(())), (-1, Err(437))] {
         let mut trust = authority.trust(None);
@@ -147,12 +157,12 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
 fn unusable_files_are_named() {
     let authority = TestCa::new("root");
     let ((key, pem), (other, plain)) = (authority.issue(7, Some(SPC), 2040), authority.issue(8, None, 2040));
-    let fault = |key: &str, pem: &str| Key::from_pem(key.as_bytes(), pem.as_bytes(), URL).err();
+    let fault = |key: &str, pem: &str| PassportSigningKey::from_pem(key.as_bytes(), pem.as_bytes(), URL).err();
     assert_eq!(fault(&other, &pem), Some(LoadError::Key));
     assert_eq!(fault(&other, &plain), Some(LoadError::NotShaken));
     assert_eq!(fault(&key, &key), Some(LoadError::Certificate));
     assert_eq!(TrustStore::from_pem(key.as_bytes()).err(), Some(LoadError::Certificate));
-    assert_eq!(stir::TrustList::parse(stir::ListKind::Revocations, pem.as_bytes()).err(), Some(LoadError::Crl));
+    assert_eq!(stir::TrustList::parse(stir::TrustListKind::Revocations, pem.as_bytes()).err(), Some(LoadError::Crl));
 }
 
 #[test]

@@ -4,11 +4,14 @@ use crate::authority::{NOW, URL};
 use crate::{CALL, CALLED, CALLER, FORWARDED, ORIGID, seconds, shaken, trusting};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use stir::{Call, Failure, Passports};
+use stir::{Call, Passports, VerificationFailure};
 
 /// The number of chains, or the status code.
 fn chains(identities: &[&str], call: &Call<'_>) -> Result<usize, u16> {
-    Passports::parse(identities.iter().copied()).chains(call).map(|chains| chains.len()).map_err(Failure::code)
+    Passports::parse(identities.iter().copied())
+        .chains(call)
+        .map(|chains| chains.len())
+        .map_err(VerificationFailure::code)
 }
 
 #[test]

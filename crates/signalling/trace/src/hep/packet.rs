@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 /// The largest payload of a UDP datagram over IPv4.
 const MAX_DATAGRAM_BYTES: usize = 65_507;
 /// The size of the HEP3 header, which holds the magic bytes and the packet length.
-const HEADER_BYTES: usize = 6;
+const HEP_HEADER_BYTES: usize = 6;
 
 /// The payload of a HEP packet.
-pub(super) enum Payload<'a> {
+pub(super) enum HepPayload<'a> {
     /// A SIP message.
     Sip(&'a [u8]),
     /// RTCP reports as JSON.
@@ -16,12 +16,12 @@ pub(super) enum Payload<'a> {
 }
 
 /// One HEP3 packet.
-pub(super) struct Packet<'a> {
+pub(super) struct HepPacket<'a> {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
     pub(super) is_stream: bool,
     pub(super) unix_us: u64,
-    pub(super) payload: Payload<'a>,
+    pub(super) payload: HepPayload<'a>,
     pub(super) agent: u32,
     pub(super) password: Option<&'a str>,
     pub(super) correlation: &'a str,
@@ -29,69 +29,73 @@ pub(super) struct Packet<'a> {
 
 /// Chunk type IDs, all under the generic vendor ID.
 mod chunk {
-    pub(super) const FAMILY: u16 = 1;
-    pub(super) const PROTOCOL: u16 = 2;
-    pub(super) const FROM_V4: u16 = 3;
-    pub(super) const TO_V4: u16 = 4;
-    pub(super) const FROM_V6: u16 = 5;
-    pub(super) const TO_V6: u16 = 6;
-    pub(super) const FROM_PORT: u16 = 7;
-    pub(super) const TO_PORT: u16 = 8;
-    pub(super) const SECONDS: u16 = 9;
-    pub(super) const MICROS: u16 = 10;
-    pub(super) const PAYLOAD_TYPE: u16 = 11;
-    pub(super) const AGENT: u16 = 12;
-    pub(super) const PASSWORD: u16 = 14;
-    pub(super) const PAYLOAD: u16 = 15;
-    pub(super) const CORRELATION: u16 = 17;
+    pub(super) const HEP_ADDRESS_FAMILY: u16 = 1;
+    pub(super) const HEP_IP_PROTOCOL: u16 = 2;
+    pub(super) const HEP_SOURCE_IPV4: u16 = 3;
+    pub(super) const HEP_DESTINATION_IPV4: u16 = 4;
+    pub(super) const HEP_SOURCE_IPV6: u16 = 5;
+    pub(super) const HEP_DESTINATION_IPV6: u16 = 6;
+    pub(super) const HEP_SOURCE_PORT: u16 = 7;
+    pub(super) const HEP_DESTINATION_PORT: u16 = 8;
+    pub(super) const HEP_TIMESTAMP_SECONDS: u16 = 9;
+    pub(super) const HEP_TIMESTAMP_MICROS: u16 = 10;
+    pub(super) const HEP_PAYLOAD_TYPE: u16 = 11;
+    pub(super) const HEP_AGENT_ID: u16 = 12;
+    pub(super) const HEP_PASSWORD: u16 = 14;
+    pub(super) const HEP_PAYLOAD: u16 = 15;
+    pub(super) const HEP_CORRELATION_ID: u16 = 17;
 }
 
 /// Address family numbers as HEP uses them.
-const INET: u8 = 2;
-const INET6: u8 = 10;
+const HEP_FAMILY_IPV4: u8 = 2;
+const HEP_FAMILY_IPV6: u8 = 10;
 /// IP protocol numbers.
-const TCP: u8 = 6;
-const UDP: u8 = 17;
+const IP_PROTOCOL_TCP: u8 = 6;
+const IP_PROTOCOL_UDP: u8 = 17;
 /// Kinds of payload.
-const SIP: u8 = 1;
-const RTCP: u8 = 5;
+const HEP_PAYLOAD_TYPE_SIP: u8 = 1;
+const HEP_PAYLOAD_TYPE_RTCP: u8 = 5;
 
 /// Replaces the contents of `out` with the encoded packet. Returns `false` if it does not fit in a datagram.
-pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
+pub(super) fn write(out: &mut Vec<u8>, packet: &HepPacket<'_>) -> bool {
     out.clear();
     out.extend_from_slice(b"HEP3\0\0");
     let (from, to) = (canonical(packet.from), canonical(packet.to));
     match (from, to) {
         (SocketAddr::V4(from), SocketAddr::V4(to)) => {
-            put(out, chunk::FAMILY, &[INET]);
-            put(out, chunk::FROM_V4, &from.ip().octets());
-            put(out, chunk::TO_V4, &to.ip().octets());
+            put(out, chunk::HEP_ADDRESS_FAMILY, &[HEP_FAMILY_IPV4]);
+            put(out, chunk::HEP_SOURCE_IPV4, &from.ip().octets());
+            put(out, chunk::HEP_DESTINATION_IPV4, &to.ip().octets());
         }
         (from, to) => {
-            put(out, chunk::FAMILY, &[INET6]);
-            put(out, chunk::FROM_V6, &six(from));
-            put(out, chunk::TO_V6, &six(to));
+            put(out, chunk::HEP_ADDRESS_FAMILY, &[HEP_FAMILY_IPV6]);
+            put(out, chunk::HEP_SOURCE_IPV6, &six(from));
+            put(out, chunk::HEP_DESTINATION_IPV6, &six(to));
         }
     }
     let (kind, payload) = match packet.payload {
-        Payload::Sip(message) => (SIP, message),
-        Payload::Rtcp(reports) => (RTCP, reports),
+        HepPayload::Sip(message) => (HEP_PAYLOAD_TYPE_SIP, message),
+        HepPayload::Rtcp(reports) => (HEP_PAYLOAD_TYPE_RTCP, reports),
     };
-    put(out, chunk::PROTOCOL, &[if packet.is_stream { TCP } else { UDP }]);
-    put(out, chunk::FROM_PORT, &from.port().to_be_bytes());
-    put(out, chunk::TO_PORT, &to.port().to_be_bytes());
-    put(out, chunk::SECONDS, &u32::try_from(packet.unix_us / 1_000_000).unwrap_or(u32::MAX).to_be_bytes());
-    put(out, chunk::MICROS, &u32::try_from(packet.unix_us % 1_000_000).unwrap_or_default().to_be_bytes());
-    put(out, chunk::PAYLOAD_TYPE, &[kind]);
-    put(out, chunk::AGENT, &packet.agent.to_be_bytes());
+    put(out, chunk::HEP_IP_PROTOCOL, &[if packet.is_stream { IP_PROTOCOL_TCP } else { IP_PROTOCOL_UDP }]);
+    put(out, chunk::HEP_SOURCE_PORT, &from.port().to_be_bytes());
+    put(out, chunk::HEP_DESTINATION_PORT, &to.port().to_be_bytes());
+    put(
+        out,
+        chunk::HEP_TIMESTAMP_SECONDS,
+        &u32::try_from(packet.unix_us / 1_000_000).unwrap_or(u32::MAX).to_be_bytes(),
+    );
+    put(out, chunk::HEP_TIMESTAMP_MICROS, &u32::try_from(packet.unix_us % 1_000_000).unwrap_or_default().to_be_bytes());
+    put(out, chunk::HEP_PAYLOAD_TYPE, &[kind]);
+    put(out, chunk::HEP_AGENT_ID, &packet.agent.to_be_bytes());
     if let Some(password) = packet.password {
-        put(out, chunk::PASSWORD, password.as_bytes());
+        put(out, chunk::HEP_PASSWORD, password.as_bytes());
     }
-    put(out, chunk::CORRELATION, packet.correlation.as_bytes());
-    if out.len() + HEADER_BYTES + payload.len() > MAX_DATAGRAM_BYTES {
+    put(out, chunk::HEP_CORRELATION_ID, packet.correlation.as_bytes());
+    if out.len() + HEP_HEADER_BYTES + payload.len() > MAX_DATAGRAM_BYTES {
         return false;
     }
-    put(out, chunk::PAYLOAD, payload);
+    put(out, chunk::HEP_PAYLOAD, payload);
     let length = u16::try_from(out.len()).unwrap_or(u16::MAX);
     out[4..6].copy_from_slice(&length.to_be_bytes());
     true
@@ -100,7 +104,7 @@ pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
 /// Appends a chunk: vendor, type, length (including this six-byte header) and value.
 fn put(out: &mut Vec<u8>, kind: u16, value: &[u8]) {
     // Nothing longer than a datagram is written.
-    let length = u16::try_from(value.len() + HEADER_BYTES).unwrap_or(u16::MAX);
+    let length = u16::try_from(value.len() + HEP_HEADER_BYTES).unwrap_or(u16::MAX);
     out.extend_from_slice(&[0, 0]);
     out.extend_from_slice(&kind.to_be_bytes());
     out.extend_from_slice(&length.to_be_bytes());
@@ -122,13 +126,13 @@ fn six(address: SocketAddr) -> [u8; 16] {
 mod tests {
     use super::*;
 
-    fn packet<'a>(from: &str, to: &str, payload: &'a [u8]) -> Packet<'a> {
-        Packet {
+    fn packet<'a>(from: &str, to: &str, payload: &'a [u8]) -> HepPacket<'a> {
+        HepPacket {
             from: from.parse().expect("an address"),
             to: to.parse().expect("an address"),
             is_stream: false,
             unix_us: 1_700_000_000_123_456,
-            payload: Payload::Sip(payload),
+            payload: HepPayload::Sip(payload),
             agent: 2_001,
             password: Some("pw"),
             correlation: "1.2.3",

@@ -4,7 +4,7 @@
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 /// The size of an RTCP report's header: type, length and SSRC.
-const HEADER_BYTES: usize = 8;
+const RTCP_HEADER_BYTES: usize = 8;
 /// Size of the sender info that follows in a sender report.
 const SENDER_INFO_BYTES: usize = 20;
 /// Size of one report block.
@@ -18,11 +18,11 @@ pub(super) fn json(mut compound: &[u8]) -> Option<String> {
         let words = u16::from_be_bytes([*compound.get(2)?, *compound.get(3)?]);
         let (packet, rest) = compound.split_at_checked(4 + 4 * usize::from(words))?;
         if matches!(packet[1], SENDER_REPORT | RECEIVER_REPORT) {
-            reports.push(Report::read(packet)?);
+            reports.push(RtcpReport::read(packet)?);
         }
         compound = rest;
     }
-    let Report { kind, ssrc, sender, .. } = *reports.first()?;
+    let RtcpReport { kind, ssrc, sender, .. } = *reports.first()?;
     let of_sender = reports.iter().filter(|report| report.ssrc == ssrc);
     let blocks: Vec<String> =
         of_sender.flat_map(|report| report.blocks.chunks_exact(REPORT_BLOCK_BYTES)).map(block).collect();
@@ -33,7 +33,7 @@ pub(super) fn json(mut compound: &[u8]) -> Option<String> {
 
 /// A sender or receiver report.
 #[derive(Clone, Copy)]
-struct Report<'a> {
+struct RtcpReport<'a> {
     kind: u8,
     /// The reporter's SSRC.
     ssrc: u32,
@@ -43,10 +43,10 @@ struct Report<'a> {
     blocks: &'a [u8],
 }
 
-impl<'a> Report<'a> {
+impl<'a> RtcpReport<'a> {
     fn read(packet: &'a [u8]) -> Option<Self> {
         let (kind, count) = (packet[1], usize::from(packet[0] & 0x1f));
-        let (header, rest) = packet.split_at_checked(HEADER_BYTES)?;
+        let (header, rest) = packet.split_at_checked(RTCP_HEADER_BYTES)?;
         let (sender, rest) =
             if kind == SENDER_REPORT { rest.split_at_checked(SENDER_INFO_BYTES)? } else { (&[][..], rest) };
         let sender = Some(sender).filter(|sender| !sender.is_empty());

@@ -4,56 +4,56 @@
 //! addresses or SIP user names are stored here, so none can leak.
 
 use super::SpanQueue;
-use crate::entry::{GatewayFault, MessageDirection, MoveReason, TakeoverReply};
+use crate::entry::{CallTakeoverReason, GatewayFault, MessageDirection, TakeoverReply};
 use call::CallId;
-use call::Summary;
+use call::LiveCallSummary;
 use call::effect::MediaSide;
 use call::input::MediaStats;
-use call::note::{IdentificationMethod, Note, Party};
+use call::note::{IdentificationMethod, SourceOrDestination, TraceNote};
 use call::record::{CdrOperation, CdrRow, EndedBy};
 use placement::NodeId;
 use primitives::clock::{Instant, Now, Wall};
 use sip::Method;
-use sip::peek::Peek;
+use sip::peek::UnparsedMessagePeek;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Maximum events per phase; further events are only counted.
-const MAX_EVENTS: usize = 64;
+const MAX_EVENTS_PER_SPAN: usize = 64;
 
 /// A completed phase of a call, such as routing or an attempt, which is exported as one span.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Phase {
+pub(crate) struct CompletedCallPhase {
     pub(crate) id: CallId,
     /// Start time in Unix microseconds.
     pub(crate) began_us: u64,
     /// End time in Unix microseconds.
     pub(crate) ended_us: u64,
-    pub(crate) what: PhaseKind,
+    pub(crate) what: CallPhaseKind,
     /// The phase's events, in chronological order.
-    pub(crate) events: Vec<TimedEvent>,
+    pub(crate) events: Vec<TimedSpanEvent>,
     /// Number of events dropped over the limit.
     pub(crate) dropped: u32,
 }
 
 /// The kind of phase.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum PhaseKind {
+pub(crate) enum CallPhaseKind {
     /// From the INVITE to the first attempt, or to the end where there is none.
     Routing,
     /// From the channel request to the answer or failure.
-    Attempt(Leg),
+    Attempt(LegSpanAttributes),
     /// From an answer to the end of that leg.
-    Conversation(Leg),
+    Conversation(LegSpanAttributes),
     /// From the call's arrival on this node until it ended or moved.
     Carried { over: bool, figures: Option<Box<MediaStats>> },
     /// The whole call from INVITE to end, exported by the node that ends it.
-    Call(Box<CallSummary>),
+    Call(Box<CallSpanAttributes>),
 }
 
 /// An attempt, or the conversation that followed it.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Leg {
+pub(crate) struct LegSpanAttributes {
     /// The attempt number, starting at 1.
     pub(crate) attempt: u32,
     /// The attempt's trunk; empty if it went to a SIP user.
@@ -64,7 +64,7 @@ pub(crate) struct Leg {
 
 /// A summary of the call's final CDR row, without the parties.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct CallSummary {
+pub(crate) struct CallSpanAttributes {
     pub(crate) ingress: Arc<str>,
     pub(crate) egress: Arc<str>,
     pub(crate) attempt: u32,
@@ -84,7 +84,7 @@ pub(crate) struct CallSummary {
 
 /// A timestamped span event.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct TimedEvent {
+pub(crate) struct TimedSpanEvent {
     /// The time of the event, in Unix microseconds.
     pub(crate) at_us: u64,
     pub(crate) happened: SpanEvent,
@@ -121,7 +121,7 @@ pub(crate) enum SpanEvent {
     Heard(MediaSide),
     Came {
         from: NodeId,
-        why: MoveReason,
+        why: CallTakeoverReason,
     },
     Went {
         to: Option<NodeId>,
@@ -130,7 +130,7 @@ pub(crate) enum SpanEvent {
 }
 
 /// An attempt in progress.
-struct Attempt {
+struct OpenAttemptSpan {
     /// The attempt number; `None` if another node began the attempt.
     number: Option<u32>,
     began_us: Option<u64>,
@@ -138,21 +138,21 @@ struct Attempt {
 }
 
 /// Collects one call's phases.
-pub(crate) struct Phases {
+pub(crate) struct CallPhaseRecorder {
     id: CallId,
     began: Now,
     /// When the INVITE arrived, on whichever node.
     started_us: u64,
     routed: bool,
     /// Attempts in progress. The next can begin before the previous one's CDR row is written.
-    attempts: SmallVec<[Attempt; 1]>,
-    events: Vec<TimedEvent>,
+    attempts: SmallVec<[OpenAttemptSpan; 1]>,
+    events: Vec<TimedSpanEvent>,
     dropped: u32,
     figures: Option<Box<MediaStats>>,
     over: bool,
 }
 
-impl Phases {
+impl CallPhaseRecorder {
     /// Creates the phases of a call that starts on this node.
     pub(crate) fn new(id: CallId, now: Now) -> Self {
         let (events, started_us) = (Vec::new(), micros(now.wall));
@@ -161,11 +161,11 @@ impl Phases {
     }
 
     /// Creates the phases of a taken-over call from its current state.
-    pub(crate) fn taken_over(summary: &Summary, now: Now, from: NodeId, why: MoveReason) -> Self {
+    pub(crate) fn taken_over(summary: &LiveCallSummary, now: Now, from: NodeId, why: CallTakeoverReason) -> Self {
         let mut phases = Self::new(summary.id, now);
         phases.routed = true;
         phases.started_us = summary.started.map_or(phases.started_us, micros);
-        let ringing = || Attempt { number: None, began_us: None, trunk: Arc::clone(&summary.egress_trunk) };
+        let ringing = || OpenAttemptSpan { number: None, began_us: None, trunk: Arc::clone(&summary.egress_trunk) };
         phases.attempts.extend(summary.answered.is_none().then(ringing));
         phases.happened(now, SpanEvent::Came { from, why });
         phases
@@ -176,11 +176,11 @@ impl Phases {
         if self.over {
             return;
         }
-        if self.events.len() >= MAX_EVENTS {
+        if self.events.len() >= MAX_EVENTS_PER_SPAN {
             self.dropped = self.dropped.saturating_add(1);
             return;
         }
-        self.events.push(TimedEvent { at_us: self.at(now.mono), happened });
+        self.events.push(TimedSpanEvent { at_us: self.at(now.mono), happened });
     }
 
     /// Records a request, or a response if `code` is set.
@@ -190,35 +190,35 @@ impl Phases {
 
     /// Records a received message.
     pub(crate) fn received(&mut self, now: Now, bytes: &[u8]) {
-        let Some(peek) = Peek::of(bytes) else { return };
+        let Some(peek) = UnparsedMessagePeek::of(bytes) else { return };
         let method = peek.method.or_else(|| peek.cseq_method()).unwrap_or(Method::Other);
         self.passed(now, MessageDirection::In, method, peek.code);
     }
 
     /// Records a decision.
-    pub(crate) fn decided(&mut self, queue: &SpanQueue, now: Now, note: &Note) {
+    pub(crate) fn decided(&mut self, queue: &SpanQueue, now: Now, note: &TraceNote) {
         match note {
-            Note::Recognised { from, by } => {
+            TraceNote::Recognised { from, by } => {
                 self.happened(now, SpanEvent::Recognised { trunk: trunk_of(from), by: *by });
             }
-            Note::TurnedAway { code } => self.happened(now, SpanEvent::TurnedAway { code: *code }),
-            Note::Planned { attempts, emergency, .. } => {
+            TraceNote::TurnedAway { code } => self.happened(now, SpanEvent::TurnedAway { code: *code }),
+            TraceNote::Planned { attempts, emergency, .. } => {
                 self.happened(now, SpanEvent::Planned { attempts: *attempts, emergency: *emergency });
             }
-            Note::Attempt { number, to, .. } => self.attempted(queue, now, *number, trunk_of(to)),
+            TraceNote::Attempt { number, to, .. } => self.attempted(queue, now, *number, trunk_of(to)),
             // Nothing was sent, and the next attempt reuses the number.
-            Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
+            TraceNote::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
             // The text contains numbers and names, which spans do not carry.
-            Note::Found { .. } | Note::AudioGap { .. } | Note::AudioFault { .. } => {}
-            Note::Calling { attempt, .. } => self.happened(now, SpanEvent::Calling { attempt: *attempt }),
-            Note::Stir { .. } | Note::Rule { .. } => {}
+            TraceNote::Found { .. } | TraceNote::AudioGap { .. } | TraceNote::AudioFault { .. } => {}
+            TraceNote::Calling { attempt, .. } => self.happened(now, SpanEvent::Calling { attempt: *attempt }),
+            TraceNote::Stir { .. } | TraceNote::Rule { .. } => {}
         }
     }
 
     fn attempted(&mut self, queue: &SpanQueue, now: Now, number: u32, trunk: Arc<str>) {
         let now_us = self.at(now.mono);
         self.end_routing(queue, now_us);
-        self.attempts.push(Attempt { number: Some(number), began_us: Some(now_us), trunk });
+        self.attempts.push(OpenAttemptSpan { number: Some(number), began_us: Some(now_us), trunk });
     }
 
     /// Handles the opening or closing of a CDR row.
@@ -246,33 +246,38 @@ impl Phases {
 
     fn end_routing(&mut self, queue: &SpanQueue, now_us: u64) {
         if !std::mem::replace(&mut self.routed, true) {
-            self.export(queue, self.started_us, now_us, PhaseKind::Routing);
+            self.export(queue, self.started_us, now_us, CallPhaseKind::Routing);
         }
     }
 
     /// Ends the row's attempt, if it was in progress on this node.
     fn end_attempt(&mut self, queue: &SpanQueue, now_us: u64, row: &CdrRow) {
-        let of_row = |attempt: &Attempt| attempt.number.is_none_or(|number| number == row.attempt);
+        let of_row = |attempt: &OpenAttemptSpan| attempt.number.is_none_or(|number| number == row.attempt);
         if let Some(index) = self.attempts.iter().position(of_row) {
-            let Attempt { began_us, trunk, .. } = self.attempts.remove(index);
-            let leg = Leg { attempt: row.attempt, trunk, code: row.sip_code };
-            self.export(queue, began_us.unwrap_or_else(|| micros(row.started)), now_us, PhaseKind::Attempt(leg));
+            let OpenAttemptSpan { began_us, trunk, .. } = self.attempts.remove(index);
+            let leg = LegSpanAttributes { attempt: row.attempt, trunk, code: row.sip_code };
+            self.export(queue, began_us.unwrap_or_else(|| micros(row.started)), now_us, CallPhaseKind::Attempt(leg));
         }
     }
 
     /// Ends the abandoned attempts, which have no CDR row.
     fn leave_attempts(&mut self, queue: &SpanQueue, now_us: u64) {
-        for Attempt { number, began_us, trunk } in std::mem::take(&mut self.attempts) {
-            let leg = Leg { attempt: number.unwrap_or_default(), trunk, code: 0 };
-            self.export(queue, began_us.unwrap_or_else(|| micros(self.began.wall)), now_us, PhaseKind::Attempt(leg));
+        for OpenAttemptSpan { number, began_us, trunk } in std::mem::take(&mut self.attempts) {
+            let leg = LegSpanAttributes { attempt: number.unwrap_or_default(), trunk, code: 0 };
+            self.export(
+                queue,
+                began_us.unwrap_or_else(|| micros(self.began.wall)),
+                now_us,
+                CallPhaseKind::Attempt(leg),
+            );
         }
     }
 
     fn end_conversation(&mut self, queue: &SpanQueue, row: &CdrRow) {
-        let leg = Leg { attempt: row.attempt, trunk: Arc::clone(&row.egress_trunk), code: row.sip_code };
+        let leg = LegSpanAttributes { attempt: row.attempt, trunk: Arc::clone(&row.egress_trunk), code: row.sip_code };
         let began_us = row.answered.map_or(self.started_us, micros);
         let events = std::mem::take(&mut self.events);
-        self.export(queue, began_us, micros(row.ended), PhaseKind::Conversation(leg));
+        self.export(queue, began_us, micros(row.ended), CallPhaseKind::Conversation(leg));
         self.events = events;
     }
 
@@ -281,13 +286,13 @@ impl Phases {
         self.end_routing(queue, now_us);
         self.leave_attempts(queue, now_us);
         self.end_carried(queue, now_us, true);
-        let whole = PhaseKind::Call(Box::new(CallSummary::of(row)));
+        let whole = CallPhaseKind::Call(Box::new(CallSpanAttributes::of(row)));
         self.export(queue, self.started_us, micros(row.ended), whole);
     }
 
     fn end_carried(&mut self, queue: &SpanQueue, now_us: u64, over: bool) {
         let figures = self.figures.take();
-        self.export(queue, micros(self.began.wall), now_us, PhaseKind::Carried { over, figures });
+        self.export(queue, micros(self.began.wall), now_us, CallPhaseKind::Carried { over, figures });
         self.over = true;
     }
 
@@ -316,10 +321,17 @@ impl Phases {
     }
 
     /// Queues a phase for export, with the events since the previous phase.
-    fn export(&mut self, queue: &SpanQueue, began_us: u64, ended_us: u64, what: PhaseKind) {
+    fn export(&mut self, queue: &SpanQueue, began_us: u64, ended_us: u64, what: CallPhaseKind) {
         let (events, dropped) = (std::mem::take(&mut self.events), std::mem::take(&mut self.dropped));
         // The end can precede the start: node clocks differ, and CDR rows have millisecond resolution.
-        queue.offer(Phase { id: self.id, began_us, ended_us: ended_us.max(began_us), what, events, dropped });
+        queue.offer(CompletedCallPhase {
+            id: self.id,
+            began_us,
+            ended_us: ended_us.max(began_us),
+            what,
+            events,
+            dropped,
+        });
     }
 
     fn at(&self, now: Instant) -> u64 {
@@ -328,7 +340,7 @@ impl Phases {
     }
 }
 
-impl CallSummary {
+impl CallSpanAttributes {
     fn of(row: &CdrRow) -> Self {
         Self {
             ingress: Arc::clone(&row.ingress_trunk),
@@ -359,10 +371,10 @@ fn codec(name: &str) -> &str {
     }
 }
 
-fn trunk_of(party: &Party) -> Arc<str> {
+fn trunk_of(party: &SourceOrDestination) -> Arc<str> {
     match party {
-        Party::Trunk(trunk) | Party::Registered(trunk) => Arc::clone(trunk),
-        Party::Line(_) => Arc::from(""),
+        SourceOrDestination::Trunk(trunk) | SourceOrDestination::Registered(trunk) => Arc::clone(trunk),
+        SourceOrDestination::Line(_) => Arc::from(""),
     }
 }
 

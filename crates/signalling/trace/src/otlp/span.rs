@@ -1,8 +1,10 @@
 //! Converts phases to OTLP spans. All IDs derive from the call ID, so spans from several nodes form one trace with the
 //! same parent.
 
-use super::phases::{CallSummary, Leg, Phase, PhaseKind, SpanEvent, TimedEvent};
-use crate::entry::{GatewayFault, MessageDirection, MoveReason, TakeoverReply};
+use super::phases::{
+    CallPhaseKind, CallSpanAttributes, CompletedCallPhase, LegSpanAttributes, SpanEvent, TimedSpanEvent,
+};
+use crate::entry::{CallTakeoverReason, GatewayFault, MessageDirection, TakeoverReply};
 use call::CallId;
 use call::effect::MediaSide;
 use call::input::MediaStats;
@@ -20,18 +22,18 @@ use primitives::splitmix::mix;
 /// The W3C Trace Context flag that marks a trace as sampled.
 const SAMPLED_FLAG: u32 = 1;
 /// The lowest status code that counts as our failure rather than the callee's response.
-const SERVER_ERROR: u16 = 500;
+const MIN_SPAN_ERROR_SIP_CODE: u16 = 500;
 
 /// The key of the root span of a call. In a span key, the upper 32 bits are the kind, the lower 32 a counter.
-const ROOT_SPAN: u64 = 0;
-const ROUTING_SPAN: u64 = 1 << 32;
-const ATTEMPT_SPAN: u64 = 2 << 32;
-const CONVERSATION_SPAN: u64 = 3 << 32;
-const CARRIED_SPAN: u64 = 4 << 32;
+const ROOT_SPAN_KEY: u64 = 0;
+const ROUTING_SPAN_KEY: u64 = 1 << 32;
+const ATTEMPT_SPAN_KEY: u64 = 2 << 32;
+const CONVERSATION_SPAN_KEY: u64 = 3 << 32;
+const CALL_ON_NODE_SPAN_KEY: u64 = 4 << 32;
 
 /// The node that the spans come from.
 #[derive(Clone, Debug)]
-pub struct OriginNode {
+pub struct SpanOriginNode {
     /// The node name.
     pub node: String,
     /// The site name.
@@ -41,7 +43,11 @@ pub struct OriginNode {
 }
 
 /// Converts a batch of phases to OTLP spans. `name_of` resolves node names.
-pub(super) fn batch(origin: &OriginNode, phases: &[Phase], name_of: &dyn Fn(NodeId) -> String) -> ResourceSpans {
+pub(super) fn batch(
+    origin: &SpanOriginNode,
+    phases: &[CompletedCallPhase],
+    name_of: &dyn Fn(NodeId) -> String,
+) -> ResourceSpans {
     let version = env!("CARGO_PKG_VERSION");
     let attributes = vec![
         text("service.name", "tandem"),
@@ -59,25 +65,27 @@ pub(super) fn batch(origin: &OriginNode, phases: &[Phase], name_of: &dyn Fn(Node
     }
 }
 
-fn span(origin: &OriginNode, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> Span {
-    let Phase { id, began_us, ended_us, what, events, dropped } = phase;
+fn span(origin: &SpanOriginNode, phase: &CompletedCallPhase, name_of: &dyn Fn(NodeId) -> String) -> Span {
+    let CompletedCallPhase { id, began_us, ended_us, what, events, dropped } = phase;
     let (name, which, kind) = match what {
-        PhaseKind::Call(_) => ("call", ROOT_SPAN, SpanKind::Server),
-        PhaseKind::Routing => ("routing", ROUTING_SPAN, SpanKind::Internal),
-        PhaseKind::Attempt(leg) => ("attempt", ATTEMPT_SPAN | u64::from(leg.attempt), SpanKind::Client),
-        PhaseKind::Conversation(leg) => {
-            ("conversation", CONVERSATION_SPAN | u64::from(leg.attempt), SpanKind::Internal)
+        CallPhaseKind::Call(_) => ("call", ROOT_SPAN_KEY, SpanKind::Server),
+        CallPhaseKind::Routing => ("routing", ROUTING_SPAN_KEY, SpanKind::Internal),
+        CallPhaseKind::Attempt(leg) => ("attempt", ATTEMPT_SPAN_KEY | u64::from(leg.attempt), SpanKind::Client),
+        CallPhaseKind::Conversation(leg) => {
+            ("conversation", CONVERSATION_SPAN_KEY | u64::from(leg.attempt), SpanKind::Internal)
         }
         // A node may have the same call more than once.
-        PhaseKind::Carried { .. } => ("carried", CARRIED_SPAN ^ mix(origin.number) ^ began_us, SpanKind::Internal),
+        CallPhaseKind::Carried { .. } => {
+            ("carried", CALL_ON_NODE_SPAN_KEY ^ mix(origin.number) ^ began_us, SpanKind::Internal)
+        }
     };
-    let parent = if which == ROOT_SPAN { Vec::new() } else { span_id(*id, ROOT_SPAN).to_vec() };
+    let parent = if which == ROOT_SPAN_KEY { Vec::new() } else { span_id(*id, ROOT_SPAN_KEY).to_vec() };
     let mut attributes = vec![text("call.id", &id.to_string())];
     let code = describe(what, &mut attributes);
     let is_error = match what {
-        PhaseKind::Attempt(_) => !(200..300).contains(&code),
-        PhaseKind::Call(_) => code >= SERVER_ERROR,
-        PhaseKind::Routing | PhaseKind::Conversation(_) | PhaseKind::Carried { .. } => false,
+        CallPhaseKind::Attempt(_) => !(200..300).contains(&code),
+        CallPhaseKind::Call(_) => code >= MIN_SPAN_ERROR_SIP_CODE,
+        CallPhaseKind::Routing | CallPhaseKind::Conversation(_) | CallPhaseKind::Carried { .. } => false,
     };
     let status = is_error.then(|| Status { code: StatusCode::Error.into(), ..Status::default() });
     Span {
@@ -98,28 +106,28 @@ fn span(origin: &OriginNode, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) 
 }
 
 /// Appends a phase's attributes. Returns its final SIP status, or 0 if it has none.
-fn describe(what: &PhaseKind, attributes: &mut Vec<KeyValue>) -> u16 {
+fn describe(what: &CallPhaseKind, attributes: &mut Vec<KeyValue>) -> u16 {
     match what {
-        PhaseKind::Routing => 0,
-        PhaseKind::Attempt(leg) | PhaseKind::Conversation(leg) => {
-            let Leg { attempt, trunk, code } = leg;
+        CallPhaseKind::Routing => 0,
+        CallPhaseKind::Attempt(leg) | CallPhaseKind::Conversation(leg) => {
+            let LegSpanAttributes { attempt, trunk, code } = leg;
             attributes.extend([count("attempt", (*attempt).into()), text("trunk", trunk)]);
             attributes.extend((*code > 0).then(|| count("sip.code", (*code).into())));
             *code
         }
-        PhaseKind::Carried { over, figures } => {
+        CallPhaseKind::Carried { over, figures } => {
             attributes.push(flag("call.ended", *over));
             attributes.extend(figures.iter().flat_map(|figures| sides(figures)));
             0
         }
-        PhaseKind::Call(whole) => {
+        CallPhaseKind::Call(whole) => {
             describe_whole(whole, attributes);
             whole.code
         }
     }
 }
 
-fn describe_whole(whole: &CallSummary, attributes: &mut Vec<KeyValue>) {
+fn describe_whole(whole: &CallSpanAttributes, attributes: &mut Vec<KeyValue>) {
     attributes.extend([
         text("trunk.ingress", &whole.ingress),
         text("trunk.egress", &whole.egress),
@@ -155,7 +163,7 @@ fn sides(stats: &MediaStats) -> impl Iterator<Item = KeyValue> {
     side("a", MediaSide::A).into_iter().chain(side("b", MediaSide::B))
 }
 
-fn event_of(event: &TimedEvent, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
+fn event_of(event: &TimedSpanEvent, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
     let node = |key: &str, node: NodeId| text(key, &name_of(node));
     let (name, attributes) = match &event.happened {
         SpanEvent::Message { way, method, code } => {
@@ -253,10 +261,10 @@ const fn side_of(side: MediaSide) -> &'static str {
     }
 }
 
-const fn why_of(why: MoveReason) -> &'static str {
+const fn why_of(why: CallTakeoverReason) -> &'static str {
     match why {
-        MoveReason::NodeLost => "node_lost",
-        MoveReason::Drain => "drain",
+        CallTakeoverReason::NodeLost => "node_lost",
+        CallTakeoverReason::Drain => "drain",
     }
 }
 

@@ -1,8 +1,8 @@
 //! Ids, a full queue, and what it costs.
 
-use super::phases::PhaseKind;
+use super::phases::CallPhaseKind;
 use super::*;
-use crate::{CallTrace, Traces};
+use crate::{CallTrace, NodeTracer};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use primitives::clock::Now;
@@ -22,16 +22,16 @@ fn options(percent: u8) -> OtlpOptions {
     OtlpOptions { endpoint: "http://127.0.0.1:4317".to_owned(), percent }
 }
 
-fn phase(call: u64, what: PhaseKind) -> Phase {
-    Phase { id: id(call), began_us: 1, ended_us: 2, what, events: Vec::new(), dropped: 0 }
+fn phase(call: u64, what: CallPhaseKind) -> CompletedCallPhase {
+    CompletedCallPhase { id: id(call), began_us: 1, ended_us: 2, what, events: Vec::new(), dropped: 0 }
 }
 
 #[test]
 fn a_queue_that_is_full_drops_and_never_waits() {
     let queue = SpanQueue::new(options(100));
-    (0..2 * QUEUE_CAPACITY as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
+    (0..2 * OTLP_QUEUE_CAPACITY as u64).for_each(|call| queue.offer(phase(call, CallPhaseKind::Routing)));
     let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
-    assert_eq!(kept, (0..QUEUE_CAPACITY as u64).collect::<Vec<_>>());
+    assert_eq!(kept, (0..OTLP_QUEUE_CAPACITY as u64).collect::<Vec<_>>());
 }
 
 #[test]
@@ -43,22 +43,23 @@ fn otlp_samples_the_same_calls_as_hep() {
 
 #[test]
 fn nodes_share_trace_and_root_ids_but_have_their_own_span_ids() {
-    let carried = || PhaseKind::Carried { over: true, figures: None };
-    let spans = |number: NodeId, call: u64, what: PhaseKind| {
-        let origin = OriginNode { node: format!("n{number}"), site: "lab".to_owned(), number };
+    let carried = || CallPhaseKind::Carried { over: true, figures: None };
+    let spans = |number: NodeId, call: u64, what: CallPhaseKind| {
+        let origin = SpanOriginNode { node: format!("n{number}"), site: "lab".to_owned(), number };
         let batch = span::batch(&origin, &[phase(call, what)], &|node| node.to_string());
         batch.scope_spans[0].spans[0].clone()
     };
-    let [one, two] = [1, 2].map(|number| spans(number, 42, PhaseKind::Routing));
+    let [one, two] = [1, 2].map(|number| spans(number, 42, CallPhaseKind::Routing));
     assert_eq!((&one.trace_id, &one.span_id, &one.parent_span_id), (&two.trace_id, &two.span_id, &two.parent_span_id));
     assert_eq!(one.trace_id, *b"td\x03\xff\0\0\0\x07\0\0\0\0\0\0\0\x2a");
     let [one, two] = [1, 2].map(|number| spans(number, 42, carried()));
     assert_ne!(one.span_id, two.span_id);
     assert_eq!(one.parent_span_id, two.parent_span_id);
-    let leg = |attempt| phases::Leg { attempt, trunk: "t".into(), code: 200 };
-    let whats = (1..=12).flat_map(|attempt| [PhaseKind::Attempt(leg(attempt)), PhaseKind::Conversation(leg(attempt))]);
+    let leg = |attempt| phases::LegSpanAttributes { attempt, trunk: "t".into(), code: 200 };
+    let whats =
+        (1..=12).flat_map(|attempt| [CallPhaseKind::Attempt(leg(attempt)), CallPhaseKind::Conversation(leg(attempt))]);
     let all: Vec<Vec<u8>> = whats
-        .chain([PhaseKind::Routing, carried()])
+        .chain([CallPhaseKind::Routing, carried()])
         .map(|what| spans(1, 42, what).span_id)
         .chain([one.parent_span_id])
         .collect();
@@ -109,13 +110,13 @@ async fn queued_spans_are_flushed_at_shutdown() {
     let serving = Server::builder().add_service(service).serve_with_incoming(TcpIncoming::from(listener));
     let serving = tokio::spawn(serving);
     let queue = SpanQueue::new(OtlpOptions { endpoint, percent: 100 });
-    let origin = OriginNode { node: "n1".to_owned(), site: "lab".to_owned(), number: 1 };
-    let collector = Collector::new(&queue.options, origin).expect("an address");
-    (0..SPANS as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
+    let origin = SpanOriginNode { node: "n1".to_owned(), site: "lab".to_owned(), number: 1 };
+    let collector = OtlpCollectorClient::new(&queue.options, origin).expect("an address");
+    (0..SPANS as u64).for_each(|call| queue.offer(phase(call, CallPhaseKind::Routing)));
     let mut waiting = queue.waiting.take().await;
     let (end, ended) = oneshot::channel();
     end.send(()).expect("it is heard");
-    timeout(BATCH_TIMEOUT, export(collector, &|node| node.to_string(), waiting.receiver(), ended))
+    timeout(OTLP_BATCH_FILL_TIMEOUT, export(collector, &|node| node.to_string(), waiting.receiver(), ended))
         .await
         .expect("at once");
     assert_eq!(counter.0.load(Ordering::Relaxed), SPANS);
@@ -123,7 +124,7 @@ async fn queued_spans_are_flushed_at_shutdown() {
 }
 
 /// Nanoseconds that the notes of one call take, with so many messages.
-fn cost(traces: &Traces, calls: u64) -> u128 {
+fn cost(traces: &NodeTracer, calls: u64) -> u128 {
     let address = std::net::SocketAddr::from(([192, 0, 2, 1], 5060));
     let flow = Flow::new(Transport::Udp, address, address);
     let bytes = bytes::Bytes::from_static(
@@ -145,10 +146,10 @@ fn cost(traces: &Traces, calls: u64) -> u128 {
 #[ignore = "it measures; `cargo test --release -p trace what_traces_cost -- --ignored --nocapture`"]
 #[allow(clippy::print_stdout, reason = "what it measures is for whoever runs it")]
 fn figure_tracing_cost_per_call() {
-    let none = crate::Options { messages: 0, ..crate::Options::default() };
+    let none = crate::RetentionOptions { messages: 0, ..crate::RetentionOptions::default() };
     for (name, percent) in [("without", None), ("not chosen", Some(0)), ("chosen", Some(100))] {
         let queue = percent.map(|percent| SpanQueue::new(options(percent)));
-        let traces = Traces::new(none, None, queue);
+        let traces = NodeTracer::new(none, None, queue);
         let least = (0..5).map(|_| cost(&traces, 50_000)).min().unwrap_or_default();
         println!("{name}: {least} ns a call of 12 messages");
     }

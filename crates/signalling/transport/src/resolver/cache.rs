@@ -11,27 +11,27 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long an answer may be served past its TTL (RFC 8767 §5: one to three days).
-const MAX_STALE_AGE: Duration = Duration::from_secs(3 * 86_400);
+const MAX_STALE_DNS_AGE: Duration = Duration::from_secs(3 * 86_400);
 /// How long cached DNS records are still used after servers report that they no longer exist, to outlast a broken zone
 /// or faulty name server.
-const VANISHED_RECORD_GRACE: Duration = Duration::from_secs(3_600);
+const VANISHED_DNS_RECORD_GRACE: Duration = Duration::from_secs(3_600);
 /// Retry interval after a failed query.
-const QUERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const DNS_QUERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Cache capacity. The names come from the tables; when full, the entry that expires first is evicted.
-const CACHE_CAPACITY: usize = 16_384;
+const DNS_CACHE_CAPACITY: usize = 16_384;
 
 /// A name and the type of its records.
-pub(super) type Question = (Name, RecordType);
+pub(super) type DnsQuestion = (Name, RecordType);
 /// The DNS records of one name and type; empty if the name has none of this type.
-pub(super) type Records = Arc<[RData]>;
+pub(super) type DnsRecords = Arc<[RData]>;
 
 /// Cached answers by question.
 #[derive(Default)]
-pub(super) struct DnsCache(Mutex<FxHashMap<Question, DnsCacheEntry>>);
+pub(super) struct DnsCache(Mutex<FxHashMap<DnsQuestion, DnsCacheEntry>>);
 
 #[derive(Default)]
 struct DnsCacheEntry {
-    answer: Option<CachedAnswer>,
+    answer: Option<CachedDnsAnswer>,
     /// After a failed query, no retry is made before this time.
     failed_until: Option<Instant>,
     /// Since when servers have reported that the records no longer exist.
@@ -41,14 +41,14 @@ struct DnsCacheEntry {
 }
 
 #[derive(Clone)]
-struct CachedAnswer {
-    records: Records,
+struct CachedDnsAnswer {
+    records: DnsRecords,
     until: Instant,
 }
 
 /// A change in the outcome of a repeated DNS query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum OutcomeChange {
+pub(super) enum DnsOutcomeChange {
     /// The DNS query succeeds again after a failure.
     Answered,
     /// The query has started to fail.
@@ -58,74 +58,84 @@ pub(super) enum OutcomeChange {
 }
 
 /// The result of a cache lookup.
-pub(super) enum CacheLookup {
+pub(super) enum DnsCacheLookup {
     /// No query is needed: a cached answer, or `None` if there is none and a query failed recently.
-    Known(Option<Records>),
+    Known(Option<DnsRecords>),
     /// A query is in flight: wait for it, or use the stale records.
-    Asked { old: Option<Records>, done: watch::Receiver<()> },
-    /// Like [`CacheLookup::Asked`], but the caller must start the query and drop the sender when it ends.
-    Ask { old: Option<Records>, done: watch::Receiver<()>, asking: watch::Sender<()> },
+    Asked { old: Option<DnsRecords>, done: watch::Receiver<()> },
+    /// Like [`DnsCacheLookup::Asked`], but the caller must start the query and drop the sender when it ends.
+    Ask { old: Option<DnsRecords>, done: watch::Receiver<()>, asking: watch::Sender<()> },
 }
 
 impl DnsCache {
-    pub(super) fn look(&self, question: &Question, now: Instant) -> CacheLookup {
+    pub(super) fn look(&self, question: &DnsQuestion, now: Instant) -> DnsCacheLookup {
         let mut table = self.0.lock();
-        if table.len() >= CACHE_CAPACITY && !table.contains_key(question) {
+        if table.len() >= DNS_CACHE_CAPACITY && !table.contains_key(question) {
             forget_one(&mut table);
         }
         let entry = table.entry(question.clone()).or_default();
         if let Some(answer) = entry.answer.as_ref().filter(|answer| answer.until > now) {
-            return CacheLookup::Known(Some(Arc::clone(&answer.records)));
+            return DnsCacheLookup::Known(Some(Arc::clone(&answer.records)));
         }
         let old = entry.last(now);
         if entry.failed_until.is_some_and(|until| until > now) {
-            return CacheLookup::Known(old);
+            return DnsCacheLookup::Known(old);
         }
         if let Some(done) = entry.asking.clone().filter(|asking| asking.has_changed().is_ok()) {
-            return CacheLookup::Asked { old, done };
+            return DnsCacheLookup::Asked { old, done };
         }
         let (asking, done) = watch::channel(());
         entry.asking = Some(done.clone());
-        CacheLookup::Ask { old, done, asking }
+        DnsCacheLookup::Ask { old, done, asking }
     }
 
     /// Stores a query's result, and returns the change in outcome, if any.
-    pub(super) fn note(&self, question: &Question, reply: Option<DnsReply>, now: Instant) -> Option<OutcomeChange> {
+    pub(super) fn note(
+        &self,
+        question: &DnsQuestion,
+        reply: Option<DnsReply>,
+        now: Instant,
+    ) -> Option<DnsOutcomeChange> {
         let mut table = self.0.lock();
         let entry = table.entry(question.clone()).or_default();
         let Some(DnsReply { records, good_for }) = reply else {
-            return entry.failed_until.replace(now + QUERY_RETRY_INTERVAL).is_none().then_some(OutcomeChange::Failed);
+            return entry
+                .failed_until
+                .replace(now + DNS_QUERY_RETRY_INTERVAL)
+                .is_none()
+                .then_some(DnsOutcomeChange::Failed);
         };
         let (had_failed, until) = (entry.failed_until.take().is_some(), now + good_for);
-        let had_some = |answer: &&mut CachedAnswer| !answer.records.is_empty() && answer.until + MAX_STALE_AGE > now;
+        let had_some =
+            |answer: &&mut CachedDnsAnswer| !answer.records.is_empty() && answer.until + MAX_STALE_DNS_AGE > now;
         if let Some(answer) = entry.answer.as_mut().filter(|answer| records.is_empty() && had_some(answer)) {
             let is_first = entry.denied_since.is_none();
-            if now < *entry.denied_since.get_or_insert(now) + VANISHED_RECORD_GRACE {
+            if now < *entry.denied_since.get_or_insert(now) + VANISHED_DNS_RECORD_GRACE {
                 answer.until = until;
-                return is_first.then_some(OutcomeChange::Denied);
+                return is_first.then_some(DnsOutcomeChange::Denied);
             }
         }
         let was_denied = entry.denied_since.take().is_some() && !records.is_empty();
-        entry.answer = Some(CachedAnswer { records: records.into(), until });
-        (had_failed || was_denied).then_some(OutcomeChange::Answered)
+        entry.answer = Some(CachedDnsAnswer { records: records.into(), until });
+        (had_failed || was_denied).then_some(DnsOutcomeChange::Answered)
     }
 
     /// The last answer, even if stale, up to the serve-stale limit.
-    pub(super) fn last(&self, question: &Question, now: Instant) -> Option<Records> {
+    pub(super) fn last(&self, question: &DnsQuestion, now: Instant) -> Option<DnsRecords> {
         self.0.lock().get(question).and_then(|entry| entry.last(now))
     }
 }
 
 impl DnsCacheEntry {
-    fn last(&self, now: Instant) -> Option<Records> {
+    fn last(&self, now: Instant) -> Option<DnsRecords> {
         self.answer
             .as_ref()
-            .filter(|answer| answer.until + MAX_STALE_AGE > now)
+            .filter(|answer| answer.until + MAX_STALE_DNS_AGE > now)
             .map(|answer| Arc::clone(&answer.records))
     }
 }
 
-fn forget_one(table: &mut FxHashMap<Question, DnsCacheEntry>) {
+fn forget_one(table: &mut FxHashMap<DnsQuestion, DnsCacheEntry>) {
     let oldest = table.iter().min_by_key(|(_, entry)| entry.answer.as_ref().map(|answer| answer.until));
     if let Some(question) = oldest.map(|(question, _)| question.clone()) {
         table.remove(&question);
@@ -137,7 +147,7 @@ mod tests {
     use super::*;
     use hickory_resolver::proto::rr::rdata::A;
 
-    fn question() -> Question {
+    fn question() -> DnsQuestion {
         (Name::from_ascii("gw.carrier.test.").expect("a name"), RecordType::A)
     }
 
@@ -145,10 +155,10 @@ mod tests {
         Some(DnsReply { records: vec![RData::A(A::new(192, 0, 2, last))], good_for: Duration::from_secs(60) })
     }
 
-    fn old(look: CacheLookup) -> Option<Records> {
+    fn old(look: DnsCacheLookup) -> Option<DnsRecords> {
         match look {
-            CacheLookup::Ask { old, .. } | CacheLookup::Asked { old, .. } => old,
-            CacheLookup::Known(known) => panic!("known: {known:?}"),
+            DnsCacheLookup::Ask { old, .. } | DnsCacheLookup::Asked { old, .. } => old,
+            DnsCacheLookup::Known(known) => panic!("known: {known:?}"),
         }
     }
 
@@ -158,16 +168,19 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         assert!(old(memory.look(&question, start)).is_none());
         assert_eq!(memory.note(&question, reply(1), start), None, "nothing had failed");
-        assert!(matches!(memory.look(&question, after(59)), CacheLookup::Known(Some(_))));
+        assert!(matches!(memory.look(&question, after(59)), DnsCacheLookup::Known(Some(_))));
         assert_eq!(old(memory.look(&question, after(61))).map(|records| records.len()), Some(1));
-        assert_eq!(memory.note(&question, None, after(61)), Some(OutcomeChange::Failed));
+        assert_eq!(memory.note(&question, None, after(61)), Some(DnsOutcomeChange::Failed));
         assert_eq!(memory.note(&question, None, after(62)), None, "the first failure is news");
-        assert!(matches!(memory.look(&question, after(63)), CacheLookup::Known(Some(_))), "nobody waits again at once");
+        assert!(
+            matches!(memory.look(&question, after(63)), DnsCacheLookup::Known(Some(_))),
+            "nobody waits again at once"
+        );
         assert!(old(memory.look(&question, after(70))).is_some(), "then it is asked again");
         assert!(
             memory.last(&question, after(3 * 86_400)).is_some() && memory.last(&question, after(4 * 86_400)).is_none()
         );
-        assert_eq!(memory.note(&question, reply(2), after(80)), Some(OutcomeChange::Answered));
+        assert_eq!(memory.note(&question, reply(2), after(80)), Some(DnsOutcomeChange::Answered));
     }
 
     #[tokio::test(start_paused = true)]
@@ -179,7 +192,7 @@ mod tests {
         let had = |last| reply(last).map(|reply| reply.records);
         assert_eq!(memory.note(&question, nothing(), start), None, "there were none");
         memory.note(&question, reply(1), after(5));
-        assert_eq!(memory.note(&question, nothing(), after(70)), Some(OutcomeChange::Denied));
+        assert_eq!(memory.note(&question, nothing(), after(70)), Some(DnsOutcomeChange::Denied));
         assert_eq!((memory.note(&question, nothing(), after(80)), known(after(80))), (None, had(1)));
         assert!(
             old(memory.look(&question, after(86))).is_some(),
@@ -187,7 +200,7 @@ mod tests {
         );
         assert_eq!(
             (memory.note(&question, reply(2), after(90)), known(after(90))),
-            (Some(OutcomeChange::Answered), had(2))
+            (Some(DnsOutcomeChange::Answered), had(2))
         );
         memory.note(&question, nothing(), after(200));
         memory.note(&question, nothing(), after(3_799));
@@ -199,9 +212,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn concurrent_lookups_share_one_query() {
         let (memory, question, now) = (DnsCache::default(), question(), Instant::now());
-        let CacheLookup::Ask { asking, .. } = memory.look(&question, now) else { panic!("nobody asks yet") };
-        assert!(matches!(memory.look(&question, now), CacheLookup::Asked { .. }));
+        let DnsCacheLookup::Ask { asking, .. } = memory.look(&question, now) else { panic!("nobody asks yet") };
+        assert!(matches!(memory.look(&question, now), DnsCacheLookup::Asked { .. }));
         drop(asking);
-        assert!(matches!(memory.look(&question, now), CacheLookup::Ask { .. }), "whoever asked has come to nothing");
+        assert!(matches!(memory.look(&question, now), DnsCacheLookup::Ask { .. }), "whoever asked has come to nothing");
     }
 }

@@ -1,6 +1,6 @@
 //! DNS queries for [`sip::locate`], distinguishing server failure from non-existence.
 
-use super::cache::{CacheLookup, DnsCache, OutcomeChange, Question, Records};
+use super::cache::{DnsCache, DnsCacheLookup, DnsOutcomeChange, DnsQuestion, DnsRecords};
 use super::servers::NameServers;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use sip::locate::{DnsAnswer, DnsQuery, Naptr, Srv};
@@ -11,16 +11,16 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long to wait for a fresh answer when a stale one is cached.
-const REFRESH_WAIT: Duration = Duration::from_millis(500);
+const STALE_DNS_REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// NAPTR timeout. It is short because SRV records name the same servers, and some name servers drop NAPTR queries.
 const NAPTR_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long to wait for the AAAA records once the A records have arrived, or vice versa (RFC 8305 §3): some name
 /// servers never answer AAAA (RFC 4074).
-const OTHER_FAMILY_WAIT: Duration = Duration::from_millis(50);
+const DNS_OTHER_IP_FAMILY_WAIT: Duration = Duration::from_millis(50);
 
 /// A caching DNS client.
 #[derive(Clone)]
-pub(super) struct Dns {
+pub(super) struct CachingDnsClient {
     servers: Arc<NameServers>,
     memory: Arc<DnsCache>,
     families: AddressFamilies,
@@ -33,7 +33,7 @@ pub(super) struct AddressFamilies {
     pub(super) v6: bool,
 }
 
-impl Dns {
+impl CachingDnsClient {
     /// Creates a client that uses `servers`, or the system's if empty.
     pub(super) fn new(servers: &[SocketAddr], families: AddressFamilies) -> Self {
         Self::of(NameServers::new(servers), families)
@@ -105,20 +105,20 @@ impl Dns {
     }
 
     /// Looks up records if `wanted`; otherwise returns an empty set.
-    async fn find_if(&self, wanted: bool, name: &str, kind: RecordType, until: Instant) -> Option<Records> {
+    async fn find_if(&self, wanted: bool, name: &str, kind: RecordType, until: Instant) -> Option<DnsRecords> {
         if wanted { self.find(name, kind, until).await } else { Some(Arc::default()) }
     }
 
     /// Looks up records; `None` if there is no answer by `until`. Names are treated as fully qualified, since a search
     /// list could turn a typo into a call to the wrong host.
-    async fn find(&self, name: &str, kind: RecordType, until: Instant) -> Option<Records> {
+    async fn find(&self, name: &str, kind: RecordType, until: Instant) -> Option<DnsRecords> {
         let Some(name) = rooted(name) else { return Some(Arc::default()) };
         let question = (name, kind);
         let (old, mut done) = match self.begin(&question) {
-            CacheLookup::Known(known) => return known,
-            CacheLookup::Asked { old, done } | CacheLookup::Ask { old, done, .. } => (old, done),
+            DnsCacheLookup::Known(known) => return known,
+            DnsCacheLookup::Asked { old, done } | DnsCacheLookup::Ask { old, done, .. } => (old, done),
         };
-        let until = if old.is_some() { until.min(Instant::now() + REFRESH_WAIT) } else { until };
+        let until = if old.is_some() { until.min(Instant::now() + STALE_DNS_REFRESH_WAIT) } else { until };
         // The channel carries no values; it closes when the query ends.
         let _ = timeout_at(until, done.changed()).await;
         self.memory.last(&question, Instant::now())
@@ -126,34 +126,34 @@ impl Dns {
 
     /// Checks the cache and starts a query if none is running. The query outlives its requester, so its answer is
     /// cached.
-    fn begin(&self, question: &Question) -> CacheLookup {
+    fn begin(&self, question: &DnsQuestion) -> DnsCacheLookup {
         match self.memory.look(question, Instant::now()) {
-            CacheLookup::Ask { old, done, asking } => {
+            DnsCacheLookup::Ask { old, done, asking } => {
                 let (dns, question) = (self.clone(), question.clone());
                 supervise::spawn(async move {
                     let reply = dns.servers.ask(&question.0, question.1).await;
                     dns.note(&question, reply);
                     drop(asking);
                 });
-                CacheLookup::Asked { old, done }
+                DnsCacheLookup::Asked { old, done }
             }
-            look @ (CacheLookup::Known(_) | CacheLookup::Asked { .. }) => look,
+            look @ (DnsCacheLookup::Known(_) | DnsCacheLookup::Asked { .. }) => look,
         }
     }
 
-    fn note(&self, question: &Question, reply: Option<super::servers::DnsReply>) {
+    fn note(&self, question: &DnsQuestion, reply: Option<super::servers::DnsReply>) {
         if reply.is_none() {
             metrics::counter!("tandem_dns_failures_total").increment(1);
         }
         let now = Instant::now();
         let (news, (name, kind)) = (self.memory.note(question, reply, now), question);
         match news {
-            Some(OutcomeChange::Answered) => tracing::info!(%name, %kind, "DNS answers again"),
-            Some(OutcomeChange::Failed) => {
+            Some(DnsOutcomeChange::Answered) => tracing::info!(%name, %kind, "DNS answers again"),
+            Some(DnsOutcomeChange::Failed) => {
                 let is_known = self.memory.last(question, now).is_some();
                 tracing::warn!(%name, %kind, is_known, "dns: no name server responds; using cached records");
             }
-            Some(OutcomeChange::Denied) => {
+            Some(DnsOutcomeChange::Denied) => {
                 metrics::counter!("tandem_dns_withdrawn_total").increment(1);
                 tracing::warn!(%name, %kind, "dns: these records no longer exist; using the cached ones for one more hour");
             }
@@ -172,9 +172,9 @@ impl AddressFamilies {
 }
 
 /// Waits for the other address family's records, only briefly if the first family has some.
-async fn behind(first: &Option<Records>, other: impl Future<Output = Option<Records>>) -> Option<Records> {
+async fn behind(first: &Option<DnsRecords>, other: impl Future<Output = Option<DnsRecords>>) -> Option<DnsRecords> {
     let has_some = first.as_ref().is_some_and(|found| !found.is_empty());
-    if has_some { timeout(OTHER_FAMILY_WAIT, other).await.unwrap_or_default() } else { other.await }
+    if has_some { timeout(DNS_OTHER_IP_FAMILY_WAIT, other).await.unwrap_or_default() } else { other.await }
 }
 
 /// Converts to a fully qualified name; `None` if it is not a valid DNS name.

@@ -17,14 +17,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 /// Timeout per server. It is longer than a call waits, so that a late answer is cached for the next call.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
+const NAME_SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before the next server is also queried. A failure triggers the next query immediately.
-const NEXT_SERVER_DELAY: Duration = Duration::from_millis(300);
+const NEXT_NAME_SERVER_DELAY: Duration = Duration::from_millis(300);
 /// How long to wait for another name server to return records after one has answered that there are none. Most carriers
 /// lack some record types, and calls wait this long for each if a server is down.
-const NEGATIVE_ANSWER_WAIT: Duration = Duration::from_millis(250);
+const WAIT_AFTER_NEGATIVE_DNS_ANSWER: Duration = Duration::from_millis(250);
 /// Interval for checking resolv.conf and the hosts file for changes.
-const CONFIG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const RESOLVER_FILES_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of a CNAME chain.
 const MAX_CNAME_CHAIN: usize = 8;
 /// Bounds of the negative TTL.
@@ -32,7 +32,7 @@ const NEGATIVE_TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(5), Durat
 /// Bounds of the positive TTL.
 const POSITIVE_TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(86_400));
 
-type Pool = NameServerPool<TokioRuntimeProvider>;
+type DnsServerPool = NameServerPool<TokioRuntimeProvider>;
 
 /// The records of the requested type, possibly none, and their TTL.
 pub(super) struct DnsReply {
@@ -44,7 +44,7 @@ pub(super) struct DnsReply {
 pub(super) struct NameServers {
     /// The system's configuration files; `None` if servers were configured explicitly.
     system: Option<ResolverPaths>,
-    now: Mutex<LoadedConfig>,
+    now: Mutex<LoadedResolverConfig>,
 }
 
 /// The paths of resolv.conf and the hosts file.
@@ -54,10 +54,10 @@ struct ResolverPaths {
 }
 
 /// The configuration as last read.
-struct LoadedConfig {
+struct LoadedResolverConfig {
     looked: Instant,
     marks: [Option<FileStamp>; 2],
-    pools: Arc<[Pool]>,
+    pools: Arc<[DnsServerPool]>,
     hosts: Arc<Hosts>,
 }
 
@@ -69,7 +69,7 @@ impl NameServers {
     pub(super) fn new(named: &[SocketAddr]) -> Self {
         let pools =
             named.iter().copied().filter_map(|address| pool(server(address), ResolverOpts::default())).collect();
-        let known = LoadedConfig { looked: Instant::now(), marks: [None; 2], pools, hosts: Arc::default() };
+        let known = LoadedResolverConfig { looked: Instant::now(), marks: [None; 2], pools, hosts: Arc::default() };
         if !named.is_empty() {
             return Self { system: None, now: Mutex::new(known) };
         }
@@ -81,10 +81,10 @@ impl NameServers {
     }
 
     /// The current servers and hosts table, reloaded if DHCP, a new resolver or an operator has changed the files.
-    fn current(&self) -> (Arc<[Pool]>, Arc<Hosts>) {
+    fn current(&self) -> (Arc<[DnsServerPool]>, Arc<Hosts>) {
         let mut known = self.now.lock();
         if let Some(system) = &self.system
-            && known.looked.elapsed() >= CONFIG_CHECK_INTERVAL
+            && known.looked.elapsed() >= RESOLVER_FILES_CHECK_INTERVAL
         {
             known.looked = Instant::now();
             if known.marks != system.marks() {
@@ -109,8 +109,8 @@ impl NameServers {
         let (mut name, mut good_for) = (name.clone(), POSITIVE_TTL_BOUNDS.1);
         for _ in 0..MAX_CNAME_CHAIN {
             let answers = match first(&pools, &Query::query(name.clone(), kind)).await? {
-                ServerAnswer::Records(answers) => answers,
-                ServerAnswer::Nothing(ttl) => {
+                NameServerAnswer::Records(answers) => answers,
+                NameServerAnswer::Nothing(ttl) => {
                     return Some(DnsReply { records: Vec::new(), good_for: ttl.min(good_for) });
                 }
             };
@@ -139,7 +139,7 @@ impl ResolverPaths {
     }
 
     /// Reads both files. Falls back to localhost if resolv.conf is missing or lists no servers (resolv.conf(5)).
-    fn read(&self) -> LoadedConfig {
+    fn read(&self) -> LoadedResolverConfig {
         let marks = self.marks();
         let named = std::fs::read(&self.resolv_conf).map_err(NetError::from).and_then(system_conf::parse_resolv_conf);
         let (servers, options) = match named {
@@ -154,7 +154,7 @@ impl ResolverPaths {
             tracing::debug!(%error, "dns: failed to read the hosts file");
         }
         let pools = servers.into_iter().filter_map(|server| pool(server, options.clone())).collect();
-        LoadedConfig { looked: Instant::now(), marks, pools, hosts: Arc::new(hosts) }
+        LoadedResolverConfig { looked: Instant::now(), marks, pools, hosts: Arc::new(hosts) }
     }
 }
 
@@ -167,14 +167,14 @@ fn server(address: SocketAddr) -> NameServerConfig {
 }
 
 /// A pool with a single server. With several, the library would take the first response even if it is an error.
-fn pool(server: NameServerConfig, mut options: ResolverOpts) -> Option<Pool> {
-    options.timeout = SERVER_TIMEOUT;
+fn pool(server: NameServerConfig, mut options: ResolverOpts) -> Option<DnsServerPool> {
+    options.timeout = NAME_SERVER_TIMEOUT;
     let context = PoolContext::new(options, TlsConfig::new().ok()?);
     Some(NameServerPool::from_config([server], Arc::new(context), TokioRuntimeProvider::default()))
 }
 
 /// A server's positive or negative answer.
-enum ServerAnswer {
+enum NameServerAnswer {
     /// Records of the requested type, or a CNAME to follow.
     Records(Vec<Record>),
     /// No records exist; holds the negative TTL.
@@ -183,7 +183,7 @@ enum ServerAnswer {
 
 /// The first answer with records. Servers are queried in order, since the first may know private names. A negative
 /// answer stands unless another server contradicts it.
-async fn first(pools: &[Pool], query: &Query) -> Option<ServerAnswer> {
+async fn first(pools: &[DnsServerPool], query: &Query) -> Option<NameServerAnswer> {
     let (mut asked, mut pools) = (JoinSet::new(), pools.iter());
     loop {
         match pools.next() {
@@ -193,13 +193,13 @@ async fn first(pools: &[Pool], query: &Query) -> Option<ServerAnswer> {
         }
         let answered = match pools.len() {
             0 => asked.join_next().await,
-            _ => timeout(NEXT_SERVER_DELAY, asked.join_next()).await.unwrap_or_default(),
+            _ => timeout(NEXT_NAME_SERVER_DELAY, asked.join_next()).await.unwrap_or_default(),
         };
         match answered {
-            Some(Ok(Some(ServerAnswer::Nothing(ttl)))) => {
+            Some(Ok(Some(NameServerAnswer::Nothing(ttl)))) => {
                 pools.for_each(|pool| drop(asked.spawn(one(pool.clone(), query.clone()))));
-                let known = timeout(NEGATIVE_ANSWER_WAIT, with_records(asked)).await.unwrap_or_default();
-                return Some(known.unwrap_or(ServerAnswer::Nothing(ttl)));
+                let known = timeout(WAIT_AFTER_NEGATIVE_DNS_ANSWER, with_records(asked)).await.unwrap_or_default();
+                return Some(known.unwrap_or(NameServerAnswer::Nothing(ttl)));
             }
             Some(Ok(Some(reply))) => return Some(reply),
             Some(Ok(None) | Err(_)) | None => {}
@@ -208,16 +208,16 @@ async fn first(pools: &[Pool], query: &Query) -> Option<ServerAnswer> {
 }
 
 /// The first answer with records among the queries in flight.
-async fn with_records(mut asked: JoinSet<Option<ServerAnswer>>) -> Option<ServerAnswer> {
+async fn with_records(mut asked: JoinSet<Option<NameServerAnswer>>) -> Option<NameServerAnswer> {
     while let Some(answered) = asked.join_next().await {
-        if let Ok(Some(reply @ ServerAnswer::Records(_))) = answered {
+        if let Ok(Some(reply @ NameServerAnswer::Records(_))) = answered {
             return Some(reply);
         }
     }
     None
 }
 
-async fn one(pool: Pool, query: Query) -> Option<ServerAnswer> {
+async fn one(pool: DnsServerPool, query: Query) -> Option<NameServerAnswer> {
     let mut options = DnsRequestOptions::default();
     options.use_edns = pool.context().options.edns0;
     let (name, kind) = (query.name.clone(), query.query_type);
@@ -228,13 +228,17 @@ async fn one(pool: Pool, query: Query) -> Option<ServerAnswer> {
             let is_asked_for =
                 |record: &Record| record.name == name && [kind, RecordType::CNAME].contains(&record.record_type());
             let has_any = answers.iter().any(is_asked_for);
-            Some(if has_any { ServerAnswer::Records(answers) } else { ServerAnswer::Nothing(NEGATIVE_TTL_BOUNDS.0) })
+            Some(if has_any {
+                NameServerAnswer::Records(answers)
+            } else {
+                NameServerAnswer::Nothing(NEGATIVE_TTL_BOUNDS.0)
+            })
         }
         Err(NetError::Dns(DnsError::NoRecordsFound(none)))
             if matches!(none.response_code, ResponseCode::NXDomain | ResponseCode::NoError) =>
         {
             let ttl = none.negative_ttl.map_or(NEGATIVE_TTL_BOUNDS.0, seconds);
-            Some(ServerAnswer::Nothing(ttl.clamp(NEGATIVE_TTL_BOUNDS.0, NEGATIVE_TTL_BOUNDS.1)))
+            Some(NameServerAnswer::Nothing(ttl.clamp(NEGATIVE_TTL_BOUNDS.0, NEGATIVE_TTL_BOUNDS.1)))
         }
         Err(error) => {
             tracing::debug!(%error, "dns: a name server failed to answer");
@@ -265,7 +269,7 @@ fn seconds(ttl: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resolver::dns::{AddressFamilies, Dns};
+    use crate::resolver::dns::{AddressFamilies, CachingDnsClient};
     use sip::locate::{DnsAnswer, DnsQuery as Asked};
 
     #[tokio::test]
@@ -275,8 +279,10 @@ mod tests {
         // No server listens at this address.
         std::fs::write(&resolv_conf, "nameserver 127.0.53.250\n").expect("writes");
         std::fs::write(&hosts, "192.0.2.7 gw.carrier.test\n").expect("writes");
-        let dns =
-            Dns::of(NameServers::of(ResolverPaths { resolv_conf, hosts }), AddressFamilies { v4: true, v6: false });
+        let dns = CachingDnsClient::of(
+            NameServers::of(ResolverPaths { resolv_conf, hosts }),
+            AddressFamilies { v4: true, v6: false },
+        );
         let ask = async |query: Asked| dns.ask(&query, Instant::now() + Duration::from_millis(300)).await;
         let service = |domain: &str| Asked::Srv(format!("_sip._udp.{domain}"));
         assert_eq!(ask(service("gw.carrier.test")).await, DnsAnswer::Srv(Vec::new()), "the domain is a host");
@@ -296,7 +302,7 @@ mod tests {
         std::fs::write(hosts, "192.0.2.7 gw.carrier.test\n").expect("writes");
         assert!(servers.host(&name).is_empty(), "nobody looks at them for each call");
         tokio::time::pause();
-        tokio::time::advance(CONFIG_CHECK_INTERVAL).await;
+        tokio::time::advance(RESOLVER_FILES_CHECK_INTERVAL).await;
         assert_eq!(servers.host(&name), [IpAddr::from([192, 0, 2, 7])]);
         assert_eq!(servers.current().0.len(), 2);
     }

@@ -176,7 +176,7 @@ fn zone() -> Zone {
     rows.into_iter().map(|(name, kind, data)| ((name.to_owned(), kind), data)).collect()
 }
 
-fn shown(targets: &[Target]) -> Vec<String> {
+fn shown(targets: &[ResolvedTarget]) -> Vec<String> {
     targets.iter().map(|target| format!("{} {}", target.transport.param(), target.address)).collect()
 }
 
@@ -195,7 +195,7 @@ async fn naptr_leads_to_srv_and_srv_to_addresses() {
 }
 
 /// The targets over UDP of a host, with a port or without.
-async fn over_udp(resolver: &Resolver, host: &str, seed: u64) -> Result<Vec<Target>, ResolveError> {
+async fn over_udp(resolver: &Resolver, host: &str, seed: u64) -> Result<Vec<ResolvedTarget>, ResolveError> {
     let (host, port) = host.split_once(':').map_or((host, None), |(host, port)| (host, port.parse().ok()));
     resolver.targets(host, port, Some(Transport::Udp), seed).await
 }
@@ -231,7 +231,7 @@ async fn a_literal_address_needs_no_query() {
     for (host, port) in [("127.0.54.7", None), ("127.0.54.9", Some(5070))] {
         let targets = resolver.targets(host, port, None, 1).await.expect("nobody is asked");
         let expected = SocketAddr::new(host.parse().expect("an address"), port.unwrap_or(5060));
-        assert_eq!(targets, [Target { transport: Transport::Udp, address: expected }]);
+        assert_eq!(targets, [ResolvedTarget { transport: Transport::Udp, address: expected }]);
     }
     assert_eq!(server.asked.lock().len(), 0);
 }
@@ -259,7 +259,7 @@ async fn resolution_in_an_unresponsive_zone_times_out() {
 async fn targets_are_bounded() {
     let server = Server::start(zone()).await;
     let targets = over_udp(&server.resolver(&[Transport::Udp]), "wide.test", 1).await.expect("found");
-    assert_eq!(targets.len(), MAX_TARGETS);
+    assert_eq!(targets.len(), MAX_RESOLVED_TARGETS);
     assert_eq!(targets[0].address.port(), 6000);
 }
 

@@ -9,7 +9,7 @@ struct Echo {
     batched: AtomicUsize,
 }
 
-impl Inbox for Echo {
+impl IncomingMessageHandler for Echo {
     fn receive(&self, bytes: &[u8], flow: Flow, _: DispatchMode, waited: Duration) {
         if waited.is_zero() {
             self.transports.send(Bytes::copy_from_slice(bytes), &flow, None);
@@ -19,7 +19,7 @@ impl Inbox for Echo {
         }
     }
 
-    fn unreachable(&self, _: SenderToken, _: Option<TlsFault>) {}
+    fn unreachable(&self, _: DeliveryFailureToken, _: Option<TlsFault>) {}
 
     fn names_of(&self, _: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>> {
         Box::pin(std::future::ready(Vec::new()))
@@ -33,8 +33,9 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
         ("0.0.0.0:0", "127.0.61.3", "127.0.61.2:0"),
         ("[::1]:0", "::1", "[::1]:0"),
     ] {
-        let options = Options { udp: vec![bound.parse().expect("an address")], workers: 1, ..Options::default() };
-        let transports = Transports::bind(options, &SystemNet).expect("a port");
+        let options =
+            ListenerOptions { udp: vec![bound.parse().expect("an address")], workers: 1, ..ListenerOptions::default() };
+        let transports = Transports::bind(options, &OsUdpSocketFactory).expect("a port");
         let node = SocketAddr::new(contacted.parse().expect("an address"), transports.locals()[0].1.port());
         // The backlog is there before the read loop starts.
         let requests: Vec<_> = (0..80).map(|nth| format!("{nth:02}{}", "x".repeat(nth % 3))).collect();
@@ -45,7 +46,7 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
             }
         }
         let echo = Arc::new(Echo { transports: Arc::clone(&transports), batched: AtomicUsize::new(0) });
-        let inbox: Arc<dyn Inbox> = Arc::clone(&echo) as _;
+        let inbox: Arc<dyn IncomingMessageHandler> = Arc::clone(&echo) as _;
         let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
         for peer in &peers {
             let (mut responses, mut buffer) = (Vec::new(), [0; 1_000]);
@@ -66,9 +67,11 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
 #[tokio::test]
 async fn a_peer_that_reads_late_gets_every_response() {
     const REQUESTS: usize = 20_000;
-    let options = Options { tcp: vec!["127.0.61.1:0".parse().expect("an address")], ..Options::default() };
-    let transports = Transports::bind(options, &SystemNet).expect("a port");
-    let inbox: Arc<dyn Inbox> = Arc::new(Echo { transports: Arc::clone(&transports), batched: AtomicUsize::new(0) });
+    let options =
+        ListenerOptions { tcp: vec!["127.0.61.1:0".parse().expect("an address")], ..ListenerOptions::default() };
+    let transports = Transports::bind(options, &OsUdpSocketFactory).expect("a port");
+    let inbox: Arc<dyn IncomingMessageHandler> =
+        Arc::new(Echo { transports: Arc::clone(&transports), batched: AtomicUsize::new(0) });
     let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
     let mut peer = TcpStream::connect(transports.locals()[0].1).await.expect("connects");
     // Far more than the kernel's buffers and the write queue hold.
@@ -90,7 +93,7 @@ struct Busy {
     left: AtomicUsize,
 }
 
-impl Inbox for Busy {
+impl IncomingMessageHandler for Busy {
     fn receive(&self, _: &[u8], flow: Flow, _: DispatchMode, waited: Duration) {
         if flow.transport != Transport::Udp {
             let _ = self.waits.send(waited);
@@ -101,7 +104,7 @@ impl Inbox for Busy {
         }
     }
 
-    fn unreachable(&self, _: SenderToken, _: Option<TlsFault>) {}
+    fn unreachable(&self, _: DeliveryFailureToken, _: Option<TlsFault>) {}
 
     fn names_of(&self, _: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>> {
         Box::pin(std::future::ready(Vec::new()))
@@ -111,15 +114,15 @@ impl Inbox for Busy {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_on_a_connection_shares_the_delay_of_the_udp_sockets_while_it_lasts() {
     let (at, long) = ("127.0.61.1:0".parse().expect("an address"), Duration::from_millis(100));
-    let options = Options { udp: vec![at], tcp: vec![at], workers: 1, ..Options::default() };
-    let transports = Transports::bind(options, &SystemNet).expect("ports");
+    let options = ListenerOptions { udp: vec![at], tcp: vec![at], workers: 1, ..ListenerOptions::default() };
+    let transports = Transports::bind(options, &OsUdpSocketFactory).expect("ports");
     let [(_, udp, _), (_, tcp, _)] = transports.locals()[..] else { panic!("two listeners") };
     let (flood, (waits, mut waited)) = (std::net::UdpSocket::bind(at).expect("a port"), mpsc::unbounded_channel());
     for _ in 0..200 {
         flood.send_to(b"x", udp).expect("sends");
     }
     let busy = Arc::new(Busy { flood, waits, left: AtomicUsize::new(10_000) });
-    let inbox: Arc<dyn Inbox> = Arc::clone(&busy) as _;
+    let inbox: Arc<dyn IncomingMessageHandler> = Arc::clone(&busy) as _;
     let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
     let mut peer = TcpStream::connect(tcp).await.expect("connects");
     for is_long in [true, false] {

@@ -62,13 +62,13 @@ impl TestCa {
 /// A TLS-only transport that expects this name from every peer that it connects to.
 pub(super) async fn edge(at: &str, certificates: Certificates, peer: &str) -> Bench {
     let (tls, certificates) = (vec![at.parse().expect("an address")], Some(certificates));
-    edge_of(Options { tls, certificates, ..Options::default() }, peer).await
+    edge_of(ListenerOptions { tls, certificates, ..ListenerOptions::default() }, peer).await
 }
 
-pub(super) async fn edge_of(options: Options, peer: &str) -> Bench {
+pub(super) async fn edge_of(options: ListenerOptions, peer: &str) -> Bench {
     let timeouts = Timeouts { handshake: Duration::from_secs(2), ..Timeouts::default() };
     let names = Some(peer).filter(|peer| !peer.is_empty()).map(Box::from);
-    Bench::with(options, Limits::default(), timeouts, names.into_iter().collect()).await
+    Bench::with(options, ConnectionLimits::default(), timeouts, names.into_iter().collect()).await
 }
 
 pub(super) fn between(from: &Bench, to: &Bench) -> Flow {

@@ -93,7 +93,7 @@ async fn secure_websocket_requests_no_certificate() {
     let authority = TestCa::new();
     let certificates = Some(authority.certificates("own", "own.test"));
     let at = || vec!["127.0.61.53:0".parse().expect("an address")];
-    let bench = edge_of(Options { tls: at(), wss: at(), certificates, ..Options::default() }, "").await;
+    let bench = edge_of(ListenerOptions { tls: at(), wss: at(), certificates, ..ListenerOptions::default() }, "").await;
     for (transport, expected) in [(Transport::Tls, true), (Transport::Wss, false)] {
         let mut client = tokio::process::Command::new("openssl");
         client.args(["s_client", "-msg", "-connect", &bench.local(transport).to_string()]);

@@ -42,8 +42,9 @@ where
 
 #[tokio::test]
 async fn each_websocket_message_is_one_sip_message() {
-    let options = Options { ws: vec!["127.0.61.41:0".parse().expect("an address")], ..Options::default() };
-    let mut bench = Bench::with(options, Limits::default(), Timeouts::default(), Vec::new()).await;
+    let options =
+        ListenerOptions { ws: vec!["127.0.61.41:0".parse().expect("an address")], ..ListenerOptions::default() };
+    let mut bench = Bench::with(options, ConnectionLimits::default(), Timeouts::default(), Vec::new()).await;
     let connect = || TcpStream::connect(bench.local(Transport::Ws));
     let stream = connect().await.expect("connects");
     assert!(client(stream, "chat").await.is_none(), "it speaks no SIP");
@@ -56,8 +57,9 @@ async fn each_websocket_message_is_one_sip_message() {
 #[tokio::test]
 async fn ping_flood_fills_no_buffer() {
     const PING_COUNT: usize = 80_000;
-    let options = Options { ws: vec!["127.0.61.43:0".parse().expect("an address")], ..Options::default() };
-    let mut bench = Bench::with(options, Limits::default(), Timeouts::default(), Vec::new()).await;
+    let options =
+        ListenerOptions { ws: vec!["127.0.61.43:0".parse().expect("an address")], ..ListenerOptions::default() };
+    let mut bench = Bench::with(options, ConnectionLimits::default(), Timeouts::default(), Vec::new()).await;
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     // The kernel shall keep little of what is not read.
     socket.set_recv_buffer_size(4_096).expect("a size");
@@ -85,10 +87,10 @@ async fn ping_flood_fills_no_buffer() {
 #[tokio::test]
 async fn a_secure_websocket_has_the_certificate_of_tls() {
     let authority = TestCa::new();
-    let options = Options {
+    let options = ListenerOptions {
         wss: vec!["127.0.61.42:0".parse().expect("an address")],
         certificates: Some(authority.certificates("own", "own.test")),
-        ..Options::default()
+        ..ListenerOptions::default()
     };
     let mut bench = edge_of(options, "").await;
     let stream = TcpStream::connect(bench.local(Transport::Wss)).await.expect("connects");
@@ -100,10 +102,10 @@ async fn a_secure_websocket_has_the_certificate_of_tls() {
 #[tokio::test]
 async fn a_peer_that_vanishes_or_sends_too_much_had_completed_tls() {
     let authority = TestCa::new();
-    let options = Options {
+    let options = ListenerOptions {
         wss: vec!["127.0.61.44:0".parse().expect("an address")],
         certificates: Some(authority.certificates("own", "own.test")),
-        ..Options::default()
+        ..ListenerOptions::default()
     };
     let mut bench = edge_of(options, "").await;
     let mut peer = None;
@@ -131,9 +133,10 @@ async fn a_peer_that_vanishes_or_sends_too_much_had_completed_tls() {
 
 #[tokio::test]
 async fn idle_websocket_is_pinged_and_plain_http_gets_426() {
-    let options = Options { ws: vec!["127.0.61.50:0".parse().expect("an address")], ..Options::default() };
+    let options =
+        ListenerOptions { ws: vec!["127.0.61.50:0".parse().expect("an address")], ..ListenerOptions::default() };
     let timeouts = Timeouts { ping: Duration::from_millis(50), ..Timeouts::default() };
-    let bench = Bench::with(options, Limits::default(), timeouts, Vec::new()).await;
+    let bench = Bench::with(options, ConnectionLimits::default(), timeouts, Vec::new()).await;
     let connect = || TcpStream::connect(bench.local(Transport::Ws));
     let mut browser = client(connect().await.expect("connects"), "sip").await.expect("upgrades");
     for _ in 0..2 {

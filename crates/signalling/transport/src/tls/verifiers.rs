@@ -10,8 +10,8 @@ use std::sync::Arc;
 type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
 /// Requests a client certificate and accepts any or none: phones present factory certificates that are not trusted, and
-/// then authenticate by digest. [`TrustStore::peer_names`] decides after the handshake whether the certificate identifies
-/// the peer.
+/// then authenticate by digest. [`TrustStore::peer_names`] decides after the handshake whether the certificate
+/// identifies the peer.
 #[derive(Debug)]
 pub(super) struct ClientVerifier(pub(super) Arc<TrustStore>);
 

@@ -23,7 +23,7 @@ fn run(gateway: &mut Gateway, until: Instant, answer: Option<u16>) -> Vec<Instan
             if effect == Effect::Ping {
                 sent.push(due);
                 if let Some(code) = answer {
-                    gateway.handle_ping(due, RequestOutcome::of(code, None));
+                    gateway.handle_ping(due, GatewayRequestOutcome::of(code, None));
                 }
             }
         }
@@ -44,7 +44,7 @@ fn an_answering_gateway_is_up_and_pinged_at_its_interval() {
 fn candidates_come_from_the_calls_own_rows_and_their_known_health() {
     let set = {
         let mut set = GatewaySet::new(&[row("a", 1, 1, 0), row("b", 1, 1, 0)], ZERO, 1);
-        let pause = RequestOutcome::of(503, Some(seconds(30)));
+        let pause = GatewayRequestOutcome::of(503, Some(seconds(30)));
         set.gateway_mut(0).expect("a gateway").handle_call(ZERO, pause);
         set
     };
@@ -63,9 +63,12 @@ fn three_timeouts_mark_a_gateway_down_and_slow_its_pings() {
     let sent = run(&mut gateway, ZERO + seconds(30), None);
     assert_eq!((gateway.state(), sent.len()), (GatewayState::Down, 3), "three within 21 s, not three intervals");
     let gaps: Vec<_> = run(&mut gateway, ZERO + seconds(600), None).windows(2).map(|pair| pair[1] - pair[0]).collect();
-    assert!(gaps.iter().all(|gap| *gap <= MAX_BACKOFF + PING_TIMEOUT) && gaps.windows(2).all(|two| two[0] <= two[1]));
+    assert!(
+        gaps.iter().all(|gap| *gap <= MAX_GATEWAY_PING_BACKOFF + PING_TIMEOUT)
+            && gaps.windows(2).all(|two| two[0] <= two[1])
+    );
     let mut late = gateway.clone();
-    late.handle_ping(ZERO + seconds(601), RequestOutcome::Response);
+    late.handle_ping(ZERO + seconds(601), GatewayRequestOutcome::Response);
     assert!(late.is_usable(ZERO + seconds(601)), "one success is enough");
 }
 
@@ -75,10 +78,10 @@ fn a_503_counts_as_a_failure_and_its_retry_after_as_a_pause() {
     run(&mut gateway, ZERO + seconds(20), Some(503));
     assert_eq!(gateway.state(), GatewayState::Down);
     let mut unpinged = Gateway::new(row("a", 1, 1, 0), ZERO, 1);
-    unpinged.handle_call(ZERO, RequestOutcome::of(503, Some(seconds(30))));
+    unpinged.handle_call(ZERO, GatewayRequestOutcome::of(503, Some(seconds(30))));
     assert_eq!((unpinged.state(), unpinged.poll_timeout()), (GatewayState::Up, None));
     assert!(!unpinged.is_usable(ZERO + seconds(29)) && unpinged.is_usable(ZERO + seconds(30)));
-    unpinged.handle_call(ZERO, RequestOutcome::of(503, Some(seconds(86_400))));
+    unpinged.handle_call(ZERO, GatewayRequestOutcome::of(503, Some(seconds(86_400))));
     assert!(unpinged.is_usable(ZERO + MAX_RETRY_AFTER), "a gateway cannot put itself out for a day");
 }
 
@@ -87,9 +90,9 @@ fn calls_rejected_with_a_bare_503_do_not_take_a_pinged_gateway_down() {
     let mut gateway = Gateway::new(row("a", 1, 1, 60), ZERO, 1);
     run(&mut gateway, ZERO + seconds(5), Some(200));
     let now = ZERO + seconds(10);
-    (0..2 * FAILURE_THRESHOLD).for_each(|_| gateway.handle_call(now, RequestOutcome::of(503, None)));
+    (0..2 * GATEWAY_FAILURE_THRESHOLD).for_each(|_| gateway.handle_call(now, GatewayRequestOutcome::of(503, None)));
     assert!(gateway.is_usable(now));
-    assert_eq!(gateway.poll_timeout(), Some(now + RECHECK_DELAY));
+    assert_eq!(gateway.poll_timeout(), Some(now + GATEWAY_RECHECK_DELAY));
 }
 
 #[test]
@@ -97,14 +100,14 @@ fn calls_affect_health_too_and_bring_the_ping_forward() {
     let mut gateway = Gateway::new(row("a", 1, 1, 60), ZERO, 1);
     run(&mut gateway, ZERO + seconds(5), Some(200));
     let now = ZERO + seconds(10);
-    gateway.handle_call(now, RequestOutcome::Silence);
-    assert_eq!((gateway.state(), gateway.poll_timeout()), (GatewayState::Up, Some(now + RECHECK_DELAY)));
-    gateway.handle_call(now + Duration::from_millis(500), RequestOutcome::Silence);
-    gateway.handle_call(now + Duration::from_millis(500), RequestOutcome::Silence);
+    gateway.handle_call(now, GatewayRequestOutcome::Silence);
+    assert_eq!((gateway.state(), gateway.poll_timeout()), (GatewayState::Up, Some(now + GATEWAY_RECHECK_DELAY)));
+    gateway.handle_call(now + Duration::from_millis(500), GatewayRequestOutcome::Silence);
+    gateway.handle_call(now + Duration::from_millis(500), GatewayRequestOutcome::Silence);
     assert_eq!(gateway.state(), GatewayState::Down);
-    (0..50).for_each(|_| gateway.handle_call(now + Duration::from_millis(900), RequestOutcome::Silence));
-    assert_eq!(gateway.poll_timeout(), Some(now + RECHECK_DELAY), "calls never put the ping off");
-    run(&mut gateway, now + RECHECK_DELAY, Some(200));
+    (0..50).for_each(|_| gateway.handle_call(now + Duration::from_millis(900), GatewayRequestOutcome::Silence));
+    assert_eq!(gateway.poll_timeout(), Some(now + GATEWAY_RECHECK_DELAY), "calls never put the ping off");
+    run(&mut gateway, now + GATEWAY_RECHECK_DELAY, Some(200));
     assert_eq!(gateway.state(), GatewayState::Up);
 }
 
@@ -116,16 +119,16 @@ fn a_gateway_without_pings_that_fails_is_tried_by_one_call_in_a_while() {
         set.handle_trial(&order, now);
         order
     };
-    for _ in 0..FAILURE_THRESHOLD {
+    for _ in 0..GATEWAY_FAILURE_THRESHOLD {
         assert_eq!(tries(&mut set, ZERO), [0, 1]);
-        set.gateway_mut(0).unwrap().handle_call(ZERO, RequestOutcome::Silence);
+        set.gateway_mut(0).unwrap().handle_call(ZERO, GatewayRequestOutcome::Silence);
     }
     assert_eq!(tries(&mut set, ZERO), [1]);
     let later = ZERO + PROBE_CALL_INTERVAL;
     assert_eq!(tries(&mut set, later), [0, 1], "one finds out");
     assert_eq!(tries(&mut set, later), [1], "and no other waits with it");
     assert_eq!(set.all(later, 1), [1, 0]);
-    set.gateway_mut(0).unwrap().handle_call(later, RequestOutcome::Response);
+    set.gateway_mut(0).unwrap().handle_call(later, GatewayRequestOutcome::Response);
     assert_eq!(tries(&mut set, later), [0, 1]);
     assert_eq!((set.gateways()[0].state(), set.poll_timeout()), (GatewayState::Up, None));
 }
@@ -133,8 +136,8 @@ fn a_gateway_without_pings_that_fails_is_tried_by_one_call_in_a_while() {
 #[test]
 fn changes_of_state_are_reported_once() {
     let mut gateway = Gateway::new(row("a", 1, 1, 10), ZERO, 1);
-    gateway.handle_call(ZERO, RequestOutcome::Response);
-    gateway.handle_call(ZERO, RequestOutcome::Response);
+    gateway.handle_call(ZERO, GatewayRequestOutcome::Response);
+    gateway.handle_call(ZERO, GatewayRequestOutcome::Response);
     assert_eq!(gateway.poll_effect(), Some(Effect::Changed(GatewayState::Up)));
     assert_eq!(gateway.poll_effect(), None);
 }
@@ -142,7 +145,7 @@ fn changes_of_state_are_reported_once() {
 #[test]
 fn a_new_row_keeps_what_is_known_of_the_same_gateway() {
     let mut set = GatewaySet::new(&[row("a", 1, 1, 10), row("b", 1, 1, 10)], ZERO, 7);
-    (0..3).for_each(|_| set.gateway_mut(1).unwrap().handle_call(ZERO, RequestOutcome::Silence));
+    (0..3).for_each(|_| set.gateway_mut(1).unwrap().handle_call(ZERO, GatewayRequestOutcome::Silence));
     set.reconfigure(&[row("b", 5, 1, 10), row("c", 1, 1, 0)], ZERO, 7);
     assert_eq!(set.gateways()[0].state(), GatewayState::Down);
     assert_eq!((set.gateways()[0].row().priority, set.candidates(ZERO, 1)), (5, vec![1]));
@@ -167,8 +170,8 @@ proptest! {
         let rows: Vec<_> = gateways.iter().enumerate().map(row_of).collect();
         let mut set = GatewaySet::new(&rows, ZERO, seed);
         for (index, (_, _, down)) in gateways.iter().enumerate() {
-            for _ in 0..if *down { FAILURE_THRESHOLD } else { 0 } {
-                set.gateway_mut(index).unwrap().handle_call(ZERO, RequestOutcome::Silence);
+            for _ in 0..if *down { GATEWAY_FAILURE_THRESHOLD } else { 0 } {
+                set.gateway_mut(index).unwrap().handle_call(ZERO, GatewayRequestOutcome::Silence);
             }
         }
         let order = set.candidates(ZERO, seed);
@@ -192,7 +195,7 @@ proptest! {
             prop_assert!(gateway.poll_timeout().is_some_and(|next| next > now), "nothing is due again at once");
             while let Some(effect) = gateway.poll_effect() {
                 if let (Effect::Ping, Some(good)) = (effect, answer) {
-                    gateway.handle_ping(now, RequestOutcome::of(if good { 200 } else { 503 }, None));
+                    gateway.handle_ping(now, GatewayRequestOutcome::of(if good { 200 } else { 503 }, None));
                 }
             }
         }

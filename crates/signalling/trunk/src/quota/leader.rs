@@ -8,21 +8,21 @@
 mod ledger;
 mod sharing;
 
-use super::{Limits, Peer, Reply, Request, Term};
+use super::{Limits, NodeIncarnation, QuotaLeaderReply, QuotaLeaderTerm, QuotaMemberRequest};
 use crate::bucket::TokenBucket;
-use ledger::{MemberKey, MemberRecord, RecountRound};
+use ledger::{QuotaMemberKey, QuotaMemberRecord, QuotaRecountRound};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
 
 /// An input to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Input {
+pub enum QuotaLeaderInput {
     /// A quota request from a node.
-    Request(Request),
+    Request(QuotaMemberRequest),
     /// The current list of nodes that have joined the cluster and have not been declared failed (fenced). A node that
     /// disappears from the list counts as dead, but keeps its share of the trunk's limits until it is reported as
     /// fenced.
-    Members(Vec<Peer>),
+    Members(Vec<NodeIncarnation>),
     /// A node's incarnation (one run of its process) has been fenced and uses no more quota.
     Fenced {
         /// The ID of the fenced node.
@@ -42,22 +42,22 @@ pub enum Effect {
         /// The node of the receiving member.
         to: u64,
         /// The message.
-        reply: Reply,
+        reply: QuotaLeaderReply,
     },
     /// A node has reported that a newer leader allocates this trunk's limits. This leader grants nothing more and can
     /// be dropped.
-    Superseded(Term),
+    Superseded(QuotaLeaderTerm),
 }
 
 /// The coordinator that divides one trunk's channel and CPS limits among the nodes. It is unrelated to the Raft leader.
 #[derive(Clone, Debug)]
-pub struct Leader {
+pub struct QuotaLeader {
     node: u64,
-    term: Term,
+    term: QuotaLeaderTerm,
     limits: Limits,
-    members: BTreeMap<MemberKey, MemberRecord>,
+    members: BTreeMap<QuotaMemberKey, QuotaMemberRecord>,
     /// The nodes whose quota requests await a reply, in order.
-    queue: VecDeque<MemberKey>,
+    queue: VecDeque<QuotaMemberKey>,
     /// The number of the latest round in which this leader asked the nodes about their quota (their share of the
     /// trunk's limits). The first rounds find out what each node holds; every later one asks for unused quota back.
     round: u64,
@@ -66,7 +66,7 @@ pub struct Leader {
     counting: bool,
     /// Set after a node failed with unknown channel usage: no quota is granted before this time.
     unsettled_until: Option<Instant>,
-    settling: Option<RecountRound>,
+    settling: Option<QuotaRecountRound>,
     /// Whether it is certain that no call started on the trunk in the last second before this leader finished
     /// collecting the nodes' usage.
     rested: bool,
@@ -78,10 +78,10 @@ pub struct Leader {
     effects: VecDeque<Effect>,
 }
 
-impl Leader {
+impl QuotaLeader {
     /// Creates the leader on `node` for `term`. `members` lists all joined, unfenced members.
     #[must_use]
-    pub fn new(now: Instant, node: u64, term: Term, limits: Limits, members: &[Peer]) -> Self {
+    pub fn new(now: Instant, node: u64, term: QuotaLeaderTerm, limits: Limits, members: &[NodeIncarnation]) -> Self {
         let mut leader = Self {
             node,
             term,
@@ -91,7 +91,7 @@ impl Leader {
             round: 1,
             counting: !limits.is_none(),
             unsettled_until: None,
-            settling: (!limits.is_none()).then_some(RecountRound::FIRST),
+            settling: (!limits.is_none()).then_some(QuotaRecountRound::FIRST),
             rested: true,
             bucket: None,
             over: false,
@@ -105,12 +105,12 @@ impl Leader {
     }
 
     /// Handles an input.
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: QuotaLeaderInput) {
         self.forget(now);
         match input {
-            Input::Request(request) => self.on_request(now, &request),
-            Input::Members(members) => self.list(now, &members),
-            Input::Fenced { node, incarnation, at } => self.on_fenced(now, (node, incarnation), at),
+            QuotaLeaderInput::Request(request) => self.on_request(now, &request),
+            QuotaLeaderInput::Members(members) => self.list(now, &members),
+            QuotaLeaderInput::Fenced { node, incarnation, at } => self.on_fenced(now, (node, incarnation), at),
         }
         self.share(now);
     }
@@ -143,10 +143,10 @@ impl Leader {
         self.share(now);
     }
 
-    /// When [`Leader::handle_timeout`] is due.
+    /// When [`QuotaLeader::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let settling = self.members.values().filter_map(MemberRecord::settles_at).min();
+        let settling = self.members.values().filter_map(QuotaMemberRecord::settles_at).min();
         let missed = self.members.values().filter_map(|entry| entry.missed_until).min();
         // Requests for CPS tokens can be answered once other members' tokens expire.
         let expiry = self.members.values().filter(|entry| entry.lent > 0).map(|entry| entry.lent_until).min();
@@ -161,7 +161,7 @@ impl Leader {
 
     /// The leader's term.
     #[must_use]
-    pub const fn term(&self) -> Term {
+    pub const fn term(&self) -> QuotaLeaderTerm {
         self.term
     }
 
@@ -183,7 +183,7 @@ impl Leader {
         self.counting
     }
 
-    fn list(&mut self, now: Instant, members: &[Peer]) {
+    fn list(&mut self, now: Instant, members: &[NodeIncarnation]) {
         for (key, entry) in &mut self.members {
             let is_listed = members.iter().any(|peer| (peer.node, peer.incarnation) == *key);
             entry.hear(now, entry.alive && is_listed);
@@ -193,7 +193,7 @@ impl Leader {
             // After the initial count, only this leader can have granted quota to a new incarnation, so it holds none.
             let answered = if self.counting { 0 } else { self.round };
             let entry =
-                self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| MemberRecord::new(answered));
+                self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| QuotaMemberRecord::new(answered));
             let alive = peer.alive && !newer;
             if alive && !entry.alive || self.counting {
                 entry.asked = self.round;

@@ -7,42 +7,43 @@ mod isolated;
 mod requests;
 
 use super::{
-    Amount, IDLE_RETURN_DELAY, Limits, MAX_WAIT, MAX_WAITING, REPORT_DELAY, RETRY_INTERVAL, Refusal, Reply, Request,
-    TOKEN_LIFETIME, Term,
+    CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, IDLE_CHANNEL_RETURN_DELAY, Limits,
+    MAX_CALLS_AWAITING_QUOTA, MAX_QUOTA_WAIT, QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeaderReply, QuotaLeaderTerm,
+    QuotaMemberRequest, SPENT_CPS_TOKEN_REPORT_DELAY,
 };
-use isolated::IsolatedLimits;
+use isolated::IsolatedNodeLimits;
 use primitives::clock::Instant;
-use requests::OutstandingRequest;
+use requests::OutstandingQuotaRequest;
 use schema::WithoutLeader;
 use std::collections::VecDeque;
 
 /// Identifies a call that waits for quota, uniquely among a trunk's waiting calls on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct Ticket(u64);
+pub struct QuotaWaitTicket(u64);
 
-/// The result of [`Member::try_acquire`].
+/// The result of [`QuotaMember::try_acquire`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum AcquireOutcome {
     /// The call has its channel.
     Taken,
     /// The call is rejected.
-    Refused(Refusal),
+    Refused(CapacityRefusal),
     /// The call waits for [`Effect::Granted`] or [`Effect::Denied`].
-    Ask(Ticket),
+    Ask(QuotaWaitTicket),
 }
 
 /// An input to the member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Input {
+pub enum QuotaMemberInput {
     /// A message from the leader of the trunk's limits.
-    Reply(Reply),
+    Reply(QuotaLeaderReply),
     /// The tables name a new leader for the trunk's limits.
     Leader {
         /// The ID of the new leader's node.
         node: u64,
         /// The new leader's term.
-        term: Term,
+        term: QuotaLeaderTerm,
     },
 }
 
@@ -54,37 +55,37 @@ pub enum Effect {
         /// The node of the trunk's leader.
         to: u64,
         /// The message.
-        request: Request,
+        request: QuotaMemberRequest,
     },
     /// The call has its channel. If the call has ended meanwhile, the host must release the channel.
-    Granted(Ticket),
+    Granted(QuotaWaitTicket),
     /// The call is rejected.
-    Denied(Ticket, Refusal),
+    Denied(QuotaWaitTicket, CapacityRefusal),
     /// The leader has become reachable or unreachable, for metrics and logs.
     Reach(bool),
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Waiter {
-    ticket: Ticket,
+struct CallAwaitingQuota {
+    ticket: QuotaWaitTicket,
     until: Instant,
 }
 
 /// Tracks one node's share of a trunk's channel and CPS limits, and requests more from the trunk's leader. Each call
-/// that acquired a channel, or was restored with one after a takeover, must be matched by one [`Member::release`].
+/// that acquired a channel, or was restored with one after a takeover, must be matched by one [`QuotaMember::release`].
 #[derive(Clone, Debug)]
-pub struct Member {
+pub struct QuotaMember {
     node: u64,
     incarnation: u64,
     limits: Limits,
     policy: WithoutLeader,
     leader: Option<u64>,
-    term: Term,
+    term: QuotaLeaderTerm,
     /// The leader has not answered for too long.
     lost: bool,
     /// The reduced limits that apply while this node is cut off from the cluster. They are set when the first call
     /// arrives after the node has lost its lease.
-    alone: Option<IsolatedLimits>,
+    alone: Option<IsolatedNodeLimits>,
     /// The leader has reported that the nodes together hold more channels than the trunk's limit allows.
     over: bool,
     /// The channels of calls taken over from another node that no leader has counted yet. They may exceed the limit.
@@ -96,11 +97,11 @@ pub struct Member {
     starts_until: Instant,
     started: u64,
     last_start: Option<Instant>,
-    waiting: VecDeque<Waiter>,
+    waiting: VecDeque<CallAwaitingQuota>,
     tickets: u64,
     sequence: u64,
     round: u64,
-    open: Option<OutstandingRequest>,
+    open: Option<OutstandingQuotaRequest>,
     /// When to report this node's quota to the leader, even if it needs no more.
     report_at: Option<Instant>,
     /// This node requests no reserve of channels or CPS tokens before this time, because the trunk's leader had none
@@ -112,7 +113,7 @@ pub struct Member {
     effects: VecDeque<Effect>,
 }
 
-impl Member {
+impl QuotaMember {
     /// Creates the member of a newly started node, with no quota and no known leader.
     #[must_use]
     pub fn new(node: u64, incarnation: u64, limits: Limits, policy: WithoutLeader) -> Self {
@@ -122,7 +123,7 @@ impl Member {
             limits,
             policy,
             leader: None,
-            term: Term::default(),
+            term: QuotaLeaderTerm::default(),
             lost: false,
             alone: None,
             over: false,
@@ -151,7 +152,7 @@ impl Member {
         self.alone = None;
         let cut_off = self.is_cut_off();
         if cut_off && self.policy == WithoutLeader::Refuse {
-            return AcquireOutcome::Refused(Refusal::Leader);
+            return AcquireOutcome::Refused(CapacityRefusal::Leader);
         }
         if self.waiting.is_empty() && self.can_take(now) {
             self.take(now);
@@ -159,20 +160,20 @@ impl Member {
             return AcquireOutcome::Taken;
         }
         if cut_off {
-            return AcquireOutcome::Refused(Refusal::Leader);
+            return AcquireOutcome::Refused(CapacityRefusal::Leader);
         }
-        if self.waiting.len() >= MAX_WAITING {
-            return AcquireOutcome::Refused(Refusal::Crowded);
+        if self.waiting.len() >= MAX_CALLS_AWAITING_QUOTA {
+            return AcquireOutcome::Refused(CapacityRefusal::Crowded);
         }
         self.tickets += 1;
-        let ticket = Ticket(self.tickets);
-        self.waiting.push_back(Waiter { ticket, until: now + MAX_WAIT });
+        let ticket = QuotaWaitTicket(self.tickets);
+        self.waiting.push_back(CallAwaitingQuota { ticket, until: now + MAX_QUOTA_WAIT });
         self.settle(now);
         AcquireOutcome::Ask(ticket)
     }
 
     /// Cancels a waiting call. Returns `false` if it was already granted or denied a channel.
-    pub fn cancel(&mut self, ticket: Ticket) -> bool {
+    pub fn cancel(&mut self, ticket: QuotaWaitTicket) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|waiter| waiter.ticket != ticket);
         before != self.waiting.len()
@@ -198,7 +199,7 @@ impl Member {
         } else if self.over || self.adopted > 0 {
             self.adopted = self.adopted.saturating_sub(1);
             self.granted = self.used;
-            self.report_by(now + REPORT_DELAY);
+            self.report_by(now + SPENT_CPS_TOKEN_REPORT_DELAY);
         }
         self.settle(now);
     }
@@ -224,12 +225,12 @@ impl Member {
     }
 
     /// Handles an input.
-    pub fn handle_input(&mut self, now: Instant, input: Input) {
+    pub fn handle_input(&mut self, now: Instant, input: QuotaMemberInput) {
         match input {
-            Input::Leader { node, term } if term > self.term => self.follow(now, node, term),
-            Input::Leader { .. } => {}
-            Input::Reply(reply) if reply.incarnation != self.incarnation || reply.term < self.term => return,
-            Input::Reply(reply) => {
+            QuotaMemberInput::Leader { node, term } if term > self.term => self.follow(now, node, term),
+            QuotaMemberInput::Leader { .. } => {}
+            QuotaMemberInput::Reply(reply) if reply.incarnation != self.incarnation || reply.term < self.term => return,
+            QuotaMemberInput::Reply(reply) => {
                 if reply.term > self.term {
                     self.follow(now, reply.leader, reply.term);
                 }
@@ -246,7 +247,7 @@ impl Member {
         self.settle(now);
     }
 
-    /// When [`Member::handle_timeout`] is due.
+    /// When [`QuotaMember::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let asking = match &self.open {
@@ -319,7 +320,7 @@ impl Member {
             self.starts -= 1;
             self.started += 1;
             self.last_start = Some(now);
-            self.report_by(now + REPORT_DELAY);
+            self.report_by(now + SPENT_CPS_TOKEN_REPORT_DELAY);
         }
     }
 
@@ -342,7 +343,7 @@ impl Member {
         self.serve(now);
         let cut_off = self.is_cut_off();
         while let Some(waiter) = self.waiting.pop_front_if(|waiter| cut_off || waiter.until <= now) {
-            self.effects.push_back(Effect::Denied(waiter.ticket, Refusal::Leader));
+            self.effects.push_back(Effect::Denied(waiter.ticket, CapacityRefusal::Leader));
         }
         self.rest(now);
         if self.open.is_none() && self.wants_to_ask(now) {
@@ -376,7 +377,7 @@ impl Member {
             && asking
         {
             // The outstanding request relies on the quota held.
-            *until = now + RETRY_INTERVAL;
+            *until = now + QUOTA_MESSAGE_RETRY_INTERVAL;
         } else if let Some((until, least)) = self.idle
             && until <= now
         {
@@ -390,17 +391,17 @@ impl Member {
         if self.limits.channels.is_none() || self.free() <= stock {
             self.idle = None;
         } else if self.idle.is_none() {
-            self.idle = Some((now + IDLE_RETURN_DELAY, self.free()));
+            self.idle = Some((now + IDLE_CHANNEL_RETURN_DELAY, self.free()));
         }
     }
 
     /// When unspent CPS tokens are returned, early enough for the leader to grant them to another member.
     fn starts_back_at(&self) -> Instant {
-        let early = u64::try_from((TOKEN_LIFETIME / 2).as_micros()).unwrap_or(u64::MAX);
+        let early = u64::try_from((CPS_TOKEN_LIFETIME / 2).as_micros()).unwrap_or(u64::MAX);
         Instant::from_micros(self.starts_until.as_micros().saturating_sub(early))
     }
 
-    fn held(&self) -> Amount {
-        Amount { channels: self.granted, starts: self.starts }
+    fn held(&self) -> ChannelsAndCpsTokens {
+        ChannelsAndCpsTokens { channels: self.granted, starts: self.starts }
     }
 }

@@ -1,17 +1,19 @@
 //! Quota requests and replies as the messages of `trunks.proto`.
 
-use super::{Amount, Notice, Refusal, Reply, Request, Term};
+use super::{
+    CapacityRefusal, ChannelsAndCpsTokens, QuotaLeaderNotice, QuotaLeaderReply, QuotaLeaderTerm, QuotaMemberRequest,
+};
 use proto::quota_notice::Content;
-use proto::{Convert, QuotaDecision, QuotaNotice, QuotaQuery};
+use proto::{QuotaDecision, QuotaNotice, QuotaQuery, WireConvert};
 
-proto::convert!(Amount, QuotaAmount);
-proto::convert!(Reply, QuotaReply);
-proto::convert!(Request, QuotaRequest);
-proto::convert!(Term, QuotaTerm);
-proto::convert_enum!(Refusal, QuotaRefusal { Channels, Rate, Leader, Crowded });
-proto::convert_required!(Notice, QuotaNotice);
+proto::convert!(ChannelsAndCpsTokens, QuotaAmount);
+proto::convert!(QuotaLeaderReply, QuotaReply);
+proto::convert!(QuotaMemberRequest, QuotaRequest);
+proto::convert!(QuotaLeaderTerm, QuotaTerm);
+proto::convert_enum!(CapacityRefusal, QuotaRefusal { Channels, Rate, Leader, Crowded });
+proto::convert_required!(QuotaLeaderNotice, QuotaNotice);
 
-impl Convert<QuotaNotice> for Notice {
+impl WireConvert<QuotaNotice> for QuotaLeaderNotice {
     fn into_wire(self) -> QuotaNotice {
         let content = match self {
             Self::Answer { sequence, granted, short, round, over } => Content::Decision(QuotaDecision {
@@ -31,8 +33,8 @@ impl Convert<QuotaNotice> for Notice {
         Some(match wire.content? {
             Content::Decision(QuotaDecision { sequence, granted, short, round, over }) => Self::Answer {
                 sequence,
-                granted: Convert::from_wire(granted)?,
-                short: Convert::from_wire(short)?,
+                granted: WireConvert::from_wire(granted)?,
+                short: WireConvert::from_wire(short)?,
                 round,
                 over,
             },

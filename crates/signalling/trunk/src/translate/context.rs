@@ -4,10 +4,10 @@
 //! read by that country's rules. A domain name says nothing about those, and short numbers have no international form.
 
 use super::{MIN_INTERNATIONAL_DIGITS, called_by_rule, dialled, emergency_in_plain, plain, without_own_prefix};
-use routing::{Origin, View};
+use routing::{CallOrigin, View};
 use schema::country::Country;
 use schema::notation::MIN_NATIONAL_DIGITS;
-use schema::{Dials, E164, Notation, Numbering};
+use schema::{Dials, E164, Numbering, PeerNumberNotation};
 
 /// The country codes of satellite and international networks, which have no dialling rules.
 const NON_GEOGRAPHIC_CODES: [&str; 4] = ["870", "881", "882", "883"];
@@ -17,7 +17,7 @@ const MIN_SUBSCRIBER_DIGITS: usize = 5;
 /// The international form of `number` in `context`. `None` if the context adds nothing to the sender's `notation`, or
 /// if the digits are no number there.
 #[must_use]
-pub fn in_context(number: &str, context: &str, notation: &Notation) -> Option<String> {
+pub fn in_context(number: &str, context: &str, notation: &PeerNumberNotation) -> Option<String> {
     let is_digits = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (number, context) = (plain(number), plain(context));
     let digits = Some(dialled::without_terminator(&number)).filter(is_digits)?;
@@ -45,12 +45,15 @@ fn in_area(digits: &str, country: Country, area: &str) -> Option<String> {
     }
     let dials = vec![Dials::International, Dials::National, Dials::Nsn];
     let rules = Numbering { country: Some(country), dials, ..Numbering::default() };
-    dialled::read(digits, &Notation::of(Some(&rules), None)).ok().filter(|_| !is_short).map(|read| read.number)
+    dialled::read(digits, &PeerNumberNotation::of(Some(&rules), None))
+        .ok()
+        .filter(|_| !is_short)
+        .map(|read| read.number)
 }
 
 /// [`in_context`] for a number that `origin` calls. Its emergency numbers, extensions and rules take precedence.
 #[must_use]
-pub fn called_in_context(view: &View, origin: Origin<'_>, dialled: &str, context: &str) -> Option<String> {
+pub fn called_in_context(view: &View, origin: CallOrigin<'_>, dialled: &str, context: &str) -> Option<String> {
     let plain = plain(dialled);
     let number = without_own_prefix(origin, &plain);
     let is_configured = emergency_in_plain(view, origin, &plain).is_some()

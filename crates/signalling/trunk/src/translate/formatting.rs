@@ -1,13 +1,13 @@
 //! Formats numbers for a partner, and parses them back.
 
 use super::MIN_INTERNATIONAL_DIGITS;
-use schema::Notation;
+use schema::PeerNumberNotation;
 use schema::country::Country;
 use schema::{Format, Short};
 use std::borrow::Cow;
 
 /// Formats a number that starts with `+`. Anything else is unchanged.
-pub(super) fn number<'n>(number: &'n str, format: Format, notation: &Notation) -> Cow<'n, str> {
+pub(super) fn number<'n>(number: &'n str, format: Format, notation: &PeerNumberNotation) -> Cow<'n, str> {
     let Some(digits) = number.strip_prefix('+') else { return Cow::Borrowed(number) };
     // Validation requires a country for formats that need one, but a call must not fail if it is missing.
     let Some(country) = notation.country else {
@@ -28,7 +28,7 @@ pub(super) fn number<'n>(number: &'n str, format: Format, notation: &Notation) -
 }
 
 /// Formats a short code or emergency number.
-pub(super) fn short<'n>(number: &'n str, how: Short, notation: &Notation) -> Cow<'n, str> {
+pub(super) fn short<'n>(number: &'n str, how: Short, notation: &PeerNumberNotation) -> Cow<'n, str> {
     let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
     match (how, notation.country) {
         (Short::Urn, _) if is_number => Cow::Borrowed("urn:service:sos"),
@@ -38,7 +38,7 @@ pub(super) fn short<'n>(number: &'n str, how: Short, notation: &Notation) -> Cow
 }
 
 /// The inverse of [`number`]; `None` if the text is not a number.
-pub(super) fn back(text: &str, format: Format, notation: &Notation) -> Option<String> {
+pub(super) fn back(text: &str, format: Format, notation: &PeerNumberNotation) -> Option<String> {
     if text.starts_with('+') {
         return Some(text.to_owned());
     }

@@ -1,12 +1,12 @@
 //! Porting prefixes: the code of the serving network, written before the national part of a ported number.
 
 use super::dialled;
-use routing::{Origin, View};
+use routing::{CallOrigin, View};
 use schema::country::has_usual_length;
-use schema::{E164, Notation, Ported, PortingPrefix};
+use schema::{E164, PeerNumberNotation, Ported, PortingPrefix};
 
 /// Splits a number without separators and tech prefix, if it has one of the origin's `porting_prefixes`.
-pub(super) fn split(view: &View, origin: Origin<'_>, notation: &Notation, text: &str) -> Option<Ported> {
+pub(super) fn split(view: &View, origin: CallOrigin<'_>, notation: &PeerNumberNotation, text: &str) -> Option<Ported> {
     let country = notation.country.filter(|_| notation.has_porting_prefixes)?;
     let account = origin.account().and_then(|account| view.account(account)?.numbering.as_deref());
     let row = origin.numbering().into_iter().chain(account).find(|row| !row.porting_prefixes.is_empty())?;

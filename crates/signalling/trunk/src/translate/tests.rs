@@ -4,18 +4,18 @@ use super::*;
 use proptest::prelude::*;
 use schema::{Dials, Format, Numbering, Short};
 
-fn of(country: &str, area_code: &str, dials: &[Dials]) -> Notation {
+fn of(country: &str, area_code: &str, dials: &[Dials]) -> PeerNumberNotation {
     let area_code = (!area_code.is_empty()).then(|| area_code.parse().expect("digits"));
     let country = Some(country.parse().expect("a country"));
-    Notation::of(Some(&Numbering { country, area_code, dials: dials.to_vec(), ..Numbering::default() }), None)
+    PeerNumberNotation::of(Some(&Numbering { country, area_code, dials: dials.to_vec(), ..Numbering::default() }), None)
 }
 
-fn read(dialled: &str, notation: &Notation) -> Result<String, DiallingError> {
+fn read(dialled: &str, notation: &PeerNumberNotation) -> Result<String, DiallingError> {
     dialled::read(&plain(dialled), notation).map(|read| read.number)
 }
 
 fn anywhere(dialled: &str) -> Result<String, DiallingError> {
-    read(dialled, &Notation::default())
+    read(dialled, &PeerNumberNotation::default())
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_trunk_prefix_after_the_country_code_is_dropped() {
 
 #[test]
 fn a_second_service_code_is_not_taken_for_a_country_code() {
-    let code = |text: &str| dialled::service_code(text, &Notation::default()).map(|read| read.number);
+    let code = |text: &str| dialled::service_code(text, &PeerNumberNotation::default()).map(|read| read.number);
     assert_eq!(code("*82*670025261234567"), Err(DiallingError::ServiceCode));
     assert_eq!(code("*21*00442071230000#").as_deref(), Ok("*21*+442071230000#"));
     assert_eq!(code("*67442071230000").as_deref(), Ok("*67+442071230000"));
@@ -67,9 +67,9 @@ fn non_international_numbers_are_unchanged() {
 fn ten_american_digits_are_never_taken_for_another_country() {
     assert_eq!(anywhere("2025550199"), Err(DiallingError::American));
     assert_eq!(anywhere("4533123456").as_deref(), Ok("+4533123456"), "a number of Denmark");
-    let wholesale = Notation::of(Some(&Numbering { dials: vec![Dials::E164], ..Numbering::default() }), None);
+    let wholesale = PeerNumberNotation::of(Some(&Numbering { dials: vec![Dials::E164], ..Numbering::default() }), None);
     assert_eq!(read("2025550199", &wholesale).as_deref(), Ok("+2025550199"), "whoever says so is believed");
-    assert_eq!(shown("2025550199", &Notation::default()), None);
+    assert_eq!(shown("2025550199", &PeerNumberNotation::default()), None);
 }
 
 #[test]
@@ -143,18 +143,18 @@ fn callers_may_leave_their_trunk_prefix_out() {
     for caller in ["2071230000", "02071230000", "442071230000", "+442071230000"] {
         assert_eq!(shown(caller, &london).as_deref(), Some("+442071230000"), "{caller}");
     }
-    assert_eq!(shown("004420 7123 0000", &Notation::default()).as_deref(), Some("+442071230000"));
+    assert_eq!(shown("004420 7123 0000", &PeerNumberNotation::default()).as_deref(), Some("+442071230000"));
     for none in ["anonymous", "101", ""] {
-        assert_eq!((shown(none, &london), shown(none, &Notation::default())), (None, None), "{none}");
+        assert_eq!((shown(none, &london), shown(none, &PeerNumberNotation::default())), (None, None), "{none}");
     }
 }
 
-fn wants(country: &str, called: Format) -> Notation {
+fn wants(country: &str, called: Format) -> PeerNumberNotation {
     let country = Some(country.parse().expect("a country"));
     let (short, emergency) = (Some(Short::E164), Some(Short::Urn));
     let row =
         Numbering { country, called: Some(called), caller: Some(called), short, emergency, ..Numbering::default() };
-    Notation::of(Some(&row), None)
+    PeerNumberNotation::of(Some(&row), None)
 }
 
 #[test]
@@ -182,13 +182,13 @@ fn short_and_emergency_numbers_are_written_by_rules_of_their_own() {
     let notation = wants("GB", Format::National);
     assert_eq!(egress("118500", "", &notation, false), "+44118500");
     assert_eq!(egress("999", "99", &notation, true), "urn:service:sos");
-    assert_eq!(egress("112", "9900", &Notation::default(), true), "9900112");
+    assert_eq!(egress("112", "9900", &PeerNumberNotation::default(), true), "9900112");
     assert_eq!(egress("alice", "", &notation, false), "alice");
 }
 
 #[test]
 fn the_tech_prefix_stands_in_place_of_the_plus() {
-    let usual = Notation::default();
+    let usual = PeerNumberNotation::default();
     assert_eq!(egress("+442071230000", "9900", &usual, false), "9900442071230000");
     assert_eq!(egress("+442071230000", "", &usual, false), "+442071230000");
     for dialled in ["9900442071230000", "9900+442071230000", "990000442071230000", "+9900442071230000"] {
@@ -204,7 +204,10 @@ fn a_number_is_translated_between_partner_formats() {
     let (london, washington) = (of("GB", "", &[]), wants("US", Format::Nsn));
     assert_eq!(restated("020 7123 0000", &london, &washington), "011442071230000");
     assert_eq!(restated("101", &london, &washington), "101");
-    assert_eq!(restated("442071230000", &Notation::default(), &Notation::default()), "442071230000");
+    assert_eq!(
+        restated("442071230000", &PeerNumberNotation::default(), &PeerNumberNotation::default()),
+        "442071230000"
+    );
 }
 
 proptest! {

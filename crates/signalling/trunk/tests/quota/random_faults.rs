@@ -4,7 +4,7 @@ use crate::world::{Impairments, MILLI, SECOND, SeededRng, World};
 use schema::WithoutLeader;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
-use trunk::quota::{Limits, MAX_WAIT, Refusal, SETTLE_TIME};
+use trunk::quota::{CapacityRefusal, FAILED_NODE_QUOTA_HOLD_TIME, Limits, MAX_QUOTA_WAIT};
 
 /// Runs a scenario for many seeds and reports the one that failed.
 fn seeds(story: fn(u64)) {
@@ -76,7 +76,7 @@ fn calm_down(world: &mut World) {
         world.restart(id);
     }
     // Every waiting call has its result, and the longest call has ended.
-    world.after(MAX_WAIT + Duration::from_secs(3));
+    world.after(MAX_QUOTA_WAIT + Duration::from_secs(3));
     assert_eq!(world.used(), 0, "calls that never end");
 }
 
@@ -107,7 +107,7 @@ fn limit_holds_under_random_faults_and_is_fully_available_afterwards() {
         bad_day(&mut world, 6 * SECOND);
         calm_down(&mut world);
         // The quota of failed nodes stays counted for this long.
-        world.after(SETTLE_TIME);
+        world.after(FAILED_NODE_QUOTA_HOLD_TIME);
         let least = world.limits.channels.into_iter().chain(world.limits.cps).min().unwrap();
         assert_eq!(rush(&mut world), usize::try_from(least).unwrap());
         world.check_rate();
@@ -117,7 +117,7 @@ fn limit_holds_under_random_faults_and_is_fully_available_afterwards() {
             assert_eq!(world.used(), channels);
             world.offer(0);
             world.after(Duration::from_secs(1));
-            assert_eq!((world.used(), world.denied.last()), (channels, Some(&Refusal::Channels)));
+            assert_eq!((world.used(), world.denied.last()), (channels, Some(&CapacityRefusal::Channels)));
         }
     });
 }
@@ -149,7 +149,7 @@ fn isolated_node_serves_its_share_and_quota_is_reconciled_on_rejoin() {
         world.duration = 200 * MILLI..2 * SECOND;
         calm_down(&mut world);
         world.allowed = world.limits.channels.unwrap_or(u32::MAX);
-        world.after(SETTLE_TIME);
+        world.after(FAILED_NODE_QUOTA_HOLD_TIME);
         let least = world.limits.channels.into_iter().chain(world.limits.cps).min().unwrap();
         assert_eq!(rush(&mut world), usize::try_from(least).unwrap());
         world.after(Duration::from_secs(12));

@@ -5,12 +5,14 @@ use primitives::clock::Instant;
 use schema::WithoutLeader;
 use std::time::Duration;
 use trunk::quota::{
-    AcquireOutcome, Amount, LEADER_TIMEOUT, Leader, Limits, MAX_WAITING, Member, Notice, Peer, RETRY_INTERVAL, Refusal,
-    Reply, Request, SETTLE_TIME, TOKEN_LIFETIME, Term, UNREACHABLE_MEMBER_WAIT, leader, member,
+    AcquireOutcome, CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, FAILED_NODE_QUOTA_HOLD_TIME, Limits,
+    MAX_CALLS_AWAITING_QUOTA, NodeIncarnation, QUOTA_LEADER_TIMEOUT, QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeader,
+    QuotaLeaderNotice, QuotaLeaderReply, QuotaLeaderTerm, QuotaMember, QuotaMemberRequest,
+    UNREACHABLE_QUOTA_HOLDER_WAIT, leader, member,
 };
 
 const T0: Instant = Instant::from_micros(SECOND);
-const TERM: Term = Term { epoch: 7, incarnation: 1 };
+const TERM: QuotaLeaderTerm = QuotaLeaderTerm { epoch: 7, incarnation: 1 };
 const TEN_CHANNELS: Limits = Limits { channels: Some(10), cps: None };
 
 fn world(nodes: u64, limits: Limits) -> World {
@@ -20,16 +22,16 @@ fn world(nodes: u64, limits: Limits) -> World {
 }
 
 /// A member that knows its leader, node 9, and has reported its quota.
-fn member(limits: Limits, policy: WithoutLeader) -> Member {
-    let mut member = Member::new(1, 1, limits, policy);
-    member.handle_input(T0, member::Input::Leader { node: 9, term: TERM });
+fn member(limits: Limits, policy: WithoutLeader) -> QuotaMember {
+    let mut member = QuotaMember::new(1, 1, limits, policy);
+    member.handle_input(T0, member::QuotaMemberInput::Leader { node: 9, term: TERM });
     if let Some(first) = requests(&mut member).pop() {
         answer(&mut member, T0, first.sequence, (0, 0), None);
     }
     member
 }
 
-fn requests(member: &mut Member) -> Vec<Request> {
+fn requests(member: &mut QuotaMember) -> Vec<QuotaMemberRequest> {
     let effects = std::iter::from_fn(|| member.poll_effect());
     let request = |effect| match effect {
         member::Effect::Send { to: 9, request } => Some(request),
@@ -39,32 +41,35 @@ fn requests(member: &mut Member) -> Vec<Request> {
     effects.filter_map(request).collect()
 }
 
-fn hear(member: &mut Member, now: Instant, term: Term, notice: Notice) {
-    member.handle_input(now, member::Input::Reply(Reply { term, leader: 9, incarnation: 1, notice }));
+fn hear(member: &mut QuotaMember, now: Instant, term: QuotaLeaderTerm, notice: QuotaLeaderNotice) {
+    member.handle_input(
+        now,
+        member::QuotaMemberInput::Reply(QuotaLeaderReply { term, leader: 9, incarnation: 1, notice }),
+    );
 }
 
-fn answer(member: &mut Member, now: Instant, sequence: u64, granted: (u32, u32), short: Option<Refusal>) {
-    let granted = Amount { channels: granted.0, starts: granted.1 };
-    hear(member, now, TERM, Notice::Answer { sequence, granted, short, round: 0, over: Some(false) });
+fn answer(member: &mut QuotaMember, now: Instant, sequence: u64, granted: (u32, u32), short: Option<CapacityRefusal>) {
+    let granted = ChannelsAndCpsTokens { channels: granted.0, starts: granted.1 };
+    hear(member, now, TERM, QuotaLeaderNotice::Answer { sequence, granted, short, round: 0, over: Some(false) });
 }
 
 /// Offers a call that has to wait, answers its request, and returns the call's result.
-fn granted(member: &mut Member, channels: u32) {
+fn granted(member: &mut QuotaMember, channels: u32) {
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(member).pop().unwrap().sequence;
     answer(member, T0, sequence, (channels, 0), None);
     assert_eq!((member.used(), member.granted()), (1, channels));
 }
 
-fn peers(nodes: &[u64]) -> Vec<Peer> {
-    nodes.iter().map(|node| Peer { node: *node, incarnation: 1, alive: true }).collect()
+fn peers(nodes: &[u64]) -> Vec<NodeIncarnation> {
+    nodes.iter().map(|node| NodeIncarnation { node: *node, incarnation: 1, alive: true }).collect()
 }
 
 /// A request as a member sends it.
-fn request(node: u64, sequence: u64, held: u32, need: u32) -> Request {
-    let amount = |channels| Amount { channels, starts: 0 };
+fn request(node: u64, sequence: u64, held: u32, need: u32) -> QuotaMemberRequest {
+    let amount = |channels| ChannelsAndCpsTokens { channels, starts: 0 };
     let (held, used, need, stock) = (amount(held), held, amount(need), amount(0));
-    Request {
+    QuotaMemberRequest {
         term: TERM,
         node,
         incarnation: 1,
@@ -80,24 +85,24 @@ fn request(node: u64, sequence: u64, held: u32, need: u32) -> Request {
 }
 
 /// A leader that has finished counting: each node has reported twice that it holds nothing.
-fn counted(limits: Limits, nodes: &[u64]) -> Leader {
-    let mut leader = Leader::new(T0, 9, TERM, limits, &peers(nodes));
+fn counted(limits: Limits, nodes: &[u64]) -> QuotaLeader {
+    let mut leader = QuotaLeader::new(T0, 9, TERM, limits, &peers(nodes));
     for round in 1..=2 {
         for node in nodes {
             assert!(leader.is_counting());
-            submit(&mut leader, T0, Request { round, ..request(*node, round, 0, 0) });
+            submit(&mut leader, T0, QuotaMemberRequest { round, ..request(*node, round, 0, 0) });
         }
     }
     assert!(!leader.is_counting());
     leader
 }
 
-fn submit(leader: &mut Leader, now: Instant, request: Request) -> Vec<(u64, Notice)> {
-    leader.handle_input(now, leader::Input::Request(request));
+fn submit(leader: &mut QuotaLeader, now: Instant, request: QuotaMemberRequest) -> Vec<(u64, QuotaLeaderNotice)> {
+    leader.handle_input(now, leader::QuotaLeaderInput::Request(request));
     notices(leader)
 }
 
-fn notices(leader: &mut Leader) -> Vec<(u64, Notice)> {
+fn notices(leader: &mut QuotaLeader) -> Vec<(u64, QuotaLeaderNotice)> {
     let effects = std::iter::from_fn(|| leader.poll_effect());
     let send = |effect| match effect {
         leader::Effect::Send { to, reply } => Some((to, reply.notice)),
@@ -107,10 +112,10 @@ fn notices(leader: &mut Leader) -> Vec<(u64, Notice)> {
 }
 
 /// Channels granted by the answer to a node, if there is one.
-fn given(notices: &[(u64, Notice)], node: u64) -> Option<u32> {
+fn given(notices: &[(u64, QuotaLeaderNotice)], node: u64) -> Option<u32> {
     notices.iter().find_map(|(to, notice)| match notice {
-        Notice::Answer { granted, .. } if *to == node => Some(granted.channels),
-        Notice::Answer { .. } | Notice::Wait { .. } | Notice::Ask { .. } => None,
+        QuotaLeaderNotice::Answer { granted, .. } if *to == node => Some(granted.channels),
+        QuotaLeaderNotice::Answer { .. } | QuotaLeaderNotice::Wait { .. } | QuotaLeaderNotice::Ask { .. } => None,
     })
 }
 
@@ -130,7 +135,7 @@ fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes_a_hundred_time
             world.after(Duration::from_millis(600));
             world.restart(turn / 3 % 3);
             // The failed incarnation's quota stays counted for this long.
-            world.after(SETTLE_TIME);
+            world.after(FAILED_NODE_QUOTA_HOLD_TIME);
             world.after(Duration::from_millis(20));
         }
     }
@@ -144,7 +149,7 @@ fn one_second_of_calls_may_start_at_once_over_all_nodes_and_no_more() {
         (0..60).for_each(|call| world.offer(call % 3));
         world.after(Duration::from_millis(50));
         assert_eq!(world.starts.len() - before, 10, "turn {turn}");
-        assert_eq!(world.denied.last(), Some(&Refusal::Rate));
+        assert_eq!(world.denied.last(), Some(&CapacityRefusal::Rate));
         world.after(Duration::from_millis(1000));
     }
     world.check_rate();
@@ -212,8 +217,8 @@ fn leader_with_a_stale_term_is_ignored() {
     let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let old = requests(&mut member)[0].sequence;
-    let next = Term { epoch: 8, incarnation: 1 };
-    hear(&mut member, T0, next, Notice::Ask { round: 1, recall: false, over: false });
+    let next = QuotaLeaderTerm { epoch: 8, incarnation: 1 };
+    hear(&mut member, T0, next, QuotaLeaderNotice::Ask { round: 1, recall: false, over: false });
     let asked = requests(&mut member);
     assert!(asked.iter().all(|request| request.term == next && request.sequence > old), "{asked:?}");
     answer(&mut member, T0, old, (2, 0), None);
@@ -223,59 +228,68 @@ fn leader_with_a_stale_term_is_ignored() {
 
 #[test]
 fn superseded_leader_grants_no_more_quota() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
+    let mut leader = QuotaLeader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
     submit(&mut leader, T0, request(1, 1, 0, 0));
-    submit(&mut leader, T0, Request { term: Term { epoch: 8, incarnation: 1 }, ..request(2, 1, 0, 0) });
+    submit(
+        &mut leader,
+        T0,
+        QuotaMemberRequest { term: QuotaLeaderTerm { epoch: 8, incarnation: 1 }, ..request(2, 1, 0, 0) },
+    );
     assert_eq!(given(&submit(&mut leader, T0, request(1, 2, 0, 1)), 1), None);
 }
 
 #[test]
 fn a_new_leader_grants_nothing_before_all_members_have_reported() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2, 3]));
+    let mut leader = QuotaLeader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2, 3]));
     assert_eq!(notices(&mut leader).len(), 3, "all are asked");
-    assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(1, 1, 2, 20) }), 1), None);
-    assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 5, 0) }), 1), None);
-    leader.handle_timeout(T0 + RETRY_INTERVAL);
-    assert!(matches!(notices(&mut leader)[..], [(3, Notice::Ask { .. })]), "who has not answered is asked again");
-    leader.handle_input(T0, leader::Input::Fenced { node: 3, incarnation: 1, at: T0 });
+    assert_eq!(given(&submit(&mut leader, T0, QuotaMemberRequest { round: 1, ..request(1, 1, 2, 20) }), 1), None);
+    assert_eq!(given(&submit(&mut leader, T0, QuotaMemberRequest { round: 1, ..request(2, 1, 5, 0) }), 1), None);
+    leader.handle_timeout(T0 + QUOTA_MESSAGE_RETRY_INTERVAL);
+    assert!(
+        matches!(notices(&mut leader)[..], [(3, QuotaLeaderNotice::Ask { .. })]),
+        "who has not answered is asked again"
+    );
+    leader.handle_input(T0, leader::QuotaLeaderInput::Fenced { node: 3, incarnation: 1, at: T0 });
     assert_eq!(given(&notices(&mut leader), 1), None, "its calls are being taken over");
-    let now = T0 + SETTLE_TIME;
+    let now = T0 + FAILED_NODE_QUOTA_HOLD_TIME;
     leader.handle_timeout(now);
     let asked = notices(&mut leader);
-    let is_new = |node| asked.iter().any(|(to, notice)| *to == node && matches!(notice, Notice::Ask { round: 3, .. }));
+    let is_new = |node| {
+        asked.iter().any(|(to, notice)| *to == node && matches!(notice, QuotaLeaderNotice::Ask { round: 3, .. }))
+    };
     assert!(is_new(1) && is_new(2), "who has taken its calls over says so: {asked:?}");
-    submit(&mut leader, now, Request { round: 3, ..request(1, 2, 2, 20) });
+    submit(&mut leader, now, QuotaMemberRequest { round: 3, ..request(1, 2, 2, 20) });
     assert!(leader.is_counting());
-    submit(&mut leader, now, Request { round: 3, ..request(2, 2, 5, 0) });
+    submit(&mut leader, now, QuotaMemberRequest { round: 3, ..request(2, 2, 5, 0) });
     assert!(leader.is_counting(), "the first may have been handed something by the second since");
-    submit(&mut leader, now, Request { round: 4, ..request(1, 3, 2, 20) });
-    submit(&mut leader, now, Request { round: 4, ..request(2, 3, 5, 0) });
+    submit(&mut leader, now, QuotaMemberRequest { round: 4, ..request(1, 3, 2, 20) });
+    submit(&mut leader, now, QuotaMemberRequest { round: 4, ..request(2, 3, 5, 0) });
     // The other node must report that it has no idle quota before the rest is refused.
-    submit(&mut leader, now, Request { round: 5, ..request(2, 4, 5, 0) });
+    submit(&mut leader, now, QuotaMemberRequest { round: 5, ..request(2, 4, 5, 0) });
     assert_eq!((leader.granted(), leader.is_counting()), (10, false));
 }
 
 #[test]
 fn new_leader_does_not_count_an_unsolicited_request_as_a_report() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
-    submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 0, 10) });
+    let mut leader = QuotaLeader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
+    submit(&mut leader, T0, QuotaMemberRequest { round: 1, ..request(2, 1, 0, 10) });
     // Node 1 requests quota before it knows where the failed node's calls in its store will go.
     let notices = submit(&mut leader, T0, request(1, 1, 0, 0));
-    let asks_again = notices.iter().any(|(_, notice)| matches!(notice, Notice::Ask { round: 2, .. }));
+    let asks_again = notices.iter().any(|(_, notice)| matches!(notice, QuotaLeaderNotice::Ask { round: 2, .. }));
     assert!(!asks_again && given(&notices, 2).is_none(), "it is no answer: {notices:?}");
     // By the time it responds it has handed three of them to node 2, which had already reported holding nothing.
-    submit(&mut leader, T0, Request { round: 1, ..request(1, 2, 0, 0) });
+    submit(&mut leader, T0, QuotaMemberRequest { round: 1, ..request(1, 2, 0, 0) });
     assert!(leader.is_counting());
-    submit(&mut leader, T0, Request { round: 2, ..request(1, 3, 0, 0) });
-    assert_eq!(given(&submit(&mut leader, T0, Request { round: 2, ..request(2, 2, 3, 10) }), 2), Some(7));
+    submit(&mut leader, T0, QuotaMemberRequest { round: 2, ..request(1, 3, 0, 0) });
+    assert_eq!(given(&submit(&mut leader, T0, QuotaMemberRequest { round: 2, ..request(2, 2, 3, 10) }), 2), Some(7));
 }
 
 #[test]
 fn request_from_an_earlier_term_is_answered_with_a_query() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1]));
+    let mut leader = QuotaLeader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1]));
     notices(&mut leader);
-    let old = Request { term: Term { epoch: 6, incarnation: 1 }, ..request(1, 4, 0, 1) };
-    assert!(matches!(submit(&mut leader, T0, old)[..], [(1, Notice::Ask { .. })]));
+    let old = QuotaMemberRequest { term: QuotaLeaderTerm { epoch: 6, incarnation: 1 }, ..request(1, 4, 0, 1) };
+    assert!(matches!(submit(&mut leader, T0, old)[..], [(1, QuotaLeaderNotice::Ask { .. })]));
     assert!(leader.is_counting());
 }
 
@@ -284,20 +298,20 @@ fn quota_of_a_failed_node_returns_after_fencing_and_takeover() {
     let mut leader = counted(TEN_CHANNELS, &[1, 2]);
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
     assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 2)), 1), Some(2));
-    leader.handle_input(T0, leader::Input::Fenced { node: 2, incarnation: 1, at: T0 });
+    leader.handle_input(T0, leader::QuotaLeaderInput::Fenced { node: 2, incarnation: 1, at: T0 });
     assert_eq!(given(&submit(&mut leader, T0, request(1, 4, 2, 8)), 1), None, "it waits");
     // Node 1 takes over three of the calls.
     submit(&mut leader, T0, request(1, 5, 5, 8));
-    let now = T0 + SETTLE_TIME;
+    let now = T0 + FAILED_NODE_QUOTA_HOLD_TIME;
     leader.handle_timeout(now);
     let asked = notices(&mut leader);
-    let [(1, Notice::Ask { round, .. })] = asked[..] else {
+    let [(1, QuotaLeaderNotice::Ask { round, .. })] = asked[..] else {
         panic!("it is asked whether it has taken more: {asked:?}")
     };
     assert_eq!(leader.granted(), 13, "until then the dead hold them");
-    let asked = submit(&mut leader, now, Request { round, ..request(1, 6, 5, 8) });
+    let asked = submit(&mut leader, now, QuotaMemberRequest { round, ..request(1, 6, 5, 8) });
     assert_eq!((given(&asked, 1), leader.granted()), (None, 13), "and once more");
-    let answer = submit(&mut leader, now, Request { round: round + 1, ..request(1, 7, 6, 8) });
+    let answer = submit(&mut leader, now, QuotaMemberRequest { round: round + 1, ..request(1, 7, 6, 8) });
     assert_eq!(given(&answer, 1), Some(4), "it has taken over a fourth");
 }
 
@@ -307,15 +321,15 @@ fn no_call_is_refused_for_quota_held_by_a_newly_silent_node() {
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
     let mut silent = peers(&[1, 2]);
     silent[1].alive = false;
-    leader.handle_input(T0, leader::Input::Members(silent));
+    leader.handle_input(T0, leader::QuotaLeaderInput::Members(silent));
     assert_eq!(
         given(&submit(&mut leader, T0, request(1, 3, 0, 5)), 1),
         None,
         "it may be dead, and its channels come back"
     );
-    leader.handle_timeout(T0 + RETRY_INTERVAL);
-    assert_eq!((notices(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + UNREACHABLE_MEMBER_WAIT)));
-    leader.handle_timeout(T0 + UNREACHABLE_MEMBER_WAIT);
+    leader.handle_timeout(T0 + QUOTA_MESSAGE_RETRY_INTERVAL);
+    assert_eq!((notices(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + UNREACHABLE_QUOTA_HOLDER_WAIT)));
+    leader.handle_timeout(T0 + UNREACHABLE_QUOTA_HOLDER_WAIT);
     assert_eq!(given(&notices(&mut leader), 1), Some(2), "nobody waits for long, and nobody takes what it holds");
     assert_eq!(leader.poll_timeout(), None);
 }
@@ -323,7 +337,7 @@ fn no_call_is_refused_for_quota_held_by_a_newly_silent_node() {
 #[test]
 fn an_unknown_incarnation_gets_no_quota() {
     let mut leader = counted(TEN_CHANNELS, &[1]);
-    assert_eq!(submit(&mut leader, T0, Request { incarnation: 2, ..request(1, 1, 0, 1) }), []);
+    assert_eq!(submit(&mut leader, T0, QuotaMemberRequest { incarnation: 2, ..request(1, 1, 0, 1) }), []);
     assert_eq!(submit(&mut leader, T0, request(5, 1, 0, 1)), []);
 }
 
@@ -331,7 +345,7 @@ fn an_unknown_incarnation_gets_no_quota() {
 fn recall_returns_only_idle_quota() {
     let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut member, 4);
-    hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
+    hear(&mut member, T0, TERM, QuotaLeaderNotice::Ask { round: 2, recall: true, over: false });
     let reported = requests(&mut member).pop().unwrap();
     assert_eq!((reported.held.channels, reported.round, member.granted()), (1, 2, 1));
 }
@@ -355,7 +369,7 @@ fn query_response_includes_newly_adopted_calls() {
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     assert_eq!(requests(&mut member).pop().map(|asked| asked.held.channels), Some(0));
     (0..3).for_each(|_| member.adopt(T0));
-    hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
+    hear(&mut member, T0, TERM, QuotaLeaderNotice::Ask { round: 2, recall: true, over: false });
     let notices = requests(&mut member);
     assert_eq!(
         notices.iter().map(|asked| (asked.round, asked.held.channels)).collect::<Vec<_>>(),
@@ -368,18 +382,18 @@ fn query_response_includes_newly_adopted_calls() {
 fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_specifies() {
     for (policy, first) in [
         (WithoutLeader::Spend, AcquireOutcome::Taken),
-        (WithoutLeader::Refuse, AcquireOutcome::Refused(Refusal::Leader)),
+        (WithoutLeader::Refuse, AcquireOutcome::Refused(CapacityRefusal::Leader)),
     ] {
         let mut member = member(TEN_CHANNELS, policy);
         granted(&mut member, 2);
         assert_eq!(member.try_acquire(T0), AcquireOutcome::Taken);
         assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)), "it may be a moment only");
-        let now = T0 + LEADER_TIMEOUT;
+        let now = T0 + QUOTA_LEADER_TIMEOUT;
         member.handle_timeout(now);
         assert!(member.is_cut_off());
         member.release(now);
         assert_eq!(member.try_acquire(now), first);
-        assert_eq!(member.try_acquire(now), AcquireOutcome::Refused(Refusal::Leader));
+        assert_eq!(member.try_acquire(now), AcquireOutcome::Refused(CapacityRefusal::Leader));
         let probe = requests(&mut member).pop().expect("it is asked again all the same");
         answer(&mut member, T0, probe.sequence, (0, 0), None);
         assert!(!member.is_cut_off());
@@ -388,7 +402,7 @@ fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_specifies(
 
 #[test]
 fn node_without_a_lease_gets_the_larger_of_its_held_quota_and_an_even_share() {
-    let taken = |member: &mut Member, nodes| {
+    let taken = |member: &mut QuotaMember, nodes| {
         (0..20).take_while(|_| member.try_alone(T0, nodes) == AcquireOutcome::Taken).count()
     };
     let mut idle = member(TEN_CHANNELS, WithoutLeader::Spend);
@@ -398,12 +412,12 @@ fn node_without_a_lease_gets_the_larger_of_its_held_quota_and_an_even_share() {
     let mut busy = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut busy, 7);
     assert_eq!((taken(&mut busy, 3), busy.used()), (6, 7));
-    assert_eq!(busy.try_alone(T0, 3), AcquireOutcome::Refused(Refusal::Channels));
+    assert_eq!(busy.try_alone(T0, 3), AcquireOutcome::Refused(CapacityRefusal::Channels));
     let mut fast = member(Limits { channels: None, cps: Some(10) }, WithoutLeader::Spend);
-    assert_eq!((taken(&mut fast, 3), fast.try_alone(T0, 3)), (4, AcquireOutcome::Refused(Refusal::Rate)));
+    assert_eq!((taken(&mut fast, 3), fast.try_alone(T0, 3)), (4, AcquireOutcome::Refused(CapacityRefusal::Rate)));
     assert_eq!(fast.try_alone(T0 + Duration::from_millis(250), 3), AcquireOutcome::Taken);
     let mut strict = member(TEN_CHANNELS, WithoutLeader::Refuse);
-    assert_eq!(strict.try_alone(T0, 3), AcquireOutcome::Refused(Refusal::Leader));
+    assert_eq!(strict.try_alone(T0, 3), AcquireOutcome::Refused(CapacityRefusal::Leader));
 }
 
 #[test]
@@ -417,9 +431,9 @@ fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
         member.handle_timeout(now);
         let effects: Vec<_> = std::iter::from_fn(|| member.poll_effect()).collect();
         sent += effects.iter().filter(|effect| matches!(effect, member::Effect::Send { .. })).count();
-        assert_eq!(effects.contains(&member::Effect::Denied(ticket, Refusal::Leader)), member.is_cut_off());
+        assert_eq!(effects.contains(&member::Effect::Denied(ticket, CapacityRefusal::Leader)), member.is_cut_off());
     }
-    assert_eq!((now - T0, sent), (LEADER_TIMEOUT, 14));
+    assert_eq!((now - T0, sent), (QUOTA_LEADER_TIMEOUT, 14));
 }
 
 #[test]
@@ -462,10 +476,10 @@ fn cps_tokens_expire() {
     let mut member = member(Limits { channels: None, cps: Some(10) }, WithoutLeader::Spend);
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(&mut member)[0].sequence;
-    answer(&mut member, T0 + TOKEN_LIFETIME, sequence, (0, 5), None);
+    answer(&mut member, T0 + CPS_TOKEN_LIFETIME, sequence, (0, 5), None);
     assert_eq!(member.used(), 0, "they count from the moment of asking");
     let sequence = requests(&mut member)[0].sequence;
-    let later = T0 + TOKEN_LIFETIME + Duration::from_millis(1);
+    let later = T0 + CPS_TOKEN_LIFETIME + Duration::from_millis(1);
     answer(&mut member, later, sequence, (0, 2), None);
     assert_eq!((member.used(), member.try_acquire(later)), (1, AcquireOutcome::Taken));
 }
@@ -474,13 +488,13 @@ fn cps_tokens_expire() {
 fn a_new_leader_begins_with_an_empty_bucket_if_calls_have_just_started() {
     let limits = Limits { channels: None, cps: Some(10) };
     for (ago, starts) in [(Some(Duration::from_millis(999)), 0), (Some(Duration::from_secs(1)), 10), (None, 10)] {
-        let mut leader = Leader::new(T0, 9, TERM, limits, &peers(&[1]));
-        let need = Amount { channels: 0, starts: 60 };
-        submit(&mut leader, T0, Request { round: 1, last_start: ago, ..request(1, 1, 0, 0) });
-        let notices = submit(&mut leader, T0, Request { round: 2, need, ..request(1, 2, 0, 0) });
+        let mut leader = QuotaLeader::new(T0, 9, TERM, limits, &peers(&[1]));
+        let need = ChannelsAndCpsTokens { channels: 0, starts: 60 };
+        submit(&mut leader, T0, QuotaMemberRequest { round: 1, last_start: ago, ..request(1, 1, 0, 0) });
+        let notices = submit(&mut leader, T0, QuotaMemberRequest { round: 2, need, ..request(1, 2, 0, 0) });
         let given = notices.iter().find_map(|(_, notice)| match notice {
-            Notice::Answer { granted, .. } => Some(granted.starts),
-            Notice::Wait { .. } | Notice::Ask { .. } => None,
+            QuotaLeaderNotice::Answer { granted, .. } => Some(granted.starts),
+            QuotaLeaderNotice::Wait { .. } | QuotaLeaderNotice::Ask { .. } => None,
         });
         assert_eq!(given, Some(starts));
     }
@@ -502,10 +516,10 @@ fn call_without_a_channel_spends_no_cps_token() {
 #[test]
 fn number_of_waiting_calls_is_bounded() {
     let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
-    for _ in 0..MAX_WAITING {
+    for _ in 0..MAX_CALLS_AWAITING_QUOTA {
         assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     }
-    assert_eq!(member.try_acquire(T0), AcquireOutcome::Refused(Refusal::Crowded));
+    assert_eq!(member.try_acquire(T0), AcquireOutcome::Refused(CapacityRefusal::Crowded));
     assert_eq!(requests(&mut member).len(), 1, "one request for all");
 }
 
@@ -543,15 +557,20 @@ fn quota_freed_by_an_adopted_call_is_unusable_until_the_leader_has_counted_it() 
 }
 
 /// The result for a call that finds a just-freed channel, after a new leader has responded to the member's report.
-fn after_the_next_leader(mut member: Member, over: Option<bool>) -> AcquireOutcome {
-    let next = Term { epoch: TERM.epoch + 1, ..TERM };
-    member.handle_input(T0, member::Input::Leader { node: 9, term: next });
-    member.handle_timeout(T0 + SETTLE_TIME);
+fn after_the_next_leader(mut member: QuotaMember, over: Option<bool>) -> AcquireOutcome {
+    let next = QuotaLeaderTerm { epoch: TERM.epoch + 1, ..TERM };
+    member.handle_input(T0, member::QuotaMemberInput::Leader { node: 9, term: next });
+    member.handle_timeout(T0 + FAILED_NODE_QUOTA_HOLD_TIME);
     let sequence = requests(&mut member).pop().expect("it says what it holds").sequence;
-    let granted = Amount::default();
-    hear(&mut member, T0 + SETTLE_TIME, next, Notice::Answer { sequence, granted, short: None, round: 1, over });
-    member.release(T0 + SETTLE_TIME);
-    member.try_acquire(T0 + SETTLE_TIME)
+    let granted = ChannelsAndCpsTokens::default();
+    hear(
+        &mut member,
+        T0 + FAILED_NODE_QUOTA_HOLD_TIME,
+        next,
+        QuotaLeaderNotice::Answer { sequence, granted, short: None, round: 1, over },
+    );
+    member.release(T0 + FAILED_NODE_QUOTA_HOLD_TIME);
+    member.try_acquire(T0 + FAILED_NODE_QUOTA_HOLD_TIME)
 }
 
 #[test]
@@ -562,7 +581,7 @@ fn an_excess_notice_stands_until_the_next_leader_has_counted() {
         assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
         let sequence = requests(&mut member).pop().unwrap().sequence;
         answer(&mut member, T0, sequence, (1, 0), None);
-        hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: false, over: true });
+        hear(&mut member, T0, TERM, QuotaLeaderNotice::Ask { round: 2, recall: false, over: true });
         member
     };
     assert!(matches!(after_the_next_leader(over(), None), AcquireOutcome::Ask(_)), "it cannot tell yet");
@@ -586,10 +605,10 @@ fn a_member_without_its_grant_cannot_report_that_none_is_idle() {
     assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 10)), 1), Some(10));
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 1)), 2), None);
     // The question has overtaken the answer: node 1 asks the same again, and its calls have given up meanwhile.
-    let again = submit(&mut leader, T0, Request { round: 3, ..request(1, 3, 0, 10) });
+    let again = submit(&mut leader, T0, QuotaMemberRequest { round: 3, ..request(1, 3, 0, 10) });
     assert_eq!((given(&again, 1), given(&again, 2)), (Some(10), None));
-    assert!(matches!(again[..], [_, (1, Notice::Ask { round: 3, .. })]), "{again:?}");
-    assert_eq!(given(&submit(&mut leader, T0, Request { round: 3, ..request(1, 4, 0, 0) }), 2), Some(1));
+    assert!(matches!(again[..], [_, (1, QuotaLeaderNotice::Ask { round: 3, .. })]), "{again:?}");
+    assert_eq!(given(&submit(&mut leader, T0, QuotaMemberRequest { round: 3, ..request(1, 4, 0, 0) }), 2), Some(1));
 }
 
 #[test]
@@ -598,8 +617,8 @@ fn cps_tokens_expire_with_the_term_of_their_leader() {
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(&mut member)[0].sequence;
     answer(&mut member, T0, sequence, (0, 3), None);
-    let next = Term { epoch: 8, incarnation: 1 };
-    member.handle_input(T0, member::Input::Leader { node: 9, term: next });
+    let next = QuotaLeaderTerm { epoch: 8, incarnation: 1 };
+    member.handle_input(T0, member::QuotaMemberInput::Leader { node: 9, term: next });
     assert_eq!(requests(&mut member)[0].held.starts, 0);
     assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
 }

@@ -1,12 +1,13 @@
-//! A cluster in virtual time: members, leaders, a network that loses, doubles, delays and reorders, and the log in which
-//! joins, fencings and leaders are committed. Everything comes from one seed.
+//! A cluster in virtual time: members, leaders, a network that loses, doubles, delays and reorders, and the log in
+//! which joins, fencings and leaders are committed. Everything comes from one seed.
 
 use primitives::clock::Instant;
 use schema::WithoutLeader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use trunk::quota::{
-    AcquireOutcome, Leader, Limits, Member, Peer, Refusal, Reply, Request, Term, Ticket, leader, member,
+    AcquireOutcome, CapacityRefusal, Limits, NodeIncarnation, QuotaLeader, QuotaLeaderReply, QuotaLeaderTerm,
+    QuotaMember, QuotaMemberRequest, QuotaWaitTicket, leader, member,
 };
 
 pub(crate) const MILLI: u64 = 1000;
@@ -41,12 +42,12 @@ pub(crate) struct Impairments {
 pub(crate) enum Commit {
     Join(u64, u64),
     Fence(u64, u64),
-    Lead(u64, Term),
+    Lead(u64, QuotaLeaderTerm),
 }
 
 enum Event {
-    ToLeader(u64, Request),
-    ToMember(u64, Reply),
+    ToLeader(u64, QuotaMemberRequest),
+    ToMember(u64, QuotaLeaderReply),
     /// A node in one of its lives learns the log up to there.
     Apply(u64, u64, usize),
     /// A call of a node in one of its lives ends.
@@ -61,11 +62,11 @@ pub(crate) struct Node {
     pub(crate) up: bool,
     /// Its clock shows something else than the others' do.
     offset: u64,
-    pub(crate) member: Member,
-    pub(crate) leader: Option<Leader>,
+    pub(crate) member: QuotaMember,
+    pub(crate) leader: Option<QuotaLeader>,
     applied: usize,
     pub(crate) calls: u32,
-    tickets: BTreeSet<Ticket>,
+    tickets: BTreeSet<QuotaWaitTicket>,
 }
 
 impl Node {
@@ -95,7 +96,7 @@ pub(crate) struct World {
     /// Calls go on for so long.
     pub(crate) duration: std::ops::Range<u64>,
     pub(crate) starts: Vec<u64>,
-    pub(crate) denied: Vec<Refusal>,
+    pub(crate) denied: Vec<CapacityRefusal>,
     pub(crate) sent: u64,
     /// How many channels may be held now at most.
     pub(crate) allowed: u32,
@@ -129,10 +130,10 @@ impl World {
         for id in 0..nodes {
             world.log.push((0, Commit::Join(id, 1)));
         }
-        world.log.push((0, Commit::Lead(world.rng.within(0..nodes), Term { epoch: 1, incarnation: 1 })));
+        world.log.push((0, Commit::Lead(world.rng.within(0..nodes), QuotaLeaderTerm { epoch: 1, incarnation: 1 })));
         for id in 0..nodes {
             let offset = world.rng.within(0..1000 * SECOND);
-            let member = Member::new(id, 1, limits, policy);
+            let member = QuotaMember::new(id, 1, limits, policy);
             let (applied, calls, tickets) = (0, 0, BTreeSet::new());
             world.nodes.push(Node {
                 id,
@@ -158,7 +159,7 @@ impl World {
         self.last_lead().0
     }
 
-    fn last_lead(&self) -> (u64, Term) {
+    fn last_lead(&self) -> (u64, QuotaLeaderTerm) {
         let lead = self.log.iter().rev().find_map(|(_, commit)| match commit {
             Commit::Lead(node, term) => Some((*node, *term)),
             Commit::Join(..) | Commit::Fence(..) => None,
@@ -181,7 +182,7 @@ impl World {
 
     fn next(&self) -> Option<u64> {
         let timers = self.nodes.iter().filter(|node| node.up).flat_map(|node| {
-            let leader = node.leader.as_ref().and_then(Leader::poll_timeout);
+            let leader = node.leader.as_ref().and_then(QuotaLeader::poll_timeout);
             let next = node.member.poll_timeout().into_iter().chain(leader).min();
             next.map(|at| at.as_micros().saturating_sub(node.offset))
         });
@@ -219,7 +220,7 @@ impl World {
                 let node = self.node(to);
                 let clock = node.clock(now);
                 if let Some(leader) = node.leader.as_mut().filter(|_| node.up) {
-                    leader.handle_input(clock, leader::Input::Request(request));
+                    leader.handle_input(clock, leader::QuotaLeaderInput::Request(request));
                 }
                 self.perform(to);
             }
@@ -227,7 +228,7 @@ impl World {
                 let node = self.node(to);
                 let clock = node.clock(now);
                 if node.up {
-                    node.member.handle_input(clock, member::Input::Reply(reply));
+                    node.member.handle_input(clock, member::QuotaMemberInput::Reply(reply));
                 }
                 self.perform(to);
             }
@@ -261,7 +262,7 @@ impl World {
             let incarnation = node.incarnation;
             if let Some(effect) = node.member.poll_effect() {
                 self.perform_member(id, incarnation, effect);
-            } else if let Some(effect) = node.leader.as_mut().and_then(Leader::poll_effect) {
+            } else if let Some(effect) = node.leader.as_mut().and_then(QuotaLeader::poll_effect) {
                 match effect {
                     leader::Effect::Send { to, reply } => {
                         self.post(id, to, |to| Event::ToMember(to, reply.clone()), &reply)
@@ -356,7 +357,7 @@ impl World {
         let (incarnation, held) = (node.incarnation, node.member.granted());
         (node.calls, node.leader) = (0, None);
         node.tickets.clear();
-        node.member = Member::new(id, 0, Limits::default(), WithoutLeader::Spend);
+        node.member = QuotaMember::new(id, 0, Limits::default(), WithoutLeader::Spend);
         self.ghosts.insert((id, incarnation), held);
         let at = self.now + self.rng.within(50 * MILLI..500 * MILLI);
         self.schedule(at, Event::Suspect(id, incarnation));
@@ -382,8 +383,8 @@ impl World {
             return;
         }
         let (node, incarnation) = up[usize::try_from(self.rng.within(0..up.len() as u64)).unwrap()];
-        let (_, Term { epoch, .. }) = self.last_lead();
-        self.commit(Commit::Lead(node, Term { epoch: epoch + 1, incarnation }));
+        let (_, QuotaLeaderTerm { epoch, .. }) = self.last_lead();
+        self.commit(Commit::Lead(node, QuotaLeaderTerm { epoch: epoch + 1, incarnation }));
     }
 
     pub(crate) fn restart(&mut self, id: u64) {
@@ -395,13 +396,13 @@ impl World {
         self.commit(Commit::Join(id, incarnation));
         let upto = self.log.len();
         let offset = self.rng.within(0..1000 * SECOND);
-        let member = Member::new(id, incarnation, limits, policy);
+        let member = QuotaMember::new(id, incarnation, limits, policy);
         let (applied, calls, tickets) = (0, 0, BTreeSet::new());
         *self.node(id) = Node { id, incarnation, up: true, offset, member, leader: None, applied, calls, tickets };
         self.apply(id, incarnation, upto);
         let (leading, term) = self.last_lead();
         if leading == id && self.rng.percent(50) {
-            self.commit(Commit::Lead(id, Term { incarnation, ..term }));
+            self.commit(Commit::Lead(id, QuotaLeaderTerm { incarnation, ..term }));
         } else if !self.node(leading).up || leading == id {
             self.elect();
         }
@@ -427,12 +428,12 @@ impl World {
         self.log[..upto].iter().filter_map(fence).collect()
     }
 
-    fn members(&self, upto: usize) -> Vec<Peer> {
+    fn members(&self, upto: usize) -> Vec<NodeIncarnation> {
         let fenced = self.fenced(upto);
         let join = |(_, commit): &(u64, Commit)| match *commit {
             Commit::Join(node, incarnation) => {
                 let alive = !self.suspects.contains(&(node, incarnation));
-                Some(Peer { node, incarnation, alive })
+                Some(NodeIncarnation { node, incarnation, alive })
             }
             Commit::Fence(..) | Commit::Lead(..) => None,
         };
@@ -446,7 +447,7 @@ impl World {
         let node = self.node(id);
         let clock = node.clock(now);
         if let Some(leader) = &mut node.leader {
-            leader.handle_input(clock, leader::Input::Members(members));
+            leader.handle_input(clock, leader::QuotaLeaderInput::Members(members));
         }
         self.perform(id);
     }
@@ -470,17 +471,20 @@ impl World {
                 Commit::Join(..) => {}
                 Commit::Fence(node_, incarnation) => {
                     if let Some(leader) = &mut node.leader {
-                        leader.handle_input(clock, leader::Input::Fenced { node: node_, incarnation, at: clock });
+                        leader.handle_input(
+                            clock,
+                            leader::QuotaLeaderInput::Fenced { node: node_, incarnation, at: clock },
+                        );
                     }
                 }
                 Commit::Lead(to, term) => {
-                    node.member.handle_input(clock, member::Input::Leader { node: to, term });
+                    node.member.handle_input(clock, member::QuotaMemberInput::Leader { node: to, term });
                     node.leader = (to == id && term.incarnation == instance).then(|| {
-                        let mut leader = Leader::new(clock, id, term, limits, &members);
+                        let mut leader = QuotaLeader::new(clock, id, term, limits, &members);
                         for (node, incarnation, at) in recent {
                             // The driver may have seen it later, so this is the strictest time that it can report.
                             let at = Instant::from_micros(at + offset);
-                            leader.handle_input(clock, leader::Input::Fenced { node, incarnation, at });
+                            leader.handle_input(clock, leader::QuotaLeaderInput::Fenced { node, incarnation, at });
                         }
                         leader
                     });

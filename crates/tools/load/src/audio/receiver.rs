@@ -6,16 +6,16 @@ use super::tone::{MAX_PACKET_SAMPLES, SAMPLES_PER_SECOND};
 use crate::AudioReport;
 
 /// The receive state of one leg.
-pub(super) struct Receiver {
+pub(super) struct RtpToneVerifier {
     expected: Arc<[u8]>,
     payload_type: u8,
-    source: Option<SourceState>,
+    source: Option<RtpSourceState>,
     pub(super) last_at: Option<u64>,
     longest_gap: u64,
 }
 
 /// The receive state of one RTP source (SSRC).
-struct SourceState {
+struct RtpSourceState {
     ssrc: u32,
     first_timestamp: u32,
     /// Candidate positions of the first packet in the tone's loop. Neighbouring phases can encode to the same bytes for
@@ -29,7 +29,7 @@ struct SourceState {
 }
 
 /// The fields of an RTP packet that matter here (RFC 3550 §5.1).
-struct Packet<'a> {
+struct RtpPacket<'a> {
     payload_type: u8,
     sequence: u16,
     timestamp: u32,
@@ -37,7 +37,7 @@ struct Packet<'a> {
     payload: &'a [u8],
 }
 
-impl Receiver {
+impl RtpToneVerifier {
     pub(super) fn new(expected: Arc<[u8]>, payload_type: u8) -> Self {
         Self { expected, payload_type, source: None, last_at: None, longest_gap: 0 }
     }
@@ -55,7 +55,7 @@ impl Receiver {
             report.source_changes += 1;
             self.settle(report);
         }
-        let source = self.source.get_or_insert_with(|| SourceState::new(&packet));
+        let source = self.source.get_or_insert_with(|| RtpSourceState::new(&packet));
         if source.count(packet.sequence, report) {
             source.compare(&packet, &self.expected, report);
         }
@@ -74,8 +74,8 @@ impl Receiver {
     }
 }
 
-impl SourceState {
-    fn new(packet: &Packet<'_>) -> Self {
+impl RtpSourceState {
+    fn new(packet: &RtpPacket<'_>) -> Self {
         let first = i64::from(packet.sequence);
         let (ssrc, first_timestamp) = (packet.ssrc, packet.timestamp);
         Self { ssrc, first_timestamp, positions: Vec::new(), first, highest: first - 1, unique: 0, window: 0 }
@@ -99,7 +99,7 @@ impl SourceState {
         true
     }
 
-    fn compare(&mut self, packet: &Packet<'_>, expected: &[u8], report: &mut AudioReport) {
+    fn compare(&mut self, packet: &RtpPacket<'_>, expected: &[u8], report: &mut AudioReport) {
         let length = packet.payload.len();
         if self.positions.is_empty() {
             self.first_timestamp = packet.timestamp;
@@ -126,7 +126,7 @@ impl SourceState {
     }
 }
 
-fn parse(datagram: &[u8]) -> Option<Packet<'_>> {
+fn parse(datagram: &[u8]) -> Option<RtpPacket<'_>> {
     let (head, _) = datagram.split_first_chunk::<12>()?;
     let mut start = 12 + usize::from(head[0] & 0x0f) * 4;
     if head[0] & 0x10 != 0 {
@@ -135,7 +135,7 @@ fn parse(datagram: &[u8]) -> Option<Packet<'_>> {
     }
     let padding = if head[0] & 0x20 == 0 { 0 } else { usize::from(*datagram.last()?) };
     (head[0] >> 6 == 2).then_some(())?;
-    Some(Packet {
+    Some(RtpPacket {
         payload_type: head[1] & 0x7f,
         sequence: u16::from_be_bytes([head[2], head[3]]),
         timestamp: u32::from_be_bytes([head[4], head[5], head[6], head[7]]),
@@ -161,7 +161,7 @@ mod tests {
 
     fn heard(change: impl Fn(u16, Vec<u8>) -> Vec<Vec<u8>>) -> AudioReport {
         let samples = ToneCache::default().samples(Tone::new(5), Codec::Pcma);
-        let mut receiver = Receiver::new(Arc::clone(&samples), 8);
+        let mut receiver = RtpToneVerifier::new(Arc::clone(&samples), 8);
         let mut report = AudioReport::default();
         let start = 65_500_u16;
         for n in 0..100_u16 {
@@ -206,7 +206,7 @@ mod tests {
     fn loss_and_junk_are_counted() {
         let mut report = AudioReport::default();
         let samples = ToneCache::default().samples(Tone::new(5), Codec::Pcma);
-        let mut receiver = Receiver::new(Arc::clone(&samples), 8);
+        let mut receiver = RtpToneVerifier::new(Arc::clone(&samples), 8);
         for n in [0_u16, 1, 4, 3, 9] {
             receiver.on_datagram(0, &packet(n, &samples, usize::from(n) * 160), &mut report);
         }

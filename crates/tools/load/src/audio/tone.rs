@@ -6,7 +6,7 @@ use super::g711;
 use crate::Codec;
 
 /// The number of distinct frequencies: 300 Hz to 3,369 Hz, the telephone band, in steps of 3 Hz.
-const FREQUENCY_COUNT: u64 = 1024;
+const TONE_FREQUENCY_COUNT: u64 = 1024;
 /// The number of samples per second. Every frequency is a whole number of hertz, so one second of a tone loops
 /// seamlessly.
 pub(super) const SAMPLES_PER_SECOND: usize = 8000;
@@ -24,8 +24,8 @@ impl Tone {
     /// The tone with this number. Neighbours differ in frequency; numbers 1,024 apart differ in phase.
     #[must_use]
     pub fn new(number: u64) -> Self {
-        let start = usize::try_from(number / FREQUENCY_COUNT * 2503 % SAMPLES_PER_SECOND as u64).unwrap_or(0);
-        Self { frequency: number % FREQUENCY_COUNT, start }
+        let start = usize::try_from(number / TONE_FREQUENCY_COUNT * 2503 % SAMPLES_PER_SECOND as u64).unwrap_or(0);
+        Self { frequency: number % TONE_FREQUENCY_COUNT, start }
     }
 
     /// The offset at which the tone starts within its one-second loop, in samples.

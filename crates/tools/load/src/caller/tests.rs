@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::counters::RunCounters;
-use crate::net::Outbox;
+use crate::net::DatagramSendBatch;
 use crate::{Options, in_dialog};
 
 fn host(number: u8) -> SocketAddr {
@@ -13,7 +13,7 @@ fn host(number: u8) -> SocketAddr {
 fn calling(script: impl FnOnce(&mut Call, &mut CallContext<'_>)) {
     let mut options = Options::new(host(9), None, host(1));
     options.more_targets = vec![host(2)];
-    let (mut out, mut tally, mut audio) = (Outbox::default(), RunCounters::default(), None);
+    let (mut out, mut tally, mut audio) = (DatagramSendBatch::default(), RunCounters::default(), None);
     tally.open_callers = 1;
     let mut cx =
         CallContext { now: 0, own: host(9), options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };

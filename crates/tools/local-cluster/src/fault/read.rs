@@ -1,25 +1,25 @@
 //! Parses a plan and validates what its types cannot express.
 
-use super::{FaultPlan, FaultStep, FaultTarget, Link, PlannedFault};
+use super::{FaultPlan, FaultStep, FaultTarget, NetworkLink, PlannedFault};
 use crate::Error;
 use serde::Deserialize;
 
 /// Maximum run length. A longer run is a soak test and needs no fault plan.
-const MAX_RUN_MS: u64 = 3_600_000;
+const MAX_FAULT_PLAN_MS: u64 = 3_600_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PlanFile {
+struct FaultPlanFile {
     about: String,
     ends_ms: u64,
     #[serde(default)]
-    step: Vec<RawStep>,
+    step: Vec<RawFaultStep>,
 }
 
 /// A step as written in TOML: `at_ms` and exactly one other key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawStep {
+struct RawFaultStep {
     at_ms: u64,
     kill: Option<String>,
     stop: Option<String>,
@@ -39,11 +39,11 @@ enum LinkEnds {
 
 /// Parses and validates a fault plan's file.
 pub(super) fn plan(name: &str, text: &str) -> Result<FaultPlan, Error> {
-    let file: PlanFile = toml::from_str(text).map_err(|error| Error::toml(name, text, &error))?;
+    let file: FaultPlanFile = toml::from_str(text).map_err(|error| Error::toml(name, text, &error))?;
     let mut plan = FaultPlan { name: name.to_owned(), about: file.about, steps: Vec::new(), ends_ms: file.ends_ms };
     let mut last_ms = 0;
     for (index, written) in file.step.into_iter().enumerate() {
-        let place = StepLocation { name, step: index + 1 };
+        let place = FaultStepLocation { name, step: index + 1 };
         if written.at_ms < last_ms {
             return Err(place.wrong(
                 "at_ms",
@@ -57,20 +57,20 @@ pub(super) fn plan(name: &str, text: &str) -> Result<FaultPlan, Error> {
     if plan.steps.is_empty() {
         return Err(Error::key(name, "step", "nothing happens", "add a [[step]]"));
     }
-    if plan.ends_ms < last_ms || plan.ends_ms > MAX_RUN_MS {
+    if plan.ends_ms < last_ms || plan.ends_ms > MAX_FAULT_PLAN_MS {
         let what = format!("{} ms is before the last step, or more than an hour", plan.ends_ms);
-        return Err(Error::key(name, "ends_ms", what, format!("choose {last_ms} to {MAX_RUN_MS}")));
+        return Err(Error::key(name, "ends_ms", what, format!("choose {last_ms} to {MAX_FAULT_PLAN_MS}")));
     }
     brought_back(&plan)?;
     Ok(plan)
 }
 
-struct StepLocation<'a> {
+struct FaultStepLocation<'a> {
     name: &'a str,
     step: usize,
 }
 
-impl StepLocation<'_> {
+impl FaultStepLocation<'_> {
     fn wrong(&self, key: &str, what: impl Into<String>, hint: impl Into<String>) -> Error {
         Error::key(self.name, format!("step {}: {key}", self.step), what, hint)
     }
@@ -90,10 +90,10 @@ impl StepLocation<'_> {
         Ok(target)
     }
 
-    fn link(&self, key: &str, ends: &[String]) -> Result<Link, Error> {
+    fn link(&self, key: &str, ends: &[String]) -> Result<NetworkLink, Error> {
         let hint = "write two of node:NAME and site:NAME, such as [\"site:fra\", \"site:lon\"]";
         let [one, other] = ends else { return Err(self.wrong(key, format!("{} ends", ends.len()), hint)) };
-        let link = Link { one: self.target(key, one)?, other: self.target(key, other)? };
+        let link = NetworkLink { one: self.target(key, one)?, other: self.target(key, other)? };
         let fixed = |target: &FaultTarget| matches!(target, FaultTarget::Node(_) | FaultTarget::Site(_));
         if link.one == link.other || !fixed(&link.one) || !fixed(&link.other) {
             return Err(self.wrong(key, format!("there is no link to cut between `{one}` and `{other}`"), hint));
@@ -102,8 +102,8 @@ impl StepLocation<'_> {
     }
 }
 
-fn action(written: RawStep, place: &StepLocation<'_>) -> Result<PlannedFault, Error> {
-    let RawStep { at_ms: _, kill, stop, go_on, restart, cut, heal } = written;
+fn action(written: RawFaultStep, place: &FaultStepLocation<'_>) -> Result<PlannedFault, Error> {
+    let RawFaultStep { at_ms: _, kill, stop, go_on, restart, cut, heal } = written;
     let mut actions = Vec::new();
     let target = |key, text: Option<String>| text.map(|text| place.target(key, &text)).transpose();
     actions.extend(target("kill", kill)?.map(PlannedFault::Kill));

@@ -1,6 +1,6 @@
 //! The plans of `cluster/faults`, and every mistake with its place.
 
-use super::{FaultPlan, FaultTarget, Link, PlannedFault};
+use super::{FaultPlan, FaultTarget, NetworkLink, PlannedFault};
 use crate::bundled;
 
 const PLAN: &str = "about = \"x\"\nends_ms = 9000\n[[step]]\nat_ms = 1000\nkill = \"leader\"\n\
@@ -40,7 +40,7 @@ fn targets_resolve_to_the_current_nodes() {
     assert_eq!(names(FaultTarget::Site("ams".to_owned()), None, &[]), ["ams-1"]);
     assert_eq!(names(FaultTarget::Affected, None, &["fra-1".to_owned()]), ["fra-1"]);
     assert_eq!(names(FaultTarget::All, None, &[]).len(), 3);
-    let link = Link { one: FaultTarget::Site("fra".to_owned()), other: FaultTarget::Node("ams-1".to_owned()) };
+    let link = NetworkLink { one: FaultTarget::Site("fra".to_owned()), other: FaultTarget::Node("ams-1".to_owned()) };
     let pairs: Vec<_> = link.pairs(&topology).into_iter().map(|(a, b)| (a.name.as_str(), b.name.as_str())).collect();
     assert_eq!(pairs, [("fra-1", "ams-1")]);
 }

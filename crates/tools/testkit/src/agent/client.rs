@@ -1,11 +1,11 @@
 //! The requests that an agent sends, and their responses.
 
-use super::{Agent, ClientEntry, ClientMachine, ScheduledAction};
+use super::{Agent, ClientTransactionEntry, ClientTransactionMachine, ScheduledAgentAction};
 use bytes::Bytes;
 use primitives::clock::Now;
 use sip::dialog::Dialog;
 use sip::transaction::{ClientInvite, ClientNonInvite};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 
 impl Agent {
     /// Calls `number`.
@@ -15,7 +15,7 @@ impl Agent {
         let target = if number.contains(':') { number.to_owned() } else { format!("sip:{number}@{}", self.peer) };
         let (display_name, user) = (self.script.display_name, self.script.user);
         let from = if user.contains('@') { user.to_owned() } else { format!("{user}@{}", self.address.ip()) };
-        let mut builder = Builder::request(Method::Invite, &target)
+        let mut builder = MessageBuilder::request(Method::Invite, &target)
             .header(Name::Via, self.via(&branch))
             .header(Name::MaxForwards, self.script.max_forwards)
             .header(Name::From, format_args!("\"{display_name}\" <sip:{from}>;tag=caller"))
@@ -38,7 +38,7 @@ impl Agent {
         };
         self.begin(now, branch, Method::Invite, bytes);
         if let Some(after) = self.script.cancel {
-            self.later(now, ScheduledAction::Cancel, after);
+            self.later(now, ScheduledAgentAction::Cancel, after);
         }
     }
 
@@ -50,7 +50,7 @@ impl Agent {
             return;
         };
         let branch = self.branch();
-        let mut builder = Builder::request(Method::Invite, old.uri()).header(Name::Via, self.via(&branch));
+        let mut builder = MessageBuilder::request(Method::Invite, old.uri()).header(Name::Via, self.via(&branch));
         builder.copy_ref(&old, &[Name::MaxForwards, Name::From, Name::To, Name::CallId, Name::Contact, Name::Replaces]);
         builder.add(Name::CSeq, "2 INVITE");
         builder.add(name, value);
@@ -62,7 +62,7 @@ impl Agent {
     pub fn page(&mut self, now: Now, number: &str, text: &str) {
         let branch = self.branch();
         let target = format!("sip:{number}@{}", self.peer);
-        let bytes = Builder::request(Method::Message, &target)
+        let bytes = MessageBuilder::request(Method::Message, &target)
             .header(Name::Via, self.via(&branch))
             .header(Name::MaxForwards, 70)
             .header(Name::From, format_args!("<sip:{}@{}>;tag=pager", self.script.user, self.address.ip()))
@@ -86,7 +86,7 @@ impl Agent {
         method: &str,
         content_type: &str,
         body: &[u8],
-        fill: impl FnOnce(&mut Builder),
+        fill: impl FnOnce(&mut MessageBuilder),
     ) {
         let branch = self.branch();
         let (via, contact) = (self.via(&branch), self.contact());
@@ -111,12 +111,12 @@ impl Agent {
 
     fn begin(&mut self, now: Now, branch: String, method: Method, bytes: Bytes) {
         let machine = if method == Method::Invite {
-            ClientMachine::Invite(ClientInvite::new(now.mono, bytes.clone(), false, &self.timers))
+            ClientTransactionMachine::Invite(ClientInvite::new(now.mono, bytes.clone(), false, &self.timers))
         } else {
-            ClientMachine::Other(ClientNonInvite::new(now.mono, bytes.clone(), false, &self.timers))
+            ClientTransactionMachine::Other(ClientNonInvite::new(now.mono, bytes.clone(), false, &self.timers))
         };
         let request = Message::parse(bytes.clone()).expect("our own request");
-        self.clients.push(ClientEntry { branch, method, machine, request, ack: None, tag: None });
+        self.clients.push(ClientTransactionEntry { branch, method, machine, request, ack: None, tag: None });
         self.out.push(bytes);
     }
 
@@ -139,8 +139,8 @@ impl Agent {
         let Some(at) = self.clients.iter().position(|c| c.branch == branch && c.method == method) else { return };
         let code = message.code().unwrap_or(0);
         let action = match &mut self.clients[at].machine {
-            ClientMachine::Invite(machine) => machine.handle_response(now.mono, message),
-            ClientMachine::Other(machine) => machine.handle_response(now.mono, code),
+            ClientTransactionMachine::Invite(machine) => machine.handle_response(now.mono, message),
+            ClientTransactionMachine::Other(machine) => machine.handle_response(now.mono, code),
         };
         if !self.perform(action) {
             return;
@@ -218,7 +218,7 @@ impl Agent {
         // The answer crossed our CANCEL, so hang up (RFC 3261 §9.1).
         let regret = self.cancelled.then_some(std::time::Duration::ZERO);
         if let Some(after) = regret.or(self.script.hangup) {
-            self.later(now, ScheduledAction::Hangup, after);
+            self.later(now, ScheduledAgentAction::Hangup, after);
         }
     }
 
@@ -229,7 +229,7 @@ impl Agent {
     pub fn cancel_reinvite(&mut self, now: Now) {
         let at = self.clients.iter().rposition(|client| client.method == Method::Invite).expect("an INVITE");
         let branch = self.clients[at].branch.clone();
-        let ClientMachine::Invite(machine) = &mut self.clients[at].machine else { return };
+        let ClientTransactionMachine::Invite(machine) = &mut self.clients[at].machine else { return };
         let bytes = machine.cancel(now.mono, None).expect("it may be cancelled");
         self.begin(now, branch, Method::Cancel, bytes);
     }
@@ -237,12 +237,12 @@ impl Agent {
     pub(super) fn cancel(&mut self, now: Now) {
         self.cancelled = true;
         let Some(at) = self.clients.iter().position(|client| client.method == Method::Invite) else { return };
-        let ClientMachine::Invite(machine) = &mut self.clients[at].machine else { return };
+        let ClientTransactionMachine::Invite(machine) = &mut self.clients[at].machine else { return };
         if let Some(bytes) = machine.cancel(now.mono, self.script.cancels_for) {
             let branch = self.clients[at].branch.clone();
             self.begin(now, branch, Method::Cancel, bytes);
         } else if machine.is_calling() {
-            self.later(now, ScheduledAction::Cancel, std::time::Duration::from_millis(50));
+            self.later(now, ScheduledAgentAction::Cancel, std::time::Duration::from_millis(50));
         } else {
             self.hang_up(now);
         }

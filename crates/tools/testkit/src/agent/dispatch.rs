@@ -1,9 +1,12 @@
 //! Dispatches an agent's incoming messages and timers.
 
-use super::{Agent, Answer, ClientMachine, Ring, ScheduledAction, ServerMachine};
+use super::{
+    Agent, ClientTransactionMachine, ScheduledAgentAction, ScriptedFinalResponse, ScriptedProvisionalResponse,
+    ServerTransactionMachine,
+};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
-use sip::transaction::{Action, AnswerRetransmit, ReliableProvisional};
+use sip::transaction::{AnswerRetransmit, ReliableProvisional, TransactionAction};
 use sip::{Message, Method};
 use std::net::SocketAddr;
 
@@ -26,22 +29,22 @@ impl Agent {
         }
     }
 
-    pub(super) fn perform(&mut self, action: Action) -> bool {
+    pub(super) fn perform(&mut self, action: TransactionAction) -> bool {
         match action {
-            Action::Send(bytes) => {
+            TransactionAction::Send(bytes) => {
                 self.out.push(bytes);
                 false
             }
-            Action::SendAndDeliver(bytes) => {
+            TransactionAction::SendAndDeliver(bytes) => {
                 self.out.push(bytes);
                 true
             }
-            Action::Deliver => true,
-            Action::Timeout => {
+            TransactionAction::Deliver => true,
+            TransactionAction::Timeout => {
                 self.seen.timeouts += 1;
                 false
             }
-            Action::Nothing | Action::Over => false,
+            TransactionAction::Nothing | TransactionAction::Over => false,
         }
     }
 
@@ -55,12 +58,12 @@ impl Agent {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let clients = self.clients.iter().filter_map(|client| match &client.machine {
-            ClientMachine::Invite(machine) => machine.poll_timeout(),
-            ClientMachine::Other(machine) => machine.poll_timeout(),
+            ClientTransactionMachine::Invite(machine) => machine.poll_timeout(),
+            ClientTransactionMachine::Other(machine) => machine.poll_timeout(),
         });
         let servers = self.servers.iter().filter_map(|server| match &server.machine {
-            ServerMachine::Invite(machine) => machine.poll_timeout(),
-            ServerMachine::Other(machine) => machine.poll_timeout(),
+            ServerTransactionMachine::Invite(machine) => machine.poll_timeout(),
+            ServerTransactionMachine::Other(machine) => machine.poll_timeout(),
         });
         let answers = self.answers.iter().filter_map(AnswerRetransmit::poll_timeout);
         let reliable = self.reliable.iter().filter_map(ReliableProvisional::poll_timeout);
@@ -73,14 +76,14 @@ impl Agent {
         let mut actions = Vec::new();
         for client in &mut self.clients {
             actions.push(match &mut client.machine {
-                ClientMachine::Invite(machine) => machine.handle_timeout(now.mono),
-                ClientMachine::Other(machine) => machine.handle_timeout(now.mono),
+                ClientTransactionMachine::Invite(machine) => machine.handle_timeout(now.mono),
+                ClientTransactionMachine::Other(machine) => machine.handle_timeout(now.mono),
             });
         }
         for server in &mut self.servers {
             actions.push(match &mut server.machine {
-                ServerMachine::Invite(machine) => machine.handle_timeout(now.mono),
-                ServerMachine::Other(machine) => machine.handle_timeout(now.mono),
+                ServerTransactionMachine::Invite(machine) => machine.handle_timeout(now.mono),
+                ServerTransactionMachine::Other(machine) => machine.handle_timeout(now.mono),
             });
         }
         actions.extend(self.answers.iter_mut().map(|answer| answer.handle_timeout(now.mono)));
@@ -90,25 +93,25 @@ impl Agent {
         }
         let (due, later) = std::mem::take(&mut self.plans).into_iter().partition(|(at, _)| *at <= now.mono);
         self.plans = later;
-        let mut due: Vec<(Instant, ScheduledAction)> = due;
+        let mut due: Vec<(Instant, ScheduledAgentAction)> = due;
         due.sort_by_key(|(at, _)| *at);
         for (_, plan) in due {
             self.follow(now, plan);
         }
     }
 
-    fn follow(&mut self, now: Now, plan: ScheduledAction) {
+    fn follow(&mut self, now: Now, plan: ScheduledAgentAction) {
         match plan {
-            ScheduledAction::Ring(Ring { code, sdp, reliable, fork, .. }) => {
+            ScheduledAgentAction::Ring(ScriptedProvisionalResponse { code, sdp, reliable, fork, .. }) => {
                 self.respond_to(now, Method::Invite, code, fork, sdp, reliable);
             }
-            ScheduledAction::Answer(Answer { code, fork, .. }) => {
+            ScheduledAgentAction::Answer(ScriptedFinalResponse { code, fork, .. }) => {
                 let sdp = self.script.sdp && !self.script.quiet_answer && code < 300;
                 self.respond_to(now, Method::Invite, code, fork, sdp, false);
             }
-            ScheduledAction::Hangup => self.hang_up(now),
-            ScheduledAction::Cancel => self.cancel(now),
-            ScheduledAction::Brood => self.respond_last_invite(now, 100),
+            ScheduledAgentAction::Hangup => self.hang_up(now),
+            ScheduledAgentAction::Cancel => self.cancel(now),
+            ScheduledAgentAction::Brood => self.respond_last_invite(now, 100),
         }
     }
 }

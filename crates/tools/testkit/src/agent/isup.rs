@@ -2,7 +2,7 @@
 
 use super::Agent;
 use bytes::Bytes;
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 
 const ISUP_CONTENT_TYPE: &str = "application/isup;version=itu-t92+";
 
@@ -15,7 +15,7 @@ pub(super) fn has_isup(message: &Message) -> bool {
 
 impl Agent {
     /// Completes a message with `sdp`, and with the script's ISUP for its status `code`.
-    pub(super) fn finish(&self, builder: Builder, code: u16, sdp: &[u8]) -> Bytes {
+    pub(super) fn finish(&self, builder: MessageBuilder, code: u16, sdp: &[u8]) -> Bytes {
         let Some(&(_, isup)) = self.script.isup.iter().find(|(known, _)| *known == code) else {
             return builder.finish_with("application/sdp", sdp);
         };

@@ -3,7 +3,7 @@
 use super::Agent;
 use bytes::Bytes;
 use primitives::clock::Now;
-use sip::sdp::{Direction, Session};
+use sip::sdp::{MediaDirection, SessionDescription};
 use sip::{Message, Method, Name};
 
 const SRTP_SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
@@ -13,7 +13,7 @@ impl Agent {
     /// SDP with this direction, on the agent's media port. An agent that negotiates keeps the direction in later SDP.
     #[must_use]
     pub fn describe(&mut self, direction: &str) -> Bytes {
-        self.direction = Direction::from_attribute(direction).unwrap_or(self.direction);
+        self.direction = MediaDirection::from_attribute(direction).unwrap_or(self.direction);
         let profile = if self.script.requires_sdes { "RTP/SAVP" } else { "RTP/AVP" };
         let tag = (self.script.requires_sdes || self.script.prefers_sdes).then_some(1);
         let audio = || self.audio(profile, self.script.formats, direction, tag);
@@ -23,7 +23,7 @@ impl Agent {
 
     /// Sends a re-INVITE without SDP. An agent that negotiates answers the offer in the 200 with this direction.
     pub fn reinvite_without_offer(&mut self, now: Now, direction: &str) {
-        self.direction = Direction::from_attribute(direction).unwrap_or(self.direction);
+        self.direction = MediaDirection::from_attribute(direction).unwrap_or(self.direction);
         self.request(now, "INVITE", "", b"");
     }
 
@@ -49,7 +49,7 @@ impl Agent {
 
     /// The media section that answers `offer` with the agent's preferred codec.
     fn accept(&self, offer: Bytes) -> Option<String> {
-        let offer = Session::from_bytes(offer).ok()?;
+        let offer = SessionDescription::from_bytes(offer).ok()?;
         let (_, audio) = offer.live_audio()?;
         let shared = || self.script.formats.split(' ').filter(|own| audio.formats().any(|format| format == *own));
         let mut formats = vec![shared().find(|format| *format != DTMF_PAYLOAD_TYPE)?];
@@ -62,7 +62,7 @@ impl Agent {
             false => return None,
         };
         let (own, offered) = (self.direction, audio.direction());
-        let direction = Direction::of(own.sends() && offered.receives(), own.receives() && offered.sends());
+        let direction = MediaDirection::of(own.sends() && offered.receives(), own.receives() && offered.sends());
         Some(self.audio(audio.proto(), &formats.join(" "), direction.attribute(), tag))
     }
 

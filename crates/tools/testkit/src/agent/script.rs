@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// A provisional response.
 #[derive(Clone, Copy, Debug)]
-pub struct Ring {
+pub struct ScriptedProvisionalResponse {
     /// Delay after the INVITE.
     pub after: Duration,
     /// The status code, 101–199.
@@ -19,7 +19,7 @@ pub struct Ring {
 
 /// A final response.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer {
+pub struct ScriptedFinalResponse {
     /// Delay after the INVITE.
     pub after: Duration,
     /// The status code, 200–699.
@@ -30,11 +30,11 @@ pub struct Answer {
 
 /// An agent's scripted behaviour.
 #[derive(Clone, Debug)]
-pub struct Script {
+pub struct AgentScript {
     /// The INVITE or its 2xx carries SDP.
     pub sdp: bool,
     /// As callee: the provisional responses to send.
-    pub rings: Vec<Ring>,
+    pub rings: Vec<ScriptedProvisionalResponse>,
     /// As callee: the 2xx does not repeat the SDP of an early response.
     pub quiet_answer: bool,
     /// As caller: the body is multipart, with SDP and a location.
@@ -62,7 +62,7 @@ pub struct Script {
     /// Extra SDP lines.
     pub more_sdp: &'static str,
     /// As callee: the final responses, one per fork.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<ScriptedFinalResponse>,
     /// As caller: CANCEL after this.
     pub cancel: Option<Duration>,
     /// As caller: the reasons for its CANCEL, one per line.
@@ -101,7 +101,7 @@ pub struct Script {
     pub headers: Vec<(&'static str, String)>,
 }
 
-impl Default for Script {
+impl Default for AgentScript {
     /// Rings after 100 ms, answers after 300 ms, and never hangs up.
     fn default() -> Self {
         Self {
@@ -119,8 +119,8 @@ impl Default for Script {
             formats: "8 0 101",
             media: None,
             more_sdp: "",
-            rings: vec![Ring::plain(100, 180)],
-            answers: vec![Answer { after: Duration::from_millis(300), code: 200, fork: 0 }],
+            rings: vec![ScriptedProvisionalResponse::plain(100, 180)],
+            answers: vec![ScriptedFinalResponse { after: Duration::from_millis(300), code: 200, fork: 0 }],
             cancel: None,
             cancels_for: None,
             absent_at: None,
@@ -143,7 +143,7 @@ impl Default for Script {
     }
 }
 
-impl Ring {
+impl ScriptedProvisionalResponse {
     /// An unreliable provisional response without SDP.
     #[must_use]
     pub const fn plain(after_ms: u64, code: u16) -> Self {
@@ -151,11 +151,11 @@ impl Ring {
     }
 }
 
-impl Script {
+impl AgentScript {
     /// Rejects the call with this code after 200 ms.
     #[must_use]
     pub fn refuses(code: u16) -> Self {
-        let answers = vec![Answer { after: Duration::from_millis(200), code, fork: 0 }];
+        let answers = vec![ScriptedFinalResponse { after: Duration::from_millis(200), code, fork: 0 }];
         Self { rings: Vec::new(), answers, ..Self::default() }
     }
 

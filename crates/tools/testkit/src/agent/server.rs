@@ -1,13 +1,13 @@
 //! The requests that an agent receives, and its responses.
 
-use super::{Agent, ScheduledAction, ServerEntry, ServerMachine};
+use super::{Agent, ScheduledAgentAction, ServerTransactionEntry, ServerTransactionMachine};
 use bytes::Bytes;
 use primitives::clock::Now;
 use sip::dialog::Dialog;
 use sip::digest::Credentials;
 use sip::header::RAck;
 use sip::transaction::{AnswerRetransmit, ReliableProvisional, ServerInvite, ServerNonInvite};
-use sip::{Builder, Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 
 impl Agent {
@@ -18,8 +18,8 @@ impl Agent {
         let matched = if method == Method::Ack { Method::Invite } else { method };
         if let Some(at) = self.servers.iter().position(|s| s.branch == branch && s.method == matched) {
             let action = match &mut self.servers[at].machine {
-                ServerMachine::Invite(machine) => machine.handle_request(now.mono, method),
-                ServerMachine::Other(machine) => machine.handle_request(),
+                ServerTransactionMachine::Invite(machine) => machine.handle_request(now.mono, method),
+                ServerTransactionMachine::Other(machine) => machine.handle_request(),
             };
             self.perform(action);
             return;
@@ -35,11 +35,17 @@ impl Agent {
             self.seen.within.push(message.clone());
         }
         let machine = if method == Method::Invite {
-            ServerMachine::Invite(ServerInvite::new(false, &self.timers))
+            ServerTransactionMachine::Invite(ServerInvite::new(false, &self.timers))
         } else {
-            ServerMachine::Other(ServerNonInvite::new(false, &self.timers))
+            ServerTransactionMachine::Other(ServerNonInvite::new(false, &self.timers))
         };
-        self.servers.push(ServerEntry { from, branch: branch.clone(), method, machine, request: message.clone() });
+        self.servers.push(ServerTransactionEntry {
+            from,
+            branch: branch.clone(),
+            method,
+            machine,
+            request: message.clone(),
+        });
         if self.script.guards && method != Method::Cancel && !self.lets_in(now, &message) {
             return;
         }
@@ -89,7 +95,7 @@ impl Agent {
         let seq = message.cseq().map_or(0, |cseq| cseq.number);
         let first = self.answers.iter_mut().any(|answer| answer.acknowledge(seq));
         if first && let Some(after) = self.script.hangup.filter(|_| seq == 1 || self.seen.invite.is_some()) {
-            self.later(now, ScheduledAction::Hangup, after);
+            self.later(now, ScheduledAgentAction::Hangup, after);
         }
     }
 
@@ -115,17 +121,18 @@ impl Agent {
             self.respond_to(now, Method::Invite, 100, 0, false, false);
         }
         for ring in self.script.rings.clone() {
-            self.later(now, ScheduledAction::Ring(ring), ring.after.max(slow));
+            self.later(now, ScheduledAgentAction::Ring(ring), ring.after.max(slow));
         }
         for answer in self.script.answers.clone() {
-            self.later(now, ScheduledAction::Answer(answer), answer.after.max(slow * 2));
+            self.later(now, ScheduledAgentAction::Answer(answer), answer.after.max(slow * 2));
         }
     }
 
     fn on_cancel(&mut self, now: Now, branch: &str) {
         self.answer_last(now, 200, None);
         let open = self.servers.iter().position(|s| {
-            s.branch == branch && matches!(&s.machine, ServerMachine::Invite(machine) if machine.is_proceeding())
+            s.branch == branch
+                && matches!(&s.machine, ServerTransactionMachine::Invite(machine) if machine.is_proceeding())
         });
         if let Some(at) = open {
             if self.script.answer_crosses_cancel {
@@ -181,11 +188,11 @@ impl Agent {
         if message.method() == Method::Invite
             && let Some(after) = self.script.broods
         {
-            return self.later(now, ScheduledAction::Brood, after);
+            return self.later(now, ScheduledAgentAction::Brood, after);
         }
         if message.method() == Method::Bye {
             self.seen.ended = true;
-            self.plans.retain(|(_, plan)| !matches!(plan, ScheduledAction::Hangup));
+            self.plans.retain(|(_, plan)| !matches!(plan, ScheduledAgentAction::Hangup));
         }
         if matches!(message.method(), Method::Invite | Method::Update) {
             self.dialogs[at].refresh_target(message);
@@ -213,7 +220,7 @@ impl Agent {
     fn answer_with(&mut self, now: Now, code: u16, body: Option<Bytes>, headers: &[(&'static str, &str)]) {
         let at = self.servers.len() - 1;
         let request = self.servers[at].request.clone();
-        let mut builder = Builder::response(&request, code, None, "agent");
+        let mut builder = MessageBuilder::response(&request, code, None, "agent");
         builder.add(Name::Contact, self.contact());
         for (name, value) in headers {
             builder.add_as(name, value);
@@ -224,8 +231,8 @@ impl Agent {
             self.answers.push(AnswerRetransmit::new(now.mono, bytes.clone(), seq, &self.timers));
         }
         let action = match &mut self.servers[at].machine {
-            ServerMachine::Invite(machine) => machine.respond(now.mono, code, bytes),
-            ServerMachine::Other(machine) => machine.respond(now.mono, code, bytes),
+            ServerTransactionMachine::Invite(machine) => machine.respond(now.mono, code, bytes),
+            ServerTransactionMachine::Other(machine) => machine.respond(now.mono, code, bytes),
         };
         self.perform(action);
     }
@@ -240,7 +247,7 @@ impl Agent {
     fn respond_at(&mut self, now: Now, at: usize, code: u16, fork: u8, sdp: bool, reliable: bool) {
         let request = self.servers[at].request.clone();
         let tag = if code == 100 { String::new() } else { format!("callee{fork}-{}", self.name) };
-        let mut builder = Builder::response(&request, code, None, &tag);
+        let mut builder = MessageBuilder::response(&request, code, None, &tag);
         if !(300..400).contains(&code) {
             builder.add(Name::Contact, self.contact());
         }
@@ -269,7 +276,7 @@ impl Agent {
             }
             self.answers.push(AnswerRetransmit::new(now.mono, bytes.clone(), cseq.number, &self.timers));
         }
-        if let ServerMachine::Invite(machine) = &mut self.servers[at].machine {
+        if let ServerTransactionMachine::Invite(machine) = &mut self.servers[at].machine {
             let action = machine.respond(now.mono, code, bytes);
             self.perform(action);
         }

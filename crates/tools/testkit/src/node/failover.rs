@@ -1,8 +1,8 @@
 //! Simulated node failure and takeover.
 
 use super::{HeldResources, Node};
-use crate::net::Net;
-use call::{Call, CallId, Context, Effect};
+use crate::net::SimulatedNetwork;
+use call::{Call, CallId, Effect, NodeContext};
 use primitives::clock::Now;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,14 @@ impl Node {
     ///
     /// # Panics
     /// Panics if a checkpoint cannot be read.
-    pub fn fail_over(&mut self, now: Now, net: &mut Net, address: SocketAddr, silent_for: Duration, unprotected: bool) {
+    pub fn fail_over(
+        &mut self,
+        now: Now,
+        net: &mut SimulatedNetwork,
+        address: SocketAddr,
+        silent_for: Duration,
+        unprotected: bool,
+    ) {
         self.address = address;
         (self.is_dead, self.fuse, self.unprotected) = (false, None, unprotected);
         self.lapsed |= unprotected;
@@ -28,7 +35,7 @@ impl Node {
                 self.forget(call.id());
                 continue;
             };
-            let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
+            let cx = NodeContext { view: &self.view, settings: &self.settings, locals: &self.locals };
             let age = now.mono.since(written.mono);
             let mut call = Call::restore(bytes, age, &cx, now).expect("a checkpoint of our own");
             self.books.acquired += i64::try_from(call.channels().count()).unwrap_or(0);

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 
 /// The node's simulated conditions and failures.
 #[derive(Clone, Debug, Default)]
-pub struct Policy {
+pub struct SimulatedNodeConditions {
     /// The final statistics that the relay reports.
     pub media_stats: call::input::MediaStats,
     /// The inquiries that calls have made.
-    pub inquiries: Vec<call::inquiry::Inquiry>,
+    pub inquiries: Vec<call::inquiry::ExternalQuery>,
     /// The replies to the next inquiries; `None` for one that gets none.
-    pub replies: std::collections::VecDeque<Option<call::inquiry::InquiryReply>>,
+    pub replies: std::collections::VecDeque<Option<call::inquiry::ExternalQueryReply>>,
     /// The ingress trunk's rejection, if any.
     pub admit: Option<ChannelRefusal>,
     /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
@@ -64,7 +64,7 @@ pub struct Policy {
     /// The address from which a disconnected party has registered again.
     pub returned: Option<SocketAddr>,
     /// Calls that the cluster has delivered to customers.
-    pub deliveries: Vec<call::effect::CallDelivery>,
+    pub deliveries: Vec<call::effect::DeliveredCallerId>,
     /// The transport that incoming messages arrive over, if not UDP.
     pub arrives_over: Option<Transport>,
 }

@@ -2,7 +2,7 @@
 
 use super::Node;
 use call::{Call, CallId, Effect, Input};
-use coordinator::{PhoneState, Verdicts};
+use coordinator::{PhoneState, VisitVerdictsWithNode};
 use primitives::clock::Now;
 use schema::Name;
 
@@ -25,7 +25,7 @@ impl Node {
         }
     }
 
-    fn queue_verdicts(&mut self, now: Now, verdicts: Verdicts) {
+    fn queue_verdicts(&mut self, now: Now, verdicts: VisitVerdictsWithNode) {
         for (_, verdict) in verdicts {
             let call = CallId::parse(verdict.call.as_bytes()).expect("a call ID");
             self.reports.push((now.mono, call, Input::Visit(Box::new(verdict))));

@@ -1,11 +1,11 @@
 //! Simulated media ports, channels, credit and registrations.
 
 use super::Node;
-use call::effect::{AttemptFlags, PortRequest, PortRequests, Reservation};
-use call::input::{ChannelRefusal, Hop};
-use ledger::bundle_book::{BundleBook, units};
+use call::effect::{AttemptFlags, CreditReservation, RelayPortRequest, RelayPortRequests};
+use call::input::{ChannelRefusal, NextHop};
+use ledger::bundle_book::{BundleBookName, units};
 use ledger::credit::Money;
-use routing::Target;
+use routing::AttemptTarget;
 use sip::{Flow, Transport};
 use smallvec::SmallVec;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -13,44 +13,44 @@ use std::sync::Arc;
 
 impl Node {
     /// Allocates media ports, keeping those that the call holds and can still use.
-    pub(super) fn anchor(&self, wanted: &PortRequests) -> SmallVec<[[SocketAddr; 2]; 1]> {
-        let port = |stream: usize, side: usize, port: PortRequest| {
+    pub(super) fn anchor(&self, wanted: &RelayPortRequests) -> SmallVec<[[SocketAddr; 2]; 1]> {
+        let port = |stream: usize, side: usize, port: RelayPortRequest| {
             let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
             let ip = if is_v6 { Ipv6Addr::LOCALHOST.into() } else { self.address.ip() };
             let new = SocketAddr::new(ip, u16::try_from(20_000 + 4 * stream + 2 * side).unwrap_or(0));
             port.held.filter(|held| held.is_ipv6() == is_v6).unwrap_or(new)
         };
-        let sides = |(stream, [a, b]): (usize, &[PortRequest; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
+        let sides = |(stream, [a, b]): (usize, &[RelayPortRequest; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
         wanted.iter().enumerate().map(sides).collect()
     }
 
-    pub(super) fn can_pay(&self, wants: &Reservation, legs: i64) -> bool {
+    pub(super) fn can_pay(&self, wants: &CreditReservation, legs: i64) -> bool {
         self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0)
             || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
     }
 
-    fn credit(&self, wants: &Reservation) -> Option<Money> {
+    fn credit(&self, wants: &CreditReservation) -> Option<Money> {
         if wants.amount.limits == ledger::credit::LimitScope::Daily {
             return self.policy.daily_credit;
         }
-        if BundleBook::named(&wants.account).is_some() {
+        if BundleBookName::named(&wants.account).is_some() {
             return Some(units(self.policy.bundle_seconds));
         }
         self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
     }
 
-    pub(super) fn reserve(&mut self, wants: &Reservation) -> Money {
+    pub(super) fn reserve(&mut self, wants: &CreditReservation) -> Money {
         let total = self.credit(wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
         self.reserved.push(total);
         total
     }
 
-    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, ChannelRefusal> {
+    fn registered(&self) -> Result<SmallVec<[NextHop; 1]>, ChannelRefusal> {
         let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
         let transport = self.policy.over.unwrap_or(Transport::Udp);
         let connection = u64::from(transport.is_reliable());
         let push = |remote| if self.policy.app == Some(remote) { ";pn-provider=apns;pn-prid=token" } else { "" };
-        let hop = |(remote, q): (&SocketAddr, u16)| Hop {
+        let hop = |(remote, q): (&SocketAddr, u16)| NextHop {
             gateway: None,
             host: remote.to_string().into(),
             uri: Some(format!("sip:line@{remote};ob{}", push(*remote)).into()),
@@ -60,7 +60,7 @@ impl Node {
             flow: Some(Flow { edge: self.policy.edge, connection, ..Flow::new(transport, self.address, *remote) }),
             q,
         };
-        let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
+        let hops: SmallVec<[NextHop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
         if hops.is_empty() { Err(ChannelRefusal::NotRegistered) } else { Ok(hops) }
     }
 
@@ -72,16 +72,18 @@ impl Node {
 
     pub(super) fn acquire_egress(
         &self,
-        target: &Target,
+        target: &AttemptTarget,
         flags: AttemptFlags,
-    ) -> Result<SmallVec<[Hop; 1]>, ChannelRefusal> {
+    ) -> Result<SmallVec<[NextHop; 1]>, ChannelRefusal> {
         let trunk = match target {
-            Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
-            Target::Trunk(trunk) => trunk,
-            Target::User(user) if let Some(at) = self.policy.users.iter().position(|name| **name == *user.name) => {
+            AttemptTarget::Trunk(trunk) if trunk.is_local_party() => return Ok([NextHop::to_announcement()].into()),
+            AttemptTarget::Trunk(trunk) => trunk,
+            AttemptTarget::User(user)
+                if let Some(at) = self.policy.users.iter().position(|name| **name == *user.name) =>
+            {
                 return Ok(self.registered()?.into_iter().skip(at).take(1).collect());
             }
-            Target::Registered(_) | Target::User(_) => return self.registered(),
+            AttemptTarget::Registered(_) | AttemptTarget::User(_) => return self.registered(),
         };
         if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
             return Err(ChannelRefusal::Down);
@@ -90,10 +92,10 @@ impl Node {
             return Err(ChannelRefusal::Channels);
         }
         let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
-        let hops: SmallVec<[Hop; 1]> = gateways
+        let hops: SmallVec<[NextHop; 1]> = gateways
             .iter()
             .filter_map(|gateway| {
-                Some(Hop {
+                Some(NextHop {
                     gateway: Some(gateway.address.clone()),
                     host: Arc::clone(&gateway.address),
                     uri: None,

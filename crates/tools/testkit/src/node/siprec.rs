@@ -5,7 +5,7 @@ use call::Input;
 use call::effect::AttemptFlags;
 use call::effect::siprec::SiprecRequest;
 use call::input::SiprecReply as Reply;
-use routing::Target;
+use routing::AttemptTarget;
 use std::net::SocketAddr;
 
 impl Node {
@@ -15,7 +15,7 @@ impl Node {
     ) -> Option<Input> {
         let reply = match &request {
             SiprecRequest::Locate { trunk, .. } => {
-                let hops = self.acquire_egress(&Target::Trunk(trunk.clone()), AttemptFlags::default());
+                let hops = self.acquire_egress(&AttemptTarget::Trunk(trunk.clone()), AttemptFlags::default());
                 Some(Reply::Located(hops.unwrap_or_default().into_vec()))
             }
             SiprecRequest::Open { .. } => {

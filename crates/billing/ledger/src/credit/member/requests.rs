@@ -1,10 +1,10 @@
 //! The exchange with the ledger: sends one credit request at a time, and handles ledger updates.
 
-use super::{Effect, NodeCredit, WaitTicket};
+use super::{CreditWaitTicket, Effect, NodeCredit};
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, CreditStanding, Funds};
+use crate::credit::request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding};
 use crate::credit::terms::LimitScope;
-use crate::credit::{LEDGER_TIMEOUT, MIN_REQUEST_INTERVAL};
+use crate::credit::{LEDGER_TIMEOUT, MIN_CREDIT_REQUEST_INTERVAL};
 use primitives::clock::Instant;
 
 /// A node that names its spare credit asks for at most this fraction (1/n) of the free credit.
@@ -12,13 +12,13 @@ const FREE_CREDIT_DIVISOR: i64 = 8;
 
 /// The credit request in flight.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PendingRequest {
+pub(super) struct PendingCreditRequest {
     since: Instant,
     /// The last of the waiting calls for which this request asks for credit.
-    through: Option<WaitTicket>,
+    through: Option<CreditWaitTicket>,
 }
 
-impl PendingRequest {
+impl PendingCreditRequest {
     pub(super) fn lost_at(&self) -> Instant {
         self.since + LEDGER_TIMEOUT
     }
@@ -65,7 +65,7 @@ impl NodeCredit {
     pub fn failed(&mut self, now: Instant, sequence: u64) {
         if self.sequence == sequence && self.open.take().is_some() {
             self.is_lost = true;
-            self.retry_at = now + MIN_REQUEST_INTERVAL;
+            self.retry_at = now + MIN_CREDIT_REQUEST_INTERVAL;
             self.settle(now);
         }
     }
@@ -85,10 +85,11 @@ impl NodeCredit {
 
     /// The spare credit to hold after the next request. `None` if credit is so scarce that the ledger should divide it
     /// among the nodes.
-    fn wanted_spare(&self) -> Option<Funds> {
+    fn wanted_spare(&self) -> Option<BalanceAndDailyAmounts> {
         let target = self.demand.target() + self.waiting.iter().map(|waiter| waiter.want.most).sum::<Money>();
-        let wanted =
-            self.free.with(Funds::both(target), |free, target| target.min(Money(free.0 / FREE_CREDIT_DIVISOR)));
+        let wanted = self
+            .free
+            .with(BalanceAndDailyAmounts::both(target), |free, target| target.min(Money(free.0 / FREE_CREDIT_DIVISOR)));
         let is_plentiful = self.terms.credit.is_some() && wanted.balance == target
             || self.terms.daily.is_some() && wanted.today == target;
         is_plentiful.then_some(wanted)
@@ -116,7 +117,7 @@ impl NodeCredit {
     pub(super) fn is_low(&self, now: Instant) -> bool {
         !self.is_lost
             && self.keeps().is_some_and(|keeps| keeps < self.low)
-            && self.stocked_at.is_none_or(|at| now.since(at) >= MIN_REQUEST_INTERVAL)
+            && self.stocked_at.is_none_or(|at| now.since(at) >= MIN_CREDIT_REQUEST_INTERVAL)
     }
 
     /// Sends a credit request with this node's complete usage for the account. It supersedes all earlier requests.
@@ -124,18 +125,19 @@ impl NodeCredit {
         let follows = self.must_return_spare();
         self.recall[0] = self.recall[1];
         let mut keeps = self.allowance.with(self.uses, |allowance, uses| (allowance - uses).max(Money::ZERO));
-        let mut lacks = Funds::default();
+        let mut lacks = BalanceAndDailyAmounts::default();
         if follows {
             // Request nothing, because that would take back the credit just returned. Usage that the ledger does not
             // know yet is still reported.
-            (self.allowance, keeps) = (self.allowance.with(self.uses, Ord::min), Funds::default());
+            (self.allowance, keeps) = (self.allowance.with(self.uses, Ord::min), BalanceAndDailyAmounts::default());
         } else {
             let needs = self.waiting.iter().map(|waiter| waiter.want.limits.funds(waiter.want.least));
-            let needs = needs.fold(Funds::default(), |sum, need| sum.with(need, |sum, need| sum + need));
+            let needs =
+                needs.fold(BalanceAndDailyAmounts::default(), |sum, need| sum.with(need, |sum, need| sum + need));
             lacks = needs.with(keeps, |needs, keeps| (needs - keeps).max(Money::ZERO));
         }
         let waits = !self.waiting.is_empty() && !follows;
-        let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= MIN_REQUEST_INTERVAL);
+        let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= MIN_CREDIT_REQUEST_INTERVAL);
         self.recalled_at = if recalls { Some(now) } else { self.recalled_at };
         let stocks = !follows && (waits || self.is_low(now));
         self.stocked_at = if stocks { Some(now) } else { self.stocked_at };
@@ -144,7 +146,7 @@ impl NodeCredit {
             lacks = wanted.with(keeps, |wanted, keeps| wanted - keeps).with(lacks, Ord::max);
         }
         // Keep no spare credit for a limit that is not set.
-        let limited = |funds: Funds| Funds {
+        let limited = |funds: BalanceAndDailyAmounts| BalanceAndDailyAmounts {
             balance: if self.terms.credit.is_some() { funds.balance } else { Money::ZERO },
             today: if self.terms.daily.is_some() { funds.today } else { Money::ZERO },
         };
@@ -153,7 +155,7 @@ impl NodeCredit {
         self.has_inherited = false;
         self.sequence += 1;
         let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
-        self.open = Some(PendingRequest { since: now, through });
+        self.open = Some(PendingCreditRequest { since: now, through });
         let bundled = self.inherited.iter().map(|(node, spent)| (*node, spent.today - spent.balance));
         self.effects.push_back(Effect::Enter(CreditRequest {
             run: self.run,

@@ -6,7 +6,7 @@ mod vendors;
 use super::changing_provider::{CUSTOMERS, Provider, place};
 use super::*;
 use cdr::{Amount, Cdr, Dimension, MemoryStore, Sink as _};
-use cdr_reports::{BundleCredit, Kind, RangeInput, Request};
+use cdr_reports::{BundleCredit, Kind, Request, TimeRangeInput};
 use invoicing::BalanceSide;
 use invoicing::{AccountSnapshot, Amendment, BillingHistory, CloseOutcome, OneOffCharge, RerateOptions, invoice_of};
 use ledger::credit::{Calendar, Day};
@@ -148,7 +148,7 @@ impl Quarter {
             })
         };
         let bundle_credits = billing.entries.iter().filter(|_| kind == Kind::Profit).filter_map(credit).collect();
-        let times = RangeInput { since: Some(months[0].to_owned()), until: Some(months[1].to_owned()) };
+        let times = TimeRangeInput { since: Some(months[0].to_owned()), until: Some(months[1].to_owned()) };
         let only = vec![(Dimension::Payer, account), (Dimension::Currency, currency)];
         let request = Request { kind, times, only, by: by.to_vec(), timezone, bundle_credits, ..Request::default() };
         request.run(&self.store, Wall(self.now)).unwrap().rows.iter().map(|row| row.figures.sums.revenue.0).sum()
@@ -268,7 +268,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
     let switch = Switch::start(&provider.toml()).await;
     let mut quarter =
         Quarter { switch, store: MemoryStore::default(), pending: Default::default(), issued: Vec::new(), now: start };
-    let origin = Origin { node: "n".into(), site: "s".into() };
+    let origin = OriginNode { node: "n".into(), site: "s".into() };
     let cycle = [BillingPeriod::Weekly, BillingPeriod::TwiceMonthly, BillingPeriod::Monthly][seed as usize % 3];
     quarter.open_books();
     for id in 0..CALLS {
@@ -292,7 +292,7 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             let row = CdrRow { call: CallId { shard: 7, epoch: 1, call: id }, ..row };
             quarter.switch.sites[site].outbox.put_closed(&row).unwrap();
             let stored = FinishedRow::read(&FinishedRow::bytes(&row, None).unwrap()).unwrap();
-            let row = crate::csv_file::RowBuffers::default().cdr(&origin, &stored);
+            let row = crate::csv_file::CsvRowBuffers::default().cdr(&origin, &stored);
             seen.extend(features(&row, &provider));
             quarter.pending[site].push(row);
         }

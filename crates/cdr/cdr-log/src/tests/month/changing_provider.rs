@@ -7,7 +7,7 @@ use primitives::clock::Wall;
 use routing::View;
 use std::fmt::Write as _;
 use std::time::Duration;
-use testkit::{Agent, Faults, Script, World};
+use testkit::{Agent, AgentScript, NetworkFaults, World};
 
 /// Name, currency, time zone and the DID that rings its PBX. The index is that of its user agent.
 pub(super) const CUSTOMERS: [(&str, &str, &str, &str); 2] =
@@ -138,7 +138,7 @@ impl Provider {
 
 /// Makes a call that may fail over, be forwarded, pass a menu or a group, be transferred and be taken over.
 pub(super) fn place(view: &mut View, random: &mut SeededRng, now: u64) -> Vec<CdrRow> {
-    let mut world = World::new(now, Faults::default(), Script::default(), vec![Script::default(); 4]);
+    let mut world = World::new(now, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default(); 4]);
     std::mem::swap(&mut world.node.view, view);
     (world.now.wall, world.node.restores) = (Wall(now), random.below(4) == 0);
     let caller = random.below(3) as usize;
@@ -151,7 +151,7 @@ pub(super) fn place(view: &mut View, random: &mut SeededRng, now: u64) -> Vec<Cd
     };
     for (agent, code) in [(callee, 486), (CARRIER + 1, 503)] {
         if random.below(4) == 0 {
-            world.agents[agent].script = Script::refuses(code);
+            world.agents[agent].script = AgentScript::refuses(code);
         }
     }
     world.agents[caller].script.user = random.pick(&["+33142685300", "+12012340001", "+12122345678", "anonymous"]);

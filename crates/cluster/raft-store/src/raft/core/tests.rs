@@ -1,7 +1,7 @@
 use super::*;
 use crate::command::RequestId;
 use crate::raft::{Entry, forgetting, messages};
-use crate::store::Engine;
+use crate::store::KeyValueEngine;
 use crate::{Options, ReplyFuture, StandaloneTransport, Storage, UnreachableError};
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -12,9 +12,9 @@ const LEADER: NodeId = 2;
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
 fn node(storage: Storage, transport: Arc<dyn Transport>) -> RaftContext {
-    let engine = Engine::open(&storage).expect("a store");
+    let engine = KeyValueEngine::open(&storage).expect("a store");
     let replica = Replica::open(Arc::new(engine), &Options::meshed(storage)).expect("empty tables");
-    RaftContext { replica: Arc::new(replica), transport, leadership: watch::channel(Leadership::default()).0 }
+    RaftContext { replica: Arc::new(replica), transport, leadership: watch::channel(LeadershipStatus::default()).0 }
 }
 
 /// A node that votes alone, as far as its log goes.
@@ -26,7 +26,7 @@ fn founded() -> RaftContext {
 
 /// Makes it a cluster of its own, as after the loss of all others.
 fn found(core: &RaftContext) {
-    let mut batch = Batch::default();
+    let mut batch = KeyValueBatch::default();
     forgetting(&mut batch);
     core.founding(&mut batch, &Cluster::default(), ME, "node-1:1").expect("it can be written");
     core.replica.engine.write(batch, true).expect("memory");
@@ -34,7 +34,7 @@ fn found(core: &RaftContext) {
 }
 
 async fn start(core: &RaftContext) -> RaftInstance {
-    core.leadership.send_replace(Leadership::default());
+    core.leadership.send_replace(LeadershipStatus::default());
     core.start(ME).await.expect("it starts")
 }
 
@@ -58,8 +58,8 @@ async fn behind(core: &RaftContext) -> (RaftInstance, AppendEntriesRequest<Types
 }
 
 async fn hear(running: &RaftInstance, sent: &AppendEntriesRequest<Types>) {
-    let body = messages::write(sent, proto::Encoding::Protobuf).expect("it can be written");
-    let answer = running.take(LEADER, RaftCall::Append, body).await.expect("it answers");
+    let body = messages::write(sent, proto::BodyEncoding::Protobuf).expect("it can be written");
+    let answer = running.take(LEADER, RpcKind::Append, body).await.expect("it answers");
     let answer = messages::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
     assert!(answer.is_success(), "{answer:?}");
 }
@@ -99,7 +99,7 @@ struct Wire(Arc<Mutex<BTreeMap<NodeId, Arc<RaftInstance>>>>);
 struct Plug(Wire, NodeId);
 
 impl Transport for Plug {
-    fn call(&self, to: NodeId, _: &str, call: RaftCall, body: Bytes, _: Duration) -> ReplyFuture {
+    fn call(&self, to: NodeId, _: &str, call: RpcKind, body: Bytes, _: Duration) -> ReplyFuture {
         let (there, me) = (self.0.0.lock().get(&to).cloned(), self.1);
         Box::pin(async move {
             let away = |why: String| UnreachableError(why);

@@ -23,11 +23,11 @@ fn deck(name: &str) -> Row {
 fn rate(deck: &str, number: u64, initial: u32) -> Row {
     let prefix = (1_000_000_000 + number).to_string().parse().expect("digits");
     let (rate, connect_fee) = Default::default();
-    let destination = schema::Breakout::NONE;
+    let destination = schema::DestinationName::NONE;
     let rate = Rate {
         deck: deck.into(),
         prefix,
-        qualifier: schema::Qualifier::NONE,
+        qualifier: schema::RateQualifier::NONE,
         rate,
         first_rate: None,
         short_calls: schema::ShortCalls::NONE,
@@ -74,7 +74,7 @@ fn count(tables: &Tables) -> u64 {
 }
 
 /// Writes a revision, to its end or to where the process ends, and answers the bytes of its last batch.
-fn write(engine: &Engine, revision: Revision, from: &Tables, to: &Tables, ends: bool) -> usize {
+fn write(engine: &KeyValueEngine, revision: Revision, from: &Tables, to: &Tables, ends: bool) -> usize {
     let (who, comment) = Default::default();
     let (at, added, changed, deleted, rollback_to) = (Wall(0), 0, 0, 0, None);
     let mut info = RevisionInfo {
@@ -89,7 +89,7 @@ fn write(engine: &Engine, revision: Revision, from: &Tables, to: &Tables, ends: 
         rollback_to,
         digest: None,
     };
-    let (mut batch, mut touched) = (Batch::default(), RebuildScope::default());
+    let (mut batch, mut touched) = (KeyValueBatch::default(), IndexRebuildScope::default());
     let (before, difference) = ((count(from), RowsDigest::of(from)), ComputedDiff(from, to));
     let made = put_revision(engine, &mut batch, &mut info, before, &difference, &mut touched).expect("it is written");
     assert_eq!(made, (count(to), RowsDigest::of(to)));
@@ -101,15 +101,15 @@ fn write(engine: &Engine, revision: Revision, from: &Tables, to: &Tables, ends: 
 }
 
 /// A store with the first state, in memory and on a disk.
-fn stores() -> Vec<(Engine, Option<tempfile::TempDir>)> {
+fn stores() -> Vec<(KeyValueEngine, Option<tempfile::TempDir>)> {
     stores_of(&before())
 }
 
 /// The same with few rows, where their number does not matter.
-fn stores_of(first: &Tables) -> Vec<(Engine, Option<tempfile::TempDir>)> {
+fn stores_of(first: &Tables) -> Vec<(KeyValueEngine, Option<tempfile::TempDir>)> {
     let folder = tempfile::tempdir().expect("a folder");
-    let disk = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
-    let memory = Engine::open(&Storage::Memory).expect("memory");
+    let disk = KeyValueEngine::open(&Storage::Disk(folder.path().into())).expect("a store");
+    let memory = KeyValueEngine::open(&Storage::Memory).expect("memory");
     [(disk, Some(folder)), (memory, None)]
         .into_iter()
         .inspect(|(engine, _)| assert!(write(engine, 1, &Tables::default(), first, true) > 0))
@@ -117,7 +117,7 @@ fn stores_of(first: &Tables) -> Vec<(Engine, Option<tempfile::TempDir>)> {
 }
 
 /// How many keys of a family begin with these bytes.
-fn keys(engine: &Engine, family: Family, prefix: &[u8]) -> usize {
+fn keys(engine: &KeyValueEngine, family: ColumnFamilyId, prefix: &[u8]) -> usize {
     let mut keys = 0;
     let count = |key: &[u8], _: &[u8]| {
         keys += usize::from(key.starts_with(prefix));
@@ -150,11 +150,11 @@ fn interrupted_revision_is_rolled_back_and_can_be_retried() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
-        assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows arrived");
+        assert!(keys(&engine, ColumnFamilyId::Rows, &[]) != before.rows().count(), "rows arrived");
         let loaded = load(&engine).expect("it reads");
         assert_eq!((loaded.revision, loaded.rows), (1, count(&before)));
         assert_eq!(loaded.tables, before);
-        assert_eq!(keys(&engine, Family::Changes, &2u64.to_be_bytes()), 0, "nothing of it is left");
+        assert_eq!(keys(&engine, ColumnFamilyId::Changes, &2u64.to_be_bytes()), 0, "nothing of it is left");
         write(&engine, 2, &before, &after, true);
         assert_eq!(load(&engine).expect("it reads").tables, after);
     }
@@ -165,14 +165,14 @@ fn interrupted_revision_is_rolled_back_and_can_be_retried() {
 fn revision_interrupted_by_a_machine_crash_is_rolled_back() {
     let (before, after) = (before(), after());
     let memory = crate::MemoryStore::default();
-    let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("memory");
+    let open = || KeyValueEngine::open(&Storage::MemoryStore(memory.clone())).expect("memory");
     let engine = open();
     write(&engine, 1, &Tables::default(), &before, true);
-    engine.write(Batch::default(), true).expect("memory");
+    engine.write(KeyValueBatch::default(), true).expect("memory");
     write(&engine, 2, &before, &after, false);
     drop(engine);
     let engine = open();
-    assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows arrived");
+    assert!(keys(&engine, ColumnFamilyId::Rows, &[]) != before.rows().count(), "rows arrived");
     let loaded = load(&engine).expect("it reads");
     assert_eq!((loaded.revision, loaded.rows), (1, count(&before)));
     assert_eq!(loaded.tables, before);
@@ -183,10 +183,13 @@ fn rollback_of_a_revision_can_be_interrupted_too() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
-        let mut batch = Batch::default();
+        let mut batch = KeyValueBatch::default();
         let piece = change_log::piece(&engine, 2, ChangeDirection::Back, 0).expect("it reads").expect("it is there");
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
-        piece.put.iter().for_each(|row| batch.put(Family::Rows, row.key().to_bytes(), encode(row).expect("JSON")));
+        piece
+            .put
+            .iter()
+            .for_each(|row| batch.put(ColumnFamilyId::Rows, row.key().to_bytes(), encode(row).expect("JSON")));
         engine.write(batch, false).expect("it is written");
         assert_eq!(load(&engine).expect("it reads").tables, before);
     }
@@ -195,11 +198,14 @@ fn rollback_of_a_revision_can_be_interrupted_too() {
 #[test]
 fn failed_rollback_of_a_revision_is_reported() {
     for (engine, _folder) in stores_of(&tables([deck("kept")])) {
-        let mut batch = Batch::default();
-        batch.put(Family::Meta, PENDING_KEY, encode(&2).expect("JSON"));
+        let mut batch = KeyValueBatch::default();
+        batch.put(ColumnFamilyId::Meta, PENDING_REVISION_KEY, encode(&2).expect("JSON"));
         engine.write(batch, false).expect("it is written");
         let error = load(&engine).expect_err("it cannot be");
-        assert!(matches!(&error, Error::Broken { what, .. } if what.contains("its undo data is missing")), "{error}");
+        assert!(
+            matches!(&error, TableStoreError::Broken { what, .. } if what.contains("its undo data is missing")),
+            "{error}"
+        );
     }
 }
 
@@ -210,8 +216,8 @@ fn a_small_revision_is_one_batch() {
         let mut after = before.clone();
         after.put(ported(1, 8));
         write(&engine, 2, &before, &after, false);
-        assert_eq!(keys(&engine, Family::Changes, &2u64.to_be_bytes()), 0);
-        assert!(engine.get(Family::Meta, PENDING_KEY).expect("it reads").is_none());
+        assert_eq!(keys(&engine, ColumnFamilyId::Changes, &2u64.to_be_bytes()), 0);
+        assert!(engine.get(ColumnFamilyId::Meta, PENDING_REVISION_KEY).expect("it reads").is_none());
     }
 }
 
@@ -219,8 +225,8 @@ fn a_small_revision_is_one_batch() {
 fn a_revision_behind_others_of_its_batch_writes_no_row_before_them() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
-        let mut batch = Batch::default();
-        batch.put(Family::Cluster, b"other".to_vec(), Vec::new());
+        let mut batch = KeyValueBatch::default();
+        batch.put(ColumnFamilyId::Cluster, b"other".to_vec(), Vec::new());
         let (who, comment) = Default::default();
         let (at, added, changed, deleted, rollback_to) = (Wall(0), 0, 0, 0, None);
         let mut info = RevisionInfo {
@@ -237,9 +243,9 @@ fn a_revision_behind_others_of_its_batch_writes_no_row_before_them() {
         };
         let held = (count(&before), RowsDigest::of(&before));
         let difference = ComputedDiff(&before, &after);
-        put_revision(&engine, &mut batch, &mut info, held, &difference, &mut RebuildScope::default())
+        put_revision(&engine, &mut batch, &mut info, held, &difference, &mut IndexRebuildScope::default())
             .expect("it is written");
-        assert_eq!(keys(&engine, Family::Rows, &[]), before.rows().count(), "none of its rows is there");
+        assert_eq!(keys(&engine, ColumnFamilyId::Rows, &[]), before.rows().count(), "none of its rows is there");
         engine.write(batch, false).expect("it is written");
         assert_eq!(load(&engine).expect("it reads").tables, after);
     }

@@ -1,26 +1,27 @@
 //! Reads the cells of one row of a rate sheet.
 
-use super::{DraftPrice, MIXED_CURRENCY_HINT, RateFormat, RateStatus};
-use crate::cells::{Cells, ReportedError, is_nothing};
-use crate::columns::Layout;
+use super::{DraftPrice, MIXED_CURRENCY_HINT, RateSheetFormat, RateStatus};
+use crate::cells::{AlreadyReportedError, RecordCells, is_nothing};
+use crate::columns::ColumnLayout;
 use crate::currency;
 use crate::file_errors::{FileErrors, begin};
 use crate::money::{PriceCell, PriceUnit, money};
-use crate::preview::Answer;
+use crate::preview::ImportQuestionAnswer;
 use crate::rates::fields::{
-    COLUMNS, CONNECT_FEE, CURRENCY, DESTINATION, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE,
-    SHORT_CALL_FEE, TO,
+    CONNECT_FEE_FIELD, DESTINATION_NAME_FIELD, EFFECTIVE_FROM_FIELD, EFFECTIVE_TIME_FIELD, EFFECTIVE_TO_FIELD,
+    FIRST_RATE_FIELD, INCREMENT_FIELD, INITIAL_INCREMENT_FIELD, NEXT_INCREMENT_FIELD, RATE_CURRENCY_FIELD, RATE_FIELD,
+    RATE_SHEET_FIELDS, SHORT_CALL_FEE_FIELD,
 };
 use crate::rates::prices::PriceColumn;
 use crate::rates::qualifiers::{combined, qualifier};
 use crate::values::steps;
 use crate::values::{MAX_INCREMENT_SECONDS, on_one_line, seconds};
 use rust_decimal::Decimal;
-use schema::Breakout;
+use schema::DestinationName;
 use schema::country::code_of;
 use schema::digits::Prefix;
-use schema::import_options::{ImportOptions, PrefixStatus, PriceScale};
-use schema::qualifier::{Conditions, Qualifier};
+use schema::import_options::{ImportOptions, PrefixStatus, PriceColumnUnit};
+use schema::qualifier::{RateConditions, RateQualifier};
 use schema::{Price, ShortCalls};
 
 /// Whether a cell of the effective date says that the rate applies at once.
@@ -29,7 +30,7 @@ fn is_at_once(text: &str) -> bool {
 }
 
 /// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
-fn is_split(cells: &Cells<'_>, column: usize) -> bool {
+fn is_split(cells: &RecordCells<'_>, column: usize) -> bool {
     let is_whole = |place: usize| {
         let text = cells.record.field(place).unwrap_or_default();
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -39,18 +40,18 @@ fn is_split(cells: &Cells<'_>, column: usize) -> bool {
 }
 
 /// Whether a column has the header of our own format, in which an empty cell means the default.
-pub(super) fn has_own_header(layout: &Layout, column: usize) -> bool {
-    column != INCREMENT && layout.header(column) == Some(COLUMNS[column].name)
+pub(super) fn has_own_header(layout: &ColumnLayout, column: usize) -> bool {
+    column != INCREMENT_FIELD && layout.header(column) == Some(RATE_SHEET_FIELDS[column].name)
 }
 
-impl RateFormat {
+impl RateSheetFormat {
     /// Parses a row into `self.last`, with one draft per price column.
     pub(super) fn read(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         codes: &[Prefix],
         errors: &mut FileErrors,
-    ) -> Result<(), ReportedError> {
+    ) -> Result<(), AlreadyReportedError> {
         self.last.clear();
         let is_nanp = codes.iter().all(|code| code.symbols().next() == Some(b'1'));
         let country = codes.first().filter(|_| self.is_qualified).and_then(|code| code_of(*code));
@@ -63,12 +64,12 @@ impl RateFormat {
             let column = self.prices[at];
             // Next to a surcharge, the origin says who pays that; the rate itself is for every caller.
             let of_row = match has_surcharges && !column.qualifier.is_surcharge() {
-                true => qualifier(Conditions { origin: None, ..of_row.conditions() }),
+                true => qualifier(RateConditions { origin: None, ..of_row.conditions() }),
                 false => Ok(of_row),
             };
             let qualifier = of_row.and_then(|of_row| combined(column.qualifier, of_row)).map_err(|error| {
                 errors.line(cells.line(), error.what, error.hint);
-                ReportedError
+                AlreadyReportedError
             })?;
             let is_absent =
                 text(&column).is_empty() && is_optional || qualifier.is_surcharge() && is_nothing(text(&column));
@@ -82,26 +83,28 @@ impl RateFormat {
     /// once.
     fn read_price(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         column: PriceColumn,
         (is_nanp, is_absent): (bool, bool),
         errors: &mut FileErrors,
-    ) -> Result<DraftPrice, ReportedError> {
-        let (name, text) = (cells.text(DESTINATION), cells.record.field(column.place).unwrap_or_default());
+    ) -> Result<DraftPrice, AlreadyReportedError> {
+        let (name, text) = (cells.text(DESTINATION_NAME_FIELD), cells.record.field(column.place).unwrap_or_default());
         let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, errors)?;
         let closed = status != PrefixStatus::Open;
-        if let Some(field) = [RATE, CONNECT_FEE, SHORT_CALL_FEE].into_iter().find(|field| is_split(cells, *field)) {
+        if let Some(field) =
+            [RATE_FIELD, CONNECT_FEE_FIELD, SHORT_CALL_FEE_FIELD].into_iter().find(|field| is_split(cells, *field))
+        {
             let what =
                 "the line does not have as many fields as the header, so a decimal comma may have split this one";
             cells.wrong(field, errors, what, "use a decimal point, and write every field");
-            return Err(ReportedError);
+            return Err(AlreadyReportedError);
         }
         self.read_currency(cells, errors)?;
         let decimal = self.decimal;
         let money = |text: &str| money(text, decimal);
         let is_unpriced = is_absent || closed && !text.contains(|sign: char| sign.is_ascii_digit());
         let rate = if is_unpriced { Ok(PriceCell::None) } else { cells.need_at(column.place, errors, money) };
-        let (first, fee) = (cells.get(FIRST_RATE, errors, money), cells.get(CONNECT_FEE, errors, money));
+        let (first, fee) = (cells.get(FIRST_RATE_FIELD, errors, money), cells.get(CONNECT_FEE_FIELD, errors, money));
         let is_surcharge = column.qualifier.is_surcharge();
         let draft = self.read_terms(cells, closed || is_surcharge, errors)?;
         let (rate, mut fee) = (rate?, fee?.unwrap_or(PriceCell::None));
@@ -115,14 +118,19 @@ impl RateFormat {
         if is_surcharge && !short_calls.is_none() {
             let what = "a surcharge cannot have a grace period or a short-call fee";
             errors.line(cells.line(), what.into(), "write them in the row of the destination's rate".into());
-            return Err(ReportedError);
+            return Err(AlreadyReportedError);
         }
-        self.check_fee_unit((&rate, column.unit), (CONNECT_FEE, &fee, self.fee_unit), cells, errors);
+        self.check_fee_unit((&rate, column.unit), (CONNECT_FEE_FIELD, &fee, self.fee_unit), cells, errors);
         let ImportOptions { rate_unit, fee_unit, .. } = self.profile;
-        let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, errors)?.unwrap_or_default();
-        let connect_fee = self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, errors)?.unwrap_or_default();
-        let first =
-            self.amount(first?.unwrap_or(PriceCell::None), (FIRST_RATE, self.first_unit, rate_unit), cells, errors)?;
+        let rate = self.amount(rate, (RATE_FIELD, column.unit, rate_unit), cells, errors)?.unwrap_or_default();
+        let connect_fee =
+            self.amount(fee, (CONNECT_FEE_FIELD, self.fee_unit, fee_unit), cells, errors)?.unwrap_or_default();
+        let first = self.amount(
+            first?.unwrap_or(PriceCell::None),
+            (FIRST_RATE_FIELD, self.first_unit, rate_unit),
+            cells,
+            errors,
+        )?;
         let first_rate = first.filter(|first| *first != rate && !is_surcharge);
         let disposition = match status {
             // A surcharge cannot block a prefix.
@@ -139,36 +147,40 @@ impl RateFormat {
     /// Parses the increments, dates and name of a row, into a draft without amounts.
     fn read_terms(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         is_unbilled: bool,
         errors: &mut FileErrors,
-    ) -> Result<DraftPrice, ReportedError> {
-        let (line, name, time) = (cells.line(), cells.text(DESTINATION), cells.text(FROM_TIME));
+    ) -> Result<DraftPrice, AlreadyReportedError> {
+        let (line, name, time) = (cells.line(), cells.text(DESTINATION_NAME_FIELD), cells.text(EFFECTIVE_TIME_FIELD));
         let increment = self.read_increment(cells, is_unbilled, errors);
-        let from = cells.get(FROM, errors, |text| match time {
+        let from = cells.get(EFFECTIVE_FROM_FIELD, errors, |text| match time {
             _ if is_at_once(text) => Ok(None),
             "" => self.dates.read(0, text).map(Some),
             _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
         });
-        let to = cells.get(TO, errors, |text| self.dates.read(1, text));
+        let to = cells.get(EFFECTIVE_TO_FIELD, errors, |text| self.dates.read(1, text));
         let ((initial, next), from, to) = (increment?, from?, to?);
-        if from.is_none() && !is_unbilled && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
+        if from.is_none()
+            && !is_unbilled
+            && cells.layout.place(EFFECTIVE_FROM_FIELD).is_some()
+            && !has_own_header(cells.layout, EFFECTIVE_FROM_FIELD)
+        {
             self.blanks.doubtful_date.get_or_insert(line);
         }
         let from = from.flatten();
         self.blanks.has_undated_row |= from.is_none();
         let destination = if name.contains('\u{fffd}') || name == "--" {
-            Some(Breakout::NONE)
+            Some(DestinationName::NONE)
         } else {
-            Breakout::imported(&on_one_line(name))
+            DestinationName::imported(&on_one_line(name))
         };
         let destination = destination.unwrap_or_else(|| {
             self.nameless.count(line);
-            Breakout::NONE
+            DestinationName::NONE
         });
         let price = Price {
             prefix: Prefix::EMPTY,
-            qualifier: Qualifier::NONE,
+            qualifier: RateQualifier::NONE,
             rate: Decimal::ZERO,
             first_rate: None,
             connect_fee: Decimal::ZERO,
@@ -189,7 +201,7 @@ impl RateFormat {
         &mut self,
         (rate, header): (&PriceCell, PriceUnit),
         (field, fee, fee_header): (usize, &PriceCell, PriceUnit),
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         errors: &mut FileErrors,
     ) {
         let (PriceCell::Amount(_, rate_unit), PriceCell::Amount(amount, fee_unit)) = (rate, fee) else { return };
@@ -199,48 +211,52 @@ impl RateFormat {
         if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
             let hint = "give it with --fee-unit cents or --fee-unit whole";
             cells.wrong(field, errors, "the rate is in cents, but the fee has no unit", hint);
-            errors.offer(Answer::each("fee_unit", &["cents", "whole"]));
+            errors.offer(ImportQuestionAnswer::each("fee_unit", &["cents", "whole"]));
         }
     }
 
-    fn read_currency(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
-        let text = cells.text(CURRENCY);
+    fn read_currency(&mut self, cells: &RecordCells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReportedError> {
+        let text = cells.text(RATE_CURRENCY_FIELD);
         if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
             return Ok(());
         }
         let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
         let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
-        cells.wrong(CURRENCY, errors, what, MIXED_CURRENCY_HINT);
-        Err(ReportedError)
+        cells.wrong(RATE_CURRENCY_FIELD, errors, what, MIXED_CURRENCY_HINT);
+        Err(AlreadyReportedError)
     }
 
     /// Reads a row's initial and subsequent billing increments, in seconds.
     fn read_increment(
         &mut self,
-        cells: &Cells<'_>,
+        cells: &RecordCells<'_>,
         is_closed: bool,
         errors: &mut FileErrors,
-    ) -> Result<(Option<u32>, Option<u32>), ReportedError> {
-        let initial = cells.get(INITIAL, errors, |text| seconds(text, 0, MAX_INCREMENT_SECONDS));
-        let next = cells.get(NEXT, errors, |text| seconds(text, 1, MAX_INCREMENT_SECONDS));
-        let both = cells.get(INCREMENT, errors, steps);
+    ) -> Result<(Option<u32>, Option<u32>), AlreadyReportedError> {
+        let initial = cells.get(INITIAL_INCREMENT_FIELD, errors, |text| seconds(text, 0, MAX_INCREMENT_SECONDS));
+        let next = cells.get(NEXT_INCREMENT_FIELD, errors, |text| seconds(text, 1, MAX_INCREMENT_SECONDS));
+        let both = cells.get(INCREMENT_FIELD, errors, steps);
         let (initial, next, both) = (initial?, next?, both?);
         let is_doubtful = |(column, is_blank): &(usize, bool)| {
             *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
         };
-        let blank = [(INITIAL, initial.is_none()), (NEXT, next.is_none()), (INCREMENT, both.is_none())]
-            .into_iter()
-            .find(is_doubtful);
+        let blank = [
+            (INITIAL_INCREMENT_FIELD, initial.is_none()),
+            (NEXT_INCREMENT_FIELD, next.is_none()),
+            (INCREMENT_FIELD, both.is_none()),
+        ]
+        .into_iter()
+        .find(is_doubtful);
         if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
             && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
         {
             let hint = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
             cells.wrong(column, errors, "the row has no billing increment", hint);
-            errors.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
-                "increment",
-                "",
-                "INITIAL/NEXT",
-            )]));
+            errors.offer(
+                ImportQuestionAnswer::each("increment", &["1/1", "60/60"])
+                    .into_iter()
+                    .chain([ImportQuestionAnswer::input("increment", "", "INITIAL/NEXT")]),
+            );
         }
         Ok(both.map_or((initial, next), |(initial, next)| (Some(initial), Some(next))))
     }
@@ -249,28 +265,28 @@ impl RateFormat {
     pub(super) fn amount(
         &mut self,
         money: PriceCell,
-        (field, header, given): (usize, PriceUnit, Option<PriceScale>),
-        cells: &Cells<'_>,
+        (field, header, given): (usize, PriceUnit, Option<PriceColumnUnit>),
+        cells: &RecordCells<'_>,
         errors: &mut FileErrors,
-    ) -> Result<Option<Decimal>, ReportedError> {
+    ) -> Result<Option<Decimal>, AlreadyReportedError> {
         let PriceCell::Amount(amount, own) = money else { return Ok(None) };
         if let Some(what) =
             own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
         {
             cells.wrong(field, errors, what, MIXED_CURRENCY_HINT);
-            return Err(ReportedError);
+            return Err(AlreadyReportedError);
         }
-        let option = if matches!(field, CONNECT_FEE | SHORT_CALL_FEE) { "fee_unit" } else { "rate_unit" };
+        let option = if matches!(field, CONNECT_FEE_FIELD | SHORT_CALL_FEE_FIELD) { "fee_unit" } else { "rate_unit" };
         if own.currency.is_some()
             && !own.is_cents
             && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))
         {
             let hint = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
             cells.wrong(field, errors, "the amount names a currency, but the stored unit is cents", &hint);
-            errors.offer(Answer::each(option, &["whole", "cents"]));
-            return Err(ReportedError);
+            errors.offer(ImportQuestionAnswer::each(option, &["whole", "cents"]));
+            return Err(AlreadyReportedError);
         }
-        let scale = given.unwrap_or(PriceScale { is_cents: header.is_cents, seconds: 60 });
+        let scale = given.unwrap_or(PriceColumnUnit { is_cents: header.is_cents, seconds: 60 });
         let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
         Ok(Some(match scale.seconds {
             60 => amount,

@@ -1,10 +1,10 @@
 //! What edits imply for the life cycle of DIDs: the settings and caller IDs that a new status ends.
 
-use super::{EditResult, Edits};
+use super::{EditResult, RowEdits};
 use crate::column::ReferenceKind;
 use crate::digits::E164;
 use crate::resource::ownership::forbidden;
-use crate::resource::{ClusterContext, EditError, EditErrorCode};
+use crate::resource::{CustomerEditContext, EditError, EditErrorCode};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{CallerPolicy, Number, NumberStatus, PortStatus};
 use crate::tables::Tables;
@@ -17,7 +17,7 @@ pub(super) fn assigns(old: &Row, new: &Row) -> bool {
     new.status.is_active() && old.is_available_to(new.account.as_deref())
 }
 
-impl Edits {
+impl RowEdits {
     /// Removes the fields of a DID that end with its status, if `patch` changes that. The next customer must inherit
     /// nothing from the last one.
     pub(super) fn leave_status(&self, was: &Number, patch: &Value, fields: &mut Value) -> EditResult<()> {
@@ -39,7 +39,7 @@ impl Edits {
 }
 
 /// Completes the edited tables `after` with the effects of port orders and of DIDs that leave service.
-pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &ClusterContext) -> EditResult<()> {
+pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &CustomerEditContext) -> EditResult<()> {
     if !std::ptr::eq(before.ports(), after.ports()) {
         check_completions(before, after)?;
         after.follow_port_orders(before, false);
@@ -63,7 +63,7 @@ pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &ClusterContext
         let Some(row) = after.get(&key) else { continue };
         if let Some(patch) = without_caller_ids(&row, has_left) {
             let placed = |all: Vec<EditError>| all.into_iter().map(|refusal| refusal.of_row(&key)).collect::<Vec<_>>();
-            Edits::default().patch(after, &row, &patch, nodes).map_err(placed)?;
+            RowEdits::default().patch(after, &row, &patch, nodes).map_err(placed)?;
         }
     }
     Ok(())

@@ -1,8 +1,8 @@
 //! Turns a schedule into edits, and checks in advance that they can be made.
 
-use super::{Edit, EditAction, Edits};
+use super::{EditAction, RowEdit, RowEdits};
 use crate::change::RowDiff;
-use crate::resource::{Audience, EditError, EditErrorCode, EditPermissions};
+use crate::resource::{Audience, EditError, EditErrorCode, RiskyEditOptIns};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Name, RowAction, Schedule, ScheduledChange};
 use crate::tables::Tables;
@@ -10,10 +10,10 @@ use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
 /// How many of the next schedules are rehearsed after any change, and the most that are rehearsed together.
-const NEXT_SCHEDULES_CHECKED: usize = 20;
+const UPCOMING_SCHEDULES_CHECKED: usize = 20;
 const MAX_SCHEDULES_CHECKED: usize = 200;
 /// The number of changed and referenced rows from which a change is taken to concern every schedule.
-const LARGE_CHANGE_ROWS: usize = 10_000;
+const RECHECK_ALL_SCHEDULES_MIN_ROWS: usize = 10_000;
 
 impl Tables {
     /// The schedules that have not failed, in the order in which they are due.
@@ -29,17 +29,17 @@ impl Tables {
     ///
     /// # Errors
     /// A change names no valid table, key or row.
-    pub fn edits_of(&self, schedule: &Schedule) -> Result<Edits, Vec<EditError>> {
+    pub fn edits_of(&self, schedule: &Schedule) -> Result<RowEdits, Vec<EditError>> {
         let key = RowKey::Schedule(schedule.name.clone());
         let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
-        let mut edits = vec![Edit { action: EditAction::Delete { key, cascade: false }, if_match }];
+        let mut edits = vec![RowEdit { action: EditAction::Delete { key, cascade: false }, if_match }];
         for change in &schedule.changes {
             let invalid =
                 || vec![EditError::new(EditErrorCode::Invalid, "a change cannot be read", "create the schedule again")];
-            edits.push(Edit { action: action_of(change).ok_or_else(invalid)?, if_match: None });
+            edits.push(RowEdit { action: action_of(change).ok_or_else(invalid)?, if_match: None });
         }
-        let permits = EditPermissions { losses: schedule.confirm, moves: schedule.confirm, foreign: schedule.confirm };
-        Ok(Edits { edits, audience: Audience::Provider, permits })
+        let permits = RiskyEditOptIns { losses: schedule.confirm, moves: schedule.confirm, foreign: schedule.confirm };
+        Ok(RowEdits { edits, audience: Audience::Provider, permits })
     }
 
     /// Checks that a pending schedule could be carried out: now, or else after the schedules that precede it.
@@ -78,11 +78,14 @@ impl Tables {
     #[must_use]
     pub fn schedules_broken_since(&self, before: &Self) -> Vec<(Name, String)> {
         let mut pending = self.pending_schedules();
-        if pending.len() > NEXT_SCHEDULES_CHECKED {
-            let (ids, later) = (self.ids_changed_since(before), pending.split_off(NEXT_SCHEDULES_CHECKED));
-            let is_concerned =
-                |row: &&Arc<Schedule>| ids.len() >= LARGE_CHANGE_ROWS || words(row).any(|word| ids.contains(word));
-            pending.extend(later.into_iter().filter(is_concerned).take(MAX_SCHEDULES_CHECKED - NEXT_SCHEDULES_CHECKED));
+        if pending.len() > UPCOMING_SCHEDULES_CHECKED {
+            let (ids, later) = (self.ids_changed_since(before), pending.split_off(UPCOMING_SCHEDULES_CHECKED));
+            let is_concerned = |row: &&Arc<Schedule>| {
+                ids.len() >= RECHECK_ALL_SCHEDULES_MIN_ROWS || words(row).any(|word| ids.contains(word))
+            };
+            pending.extend(
+                later.into_iter().filter(is_concerned).take(MAX_SCHEDULES_CHECKED - UPCOMING_SCHEDULES_CHECKED),
+            );
         }
         let mut failing = self.failures(pending.iter().copied());
         if !failing.is_empty() {
@@ -100,7 +103,7 @@ impl Tables {
         let mut ids = FxHashSet::default();
         before.steps(self, |step| {
             let row = match step {
-                _ if ids.len() >= LARGE_CHANGE_ROWS => None,
+                _ if ids.len() >= RECHECK_ALL_SCHEDULES_MIN_ROWS => None,
                 RowDiff::Added(row) | RowDiff::Changed(row) => Some(row),
                 RowDiff::Gone(key, _) => before.get(&key),
             };

@@ -1,8 +1,8 @@
 //! Compact storage for rates: 40 bytes each, or 48 with a qualifier, because a deck may have a million.
 
-use crate::breakout::Breakout;
-use crate::digits::{MAX_DIGITS, Prefix};
-use crate::qualifier::{CallClass, MatchRank, Qualifier};
+use crate::breakout::DestinationName;
+use crate::digits::{MAX_PHONE_NUMBER_DIGITS, Prefix};
+use crate::qualifier::{CallRatingClass, QualifierMatchRank, RateQualifier};
 use crate::rows::{Price, ShortCalls};
 use crate::sorted_array::{SortedArray, SortedEntry, walk};
 use primitives::clock::Wall;
@@ -10,15 +10,15 @@ use rust_decimal::Decimal;
 
 /// How a stored rate holds its qualifier. Unqualified rates use `()`, which takes no space.
 pub(super) trait QualifierSlot: Copy + Ord + Default {
-    fn get(self) -> Qualifier;
+    fn get(self) -> RateQualifier;
 
     /// A key that no rate of `prefix` that has started by `moment` exceeds, and every later one does.
     fn last_key(prefix: u64, moment: u64) -> (u64, u64, Self);
 }
 
 impl QualifierSlot for () {
-    fn get(self) -> Qualifier {
-        Qualifier::NONE
+    fn get(self) -> RateQualifier {
+        RateQualifier::NONE
     }
 
     fn last_key(prefix: u64, moment: u64) -> (u64, u64, Self) {
@@ -26,7 +26,7 @@ impl QualifierSlot for () {
     }
 }
 
-impl QualifierSlot for Qualifier {
+impl QualifierSlot for RateQualifier {
     fn get(self) -> Self {
         self
     }
@@ -41,13 +41,13 @@ impl QualifierSlot for Qualifier {
 #[derive(Clone, Debug, Default)]
 pub(super) struct RateStore<Q: QualifierSlot> {
     pub(super) packed: SortedArray<PackedRate<Q>>,
-    /// Rates that do not fit into [`PackedRate`]. Each also has a placeholder among the packed rates. Changing such a rate
-    /// copies the placeholder's chunk, so a chunk that two decks share always stands for the same rates.
+    /// Rates that do not fit into [`PackedRate`]. Each also has a placeholder among the packed rates. Changing such a
+    /// rate copies the placeholder's chunk, so a chunk that two decks share always stands for the same rates.
     pub(super) wide: SortedArray<WideRate<Q>>,
     /// The number of rates whose prefix is blocked.
     pub(super) closed: usize,
     /// The number of rates per prefix length, so that lookups can skip unused lengths.
-    pub(super) lengths: [u32; MAX_DIGITS + 1],
+    pub(super) lengths: [u32; MAX_PHONE_NUMBER_DIGITS + 1],
 }
 
 impl<Q: QualifierSlot> RateStore<Q> {
@@ -137,8 +137,8 @@ impl<Q: QualifierSlot> RateStore<Q> {
         &self,
         number: Prefix,
         at: Wall,
-        class: &CallClass<'_>,
-        mut take: impl FnMut(MatchRank, Price),
+        class: &CallRatingClass<'_>,
+        mut take: impl FnMut(QualifierMatchRank, Price),
     ) {
         self.search(number, at, |packed| {
             if let Some(fit) = class.fit(packed.qualifier.get()) {
@@ -196,13 +196,15 @@ impl<Q: QualifierSlot> RateStore<Q> {
             rate: unpack_money(packed.rate),
             first_rate: None,
             short_calls: ShortCalls::NONE,
-            connect_fee: unpack_money(packed.connect_fee >> NAME_BITS),
+            connect_fee: unpack_money(packed.connect_fee >> DESTINATION_NAME_INDEX_BITS),
             initial: (packed.from & 0xffff) as u32,
-            next: (packed.to & (CLOSED_FLAG - 1)) as u32,
+            next: (packed.to & (PACKED_RATE_CLOSED_FLAG - 1)) as u32,
             from,
             to,
             closed,
-            destination: Breakout::of_number((packed.connect_fee & ((1 << NAME_BITS) - 1)) as u32),
+            destination: DestinationName::of_number(
+                (packed.connect_fee & ((1 << DESTINATION_NAME_INDEX_BITS) - 1)) as u32,
+            ),
         }
     }
 }
@@ -214,32 +216,32 @@ pub(super) struct PackedRate<Q> {
     qualifier: Q,
     /// The start time, with `initial` in the low 16 bits.
     from: u64,
-    /// The end time, followed by the [`CLOSED_FLAG`] bit and 15 bits of `next`.
+    /// The end time, followed by the [`PACKED_RATE_CLOSED_FLAG`] bit and 15 bits of `next`.
     to: u64,
     /// The price per minute: a 59-bit decimal coefficient, with the scale in the low bits.
     rate: u64,
-    /// The connect fee, packed like `rate` but with a shorter coefficient. The low [`NAME_BITS`] hold the index of the
-    /// destination name.
+    /// The connect fee, packed like `rate` but with a shorter coefficient. The low [`DESTINATION_NAME_INDEX_BITS`] hold
+    /// the index of the destination name.
     connect_fee: u64,
 }
 
 /// An impossible decimal scale, marking an entry stored as `WideRate`.
-const WIDE_SCALE_MARKER: u64 = 31;
+const WIDE_RATE_MARKER: u64 = 31;
 
 /// The flag for a blocked prefix.
-const CLOSED_FLAG: u64 = 1 << 15;
+const PACKED_RATE_CLOSED_FLAG: u64 = 1 << 15;
 
 /// The number of bits for the index of a rate's destination name. It is too few only if a process imports more than a
 /// million distinct names.
-const NAME_BITS: u32 = 20;
+const DESTINATION_NAME_INDEX_BITS: u32 = 20;
 
 impl<Q> PackedRate<Q> {
     pub(super) const fn is_wide(&self) -> bool {
-        self.rate == WIDE_SCALE_MARKER
+        self.rate == WIDE_RATE_MARKER
     }
 
     const fn is_closed(&self) -> bool {
-        self.to & CLOSED_FLAG != 0
+        self.to & PACKED_RATE_CLOSED_FLAG != 0
     }
 
     /// Whether a rate that has already started is still valid at `moment`.
@@ -268,7 +270,7 @@ pub(super) struct WideRate<Q> {
     connect_fee: Decimal,
     initial: u32,
     next: u32,
-    destination: Breakout,
+    destination: DestinationName,
     short_calls: ShortCalls,
 }
 
@@ -297,14 +299,15 @@ fn pack<Q: QualifierSlot>(price: &Price, qualifier: Q) -> (PackedRate<Q>, Option
         short_calls,
     } = price;
     let (prefix, from, to) = (prefix.word(), pack_moment(from), pack_moment(to));
-    let closed = if closed { CLOSED_FLAG } else { 0 };
-    let has_room =
-        u64::from(initial) <= 0xffff && u64::from(next) < CLOSED_FLAG && destination.number() >> NAME_BITS == 0;
-    let fee = pack_money(connect_fee).filter(|fee| has_room && fee.leading_zeros() >= NAME_BITS);
+    let closed = if closed { PACKED_RATE_CLOSED_FLAG } else { 0 };
+    let has_room = u64::from(initial) <= 0xffff
+        && u64::from(next) < PACKED_RATE_CLOSED_FLAG
+        && destination.number() >> DESTINATION_NAME_INDEX_BITS == 0;
+    let fee = pack_money(connect_fee).filter(|fee| has_room && fee.leading_zeros() >= DESTINATION_NAME_INDEX_BITS);
     match pack_money(rate).zip(fee).filter(|_| first_rate.is_none() && short_calls.is_none()) {
         Some((rate, fee)) => {
             let (from, to) = (from << 16 | u64::from(initial), to << 16 | closed | u64::from(next));
-            let connect_fee = fee << NAME_BITS | u64::from(destination.number());
+            let connect_fee = fee << DESTINATION_NAME_INDEX_BITS | u64::from(destination.number());
             (PackedRate { prefix, qualifier, from, to, rate, connect_fee }, None)
         }
         None => {
@@ -313,7 +316,7 @@ fn pack<Q: QualifierSlot>(price: &Price, qualifier: Q) -> (PackedRate<Q>, Option
                 qualifier,
                 from: from << 16,
                 to: to << 16 | closed,
-                rate: WIDE_SCALE_MARKER,
+                rate: WIDE_RATE_MARKER,
                 connect_fee: 0,
             };
             (
@@ -335,11 +338,11 @@ fn pack<Q: QualifierSlot>(price: &Price, qualifier: Q) -> (PackedRate<Q>, Option
 
 /// The latest representable time, about 10,000 years from now. Later times are clamped; RFC 3339 cannot express them
 /// anyway.
-pub(super) const MAX_TIME_MS: u64 = (1 << 48) - 2;
+pub(super) const MAX_RATE_TIMESTAMP_MS: u64 = (1 << 48) - 2;
 
 /// Packs an optional time into an integer that sorts chronologically, with `None` first.
 fn pack_moment(moment: Option<Wall>) -> u64 {
-    moment.map_or(0, |moment| moment.0.min(MAX_TIME_MS) + 1)
+    moment.map_or(0, |moment| moment.0.min(MAX_RATE_TIMESTAMP_MS) + 1)
 }
 
 fn unpack_moment(packed: u64) -> Option<Wall> {

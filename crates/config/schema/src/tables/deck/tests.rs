@@ -1,7 +1,7 @@
 //! A deck holds exactly what was put, however odd, and finds what a plain search finds.
 
 use super::*;
-use crate::breakout::Breakout;
+use crate::breakout::DestinationName;
 use crate::rows::Name;
 use proptest::prelude::*;
 use rust_decimal::Decimal;
@@ -36,10 +36,10 @@ fn price() -> impl Strategy<Value = Price> {
     let name = prop_oneof![4 => Just(""), 1 => Just("Ghana"), 1 => Just("Ghana mobile")];
     ("[0-2]{0,4}", money(), money(), steps, moment(), moment(), any::<bool>(), name).prop_map(
         |(prefix, rate, connect_fee, (initial, next), from, to, closed, name)| {
-            let (prefix, destination) = (prefix.parse().expect("digits"), Breakout::named(name));
+            let (prefix, destination) = (prefix.parse().expect("digits"), DestinationName::named(name));
             Price {
                 prefix,
-                qualifier: Qualifier::NONE,
+                qualifier: RateQualifier::NONE,
                 rate,
                 first_rate: closed.then_some(connect_fee),
                 short_calls: crate::ShortCalls { grace_seconds: closed.into(), ..crate::ShortCalls::NONE },
@@ -112,7 +112,7 @@ proptest! {
         }
         prop_assert_eq!(deck.rates.plain.wide.len(), deck.rates.plain.packed.iter().filter(|packed| packed.is_wide()).count());
         for (key, price) in &model {
-            prop_assert_eq!(deck.rate(key.0, key.1, Qualifier::NONE).map(|rate| text(&rate.price())), Some(text(price)));
+            prop_assert_eq!(deck.rate(key.0, key.1, RateQualifier::NONE).map(|rate| text(&rate.price())), Some(text(price)));
         }
     }
 
@@ -146,7 +146,7 @@ fn rate(prefix: &str, rate: i64, from: Option<u64>, to: Option<u64>) -> Price {
     let (rate, connect_fee) = (Decimal::new(rate, 4), Decimal::ZERO);
     Price {
         prefix: prefix.parse().expect("digits"),
-        qualifier: Qualifier::NONE,
+        qualifier: RateQualifier::NONE,
         rate,
         first_rate: None,
         short_calls: crate::ShortCalls::NONE,
@@ -156,7 +156,7 @@ fn rate(prefix: &str, rate: i64, from: Option<u64>, to: Option<u64>) -> Price {
         from: from.map(Wall),
         to: to.map(Wall),
         closed: false,
-        destination: Breakout::default(),
+        destination: DestinationName::default(),
     }
 }
 
@@ -190,8 +190,8 @@ fn far_future_time_is_clamped() {
     let mut deck = deck();
     deck.put(&rate("44", 1, Some(u64::MAX), Some(253_402_300_799_999)));
     let kept = deck.prices().next().expect("one");
-    assert_eq!((kept.from, kept.to), (Some(Wall(store::MAX_TIME_MS)), Some(Wall(253_402_300_799_999))));
-    assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX)), Qualifier::NONE).is_some());
+    assert_eq!((kept.from, kept.to), (Some(Wall(store::MAX_RATE_TIMESTAMP_MS)), Some(Wall(253_402_300_799_999))));
+    assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX)), RateQualifier::NONE).is_some());
 }
 
 #[test]

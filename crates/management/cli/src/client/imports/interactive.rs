@@ -10,14 +10,14 @@ use api::{ImportOption, ImportPreview, ImportQuestion, Imported, ProposedMapping
 use std::io::{self, BufRead, Write};
 
 /// The widest cell of the table of sample rows, in characters.
-const MAX_CELL_WIDTH: usize = 22;
+const MAX_SAMPLE_CELL_WIDTH: usize = 22;
 
 /// Continues an import that the node rejected with `refusal`.
 ///
 /// # Errors
 /// Fails if no option can resolve an error, or the operator gives up. Nothing has changed then.
 pub(super) fn run(request: &mut ImportRequest<'_>, refusal: anyhow::Error) -> anyhow::Result<Imported> {
-    let mut terminal = Terminal { input: io::stdin().lock(), output: io::stderr() };
+    let mut terminal = ImportPromptTerminal { input: io::stdin().lock(), output: io::stderr() };
     // An older node has no preview.
     let Ok(first) = preview(request) else { return Err(refusal) };
     let (given, mut mapping) = (request.options.clone(), Some(ProposedMapping::default()));
@@ -91,7 +91,7 @@ fn settle(
     request: &mut ImportRequest<'_>,
     mut answer: Imported,
     mapping: &mut Option<ProposedMapping>,
-    terminal: &mut Terminal<impl BufRead, impl Write>,
+    terminal: &mut ImportPromptTerminal<impl BufRead, impl Write>,
 ) -> anyhow::Result<Imported> {
     let (mut shown, mut earlier) = (Vec::new(), Vec::new());
     loop {
@@ -130,7 +130,7 @@ fn table(preview: &ImportPreview, width: usize) -> Vec<String> {
         let field = format!("[{}]", column.field.as_deref().unwrap_or("-"));
         let cells = preview.rows.iter().map(|row| row.get(place).map_or("", String::as_str));
         let cells: Vec<&str> = [column.header.as_str(), field.as_str()].into_iter().chain(cells).collect();
-        let own = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0).min(MAX_CELL_WIDTH);
+        let own = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0).min(MAX_SAMPLE_CELL_WIDTH);
         if place > 0 && block[0].chars().count() + own + 2 > width {
             lines.extend(block.iter_mut().map(std::mem::take).chain([String::new()]));
         }
@@ -141,12 +141,12 @@ fn table(preview: &ImportPreview, width: usize) -> Vec<String> {
     lines.into_iter().chain(block).map(|line| line.trim_end().to_owned()).collect()
 }
 
-struct Terminal<I, O> {
+struct ImportPromptTerminal<I, O> {
     input: I,
     output: O,
 }
 
-impl<I: BufRead, O: Write> Terminal<I, O> {
+impl<I: BufRead, O: Write> ImportPromptTerminal<I, O> {
     /// Asks until the operator chooses an answer, and returns it as an option and its value; `None` to go back.
     fn ask(&mut self, question: &ImportQuestion, fields: &[String]) -> anyhow::Result<Option<(String, String)>> {
         let ImportQuestion { problem, answers } = question;
@@ -215,7 +215,7 @@ mod tests {
         let answers = vec![answer("Fee=rate", None), answer("Fee=", Some("FIELD"))];
         let question = ImportQuestion { answers, ..ImportQuestion::default() };
         let ask = |typed: &str| {
-            let mut terminal = Terminal { input: typed.as_bytes(), output: Vec::new() };
+            let mut terminal = ImportPromptTerminal { input: typed.as_bytes(), output: Vec::new() };
             terminal.ask(&question, &["connect_fee".to_owned()]).ok().flatten().map(|(_, value)| value)
         };
         assert_eq!(ask("\n0\n3\n1\n").as_deref(), Some("Fee=rate"));

@@ -6,7 +6,7 @@ use clap::Args;
 
 /// The import profile of a rate sheet.
 #[derive(Args)]
-pub(crate) struct RateProfile {
+pub(crate) struct RateImportProfile {
     /// Effective date for rows without one: 2026-01-31, or RFC 3339.
     #[arg(long, value_name = "DATE")]
     from: Option<String>,
@@ -69,7 +69,7 @@ pub(crate) struct RateProfile {
     layout: Option<String>,
 }
 
-impl RateProfile {
+impl RateImportProfile {
     /// The options that were given. The others are omitted, so that the stored ones apply.
     pub(super) fn options(&self) -> ImportOptions {
         [

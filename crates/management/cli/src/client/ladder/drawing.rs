@@ -6,13 +6,13 @@ use super::row::{Colour, StyledLine};
 use api::{Call, MediaSide, TraceStep};
 
 /// Maximum diagram width, beyond which readability does not improve.
-const MAX_WIDTH: usize = 140;
+const MAX_LADDER_WIDTH: usize = 140;
 /// Minimum width for the lifelines.
-const MIN_WIDTH: usize = 60;
+const MIN_LADDER_WIDTH: usize = 60;
 /// Width of the time column, including the gap after it.
-const TIME_WIDTH: usize = 9;
+const LADDER_TIME_COLUMN_WIDTH: usize = 9;
 /// Room for half a name beside the outer lifelines.
-const MARGIN_WIDTH: usize = 9;
+const LADDER_MARGIN_WIDTH: usize = 9;
 /// Minimum gap between lifelines. If they do not fit, all attempts share one.
 const MIN_LIFELINE_GAP: usize = 17;
 
@@ -34,10 +34,10 @@ pub(crate) struct LadderDiagram<'a> {
 }
 
 impl<'a> LadderDiagram<'a> {
-    /// Lays out a call for `columns`, clamped between [`MIN_WIDTH`] and [`MAX_WIDTH`].
+    /// Lays out a call for `columns`, clamped between [`MIN_LADDER_WIDTH`] and [`MAX_LADDER_WIDTH`].
     pub(crate) fn new(call: &'a Call, columns: usize) -> Self {
         let began_us = call.ladder.first().map_or(0, |step| step.unix_us);
-        let width = columns.clamp(MIN_WIDTH, MAX_WIDTH);
+        let width = columns.clamp(MIN_LADDER_WIDTH, MAX_LADDER_WIDTH);
         Self { call, width, lanes: lanes(call, width), began_us }
     }
 
@@ -122,7 +122,7 @@ impl<'a> LadderDiagram<'a> {
         let us = step.unix_us.saturating_sub(self.began_us);
         let (ms, tenth) = (us / 1_000, us % 1_000 / 100);
         let text = if ms < 10_000 { format!("{ms}.{tenth}") } else { ms.to_string() };
-        format!("{text:>width$}  ", width = TIME_WIDTH - 2)
+        format!("{text:>width$}  ", width = LADDER_TIME_COLUMN_WIDTH - 2)
     }
 
     /// Names and addresses above the lifelines.
@@ -130,8 +130,8 @@ impl<'a> LadderDiagram<'a> {
         let name = |lane: &Lifeline| if lane.leg == "node" { node.to_owned() } else { lane.name.clone() };
         let names = self.row(|lane| name(lane));
         let addresses = self.row(|lane| lane.address.clone());
-        let mut ms = format!("{:>width$}", "ms", width = TIME_WIDTH - 2);
-        ms.push_str(names.get(TIME_WIDTH - 2..).unwrap_or_default());
+        let mut ms = format!("{:>width$}", "ms", width = LADDER_TIME_COLUMN_WIDTH - 2);
+        ms.push_str(names.get(LADDER_TIME_COLUMN_WIDTH - 2..).unwrap_or_default());
         [
             StyledLine::default(),
             StyledLine::default().and(Colour::Bold, ms.trim_end()),
@@ -175,12 +175,12 @@ impl<'a> LadderDiagram<'a> {
             _ => ("· ", Colour::Plain),
         };
         let mut first = self.time(step);
-        let room = self.width - TIME_WIDTH - 2;
+        let room = self.width - LADDER_TIME_COLUMN_WIDTH - 2;
         let text = if self.is_other(&step.node) { format!("{}: {}", step.node, step.what) } else { step.what.clone() };
         for (index, part) in wrapped(&harmless(&text), room).into_iter().enumerate() {
             let sign = if index == 0 { sign } else { "  " };
             rows.push(StyledLine::from(first).and(colour, format!("{sign}{part}")));
-            first = " ".repeat(TIME_WIDTH);
+            first = " ".repeat(LADDER_TIME_COLUMN_WIDTH);
         }
     }
 
@@ -288,7 +288,7 @@ fn lanes(call: &Call, width: usize) -> Vec<Lifeline> {
     let lane = |leg: &str, name: String, address: String| Lifeline { leg: leg.to_owned(), name, address, column: 0 };
     let mut lanes =
         vec![lane("a", named("a", &call.ingress_trunk), address("a")), lane("node", String::new(), String::new())];
-    let room = width - TIME_WIDTH - MARGIN_WIDTH - MARGIN_WIDTH;
+    let room = width - LADDER_TIME_COLUMN_WIDTH - LADDER_MARGIN_WIDTH - LADDER_MARGIN_WIDTH;
     if room / (legs.len() + 1) >= MIN_LIFELINE_GAP {
         let usual = |leg: &str| if Some(leg) == last { call.egress_trunk.as_str() } else { "" };
         lanes.extend(legs.iter().map(|leg| lane(leg, named(leg, usual(leg)), address(leg))));
@@ -296,10 +296,9 @@ fn lanes(call: &Call, width: usize) -> Vec<Lifeline> {
         lanes.push(lane("b", format!("{} attempts", legs.len()), String::new()));
     }
     let gap = room / (lanes.len() - 1).max(1);
-    lanes
-        .iter_mut()
-        .enumerate()
-        .for_each(|(index, lane)| lane.column = TIME_WIDTH + MARGIN_WIDTH - 1 + index * gap.min(34));
+    lanes.iter_mut().enumerate().for_each(|(index, lane)| {
+        lane.column = LADDER_TIME_COLUMN_WIDTH + LADDER_MARGIN_WIDTH - 1 + index * gap.min(34)
+    });
     lanes
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The fields, each with its usual headers in order of preference, in lower case and without punctuation.
-const FIELD_HEADERS: [(&str, &[&str]); 5] = [
+const NPA_NXX_FIELD_HEADERS: [(&str, &[&str]); 5] = [
     ("npanxx", &["npanxx", "npanxxx", "npanxxy", "prefix"]),
     ("npa", &["npa", "npaid", "areacode"]),
     ("nxx", &["nxx", "cocodenxx", "cocode", "coc", "exchange", "prefix"]),
@@ -17,13 +17,13 @@ const FIELD_HEADERS: [(&str, &[&str]); 5] = [
 ];
 
 /// The most title lines above the header.
-const MAX_TITLES: usize = 20;
+const MAX_LINES_ABOVE_HEADER: usize = 20;
 
-/// The column of each of [`FIELD_HEADERS`].
-type FieldColumns = [Option<usize>; FIELD_HEADERS.len()];
+/// The column of each of [`NPA_NXX_FIELD_HEADERS`].
+type NpaNxxFieldColumns = [Option<usize>; NPA_NXX_FIELD_HEADERS.len()];
 
 /// The prefixes read so far.
-pub(super) struct StateTable {
+pub(super) struct NpaNxxStateTable {
     /// The `--column` options: a header and the index of its field.
     mapped: Vec<(String, usize)>,
     /// Each prefix's state; `None` if the files list it in several.
@@ -32,7 +32,7 @@ pub(super) struct StateTable {
 }
 
 /// The result of an import.
-pub(super) struct ConvertedStates {
+pub(super) struct ConvertedNpaNxxStates {
     pub(super) toml: String,
     pub(super) prefixes: u64,
     pub(super) states: usize,
@@ -45,11 +45,11 @@ fn plain(header: &str) -> String {
     header.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase()
 }
 
-impl StateTable {
+impl NpaNxxStateTable {
     pub(super) fn new(columns: &[String]) -> anyhow::Result<Self> {
         let mapping = |option: &String| {
             let (header, field) = option.rsplit_once('=').unwrap_or((option, ""));
-            let field = FIELD_HEADERS.iter().position(|(name, _)| *name == field);
+            let field = NPA_NXX_FIELD_HEADERS.iter().position(|(name, _)| *name == field);
             let wrong = || anyhow!("--column {option}: write HEADER=FIELD with npa, nxx, npanxx, block or state");
             Ok((plain(header), field.ok_or_else(wrong)?))
         };
@@ -64,7 +64,8 @@ impl StateTable {
             // NANPA's tab-separated files have stray quotes in company names.
             builder.delimiter(*separator).quoting(*separator != b'\t').has_headers(false).flexible(true);
             let mut records = builder.from_reader(text.as_bytes()).into_records();
-            let columns = records.by_ref().take(MAX_TITLES).find_map(|record| self.columns(&record.ok()?))?;
+            let columns =
+                records.by_ref().take(MAX_LINES_ABOVE_HEADER).find_map(|record| self.columns(&record.ok()?))?;
             Some((columns, records))
         });
         let Some((columns, records)) = found else {
@@ -83,10 +84,10 @@ impl StateTable {
     }
 
     /// The columns, if this record is the header.
-    fn columns(&self, record: &StringRecord) -> Option<FieldColumns> {
+    fn columns(&self, record: &StringRecord) -> Option<NpaNxxFieldColumns> {
         let headers: Vec<String> = record.iter().map(plain).collect();
         let find = |wanted: &str| headers.iter().position(|header| header == wanted);
-        let mut columns = FIELD_HEADERS.map(|(_, names)| names.iter().find_map(|name| find(name)));
+        let mut columns = NPA_NXX_FIELD_HEADERS.map(|(_, names)| names.iter().find_map(|name| find(name)));
         for (header, field) in &self.mapped {
             columns[*field] = Some(find(header)?);
         }
@@ -100,7 +101,7 @@ impl StateTable {
     }
 
     /// Adds one row, and returns whether it has a state.
-    fn add(&mut self, record: &StringRecord, columns: FieldColumns) -> Result<bool, String> {
+    fn add(&mut self, record: &StringRecord, columns: NpaNxxFieldColumns) -> Result<bool, String> {
         let cell = |column: Option<usize>| column.and_then(|at| record.get(at)).unwrap_or("").trim_matches([' ', '"']);
         let [both, npa, nxx, block, state] = columns.map(cell);
         if state.is_empty() {
@@ -133,7 +134,7 @@ impl StateTable {
     }
 
     /// The states after the import. The `stored` codes that the files do not list stay, unless `replace` is set.
-    pub(super) fn finish(mut self, stored: &BTreeMap<Prefix, String>, replace: bool) -> ConvertedStates {
+    pub(super) fn finish(mut self, stored: &BTreeMap<Prefix, String>, replace: bool) -> ConvertedNpaNxxStates {
         for (code, name) in stored.iter().filter(|_| !replace) {
             self.states.entry(*code).or_insert_with(|| Some(name.clone()));
         }
@@ -169,7 +170,7 @@ impl StateTable {
         }
         let deletes_states = stored.values().any(|name| !by_state.contains_key(name.as_str()));
         let prefixes = by_state.values().map(|prefixes| prefixes.len() as u64).sum();
-        ConvertedStates { toml, prefixes, states: by_state.len(), deletes_states, warnings }
+        ConvertedNpaNxxStates { toml, prefixes, states: by_state.len(), deletes_states, warnings }
     }
 }
 
@@ -181,7 +182,7 @@ mod tests {
     /// The states of a file, as in `NJ 1201200; NY 1212555`, or the error.
     fn imported(text: &str, columns: &[&str]) -> String {
         let columns: Vec<String> = columns.iter().map(|column| (*column).to_owned()).collect();
-        let mut table = StateTable::new(&columns).expect("the options are valid");
+        let mut table = NpaNxxStateTable::new(&columns).expect("the options are valid");
         if let Err(error) = table.read("f", text) {
             return error.to_string();
         }
@@ -213,7 +214,7 @@ mod tests {
         let stored =
             [("1201200", "NJ"), ("1212555", "NY")].map(|(code, name)| (Prefix::leading(code), name.to_owned()));
         let import = |replace: bool| {
-            let mut table = StateTable::new(&[]).expect("no options");
+            let mut table = NpaNxxStateTable::new(&[]).expect("no options");
             table.read("f", "npanxx,state\n201202,NJ\n212555,NJ\n").expect("it reads");
             table.finish(&stored.clone().into(), replace)
         };

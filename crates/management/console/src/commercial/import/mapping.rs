@@ -1,22 +1,22 @@
 //! The step of an import that shows the start of the file, and asks what its columns and remarks mean.
 
 use super::{ImportForm, reworded, steps};
-use crate::ui::{self, Tone};
+use crate::ui::{self, StatusColour};
 use crate::{Cx, Reply};
 use api::{ImportOption, ImportPreview, ImportQuestion, Imported, Problem, ProposedMapping, add_import_answer};
 use maud::{Markup, html};
 
 /// The most questions on one page. An answer often settles those that follow.
-const MAX_QUESTIONS: usize = 10;
+const MAX_IMPORT_QUESTIONS_PER_PAGE: usize = 10;
 
 /// The options that fill gaps in a sheet, with their labels. The importer rarely has to ask for them.
-const FALLBACK_OPTIONS: [(&str, &str); 2] = [
+const IMPORT_FALLBACK_OPTIONS: [(&str, &str); 2] = [
     ("increment", "Billing increment for rows without one, such as 60/1"),
     ("from", "Effective date for rows without one, such as 2027-01-31"),
 ];
 
 /// The fields of the sample rates, with their headings.
-const SAMPLE_COLUMNS: [(&str, &str); 12] = [
+const SAMPLE_RATE_ROW_COLUMNS: [(&str, &str); 12] = [
     ("prefix", "Prefix"),
     ("destination", "Destination"),
     ("qualifier", "Applies to"),
@@ -44,7 +44,7 @@ pub(super) fn offered(cx: &Cx) -> ProposedMapping {
 pub(super) fn options(cx: &Cx) -> (ImportForm, ImportForm) {
     let earlier: ImportForm = cx.values("option").into_iter().filter_map(pair).collect();
     let mut all = earlier.clone();
-    for question in 0..MAX_QUESTIONS {
+    for question in 0..MAX_IMPORT_QUESTIONS_PER_PAGE {
         let input = |choice: &str| cx.value(&format!("input.{question}.{choice}"));
         let selected = cx.value(&format!("answer.{question}")).and_then(|it| it.split_once(':'));
         // Typing beside an answer selects it, unless another is selected.
@@ -64,7 +64,7 @@ pub(super) fn options(cx: &Cx) -> (ImportForm, ImportForm) {
             add_import_answer(&mut all, (option.to_owned(), value));
         }
     }
-    for (option, _) in FALLBACK_OPTIONS {
+    for (option, _) in IMPORT_FALLBACK_OPTIONS {
         // An emptied field withdraws its option.
         all.retain(|answer| answer.0 != option || !earlier.contains(answer));
         let is_answered = all.iter().any(|answer| answer.0 == option);
@@ -93,10 +93,10 @@ pub(super) fn page(
         @if !preview.columns.is_empty() { (columns(&preview)) }
         @if !proposed.answers.is_empty() { (proposal(proposed)) }
         @if !draft.samples.is_empty() { (samples(draft)) }
-        @for (place, one) in preview.questions.iter().take(MAX_QUESTIONS).enumerate() { (question(place, one)) }
-        @if preview.questions.len() > MAX_QUESTIONS { p.muted { (preview.questions.len() - MAX_QUESTIONS) " more follow." } }
+        @for (place, one) in preview.questions.iter().take(MAX_IMPORT_QUESTIONS_PER_PAGE).enumerate() { (question(place, one)) }
+        @if preview.questions.len() > MAX_IMPORT_QUESTIONS_PER_PAGE { p.muted { (preview.questions.len() - MAX_IMPORT_QUESTIONS_PER_PAGE) " more follow." } }
         div.pair {
-            @for (option, label) in FALLBACK_OPTIONS {
+            @for (option, label) in IMPORT_FALLBACK_OPTIONS {
                 @let value = options.iter().rev().find(|(name, _)| name == option).map(|(_, value)| value);
                 label.field { (label) input type="text" name=(option) value=[value]; }
             }
@@ -107,12 +107,12 @@ pub(super) fn page(
         @if let Some(problem) = problem { (ui::problem(problem)) }
         @if preview.questions.is_empty() {
             (ui::notice(
-                Tone::Good,
+                StatusColour::Good,
                 format!("All {} rows can be read. Check that the columns are right.", ui::count(draft.rows)),
             ))
         } @else {
             (ui::notice(
-                Tone::Warn,
+                StatusColour::Warn,
                 "The sheet leaves questions open. The deck remembers your answers for the next one.",
             ))
         }
@@ -129,7 +129,7 @@ fn proposal(proposed: &ProposedMapping) -> Markup {
             p.muted { "If a line is wrong, untick it. The next page then lets you choose." }
             @for (answer, text) in &proposed.answers {
                 // These are changed in their own fields below.
-                @let has_field = FALLBACK_OPTIONS.iter().any(|(option, _)| *option == answer.option);
+                @let has_field = IMPORT_FALLBACK_OPTIONS.iter().any(|(option, _)| *option == answer.option);
                 div { label {
                     input type="checkbox" name="option" value={ (answer.option) "=" (answer.value) }
                         checked disabled[has_field];
@@ -144,7 +144,7 @@ fn samples(draft: &Imported) -> Markup {
     let is_filled = |(field, _): &(&str, &str)| {
         draft.samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
     };
-    let shown: Vec<_> = SAMPLE_COLUMNS.into_iter().filter(is_filled).collect();
+    let shown: Vec<_> = SAMPLE_RATE_ROW_COLUMNS.into_iter().filter(is_filled).collect();
     html! {
         div.scroll tabindex="0" role="region" aria-label="Sample rates" {
             table.sheet {

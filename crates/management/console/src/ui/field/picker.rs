@@ -7,7 +7,7 @@ use crate::links::url;
 use crate::ui::labels::{DESTINATION_TABLES, destination};
 use api::{Problem, Scope};
 use axum::response::IntoResponse as _;
-use schema::{Country, Destination, Kind, NumberFilter, NumberStatus, Prefix, Row, RowKey};
+use schema::{Country, Destination, DidSearchFilter, Kind, NumberStatus, Prefix, Row, RowKey};
 use std::sync::{Arc, LazyLock};
 
 /// The most rows of one table in a select, and among the suggestions.
@@ -22,7 +22,8 @@ fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> 
     let account = cx.principal().account.as_deref().or(account);
     if kind == Kind::Number {
         let prefix = Prefix::leading(start.trim_start_matches('+'));
-        let filter = NumberFilter { prefix, account, status: Some(NumberStatus::Active), ..NumberFilter::default() };
+        let filter =
+            DidSearchFilter { prefix, account, status: Some(NumberStatus::Active), ..DidSearchFilter::default() };
         return view.tables().find_numbers(&filter, None).take(most).map(|did| did.number.to_string()).collect();
     }
     let (tables, first) = (view.tables(), RowKey::of_id(kind, None, start).filter(|_| !start.is_empty()));

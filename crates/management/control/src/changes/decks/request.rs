@@ -3,7 +3,7 @@
 use api::Problem;
 use primitives::clock::Wall;
 use schema::tables::DeckRows;
-use sell_decks::{ComparisonRequest, Decimal, Recipe};
+use sell_decks::{ComparisonRequest, Decimal, DerivationSettings};
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) fn time(name: &str, text: Option<&str>) -> Result<Option<Wall>, Probl
     text.map(|text| api::parse_time(text).ok_or_else(|| wrong(text))).transpose()
 }
 
-pub(super) fn recipe(request: &api::DeriveDeck, kept_since: Wall) -> Result<Recipe, Problem> {
+pub(super) fn recipe(request: &api::DeriveDeck, kept_since: Wall) -> Result<DerivationSettings, Problem> {
     let amount = |text: &str| {
         let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         Decimal::from_str_exact(text).ok().filter(|_| is_plain)
@@ -27,7 +27,7 @@ pub(super) fn recipe(request: &api::DeriveDeck, kept_since: Wall) -> Result<Reci
     };
     let markup = field("markup", request.markup.as_deref(), percent, "write a percentage such as 20%")?;
     let add = field("add", request.add.as_deref(), amount, "write an amount per minute such as 0.002")?;
-    Ok(Recipe {
+    Ok(DerivationSettings {
         vendors: request.vendors.iter().map(|name| name.as_str().into()).collect(),
         nth: request.nth.unwrap_or(1),
         markup: markup.unwrap_or_default(),

@@ -3,10 +3,10 @@
 use crate::changes::rate_terms::terms;
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, SheetFormat};
 use primitives::clock::Wall;
-use schema::{Conditions, Deck, Price, Qualifier, Tables};
-use sell_decks::{ComparisonRequest, Destination, PriceTerms};
+use schema::{Deck, Price, RateConditions, RateQualifier, Tables};
+use sell_decks::{ComparedDestination, ComparisonRequest, PriceTerms};
 use serde::Serialize;
-use sheets::write::Content::{self, Amount, Count, Text};
+use sheets::write::ColumnContentKind::{self, Amount, Count, Text};
 use std::collections::BTreeMap;
 
 const XLSX_MEDIA_TYPE: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
@@ -23,20 +23,20 @@ pub struct Download {
 }
 
 /// A column of a sheet with rows of type `R`.
-struct Column<R> {
+struct SheetColumn<R> {
     header: &'static str,
-    content: Content,
+    content: ColumnContentKind,
     /// Whether the column is left out if all its cells are empty.
     is_optional: bool,
     cell: fn(&R) -> Option<String>,
 }
 
-fn column<R>(header: &'static str, content: Content, cell: fn(&R) -> Option<String>) -> Column<R> {
-    Column { header, content, is_optional: false, cell }
+fn column<R>(header: &'static str, content: ColumnContentKind, cell: fn(&R) -> Option<String>) -> SheetColumn<R> {
+    SheetColumn { header, content, is_optional: false, cell }
 }
 
-fn optional<R>(header: &'static str, content: Content, cell: fn(&R) -> Option<String>) -> Column<R> {
-    Column { is_optional: true, ..column(header, content, cell) }
+fn optional<R>(header: &'static str, content: ColumnContentKind, cell: fn(&R) -> Option<String>) -> SheetColumn<R> {
+    SheetColumn { is_optional: true, ..column(header, content, cell) }
 }
 
 /// Shortens a time to its date if it is midnight, and drops zero milliseconds.
@@ -46,21 +46,21 @@ fn short(time: &str) -> String {
 
 /// Describes the qualifiers of one deck to its customers.
 #[derive(Clone)]
-pub(super) struct Qualifiers<'t> {
+pub(super) struct RateQualifierDescriber<'t> {
     tables: &'t Tables,
     deck: &'t str,
     /// The caller prefixes of the zones whose name is private.
     zones: BTreeMap<&'t str, String>,
 }
 
-impl<'t> Qualifiers<'t> {
+impl<'t> RateQualifierDescriber<'t> {
     pub(super) fn of(tables: &'t Tables, deck: &'t str) -> Self {
         let private = tables.zones().values().filter(|zone| tables.is_private_name(&zone.name, deck));
         Self { tables, deck, zones: private.map(|zone| (&*zone.name, zone.listed_prefixes())).collect() }
     }
 
-    fn describe(&self, qualifier: Qualifier) -> RateQualifiers {
-        let Conditions { origin, jurisdiction, band, surcharge: _ } = qualifier.conditions();
+    fn describe(&self, qualifier: RateQualifier) -> RateQualifiers {
+        let RateConditions { origin, jurisdiction, band, surcharge: _ } = qualifier.conditions();
         let origin_prefixes = origin.and_then(|zone| self.zones.get(zone)).cloned();
         RateQualifiers {
             origin: origin.filter(|_| origin_prefixes.is_none()).map(str::to_owned),
@@ -72,7 +72,7 @@ impl<'t> Qualifiers<'t> {
     }
 }
 
-pub(super) fn change(change: &sell_decks::Change, qualifiers: &Qualifiers<'_>) -> RateChange {
+pub(super) fn change(change: &sell_decks::RateNoticeLine, qualifiers: &RateQualifierDescriber<'_>) -> RateChange {
     RateChange {
         prefix: change.prefix.to_string(),
         destination: change.destination.to_string(),
@@ -92,7 +92,7 @@ pub(super) fn exported<'t>(
     deck: &'t Deck,
     rates: &'t [Price],
 ) -> impl Iterator<Item = ExportedRate> + Clone + 't {
-    let qualifiers = Qualifiers::of(tables, &deck.name);
+    let qualifiers = RateQualifierDescriber::of(tables, &deck.name);
     let time = |time: Option<Wall>| time.map(api::show_time);
     rates.iter().map(move |rate| ExportedRate {
         prefix: rate.prefix.to_string(),
@@ -113,7 +113,7 @@ pub(super) fn rates(tables: &Tables, deck: &Deck, rates: &[Price], format: Sheet
         let (deck, currency) = (deck.name.to_string(), deck.currency.to_string());
         return json(&api::ExportedDeck { deck, currency, rates: rows.collect() });
     }
-    let columns: [Column<ExportedRate>; 18] = [
+    let columns: [SheetColumn<ExportedRate>; 18] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
@@ -140,7 +140,7 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
     if format == SheetFormat::Json {
         return json(notice);
     }
-    let columns: [Column<&RateChange>; 24] = [
+    let columns: [SheetColumn<&RateChange>; 24] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         optional("origin", Text, |row| row.qualifiers.origin.clone()),
@@ -175,7 +175,7 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
 /// The first `limit` destinations of a comparison.
 pub(super) fn comparison(
     comparison: &ComparisonRequest,
-    destinations: &[Destination],
+    destinations: &[ComparedDestination],
     limit: usize,
     format: SheetFormat,
 ) -> Result<Download, Problem> {
@@ -197,7 +197,7 @@ pub(super) fn comparison(
         let (at, more) = (api::show_time(comparison.at), destinations.len() > limit);
         return json(&api::DeckComparison { currency, at, rows: rows.collect(), more });
     }
-    let columns: [Column<ComparedDeck>; 9] = [
+    let columns: [SheetColumn<ComparedDeck>; 9] = [
         column("prefix", Text, |row| Some(row.prefix.clone())),
         column("destination", Text, |row| Some(row.destination.clone())),
         column("deck", Text, |row| Some(row.deck.clone())),
@@ -223,7 +223,7 @@ fn json(value: &impl Serialize) -> Result<Download, Problem> {
 fn sheet<R>(
     (title, name): (&'static str, &str),
     currency: &str,
-    columns: &[Column<R>],
+    columns: &[SheetColumn<R>],
     rows: impl Iterator<Item = R> + Clone,
     format: SheetFormat,
 ) -> Result<Download, Problem> {

@@ -3,7 +3,7 @@
 use api::{CustomerAddress, Operation, Problem};
 use raft_store::Handle;
 use schema::Trunk;
-use schema::resource::AddressVerdict;
+use schema::resource::SourceAddressApproval;
 
 /// The unapproved addresses of a trunk.
 #[must_use]
@@ -24,10 +24,10 @@ pub fn customer_addresses(trunk: &Trunk) -> Vec<CustomerAddress> {
 /// As [`schema::Tables::decide_sources`], or the trunk has just changed, or the cluster has no quorum.
 pub async fn decide_addresses(
     tables: &Handle,
-    by: super::Requester,
+    by: super::InterventionRequester,
     trunk: &str,
     addresses: &[String],
-    decision: AddressVerdict,
+    decision: SourceAddressApproval,
 ) -> Result<Operation, Problem> {
     let (view, addresses) = (tables.view(), Vec::from_iter(addresses.iter().map(String::as_str)));
     let edit = view.tables().decide_sources(trunk, &addresses, decision).map_err(|all| Problem::of_refusals(&all))?;
@@ -36,6 +36,6 @@ pub async fn decide_addresses(
         let other = view.tables().other_trunk_at(view.trunk(trunk)?, &address.parse().ok()?)?;
         Some(format!("trunk {} also uses {address}, so its calls may now count as those of {trunk}", other.name))
     };
-    let approved = addresses.into_iter().filter(|_| decision == AddressVerdict::Approve);
+    let approved = addresses.into_iter().filter(|_| decision == SourceAddressApproval::Approve);
     Ok(Operation { warnings: approved.filter_map(warning).collect(), ..operation })
 }

@@ -1,7 +1,7 @@
 //! Ends the calls of an account or a trunk, or those to a prefix, on all nodes.
 
 use crate::ControlPlane;
-use api::{Call, CallFilter, Hangup, HungUp, LIMIT_MAX, Principal, Problem};
+use api::{Call, CallFilter, Hangup, HungUp, MAX_LISTING_ROWS, Principal, Problem};
 use futures_util::future::join_all;
 use raft_store::Handle;
 use routing::plan::is_well_known_emergency;
@@ -58,7 +58,8 @@ pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<Hung
     let (mut result, mut after) = (HungUp::default(), None);
     loop {
         // The nodes' filter by account would miss the calls that it only pays for.
-        let filter = CallFilter { trunk: asked.trunk.clone(), after, limit: Some(LIMIT_MAX), ..CallFilter::default() };
+        let filter =
+            CallFilter { trunk: asked.trunk.clone(), after, limit: Some(MAX_LISTING_ROWS), ..CallFilter::default() };
         let page = plane.calls(filter).await?;
         for node in page.missing {
             if result.missing.iter().all(|known| known.node != node.node) {

@@ -4,7 +4,7 @@ use super::{BackupWorker, failure, join};
 use crate::live::recovery;
 use crate::{ControlPlane as _, Import, ImportTarget, Upload};
 use api::{BackupAction, NewBackupJob};
-use backups::{Backup, Day, Manifest};
+use backups::{Backup, Manifest, ManifestDay};
 use cdr::Sink as _;
 use ledger::{Change, RecoveryStage, RecoveryStep};
 use raft_store::{AccessBackup, Authorship};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest wait for all nodes to report the restored retention.
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
+const RESTORED_RETENTION_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl BackupWorker {
     pub(super) fn restore(&self, request: &NewBackupJob, by: Authorship) -> io::Result<Manifest> {
@@ -55,7 +55,11 @@ impl BackupWorker {
         let mut revision = tables.history().iter().rfind(|it| it.comment == comment).map_or(0, |it| it.revision);
         if let Some(access) = access {
             // The balances are compared with these days. A failure shows again below, and must not delay calls.
-            for day in manifest.days.iter().filter(|day| day.end().0 + recovery::COMPARE_WINDOW_MS > manifest.made.0) {
+            for day in manifest
+                .days
+                .iter()
+                .filter(|day| day.end().0 + recovery::LEDGER_RESTORE_CDR_LOOKBACK_MS > manifest.made.0)
+            {
                 let _ = self.restore_cdrs(backup, day);
             }
             self.restore_tables(backup, by.clone())?;
@@ -64,9 +68,9 @@ impl BackupWorker {
         }
         let policy = Arc::clone(&self.control.local.policy);
         let cutoffs = self.wait(async move {
-            let deadline = tokio::time::Instant::now() + SETTINGS_TIMEOUT;
+            let deadline = tokio::time::Instant::now() + RESTORED_RETENTION_SYNC_TIMEOUT;
             while !policy.is_current() && tokio::time::Instant::now() < deadline {
-                tokio::time::sleep(SETTINGS_TIMEOUT / 100).await;
+                tokio::time::sleep(RESTORED_RETENTION_SYNC_TIMEOUT / 100).await;
             }
             policy.cutoffs()
         })?;
@@ -140,7 +144,7 @@ impl BackupWorker {
         Ok(())
     }
 
-    pub(in crate::live) fn restore_cdrs(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+    pub(in crate::live) fn restore_cdrs(&self, backup: &Backup<'_>, day: &ManifestDay) -> io::Result<()> {
         let mut history = self.control.local.history.clone();
         if !history.is_on() {
             return Ok(());
@@ -149,7 +153,7 @@ impl BackupWorker {
         backup.cdrs(day, |rows| history.write(rows).map(drop).map_err(io::Error::other))
     }
 
-    pub(in crate::live) fn restore_recordings(&self, backup: &Backup<'_>, day: &Day) -> io::Result<()> {
+    pub(in crate::live) fn restore_recordings(&self, backup: &Backup<'_>, day: &ManifestDay) -> io::Result<()> {
         self.jobs.progress(format!("restoring the recordings of {}", day.date()));
         let store = self.control.parts.calls.recordings().ok_or(io::ErrorKind::NotFound)?;
         backup.recordings(day, |objects| {

@@ -3,16 +3,16 @@
 use super::{BackupWorker, failure, join};
 use crate::live::recovery;
 use crate::{ControlPlane as _, TableBackup};
-use backups::{CallArchive, Day, LocatedRecording, Source};
+use backups::{CallArchive, LocatedRecording, ManifestDay, SourceCluster};
 use cdr::Store;
 use primitives::clock::Wall;
 use std::io::{self, Write};
 use std::sync::Arc;
 
 /// How many objects of a recording are read at the same time.
-const CONCURRENT_READS: usize = 8;
+const CONCURRENT_RECORDING_OBJECT_READS: usize = 8;
 
-impl Source for BackupWorker {
+impl SourceCluster for BackupWorker {
     fn tables(&self, output: &mut dyn Write) -> io::Result<(String, Wall)> {
         let tables = &self.control.parts.tables;
         let backup = self.wait(TableBackup::take(tables.clone()))?.map_err(failure)?;
@@ -38,7 +38,7 @@ impl Source for BackupWorker {
         calls
     }
 
-    fn progress(&self, day: &Day) {
+    fn progress(&self, day: &ManifestDay) {
         self.jobs.progress(format!("backing up the calls of {}", day.date()));
     }
 }
@@ -63,8 +63,8 @@ impl BackupWorker {
             return Ok(None);
         };
         let (names, is_certain) = (found.names.clone(), found.missing.is_empty());
-        let contents = (0..names.len()).step_by(CONCURRENT_READS).flat_map(move |first| {
-            let names = found.names.iter().skip(first).take(CONCURRENT_READS);
+        let contents = (0..names.len()).step_by(CONCURRENT_RECORDING_OBJECT_READS).flat_map(move |first| {
+            let names = found.names.iter().skip(first).take(CONCURRENT_RECORDING_OBJECT_READS);
             let reads: Vec<_> = names.map(|name| self.runtime.spawn((found.fetch)(name.clone()))).collect();
             reads.into_iter().map(|read| join(read).ok()?.ok())
         });

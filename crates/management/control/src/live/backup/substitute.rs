@@ -7,17 +7,17 @@ use placement::NodeId;
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::Service;
+use supervise::ServiceSpec;
 
 /// The interval for checking the plan's owner, the queue and the schedule.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const BACKUP_TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval for checking that the destination is readable.
-const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+const BACKUP_DESTINATION_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// For how long the owner must be lost before its schedule is followed. A reboot should not start another series.
-const SCHEDULE_DELAY: Duration = Duration::from_secs(600);
+const BACKUP_SCHEDULE_TAKEOVER_DELAY: Duration = Duration::from_secs(600);
 
 /// This node's state during one absence of a plan's owner.
-struct Substitute {
+struct BackupScheduleTakeover {
     owner: NodeId,
     since: Instant,
     next_probe: Instant,
@@ -25,10 +25,10 @@ struct Substitute {
     worker: Option<BackupWorker>,
 }
 
-pub(super) fn service(control: &Arc<Control>) -> Service {
+pub(super) fn service(control: &Arc<Control>) -> ServiceSpec {
     let (control, runtime) = (Arc::clone(control), tokio::runtime::Handle::current());
-    let mut substitute: Option<Substitute> = None;
-    Service::repeating("backup", move || {
+    let mut substitute: Option<BackupScheduleTakeover> = None;
+    ServiceSpec::repeating("backup", move || {
         let (cluster, now) = (&control.parts.cluster, supervise::now().mono);
         let stores_data = cluster.replicated().member(cluster.me()).is_some_and(|me| !me.witness);
         let plan = control.local.policy.orphaned_backup_plan().filter(|_| stores_data);
@@ -37,10 +37,10 @@ pub(super) fn service(control: &Arc<Control>) -> Service {
         }
         // An isolated node's outdated tables must not become the newest backup.
         if let Some(plan) = plan.filter(|_| cluster.holds_lease(now)) {
-            let new = Substitute { owner: plan.owner, since: now, next_probe: now, worker: None };
+            let new = BackupScheduleTakeover { owner: plan.owner, since: now, next_probe: now, worker: None };
             substitute.get_or_insert(new).run(&control, &plan, &runtime);
         }
-        supervise::until_tick(CHECK_INTERVAL)
+        supervise::until_tick(BACKUP_TAKEOVER_CHECK_INTERVAL)
     })
 }
 
@@ -50,11 +50,11 @@ fn publish(control: &Control, worker: Option<&BackupWorker>) {
     control.local.policy.backups.lock().can_continue = worker.is_some();
 }
 
-impl Substitute {
+impl BackupScheduleTakeover {
     fn run(&mut self, control: &Arc<Control>, plan: &BackupPlan, runtime: &tokio::runtime::Handle) {
         let now = supervise::now();
         if now.mono >= self.next_probe {
-            self.next_probe = now.mono + PROBE_INTERVAL;
+            self.next_probe = now.mono + BACKUP_DESTINATION_PROBE_INTERVAL;
             let config = plan.config();
             let open = || Some(BackupWorker::new(control, &config, config.destination().ok()?, runtime.clone()));
             // Earlier backups show that the path is the shared storage, and not an empty mount point on this machine.
@@ -65,7 +65,7 @@ impl Substitute {
         }
         let Some(worker) = &mut self.worker else { return };
         let is_chosen = control.local.policy.backup_substitute() == Some(control.parts.cluster.me());
-        if is_chosen && now.mono.since(self.since) >= SCHEDULE_DELAY && plan.is_due(now.wall) {
+        if is_chosen && now.mono.since(self.since) >= BACKUP_SCHEDULE_TAKEOVER_DELAY && plan.is_due(now.wall) {
             worker.schedule();
         }
         worker.run_next();

@@ -2,8 +2,8 @@
 
 use super::{BackupWorker, failure};
 use backups::{Backup, Voicemail};
-use mailboxes::{AudioDisposition, Envelope, Message, Operation};
-use recordings::Object;
+use mailboxes::{AudioDisposition, Message, Operation, RecordingDestination};
+use recordings::StoredObject;
 use std::io;
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ impl BackupWorker {
         for user in users {
             let mailbox = tables.mailbox(&user).unwrap_or_default();
             for message in mailbox.recordings() {
-                let envelope = Envelope {
+                let envelope = RecordingDestination {
                     user: user.clone(),
                     is_greeting: mailbox.greeting.as_ref() == Some(message),
                     is_restored: true,
                     received: message.received,
                     caller: message.caller.clone(),
-                    ..Envelope::default()
+                    ..RecordingDestination::default()
                 };
                 let (user, wanted) = (user.clone(), message.clone());
                 let read = Box::new(move || self.read_voicemail(&user, wanted.clone()));
@@ -34,7 +34,7 @@ impl BackupWorker {
         all
     }
 
-    fn read_voicemail(&self, user: &str, message: Message) -> io::Result<Vec<Object>> {
+    fn read_voicemail(&self, user: &str, message: Message) -> io::Result<Vec<StoredObject>> {
         let control = Arc::clone(&self.control);
         if control.parts.tables.mailbox(user).is_none_or(|mailbox| mailbox.find(&message.id).is_none()) {
             return Ok(Vec::new());
@@ -50,7 +50,7 @@ impl BackupWorker {
         let result = backup.voicemail(|envelope, message, audio| {
             let envelope = match tables.mailbox(&envelope.user) {
                 Some(mailbox) if (mailbox.since, mailbox.created) == (envelope.since, envelope.created) => {
-                    Envelope { cluster: tables.cluster().id.clone(), ..envelope }
+                    RecordingDestination { cluster: tables.cluster().id.clone(), ..envelope }
                 }
                 Some(mailbox) if mailbox.since <= revision => mailbox.address(&tables.cluster().id, envelope),
                 Some(_) | None => {

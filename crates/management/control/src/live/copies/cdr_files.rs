@@ -1,11 +1,11 @@
 //! Mirrors this node's CDR files to another node, and passes on the mirrors of nodes that are gone.
 
-use super::{DataSet, INVENTORY_POLL_INTERVAL, REPAIR_INTERVAL, RepairRound, warn};
+use super::{INVENTORY_POLL_INTERVAL, REPLICA_REPAIR_INTERVAL, ReplicaRepairRound, ReplicatedDataSet, warn};
 use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::{Control, backup};
 use crate::storage::inventory::ReplicaAudit;
 use backups::CallArchive;
-use cdr_log::mirror::{self, MirrorUpdate};
+use cdr_log::mirror::{self, CsvMirrorUpdate};
 use placement::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,26 +13,26 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Service, blocking, until_tick};
+use supervise::{ServiceSpec, blocking, until_tick};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often a directory is listed to find the files that were collected or have expired.
-const RELIST_INTERVAL: Duration = Duration::from_secs(120);
+const CDR_DIRECTORY_RELIST_INTERVAL: Duration = Duration::from_secs(120);
 /// The most files per update, each of which the mirror syncs.
-const MAX_FILES_PER_UPDATE: usize = 32;
+const MAX_FILES_PER_MIRROR_UPDATE: usize = 32;
 
-pub(super) struct CdrFiles {
+pub(super) struct CdrFilesDataSet {
     new_files: Receiver<String>,
-    own: Option<FileSeries>,
+    own: Option<CdrFileSeries>,
     /// The mirrors on this node whose writers are gone.
-    inherited: BTreeMap<String, FileSeries>,
+    inherited: BTreeMap<String, CdrFileSeries>,
     warned: Option<Instant>,
 }
 
 /// A series of files on this node, and the progress of copying it.
 #[derive(Default)]
-struct FileSeries {
+struct CdrFileSeries {
     name: String,
     folder: PathBuf,
     /// When the directory was listed; `None` if that is due.
@@ -50,7 +50,7 @@ struct FileSeries {
     warned: Option<Instant>,
 }
 
-impl CdrFiles {
+impl CdrFilesDataSet {
     /// Waits for a new file of this node.
     async fn receive(&mut self) {
         let received = self.new_files.recv().await;
@@ -58,13 +58,14 @@ impl CdrFiles {
         match received {
             Ok(id) if id > *own.waiting.back().unwrap_or(&own.copied) => {
                 own.waiting.push_back(id);
-                (own.files, own.oldest) = (own.files + 1, own.oldest.take().filter(|id| id != mirror::END_ID));
+                (own.files, own.oldest) =
+                    (own.files + 1, own.oldest.take().filter(|id| id != mirror::MAX_FILE_ID_SENTINEL));
             }
             Ok(_) | Err(_) => own.listed = None,
         }
     }
 
-    async fn repair_own(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
+    async fn repair_own(&mut self, round: &ReplicaRepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
         while !self.new_files.is_empty() {
             self.receive().await;
         }
@@ -75,7 +76,7 @@ impl CdrFiles {
                 let opening = Arc::clone(local);
                 let name = blocking(move || opening.mirrors.own_series(&opening.name)).await?;
                 local.change_inventory(|inventory| inventory.series.clone_from(&name));
-                none.insert(FileSeries { name, folder: local.parts.cdr.folder(), ..FileSeries::default() })
+                none.insert(CdrFileSeries { name, folder: local.parts.cdr.folder(), ..CdrFileSeries::default() })
             }
         };
         own.repair(round, audit).await?;
@@ -87,19 +88,25 @@ impl CdrFiles {
         let oldest = own.oldest.take();
         for &node in &round.keepers {
             let is_surplus = !local.inventories.lock().mirrored(node, &own.name).is_empty() && !round.is_drained;
-            let keep_from =
-                if own.target == Some(node) { oldest.clone() } else { is_surplus.then(|| mirror::END_ID.to_owned()) };
+            let keep_from = if own.target == Some(node) {
+                oldest.clone()
+            } else {
+                is_surplus.then(|| mirror::MAX_FILE_ID_SENTINEL.to_owned())
+            };
             if keep_from.is_some() {
                 // A failure only delays the deletion.
-                let _ =
-                    send(round, node, MirrorUpdate { series: own.name.clone(), keep_from, ..MirrorUpdate::default() })
-                        .await;
+                let _ = send(
+                    round,
+                    node,
+                    CsvMirrorUpdate { series: own.name.clone(), keep_from, ..CsvMirrorUpdate::default() },
+                )
+                .await;
             }
         }
         Ok(())
     }
 
-    async fn repair_mirrors(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
+    async fn repair_mirrors(&mut self, round: &ReplicaRepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
         let (local, reading) = (&round.control.local, Arc::clone(&round.control.local));
         let summaries = blocking(move || reading.mirrors.summaries()).await?;
         let newest = summaries.iter().map(|(name, summary)| (name.clone(), summary.newest.clone())).collect();
@@ -115,7 +122,8 @@ impl CdrFiles {
             if first_kept(&round.control, &name).is_some_and(|first| summary.newest < first) {
                 continue;
             }
-            let new = FileSeries { name: name.clone(), folder: local.mirrors.folder(&name)?, ..FileSeries::default() };
+            let new =
+                CdrFileSeries { name: name.clone(), folder: local.mirrors.folder(&name)?, ..CdrFileSeries::default() };
             let mut series = former.remove(&name).unwrap_or(new);
             series.listed.take_if(|_| summary.newest > *series.waiting.back().unwrap_or(&series.copied));
             series.repair(round, audit).await?;
@@ -125,18 +133,18 @@ impl CdrFiles {
     }
 }
 
-impl DataSet for CdrFiles {
+impl ReplicatedDataSet for CdrFilesDataSet {
     const KIND: &'static str = "cdr_files";
 
     fn open(control: &Control) -> Self {
         Self { new_files: control.parts.cdr.new_files(), own: None, inherited: BTreeMap::new(), warned: None }
     }
 
-    fn expiry(control: &Arc<Control>) -> Option<Service> {
+    fn expiry(control: &Arc<Control>) -> Option<ServiceSpec> {
         control.parts.cluster.mesh()?;
-        Some(Service::new("mirror_retention", Arc::clone(control), |control| async move {
+        Some(ServiceSpec::new("mirror_retention", Arc::clone(control), |control| async move {
             loop {
-                sleep(until_tick(RELIST_INTERVAL)).await;
+                sleep(until_tick(CDR_DIRECTORY_RELIST_INTERVAL)).await;
                 if let Err(error) = expire_mirrors(&control).await {
                     tracing::warn!(%error, "copies: failed to delete expired copies of CDR files; retrying");
                 }
@@ -147,7 +155,7 @@ impl DataSet for CdrFiles {
     /// The rows are in the backup of the history.
     fn back_up<'j>(_: &'j backup::BackupWorker, _: &mut CallArchive<'j>) {}
 
-    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
+    async fn repair(&mut self, round: &ReplicaRepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (log, mut audit) = (&round.control.parts.cdr, round.audit());
         if round.is_drained && log.pending() > 0 {
             log.export_now();
@@ -186,13 +194,13 @@ impl DataSet for CdrFiles {
         }
         if control.parts.cdr.pending() > 0 {
             control.parts.cdr.export_now();
-            let _ = timeout(REPAIR_INTERVAL, self.receive()).await;
+            let _ = timeout(REPLICA_REPAIR_INTERVAL, self.receive()).await;
         }
         !self.new_files.is_empty() || self.own.as_ref().is_some_and(|own| !own.waiting.is_empty())
     }
 }
 
-impl FileSeries {
+impl CdrFileSeries {
     async fn list(&mut self) -> io::Result<()> {
         let (folder, copied) = (self.folder.clone(), self.copied.clone());
         let listing = blocking(move || mirror::select(&folder, |id| id > copied.as_str())).await?;
@@ -202,8 +210,8 @@ impl FileSeries {
     }
 
     /// Sends the next files to the node that has the most of them, or else to the next best.
-    async fn repair(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
-        if self.offset == 0 && self.listed.is_none_or(|at| at.elapsed() >= RELIST_INTERVAL) {
+    async fn repair(&mut self, round: &ReplicaRepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
+        if self.offset == 0 && self.listed.is_none_or(|at| at.elapsed() >= CDR_DIRECTORY_RELIST_INTERVAL) {
             self.list().await?;
         }
         let mut nodes = if self.files > 0 { round.keepers.clone() } else { Vec::new() };
@@ -221,7 +229,7 @@ impl FileSeries {
                 break;
             };
             self.offset = 0;
-            warn(&mut self.warned, CdrFiles::KIND, &error);
+            warn(&mut self.warned, CdrFilesDataSet::KIND, &error);
         }
         // Without a pause, nodes that answer but cannot store would be tried in turn at full speed.
         self.is_advancing = !self.waiting.is_empty() && (&self.copied, self.offset) > (&before.0, before.1);
@@ -232,13 +240,14 @@ impl FileSeries {
     }
 
     /// Sends one update. One without files confirms that the mirror still exists.
-    async fn extend(&mut self, round: &RepairRound, node: NodeId) -> io::Result<()> {
+    async fn extend(&mut self, round: &ReplicaRepairRound, node: NodeId) -> io::Result<()> {
         let is_confirmed = round.control.local.inventories.lock().mirrored(node, &self.name) == self.copied;
         if self.waiting.is_empty() && self.target == Some(node) && is_confirmed {
             return Ok(());
         }
         let offset = if self.target == Some(node) { self.offset } else { 0 };
-        let (folder, ids) = (self.folder.clone(), self.waiting.iter().take(MAX_FILES_PER_UPDATE).cloned().collect());
+        let (folder, ids) =
+            (self.folder.clone(), self.waiting.iter().take(MAX_FILES_PER_MIRROR_UPDATE).cloned().collect());
         let pieces = match blocking(move || mirror::read(&folder, ids, offset)).await {
             // A collector was faster.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await.map(|()| Vec::new())?,
@@ -246,7 +255,7 @@ impl FileSeries {
         };
         let expected = pieces.iter().rfind(|piece| piece.is_last).map_or(&self.copied, |piece| &piece.id).clone();
         let offset = pieces.last().filter(|it| !it.is_last).map_or(0, |it| it.offset + it.content.len() as u64);
-        let update = MirrorUpdate { series: self.name.clone(), after: self.copied.clone(), pieces, keep_from: None };
+        let update = CsvMirrorUpdate { series: self.name.clone(), after: self.copied.clone(), pieces, keep_from: None };
         let newest = send(round, node, update).await?;
         let is_behind = newest < self.copied;
         self.waiting.drain(..self.waiting.partition_point(|id| *id <= newest));
@@ -272,16 +281,17 @@ async fn expire_mirrors(control: &Control) -> io::Result<()> {
     for series in blocking(move || mirrors.summaries()).await?.into_keys() {
         if let keep_from @ Some(_) = first_kept(control, &series) {
             let mirrors = Arc::clone(&control.local.mirrors);
-            blocking(move || mirrors.apply(&MirrorUpdate { series, keep_from, ..MirrorUpdate::default() })).await?;
+            blocking(move || mirrors.apply(&CsvMirrorUpdate { series, keep_from, ..CsvMirrorUpdate::default() }))
+                .await?;
         }
     }
     Ok(())
 }
 
-/// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must answer,
-/// because a shorter mirror with these files would hide those that it lacks.
-async fn add_rebuilt(round: &RepairRound, folder: &Path, series: String) -> io::Result<u64> {
-    let (probe, me) = (MirrorUpdate { series, ..MirrorUpdate::default() }, round.control.parts.cluster.me());
+/// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must
+/// answer, because a shorter mirror with these files would hide those that it lacks.
+async fn add_rebuilt(round: &ReplicaRepairRound, folder: &Path, series: String) -> io::Result<u64> {
+    let (probe, me) = (CsvMirrorUpdate { series, ..CsvMirrorUpdate::default() }, round.control.parts.cluster.me());
     let (mut newest, mut holder) = (String::new(), me);
     for member in round.cluster.members().values().filter(|member| !member.witness) {
         if member.id != me && !round.control.parts.cluster.is_up(member.id) {
@@ -304,15 +314,15 @@ async fn add_rebuilt(round: &RepairRound, folder: &Path, series: String) -> io::
             io::Result::Ok((ids.len() as u64, pieces))
         });
         let (left, pieces) = read.await?;
-        let Some(piece) = pieces.first().filter(|_| offset > 0 || began.elapsed() < REPAIR_INTERVAL) else {
+        let Some(piece) = pieces.first().filter(|_| offset > 0 || began.elapsed() < REPLICA_REPAIR_INTERVAL) else {
             return Ok(left);
         };
         offset = if piece.is_last { 0 } else { offset + piece.content.len() as u64 };
-        newest = send(round, holder, MirrorUpdate { after: newest, pieces, ..probe.clone() }).await?;
+        newest = send(round, holder, CsvMirrorUpdate { after: newest, pieces, ..probe.clone() }).await?;
     }
 }
 
-async fn send(round: &RepairRound, node: NodeId, update: MirrorUpdate) -> io::Result<String> {
+async fn send(round: &ReplicaRepairRound, node: NodeId, update: CsvMirrorUpdate) -> io::Result<String> {
     if node == round.control.parts.cluster.me() {
         let mirrors = Arc::clone(&round.control.local.mirrors);
         return blocking(move || mirrors.apply(&update)).await;

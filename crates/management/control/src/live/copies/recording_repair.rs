@@ -1,16 +1,16 @@
 //! Makes sure that another node has all objects of each recording on this node's disk.
 //!
-//! A new recording is checked once, when it has ended. The whole disk is scanned after a start, when copies are lost, and
-//! daily. Only the counts are kept.
+//! A new recording is checked once, when it has ended. The whole disk is scanned after a start, when copies are lost,
+//! and daily. Only the counts are kept.
 
-use super::{DISK_REQUEST_TIMEOUT, DataSet, REPAIR_INTERVAL, RepairRound, warn};
-use crate::live::erasure::RecordingSweep;
+use super::{PEER_DISK_REQUEST_TIMEOUT, REPLICA_REPAIR_INTERVAL, ReplicaRepairRound, ReplicatedDataSet, warn};
+use crate::live::erasure::RecordingErasureSweep;
 use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::peers::pages;
 use crate::live::{Control, backup};
 use crate::storage::inventory::ReplicaAudit;
-use crate::storage::policy::Cutoffs;
-use backups::{Backup, CallArchive, Day};
+use crate::storage::policy::RetentionCutoffs;
+use backups::{Backup, CallArchive, ManifestDay};
 use futures_util::future::{join_all, try_join_all};
 use placement::NodeId;
 use primitives::clock::Wall;
@@ -19,21 +19,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Service, blocking, until_tick};
+use supervise::{ServiceSpec, blocking, until_tick};
 use tokio::time::{Instant, sleep};
 
 /// The recordings per request, and per round of a scan.
-const BATCH_RECORDINGS: usize = 200;
+const RECORDINGS_PER_REPAIR_BATCH: usize = 200;
 /// How many objects are sent at the same time.
-const CONCURRENT_COPIES: usize = 8;
+const CONCURRENT_RECORDING_OBJECT_COPIES: usize = 8;
 /// A recording without a new object for this long has ended.
 const RECORDING_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(86_400);
-/// A scan that has left copies missing is repeated after this multiple of its duration, but within [`MAX_RETRY_DELAY`].
-const RETRY_FACTOR: u32 = 10;
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// A scan that has left copies missing is repeated after this multiple of its duration, but within
+/// [`MAX_RECORDING_RESCAN_DELAY`].
+const RECORDING_RESCAN_DELAY_FACTOR: u32 = 10;
+const MAX_RECORDING_RESCAN_DELAY: Duration = Duration::from_secs(600);
 /// Recordings are expired whenever their cutoff has moved this far.
-const EXPIRY_MS: u64 = 6 * 3_600_000;
+const RECORDING_EXPIRY_INTERVAL_MS: u64 = 6 * 3_600_000;
 
 #[derive(Default)]
 pub(super) struct RecordingsDataSet {
@@ -41,7 +42,7 @@ pub(super) struct RecordingsDataSet {
     growing: BTreeMap<String, Instant>,
     /// Where the others are; `None` until a scan is complete.
     ended: Option<ReplicaAudit>,
-    scan: Option<Scan>,
+    scan: Option<RecordingRepairScan>,
     /// When the last scan ended, and the pause before another may begin.
     scanned: Option<(Instant, Duration)>,
     warned: Option<Instant>,
@@ -49,28 +50,28 @@ pub(super) struct RecordingsDataSet {
     cutoff: Wall,
 }
 
-struct Scan {
+struct RecordingRepairScan {
     calls: Box<dyn Iterator<Item = String> + Send + Sync>,
     found: ReplicaAudit,
     began: Instant,
     batches: u32,
 }
 
-/// The pause before a scan is repeated. It spares the disks, so a batch that has waited for a failed node counts as only
-/// one round.
+/// The pause before a scan is repeated. It spares the disks, so a batch that has waited for a failed node counts as
+/// only one round.
 fn retry_pause(took: Duration, batches: u32) -> Duration {
-    (took.min(REPAIR_INTERVAL * batches) * RETRY_FACTOR).min(MAX_RETRY_DELAY)
+    (took.min(REPLICA_REPAIR_INTERVAL * batches) * RECORDING_RESCAN_DELAY_FACTOR).min(MAX_RECORDING_RESCAN_DELAY)
 }
 
-impl DataSet for RecordingsDataSet {
+impl ReplicatedDataSet for RecordingsDataSet {
     const KIND: &'static str = "recordings";
 
     fn open(_: &Control) -> Self {
         Self::default()
     }
 
-    fn expiry(control: &Arc<Control>) -> Option<Service> {
-        Some(Service::new("recording_retention", Arc::clone(control), |control| async move {
+    fn expiry(control: &Arc<Control>) -> Option<ServiceSpec> {
+        Some(ServiceSpec::new("recording_retention", Arc::clone(control), |control| async move {
             expire_recordings(&control).await
         }))
     }
@@ -80,11 +81,16 @@ impl DataSet for RecordingsDataSet {
         calls.recordings_since = job.control.local.policy.cutoffs().recordings;
     }
 
-    fn restore(job: &backup::BackupWorker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
+    fn restore(
+        job: &backup::BackupWorker,
+        backup: &Backup<'_>,
+        day: &ManifestDay,
+        cutoffs: RetentionCutoffs,
+    ) -> io::Result<()> {
         if day.end() > cutoffs.recordings { job.restore_recordings(backup, day) } else { Ok(()) }
     }
 
-    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
+    async fn repair(&mut self, round: &ReplicaRepairRound) -> io::Result<Option<ReplicaAudit>> {
         let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
         self.repair_store(round, store, round.control.local.policy.cutoffs().recordings).await
     }
@@ -99,15 +105,15 @@ impl DataSet for RecordingsDataSet {
 /// The audio of the mailboxes, which is repaired like recordings.
 pub(super) struct VoicemailDataSet(RecordingsDataSet);
 
-impl DataSet for VoicemailDataSet {
+impl ReplicatedDataSet for VoicemailDataSet {
     const KIND: &'static str = "voicemail";
 
     fn open(_: &Control) -> Self {
         Self(RecordingsDataSet::default())
     }
 
-    fn expiry(control: &Arc<Control>) -> Option<Service> {
-        Some(Service::new("voicemail_retention", Arc::clone(control), |control| async move {
+    fn expiry(control: &Arc<Control>) -> Option<ServiceSpec> {
+        Some(ServiceSpec::new("voicemail_retention", Arc::clone(control), |control| async move {
             control.expire_voicemail().await
         }))
     }
@@ -120,7 +126,7 @@ impl DataSet for VoicemailDataSet {
         job.restore_voicemail(backup, revision)
     }
 
-    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
+    async fn repair(&mut self, round: &ReplicaRepairRound) -> io::Result<Option<ReplicaAudit>> {
         self.0.repair_store(round, round.control.voicemail_store(), Wall(0)).await
     }
 
@@ -132,7 +138,7 @@ impl DataSet for VoicemailDataSet {
 impl RecordingsDataSet {
     async fn repair_store(
         &mut self,
-        round: &RepairRound,
+        round: &ReplicaRepairRound,
         store: &Arc<Store>,
         cutoff: Wall,
     ) -> io::Result<Option<ReplicaAudit>> {
@@ -145,7 +151,7 @@ impl RecordingsDataSet {
         result.inspect_err(|_| *self = Self::default())
     }
 
-    async fn advance(&mut self, round: &RepairRound, store: &Arc<Store>) -> io::Result<Option<ReplicaAudit>> {
+    async fn advance(&mut self, round: &ReplicaRepairRound, store: &Arc<Store>) -> io::Result<Option<ReplicaAudit>> {
         let quiet: Vec<String> =
             self.growing.extract_if(.., |_, at| at.elapsed() >= RECORDING_IDLE_TIMEOUT).map(|it| it.0).collect();
         for node in self.check(round, store, &quiet).await? {
@@ -153,7 +159,7 @@ impl RecordingsDataSet {
             self.ended.iter_mut().chain(scanned).for_each(|audit| audit.add(1, node));
         }
         if self.scan.is_none() && self.is_scan_due(round, store) {
-            self.scan = Some(Scan {
+            self.scan = Some(RecordingRepairScan {
                 calls: store.calls_here().await?,
                 found: ReplicaAudit::default(),
                 began: Instant::now(),
@@ -170,7 +176,7 @@ impl RecordingsDataSet {
         Ok(Some(audit))
     }
 
-    fn is_scan_due(&self, round: &RepairRound, store: &Store) -> bool {
+    fn is_scan_due(&self, round: &ReplicaRepairRound, store: &Store) -> bool {
         let Some((audit, (at, pause))) = self.ended.as_ref().zip(self.scanned) else { return true };
         let is_outdated = match store.is_uploading() {
             true => !audit.holdings.is_empty(),
@@ -179,12 +185,12 @@ impl RecordingsDataSet {
         at.elapsed() >= if is_outdated { pause } else { DAY }
     }
 
-    async fn continue_scan(&mut self, round: &RepairRound, store: &Arc<Store>) -> io::Result<()> {
+    async fn continue_scan(&mut self, round: &ReplicaRepairRound, store: &Arc<Store>) -> io::Result<()> {
         let Some(mut scan) = self.scan.take() else { return Ok(()) };
         let (mut calls, mut scan) =
-            blocking(move || (Vec::from_iter(scan.calls.by_ref().take(BATCH_RECORDINGS)), scan)).await;
+            blocking(move || (Vec::from_iter(scan.calls.by_ref().take(RECORDINGS_PER_REPAIR_BATCH)), scan)).await;
         scan.batches += 1;
-        let is_last = calls.len() < BATCH_RECORDINGS;
+        let is_last = calls.len() < RECORDINGS_PER_REPAIR_BATCH;
         calls.retain(|call| !self.growing.contains_key(call));
         self.check(round, store, &calls).await?.into_iter().for_each(|node| scan.found.add(1, node));
         if is_last {
@@ -201,14 +207,14 @@ impl RecordingsDataSet {
     /// Repairs recordings. Returns for each one that is still kept here the other node that has it, if any.
     async fn check(
         &mut self,
-        round: &RepairRound,
+        round: &ReplicaRepairRound,
         store: &Arc<Store>,
         calls: &[String],
     ) -> io::Result<Vec<Option<NodeId>>> {
         let (mut found, cutoff) = (Vec::new(), self.cutoff);
         // What waits for a working bucket is safe once it is there.
         let keepers = if store.is_uploading() { &[][..] } else { &round.keepers[..] };
-        for calls in calls.chunks(BATCH_RECORDINGS) {
+        for calls in calls.chunks(RECORDINGS_PER_REPAIR_BATCH) {
             let own = store.digests_here(calls.to_vec()).await?;
             let asked: Vec<_> = keepers.iter().map(|node| digests(round, *node, calls.to_vec())).collect();
             let mut others: Vec<(NodeId, Vec<u64>)> = join_all(asked).await.into_iter().flatten().collect();
@@ -245,7 +251,7 @@ impl RecordingsDataSet {
     /// Sends a node the objects of a recording that it lacks.
     async fn complete(
         &mut self,
-        round: &RepairRound,
+        round: &ReplicaRepairRound,
         store: &Arc<Store>,
         node: NodeId,
         call: &str,
@@ -255,11 +261,12 @@ impl RecordingsDataSet {
         let read = |answer| if let NodeReply::RecordingNames(page) = answer { Some(page) } else { None };
         let turn = |question| async move { round.ask(node, question, read).await.map_err(|error| error.to_string()) };
         // After a failure, more objects are sent than necessary.
-        let theirs =
-            BTreeSet::from_iter(pages(usize::MAX, Instant::now() + DISK_REQUEST_TIMEOUT, question, turn).await.0.rows);
+        let theirs = BTreeSet::from_iter(
+            pages(usize::MAX, Instant::now() + PEER_DISK_REQUEST_TIMEOUT, question, turn).await.0.rows,
+        );
         let lacking: Vec<ObjectName> =
             names.iter().filter(|name| !theirs.contains(&name.to_string())).cloned().collect();
-        for names in lacking.chunks(CONCURRENT_COPIES) {
+        for names in lacking.chunks(CONCURRENT_RECORDING_OBJECT_COPIES) {
             let sending: Vec<_> = names.iter().map(|name| send(round, store, node, call, name)).collect();
             try_join_all(sending).await?;
         }
@@ -273,11 +280,11 @@ impl RecordingsDataSet {
 }
 
 async fn expire_recordings(control: &Control) {
-    let (mut done, mut sweep) = (Wall(0), RecordingSweep::default());
+    let (mut done, mut sweep) = (Wall(0), RecordingErasureSweep::default());
     loop {
-        sleep(until_tick(REPAIR_INTERVAL)).await;
+        sleep(until_tick(REPLICA_REPAIR_INTERVAL)).await;
         let cutoff = control.local.policy.cutoffs().recordings;
-        let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= EXPIRY_MS;
+        let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= RECORDING_EXPIRY_INTERVAL_MS;
         if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
             store.expire(cutoff).await;
             done = cutoff;
@@ -286,14 +293,20 @@ async fn expire_recordings(control: &Control) {
     }
 }
 
-async fn digests(round: &RepairRound, node: NodeId, calls: Vec<String>) -> Option<(NodeId, Vec<u64>)> {
+async fn digests(round: &ReplicaRepairRound, node: NodeId, calls: Vec<String>) -> Option<(NodeId, Vec<u64>)> {
     let read = |answer| if let NodeReply::RecordingDigests { digests } = answer { Some(digests) } else { None };
     let count = calls.len();
     let digests = round.ask(node, NodeQuery::RecordingDigests { calls }, read).await.ok()?;
     (digests.len() == count).then_some((node, digests))
 }
 
-async fn send(round: &RepairRound, store: &Arc<Store>, node: NodeId, call: &str, name: &ObjectName) -> io::Result<()> {
+async fn send(
+    round: &ReplicaRepairRound,
+    store: &Arc<Store>,
+    node: NodeId,
+    call: &str,
+    name: &ObjectName,
+) -> io::Result<()> {
     let content = match store.get_here(call.to_owned(), name.clone()).await {
         // It has been uploaded or has expired, or a power failure has left nothing to copy.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => return Ok(()),
@@ -309,6 +322,6 @@ mod tests {
 
     #[test]
     fn retry_waits_for_long_only_after_a_large_scan() {
-        assert_eq!([1, 1_000].map(|batches| retry_pause(DISK_REQUEST_TIMEOUT * 2, batches).as_secs()), [10, 200]);
+        assert_eq!([1, 1_000].map(|batches| retry_pause(PEER_DISK_REQUEST_TIMEOUT * 2, batches).as_secs()), [10, 200]);
     }
 }

@@ -5,12 +5,12 @@
 //! events, so that they survive the loss of this node's disk.
 
 use super::calls::{self, CallStage};
-use super::recordings::PendingRecordings;
+use super::recordings::PendingRecordingEvents;
 use super::reports_for_cluster;
 use crate::live::Control;
 use crate::live::local::LocalResponder;
 use api::show_time;
-use cdr_log::Consumer;
+use cdr_log::EventConsumer;
 use events::{EVENT_RETENTION, Event};
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
@@ -19,28 +19,28 @@ use schema::{EventType, Row};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Backlog, Service, StateGuard};
+use supervise::{PanicSafeBatch, ServiceSpec, ServiceStateGuard};
 use switch::feed::{BindingChange, EventReport};
 
 /// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
-const COLLECT_INTERVAL: Duration = Duration::from_millis(50);
+const EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(50);
 /// The polling interval while nothing subscribes to the events of calls or registrations.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_EVENT_COLLECTION_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before collecting events again after a failure.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const EVENT_COLLECTION_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most CDRs turned into events in one collection.
-const MAX_BATCH_CDRS: usize = 2000;
+const MAX_CDRS_PER_EVENT_BATCH: usize = 2000;
 /// The largest revision that is searched for port orders, in rows. A larger one is an import or a restore.
-const MAX_SEARCHED_ROWS: u64 = 20_000;
+const MAX_PORT_ORDER_SEARCH_ROWS: u64 = 20_000;
 
-type CollectError = Box<dyn std::error::Error + Send + Sync>;
+type EventCollectionError = Box<dyn std::error::Error + Send + Sync>;
 
-pub(super) fn service(control: &Arc<Control>) -> Service {
-    let (state, feed) = ((EventCollector::new(control), Backlog::default()), Arc::clone(&control.parts.feed));
-    Service::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
+pub(super) fn service(control: &Arc<Control>) -> ServiceSpec {
+    let (state, feed) = ((EventCollector::new(control), PanicSafeBatch::default()), Arc::clone(&control.parts.feed));
+    ServiceSpec::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
 }
 
-async fn run(mut state: StateGuard<(EventCollector, Backlog<EventReport>)>) {
+async fn run(mut state: ServiceStateGuard<(EventCollector, PanicSafeBatch<EventReport>)>) {
     let local = Arc::clone(&state.0.local);
     loop {
         state.0.recordings.poll();
@@ -52,24 +52,24 @@ async fn run(mut state: StateGuard<(EventCollector, Backlog<EventReport>)>) {
         (collected, state) = supervise::blocking(collect).await;
         let (demand, is_idle) = (local.events.demand(), collected.is_ok() && state.0.idle_revision.is_some());
         let pause = match collected {
-            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => COLLECT_INTERVAL,
-            Ok(()) => supervise::until_tick(IDLE_POLL_INTERVAL),
+            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => EVENT_COLLECTION_INTERVAL,
+            Ok(()) => supervise::until_tick(IDLE_EVENT_COLLECTION_INTERVAL),
             Err(error) => {
                 tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
-                RETRY_DELAY
+                EVENT_COLLECTION_RETRY_DELAY
             }
         };
         tokio::time::sleep(pause).await;
         while is_idle && state.0.stays_idle() {
-            tokio::time::sleep(supervise::until_tick(IDLE_POLL_INTERVAL)).await;
+            tokio::time::sleep(supervise::until_tick(IDLE_EVENT_COLLECTION_INTERVAL)).await;
         }
     }
 }
 
 struct EventCollector {
     local: Arc<LocalResponder>,
-    cdrs: Consumer,
-    recordings: PendingRecordings,
+    cdrs: EventConsumer,
+    recordings: PendingRecordingEvents,
     /// A position in the CDR log that waits for the events of the recordings below this number.
     unannounced: Option<(u64, u64)>,
     /// A position in the CDR log, and the sequence number of the event that must be replicated before it is committed.
@@ -85,7 +85,7 @@ struct EventCollector {
 
 impl EventCollector {
     fn new(control: &Arc<Control>) -> Self {
-        let (local, recordings) = (Arc::clone(&control.local), PendingRecordings::new(Arc::clone(control)));
+        let (local, recordings) = (Arc::clone(&control.local), PendingRecordingEvents::new(Arc::clone(control)));
         let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
         Self {
@@ -110,7 +110,7 @@ impl EventCollector {
         is_idle
     }
 
-    fn collect(&mut self, reports: &mut Backlog<EventReport>) -> Result<(), CollectError> {
+    fn collect(&mut self, reports: &mut PanicSafeBatch<EventReport>) -> Result<(), EventCollectionError> {
         let local = Arc::clone(&self.local);
         let (parts, events) = (&local.parts, &local.events);
         let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
@@ -135,7 +135,7 @@ impl EventCollector {
         events.publish(&self.unpublished)?;
         self.unpublished.clear();
         // CDRs are read first and published last, so that they follow their calls' reports.
-        let rows = self.cdrs.read(MAX_BATCH_CDRS)?;
+        let rows = self.cdrs.read(MAX_CDRS_PER_EVENT_BATCH)?;
         let written: Vec<Event> = rows.iter().flat_map(|row| self.implied(row, CallStage::Written)).collect();
         let mut bindings = 0;
         let convert = |report: EventReport| {
@@ -162,7 +162,7 @@ impl EventCollector {
     }
 
     /// The events of a row that have a subscriber, and that the log lacks.
-    fn implied(&self, row: &cdr_log::read::Columns, stage: CallStage) -> Vec<Event> {
+    fn implied(&self, row: &cdr_log::read::RowByColumnName, stage: CallStage) -> Vec<Event> {
         let (events, demand) = (&self.local.events, self.local.events.demand());
         let may_repeat = |kind| {
             matches!(
@@ -244,7 +244,7 @@ fn occurrence(info: &RevisionInfo) -> String {
 /// An event for each port order that a revision created or changed.
 fn port_orders(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
     let view = handle.view();
-    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > MAX_SEARCHED_ROWS {
+    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > MAX_PORT_ORDER_SEARCH_ROWS {
         return Vec::new();
     }
     let rows = handle.written(info.revision).inspect_err(|error| {

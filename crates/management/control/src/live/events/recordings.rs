@@ -2,7 +2,7 @@
 //! published, so that a crash does not lose it.
 
 use crate::live::Control;
-use cdr_log::read::Columns;
+use cdr_log::read::RowByColumnName;
 use events::Event;
 use schema::EventType;
 use serde_json::json;
@@ -13,15 +13,15 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The most recordings that wait for their event, and the most that are looked up at the same time.
-const MAX_PENDING_RECORDINGS: usize = 20_000;
-const MAX_CONCURRENT_LOOKUPS: usize = 8;
+const MAX_PENDING_RECORDING_EVENTS: usize = 20_000;
+const MAX_CONCURRENT_RECORDING_LOOKUPS: usize = 8;
 /// How often the storage is checked for the last audio, and asked again after a failure.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+const RECORDING_STORED_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RECORDING_LOOKUP_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a recording may be unreadable before its event is given up.
-const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(3600);
+const UNREADABLE_RECORDING_TIMEOUT: Duration = Duration::from_secs(3600);
 
-enum LookupState {
+enum RecordingLookupState {
     /// With the call's ID.
     New(String),
     Locating(oneshot::Receiver<Event>),
@@ -30,29 +30,34 @@ enum LookupState {
 }
 
 /// The recordings whose events are not published yet, by their order in the CDR log.
-pub(super) struct PendingRecordings {
+pub(super) struct PendingRecordingEvents {
     control: Arc<Control>,
     lookups: Arc<Semaphore>,
-    all: BTreeMap<u64, LookupState>,
+    all: BTreeMap<u64, RecordingLookupState>,
     /// The number of the next recording.
     pub(super) next: u64,
 }
 
-impl PendingRecordings {
+impl PendingRecordingEvents {
     pub(super) fn new(control: Arc<Control>) -> Self {
-        Self { control, lookups: Arc::new(Semaphore::new(MAX_CONCURRENT_LOOKUPS)), all: BTreeMap::new(), next: 0 }
+        Self {
+            control,
+            lookups: Arc::new(Semaphore::new(MAX_CONCURRENT_RECORDING_LOOKUPS)),
+            all: BTreeMap::new(),
+            next: 0,
+        }
     }
 
     /// Adds the recording of a finished CDR row, if it is the last of a recorded call.
-    pub(super) fn add(&mut self, row: &Columns) {
+    pub(super) fn add(&mut self, row: &RowByColumnName) {
         let column = |name: &str| row.get(name).map_or("", String::as_str);
         if column("final") != "true" || column("recording").is_empty() {
             return;
         }
-        if self.all.len() >= MAX_PENDING_RECORDINGS {
+        if self.all.len() >= MAX_PENDING_RECORDING_EVENTS {
             return metrics::counter!("tandem_events_lost_total").increment(1);
         }
-        self.all.insert(self.next, LookupState::New(column("call_id").to_owned()));
+        self.all.insert(self.next, RecordingLookupState::New(column("call_id").to_owned()));
         self.next += 1;
     }
 
@@ -60,28 +65,30 @@ impl PendingRecordings {
     pub(super) fn poll(&mut self) {
         for progress in self.all.values_mut() {
             match progress {
-                LookupState::New(call) => {
+                RecordingLookupState::New(call) => {
                     let (sender, receiver) = oneshot::channel();
                     let locating = locate(Arc::clone(&self.control), Arc::clone(&self.lookups), std::mem::take(call));
                     supervise::spawn(deliver(locating, sender));
-                    *progress = LookupState::Locating(receiver);
+                    *progress = RecordingLookupState::Locating(receiver);
                 }
-                LookupState::Locating(receiver) => match receiver.try_recv() {
+                RecordingLookupState::Locating(receiver) => match receiver.try_recv() {
                     Err(oneshot::error::TryRecvError::Empty) => {}
-                    result => *progress = LookupState::Located(result.ok()),
+                    result => *progress = RecordingLookupState::Located(result.ok()),
                 },
-                LookupState::Located(_) => {}
+                RecordingLookupState::Located(_) => {}
             }
         }
     }
 
     /// The events to publish. They stay until [`Self::forget_located`].
     pub(super) fn located(&self) -> impl Iterator<Item = Event> {
-        self.all.values().filter_map(|it| if let LookupState::Located(event) = it { event.clone() } else { None })
+        self.all
+            .values()
+            .filter_map(|it| if let RecordingLookupState::Located(event) = it { event.clone() } else { None })
     }
 
     pub(super) fn forget_located(&mut self) {
-        self.all.retain(|_, progress| !matches!(progress, LookupState::Located(_)));
+        self.all.retain(|_, progress| !matches!(progress, RecordingLookupState::Located(_)));
     }
 
     /// Whether all recordings with a lower number have been announced.
@@ -95,7 +102,7 @@ async fn deliver(locating: impl Future<Output = Option<Event>>, mut sender: ones
     let result = tokio::select! {
         biased;
         () = sender.closed() => return,
-        result = timeout(UNREADABLE_TIMEOUT, locating) => result,
+        result = timeout(UNREADABLE_RECORDING_TIMEOUT, locating) => result,
     };
     match result {
         Ok(Some(event)) => _ = sender.send(event),
@@ -107,7 +114,7 @@ async fn deliver(locating: impl Future<Output = Option<Event>>, mut sender: ones
 /// Waits until a call's recording is stored and can be read.
 async fn locate(control: Arc<Control>, lookups: Arc<Semaphore>, call: String) -> Option<Event> {
     while control.parts.calls.recordings().is_none_or(|store| store.is_writing(&call)) {
-        sleep(POLL_INTERVAL).await;
+        sleep(RECORDING_STORED_POLL_INTERVAL).await;
     }
     let timeline = loop {
         let permit = lookups.acquire().await;
@@ -115,7 +122,7 @@ async fn locate(control: Arc<Control>, lookups: Arc<Semaphore>, call: String) ->
             break found?.timeline;
         }
         drop(permit);
-        sleep(RETRY_DELAY).await;
+        sleep(RECORDING_LOOKUP_RETRY_DELAY).await;
     };
     let data = json!({
         "call_id": call,

@@ -12,11 +12,11 @@ use switch::trunks::TrunkStatus;
 use trunk::gateway::GatewayState;
 
 /// The interval for checking whether a trunk has gone down or come back.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const TRUNK_STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(control: &Control) {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep(TRUNK_STATE_CHECK_INTERVAL).await;
         if !control.events().is_recording() || !reports_for_cluster(&control.parts) {
             continue;
         }

@@ -1,9 +1,11 @@
 //! Reads a rate sheet with the import profiles of its deck, and stores the options that it was read with.
 
-use super::{ImpactEstimator, ParsedRows, feed};
+use super::{ImportImpactEstimator, ParsedImportRows, feed};
 use crate::Upload;
 use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
-use importer::{Answer, DeletionPolicy, Preview, Question, RateList, RateOptions, Rates, ReadOptions};
+use importer::{
+    DeletedPrefixPolicy, FilePreview, ImportQuestionAnswer, PreviewQuestion, RateList, RateOptions, Rates, ReadOptions,
+};
 use primitives::clock::Wall;
 use schema::{Change, Deck, ImportProfile, Row};
 use std::path::Path;
@@ -14,14 +16,21 @@ pub(super) fn read(
     is_preview: bool,
     (file, how): (&Path, ReadOptions),
     upload: Upload,
-    weigher: &ImpactEstimator<'_>,
-) -> Result<(ParsedRows, Imported), Problem> {
+    weigher: &ImportImpactEstimator<'_>,
+) -> Result<(ParsedImportRows, Imported), Problem> {
     let tables = weigher.view.tables();
     let head = tables.decks().get(deck).map(|deck| &*deck.head);
     let stored = head.and_then(|head| head.import.clone()).unwrap_or_default();
     let (deck, replace, now) = (deck.into(), weigher.replace, supervise::now().wall);
-    let options =
-        RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted: DeletionPolicy::Closed, now };
+    let options = RateOptions {
+        deck,
+        from: None,
+        replace,
+        dates: None,
+        decimal: None,
+        deleted: DeletedPrefixPolicy::Closed,
+        now,
+    };
     let mut reader = Rates::new(file, options).with(ReadOptions { stored, ..how }).with_tables(tables);
     feed(upload, |bytes| {
         reader.feed(bytes);
@@ -32,10 +41,10 @@ pub(super) fn read(
     // The upload may have taken a while, and calls were priced with the old rates meanwhile.
     let list = list.map(|list| list.at(start_of_undated(supervise::now().wall), weigher.kept_since));
     // The deck's other rates are deleted without being listed.
-    let staged = |list: RateList| ParsedRows::Rates(list.into(), None);
+    let staged = |list: RateList| ParsedImportRows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
         Ok((rows, answer)) => (rows, answer, None),
-        Err(problem) if is_preview => (ParsedRows::Nothing, Imported::default(), Some(problem)),
+        Err(problem) if is_preview => (ParsedImportRows::Nothing, Imported::default(), Some(problem)),
         Err(problem) => return Err(problem),
     };
     let changed =
@@ -49,8 +58,8 @@ pub(super) fn read(
     answer.profile_changed = changed.is_some();
     answer.preview = is_preview.then(|| shown(preview, refusal));
     let rows = match (rows, changed.filter(|_| !weigher.dry_run)) {
-        (ParsedRows::Rates(list, _), deck) => ParsedRows::Rates(list, deck),
-        (_, Some(deck)) => ParsedRows::Change(Change { put: vec![Row::Deck(deck)], delete: Vec::new() }),
+        (ParsedImportRows::Rates(list, _), deck) => ParsedImportRows::Rates(list, deck),
+        (_, Some(deck)) => ParsedImportRows::Change(Change { put: vec![Row::Deck(deck)], delete: Vec::new() }),
         (rows, None) => rows,
     };
     Ok((rows, answer))
@@ -67,7 +76,7 @@ fn remember(
     head: &Deck,
     profile: &ImportProfile,
     answer: &mut Imported,
-    weigher: &ImpactEstimator<'_>,
+    weigher: &ImportImpactEstimator<'_>,
 ) -> Option<Arc<Deck>> {
     let stored = head.import.as_deref().unwrap_or_default();
     let profiles = profile.added_to(stored);
@@ -85,15 +94,15 @@ fn remember(
 }
 
 /// Converts a preview. `refusal` is the error that the import would have ended with.
-fn shown(preview: Preview, refusal: Option<Problem>) -> ImportPreview {
-    let Preview { columns, rows, fields, questions, profile: _ } = preview;
-    let option = |Answer { option, value, input, is_proposed }| ImportOption {
+fn shown(preview: FilePreview, refusal: Option<Problem>) -> ImportPreview {
+    let FilePreview { columns, rows, fields, questions, profile: _ } = preview;
+    let option = |ImportQuestionAnswer { option, value, input, is_proposed }| ImportOption {
         option: option.to_owned(),
         value,
         input: input.map(str::to_owned),
         proposed: is_proposed,
     };
-    let question = |Question { error, answers }| ImportQuestion {
+    let question = |PreviewQuestion { error, answers }| ImportQuestion {
         problem: Problem::of_tables(&[error]),
         answers: answers.into_iter().map(option).collect(),
     };

@@ -2,7 +2,7 @@
 
 use super::{CdrFileQuery, CdrWithCursor, NodeQuery, NodeReply, Page};
 use bytes::Bytes;
-use proto::{Convert, Method, Reply, Request};
+use proto::{GrpcMethod, Reply, Request, WireConvert};
 
 /// Converts between an enum and the messages of all methods. A variant either has the fields of its message
 /// (`by_field`), has one field that converts to the message (`whole`), or has no message (`except`).
@@ -18,21 +18,21 @@ macro_rules! messages {
             pub(crate) fn into_message(self) -> Option<$any> {
                 Some(match self {
                     $(Self::$variant { $($field),* } => {
-                        $any::$method(proto::$message { $($field: Convert::into_wire($field)),* })
+                        $any::$method(proto::$message { $($field: WireConvert::into_wire($field)),* })
                     })*
-                    $(Self::$whole { $only: value } => $any::$whole_method(Convert::into_wire(value)),)*
+                    $(Self::$whole { $only: value } => $any::$whole_method(WireConvert::into_wire(value)),)*
                     $(Self::$other { .. })|* => return None,
                 })
             }
 
             /// Decodes the message of a method; `None` if it is malformed.
             #[allow(clippy::init_numbered_fields, reason = "one syntax for named and numbered fields")]
-            pub(crate) fn decode(method: Method, bytes: Bytes) -> Option<Self> {
+            pub(crate) fn decode(method: GrpcMethod, bytes: Bytes) -> Option<Self> {
                 Some(match $any::decode(method, bytes)? {
                     $($any::$method(proto::$message { $($field),* }) => {
-                        Self::$variant { $($field: Convert::from_wire($field)?),* }
+                        Self::$variant { $($field: WireConvert::from_wire($field)?),* }
                     })*
-                    $($any::$whole_method(message) => Self::$whole { $only: Convert::from_wire(message)? },)*
+                    $($any::$whole_method(message) => Self::$whole { $only: WireConvert::from_wire(message)? },)*
                 })
             }
         }

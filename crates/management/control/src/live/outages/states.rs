@@ -3,7 +3,7 @@
 use crate::ControlPlane as _;
 use crate::live::Control;
 use crate::live::events::reports_for_cluster;
-use availability::{Condition, Span, Subject};
+use availability::{ServiceCondition, Span, Subject};
 use primitives::clock::Instant;
 use schema::{Name, Prefix, Tables, Trunk};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,11 +13,11 @@ use switch::trunks::TrunkStatus;
 use trunk::gateway::GatewayState;
 
 /// The interval at which the other nodes are queried while a trunk is down here.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
+const DOWN_TRUNK_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The most routes that are read of a plan without a default route.
-const MAX_SCANNED_ROUTES: usize = 10_000;
+const MAX_OUTAGE_CHECK_ROUTES: usize = 10_000;
 
-type Conditions = BTreeMap<Subject, Condition>;
+type OutageConditions = BTreeMap<Subject, ServiceCondition>;
 
 /// The last query of all nodes. A trunk that works here is in service, so queries are rare.
 #[derive(Default)]
@@ -37,19 +37,20 @@ impl TrunkStates {
         let mut current = self.faults(control).await;
         let (view, now) = (tables.view(), control.corrected_now());
         for trunk in view.trunks().filter(|trunk| trunk.is_disabled(now)) {
-            current.entry(Subject::Trunk(trunk.name.clone())).or_insert(Condition::Disabled);
+            current.entry(Subject::Trunk(trunk.name.clone())).or_insert(ServiceCondition::Disabled);
         }
         let stranded = without_carrier(view.tables(), &current);
-        current.extend(stranded.into_iter().map(|account| (Subject::Account(account), Condition::NoCarrier)));
+        current.extend(stranded.into_iter().map(|account| (Subject::Account(account), ServiceCondition::NoCarrier)));
         tables.availability().transitions(current, now)
     }
 
-    async fn faults(&mut self, control: &Control) -> Conditions {
-        let is_fault = |span: &Span| matches!(span.condition, Condition::GatewaysDown | Condition::NotRegistered);
-        let recorded: Conditions =
+    async fn faults(&mut self, control: &Control) -> OutageConditions {
+        let is_fault =
+            |span: &Span| matches!(span.condition, ServiceCondition::GatewaysDown | ServiceCondition::NotRegistered);
+        let recorded: OutageConditions =
             control.parts.tables.availability().open().filter(is_fault).map(|it| (it.subject, it.condition)).collect();
         let (suspects, now) = (suspects(control), supervise::now().mono);
-        let is_fresh = suspects == self.suspects && now.since(self.queried) < RECHECK_INTERVAL;
+        let is_fresh = suspects == self.suspects && now.since(self.queried) < DOWN_TRUNK_RECHECK_INTERVAL;
         self.suspects = suspects;
         if is_fresh || self.suspects.is_empty() && recorded.is_empty() {
             return recorded;
@@ -79,25 +80,25 @@ fn suspects(control: &Control) -> Vec<(Name, bool)> {
 }
 
 /// Why a trunk is out of service. After a restart, its `recorded` outage lasts until the trunk is known to work.
-fn condition(trunk: &api::Trunk, recorded: Option<Condition>) -> Option<Condition> {
+fn condition(trunk: &api::Trunk, recorded: Option<ServiceCondition>) -> Option<ServiceCondition> {
     let is_down =
-        |it: &api::Gateway| it.state == "down" || it.state != "up" && recorded == Some(Condition::GatewaysDown);
+        |it: &api::Gateway| it.state == "down" || it.state != "up" && recorded == Some(ServiceCondition::GatewaysDown);
     if !trunk.gateways.is_empty() && trunk.gateways.iter().all(is_down) {
-        return Some(Condition::GatewaysDown);
+        return Some(ServiceCondition::GatewaysDown);
     }
     let has_failed = recorded.is_some() || trunk.nodes.iter().any(|node| node.why.is_some());
-    (trunk.registered == Some(false) && has_failed).then_some(Condition::NotRegistered)
+    (trunk.registered == Some(false) && has_failed).then_some(ServiceCondition::NotRegistered)
 }
 
 /// The accounts with a plan whose default route, or else every route, has only trunks that are `out` of service.
-fn without_carrier(tables: &Tables, out: &Conditions) -> Vec<Name> {
+fn without_carrier(tables: &Tables, out: &OutageConditions) -> Vec<Name> {
     let mut dead = BTreeSet::new();
     for (name, plan) in tables.plans().iter().take_while(|_| !out.is_empty()) {
         let default = plan.routes().get(&Prefix::leading(""));
         let routes = default.into_iter().chain(plan.routes().values().take(if default.is_some() {
             0
         } else {
-            MAX_SCANNED_ROUTES
+            MAX_OUTAGE_CHECK_ROUTES
         }));
         let mut trunks = routes.flat_map(|route| route.iter()).flat_map(|it| it.trunks.iter()).peekable();
         if trunks.peek().is_some() && trunks.all(|it| out.contains_key(&Subject::Trunk(it.trunk.clone()))) {

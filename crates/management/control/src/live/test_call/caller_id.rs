@@ -21,7 +21,8 @@ pub(super) async fn examine(
     let mut returned = Vec::new();
     if let Some(did) = view.number(called) {
         let account = did.account.as_deref().map(str::to_owned);
-        let page = control.calls(CallFilter { account, limit: Some(api::LIMIT_MAX), ..CallFilter::default() }).await;
+        let page =
+            control.calls(CallFilter { account, limit: Some(api::MAX_LISTING_ROWS), ..CallFilter::default() }).await;
         // The age does not depend on another node's clock.
         let is_ours = |call: &Call| {
             !call.ingress_trunk.starts_with(Trunk::TEST_PREFIX)

@@ -2,11 +2,11 @@
 
 use super::envelope_object;
 use crate::live::Control;
-use call::effect::voicemail::{Pin, VoicemailAction, VoicemailRecording, VoicemailReply, VoicemailRequest};
+use call::effect::voicemail::{VoicemailAction, VoicemailPin, VoicemailRecording, VoicemailReply, VoicemailRequest};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use mailboxes::{Envelope, Mailbox, Operation};
-use recordings::{Object, ObjectName, voice};
+use mailboxes::{Mailbox, Operation, RecordingDestination};
+use recordings::{ObjectName, StoredObject, voice};
 use schema::Voicemail;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The longest that a party waits for a reply.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
+const MAILBOX_REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The silence that ends a recording.
-pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const VOICEMAIL_SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Audio that is over this soon is only the noise of a caller who hangs up at the tone.
-const TONE_MS: u64 = 800;
+const MIN_VOICEMAIL_AUDIO_MS: u64 = 800;
 
 /// Runs each request in a task of its own. A call has at most a few at a time.
 pub(super) async fn serve(control: &Arc<Control>) {
@@ -45,8 +45,8 @@ pub(super) async fn serve(control: &Arc<Control>) {
         }
         supervise::spawn(async move {
             let VoicemailJob { request, audio, reply, .. } = &mut job;
-            let limit =
-                REPLY_TIMEOUT + Duration::from_secs(audio.as_ref().map_or(0, |_| Voicemail::MAX_SECONDS.into()));
+            let limit = MAILBOX_REPLY_TIMEOUT
+                + Duration::from_secs(audio.as_ref().map_or(0, |_| Voicemail::MAX_SECONDS.into()));
             let work = async {
                 if let Some(mut written) = earlier {
                     written.closed().await;
@@ -64,7 +64,7 @@ fn has_room(control: &Control, user: &str, take: &VoicemailRecording, running: u
     let (view, (new, heard)) =
         (control.parts.tables.view(), control.parts.tables.voicemail_counts(user).unwrap_or_default());
     let quota = view.user(user).and_then(|user| user.voicemail.as_ref()).map_or(0, |it| it.max_messages);
-    let has_begun = supervise::now().wall.0.abs_diff(take.received.0) >= TONE_MS;
+    let has_begun = supervise::now().wall.0.abs_diff(take.received.0) >= MIN_VOICEMAIL_AUDIO_MS;
     take.is_greeting || has_begun || running < quota.saturating_sub(new + heard) as usize
 }
 
@@ -72,7 +72,7 @@ fn has_room(control: &Control, user: &str, take: &VoicemailRecording, running: u
 async fn execute(
     control: &Control,
     request: &VoicemailRequest,
-    audio: Option<mpsc::Receiver<Object>>,
+    audio: Option<mpsc::Receiver<StoredObject>>,
 ) -> Option<VoicemailReply> {
     let (tables, user) = (&control.parts.tables, &*request.user);
     let mailbox = tables.mailbox(user).filter(|mailbox| [0, mailbox.since].contains(&request.since))?;
@@ -100,8 +100,14 @@ async fn execute(
         }
         VoicemailAction::Record(take) => {
             let VoicemailRecording { id, received, caller, is_greeting, deletions } = take.clone();
-            let envelope = Envelope { user: user.to_owned(), is_greeting, received, caller, ..Envelope::default() };
-            let envelope = Envelope { deletions, ..mailbox.address(&tables.cluster().id, envelope) };
+            let envelope = RecordingDestination {
+                user: user.to_owned(),
+                is_greeting,
+                received,
+                caller,
+                ..RecordingDestination::default()
+            };
+            let envelope = RecordingDestination { deletions, ..mailbox.address(&tables.cluster().id, envelope) };
             return record(control, (&id, &envelope), settings.max_seconds, audio?).await;
         }
         VoicemailAction::Save(id) => return save(control, id).await,
@@ -115,9 +121,9 @@ async fn execute(
 /// Stores audio as it arrives, so that another node has it if this one fails. No object waits for an earlier one.
 async fn record(
     control: &Control,
-    (id, envelope): (&str, &Envelope),
+    (id, envelope): (&str, &RecordingDestination),
     max_seconds: u32,
-    mut audio: mpsc::Receiver<Object>,
+    mut audio: mpsc::Receiver<StoredObject>,
 ) -> Option<VoicemailReply> {
     let elapsed = Duration::from_millis(supervise::now().wall.0.saturating_sub(envelope.received.0));
     // The last segment arrives a moment after its end.
@@ -137,7 +143,7 @@ async fn record(
                     }
                 }
             }
-            () = sleep_until(end.min(heard + SILENCE_TIMEOUT)) => break,
+            () = sleep_until(end.min(heard + VOICEMAIL_SILENCE_TIMEOUT)) => break,
         }
     }
     while let Some(stored) = writes.next().await {
@@ -146,8 +152,8 @@ async fn record(
     is_stored.then_some(VoicemailReply::Done)
 }
 
-fn is_past_tone(name: &ObjectName, envelope: &Envelope) -> bool {
-    matches!(name, ObjectName::Voice(at, ms) if at.0.abs_diff(envelope.received.0) + u64::from(*ms) >= TONE_MS)
+fn is_past_tone(name: &ObjectName, envelope: &RecordingDestination) -> bool {
+    matches!(name, ObjectName::Voice(at, ms) if at.0.abs_diff(envelope.received.0) + u64::from(*ms) >= MIN_VOICEMAIL_AUDIO_MS)
 }
 
 async fn save(control: &Control, id: &str) -> Option<VoicemailReply> {
@@ -164,7 +170,7 @@ async fn verify(
     control: &Control,
     (user, mailbox): (&str, &Mailbox),
     pin: Option<&str>,
-    entered: &Pin,
+    entered: &VoicemailPin,
 ) -> Option<VoicemailReply> {
     let (tables, now) = (&control.parts.tables, supervise::now().wall);
     if mailbox.is_locked(now) {

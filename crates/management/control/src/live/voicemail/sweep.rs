@@ -1,11 +1,11 @@
 //! Reconciles this node's disk with the mailboxes: it delivers the recordings whose calls could not, because their node
 //! failed or had no quorum, and removes the audio of deleted ones.
 
-use super::requests::SILENCE_TIMEOUT;
+use super::requests::VOICEMAIL_SILENCE_TIMEOUT;
 use super::{envelope_object, unavailable};
 use crate::live::Control;
 use api::Problem;
-use mailboxes::{AudioDisposition, Envelope, Message};
+use mailboxes::{AudioDisposition, Message, RecordingDestination};
 use parking_lot::Mutex;
 use recordings::{ObjectName, voice};
 use std::collections::BTreeMap;
@@ -14,11 +14,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 
 /// The pause between two rounds while the disk has voicemail.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+const VOICEMAIL_SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// A recording that has not grown for this long is over, even if another node has taken its call over.
-const RECORDING_IDLE_TIMEOUT: Duration = SILENCE_TIMEOUT.saturating_add(Duration::from_secs(5));
+const VOICEMAIL_RECORDING_IDLE_TIMEOUT: Duration = VOICEMAIL_SILENCE_TIMEOUT.saturating_add(Duration::from_secs(5));
 /// After this long, a recording is announced although no other node accepts a copy.
-const COPY_WAIT: Duration = Duration::from_secs(600);
+const VOICEMAIL_REPLICATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A recording that may have yet to be delivered.
 #[derive(Clone, Copy, PartialEq)]
@@ -32,7 +32,7 @@ struct PendingVoicemail {
 
 impl PendingVoicemail {
     fn new() -> Self {
-        Self { arrived: Instant::now(), due: Instant::now() + RECORDING_IDLE_TIMEOUT, known_ms: 0 }
+        Self { arrived: Instant::now(), due: Instant::now() + VOICEMAIL_RECORDING_IDLE_TIMEOUT, known_ms: 0 }
     }
 }
 
@@ -40,7 +40,7 @@ struct VoicemailSweep<'c> {
     control: &'c Control,
     unsettled: &'c Mutex<BTreeMap<String, PendingVoicemail>>,
     /// The other recordings on this disk.
-    delivered: BTreeMap<String, Envelope>,
+    delivered: BTreeMap<String, RecordingDestination>,
     /// The revision and the sum of all deletions at which none of them was deleted.
     checked: Option<(u64, u64)>,
 }
@@ -62,14 +62,14 @@ impl VoicemailSweep<'_> {
     async fn repeat(&mut self, arrived: &Notify) {
         while let Err(error) = self.scan().await {
             tracing::warn!(%error, "voicemail: failed to list the stored messages; retrying");
-            sleep(RECORDING_IDLE_TIMEOUT).await;
+            sleep(VOICEMAIL_RECORDING_IDLE_TIMEOUT).await;
         }
         loop {
             let is_idle = self.delivered.is_empty() && self.unsettled.lock().is_empty();
             if is_idle {
                 arrived.notified().await;
             }
-            sleep(SWEEP_INTERVAL).await;
+            sleep(VOICEMAIL_SWEEP_INTERVAL).await;
             self.find_deleted();
             self.settle_due().await;
         }
@@ -116,7 +116,7 @@ impl VoicemailSweep<'_> {
                 tracing::warn!(id, error, "voicemail: failed to deliver or remove a recording; retrying");
                 false
             });
-            state.due = state.due.max(Instant::now() + RECORDING_IDLE_TIMEOUT);
+            state.due = state.due.max(Instant::now() + VOICEMAIL_RECORDING_IDLE_TIMEOUT);
             let mut unsettled = self.unsettled.lock();
             if unsettled.get(&id) == Some(&before) {
                 unsettled.remove(&id);
@@ -132,12 +132,12 @@ impl VoicemailSweep<'_> {
         let (own, duration_ms) = (self.own_envelope(id).await, voice::duration_ms(holders.keys()));
         let found = control.fetch_envelope(id, &holders).await?;
         let Some(envelope) = found.filter(|_| duration_ms > 0).map(|found| self.adopt(id, found)) else {
-            let is_remnant = missing.is_empty() && state.arrived.elapsed() >= COPY_WAIT;
+            let is_remnant = missing.is_empty() && state.arrived.elapsed() >= VOICEMAIL_REPLICATION_TIMEOUT;
             return if is_remnant { self.remove(id).await } else { Ok(false) };
         };
         if !self.is_ours(&envelope) {
             // The tables were lost. A restore may yet bring its mailbox back.
-            state.due = Instant::now() + COPY_WAIT;
+            state.due = Instant::now() + VOICEMAIL_REPLICATION_TIMEOUT;
             let message = Message { received: envelope.received, caller: envelope.caller, ..Message::default() };
             let is_expired = control.voicemail_expiry()(&envelope.user, &message);
             return if is_expired { self.remove(id).await } else { Ok(false) };
@@ -155,7 +155,7 @@ impl VoicemailSweep<'_> {
                 return Ok(false);
             }
             let copied = control.replicate_voicemail(id, holders).await;
-            if state.arrived.elapsed() < COPY_WAIT {
+            if state.arrived.elapsed() < VOICEMAIL_REPLICATION_TIMEOUT {
                 copied?;
             }
             control.deliver_voicemail(id, &envelope, duration_ms).await?;
@@ -170,21 +170,21 @@ impl VoicemailSweep<'_> {
         self.control.voicemail_store().delete_here(id.to_owned()).await.map(|()| true).map_err(unavailable)
     }
 
-    async fn own_envelope(&self, id: &str) -> Option<Envelope> {
+    async fn own_envelope(&self, id: &str) -> Option<RecordingDestination> {
         let content = self.control.voicemail_store().get_here(id.to_owned(), ObjectName::Envelope).await.ok()?;
         serde_json::from_slice(&content).ok()
     }
 
-    fn is_ours(&self, envelope: &Envelope) -> bool {
+    fn is_ours(&self, envelope: &RecordingDestination) -> bool {
         envelope.cluster == self.control.parts.tables.cluster().id
     }
 
     /// Addresses an envelope of a former cluster to this one, if a rescue or a restore has brought its mailbox along.
-    fn adopt(&self, id: &str, envelope: Envelope) -> Envelope {
+    fn adopt(&self, id: &str, envelope: RecordingDestination) -> RecordingDestination {
         let (tables, cluster) = (&self.control.parts.tables, self.control.parts.tables.cluster().id.clone());
         match tables.mailbox(&envelope.user) {
             Some(it) if (it.since, it.created) == (envelope.since, envelope.created) => {
-                Envelope { cluster, ..envelope }
+                RecordingDestination { cluster, ..envelope }
             }
             Some(it) if it.find(id).is_some() => it.address(&cluster, envelope),
             Some(_) | None => envelope,
@@ -192,7 +192,7 @@ impl VoicemailSweep<'_> {
     }
 
     /// The length that the mailbox has for a recording; 0 if it does not have it.
-    fn listed_ms(&self, id: &str, envelope: &Envelope) -> u32 {
+    fn listed_ms(&self, id: &str, envelope: &RecordingDestination) -> u32 {
         let index = self.control.parts.tables.voicemail();
         index.mailboxes.get(&envelope.user).and_then(|mailbox| mailbox.find(id)).map_or(0, |it| it.duration_ms)
     }

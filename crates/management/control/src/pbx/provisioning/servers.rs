@@ -5,13 +5,13 @@ use schema::{Tables, Transport};
 use sip::uri::{host_ip, split_host_port};
 
 /// A phone's server and backup server.
-pub(super) struct Servers {
+pub(super) struct PhoneRegistrationServers {
     /// Hosts with optional ports, in order.
     pub(super) addresses: Vec<String>,
     pub(super) transport: Transport,
 }
 
-impl Servers {
+impl PhoneRegistrationServers {
     /// Those of the brand, or else one node of each site. TCP is preferred, because a phone notices at once when its
     /// connection is closed.
     pub(super) fn of(tables: &Tables, plane: &dyn ControlPlane) -> Self {

@@ -4,7 +4,7 @@ use cdr::{MemoryStore, Sink as _};
 use std::ops::Range;
 
 /// Ten minutes into a quarter of an hour.
-const NOW: Wall = Wall(2_000_000 * QUARTER_MS + 600_000);
+const NOW: Wall = Wall(2_000_000 * QUARTER_HOUR_MS + 600_000);
 
 const ANSWERED: &[(Column, &str)] = &[(Column::Answered, "2027-01-01T00:00:00.000Z"), (Column::Mos, "4.3")];
 const NOISY: &[(Column, &str)] = &[(Column::Answered, "2027-01-01T00:00:00.000Z"), (Column::Mos, "2.9")];
@@ -30,7 +30,7 @@ fn store(ages: Range<u64>, step: usize, ending: impl Fn(u64) -> Ending) -> Memor
 }
 
 fn found(store: &MemoryStore) -> Vec<Degradation> {
-    Survey::take(store, NOW, None).unwrap().degradations
+    CallQualitySurvey::take(store, NOW, None).unwrap().degradations
 }
 
 #[test]
@@ -38,7 +38,10 @@ fn a_small_customer_is_reported_from_its_first_failed_call_with_the_cause() {
     let [one] = &found(&store(60..10_000, 60, |age| if age <= 420 { NO_ROUTE } else { ANSWERED }))[..] else {
         panic!()
     };
-    assert_eq!((one.symptom, one.since, one.is_exact, one.until), (Symptom::Failures, Some(ago(420)), true, None));
+    assert_eq!(
+        (one.symptom, one.since, one.is_exact, one.until),
+        (DegradationSymptom::Failures, Some(ago(420)), true, None)
+    );
     assert_eq!((one.calls, one.value, one.usual), (7, 0.0, Some(100.0)));
     assert_eq!(one.cause, Some((404, "no route".to_owned())));
 }
@@ -65,13 +68,13 @@ fn a_customer_whose_calls_to_one_destination_fail_is_explained_by_that_destinati
 fn a_period_that_is_over_has_an_end() {
     let noisy = store(30..10_000, 30, |age| if (900..=1_800).contains(&age) { NOISY } else { ANSWERED });
     let [one] = &found(&noisy)[..] else { panic!() };
-    assert_eq!((one.symptom, one.since, one.until), (Symptom::PoorAudio, Some(ago(1_800)), Some(ago(900))));
+    assert_eq!((one.symptom, one.since, one.until), (DegradationSymptom::PoorAudio, Some(ago(1_800)), Some(ago(900))));
 }
 
 #[test]
 fn a_steady_customer_that_stops_is_quiet_since_its_last_call() {
     let [one] = &found(&store(1_600..10_000, 30, |_| ANSWERED))[..] else { panic!() };
-    assert_eq!((one.symptom, one.since, one.usual), (Symptom::Quiet, Some(ago(1_600)), Some(120.0)));
+    assert_eq!((one.symptom, one.since, one.usual), (DegradationSymptom::Quiet, Some(ago(1_600)), Some(120.0)));
 }
 
 #[test]
@@ -86,8 +89,8 @@ fn a_low_asr_and_scattered_failures_are_not_reported_if_they_are_usual() {
 
 #[test]
 fn a_survey_that_reuses_the_previous_one_counts_each_call_once() {
-    let first = Survey::take(&store(300..10_000, 60, |_| ANSWERED), ago(200), None).unwrap();
+    let first = CallQualitySurvey::take(&store(300..10_000, 60, |_| ANSWERED), ago(200), None).unwrap();
     let later = store(60..10_000, 60, |_| ANSWERED);
-    let [reused, fresh] = [Some(&first), None].map(|previous| Survey::take(&later, NOW, previous).unwrap());
+    let [reused, fresh] = [Some(&first), None].map(|previous| CallQualitySurvey::take(&later, NOW, previous).unwrap());
     assert_eq!((reused.total, reused.trends), (fresh.total, fresh.trends));
 }

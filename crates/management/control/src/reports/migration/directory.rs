@@ -7,12 +7,12 @@ use unicode_normalization::UnicodeNormalization as _;
 
 /// The trunks of each name, `external_id` and legal name, in lower case, with the rank of that kind of name. `None` if
 /// several rows share it.
-pub(super) struct TrunkDirectory(HashMap<String, (Rank, Option<Trunks>)>);
+pub(super) struct TrunkDirectory(HashMap<String, (TrunkNameMatchRank, Option<Trunks>)>);
 
 type Trunks = Vec<Arc<Trunk>>;
 
 /// Whether a name has no trunks, and its kind. The lowest wins, since a customer and a vendor may have had one ID.
-type Rank = (bool, u8);
+type TrunkNameMatchRank = (bool, u8);
 
 fn folded(name: &str) -> String {
     name.to_lowercase().nfc().collect()

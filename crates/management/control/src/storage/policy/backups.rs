@@ -1,6 +1,6 @@
 //! Which node makes the cluster's backups, and whether they are overdue.
 
-use super::{Settings, StoragePolicy};
+use super::{ReportedStorageSettings, StoragePolicy};
 use crate::storage::backup_plan::BackupPlan;
 use api::StorageWarning;
 use placement::{Liveness, NodeId};
@@ -8,7 +8,7 @@ use primitives::clock::Wall;
 use std::path::Path;
 
 /// The file in `data_dir` with another node's plan.
-pub(super) const PLAN_FILE: &str = "backup-plan";
+pub(super) const BACKUP_PLAN_FILE: &str = "backup-plan";
 
 /// One node's knowledge of the cluster's backups.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct BackupState {
 
 impl BackupState {
     pub(super) fn load(data_dir: &Path) -> Self {
-        let saved: Option<BackupPlan> = state_file::load(&data_dir.join(PLAN_FILE)).flatten();
+        let saved: Option<BackupPlan> = state_file::load(&data_dir.join(BACKUP_PLAN_FILE)).flatten();
         Self { remembered: saved.clone(), saved, ..Self::default() }
     }
 
@@ -40,7 +40,7 @@ impl BackupState {
         }
     }
 
-    pub(super) fn update(&mut self, me: NodeId, reports: &[(NodeId, Settings)]) {
+    pub(super) fn update(&mut self, me: NodeId, reports: &[(NodeId, ReportedStorageSettings)]) {
         let plans = Vec::from_iter(reports.iter().map(|(node, settings)| (*node, settings.backup_plan.as_ref())));
         self.remembered = BackupPlan::merge(me, self.remembered.as_ref(), &plans).filter(|_| self.own.is_none());
     }
@@ -94,7 +94,7 @@ impl StoragePolicy {
     pub(super) fn save_backup_plan(&self) {
         let plan = self.backups.lock().remembered.clone();
         let has_changed = self.backups.lock().saved != plan;
-        if has_changed && state_file::save(&self.data_dir.join(PLAN_FILE), &plan).is_ok() {
+        if has_changed && state_file::save(&self.data_dir.join(BACKUP_PLAN_FILE), &plan).is_ok() {
             self.backups.lock().saved = plan;
         }
     }

@@ -1,10 +1,10 @@
 //! An announcement's audio as a file.
 
-use super::write::WriteContext;
-use super::{ETAG, JSON, Table, audience, writing};
-use crate::route::{Content, FILE_MEDIA_TYPE, IF_MATCH};
+use super::write::RowWriteContext;
+use super::{ETAG, JSON_MEDIA_TYPE, TableResource, audience, writing};
+use crate::route::{BodyContentSpec, FILE_MEDIA_TYPE, IF_MATCH};
 use crate::routes::{AppState, Route};
-use crate::row_schema::RowForm;
+use crate::row_schema::RowSchemaVariant;
 use api::{Principal, Problem};
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
@@ -12,28 +12,28 @@ use axum::extract::{Path, State};
 use axum::http::header::{self, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use control::pbx::announcements::{self, MAX_CUSTOMER_BYTES, MAX_FILE_BYTES, UPLOAD_TIMEOUT};
+use control::pbx::announcements::{self, ANNOUNCEMENT_UPLOAD_TIMEOUT, MAX_CUSTOMER_ANNOUNCEMENT_BYTES, MAX_FILE_BYTES};
 use control::pbx::recordings::WAV_MEDIA_TYPE;
 use schema::resource::EditAction;
 use schema::{Kind, RowKey};
 use serde_json::json;
 
-const PATH: &str = "/api/v1/announcements/{name}/audio";
+const ANNOUNCEMENT_AUDIO_PATH: &str = "/api/v1/announcements/{name}/audio";
 
 pub(super) fn routes() -> [Route; 2] {
     let summary = "Creates an announcement from a WAV, MP3, M4A, Ogg or FLAC file, or replaces its audio";
-    let upload = writing(Route::new(Method::PUT, PATH, summary, upload).header(IF_MATCH))
+    let upload = writing(Route::new(Method::PUT, ANNOUNCEMENT_AUDIO_PATH, summary, upload).header(IF_MATCH))
         .for_customers()
         .body_max(MAX_FILE_BYTES)
-        .timeout(UPLOAD_TIMEOUT)
-        .body_as(Content::binary(FILE_MEDIA_TYPE))
-        .response_as(Table::of(Kind::Announcement).content(JSON, RowForm::Row))
+        .timeout(ANNOUNCEMENT_UPLOAD_TIMEOUT)
+        .body_as(BodyContentSpec::binary(FILE_MEDIA_TYPE))
+        .response_as(TableResource::of(Kind::Announcement).content(JSON_MEDIA_TYPE, RowSchemaVariant::Row))
         .response_header(ETAG.0, ETAG.1);
-    let download = Route::new(Method::GET, PATH, "An announcement as a WAV file", download)
+    let download = Route::new(Method::GET, ANNOUNCEMENT_AUDIO_PATH, "An announcement as a WAV file", download)
         .for_accounts()
-        .response_as(Content::binary(WAV_MEDIA_TYPE))
-        .response_as(Content::binary(FILE_MEDIA_TYPE));
-    [Route { account_body_max: Some(MAX_CUSTOMER_BYTES), ..upload }, download]
+        .response_as(BodyContentSpec::binary(WAV_MEDIA_TYPE))
+        .response_as(BodyContentSpec::binary(FILE_MEDIA_TYPE));
+    [Route { account_body_max: Some(MAX_CUSTOMER_ANNOUNCEMENT_BYTES), ..upload }, download]
 }
 
 async fn upload(
@@ -41,7 +41,7 @@ async fn upload(
     principal: Principal,
     Path(name): Path<String>,
     headers: HeaderMap,
-    writer: WriteContext,
+    writer: RowWriteContext,
     file: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Problem> {
     let file = file.map_err(|error| Problem::new(error.status().as_u16(), error.body_text()).at("the body"))?;
@@ -62,7 +62,7 @@ async fn upload(
         true => EditAction::Patch(key(&name), json!({ "audio": audio })),
         false => EditAction::Create { kind, parent: None, row: json!({ "name": name, "audio": audio }) },
     };
-    writer.one(&state, Table::of(kind), action, StatusCode::OK).await
+    writer.one(&state, TableResource::of(kind), action, StatusCode::OK).await
 }
 
 async fn download(

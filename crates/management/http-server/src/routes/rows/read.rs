@@ -1,10 +1,10 @@
 //! Reads rows from this node's view of the tables.
 
-use super::{JSON, RowTarget, Table, audience, not_found};
-use crate::request::Parameters;
-use crate::route::Content;
+use super::{JSON_MEDIA_TYPE, RowTarget, TableResource, audience, not_found};
+use crate::request::QueryParameters;
+use crate::route::BodyContentSpec;
 use crate::routes::{AppState, blocking, paging};
-use crate::row_schema::{RowForm, schema};
+use crate::row_schema::{RowSchemaVariant, schema};
 use api::{Listing, Principal, Problem};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// How long a request for a missing row waits for this node to catch up with the leader.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+const MISSING_ROW_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ByExternalId {
@@ -37,7 +37,7 @@ pub(super) async fn get(
     State(state): State<AppState>,
     principal: Principal,
     target: RowTarget,
-    Parameters(Within { account }): Parameters<Within>,
+    QueryParameters(Within { account }): QueryParameters<Within>,
 ) -> Result<impl IntoResponse, Problem> {
     let (key, audience) = (target.key()?, audience(&principal, account)?);
     let find = || state.tables.view().tables().show(&key, &audience);
@@ -45,7 +45,7 @@ pub(super) async fn get(
         Some(shown) => shown,
         None => {
             // Another node may have just created it. Without a quorum, the local tables decide.
-            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, state.tables.read_index()).await;
+            let _ = tokio::time::timeout(MISSING_ROW_CATCH_UP_TIMEOUT, state.tables.read_index()).await;
             find().ok_or_else(|| not_found(&key))?
         }
     };
@@ -57,8 +57,8 @@ pub(super) async fn list(
     State(state): State<AppState>,
     principal: Principal,
     RowTarget { table, parent, .. }: RowTarget,
-    Parameters(listing): Parameters<Listing>,
-    Parameters(ByExternalId { external_id }): Parameters<ByExternalId>,
+    QueryParameters(listing): QueryParameters<Listing>,
+    QueryParameters(ByExternalId { external_id }): QueryParameters<ByExternalId>,
 ) -> Result<Json<Value>, Problem> {
     let (audience, limit) = (audience(&principal, listing.account)?, paging::limit(listing.limit)?);
     may_filter(&principal, external_id.as_deref())?;
@@ -97,7 +97,7 @@ fn counted_cursor(tables: &Tables, row: &schema::Row) -> String {
         return row.key().id();
     }
     let general =
-        schema::Row::Rate(schema::Rate { qualifier: schema::Qualifier::NONE, ..schema::Rate::clone(rate) }.into())
+        schema::Row::Rate(schema::Rate { qualifier: schema::RateQualifier::NONE, ..schema::Rate::clone(rate) }.into())
             .key();
     let before =
         tables.list((Kind::Rate, Some(&rate.deck)), Some(&general), (None, None)).take_while(|other| other != row);
@@ -111,7 +111,7 @@ fn may_filter(principal: &Principal, external_id: Option<&str>) -> Result<(), Pr
         .map_or(Ok(()), |_| principal.require_staff("`external_id`").map_err(|problem| problem.field("external_id")))
 }
 
-impl Table {
+impl TableResource {
     fn json(self, tables: &Tables, row: &schema::Row, audience: &Audience) -> Value {
         let mut fields = tables.to_json(row, audience);
         self.columns.add_defaults(&mut fields);
@@ -136,7 +136,7 @@ impl FromRequestParts<AppState> for RowOptions {
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let principal = Principal::from_request_parts(parts, state).await?;
-        let Parameters(options) = Parameters::<Self>::from_request_parts(parts, state).await?;
+        let QueryParameters(options) = QueryParameters::<Self>::from_request_parts(parts, state).await?;
         may_filter(&principal, options.external_id.as_deref())?;
         Ok(Self { audience: audience(&principal, None)?, ..options })
     }
@@ -159,7 +159,7 @@ impl RowOptions {
             let id = item.get("name").or(item.get("number")).and_then(Value::as_str);
             let row = id.and_then(|id| tables.get(&RowKey::of_id(kind, None, id)?));
             if let Some(row) = row {
-                item["row"] = Table::of(kind).json(tables, &row, &self.audience);
+                item["row"] = TableResource::of(kind).json(tables, &row, &self.audience);
             }
         }
         Json(listing)
@@ -167,11 +167,13 @@ impl RowOptions {
 }
 
 /// The schema of the listing `T`, whose items `I` gain `row` in [`RowOptions::respond`].
-pub(in crate::routes) fn rows_in_schema<T: JsonSchema + 'static, I: JsonSchema + 'static>(kind: Kind) -> Content {
+pub(in crate::routes) fn rows_in_schema<T: JsonSchema + 'static, I: JsonSchema + 'static>(
+    kind: Kind,
+) -> BodyContentSpec {
     let item = I::schema_name();
-    Content::new(JSON, move |generator| {
+    BodyContentSpec::new(JSON_MEDIA_TYPE, move |generator| {
         let listing = generator.subschema_for::<T>();
-        let mut row = Value::from(schema(kind.section(), RowForm::Row, generator));
+        let mut row = Value::from(schema(kind.section(), RowSchemaVariant::Row, generator));
         row["description"] = "The configuration; only with `include_row=true`.".into();
         generator.definitions_mut()[&*item]["properties"]["row"] = row;
         listing

@@ -1,10 +1,12 @@
 //! Turns requests into edits for the leader, and its replies into responses.
 
-use super::{JSON, MERGE_PATCH, RowTarget, Table, audience};
-use crate::request::{Body, Parameters, if_match};
+use super::{JSON_MEDIA_TYPE, MERGE_PATCH_MEDIA_TYPE, RowTarget, TableResource, audience};
+use crate::request::{JsonBody, QueryParameters, if_match};
 use crate::routes::AppState;
-use crate::routes::idempotency::{REPLAYED_HEADER, RequestKey};
-use api::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, Principal, Problem, RowAction, RowChange};
+use crate::routes::idempotency::{IDEMPOTENT_REPLAYED_HEADER, ScopedIdempotencyKey};
+use api::{
+    Changed, ChangedRow, Changes, Entries, MAX_ROW_CHANGES_PER_REQUEST, Principal, Problem, RowAction, RowChange,
+};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
 use axum::http::header::{CONTENT_TYPE, ETAG, LOCATION};
@@ -13,7 +15,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_store::{EditReply, EditRequest};
 use schema::Kind;
-use schema::resource::{Edit, EditAction, EditPermissions, Edits, JsonRow};
+use schema::resource::{EditAction, JsonRow, RiskyEditOptIns, RowEdit, RowEdits};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -22,13 +24,13 @@ pub(super) const REVISION_HEADER: &str = "x-tandem-revision";
 pub(super) const WARNING_HEADER: &str = "x-tandem-warning";
 
 /// The most bytes of warnings in headers. By default, nginx rejects a response with more than 4 KB of headers.
-const MAX_WARNING_BYTES: usize = 2_048;
+const MAX_WARNING_HEADER_BYTES: usize = 2_048;
 
 /// How often a change of numbers may lose the race for them. Each time, another request has won.
-const MAX_SELECTION_ATTEMPTS: usize = 32;
+const MAX_DID_SELECTION_ATTEMPTS: usize = 32;
 
 /// The leader's reply, and the warnings about the edits.
-type SubmitResult = Result<(EditReply, Vec<String>), raft_store::Error>;
+type EditSubmitResult = Result<(EditReply, Vec<String>), raft_store::TableStoreError>;
 
 #[derive(Clone, Deserialize, JsonSchema)]
 pub(super) struct Options {
@@ -61,35 +63,39 @@ pub(super) struct Cascade {
 
 /// The parts of a request that changes rows, other than the rows themselves.
 #[derive(Clone)]
-pub(super) struct WriteContext {
+pub(super) struct RowWriteContext {
     principal: Principal,
     options: Options,
     headers: HeaderMap,
 }
 
-impl FromRequestParts<AppState> for WriteContext {
+impl FromRequestParts<AppState> for RowWriteContext {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let principal = Principal::from_request_parts(parts, state).await?;
-        let Parameters(options) = Parameters::from_request_parts(parts, state).await?;
+        let QueryParameters(options) = QueryParameters::from_request_parts(parts, state).await?;
         // A merge patch is parsed like any JSON body.
-        if parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(MERGE_PATCH.as_bytes())) {
-            parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+        if parts
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(MERGE_PATCH_MEDIA_TYPE.as_bytes()))
+        {
+            parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON_MEDIA_TYPE));
         }
         Ok(Self { principal, options, headers: parts.headers.clone() })
     }
 }
 
-impl WriteContext {
-    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<SubmitResult, Problem> {
+impl RowWriteContext {
+    async fn submit(self, state: &AppState, edits: Vec<RowEdit>) -> Result<EditSubmitResult, Problem> {
         let Options { dry_run, confirm, moves, allow_foreign, account, who, comment } = self.options;
         if moves || allow_foreign {
             self.principal.require_staff("`move` or `allow_foreign`")?;
         }
-        let permits = EditPermissions { losses: confirm, moves, foreign: allow_foreign };
-        let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
-        let key = RequestKey::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
+        let permits = RiskyEditOptIns { losses: confirm, moves, foreign: allow_foreign };
+        let mut edits = RowEdits { edits, audience: audience(&self.principal, account)?, permits };
+        let key = ScopedIdempotencyKey::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
         control::changes::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
         Ok(control::changes::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
@@ -99,12 +105,12 @@ impl WriteContext {
     pub(super) async fn one(
         self,
         state: &AppState,
-        table: Table,
+        table: TableResource,
         action: EditAction,
         status: StatusCode,
     ) -> Result<Response, Problem> {
         let if_match = if_match(&self.headers);
-        let (mut reply, warnings) = self.submit(state, vec![Edit { action, if_match }]).await??;
+        let (mut reply, warnings) = self.submit(state, vec![RowEdit { action, if_match }]).await??;
         let mut headers = headers_of(&reply, &warnings);
         let shown = reply.rows.pop().flatten();
         headers.extend(shown.as_ref().and_then(|shown| Some((ETAG, shown.etag.parse().ok()?))));
@@ -134,18 +140,18 @@ fn headers_of(reply: &EditReply, warnings: &[String]) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(REVISION_HEADER, reply.revision.into());
     if reply.is_replayed {
-        headers.insert(REPLAYED_HEADER, HeaderValue::from_static("true"));
+        headers.insert(IDEMPOTENT_REPLAYED_HEADER, HeaderValue::from_static("true"));
     }
     let mut bytes = 0;
     for (index, warning) in warnings.iter().enumerate() {
         bytes += WARNING_HEADER.len() + warning.len();
-        let text = if bytes > MAX_WARNING_BYTES {
+        let text = if bytes > MAX_WARNING_HEADER_BYTES {
             format!("and {} more", warnings.len() - index)
         } else {
             warning.replace(|sign| !matches!(sign, ' '..='~'), "?")
         };
         headers.append(WARNING_HEADER, HeaderValue::from_str(&text).expect("printable ASCII"));
-        if bytes > MAX_WARNING_BYTES {
+        if bytes > MAX_WARNING_HEADER_BYTES {
             break;
         }
     }
@@ -164,8 +170,8 @@ fn escaped(segment: &str) -> String {
 pub(super) async fn create(
     State(state): State<AppState>,
     RowTarget { table, parent, .. }: RowTarget,
-    writer: WriteContext,
-    Body(row): Body<Value>,
+    writer: RowWriteContext,
+    JsonBody(row): JsonBody<Value>,
 ) -> Result<Response, Problem> {
     table.columns.check(&row, "")?;
     let action = EditAction::Create { kind: table.kind, parent: parent.map(Into::into), row };
@@ -175,8 +181,8 @@ pub(super) async fn create(
 pub(super) async fn patch(
     State(state): State<AppState>,
     target: RowTarget,
-    writer: WriteContext,
-    Body(patch): Body<Value>,
+    writer: RowWriteContext,
+    JsonBody(patch): JsonBody<Value>,
 ) -> Result<Response, Problem> {
     target.table.columns.check(&patch, "")?;
     writer.one(&state, target.table, EditAction::Patch(target.key()?, patch), StatusCode::OK).await
@@ -185,8 +191,8 @@ pub(super) async fn patch(
 pub(super) async fn entries(
     State(state): State<AppState>,
     target: RowTarget,
-    writer: WriteContext,
-    Body(Entries { field, add, remove }): Body<Entries>,
+    writer: RowWriteContext,
+    JsonBody(Entries { field, add, remove }): JsonBody<Entries>,
 ) -> Result<Response, Problem> {
     let lists = target.table.columns.lists();
     if !lists.contains(&field) {
@@ -200,19 +206,19 @@ pub(super) async fn entries(
 pub(super) async fn delete(
     State(state): State<AppState>,
     target: RowTarget,
-    writer: WriteContext,
-    Parameters(Cascade { cascade }): Parameters<Cascade>,
+    writer: RowWriteContext,
+    QueryParameters(Cascade { cascade }): QueryParameters<Cascade>,
 ) -> Result<Response, Problem> {
     writer.one(&state, target.table, EditAction::Delete { key: target.key()?, cascade }, StatusCode::NO_CONTENT).await
 }
 
 pub(super) async fn batch(
     State(state): State<AppState>,
-    writer: WriteContext,
-    Body(Changes { changes }): Body<Changes>,
+    writer: RowWriteContext,
+    JsonBody(Changes { changes }): JsonBody<Changes>,
 ) -> Result<Response, Problem> {
-    if changes.len() > CHANGES_MAX {
-        let what = format!("the request has more than {CHANGES_MAX} changes");
+    if changes.len() > MAX_ROW_CHANGES_PER_REQUEST {
+        let what = format!("the request has more than {MAX_ROW_CHANGES_PER_REQUEST} changes");
         return Err(Problem::new(422, what).field("changes").hint("send them in parts, or import a file"));
     }
     let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));
@@ -221,7 +227,7 @@ pub(super) async fn batch(
         require_match(&mut edits, &tags)?;
     }
     let (reply, warnings) = writer.submit(&state, edits).await?.map_err(|mut error| {
-        if let raft_store::Error::Edit(refusals) = &mut error {
+        if let raft_store::TableStoreError::Edit(refusals) = &mut error {
             for refusal in refusals {
                 let within = refusal.field.as_ref().map(|field| format!(".row.{field}")).unwrap_or_default();
                 refusal.field = refusal.edit.map(|index| format!("changes[{index}]{within}")).or(refusal.field.take());
@@ -235,13 +241,13 @@ pub(super) async fn batch(
 /// Selects the numbers again if another request has changed one of them meanwhile.
 pub(super) async fn numbers(
     State(state): State<AppState>,
-    mut writer: WriteContext,
-    Body(change): Body<api::NumberChange>,
+    mut writer: RowWriteContext,
+    JsonBody(change): JsonBody<api::NumberChange>,
 ) -> Result<Response, Problem> {
     Kind::Number.section().check(&Value::Object(change.row.clone()), "row.")?;
     // A repetition would select other numbers, so the route stores its response under the key instead.
     writer.headers.remove("idempotency-key");
-    let mut attempts = 1..MAX_SELECTION_ATTEMPTS;
+    let mut attempts = 1..MAX_DID_SELECTION_ATTEMPTS;
     loop {
         state.tables.read_index().await?;
         let (view, change) = (state.tables.view(), change.clone());
@@ -269,8 +275,8 @@ fn changed(reply: EditReply, warnings: Vec<String>, dry_run: bool) -> Response {
 }
 
 /// Applies the header `If-Match` to the patches and deletions that have no `if_match` of their own.
-fn require_match(edits: &mut [Edit], tags: &str) -> Result<(), Problem> {
-    let is_open = |edit: &Edit| edit.if_match.is_none() && !matches!(edit.action, EditAction::Create { .. });
+fn require_match(edits: &mut [RowEdit], tags: &str) -> Result<(), Problem> {
+    let is_open = |edit: &RowEdit| edit.if_match.is_none() && !matches!(edit.action, EditAction::Create { .. });
     if tags != "*" && !edits.iter().any(is_open) {
         return Err(Problem::new(400, "`If-Match` applies to none of the changes").field("If-Match").hint("remove it"));
     }
@@ -278,12 +284,12 @@ fn require_match(edits: &mut [Edit], tags: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
+fn edit_of(change: RowChange, path: &str) -> Result<RowEdit, Problem> {
     let RowChange { action, table, parent, key, row, if_match, cascade } = change;
     let wrong =
         |field: &str, what: &str| Problem::new(422, format!("`{field}` {what}")).field(format!("{path}.{field}"));
-    let Some(table) = Table::all().find(|known| known.kind.plural() == table) else {
-        let known: Vec<String> = Table::all().map(|known| known.kind.plural()).collect();
+    let Some(table) = TableResource::all().find(|known| known.kind.plural() == table) else {
+        let known: Vec<String> = TableResource::all().map(|known| known.kind.plural()).collect();
         return Err(wrong("table", "is not a table").hint(format!("the tables are {}", known.join(", "))));
     };
     let (is_create, is_delete) = (action == RowAction::Create, action == RowAction::Delete);
@@ -312,5 +318,5 @@ fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
         RowAction::Patch => EditAction::Patch(key()?, row),
         RowAction::Delete => EditAction::Delete { key: key()?, cascade: cascade.unwrap_or_default() },
     };
-    Ok(Edit { action, if_match })
+    Ok(RowEdit { action, if_match })
 }

@@ -17,11 +17,11 @@ const fn at(ms: u64) -> Instant {
 }
 
 /// A side, and an unconfirmed source on probation.
-struct Side(RtpLatch, Probation);
+struct Side(RtpLatch, NewSourceProbation);
 
 /// Considers every host, as with `latch_from = ["0.0.0.0/0"]`.
-fn anywhere() -> Probation {
-    Probation::new(&Arc::from([Network { address: Ipv4Addr::UNSPECIFIED.into(), bits: 0 }]))
+fn anywhere() -> NewSourceProbation {
+    NewSourceProbation::new(&Arc::from([IpNetwork { address: Ipv4Addr::UNSPECIFIED.into(), bits: 0 }]))
 }
 
 impl Side {
@@ -40,7 +40,7 @@ impl Side {
 
     /// One packet of the stream `ssrc`.
     fn hears(&mut self, ms: u64, source: &str, ssrc: u32, sequence: u16) -> bool {
-        self.0.accept_rtp(at(ms), address(source), StreamPosition { ssrc, sequence }, &mut self.1)
+        self.0.accept_rtp(at(ms), address(source), SsrcAndSequence { ssrc, sequence }, &mut self.1)
     }
 
     /// Whether the second of two packets in sequence is taken.
@@ -293,7 +293,7 @@ fn rtcp_must_come_from_the_rtp_host() {
 #[test]
 fn an_unknown_host_never_latches_by_default() {
     for (mut side, party) in [(Side::with_sdp(SDP_ADDRESS), SDP_ADDRESS), (Side::hidden(), NAT_ADDRESS)] {
-        side.1 = Probation::default();
+        side.1 = NewSourceProbation::default();
         let places = side.places();
         for _ in 0..3 {
             assert!(!side.follows(0, STRANGER, 1), "before the party's first packet");
@@ -311,7 +311,7 @@ fn an_unknown_host_never_latches_by_default() {
 #[test]
 fn an_unbound_socket_on_this_machine_is_known_by_its_port() {
     let mut side = Side::with_sdp("127.0.9.1:4000");
-    side.1 = Probation::default();
+    side.1 = NewSourceProbation::default();
     assert!(!side.follows(0, "127.0.0.1:4002", 1) && !side.follows(0, "127.0.9.2:4000", 1));
     assert!(side.hears(0, "127.0.0.1:4000", 7, 1));
 }

@@ -1,7 +1,7 @@
 //! Video that shares the port, ICE session and SRTP keys of a side's audio (BUNDLE, RFC 8843).
 //!
-//! The audio's stream decrypts and encrypts such packets. In between they belong to the video's own stream, so the other
-//! side may use a separate port.
+//! The audio's stream decrypts and encrypts such packets. In between they belong to the video's own stream, so the
+//! other side may use a separate port.
 
 use super::Stream;
 use crate::Side;

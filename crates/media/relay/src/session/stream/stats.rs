@@ -1,28 +1,28 @@
 //! The measurements of a stream, apart from the packet path.
 
-use super::{Party, Stream};
-use crate::session::continuity::{AudioExpectation, Continuity};
+use super::{Stream, StreamSideState};
+use crate::session::continuity::{AudioExpectation, AudioGapDetector};
 use crate::session::mos;
 use crate::session::report::RtcpMeasurements;
-use crate::{DropCounts, DropReason, Protocol, Side, SideStats};
+use crate::{DropCounts, DropReason, Side, SideStats, StreamProtocol};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 impl Stream {
     pub(in crate::session) fn is_fax(&self) -> bool {
-        self.parties.iter().any(|party| party.sends && party.protocol == Protocol::Datagrams)
+        self.parties.iter().any(|party| party.sends && party.protocol == StreamProtocol::Datagrams)
     }
 
     /// Whether both parties should be sending RTP to an address that they may have learned from received packets. One
     /// of them must have sent something here, if only RTCP, since some test equipment never sends media.
     pub(in crate::session) fn may_follow_another_relay(&self) -> bool {
-        let may_latch = |party: &Party| !party.receives_nothing && !party.handshake.has_ice();
-        let has_sent = |party: &Party| party.last_sign.is_some() || party.has_tried;
+        let may_latch = |party: &StreamSideState| !party.receives_nothing && !party.handshake.has_ice();
+        let has_sent = |party: &StreamSideState| party.last_sign.is_some() || party.has_tried;
         self.expects_both() && !self.is_fax() && self.parties.iter().all(may_latch) && self.parties.iter().any(has_sent)
     }
 
-    pub(in crate::session) const fn continuity(&self, side: Side) -> &Continuity {
+    pub(in crate::session) const fn continuity(&self, side: Side) -> &AudioGapDetector {
         &self.parties[side.index()].continuity
     }
 
@@ -48,7 +48,7 @@ impl Stream {
             (party.reported, party.dropped) = (RtcpMeasurements::default(), DropCounts::default());
         }
         let (party, other) = self.of(side);
-        (party.continuity, party.dscp) = (Continuity::default(), None);
+        (party.continuity, party.dscp) = (AudioGapDetector::default(), None);
         other.continuity.restart();
     }
 
@@ -68,13 +68,13 @@ impl Stream {
     }
 
     pub(in crate::session) fn stats(&self) -> [SideStats; 2] {
-        let round_trip = |party: &Party| party.reported.round_trip_ms().unwrap_or(0.0);
+        let round_trip = |party: &StreamSideState| party.reported.round_trip_ms().unwrap_or(0.0);
         let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
         self.parties.each_ref().map(|party| party.stats(one_way_ms))
     }
 }
 
-impl Party {
+impl StreamSideState {
     /// This party's packets that never left the relay. The other party reports them as lost too.
     pub(super) fn unsent(&self) -> u32 {
         let dropped = [DropReason::Held, DropReason::NoRemote, DropReason::Send].map(|reason| self.dropped.of(reason));

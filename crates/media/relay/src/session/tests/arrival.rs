@@ -2,17 +2,17 @@
 
 use super::{A, MEDIA_TIMEOUT, STRANGER, at, rtp, to_a, update};
 use crate::session::Session;
-use crate::{Side, Update};
+use crate::{Side, StreamSdpUpdate};
 
 /// The seconds at which missing media is reported, if side A sends these packets and then stops.
-fn reports(sequences: impl Iterator<Item = u16>, change: fn(&mut Update)) -> Vec<u64> {
+fn reports(sequences: impl Iterator<Item = u16>, change: fn(&mut StreamSdpUpdate)) -> Vec<u64> {
     reports_after(A, sequences.map(|sequence| rtp(8, sequence, 7)), change)
 }
 
-fn reports_after(source: &str, packets: impl Iterator<Item = Vec<u8>>, change: fn(&mut Update)) -> Vec<u64> {
+fn reports_after(source: &str, packets: impl Iterator<Item = Vec<u8>>, change: fn(&mut StreamSdpUpdate)) -> Vec<u64> {
     let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     for side in Side::BOTH {
-        let mut update = Update { resumes: true, ..update(side) };
+        let mut update = StreamSdpUpdate { resumes: true, ..update(side) };
         change(&mut update);
         session.handle_update(at(0), update);
     }

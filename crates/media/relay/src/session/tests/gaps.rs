@@ -39,8 +39,8 @@ fn sender_report(packets: u32) -> Vec<u8> {
     packet
 }
 
-fn only_b(ended_ms: u32, open_ms: u32) -> Option<Event> {
-    Some(Event::Gaps([AudioGaps::default(), AudioGaps { ended_ms, open_ms }]))
+fn only_b(ended_ms: u32, open_ms: u32) -> Option<SessionEvent> {
+    Some(SessionEvent::Gaps([AudioGaps::default(), AudioGaps { ended_ms, open_ms }]))
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn sides_that_stop_together_are_reported_together() {
     talk(&mut session, Side::A, 1..=50);
     talk(&mut session, Side::B, 1..=51);
     let both = [10_000, 9_980].map(|open_ms| AudioGaps { ended_ms: 0, open_ms });
-    assert_eq!(session.poll_gaps(at(11_000), GAP_TIMEOUT), Some(Event::Gaps(both)));
+    assert_eq!(session.poll_gaps(at(11_000), GAP_TIMEOUT), Some(SessionEvent::Gaps(both)));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn muting_is_no_gap_before_the_next_report_is_due_or_before_a_hold() {
     assert_eq!((silent(&session, 15), session.stats(at(15_000)).muted_ms), ([0, 0], [0, 5_000]));
     assert_eq!(silent(&session, 18), [0, 8], "if no report follows");
     rtcp_from_b(&mut session, 16, &sender_report(500));
-    session.handle_update(at(20_000), Update { sends: false, ..update(Side::B) });
+    session.handle_update(at(20_000), StreamSdpUpdate { sends: false, ..update(Side::B) });
     assert_eq!((silent(&session, 60), session.stats(at(60_000)).muted_ms), ([0, 0], [0, 10_000]));
 }
 
@@ -140,7 +140,7 @@ fn audio_that_stops_on_its_way_to_a_party_is_lost() {
             let blocks = Vec::from_iter((repeats || interval <= 2).then_some(heard));
             rtcp_from_b(&mut session, u64::from(interval) * 5, &report(201, 0, &blocks));
             if is_held && interval == 2 {
-                session.handle_update(at(10_000), Update { receives: false, ..update(Side::B) });
+                session.handle_update(at(10_000), StreamSdpUpdate { receives: false, ..update(Side::B) });
             }
         }
         assert_eq!(side(&session, Side::B).downstream_loss_percent, Some(expected));
@@ -165,7 +165,7 @@ fn reports_that_never_have_a_block_are_noted_but_are_no_loss() {
 #[test]
 fn hold_and_fax_are_no_gaps() {
     let mut held = stopping();
-    held.handle_update(at(11_000), Update { sends: false, ..update(Side::B) });
+    held.handle_update(at(11_000), StreamSdpUpdate { sends: false, ..update(Side::B) });
     assert_eq!(silent(&held, 40), [0, 0]);
     held.handle_update(at(40_000), update(Side::B));
     // A session refresh changes nothing.
@@ -181,7 +181,7 @@ fn hold_and_fax_are_no_gaps() {
 #[test]
 fn a_caller_of_the_switch_itself_is_judged_once_it_has_sent() {
     let mut session = answered();
-    session.handle_update(at(0), Update { remote: RemoteAddress::Nowhere, ..update(Side::B) });
+    session.handle_update(at(0), StreamSdpUpdate { remote: RemoteAddress::Nowhere, ..update(Side::B) });
     talk(&mut session, Side::A, 1000..=1500);
     assert_eq!(silent(&session, 37), [7, 0]);
 }
@@ -192,9 +192,9 @@ fn audio_offered_twice_is_monitored_on_the_accepted_stream() {
     for side in Side::BOTH {
         session.handle_update(
             at(0),
-            Update { remote: RemoteAddress::Nowhere, sends: false, receives: false, ..update(side) },
+            StreamSdpUpdate { remote: RemoteAddress::Nowhere, sends: false, receives: false, ..update(side) },
         );
-        session.handle_update(at(0), Update { stream: 1, ..update(side) });
+        session.handle_update(at(0), StreamSdpUpdate { stream: 1, ..update(side) });
     }
     session.handle_answer(at(0));
     session.handle_packet(at(1_000), Side::A, 1, Component::Rtp, address(A), &rtp(8, 1, 7));
@@ -216,7 +216,9 @@ fn a_new_party_does_not_inherit_the_figures_of_the_former_one() {
 #[test]
 fn a_takeover_and_a_stall_are_not_the_gaps_of_a_party() {
     let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
-    Side::BOTH.into_iter().for_each(|side| session.handle_update(at(0), Update { resumes: true, ..update(side) }));
+    Side::BOTH
+        .into_iter()
+        .for_each(|side| session.handle_update(at(0), StreamSdpUpdate { resumes: true, ..update(side) }));
     talk(&mut session, Side::A, 250..=500);
     session.handle_stall(at(16_000), at(10_000));
     talk(&mut session, Side::A, 800..=1000);

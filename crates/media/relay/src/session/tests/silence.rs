@@ -10,12 +10,12 @@ fn silence_is_reported_once_per_period_and_only_when_media_is_expected() {
     session.handle_update(at(500_000), update(Side::B));
     to_a(&mut session, 510_000, A, &rtp(8, 1, 7));
     assert_eq!(session.handle_timeout(at(569_999)), None);
-    assert_eq!(session.handle_timeout(at(570_000)), Some(Event::Silence { quiet: MEDIA_TIMEOUT }));
+    assert_eq!(session.handle_timeout(at(570_000)), Some(SessionEvent::Silence { quiet: MEDIA_TIMEOUT }));
     assert_eq!(session.handle_timeout(at(571_000)), None);
-    assert_eq!(session.handle_timeout(at(630_000)), Some(Event::Silence { quiet: MEDIA_TIMEOUT * 2 }));
+    assert_eq!(session.handle_timeout(at(630_000)), Some(SessionEvent::Silence { quiet: MEDIA_TIMEOUT * 2 }));
     // One of them holds, and plays no music.
-    session.handle_update(at(640_000), Update { receives: false, ..update(Side::A) });
-    session.handle_update(at(640_000), Update { sends: false, ..update(Side::B) });
+    session.handle_update(at(640_000), StreamSdpUpdate { receives: false, ..update(Side::A) });
+    session.handle_update(at(640_000), StreamSdpUpdate { sends: false, ..update(Side::B) });
     assert_eq!(session.handle_timeout(at(900_000)), None, "nobody has to send");
     session.handle_update(at(950_000), update(Side::A));
     session.handle_update(at(950_000), update(Side::B));
@@ -28,7 +28,7 @@ fn silence_counts_from_the_answer_and_not_from_the_ringing() {
     assert_eq!(session.handle_timeout(at(59_000)), None);
     session.handle_answer(at(59_500));
     assert_eq!((session.handle_timeout(at(61_000)), session.handle_timeout(at(119_499))), (None, None));
-    assert_eq!(session.handle_timeout(at(119_500)), Some(Event::Silence { quiet: MEDIA_TIMEOUT }));
+    assert_eq!(session.handle_timeout(at(119_500)), Some(SessionEvent::Silence { quiet: MEDIA_TIMEOUT }));
 }
 
 proptest! {
@@ -46,8 +46,8 @@ proptest! {
             let component = if is_rtp { Component::Rtp } else { Component::Rtcp };
             let source = address(if !is_known { STRANGER } else if is_a { A } else { B });
             match session.handle_packet(at(ms), side, 0, component, source, &packet) {
-                Verdict::Drop(_) => dropped += 1,
-                Verdict::Forward { to, .. } => prop_assert_ne!(to, source),
+                PacketVerdict::Drop(_) => dropped += 1,
+                PacketVerdict::Forward { to, .. } => prop_assert_ne!(to, source),
             }
         }
         let total: u64 = Side::BOTH.iter().map(|&s| side_total(&session, s)).sum();
@@ -70,7 +70,7 @@ proptest! {
             let source = SocketAddr::from(([192, 0, 2, host], port));
             let packet = if is_rtp { rtp(8, sequence, ssrc) } else { rtcp.clone() };
             let verdict = session.handle_packet(at(ms), Side::A, 0, Component::Rtp, source, &packet);
-            prop_assert!(matches!(verdict, Verdict::Drop(_)));
+            prop_assert!(matches!(verdict, PacketVerdict::Drop(_)));
             prop_assert_eq!(to_b(&mut session, ms, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
         }
         prop_assert_eq!(side(&session, Side::A).packets, 1);

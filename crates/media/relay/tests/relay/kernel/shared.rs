@@ -1,7 +1,7 @@
 //! Calls on shared sockets.
 
 use super::*;
-use relay::EngineCommand;
+use relay::MediaEngineCommand;
 use std::sync::{Arc, Barrier};
 
 /// Options for one worker with shared sockets.
@@ -25,7 +25,7 @@ fn add_session(call: &Call) -> [SocketAddr; 2] {
     let handle = call.relay.handle();
     let allocation = handle.allocate(1, Box::new(drop)).expect("ports");
     for (side, party) in Side::BOTH.into_iter().zip(&call.parties) {
-        handle.update(allocation.id, Update::new(0, side, party.local_addr().ok())).expect("queued");
+        handle.update(allocation.id, StreamSdpUpdate::new(0, side, party.local_addr().ok())).expect("queued");
     }
     allocation.local[0]
 }
@@ -123,15 +123,20 @@ fn a_flooded_port_and_a_refused_destination_cost_other_calls_nothing() {
 
 #[test]
 fn a_call_moves_on_to_the_kernel_and_to_the_media_engine() {
-    use transcoder::{Codec, Encoding, EnginePlan, Format, Leg, PayloadContent};
+    use transcoder::{Codec, Encoding, EnginePlan, NegotiatedLeg, PayloadContent, PayloadFormat};
     let Some(call) = shared(host(54), 31_000..=31_099).and_then(Call::offloaded) else { return };
-    let legs = [(Codec::Pcmu, 0), (Codec::Pcma, 8)].map(|(codec, number)| Leg {
-        formats: vec![Format { number, clock_hz: 8000, content: PayloadContent::Audio(codec), forward_as: None }],
+    let legs = [(Codec::Pcmu, 0), (Codec::Pcma, 8)].map(|(codec, number)| NegotiatedLeg {
+        formats: vec![PayloadFormat {
+            number,
+            clock_hz: 8000,
+            content: PayloadContent::Audio(codec),
+            forward_as: None,
+        }],
         encoding: Some(Encoding { codec, number, ptime_ms: 20, max_bitrate: None }),
-        ..Leg::default()
+        ..NegotiatedLeg::default()
     });
     let handle = call.relay.handle();
-    handle.command_engine(call.id, EngineCommand::Configure(Some(EnginePlan { legs, ..EnginePlan::default() })));
+    handle.command_engine(call.id, MediaEngineCommand::Configure(Some(EnginePlan { legs, ..EnginePlan::default() })));
     until("the engine runs", || handle.budget().utilisation() > 0.0);
     assert_eq!(call.send_media(&rtp(0, 7, call.sequence + 1, &[0xff; 160]))[12..], [0xd5; 160], "silence as A-law");
 }

@@ -1,21 +1,22 @@
 //! Made-up CDRs of the last five weeks, as a file that a node loads into its history.
 
-use super::{DESTINATIONS, Destination, decimal};
+use super::{DEMO_DESTINATIONS, DemoDestination, decimal};
 use api::show_time;
 use primitives::clock::Wall;
 use std::path::Path;
 
-const MINUTE: u64 = 60_000;
-const HOUR: u64 = 60 * MINUTE;
-const DAY: u64 = 24 * HOUR;
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+const DAY_MS: u64 = 24 * HOUR_MS;
 /// Reaches into the previous month, so that there is one to close.
-const HISTORY_DAYS: u64 = 35;
+const DEMO_CDR_HISTORY_DAYS: u64 = 35;
 /// The relative traffic by the hours before now, so that the demo always starts in the busy hour.
-const DAILY_CURVE: [u64; 24] = [15, 14, 12, 8, 5, 3, 2, 2, 2, 2, 3, 3, 4, 5, 6, 7, 8, 10, 12, 14, 14, 13, 12, 14];
+const DEMO_HOURLY_TRAFFIC_CURVE: [u64; 24] =
+    [15, 14, 12, 8, 5, 3, 2, 2, 2, 2, 3, 3, 4, 5, 6, 7, 8, 10, 12, 14, 14, 13, 12, 14];
 /// The destination whose carrier has been rejecting most calls, and for how long.
-const OUTAGE: (&str, u64) = ("Nigeria mobile", 25 * MINUTE);
+const DEMO_DESTINATION_OUTAGE: (&str, u64) = ("Nigeria mobile", 25 * MINUTE_MS);
 /// Account, trunk and sell deck, repeated by their share of the calls.
-const CUSTOMERS: [(&str, &str, &str); 8] = {
+const DEMO_CUSTOMERS: [(&str, &str, &str); 8] = {
     let (acme, globex) = (("acme", "acme-pbx", "retail"), ("globex", "globex-sbc", "wholesale"));
     let (initech, umbrella) = (("initech", "initech-pbx", "retail"), ("umbrella", "umbrella-pbx", "retail"));
     [acme, acme, acme, globex, globex, globex, initech, umbrella]
@@ -39,12 +40,12 @@ impl SeededRng {
 /// The file cannot be written.
 pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall) -> anyhow::Result<()> {
     let (mut writer, mut rng) = (csv::Writer::from_path(file)?, SeededRng(1));
-    let shares = DESTINATIONS.iter().flat_map(|destination| (0..destination.weight).map(move |_| destination));
-    let destinations: Vec<&Destination> = shares.collect();
-    let (mut ended, mut is_first) = (now.0 - HISTORY_DAYS * DAY, true);
+    let shares = DEMO_DESTINATIONS.iter().flat_map(|destination| (0..destination.weight).map(move |_| destination));
+    let destinations: Vec<&DemoDestination> = shares.collect();
+    let (mut ended, mut is_first) = (now.0 - DEMO_CDR_HISTORY_DAYS * DAY_MS, true);
     while ended < now.0 {
         let (destination, node) = (*rng.pick(&destinations), rng.pick(nodes));
-        let has_outage = destination.name == OUTAGE.0 && now.0 - ended < OUTAGE.1;
+        let has_outage = destination.name == DEMO_DESTINATION_OUTAGE.0 && now.0 - ended < DEMO_DESTINATION_OUTAGE.1;
         let row = call(&mut rng, destination, node, ended, has_outage);
         if std::mem::take(&mut is_first) {
             writer.write_record(row.iter().map(|(column, _)| column))?;
@@ -52,8 +53,8 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
         writer.write_record(row.iter().map(|(_, value)| value))?;
         // Few rows load quickly, so only the last day has enough for statistics by the minute.
         let age = now.0 - ended;
-        let per_hour = DAILY_CURVE[(age / HOUR % 24) as usize] * (28 >> (age / DAY * 2).min(4));
-        ended += 1 + rng.below(2 * HOUR / per_hour);
+        let per_hour = DEMO_HOURLY_TRAFFIC_CURVE[(age / HOUR_MS % 24) as usize] * (28 >> (age / DAY_MS * 2).min(4));
+        ended += 1 + rng.below(2 * HOUR_MS / per_hour);
     }
     Ok(writer.flush()?)
 }
@@ -61,12 +62,12 @@ pub(in crate::demo) fn write(file: &Path, nodes: &[(String, String)], now: Wall)
 /// The columns of one call.
 fn call(
     rng: &mut SeededRng,
-    destination: &Destination,
+    destination: &DemoDestination,
     (site, node): &(String, String),
     ended: u64,
     has_outage: bool,
 ) -> Vec<(&'static str, String)> {
-    let (&(account, trunk, deck), (carrier, prefix)) = (rng.pick(&CUSTOMERS), destination.route);
+    let (&(account, trunk, deck), (carrier, prefix)) = (rng.pick(&DEMO_CUSTOMERS), destination.route);
     let (code, cause, ended_by, reason) = match rng.below(100) {
         ..90 if has_outage => (503, 41, "callee", "the carrier refused the call"),
         ..68 => (200, 16, "caller", "bye"),

@@ -1,21 +1,21 @@
 //! Renders the panel: one line per site, one per trunk, and the partners' measurements.
 
-use crate::demo::partners::BURST_CALLS;
-use crate::demo::scene::{Scene, Site, TrunkLine};
+use crate::demo::partners::DEMO_BURST_CALLS;
+use crate::demo::scene::{DemoSiteStatus, DemoTrunkUsage, DemoViewFrame};
 use ratatui::style::{Color, Style, Stylize as _};
 use ratatui::text::{Line, Span, Text};
 
 /// Width of a call or channel bar.
-const BAR_WIDTH: usize = 24;
+const DEMO_USAGE_BAR_WIDTH: usize = 24;
 /// The width of the bar that shows a node's remaining lease time.
-const LEASE_BAR_WIDTH: usize = 6;
+const DEMO_LEASE_BAR_WIDTH: usize = 6;
 /// The longest lease in milliseconds, which is the full scale of its bar.
-const LEASE_MS: u64 = 1_000;
+const DEMO_LEASE_BAR_SCALE_MS: u64 = 1_000;
 /// Minimum full scale of the call bars.
-const MIN_CALL_SCALE: u64 = 40;
+const DEMO_MIN_CALL_BAR_SCALE: u64 = 40;
 
 /// The whole panel.
-pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
+pub(super) fn of(scene: &DemoViewFrame, width: u16) -> Text<'static> {
     let rule = || Line::from("─".repeat(usize::from(width))).dark_gray();
     let mut lines = vec![title(scene, usize::from(width)), rule()];
     let heads = format!(
@@ -27,7 +27,7 @@ pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
     lines.extend(scene.sites.iter().map(|site| of_site(site, most)));
     lines.push(Line::default());
     lines.push(Line::from(" TRUNK        CHANNELS OVER THE CLUSTER").dark_gray());
-    let wide = scene.trunks.iter().filter(|trunk| trunk.limit.is_none_or(|limit| limit > MIN_CALL_SCALE));
+    let wide = scene.trunks.iter().filter(|trunk| trunk.limit.is_none_or(|limit| limit > DEMO_MIN_CALL_BAR_SCALE));
     let most = scale(wide.map(|trunk| trunk.used).max());
     lines.extend(scene.trunks.iter().map(|trunk| of_trunk(trunk, most)));
     lines.push(rule());
@@ -37,10 +37,10 @@ pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
 
 /// The full scale of a bar: a third above the maximum, to leave room for growth.
 fn scale(most: Option<u64>) -> u64 {
-    most.unwrap_or(0).max(MIN_CALL_SCALE) * 4 / 3
+    most.unwrap_or(0).max(DEMO_MIN_CALL_BAR_SCALE) * 4 / 3
 }
 
-fn title(scene: &Scene, width: usize) -> Line<'static> {
+fn title(scene: &DemoViewFrame, width: usize) -> Line<'static> {
     let leader = scene.leader.as_deref().unwrap_or("nobody");
     let left = " TANDEM  three sites, one switch";
     let right = format!(
@@ -53,17 +53,17 @@ fn title(scene: &Scene, width: usize) -> Line<'static> {
     Line::from(vec![Span::from(left).bold().cyan(), Span::from(" ".repeat(gap)), Span::from(right)])
 }
 
-fn of_site(site: &Site, most: u64) -> Line<'static> {
+fn of_site(site: &DemoSiteStatus, most: u64) -> Line<'static> {
     let state = Span::styled(format!("{:<10}", site.state), Style::new().fg(colour(&site.state)));
     let mut spans = vec![Span::from(format!(" {:<6}{:<9}", site.site, site.node)).bold(), state];
     spans.push(Span::from(format!("{:<10}", site.role)));
-    spans.extend(bar(site.calls, most, BAR_WIDTH, Color::Green));
+    spans.extend(bar(site.calls, most, DEMO_USAGE_BAR_WIDTH, Color::Green));
     spans.push(Span::from(format!(" {:>4}   ", site.calls)).bold());
     spans.push(Span::from(format!("{:>4} legs  {:>6}  ", site.legs, site.shards)));
     match site.lease_ms {
         Some(left) => {
-            let colour = if left > LEASE_MS / 10 { Color::Cyan } else { Color::Red };
-            spans.extend(bar(left, LEASE_MS, LEASE_BAR_WIDTH, colour));
+            let colour = if left > DEMO_LEASE_BAR_SCALE_MS / 10 { Color::Cyan } else { Color::Red };
+            spans.extend(bar(left, DEMO_LEASE_BAR_SCALE_MS, DEMO_LEASE_BAR_WIDTH, colour));
             spans.push(Span::from(format!(" {:.1} s", std::time::Duration::from_millis(left).as_secs_f64())));
         }
         None => spans.push(Span::from("none").dark_gray()),
@@ -79,11 +79,11 @@ fn colour(state: &str) -> Color {
     }
 }
 
-fn of_trunk(trunk: &TrunkLine, most: u64) -> Line<'static> {
+fn of_trunk(trunk: &DemoTrunkUsage, most: u64) -> Line<'static> {
     let full = trunk.limit.is_some_and(|limit| limit > 0 && trunk.used >= limit);
     let whole = trunk.limit.filter(|limit| *limit <= most && *limit > 0).unwrap_or(most);
     let mut spans = vec![Span::from(format!(" {:<13}", trunk.name)).bold()];
-    spans.extend(bar(trunk.used, whole, BAR_WIDTH, if full { Color::Yellow } else { Color::Blue }));
+    spans.extend(bar(trunk.used, whole, DEMO_USAGE_BAR_WIDTH, if full { Color::Yellow } else { Color::Blue }));
     spans.push(Span::from(format!(" {:>4}", trunk.used)).bold());
     let limit = trunk.limit.map_or_else(String::new, |limit| format!(" of {limit}"));
     spans.push(Span::from(format!("{limit:<9}")));
@@ -94,7 +94,7 @@ fn of_trunk(trunk: &TrunkLine, most: u64) -> Line<'static> {
 }
 
 /// The takeover status of the killed site's calls.
-fn death(scene: &Scene) -> Line<'static> {
+fn death(scene: &DemoViewFrame) -> Line<'static> {
     let head = Span::from(" a site dies  ").bold();
     let Some(death) = &scene.death else {
         return Line::from(vec![head, Span::from("later one of the sites is killed, with its calls").dark_gray()]);
@@ -109,7 +109,7 @@ fn death(scene: &Scene) -> Line<'static> {
     ])
 }
 
-fn partners(scene: &Scene) -> [Line<'static>; 4] {
+fn partners(scene: &DemoViewFrame) -> [Line<'static>; 4] {
     let usual = &scene.usual;
     let bad = |figure: u64, text: String| if figure > 0 { Span::from(text).red().bold() } else { Span::from(text) };
     let head = |text: &'static str| Span::from(format!(" {text:<13}")).bold();
@@ -131,7 +131,7 @@ fn partners(scene: &Scene) -> [Line<'static>; 4] {
         Line::from(match scene.burst {
             None => vec![
                 head("ten channels"),
-                Span::from(format!("soon {BURST_CALLS} calls at once for beta, over all sites")).dark_gray(),
+                Span::from(format!("soon {DEMO_BURST_CALLS} calls at once for beta, over all sites")).dark_gray(),
             ],
             Some(burst) => vec![
                 head("ten channels"),
@@ -154,12 +154,12 @@ fn bar(part: u64, whole: u64, width: usize, colour: Color) -> [Span<'static>; 2]
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::scene::SiteFailure;
-    use load::Snapshot;
+    use crate::demo::scene::DemoSiteFailure;
+    use load::ProgressSnapshot;
     use std::time::Duration;
 
-    fn scene() -> Scene {
-        let site = |site: &str, calls| Site {
+    fn scene() -> DemoViewFrame {
+        let site = |site: &str, calls| DemoSiteStatus {
             site: site.to_owned(),
             node: format!("{site}-1"),
             state: "up".to_owned(),
@@ -171,8 +171,8 @@ mod tests {
         };
         let by_node = ["fra-1", "lon-1", "ams-1"].map(|node| (node.to_owned(), 1_667)).to_vec();
         let trunk =
-            |name: &str, used, limit| TrunkLine { name: name.to_owned(), used, limit, by_node: by_node.clone() };
-        Scene {
+            |name: &str, used, limit| DemoTrunkUsage { name: name.to_owned(), used, limit, by_node: by_node.clone() };
+        DemoViewFrame {
             elapsed: Duration::from_secs(125),
             sites: vec![site("fra", 1_667), site("lon", 7), site("ams", 0)],
             trunks: vec![
@@ -183,19 +183,19 @@ mod tests {
             leader: Some("fra-1".to_owned()),
             term: 12,
             revision: 1,
-            usual: Snapshot {
+            usual: ProgressSnapshot {
                 offered: 5_000,
                 legs_hearing: 9_999,
                 packets_received: 12_345_678,
                 longest_gap_ms: 140,
-                ..Snapshot::default()
+                ..ProgressSnapshot::default()
             },
-            burst: Some(Snapshot { offered: 60, answered: 10, failed: 50, ..Snapshot::default() }),
-            death: Some(SiteFailure { node: "lon-1".to_owned(), calls: 1_667, at: Duration::from_secs(99) }),
+            burst: Some(ProgressSnapshot { offered: 60, answered: 10, failed: 50, ..ProgressSnapshot::default() }),
+            death: Some(DemoSiteFailure { node: "lon-1".to_owned(), calls: 1_667, at: Duration::from_secs(99) }),
         }
     }
 
-    fn shown(scene: &Scene) -> Vec<String> {
+    fn shown(scene: &DemoViewFrame) -> Vec<String> {
         let text = of(scene, 100);
         text.lines.iter().map(|line| line.spans.iter().map(|span| span.content.as_ref()).collect()).collect()
     }
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn the_panel_fits_a_terminal_of_a_hundred_columns_and_its_own_height() {
         let lines = shown(&scene());
-        assert!(lines.len() <= usize::from(super::super::PANEL_HEIGHT), "{}", lines.join("\n"));
+        assert!(lines.len() <= usize::from(super::super::DEMO_PANEL_HEIGHT_LINES), "{}", lines.join("\n"));
         for line in &lines {
             assert!(line.chars().count() <= 100, "{}: {line}", line.chars().count());
         }
@@ -212,7 +212,12 @@ mod tests {
     #[test]
     fn a_full_trunk_reports_it_and_a_silent_site_has_no_lease() {
         let mut scene = scene();
-        scene.sites[2] = Site { site: "ams".into(), node: "ams-1".into(), state: "silent".into(), ..Site::default() };
+        scene.sites[2] = DemoSiteStatus {
+            site: "ams".into(),
+            node: "ams-1".into(),
+            state: "silent".into(),
+            ..DemoSiteStatus::default()
+        };
         let lines = shown(&scene).join("\n");
         assert_eq!(lines.matches("full").count(), 1, "{lines}");
         assert!(lines.contains("60 calls at once over all sites: 10 admitted, 50 refused"), "{lines}");

@@ -1,13 +1,13 @@
 //! The turn of a request from the API.
 
-use super::Turn;
-use crate::calls::message::{ApiRequest, reply_of};
+use super::CallTurn;
+use crate::calls::message::{CallApiRequest, reply_of};
 use crate::calls::send_permission::SendPermission;
 use primitives::clock::Now;
 
-impl Turn<'_> {
+impl CallTurn<'_> {
     /// Handles the request unless another node may have the call, which would handle it too.
-    pub(super) fn on_api(&mut self, now: Now, ApiRequest { input, reply }: ApiRequest) {
+    pub(super) fn on_api(&mut self, now: Now, CallApiRequest { input, reply }: CallApiRequest) {
         if self.permission(now) != SendPermission::Free {
             return self.settle(now);
         }

@@ -1,24 +1,24 @@
 //! The steps of a turn in which a call comes to this node, leaves it, or may have been taken from it.
 
-use super::{PERMISSION_POLL_INTERVAL, Turn};
-use crate::calls::message::{CallMessage, MoveStep};
+use super::{CallTurn, SEND_PERMISSION_POLL_INTERVAL};
+use crate::calls::message::{CallHandoverStep, CallMessage};
 use crate::calls::send_permission::SendPermission;
 use crate::calls::slot::CallStage;
 use crate::counters::check_stored;
 use crate::takeover::StoredTeardown;
 use ::call::effect::CheckpointKind;
-use ::call::{Connectivity, Effect, Input};
+use ::call::{Effect, Input, NodeConnectivity};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use sip::{Flow, Message};
 use std::time::Duration;
 
 /// How long this node keeps relaying a moved call's media while its parties switch over.
-const MEDIA_OVERLAP: Duration = Duration::from_secs(3);
+const HANDOVER_MEDIA_OVERLAP: Duration = Duration::from_secs(3);
 /// How long a call whose callee was cancelled waits to learn its owner. No caller waits for longer.
-const CANCELLED_CALL_TIMEOUT: Duration = Duration::from_secs(300);
+const CANCELLED_CALL_OWNER_TIMEOUT: Duration = Duration::from_secs(300);
 
-impl Turn<'_> {
+impl CallTurn<'_> {
     /// Runs the takeover of the restored call on this node. `alive` is when its previous node was last known to carry
     /// it.
     pub(in crate::calls) fn take_over(&mut self, now: Now, alive: Instant) {
@@ -40,9 +40,9 @@ impl Turn<'_> {
     }
 
     /// Handles a step of moving the call to another node.
-    pub(super) fn move_on(&mut self, now: Now, step: MoveStep) {
+    pub(super) fn move_on(&mut self, now: Now, step: CallHandoverStep) {
         match step {
-            MoveStep::Pack(reply) => {
+            CallHandoverStep::Pack(reply) => {
                 let free = self.permission(now) == SendPermission::Free
                     && self.slot.held_until().is_none()
                     && !self.here.cluster.reach.must_keep(self.call, &self.here.contexts.locals);
@@ -63,23 +63,27 @@ impl Turn<'_> {
                     self.slot.set_stage(CallStage::Live);
                 }
             }
-            MoveStep::Stay => self.slot.set_stage(CallStage::Live),
-            MoveStep::Resume { incarnation } if self.is_in_doubt() => {
+            CallHandoverStep::Stay => self.slot.set_stage(CallStage::Live),
+            CallHandoverStep::Resume { incarnation } if self.is_in_doubt() => {
                 self.slot.replica(|replica| replica.resume(incarnation));
                 metrics::counter!("tandem_calls_resumed_total").increment(1);
                 self.checkpoint(now, CheckpointKind::SessionChanged);
             }
             // The call's owner was decided meanwhile.
-            MoveStep::Resume { .. } | MoveStep::GiveUp | MoveStep::Yield => {}
-            MoveStep::Left => {
-                self.memory.carries_until = now.mono + MEDIA_OVERLAP;
+            CallHandoverStep::Resume { .. } | CallHandoverStep::GiveUp | CallHandoverStep::Yield => {}
+            CallHandoverStep::Left => {
+                self.memory.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
                 self.slot.set_stage(CallStage::Left);
                 // A recorder must not get this node's streams besides those of the new owner.
                 if let Some(session) = self.slot.media() {
                     self.here.effects.media.relay.close_forks(session);
                     // Nor must a participant hear itself through its former place in a room.
                     if self.call.is_in_room() {
-                        self.here.effects.media.relay.command_engine(session, relay::EngineCommand::Configure(None));
+                        self.here
+                            .effects
+                            .media
+                            .relay
+                            .command_engine(session, relay::MediaEngineCommand::Configure(None));
                     }
                 }
                 if !self.call.is_answered() {
@@ -142,9 +146,9 @@ impl Turn<'_> {
             return Some(message);
         }
         if let Some(session) = self.slot.media() {
-            self.here.effects.media.relay.command_engine(session, relay::EngineCommand::Configure(None));
+            self.here.effects.media.relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
         }
-        self.memory.cancelled.get_or_insert_with(|| Box::new((message, flow, now.mono + CANCELLED_CALL_TIMEOUT)));
+        self.memory.cancelled.get_or_insert_with(|| Box::new((message, flow, now.mono + CANCELLED_CALL_OWNER_TIMEOUT)));
         None
     }
 
@@ -161,7 +165,7 @@ impl Turn<'_> {
             self.give_up(now);
         } else {
             self.memory.cancelled = Some(cancelled);
-            self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
+            self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
         }
         true
     }
@@ -178,7 +182,7 @@ impl Turn<'_> {
         let node = if permission == SendPermission::Free {
             self.here.takeover.connectivity(self.here, now.mono)
         } else {
-            Connectivity::CutOff
+            NodeConnectivity::CutOff
         };
         // Right after a stall, the relay reads packets that have waited in its sockets.
         if permission != SendPermission::Mute || self.here.stall.recent_start(now.mono).is_none() {

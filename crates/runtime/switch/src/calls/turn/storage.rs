@@ -1,7 +1,7 @@
 //! The effects of a turn that store the call's state: checkpoints and finished CDR rows.
 
-use super::Turn;
-use crate::calls::crash::CrashState;
+use super::CallTurn;
+use crate::calls::crash::CallPanicRecoveryState;
 use crate::counters::check_stored;
 use ::call::Effect;
 use ::call::effect::CheckpointKind;
@@ -9,7 +9,7 @@ use ::call::record::{CdrOperation, CdrRow};
 use bytes::Bytes;
 use primitives::clock::Now;
 
-impl Turn<'_> {
+impl CallTurn<'_> {
     /// Whether no other node could take the call over.
     pub(super) fn is_standalone(&self) -> bool {
         !self.here.replication.has_backup(self.id) && self.here.cluster.parts() == 1
@@ -49,7 +49,7 @@ impl Turn<'_> {
         }
         if row.is_final
             && row.takeovers > 0
-            && &*row.reason == ::call::record::ENDED_WHILE_DOWN
+            && &*row.reason == ::call::record::CDR_REASON_ENDED_WHILE_DOWN
             && self.may_have_ended_elsewhere(&row)
         {
             check_stored(self.here.effects.records.hold(&row));
@@ -132,23 +132,23 @@ impl Turn<'_> {
         }
         let Some(state) = self.call.snapshot(now) else {
             self.whole = None;
-            self.slot.set_crash(CrashState::Nothing);
+            self.slot.set_crash(CallPanicRecoveryState::Nothing);
             return replication.release(self.here, self.id, &**self.slot);
         };
         if !has_backup {
             self.whole = (!point.is_passing()).then_some(now.mono);
-            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            self.slot.set_crash(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
             return replication.note(&**self.slot, point, now);
         }
         self.whole = None;
         // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
         // while it is in the CPU cache.
         let bytes = if self.actor.is_some() && point == CheckpointKind::Acknowledged {
-            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            self.slot.set_crash(CallPanicRecoveryState::Snapshot(Box::new(state), now.mono));
             None
         } else {
             let bytes = Bytes::from(state.encode());
-            self.slot.set_crash(CrashState::Checkpoint(bytes.clone(), now.mono));
+            self.slot.set_crash(CallPanicRecoveryState::Checkpoint(bytes.clone(), now.mono));
             Some(bytes)
         };
         let waiter = self.actor.map(|_| self.slot.clone() as crate::replication::host::SharedCall);

@@ -1,15 +1,15 @@
 //! Authentication events as the messages of `sip.proto`.
 
 use crate::cluster::WireFormat;
-use protection::auth::{Ban, BanCause, BanSubject, DigestUsage, Event};
+use protection::auth::{Ban, BanCause, BanSubject, ClusterAuthEvent, DigestUsage};
 use proto::auth_event::Content;
-use proto::{AuthBan, AuthEvent, AuthFailure, BanReason, Convert as _, DigestUse};
+use proto::{AuthBan, AuthEvent, AuthFailure, BanReason, DigestUse, WireConvert as _};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The events of one message.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct AuthEventBatch(pub(super) Vec<Event>);
+pub(super) struct AuthEventBatch(pub(super) Vec<ClusterAuthEvent>);
 
 impl WireFormat for AuthEventBatch {
     type Protobuf = proto::AuthEvents;
@@ -23,12 +23,12 @@ impl WireFormat for AuthEventBatch {
     }
 }
 
-fn write(event: Event) -> AuthEvent {
+fn write(event: ClusterAuthEvent) -> AuthEvent {
     let content = match event {
-        Event::Failed { source, user } => {
+        ClusterAuthEvent::Failed { source, user } => {
             Content::Failed(AuthFailure { source: source.to_string(), user: user.map(String::from) })
         }
-        Event::Banned(Ban { subject, reason, remaining }) => {
+        ClusterAuthEvent::Banned(Ban { subject, reason, remaining }) => {
             let reason = match reason {
                 BanCause::Guessing => BanReason::Guessing,
                 BanCause::Scanning => BanReason::Scanning,
@@ -39,35 +39,35 @@ fn write(event: Event) -> AuthEvent {
                 remaining_ns: remaining.into_wire(),
             })
         }
-        Event::Lifted(subject) => Content::Lifted(subject.to_string()),
-        Event::Trusted(hash) => Content::Trusted(hash),
-        Event::Used(DigestUsage { response, request, issued }) => {
+        ClusterAuthEvent::Lifted(subject) => Content::Lifted(subject.to_string()),
+        ClusterAuthEvent::Trusted(hash) => Content::Trusted(hash),
+        ClusterAuthEvent::Used(DigestUsage { response, request, issued }) => {
             Content::Used(DigestUse { response, request, issued })
         }
     };
     AuthEvent { content: Some(content) }
 }
 
-fn read(event: AuthEvent) -> Option<Event> {
+fn read(event: AuthEvent) -> Option<ClusterAuthEvent> {
     Some(match event.content? {
         Content::Failed(AuthFailure { source, user }) => {
-            Event::Failed { source: source.parse().ok()?, user: user.map(Box::from) }
+            ClusterAuthEvent::Failed { source: source.parse().ok()?, user: user.map(Box::from) }
         }
         Content::Banned(AuthBan { subject, reason, remaining_ns }) => {
             let reason = match BanReason::try_from(reason).ok()? {
                 BanReason::Guessing => BanCause::Guessing,
                 BanReason::Scanning => BanCause::Scanning,
             };
-            Event::Banned(Ban {
+            ClusterAuthEvent::Banned(Ban {
                 subject: BanSubject::parse(&subject)?,
                 reason,
                 remaining: Duration::from_nanos(remaining_ns),
             })
         }
-        Content::Lifted(subject) => Event::Lifted(BanSubject::parse(&subject)?),
-        Content::Trusted(hash) => Event::Trusted(hash),
+        Content::Lifted(subject) => ClusterAuthEvent::Lifted(BanSubject::parse(&subject)?),
+        Content::Trusted(hash) => ClusterAuthEvent::Trusted(hash),
         Content::Used(DigestUse { response, request, issued }) => {
-            Event::Used(DigestUsage { response, request, issued })
+            ClusterAuthEvent::Used(DigestUsage { response, request, issued })
         }
     })
 }

@@ -2,19 +2,19 @@
 
 use super::*;
 use crate::cluster::Cluster;
-use crate::credit::{CreditWaiter, ReserveOutcome};
-use ledger::credit::{CreditRefusal, Funds, LimitScope, Money, Reservation, ReservationRequest};
+use crate::credit::{CreditReserveOutcome, CreditWaiter};
+use ledger::credit::{BalanceAndDailyAmounts, CreditRefusal, LimitScope, Money, Reservation, ReservationRequest};
 use parking_lot::Mutex;
 use placement::Member;
 use ractor::Actor;
-use raft_store::{ApplyOptions, Options, StandaloneTransport, Tables};
+use raft_store::{DocumentApplyOptions, Options, StandaloneTransport, Tables};
 use schema::Document;
 
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"10\"\n";
 const OTHER: &str = "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n";
 
 struct Fixture {
-    credit: Credit,
+    credit: CreditAllocations,
     _dir: tempfile::TempDir,
 }
 
@@ -30,7 +30,8 @@ impl Fixture {
         let options = Options { alone: Some(me), ..Options::new(dir.path()) };
         let (service, tables) = Tables::open(&options, Arc::new(StandaloneTransport)).expect("opens");
         Actor::spawn(None, service, ()).await.expect("starts");
-        let fixture = Self { credit: Credit::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
+        let fixture =
+            Self { credit: CreditAllocations::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
         fixture.apply(ACME).await;
         fixture
     }
@@ -39,7 +40,7 @@ impl Fixture {
         let document = Document::parse(&[("tables.toml".into(), text.to_owned())]).expect("it reads");
         self.credit
             .tables
-            .apply(document, ApplyOptions { prune: true, ..ApplyOptions::default() })
+            .apply(document, DocumentApplyOptions { prune: true, ..DocumentApplyOptions::default() })
             .await
             .expect("applied");
     }
@@ -69,7 +70,7 @@ async fn deleting_an_account_ends_its_pending_credit_request() {
     let (fixture, heard) = (Fixture::open().await, Arc::new(Mutex::new(None)));
     let want = ReservationRequest { least: Money(10), most: Money(20), limits: LimitScope::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
-    assert!(matches!(asked, ReserveOutcome::Later), "the node has nothing yet");
+    assert!(matches!(asked, CreditReserveOutcome::Later), "the node has nothing yet");
     fixture.apply(OTHER).await;
     let entering = fixture.credit.enter().expect("there is something to enter");
     let entered = entering.ended.await.expect("it ends");
@@ -84,7 +85,12 @@ async fn many_credit_requests_are_proposed_in_consecutive_batches() {
     const REQUESTS: u64 = 10_000;
     let fixture = Fixture::open().await;
     let (wallet, run) = (fixture.acme(), fixture.credit.run().expect("it is a member"));
-    let request = |sequence| CreditRequest { run, sequence, uses: Funds::both(Money(1)), ..CreditRequest::default() };
+    let request = |sequence| CreditRequest {
+        run,
+        sequence,
+        uses: BalanceAndDailyAmounts::both(Money(1)),
+        ..CreditRequest::default()
+    };
     fixture.credit.requests.lock().extend((1..=REQUESTS).map(|sequence| (Arc::clone(&wallet), request(sequence))));
     let mut last = 0;
     while let Some(entering) = fixture.credit.enter() {
@@ -107,9 +113,9 @@ async fn credit_is_not_enforced_while_a_member_runs_a_release_without_a_ledger()
     let fixture = Fixture::speaking(5).await;
     let want = ReservationRequest { least: Money(10_000_001), most: Money(20_000_000), limits: LimitScope::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
-    assert!(matches!(asked, ReserveOutcome::Uncounted), "more than it has");
+    assert!(matches!(asked, CreditReserveOutcome::Uncounted), "more than it has");
     assert_eq!(
-        fixture.credit.adopt("acme", Funds::both(Money(5)), None),
+        fixture.credit.adopt("acme", BalanceAndDailyAmounts::both(Money(5)), None),
         Reservation::default(),
         "nor one that such a node had"
     );

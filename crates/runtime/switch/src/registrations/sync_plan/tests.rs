@@ -1,7 +1,7 @@
 //! The fetches and copies that follow shard moves.
 
 use super::*;
-use placement::{ClusterChange, Member, Move, Outcome};
+use placement::{ClusterChange, ClusterChangeOutcome, Member, ShardMove};
 
 fn member(name: &str) -> Member {
     Member {
@@ -20,7 +20,7 @@ fn member(name: &str) -> Member {
 
 fn make(cluster: &mut Cluster, change: &ClusterChange) {
     let outcome = cluster.apply(change);
-    assert!(matches!(outcome, Outcome::Done { .. }), "{change:?}: {outcome:?}");
+    assert!(matches!(outcome, ClusterChangeOutcome::Done { .. }), "{change:?}: {outcome:?}");
 }
 
 /// Nodes 1 to 4 and a witness; 1 owns everything.
@@ -33,7 +33,7 @@ fn cluster() -> Cluster {
 
 fn place(cluster: &mut Cluster, shard: u16, owner: NodeId, backup: NodeId) {
     let epoch = cluster.shard(shard).epoch;
-    make(cluster, &ClusterChange::Place(vec![Move { shard, epoch, owner: Some(owner), backup: Some(backup) }]));
+    make(cluster, &ClusterChange::Place(vec![ShardMove { shard, epoch, owner: Some(owner), backup: Some(backup) }]));
 }
 
 fn at(seconds: u64) -> Instant {
@@ -46,14 +46,14 @@ fn map(of: &[(NodeId, &[u16])]) -> BTreeMap<NodeId, Vec<u16>> {
 
 const SHARD: u16 = 449;
 
-/// The owner dies between the choice of a new backup and its copy: the rows are with the former backup, which has no part in
-/// the shard any more.
+/// The owner dies between the choice of a new backup and its copy: the rows are with the former backup, which has no
+/// part in the shard any more.
 #[test]
 fn new_owner_also_fetches_from_nodes_unrelated_to_the_shard() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 2, 3);
     work.see(&cluster, 4, at(1));
-    assert_eq!(work.todo(|_| true), ReadyTransfers::default(), "it is not this node's");
+    assert_eq!(work.todo(|_| true), ReadyAorTransfers::default(), "it is not this node's");
     place(&mut cluster, SHARD, 2, 4);
     work.see(&cluster, 4, at(2));
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
@@ -67,7 +67,7 @@ fn new_owner_also_fetches_from_nodes_unrelated_to_the_shard() {
 /// Rows of other nodes' shards are dropped after a minute, and a node that has just started has no ID yet.
 #[test]
 fn node_replans_once_it_knows_its_id() {
-    let (cluster, mut work) = (cluster(), SyncPlan::default());
+    let (cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     work.see(&cluster, 0, at(1));
     assert!(work.see(&cluster, 1, at(2)), "the same cluster, seen by somebody else");
     assert_eq!(work.forgets(at(200), true).count(), 0, "all shards are its own");
@@ -76,10 +76,10 @@ fn node_replans_once_it_knows_its_id() {
 
 #[test]
 fn a_shard_is_complete_when_all_nodes_have_replied_or_timed_out() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
-    let whole = |work: &SyncPlan| work.whole().collect::<Vec<_>>();
+    let whole = |work: &RegistrationSyncPlan| work.whole().collect::<Vec<_>>();
     let epoch = cluster.shard(SHARD).epoch;
     work.mark_fetched(1, &[SHARD], &BTreeSet::new(), &cluster);
     work.mark_fetched(2, &[SHARD], &BTreeSet::new(), &cluster);
@@ -94,7 +94,7 @@ fn a_shard_is_complete_when_all_nodes_have_replied_or_timed_out() {
 
 #[test]
 fn fetch_from_a_long_unreachable_node_is_abandoned() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
     work.give_up(&cluster, |_| false, at(10));
@@ -105,7 +105,7 @@ fn fetch_from_a_long_unreachable_node_is_abandoned() {
 
 #[test]
 fn failed_copy_to_the_standby_is_retried() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
     work.copies(1, &[SHARD]);
@@ -120,7 +120,7 @@ fn failed_copy_to_the_standby_is_retried() {
 
 #[test]
 fn late_rows_are_copied_to_the_standby_again() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 4, 1);
     work.see(&cluster, 4, at(1));
     work.copies(1, &[SHARD]);
@@ -130,7 +130,7 @@ fn late_rows_are_copied_to_the_standby_again() {
 
 #[test]
 fn shard_that_left_and_returned_between_two_checks_is_fetched() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     work.see(&cluster, 1, at(1));
     [2, 3, 4]
         .iter()
@@ -144,7 +144,7 @@ fn shard_that_left_and_returned_between_two_checks_is_fetched() {
 
 #[test]
 fn rows_of_a_moved_shard_are_retained_for_a_while() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 1, 4);
     work.see(&cluster, 4, at(100));
     assert!(!work.forgets(at(200), true).any(|shard| shard == SHARD), "it backs it up");
@@ -159,7 +159,7 @@ fn rows_of_a_moved_shard_are_retained_for_a_while() {
 /// The owner learns of the new standby, and sends its copy, before the standby itself learns of it.
 #[test]
 fn replica_that_arrives_before_its_shard_move_is_retained() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 1, 3);
     work.see(&cluster, 4, at(100));
     work.comes(SHARD, at(160));
@@ -170,7 +170,7 @@ fn replica_that_arrives_before_its_shard_move_is_retained() {
 /// Alone it takes the registrations of phones whose shards are those of nodes that are dead.
 #[test]
 fn a_node_without_its_lease_forgets_nothing() {
-    let (mut cluster, mut work) = (cluster(), SyncPlan::default());
+    let (mut cluster, mut work) = (cluster(), RegistrationSyncPlan::default());
     place(&mut cluster, SHARD, 1, 3);
     work.see(&cluster, 4, at(100));
     assert!((0..500).all(|second| work.forgets(at(101 + second), false).count() == 0));

@@ -24,14 +24,14 @@ async fn a_phone_stays_registered_where_its_node_is_killed() {
     let behind_nat = phone.local_addr().expect("bound");
     register(&phone, address, 1, Some("<sip:alice@192.168.7.2:5070>;expires=3600")).await;
     let left = killed(folder.path());
-    let back = Contacts::open(&left.path().join("registrations")).expect("it opens");
+    let back = RegisteredContacts::open(&left.path().join("registrations")).expect("it opens");
     let hops = back.hops(ALICE, supervise::now());
     assert_eq!(hops.len(), 1, "her registration was confirmed to her");
     assert_eq!((hops[0].remote, hops[0].flow.map(|flow| flow.remote)), (behind_nat, Some(behind_nat)));
 
     register(&phone, address, 3, Some("<sip:alice@192.168.7.2:5070>;expires=0")).await;
     let left = killed(folder.path());
-    let back = Contacts::open(&left.path().join("registrations")).expect("it opens");
+    let back = RegisteredContacts::open(&left.path().join("registrations")).expect("it opens");
     assert!(back.is_empty(), "she has left, which was confirmed as well");
     node.stop(Duration::ZERO).await;
 }
@@ -56,15 +56,15 @@ async fn a_node_that_starts_again_reaches_its_phones() {
 fn unreadable_store_is_set_aside() {
     let folder = tempfile::tempdir().expect("a folder");
     let registrations = folder.path().join("registrations");
-    drop(Contacts::open(&registrations).expect("it opens"));
+    drop(RegisteredContacts::open(&registrations).expect("it opens"));
     fs::write(registrations.join("CURRENT"), "nonsense").expect("written");
-    assert!(Contacts::open(&registrations).expect("it opens all the same").is_empty());
+    assert!(RegisteredContacts::open(&registrations).expect("it opens all the same").is_empty());
     assert!(folder.path().join("registrations.damaged").exists());
 }
 
 #[test]
 fn restored_binding_keeps_only_its_remaining_expiry() {
-    let (there, here, now) = (Contacts::default(), Contacts::default(), supervise::now());
+    let (there, here, now) = (RegisteredContacts::default(), RegisteredContacts::default(), supervise::now());
     there.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
     let copies = there.copies([ALICE], now);
     assert!(!here.bring_back(&copies, 61_000, 1, now) && here.is_empty(), "it has run out while nothing ran");

@@ -1,12 +1,12 @@
 //! The registrar's messages as those of `registrations.proto`.
 
-use super::{AorReplicas, Message, UNSTAMPED};
+use super::{AorReplicas, LEGACY_AOR_VERSION_STAMP, RegistrationMeshMessage};
 use crate::cluster::WireFormat;
 use primitives::clock::Wall;
 use proto::registrar_message::Content;
-use proto::{AorCopies, AorCopy, ClosedConnection, Convert, FetchAors, RegistrarMessage};
+use proto::{AorCopies, AorCopy, ClosedConnection, FetchAors, RegistrarMessage, WireConvert};
 
-impl WireFormat for Message {
+impl WireFormat for RegistrationMeshMessage {
     type Protobuf = RegistrarMessage;
 
     fn into_protobuf(self) -> RegistrarMessage {
@@ -28,7 +28,7 @@ impl WireFormat for Message {
             Content::Register(register) => Self::Register(WireFormat::from_protobuf(register)?),
             Content::Copy(copies) => Self::Copy(WireFormat::from_protobuf(copies)?),
             Content::Fetch(FetchAors { shards, after }) => {
-                Self::Fetch { shards: Convert::from_wire(shards)?, after: after.map(Box::from) }
+                Self::Fetch { shards: WireConvert::from_wire(shards)?, after: after.map(Box::from) }
             }
             Content::Lookup(aor) => Self::Lookup(aor.into()),
             Content::Held(aor) => Self::Held(aor.into()),
@@ -45,7 +45,8 @@ impl WireFormat for AorReplicas {
     type Protobuf = AorCopies;
 
     fn into_protobuf(self) -> AorCopies {
-        let rows = self.rows.into_iter().zip(self.stamps.into_iter().chain(std::iter::repeat(UNSTAMPED)));
+        let rows =
+            self.rows.into_iter().zip(self.stamps.into_iter().chain(std::iter::repeat(LEGACY_AOR_VERSION_STAMP)));
         let copies = rows.map(|((aor, row), stamp)| AorCopy {
             aor: aor.into(),
             bindings: row.into_wire(),
@@ -57,7 +58,7 @@ impl WireFormat for AorReplicas {
     fn from_protobuf(wire: AorCopies) -> Option<Self> {
         let mut copies = Self { at: Wall(wire.at), more: wire.more, ..Self::default() };
         for AorCopy { aor, bindings, version } in wire.copies {
-            copies.push(&aor, Convert::from_wire(bindings)?, Convert::from_wire(version)?);
+            copies.push(&aor, WireConvert::from_wire(bindings)?, WireConvert::from_wire(version)?);
         }
         Some(copies)
     }
@@ -74,7 +75,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Message>(&[
+        assert_compatible::<RegistrationMeshMessage>(&[
             &[1, 0, 1, b'R', 2, 0, 127, 0, 0, 1, 50, 0, 127, 0, 0, 2, 60, 7, 8, 1, 9],
             &[1, 1, 9, 2, 1, b'a', 1, 8, 1, 7, 1, b'b', 0, 1, 2, 1, 2, 3, 4, 5, 6, 2, 99, 0],
             &[1, 2, 2, 5, 6, 1, 1, b'a'],

@@ -1,24 +1,25 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
 use super::{
-    Census, ClaimsAnswer, KeepAnswer, LinkedCall, LocalCallStatus, LocateAnswer, Message, NodeIncarnation,
-    ReplicaUpdate, TakenInvites, TimedMessage, UpdateKind,
+    LinkedPostponedCall, LocalCallStatus, LocateCallsReply, NodeIncarnation, PartyFailoverSample,
+    RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage, TakenOverInvites,
+    TakeoverClaimsReply, TimedReplicationMessage,
 };
 use crate::cluster::WireFormat;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
 use proto::{
-    CallCheckpoint, CallHolding, CallIds, CallUpdate, CallUpdates, Convert, FencedCall, FindCalls, HoldingState,
-    LocateCalls, SecondaryCheckpoint,
+    CallCheckpoint, CallHolding, CallIds, CallUpdate, CallUpdates, FencedCall, FindCalls, HoldingState, LocateCalls,
+    SecondaryCheckpoint, WireConvert,
 };
 
-proto::convert!(ClaimsAnswer, KnownCalls);
-proto::convert!(Census, PartyCensus);
-proto::convert!(LinkedCall, LinkedCall);
-proto::convert!(TakenInvites, TakenInvites);
+proto::convert!(TakeoverClaimsReply, KnownCalls);
+proto::convert!(PartyFailoverSample, PartyCensus);
+proto::convert!(LinkedPostponedCall, LinkedCall);
+proto::convert!(TakenOverInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
-impl WireFormat for Message {
+impl WireFormat for ReplicationMessage {
     type Protobuf = proto::TakeoverMessage;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -46,7 +47,7 @@ impl WireFormat for Message {
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
         let read = |CallUpdates { owner, updates }, variant: fn(NodeIncarnation, Vec<ReplicaUpdate>) -> Self| {
-            Some(variant(Convert::from_wire(owner)?, Convert::from_wire(updates)?))
+            Some(variant(WireConvert::from_wire(owner)?, WireConvert::from_wire(updates)?))
         };
         Some(match message.content? {
             Content::Keep(updates) => read(updates, |incarnation, pieces| Self::Keep { incarnation, pieces })?,
@@ -55,20 +56,20 @@ impl WireFormat for Message {
             Content::Substitute(updates) => {
                 read(updates, |incarnation, pieces| Self::Substitute { incarnation, pieces })?
             }
-            Content::FindInvites(sender) => Self::FindInvites { incarnation: Convert::from_wire(sender)? },
-            Content::Ended(CallIds { calls }) => Self::Over { calls: Convert::from_wire(calls)? },
+            Content::FindInvites(sender) => Self::FindInvites { incarnation: WireConvert::from_wire(sender)? },
+            Content::Ended(CallIds { calls }) => Self::Over { calls: WireConvert::from_wire(calls)? },
             Content::Find(FindCalls { sender, calls }) => {
-                Self::Ask { incarnation: Convert::from_wire(sender)?, calls: Convert::from_wire(calls)? }
+                Self::Ask { incarnation: WireConvert::from_wire(sender)?, calls: WireConvert::from_wire(calls)? }
             }
             Content::Locate(LocateCalls { sender, calls }) => {
                 let calls = calls.into_iter().map(|it| Some((::call::CallId::from_wire(it.call)?, it.takeovers)));
-                Self::Locate { incarnation: Convert::from_wire(sender)?, calls: calls.collect::<Option<_>>()? }
+                Self::Locate { incarnation: WireConvert::from_wire(sender)?, calls: calls.collect::<Option<_>>()? }
             }
         })
     }
 }
 
-impl WireFormat for TimedMessage {
+impl WireFormat for TimedReplicationMessage {
     type Protobuf = proto::TakeoverMessage;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -76,22 +77,22 @@ impl WireFormat for TimedMessage {
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        Some(Self { times: message.times, message: Message::from_protobuf(message)? })
+        Some(Self { times: message.times, message: ReplicationMessage::from_protobuf(message)? })
     }
 }
 
-impl Convert<CallUpdate> for ReplicaUpdate {
+impl WireConvert<CallUpdate> for ReplicaUpdate {
     fn into_wire(self) -> CallUpdate {
         let content = match self.what {
-            UpdateKind::State { number, age_ms, silent_ms, bytes: state } => {
+            ReplicaUpdateKind::State { number, age_ms, silent_ms, bytes: state } => {
                 Update::Checkpoint(CallCheckpoint { number, age_ms, silent_ms, state })
             }
-            UpdateKind::Alive => Update::Alive(true),
-            UpdateKind::Forget => Update::Alive(false),
-            UpdateKind::Second { first: standby, number, age_ms, bytes: state } => {
+            ReplicaUpdateKind::Alive => Update::Alive(true),
+            ReplicaUpdateKind::Forget => Update::Alive(false),
+            ReplicaUpdateKind::Second { first: standby, number, age_ms, bytes: state } => {
                 Update::Secondary(SecondaryCheckpoint { standby, number, age_ms, state })
             }
-            UpdateKind::Acknowledged { number } => Update::Acknowledged(number),
+            ReplicaUpdateKind::Acknowledged { number } => Update::Acknowledged(number),
         };
         CallUpdate { call: self.call.into_wire(), content: Some(content) }
     }
@@ -99,20 +100,20 @@ impl Convert<CallUpdate> for ReplicaUpdate {
     fn from_wire(update: CallUpdate) -> Option<Self> {
         let what = match update.content? {
             Update::Checkpoint(CallCheckpoint { number, age_ms, silent_ms, state }) => {
-                UpdateKind::State { number, age_ms, silent_ms, bytes: state }
+                ReplicaUpdateKind::State { number, age_ms, silent_ms, bytes: state }
             }
-            Update::Alive(true) => UpdateKind::Alive,
-            Update::Alive(false) => UpdateKind::Forget,
+            Update::Alive(true) => ReplicaUpdateKind::Alive,
+            Update::Alive(false) => ReplicaUpdateKind::Forget,
             Update::Secondary(SecondaryCheckpoint { standby, number, age_ms, state }) => {
-                UpdateKind::Second { first: standby, number, age_ms, bytes: state }
+                ReplicaUpdateKind::Second { first: standby, number, age_ms, bytes: state }
             }
-            Update::Acknowledged(number) => UpdateKind::Acknowledged { number },
+            Update::Acknowledged(number) => ReplicaUpdateKind::Acknowledged { number },
         };
-        Some(Self { call: Convert::from_wire(update.call)?, what })
+        Some(Self { call: WireConvert::from_wire(update.call)?, what })
     }
 }
 
-impl WireFormat for KeepAnswer {
+impl WireFormat for RefusedCheckpointsReply {
     type Protobuf = CallIds;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -120,11 +121,11 @@ impl WireFormat for KeepAnswer {
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        Some(Self { not: Convert::from_wire(message.calls)? })
+        Some(Self { not: WireConvert::from_wire(message.calls)? })
     }
 }
 
-impl WireFormat for ClaimsAnswer {
+impl WireFormat for TakeoverClaimsReply {
     type Protobuf = proto::KnownCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -136,7 +137,7 @@ impl WireFormat for ClaimsAnswer {
     }
 }
 
-impl WireFormat for TakenInvites {
+impl WireFormat for TakenOverInvites {
     type Protobuf = proto::TakenInvites;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -148,7 +149,7 @@ impl WireFormat for TakenInvites {
     }
 }
 
-impl WireFormat for LocateAnswer {
+impl WireFormat for LocateCallsReply {
     type Protobuf = proto::CallHoldings;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -156,11 +157,11 @@ impl WireFormat for LocateAnswer {
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        Some(Self(Convert::from_wire(message.calls)?))
+        Some(Self(WireConvert::from_wire(message.calls)?))
     }
 }
 
-impl Convert<CallHolding> for LocalCallStatus {
+impl WireConvert<CallHolding> for LocalCallStatus {
     fn into_wire(self) -> CallHolding {
         let state = match self {
             Self::Nothing => HoldingState::Nothing,
@@ -193,7 +194,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<TimedMessage>(&[
+        assert_compatible::<TimedReplicationMessage>(&[
             &[1, 0, 4, 5, 2, 1, 2, 3, 0, 7, 8, 9, 1, 99, 1, 2, 3, 3, 6, 7, 8, 1, 99],
             &[1, 1, 4, 5, 1, 1, 2, 3, 1],
             &[1, 2, 4, 5, 1, 1, 2, 3, 2],
@@ -202,8 +203,8 @@ mod tests {
             &[1, 5, 4, 5, 1, 1, 2, 3, 4, 10],
             &[1, 6, 4, 5, 1, 1, 2, 3, 7],
         ]);
-        assert_compatible::<KeepAnswer>(&[&[1, 0], &[1, 1, 1, 2, 3]]);
-        assert_compatible::<ClaimsAnswer>(&[&[1, 1, 1, 2, 3, 1, 4, 5, 6, 1]]);
-        assert_compatible::<LocateAnswer>(&[&[1, 6, 0, 1, 2, 3, 7, 8, 4, 5]]);
+        assert_compatible::<RefusedCheckpointsReply>(&[&[1, 0], &[1, 1, 1, 2, 3]]);
+        assert_compatible::<TakeoverClaimsReply>(&[&[1, 1, 1, 2, 3, 1, 4, 5, 6, 1]]);
+        assert_compatible::<LocateCallsReply>(&[&[1, 6, 0, 1, 2, 3, 7, 8, 4, 5]]);
     }
 }

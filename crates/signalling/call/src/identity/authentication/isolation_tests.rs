@@ -1,19 +1,19 @@
 //! Nothing that the customer `acme` may change affects how the calls of others are identified, routed or priced.
 
 use super::{AuthOutcome, identify_source};
-use crate::context::{Env, LocalListeners};
+use crate::context::{LocalListeners, NodeContextWithTime};
 use crate::settings::Settings;
 use primitives::clock::{Now, Wall};
 use rating::{Charge, ChargeRole};
-use routing::{Origin, Query, View};
-use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, Section};
-use schema::resource::{Audience, Edit, EditAction, Edits};
+use routing::{CallOrigin, Query, View};
+use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, TableDescription};
+use schema::resource::{Audience, EditAction, RowEdit, RowEdits};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 use sip::{Flow, Message, Transport};
 use std::collections::BTreeSet;
 
-const TABLES: &str = "
+const ISOLATION_TEST_TABLES: &str = "
 deck = [
   { name = 'sell', currency = 'EUR', rate = [{ prefix = '44', rate = '0.12' }] },
   { name = 'buy', currency = 'EUR', rate = [{ prefix = '44', rate = '0.07' }] },
@@ -47,44 +47,44 @@ number = [
   { number = '+442079460200', account = 'bravo', to = 'trunk:bravo-pbx', on_busy = 'number:+447700900123' },
 ]
 ";
-const ACME: &str = "+442079460100";
-const BRAVO: &str = "+442079460200";
-const MOBILE: &str = "+447700900123";
+const ACME_NUMBER: &str = "+442079460100";
+const BRAVO_NUMBER: &str = "+442079460200";
+const MOBILE_NUMBER: &str = "+447700900123";
 
 /// A request: its source address, the user parts of From and Contact, and its Request-URI.
 type Request = [&'static str; 4];
 const OUTBOUND_TARGET: &str = "+447700900123@switch.test";
 
 /// The requests of the other parties. The node is 10.0.9.1, and `bravo-login` is registered from 10.0.6.1.
-const REQUESTS: [Request; 12] = [
-    ["10.0.2.1", MOBILE, "ua", OUTBOUND_TARGET],
-    ["10.0.3.1", ACME, "ua", OUTBOUND_TARGET],
+const OTHER_PARTIES_TEST_REQUESTS: [Request; 12] = [
+    ["10.0.2.1", MOBILE_NUMBER, "ua", OUTBOUND_TARGET],
+    ["10.0.3.1", ACME_NUMBER, "ua", OUTBOUND_TARGET],
     // This one is acme's, and must not become the carrier's.
-    ["10.0.3.9", ACME, "ua", OUTBOUND_TARGET],
-    ["10.0.4.1", MOBILE, "ua", OUTBOUND_TARGET],
+    ["10.0.3.9", ACME_NUMBER, "ua", OUTBOUND_TARGET],
+    ["10.0.4.1", MOBILE_NUMBER, "ua", OUTBOUND_TARGET],
     ["10.0.5.1", "desk", "ua", "112@switch.test"],
-    ["10.0.5.1", MOBILE, "desk", OUTBOUND_TARGET],
+    ["10.0.5.1", MOBILE_NUMBER, "desk", OUTBOUND_TARGET],
     ["10.0.5.1", "anonymous", "ua", OUTBOUND_TARGET],
-    ["10.0.5.1", MOBILE, "ua", "+447700900123@bravo.test"],
-    ["10.0.5.1", BRAVO, "ua", OUTBOUND_TARGET],
-    ["10.0.6.1", ACME, "ua", OUTBOUND_TARGET],
-    ["10.0.6.1", MOBILE, "ua", "112@switch.test"],
-    ["10.0.9.1", MOBILE, "ua", OUTBOUND_TARGET],
+    ["10.0.5.1", MOBILE_NUMBER, "ua", "+447700900123@bravo.test"],
+    ["10.0.5.1", BRAVO_NUMBER, "ua", OUTBOUND_TARGET],
+    ["10.0.6.1", ACME_NUMBER, "ua", OUTBOUND_TARGET],
+    ["10.0.6.1", MOBILE_NUMBER, "ua", "112@switch.test"],
+    ["10.0.9.1", MOBILE_NUMBER, "ua", OUTBOUND_TARGET],
 ];
 
 /// The trunks that the provider adds between acme's changes, each with a request of its peer.
 fn later_trunks() -> [(Value, Request); 4] {
     let bravo = |name: &str, ingress: Value| json!({ "name": name, "account": "bravo", "ingress": ingress });
     [
-        (bravo("wide", json!({ "from": ["10.0.7.0/24"] })), ["10.0.7.1", ACME, "ua", OUTBOUND_TARGET]),
-        (bravo("narrow", json!({ "from": ["10.0.8.1"] })), ["10.0.8.1", ACME, "ua", OUTBOUND_TARGET]),
+        (bravo("wide", json!({ "from": ["10.0.7.0/24"] })), ["10.0.7.1", ACME_NUMBER, "ua", OUTBOUND_TARGET]),
+        (bravo("narrow", json!({ "from": ["10.0.8.1"] })), ["10.0.8.1", ACME_NUMBER, "ua", OUTBOUND_TARGET]),
         (
             json!({ "name": "second", "egress": { "gateways": ["10.0.10.1"] } }),
-            ["10.0.10.1", ACME, "ua", OUTBOUND_TARGET],
+            ["10.0.10.1", ACME_NUMBER, "ua", OUTBOUND_TARGET],
         ),
         (
             bravo("roams", json!({ "username": "roams", "password": "long-enough-1234" })),
-            ["10.0.11.1", MOBILE, "ua", OUTBOUND_TARGET],
+            ["10.0.11.1", MOBILE_NUMBER, "ua", OUTBOUND_TARGET],
         ),
     ]
 }
@@ -107,7 +107,7 @@ fn invite([address, from, contact, uri]: Request) -> Message {
 fn identify(view: &View, settings: &Settings, request: Request) -> String {
     let remote = format!("{}:5060", request[0]).parse().unwrap();
     let flow = Flow::new(Transport::Udp, "10.0.9.1:5060".parse().unwrap(), remote);
-    let env = Env { view, settings, locals: &LocalListeners::default(), now: Now::default() };
+    let env = NodeContextWithTime { view, settings, locals: &LocalListeners::default(), now: Now::default() };
     match identify_source(&env, &invite(request), &flow) {
         AuthOutcome::Known(source, _) => source.name().to_string(),
         AuthOutcome::Challenge(value) => value.split(',').filter(|part| !part.contains("nonce=")).collect(),
@@ -116,9 +116,9 @@ fn identify(view: &View, settings: &Settings, request: Request) -> String {
 }
 
 /// The target and the charges of each attempt of a call.
-fn route(view: &View, origin: Origin<'_>, called: &str) -> Vec<(String, Vec<Charge>)> {
+fn route(view: &View, origin: CallOrigin<'_>, called: &str) -> Vec<(String, Vec<Charge>)> {
     let (at, account) = (Wall(1_800_000_000_000), origin.account().cloned().unwrap_or_default());
-    let plan = view.plan(&Query { origin, called, caller: BRAVO, at, seed: 0, explain: false, quality: None });
+    let plan = view.plan(&Query { origin, called, caller: BRAVO_NUMBER, at, seed: 0, explain: false, quality: None });
     let attempts = plan.iter().flat_map(|plan| &plan.attempts);
     attempts.map(|it| (format!("{} {}", it.target, it.called), view.charges(&it.sale(&account, at)))).collect()
 }
@@ -127,17 +127,18 @@ fn route(view: &View, origin: Origin<'_>, called: &str) -> Vec<(String, Vec<Char
 fn observe(tables: &Tables, requests: &[Request]) -> Vec<String> {
     let (view, settings) = (View::build(tables, 1), settings());
     let mut seen: Vec<_> = requests.iter().map(|it| format!("{it:?}: {}", identify(&view, &settings, *it))).collect();
-    let trunk = |name: &str| Origin::Trunk(view.trunk(name).unwrap());
-    for origin in [trunk("carrier"), trunk("bravo-pbx"), Origin::User(view.user("desk").unwrap())] {
-        seen.extend([BRAVO, MOBILE, "112"].map(|called| format!("{:?}", route(&view, origin, called))));
+    let trunk = |name: &str| CallOrigin::Trunk(view.trunk(name).unwrap());
+    for origin in [trunk("carrier"), trunk("bravo-pbx"), CallOrigin::User(view.user("desk").unwrap())] {
+        seen.extend([BRAVO_NUMBER, MOBILE_NUMBER, "112"].map(|called| format!("{:?}", route(&view, origin, called))));
         // acme decides where its own DID leads, but earns nothing by it, and the caller pays only for what it dialled.
         // If it leads to bravo's DID, bravo pays for its own forwarding as it does for any caller.
-        let direct = Vec::from_iter(route(&view, origin, BRAVO).into_iter().flat_map(|(_, charges)| charges));
-        for charge in route(&view, origin, ACME).into_iter().flat_map(|(_, charges)| charges) {
+        let direct = Vec::from_iter(route(&view, origin, BRAVO_NUMBER).into_iter().flat_map(|(_, charges)| charges));
+        for charge in route(&view, origin, ACME_NUMBER).into_iter().flat_map(|(_, charges)| charges) {
             let is_wrong = match &*charge.account {
                 "acme" => charge.role == ChargeRole::Vendor,
                 "bravo" => {
-                    *charge.number != *ACME && !(charge.role == ChargeRole::Forwarder && direct.contains(&charge))
+                    *charge.number != *ACME_NUMBER
+                        && !(charge.role == ChargeRole::Forwarder && direct.contains(&charge))
                 }
                 _ => false,
             };
@@ -148,7 +149,7 @@ fn observe(tables: &Tables, requests: &[Request]) -> Vec<String> {
 }
 
 /// The columns that a customer may change, with their paths.
-fn permitted(section: &'static Section, above: &[&'static str]) -> Vec<(Vec<&'static str>, &'static Column)> {
+fn permitted(section: &'static TableDescription, above: &[&'static str]) -> Vec<(Vec<&'static str>, &'static Column)> {
     let of_column = |column: &'static Column| {
         let path = [above, &[column.key]].concat();
         match column.nested() {
@@ -166,7 +167,7 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
         JsonType::Boolean => vec![json!(true), json!(false)],
         JsonType::Integer => vec![json!(column.value.range.0), json!(column.value.range.1)],
         _ if column.value.format == Some("cidr") => (1..=11).flat_map(block).collect(),
-        _ if column.value.format == Some("e164") => vec![json!(ACME), json!(BRAVO), json!(MOBILE)],
+        _ if column.value.format == Some("e164") => vec![json!(ACME_NUMBER), json!(BRAVO_NUMBER), json!(MOBILE_NUMBER)],
         _ if column.value.format == Some("iso-3166-alpha-2") => vec![json!("GB"), json!("FR")],
         _ if column.value.format == Some("email") => vec![json!("a@acme.test")],
         _ if column.key == "voicemail_pin" => vec![json!("2718"), json!("3141")],
@@ -188,7 +189,7 @@ fn pick<'i, T>(seed: &mut u64, items: &'i [T]) -> &'i T {
 }
 
 fn apply(tables: &Tables, audience: Audience, action: EditAction) -> Option<Tables> {
-    let edits = Edits { edits: vec![Edit { action, if_match: None }], audience, ..Edits::default() };
+    let edits = RowEdits { edits: vec![RowEdit { action, if_match: None }], audience, ..RowEdits::default() };
     edits.apply(tables).ok().filter(|edited| !edited.change.is_empty()).map(|edited| edited.after)
 }
 
@@ -198,7 +199,7 @@ fn as_acme(tables: &Tables, key: &RowKey, patch: Value) -> Option<Tables> {
 
 #[test]
 fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
-    let start = testkit::tables::view(TABLES).tables().clone();
+    let start = testkit::tables::view(ISOLATION_TEST_TABLES).tables().clone();
     let rights = json!({ "self_service": { "phones": 9, "allowed_countries": true, "notifications": true } });
     let start = apply(&start, Audience::Provider, EditAction::Patch(RowKey::Account("acme".into()), rights)).unwrap();
     let keys: Vec<RowKey> = start.rows().map(|row| row.key()).collect();
@@ -210,7 +211,7 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
     let paths = |kind: Kind| permitted(kind.section(), &[]).into_iter().map(move |(path, _)| (kind, path));
     let mut unchanged: BTreeSet<_> = Kind::all().flat_map(paths).collect();
     for seed in testkit::seeds(0..4) {
-        let (mut random, mut requests) = (seed, REQUESTS.to_vec());
+        let (mut random, mut requests) = (seed, OTHER_PARTIES_TEST_REQUESTS.to_vec());
         let (mut quiet, mut busy) = (start.clone(), start.clone());
         for (row, request) in later_trunks() {
             let expected = observe(&quiet, &requests);
@@ -248,22 +249,26 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
 #[test]
 fn customers_new_users_take_no_name_of_another_party() {
     let rights = json!({ "self_service": { "phones": 9 } });
-    let start = testkit::tables::view(TABLES).tables().clone();
+    let start = testkit::tables::view(ISOLATION_TEST_TABLES).tables().clone();
     let start = apply(&start, Audience::Provider, EditAction::Patch(RowKey::Account("acme".into()), rights)).unwrap();
-    for name in ["desk", "bravo", "bob@bravo.test", "anonymous", "ua", MOBILE] {
+    for name in ["desk", "bravo", "bob@bravo.test", "anonymous", "ua", MOBILE_NUMBER] {
         let row = json!({ "name": name, "password": "long-enough-1234" });
         let after = apply(
             &start,
             Audience::Customer("acme".into()),
             EditAction::Create { kind: Kind::User, parent: None, row },
         );
-        assert_eq!(observe(&after.expect(name), &REQUESTS), observe(&start, &REQUESTS), "{name}");
+        assert_eq!(
+            observe(&after.expect(name), &OTHER_PARTIES_TEST_REQUESTS),
+            observe(&start, &OTHER_PARTIES_TEST_REQUESTS),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn registered_phone_wins_against_another_customers_approved_address() {
-    let (view, settings) = (testkit::tables::view(TABLES), settings());
+    let (view, settings) = (testkit::tables::view(ISOLATION_TEST_TABLES), settings());
     let sender = |address, from, contact| identify(&view, &settings, [address, from, contact, OUTBOUND_TARGET]);
     assert_eq!(sender("10.0.1.1", "desk", "ua"), "acme-pbx");
     for (address, user) in [("10.0.1.1", "desk"), ("10.0.1.1", "alice"), ("10.0.3.1", "desk")] {
@@ -271,33 +276,35 @@ fn registered_phone_wins_against_another_customers_approved_address() {
     }
     assert!(sender("10.0.1.1", "desk", "ua").starts_with("Digest"));
     assert!(sender("10.0.1.1", "anonymous", "desk").starts_with("Digest"));
-    assert_eq!([sender("10.0.1.1", "alice", "ua"), sender("10.0.1.1", ACME, "ua")], ["acme-pbx"; 2]);
+    assert_eq!([sender("10.0.1.1", "alice", "ua"), sender("10.0.1.1", ACME_NUMBER, "ua")], ["acme-pbx"; 2]);
     assert_eq!(sender("10.0.3.1", "desk", "ua"), "carrier");
 }
 
 #[test]
 fn customer_cannot_send_its_did_to_its_own_paid_trunk() {
-    let (view, did) = (testkit::tables::view(TABLES), RowKey::Number(ACME.parse().unwrap()));
+    let (view, did) = (testkit::tables::view(ISOLATION_TEST_TABLES), RowKey::Number(ACME_NUMBER.parse().unwrap()));
     let is_allowed = |to: &str| as_acme(view.tables(), &did, json!({ "on_busy": to })).is_some();
     assert_eq!(["trunk:acme-routes", "group:sales", "user:alice"].map(is_allowed), [false, false, true]);
 }
 
 #[test]
 fn unverified_address_carries_only_the_customers_calls_and_can_be_banned() {
-    let start = testkit::tables::view(TABLES).tables().clone();
+    let start = testkit::tables::view(ISOLATION_TEST_TABLES).tables().clone();
     let patch = json!({ "ingress": { "from": ["10.0.1.1", "10.0.5.0/24", "10.0.6.1", "10.0.9.1"] } });
     let listed = as_acme(&start, &RowKey::Trunk("acme-pbx".into()), patch).unwrap();
-    assert_eq!(observe(&listed, &REQUESTS), observe(&start, &REQUESTS));
+    assert_eq!(observe(&listed, &OTHER_PARTIES_TEST_REQUESTS), observe(&start, &OTHER_PARTIES_TEST_REQUESTS));
     let (view, settings) = (View::build(&listed, 1), settings());
     let is_acmes = |address, from, uri| identify(&view, &settings, [address, from, "ua", uri]) == "acme-pbx";
-    assert!(is_acmes("10.0.5.1", MOBILE, OUTBOUND_TARGET) && is_acmes("10.0.1.1", BRAVO, OUTBOUND_TARGET));
-    assert!(is_acmes("10.0.6.1", ACME, "112@switch.test"));
+    assert!(
+        is_acmes("10.0.5.1", MOBILE_NUMBER, OUTBOUND_TARGET) && is_acmes("10.0.1.1", BRAVO_NUMBER, OUTBOUND_TARGET)
+    );
+    assert!(is_acmes("10.0.6.1", ACME_NUMBER, "112@switch.test"));
     settings.auth.trust(Now::default().mono, "10.0.6.1".parse().unwrap(), "alice");
     assert!(
-        is_acmes("10.0.6.1", ACME, OUTBOUND_TARGET) && !is_acmes("10.0.6.1", MOBILE, OUTBOUND_TARGET),
+        is_acmes("10.0.6.1", ACME_NUMBER, OUTBOUND_TARGET) && !is_acmes("10.0.6.1", MOBILE_NUMBER, OUTBOUND_TARGET),
         "both accounts are there"
     );
-    let request = invite(REQUESTS[0]);
+    let request = invite(OTHER_PARTIES_TEST_REQUESTS[0]);
     let peer =
         |address: &str| settings.authenticate(&view, Now::default(), &request, address.parse().unwrap(), "r").peer;
     assert!(peer("10.0.1.1").is_trunk && !peer("10.0.5.1").is_trunk);

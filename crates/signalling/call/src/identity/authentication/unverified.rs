@@ -4,10 +4,10 @@
 //! So the first request decides. In doubt it is not the trunk's, because the customer can have its address approved.
 
 use super::{domain_of, from_user};
-use crate::context::Env;
+use crate::context::NodeContextWithTime;
 use crate::identity::numbers::{dialled, is_own, presented};
-use crate::identity::source::Source;
-use routing::{Origin, View};
+use crate::identity::source::TrunkOrUser;
+use routing::{CallOrigin, View};
 use schema::tables::IndexTerm;
 use schema::{E164, Trunk};
 use sip::digest::Credentials;
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use trunk::translate;
 
 /// Whether a request from an unverified address of `trunk` counts as that trunk's.
-pub(super) fn identifies(env: &Env<'_>, trunk: &Arc<Trunk>, invite: &Message, flow: &Flow) -> bool {
-    let (view, address, source) = (env.view, flow.remote.ip().to_canonical(), Source::Trunk(trunk.clone()));
+pub(super) fn identifies(env: &NodeContextWithTime<'_>, trunk: &Arc<Trunk>, invite: &Message, flow: &Flow) -> bool {
+    let (view, address, source) = (env.view, flow.remote.ip().to_canonical(), TrunkOrUser::Trunk(trunk.clone()));
     let caller = presented(env, &source, invite).and_then(|number| number.parse::<E164>().ok());
     let has_own_number = caller.is_some_and(|number| is_own(view, &source, number));
     let named = named_accounts(view, invite);
@@ -33,7 +33,7 @@ pub(super) fn identifies(env: &Env<'_>, trunk: &Arc<Trunk>, invite: &Message, fl
     let prefix = trunk.ingress.as_ref().map_or("", |ingress| &ingress.tech_prefix);
     let has_prefix = !prefix.is_empty() && translate::has_tech_prefix(&dialled, prefix);
     let shows_account = has_own_number || has_prefix || !named.is_empty();
-    let is_emergency = || translate::emergency(view, Origin::Trunk(trunk), &dialled).is_some();
+    let is_emergency = || translate::emergency(view, CallOrigin::Trunk(trunk), &dialled).is_some();
     let users = view.users_of_account(&account);
     let trunks = view.tables().trunks().find(IndexTerm::Account(&account));
     let logins = trunks.filter_map(|own| own.ingress.as_ref()?.username.as_deref());

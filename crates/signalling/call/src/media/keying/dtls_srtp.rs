@@ -4,17 +4,17 @@
 use super::{DtlsPeer, MediaSecurity, SdpKeying, StreamKeyings, is_shaken};
 use crate::effect::MediaSide;
 use crate::media::handshake;
-use sip::sdp::{Media as Stream, Session};
+use sip::sdp::{MediaDescription as Stream, SessionDescription};
 use std::net::SocketAddr;
 
 /// The index of the first video stream of an offer that is not among the `refused` ones.
-fn accepted_video(offer: &Session, refused: u16) -> Option<usize> {
+fn accepted_video(offer: &SessionDescription, refused: u16) -> Option<usize> {
     offer.medias().enumerate().position(|(index, it)| refused >> index & 1 == 0 && it.is_video() && !it.is_rejected())
 }
 
 /// The `mid` of the video in an offer, given the SDP last sent and received. Video that begins, or begins again, needs
 /// a new one (RFC 8829 §5.2.2).
-fn video_mid(agreed: Option<(&Session, &Session)>) -> String {
+fn video_mid(agreed: Option<(&SessionDescription, &SessionDescription)>) -> String {
     let in_use = agreed.and_then(|(sent, received)| received.live_video().and(sent.live_video())?.1.attribute("mid"));
     let medias = agreed.iter().flat_map(|(sent, _)| sent.medias());
     let highest = medias.filter_map(|media| media.attribute("mid")?.parse::<u16>().ok()).max().unwrap_or(0);
@@ -23,12 +23,12 @@ fn video_mid(agreed: Option<(&Session, &Session)>) -> String {
 
 impl MediaSecurity {
     /// The index of the video stream in `from`'s offer that the other party is offered.
-    pub(in crate::media) fn offered_video(&self, from: MediaSide, offer: &Session) -> Option<usize> {
+    pub(in crate::media) fn offered_video(&self, from: MediaSide, offer: &SessionDescription) -> Option<usize> {
         accepted_video(offer, self.refused(from, offer).ok()?)
     }
 
     /// Whether video may pass as stream `index` of `from`'s offer, in a call in which a party uses DTLS-SRTP.
-    pub(super) fn allows_video(&self, from: MediaSide, offer: &Session, index: usize) -> bool {
+    pub(super) fn allows_video(&self, from: MediaSide, offer: &SessionDescription, index: usize) -> bool {
         let is_bundled = || handshake::video(offer).is_some_and(|(video, _)| video == index);
         let to = from.other().index();
         (!is_shaken(offer) || (self.has_video[from.index()] && is_bundled()))
@@ -45,8 +45,8 @@ impl MediaSecurity {
     pub(super) fn offer_handshake(
         &mut self,
         to: MediaSide,
-        [sent, received]: [Option<&Session>; 2],
-        (offer, refused): (&Session, u16),
+        [sent, received]: [Option<&SessionDescription>; 2],
+        (offer, refused): (&SessionDescription, u16),
         ports: &[[SocketAddr; 2]],
     ) -> Option<SdpKeying> {
         let way = self.ways[to.index()];
@@ -89,8 +89,8 @@ impl MediaSecurity {
     pub(super) fn answer_handshake(
         &mut self,
         from: MediaSide,
-        [sent, received]: [Option<&Session>; 2],
-        [offer, answer]: [&Session; 2],
+        [sent, received]: [Option<&SessionDescription>; 2],
+        [offer, answer]: [&SessionDescription; 2],
         ports: &[[SocketAddr; 2]],
     ) -> Option<SdpKeying> {
         let mut streams: StreamKeyings = offer.medias().map(|_| None).collect();

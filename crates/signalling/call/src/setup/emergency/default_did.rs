@@ -2,26 +2,26 @@
 //!
 //! Carriers look up an address by the number, so a DID at another address is worse than none.
 
-use crate::identity::source::Source;
+use crate::identity::source::TrunkOrUser;
 use routing::View;
 use schema::tables::IndexTerm;
 use schema::{CivicPart, Destination, E164, Location, Number};
 
 /// A DID, and its address as far as the tables tell.
-type CandidateDid<'v> = (&'v Number, Option<&'v Location>);
+type EmergencyCallbackCandidate<'v> = (&'v Number, Option<&'v Location>);
 
 /// Chooses a DID of the caller's account, with its location if it leads to the caller. `own` is the location of the
 /// calling user or trunk.
 pub(super) fn choose<'v>(
     view: &'v View,
-    source: &Source,
+    source: &TrunkOrUser,
     own: Option<&Location>,
     of_account: Option<&Location>,
 ) -> Option<(E164, Option<&'v Location>)> {
     let (account, here) = (source.origin().account()?, source.destination());
     let numbers = view.tables().numbers();
     let unowned = numbers.find(IndexTerm::LeadsTo(&here)).filter(|did| did.account.is_none() && did.to == here);
-    let mut dids: Vec<CandidateDid<'_>> = numbers
+    let mut dids: Vec<EmergencyCallbackCandidate<'_>> = numbers
         .find(IndexTerm::Account(account))
         .chain(unowned)
         .filter(|did| did.status.is_active() && !did.open_length && distance(view, did, &here).is_some())
@@ -40,8 +40,9 @@ pub(super) fn choose<'v>(
 
 /// The first DID at the caller's address, or else without any. A caller without an address is taken to be where all the
 /// DIDs are.
-fn first_at(dids: &[CandidateDid<'_>], caller: Option<&Location>, needs_address: bool) -> Option<E164> {
-    let is_at = |did: &CandidateDid<'_>, site: &Location| did.1.is_some_and(|at| is_same_building(at, site));
+fn first_at(dids: &[EmergencyCallbackCandidate<'_>], caller: Option<&Location>, needs_address: bool) -> Option<E164> {
+    let is_at =
+        |did: &EmergencyCallbackCandidate<'_>, site: &Location| did.1.is_some_and(|at| is_same_building(at, site));
     let common = dids.first()?.1.filter(|site| dids.iter().all(|did| is_at(did, site)));
     let there = caller.or(common).and_then(|site| dids.iter().find(|did| is_at(did, site)));
     there.or_else(|| dids.iter().find(|did| did.1.is_none() && !needs_address)).map(|did| did.0.number)
@@ -71,8 +72,9 @@ fn address<'v>(view: &'v View, did: &'v Number) -> Option<&'v Location> {
 }
 
 fn is_same_building(one: &Location, other: &Location) -> bool {
-    const INDOOR_PARTS: [CivicPart; 4] = [CivicPart::Name, CivicPart::Floor, CivicPart::Unit, CivicPart::Room];
+    const INDOOR_CIVIC_ADDRESS_PARTS: [CivicPart; 4] =
+        [CivicPart::Name, CivicPart::Floor, CivicPart::Unit, CivicPart::Room];
     let mut parts = one.parts.keys().chain(other.parts.keys());
     one.country == other.country
-        && parts.all(|part| INDOOR_PARTS.contains(part) || one.parts.get(part) == other.parts.get(part))
+        && parts.all(|part| INDOOR_CIVIC_ADDRESS_PARTS.contains(part) || one.parts.get(part) == other.parts.get(part))
 }

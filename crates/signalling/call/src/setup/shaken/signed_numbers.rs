@@ -1,13 +1,13 @@
 //! The numbers of an INVITE as a signature names them (RFC 8224 §8.3).
 
 use super::policy;
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::identity::asserted::asserted_number;
 use crate::identity::numbers;
-use schema::{E164, Identity, Notation, SignedCaller};
+use schema::{E164, Identity, PeerNumberNotation, SignedCaller};
 use sip::Message;
 use sip::addr::NameAddr;
 use trunk::translate;
@@ -22,13 +22,13 @@ fn number_in(address: Option<NameAddr<'_>>) -> Option<String> {
 
 /// The called numbers of the caller's INVITE, both normalised and as they arrived: a signature may cover a porting
 /// prefix that we remove.
-pub(super) struct ReceivedNumbers {
+pub(super) struct ShakenReceivedNumbers {
     called: [String; 3],
     to: [String; 2],
 }
 
-impl ReceivedNumbers {
-    pub(super) fn of(core: &Core, env: &Env<'_>, caller: &Caller) -> Self {
+impl ShakenReceivedNumbers {
+    pub(super) fn of(core: &CommonState, env: &NodeContextWithTime<'_>, caller: &Caller) -> Self {
         // The transaction has the INVITE as it was before the trunk's rules.
         let server = core.tx.servers.iter().find(|server| server.id == caller.server);
         let invite = server.and_then(|server| server.request.as_deref()).or(core.setup.invite.as_deref());
@@ -55,7 +55,7 @@ impl ReceivedNumbers {
 }
 
 /// The numbers that a verifier finds in an attempt's final INVITE.
-pub(super) struct SentNumbers {
+pub(super) struct ShakenSentNumbers {
     /// The caller's numbers in From and P-Asserted-Identity. The first is the one to sign.
     pub(super) callers: Vec<E164>,
     /// The digits of that first number; empty if there is none.
@@ -66,8 +66,8 @@ pub(super) struct SentNumbers {
     pub(super) routed: String,
 }
 
-impl SentNumbers {
-    pub(super) fn of(env: &Env<'_>, caller: &Caller, attempt: &CallAttempt, invite: &Message) -> Self {
+impl ShakenSentNumbers {
+    pub(super) fn of(env: &NodeContextWithTime<'_>, caller: &Caller, attempt: &CallAttempt, invite: &Message) -> Self {
         let callee = attempt.callee();
         let notation = numbers::notation(env, &callee);
         let read = |written: Option<String>, known: Option<&str>| -> Option<E164> {
@@ -92,7 +92,7 @@ impl SentNumbers {
 
 /// The number that a peer reads in `written`, which its notation and rules made of `known`. It has `+` if it is
 /// international. A national format or a tech prefix does not make it another number.
-pub(super) fn canonical(written: &str, known: &str, notation: &Notation) -> Option<String> {
+pub(super) fn canonical(written: &str, known: &str, notation: &PeerNumberNotation) -> Option<String> {
     let is_number = |text: &str| !digits(text).is_empty() && digits(text).bytes().all(|byte| byte.is_ascii_digit());
     let is_same = match (written.starts_with('+'), known.strip_prefix('+')) {
         (true, known) => known.is_some_and(|known| written.ends_with(known)),
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn format_and_tech_prefix_keep_the_number_and_other_changes_do_not() {
-        let read = |written: &str| canonical(written, "+33123456789", &Notation::default());
+        let read = |written: &str| canonical(written, "+33123456789", &PeerNumberNotation::default());
         for same in ["+33123456789", "0033123456789", "0123456789", "99#33123456789", "+9933123456789"] {
             assert_eq!(read(same).as_deref(), Some("+33123456789"), "{same}");
         }

@@ -1,24 +1,24 @@
-//! The last stage of an outgoing INVITE: its Identity headers, and the Date and To that verifiers compare with them (RFC
-//! 8224 §6.1). It reads the finished message, so no rule can invalidate a signature.
+//! The last stage of an outgoing INVITE: its Identity headers, and the Date and To that verifiers compare with them
+//! (RFC 8224 §6.1). It reads the finished message, so no rule can invalidate a signature.
 
-use super::signed_numbers::{ReceivedNumbers, SentNumbers, digits};
+use super::signed_numbers::{ShakenReceivedNumbers, ShakenSentNumbers, digits};
 use super::{policy, record_header, record_of, report};
-use crate::context::Env;
-use crate::core::Core;
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::identity::asserted::{CallerDetails, escaped, name_before};
-use crate::identity::source::Source;
+use crate::identity::asserted::{CopiedInviteDetails, escaped, name_before};
+use crate::identity::source::TrunkOrUser;
 use crate::record::StirRecord;
 use crate::setup::lookups;
 use bytes::Bytes;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use primitives::clock::Wall;
 use schema::{Attestation, E164, Stir, Verification};
-use sip::{Builder, Message, Name};
+use sip::{Message, MessageBuilder, Name};
 use std::sync::Arc;
-use stir::{Key, Passport, Passports};
-use trunk::{Failure, translate};
+use stir::{Passport, PassportSigningKey, Passports};
+use trunk::{AttemptFailure, translate};
 
 /// Completes the signature of an attempt's INVITE. That is the one that it carries for its caller, else one from a
 /// lookup, else ours if the trunk asks for it.
@@ -26,13 +26,13 @@ use trunk::{Failure, translate};
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be read. An emergency call is then sent as it is.
 pub(crate) fn sign(
-    core: &mut Core,
-    env: &Env<'_>,
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
     caller: &Caller,
-    details: &CallerDetails<'_>,
+    details: &CopiedInviteDetails<'_>,
     attempt: &mut CallAttempt,
     bytes: Bytes,
-) -> Result<Bytes, Failure> {
+) -> Result<Bytes, AttemptFailure> {
     let Some(trunk) = attempt.plan.target.trunk() else { return Ok(bytes) };
     let (policy, looked_up) = (trunk.stir(), lookups::signatures(core, caller, &attempt.plan));
     if policy.sign.is_none() && !details.is_signed && looked_up.is_empty() {
@@ -41,9 +41,9 @@ pub(crate) fn sign(
     let looked_up = looked_up.to_vec();
     let Ok(invite) = Message::parse(bytes.clone()) else {
         let is_emergency = caller.emergency || attempt.flags.is_emergency;
-        return if is_emergency { Ok(bytes) } else { Err(Failure::Response { code: 513, q850: None }) };
+        return if is_emergency { Ok(bytes) } else { Err(AttemptFailure::Response { code: 513, q850: None }) };
     };
-    let mut sent = SentNumbers::of(env, caller, attempt, &invite);
+    let mut sent = ShakenSentNumbers::of(env, caller, attempt, &invite);
     if caller.hidden && !trunk.is_trusted() {
         // A signature would reveal the withheld number.
         sent.orig.clear();
@@ -62,7 +62,7 @@ pub(crate) fn sign(
 
 /// New values for the headers of an INVITE; `None` leaves one as it is.
 #[derive(Default)]
-struct HeaderChanges {
+struct ShakenHeaderChanges {
     identities: Option<Vec<String>>,
     date: Option<Wall>,
     to: Option<String>,
@@ -70,7 +70,7 @@ struct HeaderChanges {
     record: Option<StirRecord>,
 }
 
-impl HeaderChanges {
+impl ShakenHeaderChanges {
     /// `None` if nothing changes.
     fn apply(&self, invite: &Message) -> Option<Bytes> {
         let date = self.date.and_then(write_date);
@@ -83,7 +83,7 @@ impl HeaderChanges {
         if replaced.is_empty() {
             return None;
         }
-        let mut builder = Builder::reopen(invite, &replaced);
+        let mut builder = MessageBuilder::reopen(invite, &replaced);
         for (name, values) in headers {
             values.into_iter().flatten().for_each(|value| builder.add(name, value));
         }
@@ -98,25 +98,25 @@ fn write_date(time: Wall) -> Option<String> {
 
 /// An attempt with its finished INVITE.
 struct SigningContext<'a> {
-    env: &'a Env<'a>,
+    env: &'a NodeContextWithTime<'a>,
     caller: &'a Caller,
     attempt: &'a CallAttempt,
     /// That of the attempt's trunk.
     policy: &'a Stir,
     invite: &'a Message,
-    sent: SentNumbers,
+    sent: ShakenSentNumbers,
 }
 
 impl SigningContext<'_> {
     /// Keeps the signature from the caller or a redirection, if it is for the caller ID that is sent.
-    fn carry(&self, core: &mut Core, carried: &Passports<'_>) -> Option<HeaderChanges> {
-        let SentNumbers { orig, dest, .. } = &self.sent;
+    fn carry(&self, core: &mut CommonState, carried: &Passports<'_>) -> Option<ShakenHeaderChanges> {
+        let ShakenSentNumbers { orig, dest, .. } = &self.sent;
         let shaken = carried.shaken_for(orig).next()?;
         let is_callers =
             core.setup.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
         let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
         let newest = newest.min(Some(self.env.now.wall));
-        let mut changes = HeaderChanges {
+        let mut changes = ShakenHeaderChanges {
             identities: None,
             date: newest.filter(|_| !is_callers || !self.invite.has(Name::Date)),
             to: self.signed_to(core, carried),
@@ -137,11 +137,11 @@ impl SigningContext<'_> {
     }
 
     /// Uses the Identity headers from a lookup, if they are for the numbers that are sent.
-    fn adopt(&self, core: &Core, identities: &[String]) -> Option<HeaderChanges> {
-        let SentNumbers { orig, dest, routed, .. } = &self.sent;
+    fn adopt(&self, core: &CommonState, identities: &[String]) -> Option<ShakenHeaderChanges> {
+        let ShakenSentNumbers { orig, dest, routed, .. } = &self.sent;
         let passports = Passports::parse(identities.iter().map(String::as_str));
         let shaken = passports.shaken_for(orig).find(|it| it.calls(&[dest.as_str(), routed.as_str()]))?;
-        Some(HeaderChanges {
+        Some(ShakenHeaderChanges {
             identities: Some(self.with_other_types(identities.to_vec())),
             date: Some(shaken.issued()),
             to: self.signed_to(core, &passports),
@@ -150,7 +150,7 @@ impl SigningContext<'_> {
     }
 
     /// Signs with our key.
-    fn attest(&self, core: &mut Core) -> Option<HeaderChanges> {
+    fn attest(&self, core: &mut CommonState) -> Option<ShakenHeaderChanges> {
         let (key, attestation, now) = (self.key(core)?, self.attestation().as_str(), self.env.now.wall);
         // All attempts have the same one, also after a takeover.
         let origid = stir::origid(&format!("{} {}", core.id, self.caller.call_id));
@@ -159,16 +159,19 @@ impl SigningContext<'_> {
         let identities = Some(self.with_other_types(vec![identity.clone()]));
         let (attestation, x5u) = (attestation.into(), key.url().into());
         let record = Some(StirRecord { attestation, origid, x5u, identity, verstat: String::new() });
-        Some(HeaderChanges { identities, date: Some(now), to: None, record })
+        Some(ShakenHeaderChanges { identities, date: Some(now), to: None, record })
     }
 
     /// Removes a signature whose number a rule has replaced, because it would fail verification.
-    fn unsigned(&self, carried: &Passports<'_>) -> HeaderChanges {
+    fn unsigned(&self, carried: &Passports<'_>) -> ShakenHeaderChanges {
         let is_signed = |number: &str| carried.shaken_for(digits(number)).next().is_some();
         let identity = &self.caller.identity;
         let is_replaced = identity.asserted.iter().chain(&identity.from).any(|number| is_signed(number))
             && !self.sent.callers.iter().any(|number| is_signed(&number.to_string()));
-        HeaderChanges { identities: is_replaced.then(|| self.with_other_types(Vec::new())), ..HeaderChanges::default() }
+        ShakenHeaderChanges {
+            identities: is_replaced.then(|| self.with_other_types(Vec::new())),
+            ..ShakenHeaderChanges::default()
+        }
     }
 
     /// Appends the INVITE's PASSporTs of other types. Its remaining ones are dropped, as a verifier may read only one.
@@ -178,7 +181,7 @@ impl SigningContext<'_> {
     }
 
     /// The key to sign with. If the trunk names one and the call cannot be signed, the reason is reported.
-    fn key(&self, core: &mut Core) -> Option<Arc<Key>> {
+    fn key(&self, core: &mut CommonState) -> Option<Arc<PassportSigningKey>> {
         let name = self.policy.sign.as_deref()?;
         if self.sent.orig.is_empty() || self.sent.dest.is_empty() {
             self.report(core, "no_number", "not signed: the caller or callee has no phone number to sign".into());
@@ -192,7 +195,7 @@ impl SigningContext<'_> {
     }
 
     /// A To with the number that the call was signed for, if it now has another one.
-    fn signed_to(&self, core: &Core, passports: &Passports<'_>) -> Option<String> {
+    fn signed_to(&self, core: &CommonState, passports: &Passports<'_>) -> Option<String> {
         let is_signed = |number: &str| passports.shaken_for(&self.sent.orig).any(|shaken| shaken.calls(&[number]));
         // A PBX may find its DID by To.
         let uses_stir = self.policy.sign.is_some() || self.policy.verify != Verification::Off;
@@ -200,7 +203,7 @@ impl SigningContext<'_> {
             return None;
         }
         // Only a number of this call qualifies, or a signature copied from another call would appear to be forwarded.
-        let received = ReceivedNumbers::of(core, self.env, self.caller);
+        let received = ShakenReceivedNumbers::of(core, self.env, self.caller);
         let mut known = received.to().into_iter().chain(received.called()).chain([self.sent.routed.as_str()]);
         let signed = known.find(|number| number.len() >= translate::MIN_INTERNATIONAL_DIGITS && is_signed(number))?;
         let mut signed = format!("+{signed}");
@@ -219,11 +222,11 @@ impl SigningContext<'_> {
 
     /// The number that a signed call was placed to, if it now goes to another one and we may vouch for that: the number
     /// is the DID that was called here, or belongs to the account that sent the call back to us.
-    fn forwarder<'p>(&self, core: &Core, carried: &'p Passports<'_>) -> Option<&'p str> {
+    fn forwarder<'p>(&self, core: &CommonState, carried: &'p Passports<'_>) -> Option<&'p str> {
         let (view, caller) = (self.env.view, self.caller);
         carried.diverted_from(&self.sent.orig, &[self.sent.dest.as_str()]).into_iter().find(|from| {
             let is_did = caller.called.parse().is_ok_and(|number| view.number(number).is_some());
-            is_did && ReceivedNumbers::of(core, self.env, caller).called().contains(from)
+            is_did && ShakenReceivedNumbers::of(core, self.env, caller).called().contains(from)
                 || format!("+{from}").parse().is_ok_and(|number| view.owns(&caller.source.account(), number))
         })
     }
@@ -234,8 +237,8 @@ impl SigningContext<'_> {
         let source = &self.caller.source;
         let account = source.account();
         let assigned = match source {
-            Source::User(user) => user.caller,
-            Source::Trunk(trunk) => trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller),
+            TrunkOrUser::User(user) => user.caller,
+            TrunkOrUser::Trunk(trunk) => trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller),
         };
         // A carrier that delivers a call to a DID has an account too, but is not the call's originator.
         let is_customer = !account.is_empty() && self.attempt.plan.forwarded_by.is_none();
@@ -246,7 +249,7 @@ impl SigningContext<'_> {
         policy(source).attestation.unwrap_or(if is_customer { Attestation::B } else { Attestation::C })
     }
 
-    fn report(&self, core: &mut Core, result: &'static str, text: String) {
+    fn report(&self, core: &mut CommonState, result: &'static str, text: String) {
         report(core, Some(self.attempt.number), result, text);
     }
 }

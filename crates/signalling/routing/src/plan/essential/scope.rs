@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most new rows of one change that are examined.
-const MAX_ADDED_ROWS: usize = 10_000;
+const MAX_CHECKED_NEW_CONFIG_ROWS: usize = 10_000;
 /// The tables that affect the outbound calls of every customer.
-const SHARED_TABLES: [Kind; 8] =
+const TABLES_AFFECTING_ALL_CUSTOMERS: [Kind; 8] =
     [Kind::Plan, Kind::Route, Kind::Screen, Kind::Exchange, Kind::Zone, Kind::Band, Kind::State, Kind::Ported];
 
 /// The rows of a change that matter to essential calls.
 #[derive(Debug, Default)]
-pub struct ChangedRows {
+pub struct EssentialCallChangedRows {
     rows: BTreeSet<RowKey>,
     added: usize,
     has_shared: bool,
@@ -66,15 +66,15 @@ pub(super) fn as_destination(key: &RowKey) -> Option<Destination> {
     })
 }
 
-impl ChangedRows {
+impl EssentialCallChangedRows {
     /// Notes a row that is added, changed or deleted.
     pub fn add(&mut self, key: &RowKey, is_added: bool) {
-        self.has_shared |= SHARED_TABLES.contains(&key.kind());
+        self.has_shared |= TABLES_AFFECTING_ALL_CUSTOMERS.contains(&key.kind());
         if let RowKey::Rate { deck, .. } | RowKey::Deck(deck) = key {
             self.rows.insert(RowKey::Deck(deck.clone()));
         } else if matches!(key, RowKey::Account(_) | RowKey::Screen(_)) || as_destination(key).is_some() {
             self.added += usize::from(is_added);
-            self.rows.extend((!is_added || self.added <= MAX_ADDED_ROWS).then(|| key.clone()));
+            self.rows.extend((!is_added || self.added <= MAX_CHECKED_NEW_CONFIG_ROWS).then(|| key.clone()));
         }
     }
 
@@ -86,8 +86,16 @@ impl ChangedRows {
 
     pub(super) fn affected(&self, [before, after]: [&View; 2], at: Wall) -> BTreeSet<RowKey> {
         let (rows, followed, pending, callers) = Default::default();
-        let mut search =
-            AffectedRowSearch { before, after, at, rows, followed, pending, callers, has_all_callers: self.has_shared };
+        let mut search = EssentialCallImpactSearch {
+            before,
+            after,
+            at,
+            rows,
+            followed,
+            pending,
+            callers,
+            has_all_callers: self.has_shared,
+        };
         self.rows.iter().for_each(|key| search.changed(key));
         search.add_callers();
         search.follow_back();
@@ -95,7 +103,7 @@ impl ChangedRows {
     }
 }
 
-struct AffectedRowSearch<'v> {
+struct EssentialCallImpactSearch<'v> {
     before: &'v View,
     after: &'v View,
     at: Wall,
@@ -110,7 +118,7 @@ struct AffectedRowSearch<'v> {
     has_all_callers: bool,
 }
 
-impl AffectedRowSearch<'_> {
+impl EssentialCallImpactSearch<'_> {
     fn follow(&mut self, key: RowKey) {
         if self.followed.insert(key.clone()) {
             self.rows.insert(key.clone());

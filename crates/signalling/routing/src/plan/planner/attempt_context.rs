@@ -1,12 +1,12 @@
 //! How the planner came to an attempt, and the words that explain it.
 
-use crate::plan::fallback::{Branch, MissedReason};
+use crate::plan::fallback::{ForwardingBranch, MissedCallReason};
 use schema::{Name, Number, Prefix};
 use std::sync::Arc;
 
 /// The context that a forwarding DID adds to an attempt.
 #[derive(Clone, Copy, Default)]
-pub(super) struct AttemptContext<'p> {
+pub(super) struct DidForwardingContext<'p> {
     pub(super) by: Option<&'p Arc<Number>>,
     /// The forwarding condition, for explanations.
     pub(super) when: &'static str,
@@ -18,18 +18,18 @@ pub(super) struct AttemptContext<'p> {
 }
 
 /// The forwarding condition, worded like the DID's columns.
-pub(super) const fn when(branch: Branch) -> &'static str {
+pub(super) const fn when(branch: ForwardingBranch) -> &'static str {
     match branch {
-        Branch::To => "",
-        Branch::When(MissedReason::Busy) => " on busy",
-        Branch::When(MissedReason::NoAnswer) => " on no answer",
-        Branch::When(MissedReason::Unreachable) => " when unreachable",
-        Branch::Failure => " on failure",
-        Branch::Mailbox => " as the last resort",
+        ForwardingBranch::To => "",
+        ForwardingBranch::When(MissedCallReason::Busy) => " on busy",
+        ForwardingBranch::When(MissedCallReason::NoAnswer) => " on no answer",
+        ForwardingBranch::When(MissedCallReason::Unreachable) => " when unreachable",
+        ForwardingBranch::Failure => " on failure",
+        ForwardingBranch::Mailbox => " as the last resort",
     }
 }
 
-pub(super) fn by_words(plan: Option<&Name>, prefix: Prefix, led: AttemptContext<'_>) -> String {
+pub(super) fn by_words(plan: Option<&Name>, prefix: Prefix, led: DidForwardingContext<'_>) -> String {
     let forwarder = led.by.map(|row| match row.user() {
         Some(user) => format!("user {user}{}{}", led.when, led.via),
         None => format!("number {}{}{}", row.number, led.when, led.via),

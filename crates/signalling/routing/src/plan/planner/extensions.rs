@@ -1,8 +1,8 @@
 //! Routing to the extensions of the caller's account.
 
-use super::{AttemptContext, Planner};
+use super::{DidForwardingContext, Planner};
 use crate::called::{CalledNumber, NumberKind};
-use crate::plan::{Origin, Refusal, gate};
+use crate::plan::{CallOrigin, Refusal, gate};
 use crate::view::ExtensionOwner;
 use schema::tables::IndexTerm;
 use schema::{Destination, Prefix};
@@ -22,7 +22,7 @@ impl<'a> Planner<'a> {
                         self.plan.number = Some(row.clone());
                         return self.through_number(row, None);
                     }
-                    None => self.push_user(name, dialled, AttemptContext::default())?,
+                    None => self.push_user(name, dialled, DidForwardingContext::default())?,
                 }
             }
             ExtensionOwner::Venue(to) => return self.call_venue(to, dialled),
@@ -33,7 +33,7 @@ impl<'a> Planner<'a> {
                 return Err(Refusal::UnknownNumber);
             }
             ExtensionOwner::Trunk(name) => {
-                self.push_trunk(name, dialled, None, Prefix::EMPTY, AttemptContext::default())
+                self.push_trunk(name, dialled, None, Prefix::EMPTY, DidForwardingContext::default())
             }
         }
         Ok(())
@@ -48,11 +48,15 @@ impl<'a> Planner<'a> {
         let did = dids.find(|row| row.in_service() && gate::owner(self.view, row) == account).map(|row| row.number);
         let bare = Number::bare(did.unwrap_or_else(E164::unassigned), NumberStatus::Reserved);
         let row = Arc::new(Number { account: account.cloned(), to: to.clone(), ..bare });
-        self.lead_to(&row, to, AttemptContext { by: Some(&row), called: Some(dialled), ..AttemptContext::default() })
+        self.lead_to(
+            &row,
+            to,
+            DidForwardingContext { by: Some(&row), called: Some(dialled), ..DidForwardingContext::default() },
+        )
     }
 
     fn comes_from(&self, name: &str) -> bool {
-        matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
+        matches!(self.query.origin, CallOrigin::Trunk(trunk) if &*trunk.name == name)
     }
 
     /// Rejects a short number that resembles the account's extensions and is no public short code. Without the caller's

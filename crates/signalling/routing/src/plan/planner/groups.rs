@@ -1,14 +1,16 @@
 //! Routing through ring groups and menus, and to the agents of queues.
 
-use super::{AttemptContext, Planner, by_words};
-use crate::plan::Hints;
-use crate::plan::{AnsweredLeg, GroupMember, Origin, Plan, Query, Refusal, Target, gate};
+use super::{DidForwardingContext, Planner, by_words};
+use crate::plan::ExternalCallHints;
+use crate::plan::{
+    AnsweredMenuOrStreamLeg, AttemptTarget, CallOrigin, PlannedAttempts, Query, Refusal, RingGroupMember, gate,
+};
 use crate::{CallerId, View};
 use schema::{Destination, MAX_FORWARD_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Queue, Ring, Trunk};
 use std::sync::Arc;
 
 /// Maximum attempts per member of a ring group, such as the carriers for an outside number.
-pub(super) const MEMBER_ATTEMPTS: usize = 4;
+pub(super) const MAX_RING_GROUP_MEMBER_ATTEMPTS: usize = 4;
 
 /// Success if either has succeeded. Otherwise the first refusal with a reason, so that a block does not look like a
 /// missing route.
@@ -17,22 +19,23 @@ fn either(earlier: Result<(), Refusal>, later: Result<(), Refusal>) -> Result<()
 }
 
 impl View {
-    /// Like [`Self::plan_onward`], to these `agents` of the `queue` that has answered. They ring like a group's members.
+    /// Like [`Self::plan_onward`], to these `agents` of the `queue` that has answered. They ring like a group's
+    /// members.
     ///
     /// # Errors
     /// As [`View::plan`].
     pub fn plan_agents(
         &self,
         caller: CallerId,
-        hints: Hints<'_>,
+        hints: ExternalCallHints<'_>,
         query: &Query<'_>,
-        answered: &AnsweredLeg,
+        answered: &AnsweredMenuOrStreamLeg,
         queue: &Queue,
         agents: &[String],
-    ) -> Result<Plan, Refusal> {
+    ) -> Result<PlannedAttempts, Refusal> {
         let group = Name::from([Trunk::QUEUE_PREFIX, &*queue.name].concat());
         super::after_answer(self, query, caller, hints, answered, |planner, row, led| {
-            let led = AttemptContext { ring_seconds: Some(queue.ring_seconds), ..led };
+            let led = DidForwardingContext { ring_seconds: Some(queue.ring_seconds), ..led };
             let mut planned = Err(Refusal::NoRoute);
             for (index, agent) in (0..).zip(agents) {
                 let agent = Destination::User(agent.as_str().into());
@@ -49,7 +52,7 @@ impl Planner<'_> {
         &mut self,
         row: &Arc<Number>,
         name: &Name,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let group = self.view.tables().groups().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("group", name), group.opening.as_ref(), led) {
@@ -70,12 +73,12 @@ impl Planner<'_> {
         self.note(true, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), how()));
         let mut planned = Err(Refusal::NoRoute);
         for (index, member) in (0..).zip(&group.members) {
-            let led = AttemptContext { ring_seconds: Some(seconds), ..led };
+            let led = DidForwardingContext { ring_seconds: Some(seconds), ..led };
             planned = either(planned, self.call_member(row, (&group.name, group.ring), (index, member), led));
         }
         if let Some(to) = &group.on_failure {
             let via = self.words(|| format!(" group {name} on failure"));
-            planned = either(planned, self.lead_to(row, to, AttemptContext { via: &via, ..led }));
+            planned = either(planned, self.lead_to(row, to, DidForwardingContext { via: &via, ..led }));
         }
         planned
     }
@@ -85,11 +88,11 @@ impl Planner<'_> {
         row: &Arc<Number>,
         (group, ring): (&Name, Ring),
         (index, member): (u32, &Destination),
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let via = self.words(|| format!(" group {group} member {}", index + 1));
-        let led = AttemptContext { via: &via, ..led };
-        let caller = if let Origin::User(caller) = self.query.origin { &*caller.name } else { "" };
+        let led = DidForwardingContext { via: &via, ..led };
+        let caller = if let CallOrigin::User(caller) = self.query.origin { &*caller.name } else { "" };
         if let Destination::User(name) = member
             && **name == *self.hints.waiting_user.unwrap_or(caller)
         {
@@ -98,8 +101,8 @@ impl Planner<'_> {
             return Err(Refusal::NoRoute);
         }
         let (room, before) = (self.room, self.plan.attempts.len());
-        self.member = Some(Arc::new(GroupMember { group: group.clone(), index, ring }));
-        self.room = before + MEMBER_ATTEMPTS;
+        self.member = Some(Arc::new(RingGroupMember { group: group.clone(), index, ring }));
+        self.room = before + MAX_RING_GROUP_MEMBER_ATTEMPTS;
         let planned = self.lead_to(row, member, led);
         self.member = None;
         self.room = room + self.plan.attempts.len() - before;
@@ -111,7 +114,7 @@ impl Planner<'_> {
         &mut self,
         row: &Arc<Number>,
         name: &Name,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let menu = self.view.tables().menus().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("menu", name), menu.opening.as_ref(), led) {
@@ -119,7 +122,7 @@ impl Planner<'_> {
         }
         let trunk = Trunk::of_menu(name, gate::owner(self.view, row).cloned());
         self.push(
-            Target::Trunk(trunk.into()),
+            AttemptTarget::Trunk(trunk.into()),
             &row.reached_as(self.reached).to_string().into(),
             None,
             Prefix::EMPTY,
@@ -138,7 +141,7 @@ impl Planner<'_> {
         let query = Query { explain: false, ..*self.query };
         let options = menu.options.iter().map(|option| (format!("digits {}", option.digits), &option.to));
         for (when, to) in options.chain(menu.on_failure.iter().map(|to| ("on failure".to_owned(), to))) {
-            let planned = super::onward(self.view, &query, self.caller, Hints::default(), &answered, to);
+            let planned = super::onward(self.view, &query, self.caller, ExternalCallHints::default(), &answered, to);
             let why = match planned.as_ref().map(|plan| &plan.attempts[..]) {
                 Ok([only]) => format!("{}, calling {}", only.target, only.called),
                 Ok([first, rest @ ..]) => {
@@ -158,7 +161,7 @@ impl Planner<'_> {
         row: &Arc<Number>,
         (table, name): (&str, &str),
         opening: Option<&OpeningHours>,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Option<Result<(), Refusal>> {
         let opening = opening?;
         let at = self.view.schedule_time(self.query.at);
@@ -169,7 +172,7 @@ impl Planner<'_> {
         };
         self.note(false, || (format!("{table} {name}"), by_words(None, Prefix::EMPTY, led), why()));
         let via = self.words(|| format!(" {table} {name} when closed"));
-        Some(self.lead_to(row, to, AttemptContext { via: &via, ..led }))
+        Some(self.lead_to(row, to, DidForwardingContext { via: &via, ..led }))
     }
 
     /// Text for an explanation; empty if none was requested.

@@ -1,13 +1,13 @@
 //! Routing by a plan: finds the route for a number, and orders its trunks by priority, quality or cost.
 
 use super::steering::ChosenRoute;
-use super::{AttemptContext, MAX_ATTEMPTS, Planner, by_words};
+use super::{DidForwardingContext, MAX_ATTEMPTS, Planner, by_words};
 use crate::called::{CalledNumber, NumberKind};
 use crate::plan::lcr::ExclusionReason;
-use crate::plan::lcr::{BlockedPrefixError, Buyer, PricingContext};
+use crate::plan::lcr::{BlockedPrefixError, PayerAndRatedNumber, PricingContext};
 use crate::plan::order::order;
-use crate::plan::restrictions::{LegRequest, Restrictions};
-use crate::plan::{BillTo, Origin, Query, Refusal, gate, origin_routes};
+use crate::plan::restrictions::{LegRequest, PayerRestrictions};
+use crate::plan::{BillTo, CallOrigin, Query, Refusal, gate, origin_routes};
 use crate::quality::{QualityRating, destination, explores};
 use crate::view::PlanIndex;
 use primitives::clock::Wall;
@@ -33,7 +33,7 @@ impl<'a> Planner<'a> {
         plan: &str,
         text: &Arc<str>,
         called: &CalledNumber,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
         if self.plan.lrn.is_none() {
@@ -53,7 +53,7 @@ impl<'a> Planner<'a> {
         if let Some(incident) = self.view.fraud_block(payer, called) {
             let (account, fraud::Finding { reason, .. }) = (format!("account {payer}"), &incident.finding);
             self.note(false, || (account, format!("fraud incident {}", incident.id), reason.clone()));
-            return Err(gate::FRAUD_BLOCK);
+            return Err(gate::FRAUD_BLOCK_REFUSAL);
         }
         if led.by.is_none() && !self.hints.route.is_empty() {
             return self.by_chosen_route(index, text, called);
@@ -122,7 +122,7 @@ impl<'a> Planner<'a> {
             order: index.order,
             policy: Default::default(),
         };
-        self.by_route(&route, text, called, AttemptContext::default())?;
+        self.by_route(&route, text, called, DidForwardingContext::default())?;
         self.plan.attempts.sort_by_key(|attempt| {
             attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
         });
@@ -149,7 +149,7 @@ impl<'a> Planner<'a> {
         route: &ChosenRoute<'_>,
         text: &Arc<str>,
         called: &CalledNumber,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let (before, ChosenRoute { plan: index, prefix, trunks, .. }) = (self.plan.attempts.len(), route);
         let prefix = *prefix;
@@ -162,7 +162,7 @@ impl<'a> Planner<'a> {
         let view = self.view;
         let paying = payer.as_deref().and_then(|payer| view.account(payer)).map(|account| &**account);
         let restrictions =
-            Restrictions::of(view, paying, self.query.origin, led.by.map(|row| &**row)).filter(|_| is_requested());
+            PayerRestrictions::of(view, paying, self.query.origin, led.by.map(|row| &**row)).filter(|_| is_requested());
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|_| {
             paying.is_some_and(schema::Account::is_limited)
@@ -180,7 +180,7 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("trunk {}", item.trunk), by(), why()));
                 continue;
             }
-            if let Some(payer) = unpriced.filter(|payer| !gate::is_internal(payer, Origin::Trunk(trunk))) {
+            if let Some(payer) = unpriced.filter(|payer| !gate::is_internal(payer, CallOrigin::Trunk(trunk))) {
                 let why = || format!("{payer} has a spending limit, and its sell deck has no price for this number");
                 self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
                 continue;
@@ -206,7 +206,7 @@ impl<'a> Planner<'a> {
         if route.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
             let (number, is_short) = self.view.rated_digits(called, self.hints.ported);
             let (account, deck, caller, at) = (payer.as_ref(), deck.as_ref(), self.caller, self.query.at);
-            let buyer = Buyer { account, deck, number, is_short, sold_as: None, caller, at };
+            let buyer = PayerAndRatedNumber { account, deck, number, is_short, sold_as: None, caller, at };
             self.by_money(route, &open, text, buyer, led)?;
         } else {
             self.steer(route, text, &mut open, |trunk| Some(&**trunk));
@@ -221,14 +221,14 @@ impl<'a> Planner<'a> {
     /// Removes the trunks over which the payer may not call, and fails if that leaves none. `by` describes the route.
     fn restrict(
         &mut self,
-        restrictions: &Restrictions<'_>,
+        restrictions: &PayerRestrictions<'_>,
         trunks: &mut SmallVec<[&'a Arc<Trunk>; 8]>,
         by: impl Fn() -> String,
     ) -> Result<(), Refusal> {
         let mut verdict = Ok(());
         trunks.retain(|trunk| {
             let trunk: &Trunk = trunk;
-            if gate::is_internal(&self.requester().account, Origin::Trunk(trunk)) {
+            if gate::is_internal(&self.requester().account, CallOrigin::Trunk(trunk)) {
                 return true;
             }
             verdict = self.check_restrictions(restrictions, Some(trunk), || (format!("trunk {}", trunk.name), by()));
@@ -240,7 +240,7 @@ impl<'a> Planner<'a> {
     /// Checks the requested leg over `trunk`, or to one of our DIDs. `candidate` names it and its route.
     pub(super) fn check_restrictions(
         &mut self,
-        restrictions: &Restrictions<'_>,
+        restrictions: &PayerRestrictions<'_>,
         trunk: Option<&Trunk>,
         candidate: impl FnOnce() -> (String, String),
     ) -> Result<(), Refusal> {
@@ -290,8 +290,8 @@ impl<'a> Planner<'a> {
         route: &ChosenRoute<'_>,
         trunks: &[&'a Arc<Trunk>],
         called: &Arc<str>,
-        buyer: Buyer<'_>,
-        led: AttemptContext<'_>,
+        buyer: PayerAndRatedNumber<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let (index, prefix) = (route.plan, route.prefix);
         let mut trade =

@@ -1,10 +1,10 @@
 //! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls.
 //! Emergency calls and their callbacks are exempt.
 
-use super::{AttemptContext, Planner, by_words};
+use super::{DidForwardingContext, Planner, by_words};
 use crate::called::CalledNumber;
-use crate::plan::GroupMember;
-use crate::plan::{Refusal, Target, gate};
+use crate::plan::RingGroupMember;
+use crate::plan::{AttemptTarget, Refusal, gate};
 use schema::Ring;
 use schema::{Destination, MAX_FORWARD_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
@@ -41,12 +41,15 @@ impl<'a> Planner<'a> {
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
-        let led =
-            AttemptContext { by: Some(row), ring_seconds: Some(super::RING_SECONDS), ..AttemptContext::default() };
+        let led = DidForwardingContext {
+            by: Some(row),
+            ring_seconds: Some(super::DEFAULT_RING_SECONDS),
+            ..DidForwardingContext::default()
+        };
         let own = callers.iter().filter(|caller| view.tables().owner_of(caller) == gate::owner(view, row));
         for member in (0..).zip(own) {
             // The DID's own destination follows in any case.
-            let _ = self.call_member(row, (&GroupMember::CALLBACK_GROUP.into(), Ring::InOrder), member, led);
+            let _ = self.call_member(row, (&RingGroupMember::CALLBACK_GROUP.into(), Ring::InOrder), member, led);
         }
         self.is_calling_back = false;
         self.inbound.clear();
@@ -65,7 +68,8 @@ impl<'a> Planner<'a> {
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
-        let planned = self.lead_to(last, &last.to, AttemptContext { by: Some(last), ..AttemptContext::default() });
+        let planned =
+            self.lead_to(last, &last.to, DidForwardingContext { by: Some(last), ..DidForwardingContext::default() });
         self.is_calling_back = false;
         self.reached = before;
         self.inbound.clear();
@@ -83,20 +87,20 @@ impl<'a> Planner<'a> {
                 let mut narrowed = Trunk::clone(trunk);
                 let gateways = &mut narrowed.egress.as_mut().ok_or(Refusal::NoRoute)?.gateways;
                 *gateways = vec![gateways.get(index).ok_or(Refusal::NoRoute)?.clone()];
-                Target::Trunk(narrowed.into())
+                AttemptTarget::Trunk(narrowed.into())
             }
-            None if trunk.registers() => Target::Registered(trunk.clone()),
+            None if trunk.registers() => AttemptTarget::Registered(trunk.clone()),
             None => return Err(Refusal::NoRoute),
         };
-        self.push(target, dialled, plan.as_ref(), Prefix::EMPTY, AttemptContext::default());
+        self.push(target, dialled, plan.as_ref(), Prefix::EMPTY, DidForwardingContext::default());
         Ok(())
     }
 
     /// Routes an account's own call to the echo test. Returns `false` for any other call.
     pub(super) fn call_echo(&mut self, dialled: &Arc<str>) -> bool {
         let Some(account) = self.query.origin.account().filter(|_| !self.is_redirect) else { return false };
-        let target = Target::Trunk(Trunk::of_echo(account.clone()).into());
-        self.push(target, dialled, None, Prefix::EMPTY, AttemptContext::default());
+        let target = AttemptTarget::Trunk(Trunk::of_echo(account.clone()).into());
+        self.push(target, dialled, None, Prefix::EMPTY, DidForwardingContext::default());
         true
     }
 
@@ -119,7 +123,7 @@ impl<'a> Planner<'a> {
         trunk: &Trunk,
         plan: Option<&Name>,
         prefix: Prefix,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         if !self.is_out_of_service(trunk) || self.is_exempt() {
             return Ok(());

@@ -42,7 +42,7 @@ impl ChosenRoute<'_> {
 
 /// The plan's order applies among trunks of the same rank.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum TrunkSteeringRank {
     Pinned,
     Share,
     Commitment,
@@ -101,25 +101,26 @@ impl Planner<'_> {
         // An explanation shows what happens to most calls.
         let mut one_in = |calls: u64| !query.explain && splitmix::next(&mut random).is_multiple_of(calls);
         let (mut needs_remainder, mut is_comparing) = (has_shares, false);
-        let mut ranked = SmallVec::<[(Rank, T); 32]>::new();
+        let mut ranked = SmallVec::<[(TrunkSteeringRank, T); 32]>::new();
         for candidate in candidates.iter().copied() {
             let Some(trunk) = eligible(candidate).filter(|trunk| !self.is_out_of_service(trunk)) else {
-                ranked.push((Rank::Usual, candidate));
+                ranked.push((TrunkSteeringRank::Usual, candidate));
                 continue;
             };
             let verdict = verdicts.iter().find(|(name, _)| *name == trunk.name).map(|(_, verdict)| *verdict);
             let rank = match verdict {
-                _ if trunk.steering().is_some_and(|terms| terms.pin(number).is_some()) => Rank::Pinned,
-                Some(HealthVerdict::Demoted(..)) if !one_in(DEMOTION_PROBE_ONE_IN) => Rank::Demoted,
-                Some(HealthVerdict::Compared) if one_in(2) => Rank::Compared,
-                _ if share.is_some_and(|item| item.trunk == trunk.name) => Rank::Share,
-                _ if self.is_behind(trunk) => Rank::Commitment,
+                _ if trunk.steering().is_some_and(|terms| terms.pin(number).is_some()) => TrunkSteeringRank::Pinned,
+                Some(HealthVerdict::Demoted(..)) if !one_in(DEMOTION_PROBE_ONE_IN) => TrunkSteeringRank::Demoted,
+                Some(HealthVerdict::Compared) if one_in(2) => TrunkSteeringRank::Compared,
+                _ if share.is_some_and(|item| item.trunk == trunk.name) => TrunkSteeringRank::Share,
+                _ if self.is_behind(trunk) => TrunkSteeringRank::Commitment,
                 // The next trunk may resell the same faulty route, so the comparison includes further ones.
-                _ if is_comparing && one_in(3) => Rank::Compared,
-                _ if needs_remainder && route.percent(trunk).is_none() => Rank::Remainder,
-                _ => Rank::Usual,
+                _ if is_comparing && one_in(3) => TrunkSteeringRank::Compared,
+                _ if needs_remainder && route.percent(trunk).is_none() => TrunkSteeringRank::Remainder,
+                _ => TrunkSteeringRank::Usual,
             };
-            (needs_remainder, is_comparing) = (needs_remainder && rank != Rank::Remainder, rank == Rank::Compared);
+            (needs_remainder, is_comparing) =
+                (needs_remainder && rank != TrunkSteeringRank::Remainder, rank == TrunkSteeringRank::Compared);
             self.explain_rank(route, trunk, rank, verdict);
             ranked.push((rank, candidate));
         }
@@ -133,12 +134,22 @@ impl Planner<'_> {
         volume.is_some_and(|volume| volume.minutes < volume.due(commitment, self.query.at))
     }
 
-    fn explain_rank(&mut self, route: &ChosenRoute<'_>, trunk: &Trunk, rank: Rank, verdict: Option<HealthVerdict>) {
+    fn explain_rank(
+        &mut self,
+        route: &ChosenRoute<'_>,
+        trunk: &Trunk,
+        rank: TrunkSteeringRank,
+        verdict: Option<HealthVerdict>,
+    ) {
         let why = match (rank, verdict) {
             _ if !self.query.explain => return,
-            (Rank::Pinned, _) => "it goes first, because its `pinned_prefixes` has the destination".to_owned(),
+            (TrunkSteeringRank::Pinned, _) => {
+                "it goes first, because its `pinned_prefixes` has the destination".to_owned()
+            }
             (_, Some(verdict)) => verdict.to_string(),
-            (Rank::Commitment, _) => "it goes first while it is behind on its `commitment_minutes`".to_owned(),
+            (TrunkSteeringRank::Commitment, _) => {
+                "it goes first while it is behind on its `commitment_minutes`".to_owned()
+            }
             _ if let Some(percent) = route.percent(trunk) => format!("it goes first in {percent} % of the calls"),
             _ => return,
         };

@@ -2,22 +2,27 @@
 //!
 //! A user forwards through a [stand-in DID](Number::of_user), so the leg is screened and charged like a DID's.
 
-use super::{AttemptContext, Planner, RING_SECONDS, by_words, when};
-use crate::plan::fallback::{Branch, user_branches};
-use crate::plan::{MAX_NUMBERS, MissedReason, Origin, Refusal, Target, gate};
+use super::{DEFAULT_RING_SECONDS, DidForwardingContext, Planner, by_words, when};
+use crate::plan::fallback::{ForwardingBranch, user_branches};
+use crate::plan::{AttemptTarget, CallOrigin, MAX_DIDS_EXAMINED_PER_CALL, MissedCallReason, Refusal, gate};
 use schema::tables::IndexTerm;
 use schema::{Destination, E164, Forwarding, MAX_FORWARD_CHAIN, Name, Number, Prefix, User};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
-    pub(super) fn push_user(&mut self, name: &Name, called: &Arc<str>, led: AttemptContext<'_>) -> Result<(), Refusal> {
+    pub(super) fn push_user(
+        &mut self,
+        name: &Name,
+        called: &Arc<str>,
+        led: DidForwardingContext<'_>,
+    ) -> Result<(), Refusal> {
         let Some(user) = self.view.user(name) else { return Ok(()) };
         self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
         let mailbox = self.reserve_mailbox(Some(user));
         let planned = match user.forwarding.as_deref().filter(|it| self.follows_users() && !self.is_to_caller(it)) {
             Some(forwarding) => self.through_user(user, forwarding, called, led),
             None => {
-                self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, led);
+                self.push(AttemptTarget::User(user.clone()), called, None, Prefix::EMPTY, led);
                 Ok(())
             }
         };
@@ -32,7 +37,7 @@ impl<'a> Planner<'a> {
 
     /// Whether all calls are forwarded to the calling user, such as an assistant, who must be able to put them through.
     fn is_to_caller(&self, forwarding: &Forwarding) -> bool {
-        let Origin::User(caller) = self.query.origin else { return false };
+        let CallOrigin::User(caller) = self.query.origin else { return false };
         matches!(&forwarding.forward_to, Some(Destination::User(name)) if *name == caller.name)
     }
 
@@ -48,7 +53,7 @@ impl<'a> Planner<'a> {
         &mut self,
         user: &User,
         called: &Arc<str>,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         // It is planned even if the carriers of a forwarded call have used up all attempts.
         (self.mailbox, self.room) = (None, self.room + 1);
@@ -56,7 +61,11 @@ impl<'a> Planner<'a> {
         self.push_mailbox(
             &user.name,
             called,
-            AttemptContext { by: Some(&row), when: when(Branch::Mailbox), ..AttemptContext::default() },
+            DidForwardingContext {
+                by: Some(&row),
+                when: when(ForwardingBranch::Mailbox),
+                ..DidForwardingContext::default()
+            },
         )
     }
 
@@ -65,28 +74,40 @@ impl<'a> Planner<'a> {
         user: &Arc<User>,
         forwarding: &Forwarding,
         called: &Arc<str>,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         self.numbers += 1;
         let is_again = self.users.iter().any(|(_, row)| row.user() == Some(&user.name));
-        if is_again || self.users.len() == MAX_FORWARD_CHAIN || self.numbers > MAX_NUMBERS {
+        if is_again || self.users.len() == MAX_FORWARD_CHAIN || self.numbers > MAX_DIDS_EXAMINED_PER_CALL {
             let by = || by_words(None, Prefix::EMPTY, led);
             self.note(false, || (format!("user {}", user.name), by(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
-        let leads_on = user_branches(user).any(|(branch, _)| branch == Branch::When(MissedReason::NoAnswer));
-        let ring_seconds = forwarding.ring_seconds.or(led.ring_seconds).or(leads_on.then_some(RING_SECONDS));
+        let leads_on =
+            user_branches(user).any(|(branch, _)| branch == ForwardingBranch::When(MissedCallReason::NoAnswer));
+        let ring_seconds = forwarding.ring_seconds.or(led.ring_seconds).or(leads_on.then_some(DEFAULT_RING_SECONDS));
         let mut planned = Err(Refusal::NoRoute);
         if forwarding.forward_to.is_none() {
-            self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, AttemptContext { ring_seconds, ..led });
+            self.push(
+                AttemptTarget::User(user.clone()),
+                called,
+                None,
+                Prefix::EMPTY,
+                DidForwardingContext { ring_seconds, ..led },
+            );
             planned = Ok(());
         }
         let row = self.stand_in(user, led);
         self.users.push((self.chain.len(), row.clone()));
         for (branch, to) in user_branches(user) {
-            let ring_seconds = ring_seconds.filter(|_| branch == Branch::To);
-            let led =
-                AttemptContext { by: Some(&row), when: when(branch), via: "", ring_seconds, called: Some(called) };
+            let ring_seconds = ring_seconds.filter(|_| branch == ForwardingBranch::To);
+            let led = DidForwardingContext {
+                by: Some(&row),
+                when: when(branch),
+                via: "",
+                ring_seconds,
+                called: Some(called),
+            };
             planned = planned.or(self.lead_to(&row, to, led));
         }
         self.users.pop();
@@ -95,7 +116,7 @@ impl<'a> Planner<'a> {
 
     /// The row through which a user forwards. Carriers and menus need one of the account's DIDs as its number: the one
     /// that was called, the user's caller ID, or else any.
-    fn stand_in(&self, user: &User, led: AttemptContext<'_>) -> Arc<Number> {
+    fn stand_in(&self, user: &User, led: DidForwardingContext<'_>) -> Arc<Number> {
         let view = self.view;
         let is_own = |row: &Number| row.in_service() && gate::owner(view, row) == user.account.as_ref();
         let known = [led.by.map(|row| row.reached_as(self.reached)), user.caller];
@@ -113,7 +134,7 @@ impl<'a> Planner<'a> {
         &mut self,
         row: &Number,
         to: &Destination,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let is_dialled = matches!(
             to,

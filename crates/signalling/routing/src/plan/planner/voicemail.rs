@@ -1,7 +1,7 @@
 //! Routing to the mailboxes of SIP users.
 
-use super::{AttemptContext, Planner};
-use crate::plan::{Origin, Refusal, Target};
+use super::{DidForwardingContext, Planner};
+use crate::plan::{AttemptTarget, CallOrigin, Refusal};
 use crate::view::ExtensionOwner;
 use schema::{Name, Prefix, Trunk};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ impl<'a> Planner<'a> {
     /// a route to an external server.
     pub(super) fn dialled_mailbox(&self, dialled: &str) -> Option<&'a Name> {
         let name = match (self.query.origin, dialled.strip_prefix(Trunk::VOICEMAIL_DIAL_PREFIX)) {
-            (Origin::User(user), None) if dialled == Trunk::VOICEMAIL_NUMBER => &user.name,
+            (CallOrigin::User(user), None) if dialled == Trunk::VOICEMAIL_NUMBER => &user.name,
             (origin, extension) => match self.view.colleague(origin, extension?)? {
                 ExtensionOwner::User(name) => name,
                 ExtensionOwner::Trunk(_) | ExtensionOwner::Venue(_) => return None,
@@ -24,7 +24,7 @@ impl<'a> Planner<'a> {
         &mut self,
         name: &Name,
         called: &Arc<str>,
-        led: AttemptContext<'_>,
+        led: DidForwardingContext<'_>,
     ) -> Result<(), Refusal> {
         let user = self
             .view
@@ -33,7 +33,7 @@ impl<'a> Planner<'a> {
             .ok_or(Refusal::NoRoute)?;
         self.check_callee(user.account.as_ref(), || format!("voicemail of {name}"))?;
         let trunk = Trunk::of_voicemail(name, user.account.clone());
-        self.push(Target::Trunk(trunk.into()), called, None, Prefix::EMPTY, led);
+        self.push(AttemptTarget::Trunk(trunk.into()), called, None, Prefix::EMPTY, led);
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
-use schema::{Breakout, Change, Document, Price};
+use schema::{Change, DestinationName, Document, Price};
 use std::fmt::Write as _;
 
 /// Tables with these price lists, `d0`, `d1` and so on, each of a trunk.
@@ -26,7 +26,7 @@ fn price(prefix: &str, rate: Decimal) -> Price {
     Price {
         prefix: prefix.parse().expect("digits"),
         rate,
-        qualifier: schema::Qualifier::NONE,
+        qualifier: schema::RateQualifier::NONE,
         first_rate: None,
         short_calls: schema::ShortCalls::NONE,
         connect_fee: Decimal::ZERO,
@@ -35,7 +35,7 @@ fn price(prefix: &str, rate: Decimal) -> Price {
         from: None,
         to: None,
         closed: false,
-        destination: Breakout::NONE,
+        destination: DestinationName::NONE,
     }
 }
 
@@ -63,11 +63,11 @@ proptest! {
         let market = CostCache::build(&tables(&lists));
         for (number, at) in calls {
             let (number, at) = (Prefix::leading(&number), Wall(at));
-            for (list, cost) in market.lists.iter().zip(market.costs(number, at, &CallClass::default())) {
-                let own = Cost::from(Quote::of(&list.decks[0], number, false, at));
+            for (list, cost) in market.lists.iter().zip(market.costs(number, at, &CallRatingClass::default())) {
+                let own = BuyCostLookup::from(RateLookupResult::of(&list.decks[0], number, false, at));
                 prop_assert_eq!(cost.unwrap_or(own), own, "{:?} at {:?}", number, at);
-                let is_large = matches!(own, Cost::Amount(amount) if amount > Decimal::from(4_000));
-                prop_assert!(cost.is_some() || is_large || number.len() < BUCKET_DIGITS, "{:?} was not answered", number);
+                let is_large = matches!(own, BuyCostLookup::Amount(amount) if amount > Decimal::from(4_000));
+                prop_assert!(cost.is_some() || is_large || number.len() < COST_CACHE_BUCKET_DIGITS, "{:?} was not answered", number);
             }
         }
     }
@@ -87,7 +87,7 @@ fn qualified_price() -> impl Strategy<Value = Price> {
     ];
     let terms = (prop::sample::select(vec![1, 1, 7]), prop::option::weighted(0.1, Just(Decimal::ONE)));
     ("[12]{0,5}", any_price(), prop::sample::select(qualifiers), terms).prop_map(|(prefix, price, qualifier, terms)| {
-        let (qualifier, (next, first_rate)) = (qualifier.parse::<Qualifier>().expect("a qualifier"), terms);
+        let (qualifier, (next, first_rate)) = (qualifier.parse::<RateQualifier>().expect("a qualifier"), terms);
         let price = Price { prefix: prefix.parse().expect("digits"), qualifier, next, ..price };
         if qualifier.is_surcharge() { Price { closed: false, ..price } } else { Price { first_rate, ..price } }
     })
@@ -99,21 +99,21 @@ proptest! {
         lists in prop::collection::vec(prop::collection::vec(qualified_price(), 0..60), 3),
         calls in prop::collection::vec(("[12]{4,6}", 0..70u64, 0..4usize, any::<[bool; 2]>()), 20),
     ) {
-        use schema::qualifier::Label;
+        use schema::qualifier::ZoneOrBandName;
         let mut tables = tables(&lists);
         let before = CostCache::build(&tables);
-        before.costs(Prefix::leading(&calls[0].0), Wall(0), &CallClass::default());
+        before.costs(Prefix::leading(&calls[0].0), Wall(0), &CallRatingClass::default());
         let head = schema::Deck { base: Some("d0".into()), ..(*tables.decks()["d1"].head).clone() };
         tables.put(schema::Row::Deck(head.into()));
-        let (market, zones) = (before.renew(&tables, false), ["a", "b", "a"].map(Label::of));
+        let (market, zones) = (before.renew(&tables, false), ["a", "b", "a"].map(ZoneOrBandName::of));
         for (number, at, first, [is_peak, is_local]) in calls {
             let (number, at) = (Prefix::leading(&number), Wall(at));
             let jurisdiction = is_local.then_some(schema::Jurisdiction::Intrastate);
-            let bands = is_peak.then(|| Label::of("p")).into_iter().collect();
-            let class = CallClass { origins: &zones[first..], jurisdiction, bands };
+            let bands = is_peak.then(|| ZoneOrBandName::of("p")).into_iter().collect();
+            let class = CallRatingClass { origins: &zones[first..], jurisdiction, bands };
             for (list, cost) in market.lists.iter().zip(market.costs(number, at, &class)) {
                 let chain = tables.deck_chain(list.name()).expect("a deck");
-                let own = Cost::from(Quote::of_call(&chain, number, false, at, &class));
+                let own = BuyCostLookup::from(RateLookupResult::of_call(&chain, number, false, at, &class));
                 prop_assert_eq!(cost.unwrap_or(own), own, "{:?} at {:?}", number, at);
             }
         }
@@ -133,13 +133,13 @@ fn a_surcharge_is_answered_from_the_cache_and_follows_its_base() {
     assert_eq!(usual(&market.renew(&tables, false), 1, "+442012345678"), minutes(31));
 }
 
-fn usual(market: &CostCache, list: usize, number: &str) -> Option<Cost> {
-    market.costs(Prefix::leading(number), Wall(0), &CallClass::default())[list]
+fn usual(market: &CostCache, list: usize, number: &str) -> Option<BuyCostLookup> {
+    market.costs(Prefix::leading(number), Wall(0), &CallRatingClass::default())[list]
 }
 
 /// Of a minute's price.
-fn minutes(rate: i64) -> Option<Cost> {
-    Some(Cost::Amount(Decimal::new(rate * 3, 2)))
+fn minutes(rate: i64) -> Option<BuyCostLookup> {
+    Some(BuyCostLookup::Amount(Decimal::new(rate * 3, 2)))
 }
 
 #[test]
@@ -179,5 +179,5 @@ fn a_cost_bucket_is_kept_until_one_of_its_prices_changes() {
 fn a_bucket_that_does_not_fit_falls_back_to_its_decks() {
     let long = |count: usize| (0..count).map(|at| price(&format!("4420{at:06}"), Decimal::ONE)).collect::<Vec<_>>();
     let found = |count: usize| usual(&CostCache::build(&tables(&[long(count)])), 0, "+442000000012");
-    assert_eq!((found(MAX_BUCKET_COSTS), found(MAX_BUCKET_COSTS + 1)), (minutes(100), None));
+    assert_eq!((found(MAX_COSTS_PER_CACHE_BUCKET), found(MAX_COSTS_PER_CACHE_BUCKET + 1)), (minutes(100), None));
 }

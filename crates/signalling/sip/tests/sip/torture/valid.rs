@@ -173,7 +173,7 @@ fn latin_1_display_names_are_converted() {
     assert_eq!(message.to().map(|to| to.display), Some("Ren\u{e9}"));
     assert_eq!(message.get(Name::PAssertedIdentity), Some("\"M\u{fc}ller\" <tel:+4930>"));
     assert_eq!(&message.body()[..], b"\xfc\xff", "a body is not a string");
-    let answer = sip::Builder::response(&message, 180, None, "2").finish();
+    let answer = sip::MessageBuilder::response(&message, 180, None, "2").finish();
     let holds = |wanted: &[u8]| answer.windows(wanted.len()).any(|part| part == wanted);
     assert!(holds(b"\r\nFrom: \"M\xfcller\" <sip:ann@example.net>;tag=1\r\n"), "{answer:?}");
     assert!(holds(b"\r\nTo: Ren\xe9 <sip:bob@example.org>;tag=2\r\n"), "{answer:?}");

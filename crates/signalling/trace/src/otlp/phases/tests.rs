@@ -18,7 +18,7 @@ fn queue() -> SpanQueue {
 }
 
 /// The exported phases: kind, start and end in milliseconds, and number of events.
-fn exported(queue: &SpanQueue) -> Vec<(PhaseKind, u64, u64, usize)> {
+fn exported(queue: &SpanQueue) -> Vec<(CallPhaseKind, u64, u64, usize)> {
     let ms = |us: u64| us / 1_000 - 50_000;
     queue
         .waiting
@@ -32,9 +32,9 @@ fn trunk(name: &str) -> Arc<str> {
     name.into()
 }
 
-fn attempt(number: u32, name: &str) -> Note {
-    let to = Party::Trunk(trunk(name));
-    Note::Attempt { number, to, plan: None, prefix: "44".into(), forwarded_by: Box::default() }
+fn attempt(number: u32, name: &str) -> TraceNote {
+    let to = SourceOrDestination::Trunk(trunk(name));
+    TraceNote::Attempt { number, to, plan: None, prefix: "44".into(), forwarded_by: Box::default() }
 }
 
 fn row(attempt: u32, code: u16, answered: Option<u64>, ended: u64, is_final: bool) -> Box<CdrRow> {
@@ -75,34 +75,34 @@ fn row(attempt: u32, code: u16, answered: Option<u64>, ended: u64, is_final: boo
     })
 }
 
-fn leg(attempt: u32, name: &str, code: u16) -> Leg {
-    Leg { attempt, trunk: trunk(name), code }
+fn leg(attempt: u32, name: &str, code: u16) -> LegSpanAttributes {
+    LegSpanAttributes { attempt, trunk: trunk(name), code }
 }
 
-const fn carried(over: bool) -> PhaseKind {
-    PhaseKind::Carried { over, figures: None }
+const fn carried(over: bool) -> CallPhaseKind {
+    CallPhaseKind::Carried { over, figures: None }
 }
 
 #[test]
 fn each_phase_is_exported_at_its_end_with_its_events() {
-    let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
+    let (queue, mut phases) = (queue(), CallPhaseRecorder::new(ID, now(0)));
     phases.decided(
         &queue,
         now(1),
-        &Note::Recognised { from: Party::Trunk(trunk("in")), by: IdentificationMethod::Address },
+        &TraceNote::Recognised { from: SourceOrDestination::Trunk(trunk("in")), by: IdentificationMethod::Address },
     );
-    phases.decided(&queue, now(2), &Note::Planned { attempts: 2, lrn: "447700900999".into(), emergency: false });
+    phases.decided(&queue, now(2), &TraceNote::Planned { attempts: 2, lrn: "447700900999".into(), emergency: false });
     assert_eq!(exported(&queue), [], "nothing is over");
     phases.decided(&queue, now(3), &attempt(1, "alpha"));
-    assert_eq!(exported(&queue), [(PhaseKind::Routing, 0, 3, 2)]);
+    assert_eq!(exported(&queue), [(CallPhaseKind::Routing, 0, 3, 2)]);
     phases.happened(now(9), SpanEvent::Gateway { trunk: trunk("alpha"), fault: GatewayFault::Silent });
     phases.decided(&queue, now(10), &attempt(2, "beta"));
     phases.recorded(&queue, now(10), &CdrOperation::Close(row(1, 408, None, 10, false)));
-    assert_eq!(exported(&queue), [(PhaseKind::Attempt(leg(1, "alpha", 408)), 3, 10, 1)]);
+    assert_eq!(exported(&queue), [(CallPhaseKind::Attempt(leg(1, "alpha", 408)), 3, 10, 1)]);
     phases.recorded(&queue, now(20), &CdrOperation::Open(row(2, 200, Some(20), 20, true)));
     assert_eq!(
         exported(&queue),
-        [(PhaseKind::Attempt(leg(2, "beta", 200)), 10, 20, 0)],
+        [(CallPhaseKind::Attempt(leg(2, "beta", 200)), 10, 20, 0)],
         "at the answer, not at the end"
     );
     phases.happened(now(30), SpanEvent::Heard(MediaSide::A));
@@ -110,16 +110,16 @@ fn each_phase_is_exported_at_its_end_with_its_events() {
     phases.gone(&queue, now(9_000).mono);
     let last = exported(&queue);
     assert_eq!(last.len(), 3, "{last:#?}");
-    assert_eq!(last[0], (PhaseKind::Conversation(leg(2, "out", 200)), 20, 90, 0));
+    assert_eq!(last[0], (CallPhaseKind::Conversation(leg(2, "out", 200)), 20, 90, 0));
     assert_eq!(last[1], (carried(true), 0, 95, 1));
-    let (PhaseKind::Call(whole), 0, 90, 0) = &last[2] else { panic!("{last:#?}") };
+    let (CallPhaseKind::Call(whole), 0, 90, 0) = &last[2] else { panic!("{last:#?}") };
     assert_eq!((whole.duration_ms, whole.code, &*whole.ingress), (Some(70), 200, "in"));
     assert!(!format!("{last:?}").contains("4477") && !format!("{last:?}").contains("192.0.2"));
 }
 
 #[test]
 fn taken_over_call_exports_its_root_span_but_not_the_earlier_answer() {
-    let summary = |answered: Option<u64>| Summary {
+    let summary = |answered: Option<u64>| LiveCallSummary {
         departed_accounts: Vec::new(),
         remaining_account: "".into(),
         id: ID,
@@ -148,20 +148,20 @@ fn taken_over_call_exports_its_root_span_but_not_the_earlier_answer() {
         recording: None,
     };
     let queue = queue();
-    let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, MoveReason::NodeLost);
+    let mut phases = CallPhaseRecorder::taken_over(&summary(Some(20)), now(500), 7, CallTakeoverReason::NodeLost);
     phases.recorded(&queue, now(501), &CdrOperation::Open(row(2, 200, Some(20), 501, true)));
     phases.happened(now(510), SpanEvent::Followed(TakeoverReply::Follows));
     phases.recorded(&queue, now(900), &CdrOperation::Close(row(2, 200, Some(20), 900, true)));
     let last = exported(&queue);
-    assert_eq!(last[0], (PhaseKind::Conversation(leg(2, "out", 200)), 20, 900, 0), "the attempt is not told again");
+    assert_eq!(last[0], (CallPhaseKind::Conversation(leg(2, "out", 200)), 20, 900, 0), "the attempt is not told again");
     assert_eq!(last[1], (carried(true), 500, 900, 2));
-    assert!(matches!(&last[2], (PhaseKind::Call(_), 0, 900, 0)) && last.len() == 3, "{last:#?}");
+    assert!(matches!(&last[2], (CallPhaseKind::Call(_), 0, 900, 0)) && last.len() == 3, "{last:#?}");
 
-    let mut phases = Phases::taken_over(&summary(None), now(500), 7, MoveReason::NodeLost);
+    let mut phases = CallPhaseRecorder::taken_over(&summary(None), now(500), 7, CallTakeoverReason::NodeLost);
     phases.recorded(&queue, now(600), &CdrOperation::Open(row(2, 200, Some(600), 600, true)));
     assert_eq!(
         exported(&queue),
-        [(PhaseKind::Attempt(leg(2, "beta", 200)), 0, 600, 1)],
+        [(CallPhaseKind::Attempt(leg(2, "beta", 200)), 0, 600, 1)],
         "one that rang is answered here"
     );
     phases.went(&queue, now(700), Some(8));
@@ -169,31 +169,34 @@ fn taken_over_call_exports_its_root_span_but_not_the_earlier_answer() {
     phases.gone(&queue, now(800).mono);
     assert_eq!(exported(&queue), [(carried(false), 500, 700, 1)], "the end is told where the call has gone");
 
-    let mut phases = Phases::taken_over(&summary(None), now(500), 7, MoveReason::NodeLost);
+    let mut phases = CallPhaseRecorder::taken_over(&summary(None), now(500), 7, CallTakeoverReason::NodeLost);
     phases.gone(&queue, now(800).mono);
-    assert_eq!(exported(&queue), [(PhaseKind::Attempt(leg(0, "beta", 0)), 500, 800, 1), (carried(false), 500, 800, 0)]);
+    assert_eq!(
+        exported(&queue),
+        [(CallPhaseKind::Attempt(leg(0, "beta", 0)), 500, 800, 1), (carried(false), 500, 800, 0)]
+    );
 }
 
 #[test]
 fn unauthenticated_call_is_not_exported_but_a_rejected_call_is() {
     let queue = queue();
-    let mut phases = Phases::new(ID, now(0));
-    phases.decided(&queue, now(1), &Note::TurnedAway { code: 401 });
+    let mut phases = CallPhaseRecorder::new(ID, now(0));
+    phases.decided(&queue, now(1), &TraceNote::TurnedAway { code: 401 });
     phases.gone(&queue, now(9_000).mono);
     assert_eq!(exported(&queue), []);
-    let mut phases = Phases::new(ID, now(0));
+    let mut phases = CallPhaseRecorder::new(ID, now(0));
     phases.decided(
         &queue,
         now(1),
-        &Note::Recognised { from: Party::Line("alice".into()), by: IdentificationMethod::Digest },
+        &TraceNote::Recognised { from: SourceOrDestination::Line("alice".into()), by: IdentificationMethod::Digest },
     );
     phases.recorded(&queue, now(2), &CdrOperation::Close(row(0, 404, None, 2, true)));
     let all = exported(&queue);
     assert!(!format!("{all:?}").contains("alice"), "a line is a person");
     let [
-        (PhaseKind::Routing, 0, 2, 1),
-        (PhaseKind::Carried { over: true, .. }, 0, 2, 0),
-        (PhaseKind::Call(whole), 0, 2, 0),
+        (CallPhaseKind::Routing, 0, 2, 1),
+        (CallPhaseKind::Carried { over: true, .. }, 0, 2, 0),
+        (CallPhaseKind::Call(whole), 0, 2, 0),
     ] = &all[..]
     else {
         panic!("{all:#?}")
@@ -203,7 +206,7 @@ fn unauthenticated_call_is_not_exported_but_a_rejected_call_is() {
 
 #[test]
 fn excess_events_are_counted_and_codecs_are_exported_by_name() {
-    let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
+    let (queue, mut phases) = (queue(), CallPhaseRecorder::new(ID, now(0)));
     (0..100).for_each(|ms| phases.happened(now(ms), SpanEvent::Heard(MediaSide::B)));
     phases.decided(&queue, now(100), &attempt(1, "alpha"));
     let phase = queue.waiting.drain().pop().expect("told");

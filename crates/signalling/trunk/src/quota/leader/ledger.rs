@@ -1,37 +1,40 @@
 //! The leader's record of each member, and how requests and fencings update it.
 
-use super::{Effect, Leader};
-use crate::quota::{Amount, Notice, Reply, Request, SETTLE_TIME, TOKEN_LIFETIME, UNREACHABLE_MEMBER_WAIT};
+use super::{Effect, QuotaLeader};
+use crate::quota::{
+    CPS_TOKEN_LIFETIME, ChannelsAndCpsTokens, FAILED_NODE_QUOTA_HOLD_TIME, QuotaLeaderNotice, QuotaLeaderReply,
+    QuotaMemberRequest, UNREACHABLE_QUOTA_HOLDER_WAIT,
+};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// Identifies one run of a node: its node ID and its incarnation (restart counter).
-pub(super) type MemberKey = (u64, u64);
+pub(super) type QuotaMemberKey = (u64, u64);
 
 /// A round of queries in which the other nodes report their quota, before a failed node's quota is reallocated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RecountRound {
+pub(super) struct QuotaRecountRound {
     round: u64,
     /// Whether this is the second of the two query rounds that all nodes must answer.
     is_last: bool,
 }
 
-impl RecountRound {
+impl QuotaRecountRound {
     /// A new leader's first query round.
     pub(super) const FIRST: Self = Self { round: 1, is_last: false };
 }
 
 /// The leader's record of the quota held by one incarnation (process run) of a node.
 #[derive(Clone, Debug)]
-pub(super) struct MemberRecord {
+pub(super) struct QuotaMemberRecord {
     pub(super) alive: bool,
     /// Until when quota requests wait for this node's quota, after the node has become unreachable.
     pub(super) missed_until: Option<Instant>,
-    /// When the node was fenced. Its quota is not reallocated until [`SETTLE_TIME`] has passed.
+    /// When the node was fenced. Its quota is not reallocated until [`FAILED_NODE_QUOTA_HOLD_TIME`] has passed.
     pub(super) fenced_at: Option<Instant>,
     /// For a fenced node: the current round of queries to the other nodes. All must answer two consecutive rounds
     /// before its quota is reallocated.
-    settling: Option<RecountRound>,
+    settling: Option<QuotaRecountRound>,
     /// The sequence number of the node's latest quota request.
     pub(super) sequence: u64,
     /// Upper bound on the channels that the member holds.
@@ -48,14 +51,14 @@ pub(super) struct MemberRecord {
     pub(super) answered: u64,
     /// The quota that the node's latest request needs. The next fields are the spare quota that it asks for, and the
     /// query round that decides the request (0 for none yet).
-    pub(super) need: Amount,
-    pub(super) stock: Amount,
+    pub(super) need: ChannelsAndCpsTokens,
+    pub(super) stock: ChannelsAndCpsTokens,
     pub(super) round: u64,
     /// The leader's answer to the node's latest quota request.
-    pub(super) answer: Option<Reply>,
+    pub(super) answer: Option<QuotaLeaderReply>,
 }
 
-impl MemberRecord {
+impl QuotaMemberRecord {
     pub(super) fn new(answered: u64) -> Self {
         Self {
             alive: false,
@@ -70,8 +73,8 @@ impl MemberRecord {
             started: 0,
             asked: 0,
             answered,
-            need: Amount::default(),
-            stock: Amount::default(),
+            need: ChannelsAndCpsTokens::default(),
+            stock: ChannelsAndCpsTokens::default(),
             round: 0,
             answer: None,
         }
@@ -82,7 +85,7 @@ impl MemberRecord {
         if alive {
             self.missed_until = None;
         } else if self.alive {
-            self.missed_until = Some(now + UNREACHABLE_MEMBER_WAIT);
+            self.missed_until = Some(now + UNREACHABLE_QUOTA_HOLDER_WAIT);
         }
         self.alive = alive;
     }
@@ -94,7 +97,7 @@ impl MemberRecord {
 
     /// When the queries that release this fenced node's quota are due to start.
     pub(super) fn settles_at(&self) -> Option<Instant> {
-        self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE_TIME)
+        self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + FAILED_NODE_QUOTA_HOLD_TIME)
     }
 
     /// Whether the member has an unanswered query.
@@ -103,7 +106,7 @@ impl MemberRecord {
     }
 
     /// Whether this node may hold idle quota of the kind that is lacking: channels or CPS tokens.
-    pub(super) const fn could_give(&self, lack: Amount) -> bool {
+    pub(super) const fn could_give(&self, lack: ChannelsAndCpsTokens) -> bool {
         let holds = lack.channels > 0 && self.held > 0 || lack.starts > 0 && self.lent > 0;
         holds && self.alive && self.fenced_at.is_none()
     }
@@ -111,14 +114,14 @@ impl MemberRecord {
     /// Whether this node was granted quota that it may not have received yet.
     fn has_grant_under_way(&self) -> bool {
         self.answer.as_ref().is_some_and(|answer| match answer.notice {
-            Notice::Answer { granted, .. } => !granted.is_none(),
-            Notice::Wait { .. } | Notice::Ask { .. } => false,
+            QuotaLeaderNotice::Answer { granted, .. } => !granted.is_none(),
+            QuotaLeaderNotice::Wait { .. } | QuotaLeaderNotice::Ask { .. } => false,
         })
     }
 }
 
-impl Leader {
-    pub(super) fn on_request(&mut self, now: Instant, request: &Request) {
+impl QuotaLeader {
+    pub(super) fn on_request(&mut self, now: Instant, request: &QuotaMemberRequest) {
         if request.term > self.term {
             if !std::mem::replace(&mut self.superseded, true) {
                 self.effects.push_back(Effect::Superseded(request.term));
@@ -146,7 +149,7 @@ impl Leader {
     }
 
     /// Handles a retransmission of the latest request, resending any reply.
-    fn on_repetition(&mut self, now: Instant, key: MemberKey, round: u64) {
+    fn on_repetition(&mut self, now: Instant, key: QuotaMemberKey, round: u64) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         if !entry.has_grant_under_way() {
             entry.answered = entry.answered.max(round);
@@ -167,16 +170,16 @@ impl Leader {
         self.send_wait(key);
     }
 
-    fn send_wait(&mut self, key: MemberKey) {
+    fn send_wait(&mut self, key: QuotaMemberKey) {
         let Some(entry) = self.members.get(&key) else { return };
         if entry.answer.is_none() {
-            let notice = Notice::Wait { sequence: entry.sequence };
+            let notice = QuotaLeaderNotice::Wait { sequence: entry.sequence };
             self.send(key, notice);
         }
     }
 
     /// Replaces the leader's record of a node's quota with the amounts in a newer request.
-    fn replace(&mut self, now: Instant, key: MemberKey, request: &Request) {
+    fn replace(&mut self, now: Instant, key: QuotaMemberKey, request: &QuotaMemberRequest) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         let first = entry.sequence == 0;
         entry.sequence = request.sequence;
@@ -197,7 +200,7 @@ impl Leader {
         entry.started = request.started;
         entry.lent = kept;
         if kept > 0 {
-            entry.lent_until = now + TOKEN_LIFETIME;
+            entry.lent_until = now + CPS_TOKEN_LIFETIME;
         }
         if let Some(bucket) = &mut self.bucket {
             let ago = request.last_start.unwrap_or_default();
@@ -207,7 +210,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn on_fenced(&mut self, now: Instant, key: MemberKey, at: Instant) {
+    pub(super) fn on_fenced(&mut self, now: Instant, key: QuotaMemberKey, at: Instant) {
         self.queue.retain(|other| *other != key);
         match self.members.get_mut(&key) {
             Some(entry) if entry.fenced_at.is_some() => {}
@@ -230,7 +233,7 @@ impl Leader {
     /// Stops granting channels and call starts for a while, because a node failed before it reported how many it was
     /// using. Other nodes may be taking over its calls right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
-        self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE_TIME));
+        self.unsettled_until = self.unsettled_until.max(Some(at + FAILED_NODE_QUOTA_HOLD_TIME));
         self.rested = false;
     }
 
@@ -254,25 +257,25 @@ impl Leader {
     /// calls. A node that holds replicas of those calls replies only after it has sent them to their new nodes. The
     /// query is then repeated, because a new node may have replied before the calls reached it.
     fn settle(&mut self, now: Instant) {
-        let due = |entry: &MemberRecord| entry.settles_at().is_some_and(|at| at <= now);
+        let due = |entry: &QuotaMemberRecord| entry.settles_at().is_some_and(|at| at <= now);
         let unknown = self.unsettled_until.take_if(|until| *until <= now).is_some();
         if unknown || self.members.values().any(due) {
             self.open_round(now, |_, _| true);
-            let begun = Some(RecountRound { round: self.round, is_last: false });
+            let begun = Some(QuotaRecountRound { round: self.round, is_last: false });
             self.members.values_mut().filter(|entry| due(entry)).for_each(|entry| entry.settling = begun);
             self.settling = if unknown { begun } else { self.settling };
         }
         let living = self.members.values().filter(|entry| entry.fenced_at.is_none());
         let answered = living.map(|entry| entry.answered).min().unwrap_or(u64::MAX);
-        let half = |settling: &RecountRound| !settling.is_last && settling.round <= answered;
+        let half = |settling: &QuotaRecountRound| !settling.is_last && settling.round <= answered;
         if self.settling.iter().chain(self.members.values().filter_map(|entry| entry.settling.as_ref())).any(half) {
             self.open_round(now, |_, _| true);
-            let last = RecountRound { round: self.round, is_last: true };
+            let last = QuotaRecountRound { round: self.round, is_last: true };
             let entries = self.members.values_mut().map(|entry| &mut entry.settling);
             let all = entries.chain(std::iter::once(&mut self.settling)).flatten();
             all.filter(|settling| half(settling)).for_each(|settling| *settling = last);
         }
-        let done = |settling: &RecountRound| settling.is_last && settling.round <= answered;
+        let done = |settling: &QuotaRecountRound| settling.is_last && settling.round <= answered;
         self.settling = self.settling.filter(|settling| !done(settling));
         self.members.retain(|_, entry| !entry.settling.as_ref().is_some_and(done));
     }

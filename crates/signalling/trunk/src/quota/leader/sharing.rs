@@ -3,20 +3,23 @@
 //! A request that cannot be met is rejected only after all other members have returned their idle quota in a round
 //! started after it arrived. One round serves all waiting requests.
 
-use super::ledger::{MemberKey, MemberRecord};
-use super::{Effect, Leader};
+use super::ledger::{QuotaMemberKey, QuotaMemberRecord};
+use super::{Effect, QuotaLeader};
 use crate::bucket::TokenBucket;
-use crate::quota::{Amount, Notice, RETRY_INTERVAL, Refusal, Reply, TOKEN_LIFETIME};
+use crate::quota::{
+    CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeaderNotice,
+    QuotaLeaderReply,
+};
 use primitives::clock::Instant;
 
 /// The decision on one request.
-struct GrantDecision {
-    key: MemberKey,
-    granted: Amount,
-    short: Option<Refusal>,
+struct QuotaGrantDecision {
+    key: QuotaMemberKey,
+    granted: ChannelsAndCpsTokens,
+    short: Option<CapacityRefusal>,
 }
 
-impl Leader {
+impl QuotaLeader {
     /// Decides all queued requests that can be decided now.
     pub(super) fn share(&mut self, now: Instant) {
         self.forget(now);
@@ -25,7 +28,7 @@ impl Leader {
         }
         self.close_census(now);
         self.watch_limit(now);
-        let mut left = Amount { channels: self.pool(), starts: self.startable(now) };
+        let mut left = ChannelsAndCpsTokens { channels: self.pool(), starts: self.startable(now) };
         let mut verdicts = Vec::new();
         for key in std::mem::take(&mut self.queue) {
             match self.judge(key, &mut left) {
@@ -43,7 +46,7 @@ impl Leader {
     }
 
     fn close_census(&mut self, now: Instant) {
-        let has_reported = |entry: &MemberRecord| entry.fenced_at.is_some() || entry.answered >= self.round;
+        let has_reported = |entry: &QuotaMemberRecord| entry.fenced_at.is_some() || entry.answered >= self.round;
         if self.counting
             && self.unsettled_until.is_none()
             && self.settling.is_none()
@@ -82,10 +85,10 @@ impl Leader {
 
     /// Decides a node's request for channels and call starts, given the unallocated amount `left`; `None` if it cannot
     /// be decided yet.
-    fn judge(&self, key: MemberKey, left: &mut Amount) -> Option<GrantDecision> {
+    fn judge(&self, key: QuotaMemberKey, left: &mut ChannelsAndCpsTokens) -> Option<QuotaGrantDecision> {
         let entry = self.members.get(&key)?;
         if entry.need.is_none() {
-            return Some(GrantDecision { key, granted: Amount::default(), short: None });
+            return Some(QuotaGrantDecision { key, granted: ChannelsAndCpsTokens::default(), short: None });
         }
         if self.counting {
             return None;
@@ -98,36 +101,36 @@ impl Leader {
         }
         // A call needs both a channel and a CPS token, so it gets neither if one is lacking.
         let calls = lack.channels.max(lack.starts);
-        let granted = entry.need.less(Amount { channels: calls, starts: calls });
+        let granted = entry.need.less(ChannelsAndCpsTokens { channels: calls, starts: calls });
         *left = left.less(granted);
-        let refusal = if lack.channels > 0 { Refusal::Channels } else { Refusal::Rate };
-        Some(GrantDecision { key, granted, short: (!lack.is_none()).then_some(refusal) })
+        let refusal = if lack.channels > 0 { CapacityRefusal::Channels } else { CapacityRefusal::Rate };
+        Some(QuotaGrantDecision { key, granted, short: (!lack.is_none()).then_some(refusal) })
     }
 
     /// Whether the trunk's limit is really exhausted: every other node has replied, after the request from node `key`
     /// arrived, that it has no unused quota of the kind in `lack` (channels or CPS tokens).
-    fn is_exhausted(&self, key: MemberKey, lack: Amount, round: u64) -> bool {
-        let silent = |entry: &MemberRecord| entry.could_give(lack) && (round == 0 || entry.answered < round);
-        let waits_for = |entry: &MemberRecord| lack.channels > 0 && entry.is_uncertain();
+    fn is_exhausted(&self, key: QuotaMemberKey, lack: ChannelsAndCpsTokens, round: u64) -> bool {
+        let silent = |entry: &QuotaMemberRecord| entry.could_give(lack) && (round == 0 || entry.answered < round);
+        let waits_for = |entry: &QuotaMemberRecord| lack.channels > 0 && entry.is_uncertain();
         !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
     }
 
     /// Adds spare channels and CPS tokens to the grants in `verdicts`, for nodes that asked for a reserve. They come
     /// from the unallocated amount `left`, and each node gets at most a fair share of it.
-    fn add_stock(&self, verdicts: &mut [GrantDecision], mut left: Amount) {
+    fn add_stock(&self, verdicts: &mut [QuotaGrantDecision], mut left: ChannelsAndCpsTokens) {
         let alive = self.members.values().filter(|entry| entry.alive).count();
         let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
         for verdict in verdicts.iter_mut().filter(|verdict| verdict.short.is_none()) {
             let Some(entry) = self.members.get(&verdict.key) else { continue };
-            let share = Amount { channels: left.channels / alive, starts: left.starts / alive };
+            let share = ChannelsAndCpsTokens { channels: left.channels / alive, starts: left.starts / alive };
             let stock = entry.stock.min(share);
             verdict.granted = verdict.granted.plus(stock);
             left = left.less(stock);
         }
     }
 
-    fn answer(&mut self, now: Instant, verdict: &GrantDecision) {
-        let GrantDecision { key, granted, short } = *verdict;
+    fn answer(&mut self, now: Instant, verdict: &QuotaGrantDecision) {
+        let QuotaGrantDecision { key, granted, short } = *verdict;
         let (round, over) = (self.round, (!self.counting).then_some(self.over));
         let Some(entry) = self.members.get_mut(&key) else { return };
         entry.held = entry.held.saturating_add(granted.channels);
@@ -135,11 +138,11 @@ impl Leader {
             bucket.lend(granted.starts);
             entry.lent += granted.starts;
             if granted.starts > 0 {
-                entry.lent_until = now + TOKEN_LIFETIME;
+                entry.lent_until = now + CPS_TOKEN_LIFETIME;
             }
         }
         let sequence = entry.sequence;
-        let reply = self.reply(key, Notice::Answer { sequence, granted, short, round, over });
+        let reply = self.reply(key, QuotaLeaderNotice::Answer { sequence, granted, short, round, over });
         if let Some(entry) = self.members.get_mut(&key) {
             entry.answer = Some(reply.clone());
         }
@@ -153,10 +156,10 @@ impl Leader {
             return;
         }
         let only = if self.queue.len() == 1 { self.queue.front().copied() } else { None };
-        let holds = |key: &MemberKey, entry: &MemberRecord| {
+        let holds = |key: &QuotaMemberKey, entry: &QuotaMemberRecord| {
             entry.alive && (entry.held > 0 || entry.lent > 0) && only.as_ref() != Some(key)
         };
-        let round_of = |key: &MemberKey| self.members.get(key).map_or(0, |entry| entry.round);
+        let round_of = |key: &QuotaMemberKey| self.members.get(key).map_or(0, |entry| entry.round);
         let under_way = self.members.values().any(|entry| entry.alive && entry.owes());
         if under_way || self.queue.iter().all(|key| round_of(key) > 0) {
             // Include members that have received a grant since the round began.
@@ -172,14 +175,14 @@ impl Leader {
     }
 
     /// Starts a new round of quota queries to the nodes that `includes` selects.
-    pub(super) fn open_round(&mut self, now: Instant, includes: impl Fn(&MemberKey, &MemberRecord) -> bool) {
+    pub(super) fn open_round(&mut self, now: Instant, includes: impl Fn(&QuotaMemberKey, &QuotaMemberRecord) -> bool) {
         self.round += 1;
         self.put(now, self.round, includes);
     }
 
     /// Queries the selected members that have not been queried in this round.
-    fn put(&mut self, now: Instant, round: u64, includes: impl Fn(&MemberKey, &MemberRecord) -> bool) {
-        let unasked = |key: &MemberKey, entry: &MemberRecord| {
+    fn put(&mut self, now: Instant, round: u64, includes: impl Fn(&QuotaMemberKey, &QuotaMemberRecord) -> bool) {
+        let unasked = |key: &QuotaMemberKey, entry: &QuotaMemberRecord| {
             entry.fenced_at.is_none() && entry.asked < round && includes(key, entry)
         };
         let keys: Vec<_> =
@@ -194,24 +197,27 @@ impl Leader {
 
     /// Resends the query to members that have not answered it.
     pub(super) fn ask_owing(&mut self, now: Instant) {
-        let owing = |entry: &MemberRecord| entry.owes() && (entry.alive || self.counting);
+        let owing = |entry: &QuotaMemberRecord| entry.owes() && (entry.alive || self.counting);
         let keys: Vec<_> = self.members.iter().filter(|(_, entry)| owing(entry)).map(|(key, _)| *key).collect();
         for key in keys {
             self.ask(now, key);
         }
     }
 
-    pub(super) fn ask(&mut self, now: Instant, key: MemberKey) {
-        self.retry_at.get_or_insert(now + RETRY_INTERVAL);
-        self.send(key, Notice::Ask { round: self.round, recall: self.round > 1 && !self.counting, over: self.over });
+    pub(super) fn ask(&mut self, now: Instant, key: QuotaMemberKey) {
+        self.retry_at.get_or_insert(now + QUOTA_MESSAGE_RETRY_INTERVAL);
+        self.send(
+            key,
+            QuotaLeaderNotice::Ask { round: self.round, recall: self.round > 1 && !self.counting, over: self.over },
+        );
     }
 
-    pub(super) fn send(&mut self, key: MemberKey, notice: Notice) {
+    pub(super) fn send(&mut self, key: QuotaMemberKey, notice: QuotaLeaderNotice) {
         let reply = self.reply(key, notice);
         self.effects.push_back(Effect::Send { to: key.0, reply });
     }
 
-    const fn reply(&self, (_, incarnation): MemberKey, notice: Notice) -> Reply {
-        Reply { term: self.term, leader: self.node, incarnation, notice }
+    const fn reply(&self, (_, incarnation): QuotaMemberKey, notice: QuotaLeaderNotice) -> QuotaLeaderReply {
+        QuotaLeaderReply { term: self.term, leader: self.node, incarnation, notice }
     }
 }

@@ -1,38 +1,38 @@
 //! A member's requests to its leader, one at a time, and the handling of replies.
 
-use super::{Effect, Member, Ticket};
+use super::{Effect, QuotaMember, QuotaWaitTicket};
 use crate::quota::{
-    Amount, LEADER_PROBE_INTERVAL, LEADER_TIMEOUT, Notice, REPORT_DELAY, RETRY_INTERVAL, Refusal, Request,
-    TOKEN_LIFETIME, Term,
+    CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, QUOTA_LEADER_PROBE_INTERVAL, QUOTA_LEADER_TIMEOUT,
+    QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeaderNotice, QuotaLeaderTerm, QuotaMemberRequest, SPENT_CPS_TOKEN_REPORT_DELAY,
 };
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// After the leader granted no spare quota, a node waits this long before it sends a request only for spare quota.
-const SPARE_REQUEST_BACKOFF: Duration = Duration::from_secs(1);
+const SPARE_QUOTA_REQUEST_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The outstanding request.
 #[derive(Clone, Debug)]
-pub(super) struct OutstandingRequest {
-    request: Request,
+pub(super) struct OutstandingQuotaRequest {
+    request: QuotaMemberRequest,
     /// When the request was first sent. Granted CPS tokens expire relative to this time.
     sent: Instant,
     /// The time of the leader's last message, or `sent`.
     heard: Instant,
     pub(super) retry_at: Instant,
     /// The last of the waiting calls for which this request asks for quota.
-    through: Option<Ticket>,
+    through: Option<QuotaWaitTicket>,
 }
 
-impl OutstandingRequest {
+impl OutstandingQuotaRequest {
     pub(super) fn lost_at(&self) -> Instant {
-        self.heard + LEADER_TIMEOUT
+        self.heard + QUOTA_LEADER_TIMEOUT
     }
 }
 
-impl Member {
+impl QuotaMember {
     /// Switches to a new leader, invalidating the previous one's replies and CPS tokens.
-    pub(super) fn follow(&mut self, now: Instant, node: u64, term: Term) {
+    pub(super) fn follow(&mut self, now: Instant, node: u64, term: QuotaLeaderTerm) {
         self.term = term;
         self.leader = Some(node);
         self.open = None;
@@ -58,26 +58,26 @@ impl Member {
         }
     }
 
-    pub(super) fn on_notice(&mut self, now: Instant, notice: Notice) {
+    pub(super) fn on_notice(&mut self, now: Instant, notice: QuotaLeaderNotice) {
         match notice {
-            Notice::Answer { sequence, granted, short, round, over } => {
+            QuotaLeaderNotice::Answer { sequence, granted, short, round, over } => {
                 let Some(open) = self.open.take_if(|open| open.request.sequence == sequence) else { return };
                 if round >= self.round {
                     self.over = over.unwrap_or(self.over);
                 }
                 self.on_answer(now, &open, granted, (short, over.is_some()));
             }
-            Notice::Wait { .. } => {}
-            Notice::Ask { round, recall, over } => self.on_ask(now, round, recall, over),
+            QuotaLeaderNotice::Wait { .. } => {}
+            QuotaLeaderNotice::Ask { round, recall, over } => self.on_ask(now, round, recall, over),
         }
     }
 
     fn on_answer(
         &mut self,
         now: Instant,
-        open: &OutstandingRequest,
-        granted: Amount,
-        (short, has_counted): (Option<Refusal>, bool),
+        open: &OutstandingQuotaRequest,
+        granted: ChannelsAndCpsTokens,
+        (short, has_counted): (Option<CapacityRefusal>, bool),
     ) {
         self.granted = self.granted.saturating_add(granted.channels);
         if has_counted && self.granted <= open.request.held.channels.saturating_add(granted.channels) {
@@ -85,9 +85,9 @@ impl Member {
             self.adopted = 0;
         }
         self.starts = self.starts.saturating_add(granted.starts);
-        self.starts_until = open.sent + TOKEN_LIFETIME;
+        self.starts_until = open.sent + CPS_TOKEN_LIFETIME;
         if !open.request.stock.is_none() && granted.less(open.request.need).is_none() {
-            self.no_stock_until = now + SPARE_REQUEST_BACKOFF;
+            self.no_stock_until = now + SPARE_QUOTA_REQUEST_BACKOFF;
         }
         self.serve(now);
         if let Some(refusal) = short {
@@ -109,7 +109,7 @@ impl Member {
         self.round = round;
         self.over |= over;
         self.serve(now);
-        let idle = !Amount { channels: self.free(), starts: self.starts }.is_none();
+        let idle = !ChannelsAndCpsTokens { channels: self.free(), starts: self.starts }.is_none();
         if idle && (recall || over) {
             self.give_up_idle();
         }
@@ -149,21 +149,21 @@ impl Member {
     pub(super) fn ask(&mut self, now: Instant) {
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
         let held = self.held();
-        let need = Amount {
+        let need = ChannelsAndCpsTokens {
             channels: if self.limits.channels.is_some() { waiting.saturating_sub(self.free()) } else { 0 },
             starts: if self.limits.cps.is_some() { waiting.saturating_sub(self.starts) } else { 0 },
         };
         // An idle member keeps no spare CPS tokens, which would only be sent back and forth.
-        let active = waiting > 0 || self.last_start.is_some_and(|last| now - last <= REPORT_DELAY);
-        let mut stock = self.limits.stock().less(Amount { channels: self.free(), starts: self.starts });
+        let active = waiting > 0 || self.last_start.is_some_and(|last| now - last <= SPENT_CPS_TOKEN_REPORT_DELAY);
+        let mut stock = self.limits.stock().less(ChannelsAndCpsTokens { channels: self.free(), starts: self.starts });
         if self.over || self.used == 0 && waiting == 0 {
-            stock = Amount::default();
+            stock = ChannelsAndCpsTokens::default();
         } else if !active {
             stock.starts = 0;
         }
         self.sequence += 1;
         self.report_at = None;
-        let request = Request {
+        let request = QuotaMemberRequest {
             term: self.term,
             node: self.node,
             incarnation: self.incarnation,
@@ -177,7 +177,7 @@ impl Member {
             stock,
         };
         let through = self.waiting.back().map(|waiter| waiter.ticket);
-        self.open = Some(OutstandingRequest { request, sent: now, heard: now, retry_at: now, through });
+        self.open = Some(OutstandingQuotaRequest { request, sent: now, heard: now, retry_at: now, through });
         self.repeat(now);
     }
 
@@ -186,7 +186,7 @@ impl Member {
             // Calls have been adopted since, and a retransmission would omit them.
             return self.ask(now);
         }
-        let pause = if self.lost { LEADER_PROBE_INTERVAL } else { RETRY_INTERVAL };
+        let pause = if self.lost { QUOTA_LEADER_PROBE_INTERVAL } else { QUOTA_MESSAGE_RETRY_INTERVAL };
         let (Some(open), Some(to)) = (&mut self.open, self.leader) else { return };
         open.request.round = self.round;
         open.retry_at = now + pause;
