@@ -29,8 +29,14 @@ impl PreviousCallStreams {
         }
         stream == self.lingering
     }
+
+    /// Whether an RTCP packet, which may come from any port of the host, belongs to one of them.
+    pub(crate) fn has_sender(self, source: SocketAddr, ssrc: u32) -> bool {
+        [self.latest, self.lingering].iter().any(|stream| (stream ^ stream_hash(source, ssrc)) >> u16::BITS == 0)
+    }
 }
 
+/// The port affects only the low 16 bits.
 fn stream_hash(source: SocketAddr, ssrc: u32) -> u64 {
-    rustc_hash::FxBuildHasher.hash_one((source, ssrc))
+    rustc_hash::FxBuildHasher.hash_one((source.ip(), ssrc)) ^ u64::from(source.port())
 }

@@ -481,6 +481,15 @@ impl RtcpLatch {
         is_its
     }
 
+    /// Whether an RTCP packet is from the party of an earlier call on this port.
+    pub(super) fn is_of_ended_call(&self, source: SocketAddr, packet: &[u8], audio: &RtpLatch) -> bool {
+        let Some(&[_, _, _, _, ref ssrc @ ..]) = packet.first_chunk::<8>() else { return false };
+        let ssrc = u32::from_be_bytes(*ssrc);
+        self.signalled != Some(source)
+            && audio.last.is_none_or(|last| last.ssrc != ssrc)
+            && audio.ended.has_sender(source, ssrc)
+    }
+
     /// The addresses to which this side's RTCP is sent.
     pub(super) fn places(&self, audio: &RtpLatch) -> Option<SendTargets> {
         match (self.source, self.signalled) {

@@ -581,6 +581,7 @@ impl StreamSideState {
             return Err(DropReason::Early);
         }
         let is_its = match component {
+            _ if self.rtcp.is_of_ended_call(source, packet, &self.rtp) => false,
             Component::Rtp => self.rtp.accept_sign(source, &mut self.probation),
             Component::Rtcp => self.rtcp.accept(now, source, &self.rtp),
         };

@@ -489,3 +489,20 @@ fn stream_of_an_ended_call_never_latches_in_later_calls_on_its_port() {
         end(&next);
     }
 }
+
+#[test]
+fn rtcp_of_an_ended_call_never_latches_in_the_next_call_on_its_port() {
+    let relay = StandaloneRelay::start(options(163, 30000..=30003)).expect("started");
+    let ended = call(&relay);
+    ended.send_media(Side::A, &rtp(1, b"audio"));
+    relay.handle().release(ended.id);
+    while !matches!(ended.event(), SessionEvent::Released(_)) {}
+    let (sender, copies) = channel();
+    let next = tapped(&relay, Some(Box::new(move |rtcp: RtcpPacket<'_>| _ = sender.send(rtcp.packet[7]))));
+    assert_eq!(next.local, ended.local);
+    next.send_media(Side::B, &rtp(1, b"audio"));
+    for (party, ssrc) in [(&ended.parties[0], 7), (&next.parties[0], 8)] {
+        party.send_to(&[0x80, 201, 0, 1, 0, 0, 0, ssrc], (next.local[0].ip(), next.local[0].port() + 1)).expect("sent");
+    }
+    assert_eq!(copies.recv_timeout(WAIT_TIMEOUT), Ok(8));
+}
