@@ -251,7 +251,7 @@ impl Cdr {
             && !matches!(self.get(Column::Reason), "answered too late" | "answer not used")
     }
 
-    /// The subscribers' numbers that the charges name besides those in [`NUMBERS`](crate::NUMBER_COLUMNS).
+    /// The subscribers' numbers that the charges name besides those in [`crate::NUMBER_COLUMNS`].
     #[must_use]
     pub fn charged_numbers(&self) -> Vec<String> {
         let sold = self.get(Column::SellTerms).contains("rated_caller").then(|| self.sell_charge()).flatten();

@@ -26,7 +26,7 @@ pub struct RevisionInfo {
     pub deleted: u64,
     /// The target revision, if this one is a rollback.
     pub rollback_to: Option<Revision>,
-    /// The digest of all rows at this revision ([`Content::digest`](crate::TablesDigest::digest)), which each node
+    /// The digest of all rows at this revision ([`crate::TablesDigest::digest`]), which each node
     /// computes itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,

@@ -74,7 +74,7 @@ pub struct Sheet {
 }
 
 impl Workbook {
-    /// Parses the bytes of [`End::Workbook`](crate::DetectedFile::Workbook).
+    /// Parses the bytes of [`crate::DetectedFile::Workbook`].
     ///
     /// The result is limited to [`MAX_WORKBOOK_TEXT_BYTES`], but the parsers' working memory is not: a crafted file of
     /// a few kilobytes can make them allocate gigabytes. Call this in a process with a memory limit unless the file is

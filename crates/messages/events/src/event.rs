@@ -82,7 +82,7 @@ pub struct Filter {
 
 impl Filter {
     /// The event as this subscriber receives it; `None` if the filter excludes it. `redact` is
-    /// [`Cluster::redacted`](crate::ClusterAccess::redacted).
+    /// [`crate::ClusterAccess::redacted`].
     pub(crate) fn message(
         &self,
         event: &Event,

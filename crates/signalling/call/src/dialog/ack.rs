@@ -51,7 +51,7 @@ fn send(core: &mut CommonState, client: u32, acked: Option<SentAck>) {
     client.acked.push(acked);
 }
 
-/// Sends a 2xx. One to an INVITE is retransmitted until the ACK arrives; `late` is as in [`Answer::late`].
+/// Sends a 2xx. One to an INVITE is retransmitted until the ACK arrives; `late` is as in `UnackedAnswerSnapshot`.
 pub(crate) fn accept(
     core: &mut CommonState,
     env: &NodeContextWithTime<'_>,

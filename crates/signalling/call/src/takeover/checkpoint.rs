@@ -41,12 +41,12 @@ impl Checkpoint {
         serialise(&self.0).unwrap_or_default()
     }
 
-    /// Updates a serialised checkpoint for the caller's ACK of the answer, as [`Point::C3`] specifies.
+    /// Updates a serialised checkpoint for the caller's ACK of the answer, as [`Acknowledged`] specifies.
     ///
     /// # Errors
     /// As [`crate::Call::restore`].
     ///
-    /// [`Point::C3`]: crate::effect::Point::C3
+    /// [`Acknowledged`]: crate::effect::CheckpointKind::Acknowledged
     pub fn acknowledged(bytes: &[u8]) -> Result<Vec<u8>, Error> {
         let mut snapshot = Snapshot::read(bytes)?;
         if let PhaseSnapshot::Established(held) = &mut snapshot.progress {
