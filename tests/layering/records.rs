@@ -9,7 +9,8 @@ use crate::syntax::tokens_with_texts;
 
 const PAGE: &str = "docs/reference/records.md";
 /// The files in which calls are rejected and ended, and their CDR reasons are chosen.
-const CALL_ENDING_FILES: [&str; 5] = [
+const CALL_ENDING_FILES: [&str; 6] = [
+    "signalling/call-record/src/lib.rs",
     "signalling/call/src",
     "signalling/routing/src/plan.rs",
     "signalling/sip/src/tls_fault.rs",
@@ -17,7 +18,8 @@ const CALL_ENDING_FILES: [&str; 5] = [
     "signalling/trunk/src/cause.rs",
 ];
 /// All files that write reasons, including one-word reasons.
-const REASON_FILES: [&str; 11] = [
+const REASON_FILES: [&str; 12] = [
+    "signalling/call-record/src",
     "signalling/call/src",
     "management/cli/src",
     "management/control/src",

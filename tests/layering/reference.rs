@@ -14,6 +14,7 @@ fn given<'s>(source: &'s str, name: &str) -> Option<&'s str> {
         let end = rest.find([';', '\n']).unwrap_or(rest.len());
         let value = match rest[..end].split_once(" = ") {
             Some((_, value)) => value,
+            None if rest[..end].ends_with(" =") => rest[end..].split(';').next().unwrap_or_default(),
             None => rest.split([',', '}']).next().unwrap_or_default(),
         };
         let value = value.trim();

@@ -21,14 +21,14 @@ use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use releases::PendingReplicaDeletions;
 pub(crate) use replica::CallReplicaTracker;
-use replica::{PendingStandbySync, WrittenCheckpoint, is_awaited};
+use replica::{PendingStandbySync, StandbyUpdateUrgency, WrittenCheckpoint, is_awaited};
 use standbys::{StandbyNodes, StandbysByShard, backups};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use store::{ReplicaEntry, ReplicaStore};
-use stream::{CheckpointStream, QueuedStandbyUpdate, StandbyUpdate, StandbyUpdateUrgency};
+use stream::{CheckpointStream, QueuedStandbyUpdate, StandbyUpdate};
 use tokio::task::AbortHandle;
 
 /// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a

@@ -1,13 +1,11 @@
 //! Stores and lists the ledger's entries. Like payments, they are kept only on disk.
 
-use super::money;
 use crate::size::portions;
 use crate::{SideHandle, SideTransaction, StoredRecords, TableStoreError};
-use ledger::credit::{Calendar, Day};
-use ledger::{Change, EntryPosition, FeeRenewal, LedgerEntry, Payment, Subscriptions};
+use ledger::credit::Day;
+use ledger::{Change, FeeRenewal, LedgerEntry, Subscriptions};
 use primitives::clock::Wall;
 use std::cmp::Reverse;
-use std::ops::Range;
 
 /// The most bytes of renewals in one Raft log entry.
 const FEE_RENEWAL_BATCH_BYTES: usize = 256 << 10;
@@ -26,7 +24,7 @@ fn first_key(account: &str, day: Day) -> Vec<u8> {
 }
 
 /// Sorts entries, newest first, and keeps `limit` of them.
-fn keep_newest(entries: &mut Vec<LedgerEntry>, limit: usize) {
+pub(crate) fn keep_newest(entries: &mut Vec<LedgerEntry>, limit: usize) {
     entries.sort_by_cached_key(|entry| Reverse(entry.position()));
     entries.truncate(limit);
 }
@@ -64,41 +62,5 @@ impl SideHandle {
             self.submit(Change::Renew(renewals)).await?;
         }
         Ok(())
-    }
-
-    /// Up to `limit` of an account's entries on `days`, payments included, newest first and continuing `after` a
-    /// position.
-    ///
-    /// # Errors
-    /// Fails if the entries cannot be read.
-    pub async fn entries(
-        &self,
-        account: &str,
-        days: Range<Day>,
-        after: Option<EntryPosition>,
-        limit: usize,
-    ) -> Result<Vec<LedgerEntry>, TableStoreError> {
-        let zone = self
-            .0
-            .view()
-            .account(ledger::vendor::account_of(account).unwrap_or(account))
-            .and_then(|row| row.timezone.clone());
-        let account = account.to_owned();
-        let read = move |records: &dyn StoredRecords| {
-            let selects = |entry: &LedgerEntry| {
-                days.contains(&entry.day) && after.as_ref().is_none_or(|after| entry.position() < *after)
-            };
-            let mut entries = stored_entries(records, Some((account.as_str(), days.start)), selects, limit)?;
-            let mut calendar = Calendar::of(zone.as_deref());
-            let dated = |payment: Payment| {
-                let day = calendar.day(Wall(payment.at));
-                LedgerEntry::of_payment(payment, day)
-            };
-            let payments = money::stored_payments(records, Some(&account), None, usize::MAX)?;
-            entries.extend(payments.into_iter().map(dated).filter(selects));
-            keep_newest(&mut entries, limit);
-            Ok(entries)
-        };
-        self.read(read).await
     }
 }

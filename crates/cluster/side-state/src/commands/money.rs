@@ -3,14 +3,20 @@
 //! Each part has its own key, so a posting writes only what it changes. Payments are kept only on disk, since they may
 //! be numerous and are looked up by reference.
 
+use super::entries::{keep_newest, stored_entries};
 use crate::size::{MAX_ENTRY_BYTES, length};
 use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
-use ledger::credit::{AccountBooks, BalanceOperation};
-use ledger::{ApplyContext, BillingRecordCounter, Change, ChangeOutcome, Ledger, Payment, StorageKey, StorageWrites};
+use ledger::credit::{AccountBooks, BalanceOperation, Calendar, Day};
+use ledger::{
+    ApplyContext, BillingRecordCounter, Change, ChangeOutcome, EntryPosition, Ledger, LedgerEntry, Payment, StorageKey,
+    StorageWrites,
+};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use placement::Cluster;
+use primitives::clock::Wall;
 use schema::{Name, Tables};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tokio::sync::watch;
 
 /// The first protocol version that supports the ledger.
@@ -117,7 +123,7 @@ impl SideTransaction<'_> {
     pub(crate) fn post_entry(
         &mut self,
         amount: ledger::credit::Money,
-        entry: ledger::LedgerEntry,
+        entry: LedgerEntry,
     ) -> Result<(), TableStoreError> {
         let mut ledger = self.state.ledger.write();
         let writes = ledger.post_entry(amount, entry, ApplyContext { tables: self.tables, cluster: self.cluster });
@@ -257,6 +263,42 @@ impl SideHandle {
     pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, TableStoreError> {
         let account = account.map(str::to_owned);
         self.read(move |records| stored_payments(records, account.as_deref(), None, limit)).await
+    }
+
+    /// Up to `limit` of an account's entries on `days`, payments included, newest first and continuing `after` a
+    /// position.
+    ///
+    /// # Errors
+    /// Fails if the entries cannot be read.
+    pub async fn entries(
+        &self,
+        account: &str,
+        days: Range<Day>,
+        after: Option<EntryPosition>,
+        limit: usize,
+    ) -> Result<Vec<LedgerEntry>, TableStoreError> {
+        let zone = self
+            .0
+            .view()
+            .account(ledger::vendor::account_of(account).unwrap_or(account))
+            .and_then(|row| row.timezone.clone());
+        let account = account.to_owned();
+        let read = move |records: &dyn StoredRecords| {
+            let selects = |entry: &LedgerEntry| {
+                days.contains(&entry.day) && after.as_ref().is_none_or(|after| entry.position() < *after)
+            };
+            let mut entries = stored_entries(records, Some((account.as_str(), days.start)), selects, limit)?;
+            let mut calendar = Calendar::of(zone.as_deref());
+            let dated = |payment: Payment| {
+                let day = calendar.day(Wall(payment.at));
+                LedgerEntry::of_payment(payment, day)
+            };
+            let payments = stored_payments(records, Some(&account), None, usize::MAX)?;
+            entries.extend(payments.into_iter().map(dated).filter(selects));
+            keep_newest(&mut entries, limit);
+            Ok(entries)
+        };
+        self.read(read).await
     }
 
     /// Like [`SideHandle::payments`], continuing after the account's payment with this reference; `None` if it has

@@ -4,7 +4,6 @@
 //! all calls sends a new standby whatever it lacks. Every message for a standby is therefore queued under the lock that
 //! guards this state, so no checkpoint is sent after the call's release, and no older checkpoint after a newer one.
 
-use super::stream::StandbyUpdateUrgency;
 use ::call::effect::CheckpointKind;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -268,6 +267,16 @@ impl CallReplicaTracker {
     pub(crate) fn gone(&mut self) -> bool {
         self.taken.take().is_some()
     }
+}
+
+/// How soon an update must be sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StandbyUpdateUrgency {
+    /// The update is sent as soon as `URGENT_CHECKPOINT_BATCH_INTERVAL` has passed since the last batch, because a
+    /// SIP message waits for the acknowledgement.
+    Awaited,
+    /// The update is batched with others and sent within `CHECKPOINT_BATCH_DELAY`.
+    Gathered,
 }
 
 #[cfg(test)]

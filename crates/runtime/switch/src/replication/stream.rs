@@ -7,6 +7,7 @@
 use super::MAX_REPLICA_KEEPALIVE_INTERVAL;
 use super::host::{ReplicationHost, SharedCall};
 use super::releases::ReplicaDeletionTicket;
+use super::replica::StandbyUpdateUrgency;
 use super::wire::{
     NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage,
     TimedReplicationMessage, millis,
@@ -98,16 +99,6 @@ pub(super) struct QueuedStandbyUpdate {
     pub(super) since: Instant,
     /// How soon the update must be sent.
     pub(super) urgency: StandbyUpdateUrgency,
-}
-
-/// How soon an update must be sent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum StandbyUpdateUrgency {
-    /// The update is sent as soon as [`URGENT_CHECKPOINT_BATCH_INTERVAL`] has passed since the last batch, because a
-    /// SIP message waits for the acknowledgement.
-    Awaited,
-    /// The update is batched with others and sent within [`CHECKPOINT_BATCH_DELAY`].
-    Gathered,
 }
 
 /// An update for a standby.
