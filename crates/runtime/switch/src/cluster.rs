@@ -135,7 +135,9 @@ impl Cluster {
     /// This node's incarnation, a number that changes whenever it rejoins the cluster; 0 before it has started.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
-        self.mesh.as_ref().map_or(1, mesh::Handle::incarnation)
+        // A standalone node begins a new one with each upgrade.
+        let recorded = || self.replicated().member(self.me()).map_or(1, |member| member.incarnation);
+        self.mesh.as_ref().map_or_else(recorded, mesh::Handle::incarnation)
     }
 
     /// Generates an unguessable ID for a new call, in a current or former shard of this node. `None` if it never had

@@ -51,3 +51,21 @@ async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
     until("everything is given back", || used(&bench) == each(0)).await;
     bench.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_node_grants_channels_after_an_upgrade() {
+    let (caller, callee) = (Peer::bind(185).await, Peer::bind(186).await);
+    let bench = TestNode::start(185, 41_760, Vec::new(), &tables(&caller, callee.address)).await;
+    let store = &bench.node.parts().tables;
+    // This is how the node records a new protocol version.
+    let upgrade = placement::ClusterChange::Start(store.cluster().member(1).expect("itself").clone());
+    store.change_cluster(upgrade).await.expect("committed");
+    assert_eq!(bench.node.parts().cluster.incarnation(), 2);
+    until("the trunks have followed", || {
+        bench.node.parts().trunks.standings(&store.view()).iter().all(|it| it.incarnation == 2)
+    })
+    .await;
+    caller.send(&invite(&caller, bench.address), bench.address).await;
+    callee.request(Method::Invite).await;
+    bench.stop().await;
+}
