@@ -24,7 +24,8 @@ struct CachedToken {
 #[serde(default)]
 struct TokenResponse {
     access_token: Option<String>,
-    expires_in: Option<u64>,
+    /// Seconds. Some endpoints of Microsoft send them as a string.
+    expires_in: serde_json::Value,
     error: String,
     error_description: String,
 }
@@ -55,8 +56,9 @@ fn request_token(mailer: &Mailer, url: &str) -> Result<(String, Duration), Strin
     let client = net::http::client(net::http::config(OAUTH_REQUEST_TIMEOUT), None);
     let mut response = client.post(url).send_form(form).map_err(|error| error.to_string())?;
     let body: TokenResponse = response.body_mut().read_json().unwrap_or_default();
+    let seconds = body.expires_in.as_u64().or_else(|| body.expires_in.as_str()?.parse().ok());
     match body.access_token {
-        Some(token) => Ok((token, body.expires_in.map_or(OAUTH_TOKEN_CACHE_TTL, Duration::from_secs))),
+        Some(token) => Ok((token, seconds.map_or(OAUTH_TOKEN_CACHE_TTL, Duration::from_secs))),
         None => Err(format!("{} {} {}", response.status(), body.error, body.error_description)),
     }
 }

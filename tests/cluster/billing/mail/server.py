@@ -60,7 +60,7 @@ async def issue_token(reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     length = re.findall(rb"(?i)content-length: (\d+)", await reader.readuntil(b"\r\n\r\n"))[0]
     form = dict(urllib.parse.parse_qsl((await reader.readexactly(int(length))).decode()))
     status, body = {
-        ("client_credentials", "correct horse"): (200, '{"access_token": "granted", "expires_in": 3599}'),
+        ("client_credentials", "correct horse"): (200, '{"access_token": "granted", "expires_in": "3599"}'),
         ("client_credentials", "throttled"): (429, "Slow down"),
     }.get((form["grant_type"], form["client_secret"]), (400, '{"error": "invalid_grant"}'))
     writer.write(f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
