@@ -360,6 +360,19 @@ impl CallAttempt {
     }
 }
 
+pub(crate) const CDR_REASON_NO_MEDIA_PORT: &str = "no media port free";
+const CDR_REASON_BALANCE_UNKNOWN: &str = "the payer's balance cannot be asked";
+
+impl CallAttempt {
+    /// Whether this attempt to a carrier was never sent, for a `reason` that lies with the payer or with this node. It then
+    /// counts in none of the carrier's figures.
+    pub(crate) fn is_withheld(&self, reason: &str) -> bool {
+        !self.is_counted
+            && self.plan.plan.is_some()
+            && [CDR_REASON_NO_CREDIT, CDR_REASON_BALANCE_UNKNOWN, CDR_REASON_NO_MEDIA_PORT].contains(&reason)
+    }
+}
+
 /// The failure and the CDR reason for a refused channel request.
 pub(crate) const fn failure_of(refused: ChannelRefusal) -> (AttemptFailure, &'static str) {
     match refused {
@@ -369,7 +382,7 @@ pub(crate) const fn failure_of(refused: ChannelRefusal) -> (AttemptFailure, &'st
         ChannelRefusal::NoLeader => (AttemptFailure::Capacity, "the trunk's limits cannot be asked"),
         ChannelRefusal::AccountLimit => (AttemptFailure::Capacity, "account limit reached"),
         ChannelRefusal::Credit => (AttemptFailure::Response { code: 402, q850: Some(21) }, CDR_REASON_NO_CREDIT),
-        ChannelRefusal::NoBooks => (AttemptFailure::Capacity, "the payer's balance cannot be asked"),
+        ChannelRefusal::NoBooks => (AttemptFailure::Capacity, CDR_REASON_BALANCE_UNKNOWN),
         ChannelRefusal::NotRegistered => (AttemptFailure::Absent, AttemptFailure::Absent.reject().reason),
         ChannelRefusal::Unresolvable => (AttemptFailure::Transport, "the carrier's name does not resolve"),
         ChannelRefusal::Unanswered => (AttemptFailure::Transport, "no name server answers"),

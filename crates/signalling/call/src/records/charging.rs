@@ -115,15 +115,19 @@ impl CdrCalleeFields {
     /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
     /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
     pub(crate) fn unanswered(
-        self,
+        mut self,
         core: &CommonState,
         env: &NodeContextWithTime<'_>,
         attempt: Option<&CallAttempt>,
+        ending: &EndCause,
     ) -> Self {
         let deal = match attempt {
             Some(attempt) => self.deal_of(core, env, attempt),
             None => core.caller.as_deref().and_then(|caller| dialled_deal(env, caller)).map(Arc::new),
         };
+        if attempt.is_some_and(|attempt| attempt.is_withheld(&ending.reason)) {
+            (self.trunk, self.account, self.address) = Default::default();
+        }
         let tariffs = deal.map_or([None; 2], |deal| [deal.sold, deal.bought]);
         Self {
             unrated: tariffs.map(|tariff| tariff.map_or(DestinationName::NONE, |tariff| tariff.destination)),
@@ -435,14 +439,14 @@ impl CommonState {
         } else {
             CheckpointKind::Provisional
         }));
-        let callee = CdrCalleeFields::of(attempt).unanswered(self, env, Some(attempt));
+        let callee = CdrCalleeFields::of(attempt).unanswered(self, env, Some(attempt), ending);
         self.close_row(env, &callee, ending);
     }
 
     /// Like [`Self::close_attempt`], and counts the attempt as failed.
     pub(crate) fn fail_attempt(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, ending: &EndCause) {
         self.close_attempt(env, attempt, ending);
-        self.count_failed_attempt(env, attempt, ending.code);
+        self.count_failed_attempt(env, attempt, ending);
     }
 
     /// Closes a CDR row that is not the call's final one.
@@ -460,10 +464,18 @@ impl CommonState {
 
     /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
     /// carrier would look healthy.
-    pub(crate) fn count_failed_attempt(&mut self, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, code: u16) {
+    pub(crate) fn count_failed_attempt(
+        &mut self,
+        env: &NodeContextWithTime<'_>,
+        attempt: &CallAttempt,
+        ending: &EndCause,
+    ) {
         self.track_stage(env, attempt.number, AttemptStage::Completed);
+        if attempt.is_withheld(&ending.reason) {
+            return;
+        }
         self.out.extend(uncounted(attempt));
-        self.count_failure(attempt.metric(), TrunkDirection::Egress, code);
+        self.count_failure(attempt.metric(), TrunkDirection::Egress, ending.code);
     }
 
     /// Counts a failed call or attempt in the metrics.

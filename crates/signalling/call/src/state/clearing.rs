@@ -301,9 +301,9 @@ fn conclude(
     notified: u16,
 ) {
     crate::setup::adoption::end_remaining(core, env);
-    let callee = attempt.map(CdrCalleeFields::of).unwrap_or_default().unanswered(core, env, attempt);
+    let callee = attempt.map(CdrCalleeFields::of).unwrap_or_default().unanswered(core, env, attempt, ending);
     if let Some(attempt) = attempt {
-        core.count_failed_attempt(env, attempt, ending.code);
+        core.count_failed_attempt(env, attempt, ending);
     }
     if let Some(caller) = &core.caller {
         let (trunk, customer) = (caller.source.metric(), caller.source.customer());

@@ -65,6 +65,7 @@ fn without_credit_the_caller_gets_payment_required_and_no_attempt_is_made() {
     assert!(world.agents[1].seen.requests.is_empty());
     let row = world.node.rows.pop().expect("a row");
     assert_eq!((row.sip_code, row.q850, &*row.reason, row.ended_by), (402, 21, "no credit left", EndedBy::Switch));
+    assert_eq!(&*row.egress_trunk, "", "it must not lower the carrier's ASR");
 }
 
 #[test]

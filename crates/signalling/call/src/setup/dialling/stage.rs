@@ -1,7 +1,7 @@
 //! The stages of one attempt: its lookups, its egress channel, its relay ports and its INVITE.
 
 use crate::context::NodeContextWithTime;
-use crate::core::attempt::{CallAttempt, failure_of};
+use crate::core::attempt::{CDR_REASON_NO_MEDIA_PORT, CallAttempt, failure_of};
 use crate::core::encryption::MediaMismatch;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::{CommonState, trunk_rules};
@@ -240,7 +240,7 @@ impl DialStage {
                 request_ports(core, env, attempt, ports)
             }
             (Self::Anchoring { attempt, .. }, _) => {
-                abort(core, *attempt, NO_RELAY_PORTS_FAILURE, "no media port free", FailoverMode::Never)
+                abort(core, *attempt, NO_RELAY_PORTS_FAILURE, CDR_REASON_NO_MEDIA_PORT, FailoverMode::Never)
             }
             (Self::Trying(mut outgoing), StateMachineEvent::Request(request))
                 if request.message.method() == Method::Update =>
