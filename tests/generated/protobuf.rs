@@ -114,7 +114,6 @@ fn convert(files: &[FileDescriptorProto]) -> String {
         let (name, fields) = (message.name(), fields.join(" "));
         rules += &format!("($type:ty, {name}) => {{ $crate::convert_fields!($type, {name}, {fields}); }};\n");
     }
-    let doc =
-        "/// `convert!(Type, Message)` implements [`Convert`] for a struct with the same field names as the message.";
+    let doc = "/// `convert!(Type, Message)` implements [`WireConvert`] for a struct with the same field names as the message.";
     format!("{doc}\n#[macro_export]\nmacro_rules! convert {{\n{rules}}}\n")
 }
