@@ -117,7 +117,7 @@ mod tests {
         let (notify, mut hears) = mpsc::channel(4);
         let spawn = |task: TaskFuture| {
             let notify = notify.clone();
-            AbortOnDropTask::spawn(task, move |why| notify.try_send(why).expect("somebody hears"))
+            AbortOnDropTask::spawn(task, move |why| notify.try_send(why).expect("the test listens"))
         };
         let tasks = [
             spawn(Box::pin(async { "no socket".to_owned() })),

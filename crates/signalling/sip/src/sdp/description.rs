@@ -199,6 +199,6 @@ mod tests {
             .rewrite_last(elsewhere, &SdpRewritePlan { media: &media, ..SdpRewritePlan::default() })
             .unwrap()
             .unwrap();
-        assert!(version(&repeated) > 2 + RESERVED_SDP_VERSION_COUNT, "it is written anew though it says the same");
+        assert!(version(&repeated) > 2 + RESERVED_SDP_VERSION_COUNT, "an unchanged SDP gets a new version");
     }
 }

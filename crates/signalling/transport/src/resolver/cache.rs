@@ -215,6 +215,6 @@ mod tests {
         let DnsCacheLookup::Ask { asking, .. } = memory.look(&question, now) else { panic!("nobody asks yet") };
         assert!(matches!(memory.look(&question, now), DnsCacheLookup::Asked { .. }));
         drop(asking);
-        assert!(matches!(memory.look(&question, now), DnsCacheLookup::Ask { .. }), "whoever asked has come to nothing");
+        assert!(matches!(memory.look(&question, now), DnsCacheLookup::Ask { .. }), "the earlier query was abandoned");
     }
 }
