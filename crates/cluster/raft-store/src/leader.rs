@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use placement::ClusterChange;
 use schema::{Change, VersionGate};
-use side_state::NonRevisionCommand as _;
+use side_state::SideCommand as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use placement::{ClusterChange, NodeId};
 use schema::resource::Audience;
 use schema::{Change, Document, RowKey};
 use serde::{Deserialize, Serialize};
-use side_state::{AnySideCommand, NonRevisionCommand as _};
+use side_state::{AnySideCommand, SideCommand as _};
 use std::collections::BTreeSet;
 
 /// A request to the leader.

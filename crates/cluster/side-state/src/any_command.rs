@@ -1,6 +1,6 @@
 //! The list of side commands, with their names in the Raft log and between nodes.
 
-use crate::{NonRevisionCommand, SideOutcome, SideTransaction, TableStoreError, json_fields};
+use crate::{SideCommand, SideOutcome, SideTransaction, TableStoreError, json_fields};
 use placement::Cluster;
 use proto::leader_request::Operation;
 use serde::de::MapAccess;
@@ -8,7 +8,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize};
 
 /// A command that [`AnySideCommand`] can carry.
-pub trait ListedCommand: NonRevisionCommand {
+pub trait ListedCommand: SideCommand {
     /// Wraps the command.
     fn into_any(self) -> AnySideCommand;
 
@@ -53,7 +53,7 @@ macro_rules! side_commands {
         }
 
         #[allow(unused_parens, reason = "they are the unit outcome if they are empty")]
-        impl NonRevisionCommand for AnySideCommand {
+        impl SideCommand for AnySideCommand {
             type Outcome = SideOutcome;
 
             fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

@@ -1,4 +1,4 @@
-//! One module per subject: its stored keys, its [`SideCommand`](crate::NonRevisionCommand) and its queries.
+//! One module per subject: its stored keys, its [`SideCommand`](crate::SideCommand) and its queries.
 
 pub(crate) mod availability;
 pub(crate) mod billing;

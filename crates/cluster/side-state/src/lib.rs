@@ -45,7 +45,7 @@ pub struct SideState {
 }
 
 /// A change with a log entry of its own. It is applied again if its reply is lost, so a repetition must be harmless.
-pub trait NonRevisionCommand {
+pub trait SideCommand {
     /// What the requester gets back.
     type Outcome;
 

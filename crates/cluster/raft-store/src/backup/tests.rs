@@ -120,7 +120,7 @@ fn a_ledger_that_is_too_long_for_a_line_takes_several_and_is_read_whole() {
     assert!(backup.head.ledger == ledger, "nothing is missing and nothing is there twice");
     assert_eq!(read(&written(), 64).expect("whole").head.tandem_backup, 1, "a short one is read by earlier versions");
     let changes = ledger.changes_from("c-1", 9, |_| Money::ZERO);
-    assert!(changes.iter().all(|change| side_state::NonRevisionCommand::check_size(change).is_ok()), "each is taken");
+    assert!(changes.iter().all(|change| side_state::SideCommand::check_size(change).is_ok()), "each is taken");
 }
 
 /// Backups from an earlier release have no ledger.

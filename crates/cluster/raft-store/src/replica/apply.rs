@@ -11,7 +11,7 @@ use crate::raft_types::{EntryId, Members};
 use crate::store::{self, ColumnFamilyId, KeyValueBatch};
 use placement::ClusterChange;
 use routing::{IndexRebuildScope, View};
-use side_state::{NonRevisionCommand as _, SideEffects, SideTransaction};
+use side_state::{SideCommand as _, SideEffects, SideTransaction};
 use std::sync::Arc;
 
 /// The payload of a log entry.

@@ -1,7 +1,7 @@
 //! The outages and the nodes' time in service, stored next to the rows.
 
 use crate::size::portions;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use availability::{Span, SpanLog, SpanLogChange};
 use parking_lot::RwLockReadGuard;
 use placement::Cluster;
@@ -17,7 +17,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<SpanLog, TableStoreErr
     Ok(records.read_all::<Span>(AVAILABILITY_SPAN_KEY_PREFIX)?.into_iter().map(|(_, span)| span).collect())
 }
 
-impl NonRevisionCommand for SpanLogChange {
+impl SideCommand for SpanLogChange {
     type Outcome = ();
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

@@ -2,7 +2,7 @@
 //! applying or rolling back the tables never lifts a block.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use fraud::{ChangeOutcome, Incident, IncidentAndHistoryStore, StoreChange, StoreRecordKey};
 use parking_lot::RwLockReadGuard;
 use placement::{Cluster, Member};
@@ -27,7 +27,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<IncidentAndHistoryStor
     Ok(IncidentAndHistoryStore { incidents: incidents.collect(), histories: histories.collect() })
 }
 
-impl NonRevisionCommand for StoreChange {
+impl SideCommand for StoreChange {
     type Outcome = ChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

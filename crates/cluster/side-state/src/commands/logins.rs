@@ -2,7 +2,7 @@
 //! none of these can revive or reveal a login.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use access::logins::{LoginChange, LoginChangeOutcome, LoginOperation, LoginStore, LoginStoreKey};
 use parking_lot::RwLockReadGuard;
 use placement::{Cluster, Member};
@@ -27,7 +27,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<LoginStore, TableStore
     Ok(LoginStore { logins, policy, audit: records.read_all(AUDIT_PREFIX)?.into_iter().filter_map(number).collect() })
 }
 
-impl NonRevisionCommand for LoginChange {
+impl SideCommand for LoginChange {
     type Outcome = LoginChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

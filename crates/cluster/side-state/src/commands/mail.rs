@@ -1,7 +1,7 @@
 //! The mail queue, stored next to the rows. It is in no backup, so a restored cluster sends nothing again.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use ledger::BillingRecord;
 use mail_queue::{Change, ChangeOutcome, Content, Mail, Message, Queue};
 use parking_lot::RwLockReadGuard;
@@ -16,7 +16,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<Queue, TableStoreError
     Ok(Queue { mails: records.read_all::<Mail>(MAIL_PREFIX)?.into_iter().map(|(_, mail)| (mail.id, mail)).collect() })
 }
 
-impl NonRevisionCommand for Change {
+impl SideCommand for Change {
     type Outcome = ChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

@@ -1,7 +1,7 @@
 //! The messaging state, stored next to the rows.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use messaging::{Change, ChangeOutcome, PhoneUpdateNotice, Store, StoreRecordKey};
 use parking_lot::RwLockReadGuard;
 use placement::Cluster;
@@ -16,7 +16,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<Store, TableStoreError
     Ok(loaded)
 }
 
-impl NonRevisionCommand for Change {
+impl SideCommand for Change {
     type Outcome = ChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

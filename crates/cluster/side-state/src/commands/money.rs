@@ -5,7 +5,7 @@
 
 use super::entries::{keep_newest, stored_entries};
 use crate::size::{MAX_ENTRY_BYTES, length};
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use ledger::credit::{AccountBooks, BalanceOperation, Calendar, Day};
 use ledger::{
     ApplyContext, BillingRecordCounter, Change, ChangeOutcome, EntryPosition, Ledger, LedgerEntry, Payment, StorageKey,
@@ -44,7 +44,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<Ledger, TableStoreErro
     Ok(ledger)
 }
 
-impl NonRevisionCommand for Change {
+impl SideCommand for Change {
     type Outcome = ChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

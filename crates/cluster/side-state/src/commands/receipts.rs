@@ -1,7 +1,7 @@
 //! The receipts of API requests, stored next to the rows. They are in no backup.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use access::receipts::{IdempotencyReceipt, IdempotencyReceipts, ReceiptChange};
 use placement::Cluster;
 
@@ -18,7 +18,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<IdempotencyReceipts, T
     Ok(receipts)
 }
 
-impl NonRevisionCommand for ReceiptChange {
+impl SideCommand for ReceiptChange {
     type Outcome = ();
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

@@ -2,7 +2,7 @@
 //! revive or reveal one.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError, all_support};
 use access::tokens::{ChangeStamp, TokenChange, TokenChangeOutcome, Tokens};
 use parking_lot::RwLockReadGuard;
 use placement::{Cluster, Member};
@@ -18,7 +18,7 @@ pub(crate) fn load(records: &dyn StoredRecords) -> Result<Tokens, TableStoreErro
     Ok(tokens)
 }
 
-impl NonRevisionCommand for TokenChange {
+impl SideCommand for TokenChange {
     type Outcome = TokenChangeOutcome;
 
     fn check_members(&self, cluster: &Cluster) -> Result<(), TableStoreError> {

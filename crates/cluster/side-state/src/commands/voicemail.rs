@@ -1,7 +1,7 @@
 //! The index of voicemail, stored next to the rows. A mailbox begins and ends in the log entry that changes its user.
 
 use crate::transaction::record_key;
-use crate::{NonRevisionCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError};
+use crate::{SideCommand, SideHandle, SideTransaction, StoredRecords, TableStoreError};
 use mail_queue::Content;
 use mailboxes::{Change, Mailbox, Operation, VoicemailIndex};
 use parking_lot::RwLockReadGuard;
@@ -19,7 +19,7 @@ pub(crate) fn load(records: &dyn StoredRecords, revision: u64) -> Result<Voicema
     Ok(VoicemailIndex { revision, mailboxes: records.read_all(MAILBOX_PREFIX)?.into_iter().collect() })
 }
 
-impl NonRevisionCommand for Change {
+impl SideCommand for Change {
     type Outcome = ();
 
     /// No mailbox exists while a member would ignore it.
