@@ -6,6 +6,7 @@ use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::pending::Transferor;
 use crate::core::transactions::RequestPurpose;
+use crate::effect::{CheckpointKind, Effect};
 use primitives::clock::Instant;
 use sip::{Message, Method};
 
@@ -19,6 +20,7 @@ pub(crate) fn takes(core: &mut CommonState, env: &NodeContextWithTime<'_>, serve
     if is_its {
         core.refuse(env, server, 200);
         core.change.transferor = None;
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     is_its
 }
@@ -34,8 +36,10 @@ fn is_notified(core: &CommonState) -> bool {
 
 /// Ends the transferor's leg unless a NOTIFY is pending.
 pub(crate) fn end(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-    if !is_notified(core) {
+    if core.change.transferor.is_some() && !is_notified(core) {
         end_now(core, env);
+        // A takeover would otherwise send the BYE again.
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
 }
 

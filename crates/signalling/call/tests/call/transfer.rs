@@ -215,6 +215,27 @@ fn a_full_trunk_and_silence_fail_a_transfer_too() {
 }
 
 #[test]
+fn takeover_sends_nothing_to_a_released_transferor() {
+    for hangs_up in [false, true] {
+        let mut world = talking(usual());
+        refer(&mut world, BOB, TO_CAROL);
+        // Its leg outlasts the transfer's last checkpoint, because it answers the NOTIFY late.
+        world.agents[BOB].script.unresponsive = true;
+        world.run_for(SECOND * 3);
+        world.agents[BOB].script.unresponsive = false;
+        if hangs_up {
+            world.act(BOB, testkit::Agent::hang_up);
+        }
+        world.run_for(SECOND * 10);
+        let requests = world.agents[BOB].seen.requests.clone();
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 5);
+        assert_eq!(world.agents[BOB].seen.requests, requests, "{}", world.trace());
+        end(world, ALICE);
+    }
+}
+
+#[test]
 fn transfer_completes_if_the_transferor_hangs_up_after_the_202() {
     for (who, stays) in [(ALICE, BOB), (BOB, ALICE)] {
         let mut world = talking(usual());
