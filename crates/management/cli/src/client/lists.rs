@@ -197,7 +197,10 @@ fn trunk_row(trunk: api::Trunk) -> Value {
 fn gateway_text(gateway: &api::Gateway) -> String {
     let why = |seen: &api::GatewaySite| seen.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
     let (alike, others): (Vec<_>, Vec<_>) = gateway.sites.iter().partition(|seen| seen.state == gateway.state);
-    let mut notes: Vec<String> = alike.into_iter().filter_map(|seen| seen.why.clone()).collect();
+    // A gateway stays up until it has failed several times.
+    let label = if gateway.state == "up" { "last attempt: " } else { "" };
+    let mut notes: Vec<String> =
+        alike.into_iter().filter_map(|seen| Some(format!("{label}{}", seen.why.as_ref()?))).collect();
     notes.sort();
     notes.dedup();
     notes.extend(others.into_iter().map(|seen| format!("{} from {}{}", seen.state, seen.site, why(seen))));
@@ -331,7 +334,7 @@ mod tests {
                 api::Gateway {
                     address: "g".into(),
                     state: "up".into(),
-                    sites: vec![site("fra", "up", None), site("lon", "down", silent)],
+                    sites: vec![site("fra", "up", busy), site("lon", "down", silent)],
                 },
                 api::Gateway {
                     address: "h".into(),
@@ -344,7 +347,8 @@ mod tests {
         };
         let shown = |trunk: &api::Trunk| trunk_row(trunk.clone());
         let row = shown(&trunk);
-        let gateways = json!(["g up (down from lon: does not answer)", "h down (answers 503)"]);
+        let gateways =
+            json!(["g up (last attempt: answers 503, down from lon: does not answer)", "h down (answers 503)"]);
         assert_eq!((&row["nodes"], &row["gateways"]), (&json!("fra-1 3"), &gateways));
         assert_eq!(row["registered"], "yes", "one node registers for all");
         let refused = api::Share { why: Some("registration refused: 403".into()), ..share("fra-1", 0, Some(false)) };

@@ -63,7 +63,7 @@ fn describe(ways: &[(Prefix, RateChange)]) -> Option<String> {
         (RateChange::Rises, "rise"),
         (RateChange::Falls, "fall"),
         (RateChange::Opens, "become callable"),
-        (RateChange::Closes, "can no longer be called"),
+        (RateChange::Closes, "become blocked"),
     ];
     let kinds = kinds.into_iter().filter_map(|(wanted, word)| {
         let codes = || ways.iter().filter(move |(_, way)| *way == wanted).map(|(code, _)| code.to_string());
@@ -326,7 +326,7 @@ trunks = ["carrier"]
         assert_eq!(
             repriced(&was, &view("1 1", is), "buy", Wall(0), MAX_CHECKED_PREFIXES).summary.as_slice(),
             ["codes that rise: 1 (44), that fall: 2 (33, 4477), that become callable: 1 (4930), \
-              that can no longer be called: 1 (4470)"],
+              that become blocked: 1 (4470)"],
             "longer steps are a rise, and a new code is held against the one whose price it had"
         );
         assert_eq!(repriced(&was, &was, "buy", Wall(0), MAX_CHECKED_PREFIXES).summary, None);
