@@ -186,7 +186,11 @@ fn a_node_that_is_lost_with_its_disk_leaves_no_call_without_its_charge() {
     fs::remove_dir_all(&cluster.member(LOST_NODE).node().data_dir).expect("its folder");
     remove(&cluster, LOST_NODE);
     pbx.hang_up_all(WAIT_TIMEOUT);
-    let rows = written(&cluster, &collected, &answered);
+    let mut rows = written(&cluster, &collected, &answered);
+    // The node may have died between writing a file and telling its replica, which then exports those rows again.
+    let mut surviving = rows.drain(..rows.len() - collected.len()).collect::<Vec<_>>();
+    rows.retain(|row| !surviving.iter().any(|other| other.id == row.id && other.sell_amount == row.sell_amount));
+    rows.append(&mut surviving);
     agrees(&cluster, &rows);
 }
 

@@ -126,7 +126,10 @@ fn a_fenced_node_forwards_nothing_in_the_kernel() {
         relay_more(cluster);
         assert!(count(cluster, KERNEL_PACKETS_METRIC) <= in_kernel, "the kernel forwards without a lease");
         links.iter().for_each(|link| cluster.set_cut(link, false));
-        wait_until("the node has released the call", WAIT_TIMEOUT, || count(cluster, "tandem_relay_sessions") == 0.0);
+        // No other node reaches the parties, so the owner keeps the call, and gets a new lease.
+        wait_until("the kernel forwards again", WAIT_TIMEOUT, || {
+            count(cluster, KERNEL_PACKETS_METRIC) > in_kernel + 50.0
+        });
     });
 }
 

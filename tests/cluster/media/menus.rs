@@ -75,12 +75,16 @@ fn members(lab: &Lab) -> [Handset; 2] {
     })
 }
 
+/// The INVITEs that have rung a member. After a takeover, a re-INVITE also checks whether it has answered.
+fn initial_invites(member: &Handset) -> usize {
+    let has_to_tag = |invite: &str| invite.lines().any(|line| line.starts_with("To:") && line.contains(";tag="));
+    member.requests("INVITE").iter().filter(|invite| !has_to_tag(invite)).count()
+}
+
 /// Waits until each member has received `invites` INVITEs, lets the second one answer, and ends the call.
 #[track_caller]
 fn second_member_answers((caller, host): (&Handset, u8), members: &[Handset; 2], invites: usize) {
-    wait_until("both members ring", WAIT_TIMEOUT, || {
-        members.iter().all(|member| member.requests("INVITE").len() == invites)
-    });
+    wait_until("both members ring", WAIT_TIMEOUT, || members.iter().all(|member| initial_invites(member) == invites));
     members[1].answer();
     caller.wait_tone(tone_of(MEMBERS[1]));
     members[1].wait_tone(tone_of(host));
@@ -190,7 +194,7 @@ fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
 
     let killed = Instant::now();
     cluster.kill("lon-1");
-    wait_until("the group rings again", WAIT_TIMEOUT, || members[0].requests("INVITE").len() == 2);
+    wait_until("the group rings again", WAIT_TIMEOUT, || initial_invites(&members[0]) == 2);
     let ringing = killed.elapsed();
     listening.wait_tone(SUB_HZ);
     report(&format!(
