@@ -118,6 +118,17 @@ fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
 }
 
 #[test]
+fn open_row_ends_at_a_stall_after_which_the_audio_does_not_return() {
+    let mut world = talking();
+    let stalled = world.now;
+    world.agents[CALLEE].script.unresponsive = true;
+    world.run_for(SECOND * 3);
+    world.node.calls[0].note_stall(world.now, stalled.mono);
+    report_quiet(&mut world, SECOND * 3);
+    assert_eq!(world.node.revised.last().map(|row| row.ended), Some(stalled.wall));
+}
+
+#[test]
 fn takeover_keeps_the_time_at_which_the_audio_stopped() {
     let mut world = talking();
     let last_audio = world.now.wall.0 - 2_000;
