@@ -130,8 +130,15 @@ fn is_truer(observed: &Cdr, billed: &Cdr) -> bool {
     match evidence(observed) {
         EndEvidence::Hangup => is_shorter || is_longer && is_estimate,
         EndEvidence::LowerBound => is_longer && is_estimate,
-        EndEvidence::Decision | EndEvidence::None => false,
+        EndEvidence::Decision => is_longer && is_estimate && is_after_restart(billed, observed),
+        EndEvidence::None => false,
     }
+}
+
+/// Whether the node of the `earlier` row got the call back from a checkpoint, so that no other node had the parties.
+fn is_after_restart(row: &Cdr, earlier: &Cdr) -> bool {
+    row.get(Column::Node) == earlier.get(Column::Node)
+        && number(row, Column::Takeovers) == number(earlier, Column::Takeovers).saturating_add(1)
 }
 
 /// A row and its corrections.

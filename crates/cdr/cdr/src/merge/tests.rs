@@ -77,6 +77,15 @@ fn the_parts_that_two_nodes_timed_are_charged_as_one_call() {
 }
 
 #[test]
+fn a_nodes_own_hangup_counts_if_no_other_node_had_the_call() {
+    let decided = seen(9, "operator").with(&[(Column::Node, "fra-1")]);
+    for (node, takeovers, seconds) in [("fra-1", "1", 9), ("lon-1", "1", 4), ("fra-1", "2", 4)] {
+        let restored = seen(4, "ended_while_down").with(&[(Column::Node, node), (Column::Takeovers, takeovers)]);
+        assert_eq!(totals(&merged(&[&restored, &decided])), totals(&[seen(seconds, "bye")]));
+    }
+}
+
+#[test]
 fn a_masked_row_is_recognised() {
     assert_eq!(merge(&[seen(10, "bye").masked()], &seen(10, "bye"), |_| None), None);
 }
