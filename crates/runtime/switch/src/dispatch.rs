@@ -64,10 +64,18 @@ pub(crate) struct SipDispatcher {
 
 impl SipDispatcher {
     /// Creates a dispatcher for these components.
-    pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<ClientTransactions>) -> Self {
+    pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<ClientTransactions>) -> Arc<Self> {
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&calls), Arc::clone(&clients)));
         let elsewhere = Arc::clone(&calls.elsewhere);
-        Self { calls, registrations, clients, subscriptions, gate: RateLimiter::default(), elsewhere }
+        let dispatcher =
+            Arc::new(Self { calls, registrations, clients, subscriptions, gate: RateLimiter::default(), elsewhere });
+        let weak = Arc::downgrade(&dispatcher);
+        dispatcher.elsewhere.dispatch_with(move |invite| {
+            if let Some(dispatcher) = weak.upgrade() {
+                dispatcher.carried(invite);
+            }
+        });
+        dispatcher
     }
 
     /// Handles a message forwarded by another node, for a call that is expected here or should be created here.

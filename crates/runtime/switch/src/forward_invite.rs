@@ -9,7 +9,7 @@
 
 use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ForwardedSipMessage};
 use crate::replication::wire::NodeIncarnation;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,8 +18,8 @@ use primitives::clock::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 use sip::peek::UnparsedMessagePeek;
 use sip::{Flow, Message, MessageBuilder, Name};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The first inter-node protocol version that accepts forwarded new calls. Nodes with earlier versions respond 481.
@@ -36,6 +36,8 @@ const FORWARDED_INVITE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(32);
 const FORWARDED_INVITE_SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for the takeover of a failed node's calls. Callers retransmit for 32 s (RFC 3261 §17.1.1.2).
 const FORWARDED_INVITE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a held retransmission proves that its caller still waits.
+const MAX_HELD_RETRANSMISSION_AGE: Duration = Duration::from_secs(2);
 
 /// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
 /// follow it.
@@ -45,6 +47,8 @@ pub(crate) struct InviteForwarder {
     /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
     next: AtomicUsize,
+    /// Handles a held retransmission as if it had just arrived.
+    dispatch: OnceLock<Box<dyn Fn(ForwardedSipMessage) + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -54,8 +58,16 @@ struct ForwardedInvites {
     unanswered: FxHashMap<InviteKey, (Bytes, Flow)>,
     /// The failed nodes about whose INVITEs the others are being asked.
     recalling: FxHashSet<NodeIncarnation>,
+    /// The last retransmission of each of those INVITEs, whose next one may be 16 s away.
+    held: FxHashMap<InviteKey, HeldRetransmission>,
     /// When expired entries were last removed.
     swept: Option<Instant>,
+}
+
+struct HeldRetransmission {
+    taker: NodeIncarnation,
+    arrived: Instant,
+    message: ForwardedSipMessage,
 }
 
 #[derive(Clone, Copy)]
@@ -76,6 +88,11 @@ impl ForwardedInvites {
 }
 
 impl InviteForwarder {
+    /// Sets the receiver of held retransmissions. Only the first call has an effect.
+    pub(crate) fn dispatch_with(&self, dispatch: impl Fn(ForwardedSipMessage) + Send + Sync + 'static) {
+        self.dispatch.get_or_init(|| Box::new(dispatch));
+    }
+
     /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
     pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let takers = takers(cluster, tried);
@@ -164,10 +181,12 @@ impl InviteForwarder {
     /// Forwards a CANCEL to the node that the INVITE with this `key` was forwarded to.
     /// Returns `false` if that INVITE was not forwarded or the message cannot be sent.
     pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
-        self.find(key).is_some_and(|way| cluster.carry(way.taker.node, bytes, flow, &[]))
+        let Some(way) = self.find(key) else { return false };
+        self.ways.lock().held.remove(&key);
+        cluster.carry(way.taker.node, bytes, flow, &[])
     }
 
-    /// Like [`Self::follow`], for a retransmitted INVITE. If its node has failed, it is dropped until the call is known
+    /// Like [`Self::follow`], for a retransmitted INVITE. If its node has failed, it is held until the call is known
     /// not to have been taken over. Only then is the result `false`, so that it starts the call again.
     pub(crate) fn follow_invite(
         &self,
@@ -183,8 +202,15 @@ impl InviteForwarder {
             // A node that returns from a partition may still have the call.
             return here.takeover.absorbs_invite(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
         }
-        let is_carried = !taker.is_over(&here.cluster.replicated()) && carry();
-        if !is_carried && self.ways.lock().recalling.insert(taker) {
+        if !taker.is_over(&here.cluster.replicated()) && carry() {
+            return true;
+        }
+        let mut ways = self.ways.lock();
+        if flow.edge == 0 && ways.held.len() < MAX_UNANSWERED_FORWARDED_INVITES {
+            let message = ForwardedSipMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() };
+            ways.held.insert(key, HeldRetransmission { taker, arrived: supervise::now().mono, message });
+        }
+        if ways.recalling.insert(taker) {
             supervise::spawn(recall(Arc::clone(here), taker));
         }
         true
@@ -218,6 +244,11 @@ async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     let mut ways = here.elsewhere.ways.lock();
     ways.recalling.remove(&failed);
     ways.of.values_mut().filter(|way| way.taker == failed && way.since <= began).for_each(|way| way.is_recalled = true);
+    let held = Vec::from_iter(ways.held.extract_if(|_, held| held.taker == failed));
+    drop(ways);
+    let (now, Some(dispatch)) = (supervise::now().mono, here.elsewhere.dispatch.get()) else { return };
+    let recent = held.into_iter().filter(|(_, held)| now.since(held.arrived) < MAX_HELD_RETRANSMISSION_AGE);
+    recent.for_each(|(_, held)| dispatch(held.message));
 }
 
 /// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if

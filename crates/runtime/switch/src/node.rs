@@ -442,7 +442,7 @@ fn assemble(
     };
     let calls = Arc::new(Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
     let registrations = Registrations::new(registrar);
-    let dispatcher = Arc::new(SipDispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
+    let dispatcher = SipDispatcher::new(Arc::clone(&calls), registrations.clone(), clients);
     let parts = Components {
         subscriptions: Arc::clone(&dispatcher.subscriptions),
         fraud: Arc::clone(&calls.effects.fraud),
