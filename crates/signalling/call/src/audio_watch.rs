@@ -98,13 +98,13 @@ impl Call {
         }
         let is_interrupted = watch.is_interrupted;
         let was_stored = std::mem::replace(&mut watch.is_interruption_stored, is_interrupted);
-        match (was_stored, is_interrupted) {
-            (false, true) => call.stop_rows(core, env),
+        let has_changed = [was_interrupted, was_stored] != [is_interrupted; 2];
+        match (has_changed, is_interrupted) {
+            (true, true) => call.stop_rows(core, env),
             (true, false) => call.write_rows(core, env, "", CdrOperation::Revise),
-            _ => {}
+            (false, _) => {}
         }
         // A node that takes the call over must stop at the same time.
-        let has_changed = [was_interrupted, was_stored] != [is_interrupted; 2];
         core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
         if node == NodeConnectivity::Whole && !is_interrupted {
             call.early_end.iter_mut().for_each(|end| end.audio = None);
