@@ -97,8 +97,7 @@ impl Call {
             }
         }
         let is_interrupted = watch.is_interrupted;
-        let was_stored = std::mem::replace(&mut watch.is_interruption_stored, is_interrupted);
-        let has_changed = [was_interrupted, was_stored] != [is_interrupted; 2];
+        let has_changed = was_interrupted != is_interrupted;
         match (has_changed, is_interrupted) {
             (true, true) => call.stop_rows(core, env),
             (true, false) => call.write_rows(core, env, "", CdrOperation::Revise),
@@ -112,7 +111,7 @@ impl Call {
     }
 
     /// Stops the billed time of a relayed call at the start of this node's stall, until its audio returns.
-    pub fn note_stall(&mut self, now: Now, began: Instant) {
+    pub fn note_stall(&mut self, cx: &NodeContext<'_>, now: Now, began: Instant) {
         let is_relayed = self.is_relayed();
         if let Some(watch) = self
             .state
@@ -122,7 +121,16 @@ impl Call {
             && !std::mem::replace(&mut watch.is_interrupted, true)
         {
             watch.last = ago(now, now.mono.since(began));
+            self.stop_billing(cx, now);
+            self.core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
+    }
+
+    /// Takes the next revision of an open row ahead of the effects that wait, but never ahead of another CDR operation.
+    pub fn poll_row_revision(&mut self) -> Option<Effect> {
+        let effects = &mut self.core.out;
+        let next = effects.iter().position(|effect| matches!(effect, Effect::Record(_)))?;
+        if matches!(effects[next], Effect::Record(CdrOperation::Revise(_))) { effects.remove(next) } else { None }
     }
 
     /// Whether the call needs further reports for [`Self::watch_audio`].
@@ -137,7 +145,7 @@ impl Call {
         self.state.answered().and_then(ConnectedCall::audio_watch).is_some_and(|watch| watch.is_superseded)
     }
 
-    /// Ends the open rows of a call that this node is about to give up at its last audio.
+    /// Ends the open rows at the last audio, because this node may have lost the call.
     pub fn stop_billing(&mut self, cx: &NodeContext<'_>, now: Now) {
         if let Some(call) = self.state.answered().filter(|_| self.moving.is_none() && !self.core.end.has_run_dry) {
             call.stop_rows(&mut self.core, &NodeContextWithTime::new(cx, now));

@@ -15,8 +15,6 @@ pub(crate) struct AudioPresenceWatch {
     /// The time of the first report.
     pub(crate) began: Option<Instant>,
     pub(crate) is_interrupted: bool,
-    /// The open rows and the checkpoint show the interruption. After a stall, they follow with the next report.
-    pub(crate) is_interruption_stored: bool,
     pub(crate) is_proved: bool,
     /// Another node has taken a party over.
     pub(crate) is_superseded: bool,

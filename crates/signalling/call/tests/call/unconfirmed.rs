@@ -118,14 +118,18 @@ fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
 }
 
 #[test]
-fn open_row_ends_at_a_stall_after_which_the_audio_does_not_return() {
+fn open_row_ends_at_a_stall_until_the_audio_returns() {
     let mut world = talking();
     let stalled = world.now;
-    world.agents[CALLEE].script.unresponsive = true;
     world.run_for(SECOND * 3);
-    world.node.calls[0].note_stall(world.now, stalled.mono);
-    report_quiet(&mut world, SECOND * 3);
-    assert_eq!(world.node.revised.last().map(|row| row.ended), Some(stalled.wall));
+    let node = &mut world.node;
+    let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+    node.calls[0].note_stall(&cx, world.now, stalled.mono);
+    let revision = node.calls[0].poll_row_revision();
+    assert!(matches!(revision, Some(Effect::Record(CdrOperation::Revise(row))) if row.ended == stalled.wall));
+    let returned = world.now.wall;
+    report_quiet(&mut world, Duration::ZERO);
+    assert_eq!(world.node.revised.last().map(|row| (row.ended, &*row.reason)), Some((returned, "")));
 }
 
 #[test]

@@ -172,7 +172,8 @@ impl CallTurn<'_> {
 
     pub(super) fn note_stall(&mut self, now: Now) {
         if let Some(began) = self.here.stall.recent_start(now.mono).filter(|_| self.slot.stage() == CallStage::Live) {
-            self.call.note_stall(now, began);
+            self.here.contexts.with(|cx| self.call.note_stall(cx, now, began));
+            self.store_row_revisions(now);
             self.here.takeover.start_audio_watch();
         }
     }
@@ -187,6 +188,16 @@ impl CallTurn<'_> {
         // Right after a stall, the relay reads packets that have waited in its sockets.
         if permission != SendPermission::Mute || self.here.stall.recent_start(now.mono).is_none() {
             self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, node));
+            self.store_row_revisions(now);
+        }
+    }
+
+    /// Stores where the billed time stops, even while the call may not send. Otherwise a crash would bill the wait.
+    fn store_row_revisions(&mut self, now: Now) {
+        while self.slot.stage() == CallStage::Live
+            && let Some(revision) = self.call.poll_row_revision()
+        {
+            self.perform(now, revision);
         }
     }
 
