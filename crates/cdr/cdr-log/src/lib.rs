@@ -169,7 +169,7 @@ impl Handle {
     }
 
     /// Stores a call's final CDR row without releasing it for export, because the standby node may still take the call
-    /// over. The row stays provisional until [`Handle::finalise`] or [`Handle::abandon`].
+    /// over. The row stays provisional until [`Handle::finalise`] or [`Handle::abandon`]. Requires the lease.
     ///
     /// # Errors
     /// As [`Handle::put`].

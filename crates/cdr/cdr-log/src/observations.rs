@@ -18,7 +18,7 @@ use crate::removed_nodes::others;
 use crate::wire::{self, InterNodeMessage};
 use call_record::CallId;
 use call_record::CdrRow;
-use cdr::{CallIndex, Cdr, Column};
+use cdr::{CallIndex, CallOwnership, Cdr, Column};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::{Instant, Wall};
@@ -182,7 +182,9 @@ impl Handle {
                 let row = CdrRow { duration_ms, ended: Wall(found.row.answered?.0 + duration_ms), ..found.row.clone() };
                 Some(self.columns(&FinishedRow { row, ..found.clone() }))
             };
-            let new = cdr::merge(&known, &columns, lasting);
+            let ownership =
+                if found.row.extension.is_ended_under_lease { CallOwnership::Certain } else { CallOwnership::InDoubt };
+            let new = cdr::merge(&known, &columns, ownership, lasting);
             let result = new.as_ref().map_or("known", |row| if row.is_correction() { "corrected" } else { "added" });
             metrics::counter!("tandem_cdr_observations_total", "result" => result).increment(1);
             let Some(new) = new else { continue };

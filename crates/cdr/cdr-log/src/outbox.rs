@@ -264,8 +264,9 @@ impl Outbox {
     }
 
     /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer`].
-    pub(crate) fn defer(&self, row: Box<CdrRow>) -> Result<(), Error> {
+    pub(crate) fn defer(&self, mut row: Box<CdrRow>) -> Result<(), Error> {
         let mut state = self.state();
+        row.extension.is_ended_under_lease = row.answered.is_some() && row.ended_by == EndedBy::Switch;
         let held = state.hold(&row);
         state.deferred.insert(row.call, row);
         held

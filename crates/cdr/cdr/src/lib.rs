@@ -25,7 +25,7 @@ pub use conversation::{LinkedCallGroup, erased_recordings};
 pub use error::Error;
 pub use facts::{GroupKey, Measures, TotalsContribution};
 pub use incoming::IncomingCall;
-pub use merge::{UNDECIDED_FILE_EXTENSION, merge, rank};
+pub use merge::{CallOwnership, UNDECIDED_FILE_EXTENSION, merge, rank};
 pub use privacy::{ERASED_PLACEHOLDER, digits_to_erase};
 pub use row::Cdr;
 pub use search::{

@@ -33,6 +33,15 @@ const SELL_COLUMNS: [Column; 3] = [Column::SellAmount, Column::BilledSeconds, Co
 /// The same for the buy charge.
 const BUY_COLUMNS: [Column; 3] = [Column::BuyAmount, Column::BuyBilledSeconds, Column::BuyTerms];
 
+/// Whether a node still owned a call when it observed the end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallOwnership {
+    /// It held its lease.
+    Certain,
+    /// Another node may have had the parties.
+    InDoubt,
+}
+
 /// How a row's node knew the end of its leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EndEvidence {
@@ -78,7 +87,12 @@ pub fn rank(row: &Cdr) -> u64 {
 
 /// The row that `observed` adds to the `known` rows of its call, if any. `lasting` rates the observed leg for another
 /// duration in milliseconds, if its tariffs are at hand.
-pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>) -> Option<Cdr> {
+pub fn merge(
+    known: &[Cdr],
+    observed: &Cdr,
+    ownership: CallOwnership,
+    lasting: impl Fn(u64) -> Option<Cdr>,
+) -> Option<Cdr> {
     let shares = |row: &Cdr, column| row.get(column) == observed.get(column);
     let has_dialog = !observed.get(Column::EgressCallId).is_empty();
     // Masking removes the SIP Call-IDs.
@@ -98,21 +112,27 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
         };
         return is_new.then(|| further_leg(known, observed));
     }
+    let end_evidence = match evidence(observed) {
+        // If its BYEs were lost, the call continued on another node.
+        EndEvidence::Decision if ownership == CallOwnership::Certain => EndEvidence::LowerBound,
+        other @ (EndEvidence::Hangup | EndEvidence::Decision | EndEvidence::LowerBound | EndEvidence::None) => other,
+    };
     if let Some(base) = of_leg().find(|row| shares(row, Column::Answered)) {
         let is_repeated = duration_ms(base) == duration_ms(observed);
-        return (!is_repeated && is_truer(observed, latest(known, base))).then(|| correction(known, base, observed));
+        return (!is_repeated && is_truer(observed, end_evidence, latest(known, base)))
+            .then(|| correction(known, base, observed));
     }
     // A node that takes a ringing call over may find it answered. Each of the two has then timed a part of the leg.
     let is_part = |row: &Cdr| has_dialog && row.is_answered() && !row.is_charge_only();
     let Some(base) = of_leg().find(|row| is_part(row) && is_part(observed)) else {
         return Some(further_leg(known, observed));
     };
-    let part_ms = match evidence(observed) {
-        EndEvidence::Hangup | EndEvidence::LowerBound => duration_ms(observed),
-        // That node may have decided long after the other had taken the leg.
-        EndEvidence::Decision => {
-            duration_ms(observed).min(base.time(Column::Answered)?.0.saturating_sub(observed.time(Column::Answered)?.0))
+    let part_ms = match end_evidence {
+        EndEvidence::Hangup | EndEvidence::LowerBound => {
+            duration_ms(observed).saturating_sub(overlap_ms([base, observed]))
         }
+        // That node may have decided long after the other had taken the leg.
+        EndEvidence::Decision => duration_ms(observed).min(ms_between_answers(observed, base)),
         EndEvidence::None => 0,
     };
     if of_leg().any(|row| shares(row, Column::Takeovers)) || part_ms <= HANGUP_TIME_TOLERANCE_MS {
@@ -123,11 +143,28 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
     Some(correction(known, base, &whole.with(&end)))
 }
 
-fn is_truer(observed: &Cdr, billed: &Cdr) -> bool {
+/// This compares the clocks of two nodes, so it only limits a duration that is not proved.
+fn ms_between_answers(earlier: &Cdr, later: &Cdr) -> u64 {
+    let answered = |row: &Cdr| row.time(Column::Answered).unwrap_or_default().0;
+    answered(later).saturating_sub(answered(earlier))
+}
+
+/// The time that both parts of a leg include. A crashed node's part lasts until the crash, even if the node was cut off
+/// and had lost the leg before.
+fn overlap_ms(mut parts: [&Cdr; 2]) -> u64 {
+    parts.sort_by_key(|row| number(row, Column::Takeovers));
+    let [earlier, later] = parts;
+    if earlier.get(Column::Reason) != "process_died" {
+        return 0;
+    }
+    duration_ms(earlier).saturating_sub(ms_between_answers(earlier, later))
+}
+
+fn is_truer(observed: &Cdr, end_evidence: EndEvidence, billed: &Cdr) -> bool {
     let is_shorter = duration_ms(observed) + HANGUP_TIME_TOLERANCE_MS < duration_ms(billed);
     let is_longer = duration_ms(observed) > duration_ms(billed) + HANGUP_TIME_TOLERANCE_MS;
     let is_estimate = matches!(evidence(billed), EndEvidence::LowerBound | EndEvidence::None);
-    match evidence(observed) {
+    match end_evidence {
         EndEvidence::Hangup => is_shorter || is_longer && is_estimate,
         EndEvidence::LowerBound => is_longer && is_estimate,
         EndEvidence::Decision => is_longer && is_estimate && is_after_restart(billed, observed),

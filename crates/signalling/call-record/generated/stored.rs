@@ -60,6 +60,9 @@ pub struct CdrExtension {
     pub ingress_address: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "412")]
     pub egress_address: ::prost::alloc::vec::Vec<u8>,
+    /// The switch ended this answered, replicated call while its node held the lease, so no other node had the parties.
+    #[prost(bool, tag = "413")]
+    pub is_ended_under_lease: bool,
 }
 /// A SIP header that a trunk's `record` rule copied for the CDR.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -47,6 +47,21 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
     assert_eq!(rows, ["7.1.1-1 bye", "7.1.3-1 bye", "7.1.4-1 bye"]);
 }
 
+#[test]
+fn only_a_deferred_row_shows_that_the_switch_hung_up_under_the_lease() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    let [deferred, held] =
+        [1, 2].map(|call| CdrRow { ended_by: EndedBy::Switch, reason: "operator".into(), ..row(call, 1) });
+    outbox.defer(Box::new(deferred.clone())).expect("kept");
+    outbox.put_held(&held).expect("kept");
+    let flags = [deferred.call, held.call].map(|call| {
+        outbox.abandon(call);
+        outbox.state().observations(call)[0].row.extension.is_ended_under_lease
+    });
+    assert_eq!(flags, [true, false]);
+}
+
 /// A call rings on a node that is cut off and fails there, while another node places it again.
 #[test]
 fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {

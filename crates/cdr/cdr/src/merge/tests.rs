@@ -29,7 +29,8 @@ fn merged(observations: &[&Cdr]) -> Vec<Cdr> {
     let mut known = Vec::new();
     for observed in observations.iter().chain(observations) {
         let takeovers = [(Column::Takeovers, observed.get(Column::Takeovers))];
-        known.extend(merge(&known, observed, |ms| Some(seen(ms.cast_signed() / 1_000, "").with(&takeovers))));
+        let lasting = |ms: u64| Some(seen(ms.cast_signed() / 1_000, "").with(&takeovers));
+        known.extend(merge(&known, observed, CallOwnership::InDoubt, lasting));
     }
     known
 }
@@ -86,6 +87,29 @@ fn a_nodes_own_hangup_counts_if_no_other_node_had_the_call() {
 }
 
 #[test]
+fn a_hangup_under_the_lease_corrects_another_nodes_estimate() {
+    let decided = seen(9, "operator").with(&[(Column::Node, "fra-1")]);
+    for (billed, reason, seconds) in [(4, "ended_while_down", 9), (30, "no media", 30), (30, "bye", 30)] {
+        let mut rows = vec![seen(billed, reason).with(&[(Column::Node, "lon-1"), (Column::Takeovers, "1")])];
+        for _ in 0..2 {
+            rows.extend(merge(&rows, &decided, CallOwnership::Certain, |_| None));
+        }
+        assert_eq!(totals(&rows), totals(&[seen(seconds, "bye")]));
+    }
+}
+
+#[test]
+fn a_crashed_nodes_part_ends_where_the_next_part_begins() {
+    let later = seen(10, "bye").with(&[(Column::Answered, "2027-01-01T10:00:03.000Z"), (Column::Takeovers, "1")]);
+    for (until_crash, seconds) in [(2, 12), (8, 13)] {
+        let crashed = seen(until_crash, "process_died");
+        for order in [[&later, &crashed], [&crashed, &later]] {
+            assert_eq!(totals(&merged(&order)), totals(&[seen(seconds, "bye")]));
+        }
+    }
+}
+
+#[test]
 fn a_masked_row_is_recognised() {
-    assert_eq!(merge(&[seen(10, "bye").masked()], &seen(10, "bye"), |_| None), None);
+    assert_eq!(merge(&[seen(10, "bye").masked()], &seen(10, "bye"), CallOwnership::InDoubt, |_| None), None);
 }
