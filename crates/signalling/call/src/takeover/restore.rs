@@ -70,9 +70,8 @@ pub(crate) fn restore(
             core.media = Media::new([core.rng.next(), core.rng.next()]);
             restore_invite(&mut core, env, &mut caller, &setup.invite, snapshot.extension.isup_acm);
             setup.complete(&snapshot.extension);
+            let waited = setup.time_since(caller.started, env.now.wall);
             undone.setup = Some(Box::new((*setup, snapshot.signatures, snapshot.extension.clone())));
-            // Use the wall clock, which is comparable across nodes.
-            let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
             State::Admitting(AdmittingState::new(env, past(env.now.mono, waited)))
         }
         PhaseSnapshot::Established(mut held) => {

@@ -120,16 +120,20 @@ fn cseq_continues_above_all_former_nodes_however_old_the_checkpoint() {
 
 #[test]
 fn pdd_after_a_takeover_is_that_seen_by_the_caller() {
-    let mut world = calling(AgentScript::default(), vec![AgentScript { rings: Vec::new(), ..answering_after(5_000) }]);
-    world.run_for(SECOND * 2);
-    world.node.is_dead = true;
-    world.run_for(SECOND);
-    world.agents[BOB].script.answers = answering_after(500).answers;
-    world.fail_over(SECOND);
-    world.run_for(SECOND * 3);
-    let world = assert_talks(world, BOB);
-    let delay = world.node.rows[1].pdd_ms.expect("answered");
-    assert!(delay.abs_diff(3_500) < 50, "{delay}");
+    for skew_ms in [0, 420_000, -420_000] {
+        let mut world =
+            calling(AgentScript::default(), vec![AgentScript { rings: Vec::new(), ..answering_after(5_000) }]);
+        world.run_for(SECOND * 2);
+        world.node.is_dead = true;
+        world.run_for(SECOND);
+        world.agents[BOB].script.answers = answering_after(500).answers;
+        world.now.wall.0 = world.now.wall.0.saturating_add_signed(skew_ms);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+        let world = assert_talks(world, BOB);
+        let delay = world.node.rows[1].pdd_ms.expect("answered");
+        assert!(delay.abs_diff(3_500) < 50, "{delay} ms with a clock skew of {skew_ms} ms");
+    }
 }
 
 #[test]
