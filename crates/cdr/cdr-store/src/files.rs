@@ -65,8 +65,7 @@ impl CsvFiles {
         if last == ALL_CSV_LOADED_MARKER {
             return Ok(());
         }
-        let mut names = self.names(&["csv"])?;
-        names.retain(|name| *name > last);
+        let mut names = Vec::from_iter(self.names(&["csv"])?.filter(|name| *name > last));
         names.sort_unstable();
         let mut rows = Vec::new();
         for (index, name) in names.iter().enumerate() {
@@ -114,9 +113,9 @@ impl CsvFiles {
             let mut parts = name.rsplitn(3, '-').skip(1);
             parts.next().is_some_and(|time| time >= stamp.as_str()) && parts.next() == Some(&self.node)
         };
-        let foreign = names.iter().filter(|name| !is_own(name));
-        let dated =
-            foreign.filter_map(|name| Some((changed_ns(&fs::metadata(self.folder.join(name)).ok()?), name.clone())));
+        let mut file_count = 0;
+        let foreign = names.inspect(|_| file_count += 1).filter(|name| !is_own(name));
+        let dated = foreign.filter_map(|name| Some((changed_ns(&fs::metadata(self.folder.join(&name)).ok()?), name)));
         let mut added: Vec<_> = dated.filter(|(changed, _)| *changed > since).collect();
         added.sort_unstable();
         // They may still be being copied.
@@ -136,16 +135,16 @@ impl CsvFiles {
             state_file::replace(&history.join(ADDED_CSV_PROGRESS_FILE), latest.to_string()).map_err(failed)?;
             tracing::info!(files = added.len(), skipped, "history: loaded the CDR files that were added");
         }
-        *state = AddedCsvFileScan { seen: Vec::new(), rounds_to_wait: names.len() / CSV_FILES_PER_SKIPPED_SCAN };
+        *state = AddedCsvFileScan { seen: Vec::new(), rounds_to_wait: file_count / CSV_FILES_PER_SKIPPED_SCAN };
         Ok(true)
     }
 
-    fn names(&self, extensions: &[&str]) -> Result<Vec<String>> {
+    /// Without a collector the directory gains thousands of files per day, so their names must not all be kept.
+    fn names(&self, extensions: &'static [&str]) -> Result<impl Iterator<Item = String>> {
         let entries = fs::read_dir(&self.folder).map_err(failed)?;
         let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         Ok(names
-            .filter(|name| Path::new(name).extension().is_some_and(|it| extensions.iter().any(|known| it == *known)))
-            .collect())
+            .filter(|name| Path::new(name).extension().is_some_and(|it| extensions.iter().any(|known| it == *known))))
     }
 
     /// Returns the number of skipped lines, which are unreadable or have a `faulty_column`.
