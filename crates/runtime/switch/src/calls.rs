@@ -21,6 +21,7 @@ mod send_permission;
 pub mod slot;
 pub mod span;
 mod supervisor;
+mod timer;
 mod turn;
 pub(crate) mod visits;
 pub mod voicemail;

@@ -7,7 +7,8 @@
 
 use super::Calls;
 use super::message::CallMessage;
-use super::slot::{CallSlot, CallTimerStatus};
+use super::slot::CallSlot;
+use super::timer::CallTimerStatus;
 use super::turn::{CallMessageOutcome, CallTurnRunner};
 use crate::transport::DispatchMode;
 use ::call::CallId;
@@ -26,9 +27,9 @@ pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message:
 /// Handles a call's timer, waking the call if its deadline has passed.
 pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
     let Some(place) = here.directory.find(id) else { return };
-    match place.slot().rung(supervise::now().mono) {
+    match place.slot().timer(|timer| timer.fire(supervise::now().mono)) {
         CallTimerStatus::Due => drop(place.hand(here, id, CallMessage::Timer, DispatchMode::Inline)),
         CallTimerStatus::Later(at) => here.timers.arm(at, id),
-        CallTimerStatus::Never => {}
+        CallTimerStatus::Obsolete => {}
     }
 }

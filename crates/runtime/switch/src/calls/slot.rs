@@ -7,6 +7,7 @@
 
 use super::crash::CallPanicRecoveryState;
 use super::directory::{InviteKey, InviteLookupKeys};
+use super::timer::CallTimer;
 use crate::credit::{CallCreditReservations, UnbilledLegs};
 use crate::replication::CallReplicaTracker;
 use ::call::record::CdrRow;
@@ -156,26 +157,6 @@ struct SharedCallState {
     media: Option<relay::SessionId>,
     timer: CallTimer,
     replica: CallReplicaTracker,
-}
-
-/// A call's deadline and the state of its timer in the wheel.
-#[derive(Default)]
-struct CallTimer {
-    /// The call's current deadline.
-    deadline: Option<Instant>,
-    /// When the earliest of the call's timers in the timing wheel fires.
-    armed: Option<Instant>,
-}
-
-/// What a call's timer means when it fires, given the call's current deadline.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum CallTimerStatus {
-    /// The deadline has passed.
-    Due,
-    /// The deadline has moved to this time.
-    Later(Instant),
-    /// The call no longer has a deadline.
-    Never,
 }
 
 impl CallSlot {
@@ -483,28 +464,9 @@ impl CallSlot {
 
 /// The call's timer.
 impl CallSlot {
-    /// Sets the call's deadline. Returns the time to arm in the timing wheel if no earlier timer is armed.
-    ///
-    /// Postponing a deadline does not touch the wheel, and costs the call nothing when the old timer fires.
-    #[must_use]
-    pub(super) fn wants(&self, deadline: Option<Instant>) -> Option<Instant> {
-        let timer = &mut self.shared.lock().timer;
-        timer.deadline = deadline;
-        let sooner = deadline.filter(|deadline| timer.armed.is_none_or(|armed| *deadline < armed))?;
-        timer.armed = Some(sooner);
-        Some(sooner)
-    }
-
-    /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
-    /// exists.
-    pub(super) fn rung(&self, now: Instant) -> CallTimerStatus {
-        let timer = &mut self.shared.lock().timer;
-        timer.armed = timer.deadline.filter(|deadline| *deadline > now);
-        match (timer.armed, timer.deadline) {
-            (Some(later), _) => CallTimerStatus::Later(later),
-            (None, Some(_)) => CallTimerStatus::Due,
-            (None, None) => CallTimerStatus::Never,
-        }
+    /// Runs `action` on the call's timer.
+    pub(super) fn timer<R>(&self, action: impl FnOnce(&mut CallTimer) -> R) -> R {
+        action(&mut self.shared.lock().timer)
     }
 }
 

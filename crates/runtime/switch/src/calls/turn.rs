@@ -207,11 +207,11 @@ impl CallTurn<'_> {
                 if self.slot.stage() == CallStage::Leaving
                     && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
             SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
-                return self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+                return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             // Timers are suspended while an effect is held back.
             SendPermission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
-                return self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+                return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             SendPermission::Mute | SendPermission::Restricted | SendPermission::Free => {}
         }
@@ -361,8 +361,8 @@ impl CallTurn<'_> {
         self.slot.is_in_doubt(self.here.cluster.incarnation())
     }
 
-    fn arm(&self, deadline: Option<Instant>) {
-        if let Some(at) = self.slot.wants(deadline) {
+    fn arm(&self, now: Now, deadline: Option<Instant>) {
+        if let Some(at) = self.slot.timer(|timer| timer.set(now.mono, deadline)) {
             self.here.timers.arm(at, self.id);
         }
     }
@@ -485,7 +485,7 @@ impl CallTurn<'_> {
         let look = (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty())
             .then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
         let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
-        self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
+        self.arm(now, own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 
     fn perform(&mut self, now: Now, effect: Effect) -> EffectOutcome {

@@ -165,7 +165,7 @@ impl CallTurn<'_> {
             self.give_up(now);
         } else {
             self.memory.cancelled = Some(cancelled);
-            self.arm(Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
+            self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
         }
         true
     }
