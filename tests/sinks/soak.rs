@@ -77,6 +77,10 @@ fn memory_and_descriptors_level_off() {
     let mut cluster = Cluster::new(&lab, topology);
     let more = format!("{}[ladder]\nmegabytes = {}\n", section(&receiver.config()), scaled(64));
     cluster.members().iter().for_each(|member| member.configure(&more));
+    for name in ["fra-1", "lon-1", "ams-1"] {
+        // Partly used huge pages hide megabytes of growth, and add as much whenever khugepaged fills them up.
+        cluster.set_variable(name, "MIMALLOC_ALLOW_THP", "0");
+    }
     cluster.serve();
     cluster.wait_revision(cluster.apply("fra-1", &tables(&lab, &receiver)), SAMPLE_INTERVAL);
 

@@ -9,7 +9,8 @@
 //! milliseconds during an import of a million rates. Large blocks mostly come from such work.
 //!
 //! By default mimalloc returns each small page that has been free for a second, which splits a huge page. With half of
-//! them split, each call takes 2 to 3 % more CPU, so only whole huge pages are returned ([`configure`]).
+//! them split, each call takes 2 to 3 % more CPU, so it is told to return whole huge pages ([`configure`]). It still
+//! splits one that is partly in use again by then.
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there
