@@ -143,7 +143,7 @@ fn cost(traces: &NodeTracer, calls: u64) -> u128 {
 }
 
 #[test]
-#[ignore = "it measures; `cargo test --release -p trace what_traces_cost -- --ignored --nocapture`"]
+#[ignore = "it measures; `cargo test --release -p trace figure_tracing -- --ignored --nocapture`"]
 #[allow(clippy::print_stdout, reason = "what it measures is for whoever runs it")]
 fn figure_tracing_cost_per_call() {
     let none = crate::RetentionOptions { messages: 0, ..crate::RetentionOptions::default() };
