@@ -117,7 +117,9 @@ impl Quarter {
             records.iter().rev().find_map(|record| invoice_of(record).unwrap()).filter(|it| !it.is_credit_note());
         let (kind, changes) = if let Some(invoice) = last {
             let (kind, amendment) = match random.below(4) {
-                0 => ("credit", Amendment::Credit { amount, line: None, reference }),
+                0 if money(&invoice.net) >= money(&amount) => {
+                    ("credit", Amendment::Credit { amount, line: None, reference })
+                }
                 1 => ("cancel", Amendment::Cancel),
                 _ => ("reissue", Amendment::Reissue),
             };
