@@ -174,25 +174,35 @@ impl Quarter {
     fn check_rerating(&self, account: &str) {
         let billing = self.billing(account);
         let settlements = billing.history.settlements(&billing.entries, Day(0)).unwrap();
-        for (month, _) in MONTHS {
-            let options = RerateOptions {
-                period: month.parse().unwrap(),
-                deck: None,
-                reason: String::new(),
-                token: String::new(),
-            };
+        let invoice_of_day = |day: &str| {
+            billing
+                .history
+                .documents()
+                .rfind(|it| !it.is_credit_note() && *it.from <= *day && *day <= *it.through)
+                .map(|it| &it.number)
+        };
+        let mut periods: Vec<invoicing::Period> = MONTHS.iter().map(|(month, _)| month.parse().unwrap()).collect();
+        while let Some(period) = periods.pop() {
+            let options = RerateOptions { period, deck: None, reason: String::new(), token: String::new() };
             let (result, change) = billing.rerate(&options).unwrap();
             assert_eq!((result.changed, change), (0, None), "{result:?}");
             let is_cancelled = |day: &String| {
-                let invoice = billing
-                    .history
-                    .documents()
-                    .rfind(|it| !it.is_credit_note() && it.from <= *day && *day <= it.through);
-                invoice.is_some_and(|it| settlements[&it.number].status == invoicing::InvoiceStatus::Cancelled)
+                invoice_of_day(day).is_some_and(|it| settlements[it].status == invoicing::InvoiceStatus::Cancelled)
             };
-            let is_all_cancelled =
-                (options.period.first.0..=options.period.last.0).all(|day| is_cancelled(&Day(day).to_string()));
-            let (result, change) = billing.rerate(&RerateOptions { deck: Some("cost".into()), ..options }).unwrap();
+            let days = Vec::from_iter((period.first.0..=period.last.0).map(Day));
+            let is_all_cancelled = days.iter().all(|day| is_cancelled(&day.to_string()));
+            let by_invoice = Vec::from_iter(
+                days.chunk_by(|one, next| invoice_of_day(&one.to_string()) == invoice_of_day(&next.to_string())),
+            );
+            let (result, change) = match billing.rerate(&RerateOptions { deck: Some("cost".into()), ..options }) {
+                // The error advises re-rating each invoice's period, which must then work.
+                Err(invoicing::Error::MixedTerms) if by_invoice.len() > 1 => {
+                    periods
+                        .extend(by_invoice.iter().map(|it| invoicing::Period { first: it[0], last: it[it.len() - 1] }));
+                    continue;
+                }
+                outcome => outcome.unwrap(),
+            };
             assert!(
                 result.skipped_days.iter().all(is_cancelled) && !(is_all_cancelled && change.is_some()),
                 "{result:?}"
