@@ -87,7 +87,9 @@ impl TakeoverProgress {
         }
         let is_late = owed.is_some_and(|(_, late)| late);
         let spare = core.spare();
-        let mut ports = core.media.take_over(is_late, spare);
+        // A node that redialled the call may have skipped versions in `Self::of_caller` after this checkpoint.
+        let spare_versions = if core.takeover.count > 1 { core.spare_of_all() } else { spare };
+        let mut ports = core.media.take_over(is_late, spare_versions);
         for (port, side) in ports.iter_mut().flat_map(|sides| sides.iter_mut().zip(SIDES)) {
             port.peer = core.routed_peer(env, side, port.peer);
         }
