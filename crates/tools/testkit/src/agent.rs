@@ -52,6 +52,8 @@ pub struct AgentObservations {
     pub tags: Vec<String>,
     /// ACKs to a 2xx, retransmissions included.
     pub acks: u32,
+    /// Those of them that belong to earlier calls, which have ended.
+    pub acks_of_ended_calls: u32,
     /// Transfer progress from NOTIFYs: the status code, and whether the subscription ended.
     pub notified: Vec<(u16, bool)>,
     /// The agent has ended the call or learnt that it ended.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use testkit::{NetworkFaults, RandomCallSettings, SimulatedNetwork, World, play, seeds};
 
 /// Seeds that have shown a fault once.
-const REGRESSION_SEEDS: [u64; 1] = [14_098];
+const REGRESSION_SEEDS: [u64; 6] = [12_369, 14_098, 15_187, 15_425, 24_500, 27_397];
 /// Of so many seeds some are taken over: a single one is tried again.
 const MIN_SEEDS_FOR_TAKEOVER: u64 = 100;
 
@@ -67,7 +67,7 @@ fn spare(range: std::ops::Range<u64>) {
 /// call.
 fn assert_survival(world: &World, seed: u64) {
     for agent in &world.agents {
-        let is_joined = agent.seen.acks > 0 || agent.seen.finals.contains(&200);
+        let is_joined = agent.seen.acks > agent.seen.acks_of_ended_calls || agent.seen.finals.contains(&200);
         assert!(
             !agent.is_talking() || !is_joined || agent.script.unresponsive,
             "seed {seed}: {} is left\n{}",
@@ -82,12 +82,15 @@ fn assert_survival(world: &World, seed: u64) {
     // The failed switch had already reported no answer. A callee that still answers the next switch is soon released.
     let was_refused = world.agents[0].seen.finals.first().is_some_and(|code| *code >= 300);
     let sent_bye = world.undelivered.iter().any(|line| line.starts_with("BYE"));
+    // A callee that omits the SDP that RFC 3261 §13.2.1 requires leaves no session for a re-INVITE to move.
+    let has_no_session = world.agents[0].seen.sdp.is_none() && world.agents[1..].iter().any(|agent| !agent.script.sdp);
     for row in world.node.rows.iter().filter(|row| row.takeovers > 0 && row.answered.is_some()) {
         // An agent that supports session timers leaves the refreshing to others.
         let own = ["bye", "duration limit", "session expired"].contains(&&*row.reason);
         let lasted = row.answered.map_or(0, |answered| row.ended.0.saturating_sub(answered.0));
         let is_left = was_refused && ["no ack", "ended_while_down"].contains(&&*row.reason) && lasted < 10_000;
-        assert!(own || sent_bye || is_left, "seed {seed}: {}\n{}", row.reason, world.trace());
+        let is_unmoved = has_no_session && *row.reason == *"no ack";
+        assert!(own || sent_bye || is_left || is_unmoved, "seed {seed}: {}\n{}", row.reason, world.trace());
     }
 }
 

@@ -103,6 +103,7 @@ impl Agent {
         let challenged = self.script.asks && message.get(Name::ProxyAuthorization).is_none();
         // A new call after an unanswered one: discard the old state.
         if !self.is_talking() && self.seen.invite.as_ref().is_some_and(|last| last.call_id() != message.call_id()) {
+            self.seen.acks_of_ended_calls = self.seen.acks;
             self.dialogs.clear();
             self.plans.clear();
             self.seen.ended = false;
