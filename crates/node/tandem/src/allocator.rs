@@ -9,8 +9,8 @@
 //! milliseconds during an import of a million rates. Large blocks mostly come from such work.
 //!
 //! By default mimalloc returns each small page that has been free for a second, which splits a huge page. With half of
-//! them split, each call takes 2 to 3 % more CPU, so it is told to return whole huge pages ([`configure`]). It still
-//! splits one that is partly in use again by then.
+//! them split, each call takes 2 to 3 % more CPU, so [`configure`] sets the purge size to a huge page. mimalloc
+//! still splits a huge page that is partly reused before the purge.
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there
