@@ -114,6 +114,9 @@ pub struct CheckpointExtension {
     pub callee_address: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "581")]
     pub other_address: ::prost::alloc::vec::Vec<u8>,
+    /// For how long the caller of an unanswered call has waited.
+    #[prost(uint64, optional, tag = "590")]
+    pub waited_ms: ::core::option::Option<u64>,
 }
 /// The parts of one open CDR's `rating::LegRating` that its fixed-order encoding leaves out.
 #[derive(Clone, PartialEq, ::prost::Message)]

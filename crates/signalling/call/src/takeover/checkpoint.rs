@@ -135,16 +135,7 @@ impl Flavor for CheckpointWriter<'_> {
 /// to replicate yet, or is clearing.
 pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProgress>, now: Now) -> Option<Checkpoint> {
     let caller = core.caller.as_deref()?;
-    let progress = match state {
-        State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
-        State::Admitting(_) | State::Calling(_) | State::Announcing(_) => {
-            PhaseSnapshot::Setup(Box::new(setup(core, state, now)?))
-        }
-        State::Answering(state) => PhaseSnapshot::Established(held(core, &state.call, answer_out(core), now)?.into()),
-        State::Connected(_) | State::Transferring(_) => PhaseSnapshot::Established(
-            held(core, state.connected()?, moving.and_then(|it| answer_of(core, it)), now)?.into(),
-        ),
-    };
+    let progress = phase(core, state, moving, now)?;
     let media = if let PhaseSnapshot::Established(held) = &progress { Some(&held.media) } else { None };
     let security = media.and_then(|media| media.security.clone());
     let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.stored(now.mono)));
@@ -152,6 +143,7 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
     let setup = if let PhaseSnapshot::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| setup.details()).unwrap_or_default();
     let forwarding_users = setup.map(|setup| setup.forwarding_users()).unwrap_or_default();
+    let waited_ms = setup.and_then(|_| waiting_since(core, state)).map(|since| millis(now.mono.since(since)));
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Checkpoint(Snapshot {
         version: CHECKPOINT_FORMAT_VERSION,
@@ -201,9 +193,28 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
             siprec: StoredSiprec::of_call(core),
             caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
             confirmed_ms: state.answered().and_then(|call| confirmed_ms(call, moving)),
+            waited_ms,
             ..Extension::default()
         },
     }))
+}
+
+fn phase(core: &CommonState, state: &State, moving: Option<&TakeoverProgress>, now: Now) -> Option<PhaseSnapshot> {
+    Some(match state {
+        State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
+        State::Admitting(_) | State::Calling(_) | State::Announcing(_) => {
+            PhaseSnapshot::Setup(Box::new(setup(core, state, now)?))
+        }
+        State::Answering(state) => PhaseSnapshot::Established(held(core, &state.call, answer_out(core), now)?.into()),
+        State::Connected(_) | State::Transferring(_) => PhaseSnapshot::Established(
+            held(core, state.connected()?, moving.and_then(|it| answer_of(core, it)), now)?.into(),
+        ),
+    })
+}
+
+/// When the caller of an unanswered call began to wait.
+fn waiting_since(core: &CommonState, state: &State) -> Option<Instant> {
+    if let State::Admitting(state) = state { Some(state.since) } else { Some(core.setup.route.as_ref()?.since) }
 }
 
 /// The milliseconds from the answer to the last sign of both parties. `None` if the call is not in doubt.

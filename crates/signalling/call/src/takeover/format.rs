@@ -211,13 +211,6 @@ impl SetupSnapshot {
         }
     }
 
-    /// The time since the call `started`. It goes by the attempt's start if there is one, because `now` may be from
-    /// another node's clock.
-    pub(crate) fn time_since(&self, started: Wall, now: Wall) -> Duration {
-        let (until, elapsed) = self.attempt.as_ref().map_or((now, Duration::ZERO), |attempt| attempt.started);
-        Duration::from_millis(until.0.saturating_sub(started.0)) + elapsed
-    }
-
     /// Lists the paying accounts of the forwarded and redirected attempts, and the attempts that are for members of
     /// ring groups, for the checkpoint's extension block.
     pub(crate) fn details(&self) -> (Vec<AttemptPayer>, Vec<AttemptMember>) {

@@ -25,7 +25,7 @@ use crate::takeover::extension::{Extension, LegCharges, StoredGuest, StoredLegPa
 use crate::takeover::format::{CallerSnapshot, EstablishedSnapshot, LegSnapshot, PhaseSnapshot, Snapshot};
 use crate::takeover::undo::InterruptedOperations;
 use ledger::credit::Money;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Wall};
 use rating::LegRating;
 use routing::AttemptTarget;
 use sip::Message;
@@ -33,6 +33,15 @@ use sip::session_timer::SessionTimer;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// For how long the caller has waited, by a checkpoint that is `age` old. One of an older release has only the time at
+/// which the call `started`, on another node's clock.
+fn caller_wait(extension: &Extension, age: Duration, started: Wall, now: Wall) -> Duration {
+    match extension.waited_ms {
+        Some(ms) => Duration::from_millis(ms) + age,
+        None => Duration::from_millis(now.0.saturating_sub(started.0)),
+    }
+}
 
 /// Restores a call from a checkpoint that is `age` old, with the operations that it must roll back.
 pub(crate) fn restore(
@@ -70,7 +79,7 @@ pub(crate) fn restore(
             core.media = Media::new([core.rng.next(), core.rng.next()]);
             restore_invite(&mut core, env, &mut caller, &setup.invite, snapshot.extension.isup_acm);
             setup.complete(&snapshot.extension);
-            let waited = setup.time_since(caller.started, env.now.wall);
+            let waited = caller_wait(&snapshot.extension, age, caller.started, env.now.wall);
             undone.setup = Some(Box::new((*setup, snapshot.signatures, snapshot.extension.clone())));
             State::Admitting(AdmittingState::new(env, past(env.now.mono, waited)))
         }

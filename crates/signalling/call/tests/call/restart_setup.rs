@@ -137,6 +137,25 @@ fn pdd_after_a_takeover_is_that_seen_by_the_caller() {
 }
 
 #[test]
+fn pdd_ignores_clock_skew_in_an_attempt_that_began_after_a_takeover() {
+    let delays = [0, 420_000, -420_000].map(|skew_ms| {
+        let silent = || AgentScript { rings: Vec::new(), ..answering_after(60_000) };
+        let mut world = calling(AgentScript::default(), vec![silent(), silent()]);
+        world.run_for(SECOND);
+        world.now.wall.0 = world.now.wall.0.saturating_add_signed(skew_ms);
+        for (callee, code) in [(BOB, 503), (CAROL, 200)] {
+            world.agents[callee].script.answers = vec![ScriptedFinalResponse { after: SECOND / 2, code, fork: 0 }];
+            world.fail_over(SECOND);
+            world.run_for(SECOND * 2);
+        }
+        world.act(ALICE, testkit::Agent::hang_up);
+        world.run_for(SECOND * 120);
+        world.node.rows.iter().find(|row| row.is_final).and_then(|row| row.pdd_ms).expect("answered")
+    });
+    assert!(delays.iter().all(|delay| delay.abs_diff(3_500) < 50), "{delays:?}");
+}
+
+#[test]
 fn the_channels_stay_taken_until_the_call_ends() {
     let mut world = calling(AgentScript::default(), vec![answering_after(1_000), AgentScript::default()]);
     world.run_for(Duration::from_millis(500));
