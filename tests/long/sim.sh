@@ -2,5 +2,4 @@
 export SEEDS="${SEEDS:-1000}"
 # It is bound by CPU, and takes 20 to 30 minutes on two cores.
 seconds_left=$((seconds_left * 2))
-cargo test --profile simulation -p tests --test sim --no-run
-limited cargo test --profile simulation -p tests --test sim -- --many "$@"
+optimised_tests --test sim -- --many "$@"
