@@ -258,8 +258,8 @@ impl Calls {
 
     fn spawn(self: &Arc<Self>, id: CallId, keys: Option<InviteLookupKeys>) -> Result<CallRef, NewCallError> {
         let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NewCallError::NoSupervisor)?;
-        let call = ::call::Call::new(id, random::seed(), supervise::now());
-        let slot = Arc::new(CallSlot::beginning(keys, call));
+        let now = supervise::now();
+        let slot = Arc::new(CallSlot::beginning(keys, ::call::Call::new(id, random::seed(), now), now.mono));
         let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
         // The actor's startup never waits, so it is polled inline instead of in a task.
         let begun =

@@ -140,11 +140,12 @@ impl ProcessStallDetector {
     }
 
     /// Whether the process stalled so recently that the cluster may have fenced this node without the node knowing it
-    /// yet.
-    pub fn has_just_woken(&self, now: Instant) -> bool {
+    /// yet. A stall that ended before `since` is ignored.
+    pub fn has_just_woken(&self, since: Instant, now: Instant) -> bool {
         let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
         let sleeps = last > 0 && now.since(Instant::from_micros(last)) > PROCESS_STALL_THRESHOLD;
-        sleeps || woken > 0 && now.since(Instant::from_micros(woken)) < POST_STALL_TAKEOVER_RISK_WINDOW
+        let woken = Instant::from_micros(woken);
+        sleeps || woken > Instant::ORIGIN && woken >= since && now.since(woken) < POST_STALL_TAKEOVER_RISK_WINDOW
     }
 
     /// Whether a datagram read now may have been queued during a stall.
@@ -174,7 +175,8 @@ mod tests {
         let stall = ProcessStallDetector::default();
         assert!(!stall.tick(now(0, 0)) && !stall.tick(now(10, 0)) && !stall.tick(now(20, 900)), "a small step is none");
         assert!(stall.tick(now(30, 40_000)), "it was away for 40 s");
-        assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(100)) && !stall.is_stale(ms(300)));
+        assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(0), ms(100)) && !stall.is_stale(ms(300)));
+        assert!(!stall.has_just_woken(ms(300), ms(400)), "a later call is not affected");
         assert!(!stall.tick(now(40, 40_000)) && !stall.tick(now(50, 0)), "back is not ahead");
     }
 
@@ -188,7 +190,7 @@ mod tests {
             while stall.ticked.load(Ordering::Acquire) != ms(10_000).as_micros() {
                 std::thread::yield_now();
             }
-            assert!(stall.is_stale(ms(10_001)) && stall.has_just_woken(ms(10_001)));
+            assert!(stall.is_stale(ms(10_001)) && stall.has_just_woken(ms(0), ms(10_001)));
         });
     }
 

@@ -34,7 +34,8 @@ impl SendPermission {
         match (here.cluster.holds_lease(now), incarnation == here.cluster.incarnation()) {
             (true, true) => Self::Free,
             (true, false) if slot.stage() == CallStage::Lingering => Self::Gone,
-            _ if here.stall.has_just_woken(now) => Self::Mute,
+            // A call that began after a stall cannot have been taken over during it.
+            _ if here.stall.has_just_woken(slot.began, now) => Self::Mute,
             _ => Self::Restricted,
         }
     }

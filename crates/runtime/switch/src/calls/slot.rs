@@ -74,6 +74,8 @@ pub struct CallSlot {
     pub(super) key: Option<InviteKey>,
     /// The key that identifies the initial INVITE even if a proxy sends it again over another path.
     pub(super) request: Option<InviteKey>,
+    /// When the call began on this node; [`Instant::ORIGIN`] for a restored call.
+    pub(super) began: Instant,
 }
 
 /// State accessed only while the call processes an input.
@@ -167,10 +169,10 @@ impl CallSlot {
     }
 
     /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
-    pub(super) fn beginning(keys: Option<InviteLookupKeys>, call: Call) -> Self {
+    pub(super) fn beginning(keys: Option<InviteLookupKeys>, call: Call, began: Instant) -> Self {
         let turn = CallTurnState { call: Some(Box::new(call)), ..CallTurnState::default() };
         let (key, request) = keys.map(|keys| (keys.invite, keys.request)).unzip();
-        Self { key, request, turn: Mutex::new(turn), ..Self::default() }
+        Self { key, request, began, turn: Mutex::new(turn), ..Self::default() }
     }
 
     /// The call's lifecycle stage on this node.
