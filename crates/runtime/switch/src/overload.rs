@@ -16,6 +16,9 @@ use std::time::Duration;
 const OVERLOAD_REJECTION_TABLE_SLOTS: usize = 262_144;
 /// The interval for publishing metrics.
 const OVERLOAD_METRICS_INTERVAL: Duration = Duration::from_millis(500);
+/// The queue delay from which takeovers yield to new requests. It is half of what starts overload control, and more
+/// than overload control leaves, so that a flood of new calls does not hold back established ones.
+const TAKEOVER_THROTTLE_QUEUE_DELAY: Duration = Duration::from_millis(100);
 
 /// The node's overload state.
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub(crate) struct Overload {
     lag: AtomicU64,
     /// The longest delay measured since the metrics were last published, in microseconds.
     longest: AtomicU64,
+    /// See [`Self::last_delayed_request`], in microseconds; 0 before the first.
+    delayed_at: AtomicU64,
     /// Hashes of rejected requests; allocated at the first rejection.
     rejected: OnceLock<Box<[AtomicU64]>>,
     published: Mutex<PublishedOverloadState>,
@@ -64,6 +69,9 @@ impl Overload {
             return AdmissionDecision::Admit;
         }
         self.longest.fetch_max(micros(delay), Relaxed);
+        if delay >= TAKEOVER_THROTTLE_QUEUE_DELAY {
+            self.delayed_at.store(now.as_micros(), Relaxed);
+        }
         let Some(request) = classify(delay) else { return AdmissionDecision::Admit };
         let mut controller = self.controller.lock();
         let decision = controller.decide(now, request);
@@ -75,6 +83,11 @@ impl Overload {
             rejected[slot].store(key, Relaxed);
         }
         decision
+    }
+
+    /// When a new request had last waited for [`TAKEOVER_THROTTLE_QUEUE_DELAY`].
+    pub(crate) fn last_delayed_request(&self) -> Option<Instant> {
+        Some(self.delayed_at.load(Relaxed)).filter(|at| *at > 0).map(Instant::from_micros)
     }
 
     /// The trunks, their accounts and the SIP users that are losing calls.

@@ -18,6 +18,10 @@ const MIN_PEER_TAKEOVER_WINDOW_SIZE: usize = 4;
 const MAX_PEER_TAKEOVER_WINDOW_SIZE: usize = 400;
 /// The window of all peers together.
 const MAX_TAKEOVER_REQUESTS_IN_FLIGHT: usize = 1_000;
+/// The same while new calls are delayed. A slow machine needs so long for a full window that it would reject them.
+const THROTTLED_TAKEOVER_REQUESTS_IN_FLIGHT: usize = 200;
+/// How long one delayed new call throttles the takeovers.
+const TAKEOVER_THROTTLE_TIME: Duration = Duration::from_secs(1);
 /// When a request counts as lost: T1 (RFC 3261 §17.1.1.1). A window is halved at most once in this time.
 const TAKEOVER_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a ringing call occupies the windows. It sends no re-INVITE whose response would free them.
@@ -87,13 +91,20 @@ pub struct TakeoverPacer<T> {
     windows: FxHashMap<SocketAddr, TakeoverCongestionWindow>,
     unanswered: Vec<PendingTakeoverRequest>,
     polled: Instant,
+    throttled_until: Instant,
 }
 
 impl<T> TakeoverPacer<T> {
     /// Creates an empty pacer.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        Self { queues: Default::default(), windows: FxHashMap::default(), unanswered: Vec::new(), polled: now }
+        Self {
+            queues: Default::default(),
+            windows: FxHashMap::default(),
+            unanswered: Vec::new(),
+            polled: now,
+            throttled_until: Instant::ORIGIN,
+        }
     }
 
     /// Queues a call.
@@ -101,13 +112,20 @@ impl<T> TakeoverPacer<T> {
         self.queues[priority as usize].push((what, requests));
     }
 
+    /// Shrinks the node's window for a while, because a new request had waited too long at this time.
+    pub fn on_delayed_request(&mut self, at: Instant) {
+        self.throttled_until = at + TAKEOVER_THROTTLE_TIME;
+    }
+
     /// Removes and returns the calls that may proceed now. Poll it every few milliseconds while any call waits.
     pub fn due(&mut self, now: Instant) -> Vec<T> {
         self.expire(now);
+        let is_throttled = now < self.throttled_until;
+        let limit = if is_throttled { THROTTLED_TAKEOVER_REQUESTS_IN_FLIGHT } else { MAX_TAKEOVER_REQUESTS_IN_FLIGHT };
         let Self { queues, windows, unanswered, .. } = self;
         let mut admit = |TakeoverRequests { call, peers, is_ringing, not_before }: &TakeoverRequests| {
             let has_room = |peer: &SocketAddr| windows.get(peer).is_none_or(|window| window.used < window.size);
-            if unanswered.len() >= MAX_TAKEOVER_REQUESTS_IN_FLIGHT || now < *not_before || !peers.iter().all(has_room) {
+            if unanswered.len() >= limit || now < *not_before || !peers.iter().all(has_room) {
                 return false;
             }
             for peer in peers {
@@ -237,6 +255,9 @@ mod tests {
         let mut pacer = TakeoverPacer::new(ms(0));
         (0..10_000_u16).for_each(|port| pacer.push(0, TakeoverPriority::Silent, requests(port.into(), port)));
         assert_eq!(sent(&mut pacer, 0..500, None), MAX_TAKEOVER_REQUESTS_IN_FLIGHT);
+        pacer.on_delayed_request(ms(500));
+        assert_eq!(sent(&mut pacer, 500..1_500, None), 2 * THROTTLED_TAKEOVER_REQUESTS_IN_FLIGHT);
+        assert_eq!(sent(&mut pacer, 1_500..2_000, None), MAX_TAKEOVER_REQUESTS_IN_FLIGHT);
     }
 
     #[test]

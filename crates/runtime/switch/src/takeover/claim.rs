@@ -422,6 +422,9 @@ impl TakeoversInProgress {
             let claims = &here.takeover.claims;
             loop {
                 let now = supervise::now().mono;
+                if let Some(at) = here.overload.last_delayed_request() {
+                    claims.waiting.lock().on_delayed_request(at);
+                }
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
                     let PacedTakeoverCall { id, call, slot, first, alive, is_ringing } = orphan;
