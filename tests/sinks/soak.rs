@@ -46,12 +46,16 @@ fn usage(member: &Member) -> [f64; 2] {
     [kilobytes * 1024.0 / 1e6, member.metric("process_open_fds", "")]
 }
 
+/// Reduces the samples of one half of the run.
+type Figure = fn(&[f64]) -> f64;
+
+/// Buffers fill and are flushed, so single samples of memory differ by more than a leak would add.
 fn peak(samples: &[f64]) -> f64 {
     samples.iter().copied().fold(0.0, f64::max)
 }
 
-/// The mean of the last third, which is about one cycle of the largest write buffer. A peak is chance: it depends on
-/// how many write buffers are full at once, and on the calls and requests that hold descriptors.
+/// The mean of the last third. Calls and requests in progress hold up to a tenth of the descriptors, so their peak is
+/// chance.
 fn late_mean(samples: &[f64]) -> f64 {
     let late = &samples[samples.len() * 2 / 3..];
     late.iter().sum::<f64>() / late.len() as f64
@@ -105,13 +109,12 @@ fn memory_and_descriptors_level_off() {
     assert!(cluster.members().iter().map(delivered).sum::<f64>() > f64::from(seconds * 40));
 
     let halves: [&[_]; 2] = samples.split_at(samples.len() / 2).into();
+    let figures: [(_, Figure); 2] = [("MB at the peak", peak), ("descriptors on average", late_mean)];
     let mut grown = Vec::new();
     for (index, member) in cluster.members().iter().enumerate() {
-        for (column, unit) in ["MB", "descriptors"].into_iter().enumerate() {
-            let halves = halves.map(|half| Vec::from_iter(half.iter().map(|it| it[index][column])));
-            let [before, after] = halves.each_ref().map(|half| late_mean(half));
-            let peaks = halves.map(|half| peak(&half));
-            let line = format!("{}: {before:.1}, then {after:.1} {unit}; peaks {peaks:.1?}", member.name());
+        for (column, (unit, figure)) in figures.into_iter().enumerate() {
+            let [before, after] = halves.map(|half| figure(&Vec::from_iter(half.iter().map(|it| it[index][column]))));
+            let line = format!("{}: {before:.1}, then {after:.1} {unit}", member.name());
             report(&line);
             grown.extend((after >= before * (1.0 + GROWTH_PERCENT / 100.0)).then_some(line));
         }
