@@ -120,7 +120,7 @@ fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
 
 /// After a stall or a jump, a node without a lease silences the replicated calls that it had.
 #[test]
-#[ignore = "a variation of a fault that another test covers"]
+#[ignore = "needs five nodes"]
 fn new_calls_are_answered_without_a_quorum_right_after_a_stall() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, Cluster::five_nodes(&lab));
