@@ -11,7 +11,7 @@ const MAX_INSTRUCTIONS: f64 = 340_000.0;
 /// Callgrind is some fifty times slower than the processor.
 const CPS: f64 = 3.0;
 /// The function below which instructions count.
-const COUNTED_FUNCTION: &str = "*Dispatcher as transport::Inbox>::receive";
+const COUNTED_FUNCTION: &str = "*SipDispatcher as transport::IncomingMessageHandler>::receive";
 
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else { return Ok(Vec::new()) };
