@@ -102,7 +102,7 @@ fn rows(prefixes: &[Prefix]) -> Vec<Vec<u8>> {
             origin: None,
         })
     };
-    prefixes.iter().enumerate().map(|(at, prefix)| postcard::to_allocvec(&row(at, *prefix)).expect("a row")).collect()
+    prefixes.iter().enumerate().map(|(at, prefix)| serde_json::to_vec(&row(at, *prefix)).expect("a row")).collect()
 }
 
 fn load(stored: &[Vec<u8>]) -> Tables {
@@ -126,7 +126,7 @@ fn load(stored: &[Vec<u8>]) -> Tables {
         .into(),
     ));
     for bytes in stored {
-        tables.put(postcard::from_bytes(bytes).expect("a row"));
+        tables.put(serde_json::from_slice(bytes).expect("a row"));
     }
     tables
 }
@@ -184,4 +184,20 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         drop(black_box(plan(number)));
     });
     Ok(figures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_routes_load_into_valid_tables() {
+        let stored = rows(&["44", "4420", "49"].map(Prefix::leading));
+        let tables = load(&stored);
+        tables.validate().expect("valid");
+        for bytes in &stored {
+            let row: Row = serde_json::from_slice(bytes).expect("a row");
+            assert_eq!(tables.get(&row.key()), Some(row));
+        }
+    }
 }
