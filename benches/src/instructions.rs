@@ -35,6 +35,10 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     // The first calls wait while their code is translated.
     Switch::offer(node.sip(), 1.0, 8)?;
     control("zero")?;
+    // That command stalls the node, which then discards UDP input for a moment. A discarded INVITE costs almost no
+    // instructions, so these calls count although they may retransmit.
+    let after_stall = Switch::offer(node.sip(), 1.0, 2)?;
+    ensure!(after_stall.completed == after_stall.offered, "calls failed; stop other work\n{after_stall}");
     let report = Switch::offer(node.sip(), CPS, 3 * options.seconds)?;
     ensure!(report.is_clean(), "calls failed or were retransmitted; stop other work\n{report}");
     control("dump")?;
@@ -44,7 +48,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     Ok(vec![Figure::alone(
         "instructions for a call's SIP messages",
         "",
-        &[total / report.offered as f64],
+        &[total / (after_stall.offered + report.offered) as f64],
         Limit::AtMost(MAX_INSTRUCTIONS),
     )])
 }
