@@ -16,6 +16,10 @@
 //! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there
 //! is traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So
 //! do the threads of background services ([`configure`]), which work in bursts.
+//!
+//! These threads still free the blocks of calls. By default, mimalloc hands a full page to the thread that frees a
+//! block in it, if that thread has no page of this block size. A thread that never allocates from the page keeps it
+//! from all others: about 0.6 MB per thread. [`configure`] therefore disables that.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -41,6 +45,10 @@ const MMAP_THRESHOLD_BYTES: c_int = 128 << 10;
 const MIMALLOC_HUGE_PAGES_OPTION: c_int = 43;
 /// The value of mimalloc's huge page option that enables huge pages and returns memory only in whole huge pages.
 const MIMALLOC_WHOLE_HUGE_PAGES: c_long = 2;
+/// The index of `mi_option_page_reclaim_on_free`.
+const MIMALLOC_RECLAIM_ON_FREE_OPTION: c_int = 35;
+/// The value of that option with which a thread takes over a page only to allocate from it.
+const MIMALLOC_NEVER_RECLAIM_ON_FREE: c_long = -1;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
@@ -48,6 +56,7 @@ unsafe extern "C" {
 }
 
 /// Makes mimalloc return memory only in whole huge pages. `MIMALLOC_ALLOW_THP` overrides this.
+/// Keeps its pages from threads that only free blocks.
 ///
 /// Also limits glibc to one arena per core instead of eight, because each arena keeps the most it has ever held, and
 /// keeps large blocks out of them. By default, freeing one large block admits all smaller ones to the arenas, which
@@ -58,6 +67,8 @@ pub(crate) fn configure() {
     supervise::on_thread_start(|| bulk::set(true));
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
     unsafe { mi_option_set_default(MIMALLOC_HUGE_PAGES_OPTION, MIMALLOC_WHOLE_HUGE_PAGES) }
+    // SAFETY: mimalloc checks the option index, and accepts a change of this option at any time.
+    unsafe { mi_option_set_default(MIMALLOC_RECLAIM_ON_FREE_OPTION, MIMALLOC_NEVER_RECLAIM_ON_FREE) }
     // SAFETY: `mallopt` only stores the number.
     #[cfg(target_env = "gnu")]
     unsafe {
@@ -206,6 +217,38 @@ mod tests {
         let block = runtime.block_on(runtime.spawn(async move { grow(block) })).unwrap();
         assert!(!is_from_system(block.as_ptr()));
         assert_eq!(block, [7; 100]);
+    }
+
+    #[test]
+    fn a_blocking_thread_that_frees_a_block_does_not_keep_its_page() {
+        type PageVisitor = extern "C" fn(*const c_void, *const c_void, *mut c_void, usize, *mut c_void) -> bool;
+        unsafe extern "C" {
+            fn mi_theap_get_default() -> *const c_void;
+            fn mi_theap_visit_blocks(heap: *const c_void, blocks: bool, visit: PageVisitor, to: *mut c_void) -> bool;
+        }
+        extern "C" fn count(_: *const c_void, _: *const c_void, _: *mut c_void, _: usize, to: *mut c_void) -> bool {
+            // SAFETY: `to` is the counter of `own_pages`.
+            unsafe { *to.cast::<usize>() += 1 };
+            true
+        }
+        fn own_pages() -> usize {
+            let mut pages = 0_usize;
+            // SAFETY: the heap is this thread's, and `count` has exclusive access to the counter until this returns.
+            unsafe { mi_theap_visit_blocks(mi_theap_get_default(), false, count, (&raw mut pages).cast()) };
+            pages
+        }
+        configure();
+        let runtime = runtime().worker_threads(1).build().unwrap();
+        // These fill many pages.
+        let mut blocks = vec![vec![7_u8; 1_500]; 1_000];
+        let block = blocks.swap_remove(500);
+        assert!(!is_from_system(block.as_ptr()) && own_pages() > 0);
+        let freeing = runtime.spawn_blocking(move || {
+            let before = own_pages();
+            drop(block);
+            own_pages() - before
+        });
+        assert_eq!(runtime.block_on(freeing).unwrap(), 0);
     }
 
     #[test]
