@@ -13,9 +13,9 @@
 //! still splits a huge page that is partly reused before the purge.
 //!
 //! Each thread has its own mimalloc pages for every block size, and in huge pages all of them are resident: about 3 MB
-//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads, which then stay while there
-//! is traffic. These threads therefore use the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So
-//! do the threads of background services ([`configure`]), which work in bursts.
+//! per thread. A burst of webhooks or a slow disk can start hundreds of blocking threads. These threads therefore use
+//! the system allocator for all blocks ([`runtime`]), as does [`bulk`] work. So do the threads of background services
+//! ([`configure`]), which work in bursts.
 //!
 //! These threads still free the blocks of calls. By default, mimalloc hands a full page to the thread that frees a
 //! block in it, if that thread has no page of this block size. A thread that never allocates from the page keeps it
@@ -29,6 +29,7 @@ use libmimalloc_sys::{
 };
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long, c_void};
+use std::time::Duration;
 use tokio::runtime::Builder;
 
 /// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.
@@ -40,6 +41,11 @@ const LARGE_ALLOCATION_BYTES: usize = 32 << 10;
 /// glibc maps blocks of at least this size separately, and unmaps them when they are freed. This is its initial value.
 #[cfg(target_env = "gnu")]
 const MMAP_THRESHOLD_BYTES: c_int = 128 << 10;
+
+/// An idle blocking thread ends after this time, which frees its stack and its cache of glibc blocks. tokio gives jobs
+/// to the idle threads in turn, so the pool shrinks only to the number of jobs in this time; with the default of 10 s,
+/// light traffic keeps all threads of the largest burst. It exceeds the webhooks' 200 ms cycle, which then reuses them.
+const BLOCKING_THREAD_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
 const MIMALLOC_HUGE_PAGES_OPTION: c_int = 43;
@@ -86,6 +92,7 @@ pub(crate) fn runtime() -> Builder {
     let mut builder = Builder::new_multi_thread();
     // Only workers park.
     builder.on_thread_start(|| bulk::set(true)).on_thread_park(|| bulk::set(false));
+    builder.thread_keep_alive(BLOCKING_THREAD_IDLE_TIMEOUT);
     builder
 }
 
@@ -181,6 +188,7 @@ unsafe impl GlobalAlloc for Allocator {
 mod tests {
     use super::*;
     use std::ffi::{CStr, c_char};
+    use std::sync::{Arc, Barrier, mpsc};
 
     unsafe extern "C" {
         fn mi_options_print_out(out: extern "C" fn(*const c_char, *mut c_void), to: *mut c_void);
@@ -249,6 +257,25 @@ mod tests {
             own_pages() - before
         });
         assert_eq!(runtime.block_on(freeing).unwrap(), 0);
+    }
+
+    #[test]
+    fn the_threads_of_a_burst_end_under_light_traffic() {
+        const BURST_THREADS: usize = 64;
+        const JOB_INTERVAL: Duration = Duration::from_millis(20);
+        let (stopping, stops) = mpsc::channel();
+        let runtime = runtime().worker_threads(1).on_thread_stop(move || _ = stopping.send(())).build().unwrap();
+        let all_started = Arc::new(Barrier::new(BURST_THREADS + 1));
+        for barrier in std::iter::repeat_n(&all_started, BURST_THREADS).cloned() {
+            runtime.spawn_blocking(move || barrier.wait());
+        }
+        all_started.wait();
+        let (began, mut ended) = (std::time::Instant::now(), 0);
+        while ended < BURST_THREADS / 2 {
+            assert!(began.elapsed().as_secs() < 30, "only {ended} threads ended");
+            runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
+            ended += usize::from(stops.recv_timeout(JOB_INTERVAL).is_ok());
+        }
     }
 
     #[test]
