@@ -266,7 +266,8 @@ mod tests {
         let (stopping, stops) = mpsc::channel();
         let runtime = runtime().worker_threads(1).on_thread_stop(move || _ = stopping.send(())).build().unwrap();
         let all_started = Arc::new(Barrier::new(BURST_THREADS + 1));
-        for barrier in std::iter::repeat_n(&all_started, BURST_THREADS).cloned() {
+        for _ in 0..BURST_THREADS {
+            let barrier = Arc::clone(&all_started);
             runtime.spawn_blocking(move || barrier.wait());
         }
         all_started.wait();
