@@ -1,7 +1,7 @@
 //! One side of a call: its state, its timers, and the behaviour common to caller and callee.
 
 use srtp::{Keys, Suite};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::audio::{AudioLegs, LegId, Tone};
 use crate::compose::EchoedHeaders;
@@ -106,7 +106,10 @@ pub(crate) struct Call {
     pub(crate) moved: bool,
     pub(crate) answered: bool,
     /// The switch's previous addresses for this call.
-    pub(crate) left: Vec<std::net::IpAddr>,
+    pub(crate) left: Vec<IpAddr>,
+    /// The switch's address before the UPDATEs since the last re-INVITE. A node may ask with UPDATE before it takes
+    /// over, which changes the next hop (RFC 3311 §5.2) but does not move the call yet.
+    pub(crate) owner_before_update: Option<IpAddr>,
 }
 
 impl Call {
@@ -241,10 +244,14 @@ impl Call {
         }
     }
 
-    /// Records that the switch continues the call from another address.
+    /// Records a move if a re-INVITE comes `from` another address than the call's owner.
     pub(crate) fn follow(&mut self, cx: &mut CallContext<'_>, from: SocketAddr) {
+        let owner = self.owner_before_update.take().unwrap_or(self.dialog.next_hop.ip());
+        if from.ip() == owner {
+            return;
+        }
         self.left.retain(|left| *left != from.ip());
-        self.left.push(self.dialog.next_hop.ip());
+        self.left.push(owner);
         if !std::mem::replace(&mut self.moved, true) {
             match self.role {
                 Role::Caller => cx.tally.moved += 1,

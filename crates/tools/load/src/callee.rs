@@ -66,6 +66,7 @@ pub(crate) fn start(
         moved: false,
         answered: false,
         left: Vec::new(),
+        owner_before_update: None,
     };
     cx.tally.callee.offered += 1;
     cx.tally.open_callees += 1;

@@ -59,6 +59,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut CallContext<'_>) -> Call {
         moved: false,
         answered: false,
         left: Vec::new(),
+        owner_before_update: None,
     };
     call.due = options.failover.map(|timeout| cx.now + micros(timeout));
     cx.tally.log(options, &call.dialog.call_id, |log| log.is_caller = true);

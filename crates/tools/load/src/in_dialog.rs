@@ -125,9 +125,7 @@ fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'
     if call.state != CallState::Established {
         return respond(cx, message, source, if call.state == CallState::Ended { 481 } else { 491 });
     }
-    if source.ip() != call.dialog.next_hop.ip() {
-        call.follow(cx, source);
-    }
+    call.follow(cx, source);
     call.dialog.refresh(message);
     call.echo = Some(EchoedHeaders::of(message, "load", source));
     call.hear(cx, message.body);
@@ -136,6 +134,7 @@ fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'
 }
 
 fn on_update(call: &mut Call, cx: &mut CallContext<'_>, message: &SipMessage<'_>, source: SocketAddr) {
+    call.owner_before_update.get_or_insert(call.dialog.next_hop.ip());
     call.dialog.refresh(message);
     let echo = EchoedHeaders::of(message, "load", source);
     let mut body = String::new();

@@ -58,6 +58,20 @@ fn retransmission_through_the_former_owner_is_not_stale_but_its_own_request_is()
 }
 
 #[test]
+fn takeover_after_an_update_from_the_new_owner_is_a_move() {
+    calling(|call, cx| {
+        respond(call, cx, 200, "kept");
+        request(call, cx, ("UPDATE", 2), "kept", 2, 2);
+        assert_eq!((cx.tally.moved, call.dialog.next_hop), (0, host(2)));
+        request(call, cx, ("INVITE", 3), "kept", 2, 2);
+        request(call, cx, ("OPTIONS", 4), "kept", 2, 2);
+        assert_eq!((cx.tally.moved, cx.tally.stale), (1, 0));
+        request(call, cx, ("OPTIONS", 2), "kept", 1, 1);
+        assert_eq!(cx.tally.stale, 1);
+    });
+}
+
+#[test]
 fn copy_of_a_bye_through_the_former_owner_is_not_stale_but_its_own_bye_is() {
     calling(|call, cx| {
         respond(call, cx, 200, "kept");
