@@ -251,7 +251,7 @@ fn figure_a_flood_above_the_rate_limit_of_its_address_is_rejected_and_not_droppe
 }
 
 #[test]
-#[ignore = "a load test"]
+#[ignore = "a load test for a release build"]
 fn an_overloaded_node_is_not_fenced() {
     flood_the_leader(Duration::from_secs(4));
 }
@@ -268,8 +268,7 @@ fn flood_the_leader(duration: Duration) {
     let node = cluster.member(&cluster.leader().expect("a leader"));
     let (pbx, carrier) = (SocketAddr::new(lab.host(PBX), 0), SocketAddr::new(lab.host(ALPHA), CARRIER_PORT));
     let defaults = Options::new(pbx, Some(carrier), node.sip().parse().expect("an address"));
-    let rate = if tests::node::executable().ends_with("release/tandem") { 20_000.0 } else { 4_000.0 };
-    let options = Options { rate, duration, hold: Duration::from_millis(200), ..defaults };
+    let options = Options { rate: 20_000.0, duration, hold: Duration::from_millis(200), ..defaults };
     let calls = Generator::start(options, load::run).finish();
     report(&format!("{} of {} calls answered, failures {:?}", calls.answered, calls.offered, calls.failures));
     assert!(node.metric("tandem_sip_rejected_total", "reason=\"overload\"") > 0.0, "the node was not overloaded");
