@@ -135,6 +135,8 @@ impl Verdict {
             gap.p99,
             gap.max
         ));
+        let stall_ms = heard.audio.as_ref().map_or(0, |audio| audio.own_pause_ms);
+        report(&format!("{:<27} the generator's own longest stall: {stall_ms} ms", ""));
         report(&format!(
             "{:<27} {} requests of a former owner; {} went to another entrance; records: {} lost, {} doubled",
             "",
