@@ -1,12 +1,12 @@
-//! `tandem readiness` in offices behind Linux NAT routers, with known loss, a known UDP timeout and the kernel's SIP
-//! ALG.
+//! `tandem readiness` in offices behind Linux NAT routers, with known loss, a known UDP timeout and a SIP ALG: the
+//! kernel's, or the test network's if the kernel was built without one.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde_json::Value;
 use tests::network::{Host, Network, Server, wait_formed};
-use tests::process::wait_until;
+use tests::process::{report, wait_until};
 use tests::{Lab, Page, Tool, node};
 
 use crate::sites::FRA;
@@ -52,10 +52,14 @@ fn readiness_and_the_echo_report_find_what_the_router_does() {
          [media]\naddress = ['{FRA}']\nports = [20000, 20099]\n[cluster]\nlisten = '{FRA}:7060'\njoin = []\n"
     );
     let mut servers = [Server::install(&lab, network.host(FRA), FRA, &config)];
-    let offices = [1, 2, 3].map(|last| network.office(Ipv4Addr::new(198, 18, 0, last), Ipv4Addr::new(192, 168, 1, 1)));
-    let hosts = offices.each_ref().map(|office| office.host(Ipv4Addr::new(192, 168, 1, 20)));
+    let (public, private) = ([1, 2, 103].map(|last| Ipv4Addr::new(198, 18, 0, last)), Ipv4Addr::new(192, 168, 1, 20));
+    let offices = public.map(|address| network.office(address, Ipv4Addr::new(192, 168, 1, 1)));
+    let hosts = offices.each_ref().map(|office| office.host(private));
     offices[1].router().run(LOSSY_ROUTER_SCRIPT);
-    let has_alg = offices[2].router().run(SIP_ALG_SCRIPT).is_empty();
+    if !offices[2].router().run(SIP_ALG_SCRIPT).is_empty() {
+        report("the kernel has no SIP ALG, so the test network rewrites the messages");
+        network.rewrite_sip(private, public[2]);
+    }
     wait_formed(&mut servers);
     servers[0].apply(TABLES, &servers);
 
@@ -92,9 +96,6 @@ fn readiness_and_the_echo_report_find_what_the_router_does() {
             let measured = check(report, name, verdict)["value"].as_f64().expect("a number");
             assert!((measured - percent).abs() < 1.5, "{name}: {report:#}");
         }
-    }
-    if !has_alg {
-        return testenv::skip("the kernel has no SIP ALG");
     }
     let detail = check(&rewritten, "SIP ALG", "failed")["detail"].to_string();
     assert!(detail.contains("Contact") && detail.contains("SDP"), "{detail}");

@@ -14,6 +14,7 @@ pub use server::{Server, wait_formed};
 
 use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const BACKBONE: &str = "100.64.0.1";
 /// Turns a host into a router. Reverse path filtering would drop the packets that return from a delay line.
 const ENABLE_FORWARDING: &str =
     "cd /proc/sys/net/ipv4; echo 1 > ip_forward; for f in conf/*/rp_filter; do echo 0 > $f; done";
+/// The UDP checksum's place in an IPv4 packet without options. Zero means that there is none (RFC 768).
+const UDP_CHECKSUM_BYTES: Range<usize> = 26..28;
 
 /// Whether this user can build a [`Network`].
 pub(crate) fn is_available() -> bool {
@@ -113,17 +116,40 @@ impl Network {
 
     /// Delays every packet between any two of these addresses by `one_way`.
     pub fn delay(&self, addresses: &[Ipv4Addr], one_way: Duration) {
+        let pairs = addresses.iter().flat_map(|from| addresses.iter().map(move |to| (from, to)));
+        let selectors = pairs.filter(|(from, to)| from != to).map(|(from, to)| format!("from {from} to {to}"));
+        self.divert(selectors, one_way, |_| ());
+    }
+
+    /// Replaces `private` with `public` in the UDP datagrams that `public` sends to port 5060, like a SIP ALG. Both
+    /// addresses must have the same length as text, so that no length field changes.
+    pub fn rewrite_sip(&self, private: Ipv4Addr, public: Ipv4Addr) {
+        let [old, new] = [private, public].map(|address| address.to_string().into_bytes());
+        assert_eq!(old.len(), new.len(), "{private} and {public} differ in length");
+        self.divert([format!("from {public} ipproto udp dport 5060")], Duration::ZERO, move |packet| {
+            while let Some(start) = packet.windows(old.len()).position(|text| text == old) {
+                packet[start..start + new.len()].copy_from_slice(&new);
+                packet[UDP_CHECKSUM_BYTES].fill(0);
+            }
+        });
+    }
+
+    /// Routes the packets that match one of these `ip rule` selectors through a delay line.
+    fn divert(
+        &self,
+        selectors: impl IntoIterator<Item = String>,
+        delay: Duration,
+        edit: impl Fn(&mut [u8]) + Send + 'static,
+    ) {
         let device = self.interface();
         let table = 1000 + self.interfaces.get();
-        self.delays.borrow_mut().push(DelayLine::new(&self.backbone, &device, one_way));
+        self.delays.borrow_mut().push(DelayLine::new(&self.backbone, &device, delay, edit));
         let mut script = format!(
             "ip link set {device} up; ip route add default dev {device} table {table}
              ip rule add priority 1 iif {device} lookup main\n"
         );
-        for from in addresses {
-            for to in addresses.iter().filter(|to| *to != from) {
-                script += &format!("ip rule add priority 2 from {from} to {to} lookup {table}\n");
-            }
+        for selector in selectors {
+            script += &format!("ip rule add priority 2 {selector} lookup {table}\n");
         }
         self.backbone.run(&script);
     }

@@ -1,4 +1,5 @@
 //! Latency without netem, which some kernels lack: packets routed into a TUN device are written back to it later.
+//! The line can also edit them on the way.
 
 #![allow(unsafe_code, reason = "the ioctl that creates a TUN device has no safe form in the standard library")]
 
@@ -26,13 +27,14 @@ pub(super) struct DelayLine {
 }
 
 impl DelayLine {
-    pub(super) fn new(host: &Host, device: &str, delay: Duration) -> Self {
+    pub(super) fn new(host: &Host, device: &str, delay: Duration, edit: impl Fn(&mut [u8]) + Send + 'static) -> Self {
         let output = Arc::new(host.enter(|| open_tun(device)));
         let input = Arc::clone(&output);
         let (queue, queued) = sync_channel(MAX_PACKETS_IN_FLIGHT);
         let reader = std::thread::spawn(move || {
             let mut packet = [0; MTU];
             while let Ok(length) = (&*input).read(&mut packet) {
+                edit(&mut packet[..length]);
                 let _ = queue.send((Instant::now() + delay, packet[..length].to_vec()));
             }
         });
