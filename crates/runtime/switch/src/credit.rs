@@ -13,6 +13,7 @@ pub(crate) mod settlement;
 mod unbilled;
 
 use crate::cluster::Cluster;
+pub(crate) use calls::attempt_reservations;
 use ledger::bundle_book::BundleBookName;
 use ledger::credit::member::Effect;
 use ledger::credit::{

@@ -8,7 +8,7 @@ use crate::calls::message::{CallActorMessage, CallMessage};
 use crate::calls::slot::CallSlot;
 use crate::cluster::deliveries::{self, DeliveredCallerIds};
 use crate::counters::check_stored;
-use crate::credit::CreditAllocations;
+use crate::credit::{CreditAllocations, attempt_reservations};
 use crate::feed::{EventFeed, EventReport};
 use crate::fraud_feed::FraudFeed;
 use crate::hops::{self, NextHops};
@@ -175,6 +175,7 @@ impl CallEffectExecutor {
             Effect::ExpectCallback { caller, period } => {
                 self.done(|| self.callbacks.expect(&self.outlet.cluster, now.mono, caller, period))
             }
+            Effect::ListReservations { attempt } => EffectOutcome::Answer(attempt_reservations(slot, attempt)),
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
             Effect::AwaitReconnect(absent) => self.done(|| {
                 if let Some(me) = me(slot, actor) {

@@ -31,6 +31,7 @@ use crate::transfer::refer;
 use crate::{bridge, receive, siprec, steps};
 use ledger::credit::{Money, book_of};
 use primitives::clock::{Instant, Now};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The state machine of one call.
@@ -92,6 +93,7 @@ impl Call {
                 let result = core.resources.on_acquired(&mut core.out, attempt, result);
                 event = result.map(|result| StateMachineEvent::EgressAcquired { attempt, result });
             }
+            Input::AttemptReservations { attempt, totals } => self.on_attempt_reservations(attempt, &totals),
             Input::Reserved { attempt, account, total } => self.on_reserved(&env, attempt, &account, total),
             Input::Anchored(ports) => {
                 core.resources.anchored(ports.is_some());
@@ -142,6 +144,17 @@ impl Call {
             Input::Hangup { reason } => event = Some(StateMachineEvent::Hangup { reason }),
         }
         self.run(&env, event);
+    }
+
+    fn on_attempt_reservations(&mut self, attempt: u32, totals: &[(Arc<str>, Money)]) {
+        let (core, Some(call)) = (&mut self.core, self.state.answered_mut()) else { return };
+        call.note_attempt_reservations(attempt, totals);
+        let replicates_all = |effect: &Effect| {
+            matches!(effect, Effect::Checkpoint(CheckpointKind::Answered | CheckpointKind::SessionChanged))
+        };
+        if !core.out.iter().any(replicates_all) {
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        }
     }
 
     fn on_reserved(&mut self, env: &NodeContextWithTime<'_>, attempt: u32, account: &str, total: Money) {

@@ -84,6 +84,12 @@ pub enum Effect {
         /// The paying account and the destination.
         leg: Box<fraud::MonitoredLeg>,
     },
+    /// List the credit that a leg's attempt has reserved. Answered at once by [`crate::Input::AttemptReservations`],
+    /// whereas [`Self::Reserve`] may have to wait for the ledger.
+    ListReservations {
+        /// The attempt that was answered.
+        attempt: u32,
+    },
     /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
     /// unused part.
     Reserve {

@@ -46,6 +46,13 @@ pub enum Input {
         /// The next hops, best first and never empty, or the reason for refusal.
         result: Result<SmallVec<[NextHop; 1]>, ChannelRefusal>,
     },
+    /// Answers [`crate::Effect::ListReservations`].
+    AttemptReservations {
+        /// The attempt number.
+        attempt: u32,
+        /// Each paying account or bundle, with the amount reserved from it.
+        totals: Vec<(Arc<str>, Money)>,
+    },
     /// The result of a credit reservation, [`crate::Effect::Reserve`].
     Reserved {
         /// The attempt number.

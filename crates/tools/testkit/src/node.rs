@@ -97,6 +97,8 @@ pub struct Node {
     pub rows: Vec<CdrRow>,
     /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
+    /// The credit that the latest attempt reserved, by account or bundle.
+    attempt_reservations: Vec<(Arc<str>, Money)>,
     /// Agreed media updates, in order.
     pub media_updates: Vec<RelayStreamUpdate>,
     /// Media updates for offers not yet answered.
@@ -198,6 +200,7 @@ impl Node {
             byes: Vec::new(),
             rows: Vec::new(),
             reserved: Vec::new(),
+            attempt_reservations: Vec::new(),
             media_updates: Vec::new(),
             offers: Vec::new(),
             engine: Vec::new(),
@@ -423,16 +426,16 @@ impl Node {
                 return Some(Input::Admitted(self.policy.admit.map_or(Ok(()), Err)));
             }
             Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
-                let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
-                let is_paid = wants.iter().all(|wants| self.can_pay(wants, legs));
+                let is_paid = self.reserve_for_attempt(&wants);
                 let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(ChannelRefusal::Credit) };
                 let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
                 return Some(Input::EgressAcquired { attempt, result });
             }
-            Effect::Reserve { attempt, wants } => {
-                return Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account });
+            Effect::ListReservations { attempt } => {
+                return Some(Input::AttemptReservations { attempt, totals: self.attempt_reservations.clone() });
             }
+            Effect::Reserve { attempt, wants } => return self.reserve(attempt, wants),
             Effect::AwaitReconnect(absent) => return self.returned(absent.mark),
             Effect::ReleaseIngress { .. } => self.books.admitted -= 1,
             Effect::ReleaseEgress { target } => self.books.acquired -= i64::from(is_counted(&target)),

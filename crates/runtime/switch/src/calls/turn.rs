@@ -427,6 +427,7 @@ impl CallTurn<'_> {
             | Effect::Inquire { .. }
             | Effect::ExpectCallback { .. }
             | Effect::AcquireEgress { .. }
+            | Effect::ListReservations { .. }
             | Effect::Reserve { .. }
             | Effect::AwaitReconnect(_)
             | Effect::ReleaseIngress { .. }

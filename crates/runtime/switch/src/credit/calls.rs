@@ -252,6 +252,11 @@ impl CallEffectExecutor {
     }
 }
 
+/// Builds the input that lists all the credit reservations of a call's attempt.
+pub(crate) fn attempt_reservations(slot: &CallSlot, attempt: u32) -> Input {
+    Input::AttemptReservations { attempt, totals: slot.reservations(|reservations| reservations.totals(attempt)) }
+}
+
 /// Builds the input that reports to a call how much credit one of its legs has reserved from an account.
 fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
     Input::Reserved {

@@ -21,6 +21,10 @@ impl LegCreditReservation {
     fn is(&self, attempt: u32, account: &str) -> bool {
         self.attempt == attempt && *self.account == *account
     }
+
+    fn total(&self) -> Money {
+        self.reservation.amount.max(self.reservation.daily)
+    }
 }
 
 impl CallCreditReservations {
@@ -37,8 +41,12 @@ impl CallCreditReservations {
 
     /// The total credit that a leg has reserved from an account.
     pub(super) fn total(&self, attempt: u32, account: &str) -> Money {
-        let leg = self.0.iter().find(|leg| leg.is(attempt, account));
-        leg.map_or(Money::ZERO, |leg| leg.reservation.amount.max(leg.reservation.daily))
+        self.0.iter().find(|leg| leg.is(attempt, account)).map_or(Money::ZERO, LegCreditReservation::total)
+    }
+
+    /// The total credit that a leg has reserved from each of its accounts.
+    pub(super) fn totals(&self, attempt: u32) -> Vec<(Name, Money)> {
+        self.0.iter().filter(|leg| leg.attempt == attempt).map(|leg| (leg.account.clone(), leg.total())).collect()
     }
 
     /// Removes and returns a leg's credit reservation from an account.

@@ -15,6 +15,7 @@ use crate::records::meter::{AccountLegPrice, CreditMeter, CreditMeters};
 use ledger::credit::{CreditTerms, Money};
 use primitives::clock::{Instant, Now, Wall};
 use routing::Attempt;
+use schema::Name;
 
 impl CdrCalleeFields {
     /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
@@ -22,6 +23,7 @@ impl CdrCalleeFields {
         let now = env.now.mono;
         self.meters = self.new_meters(env, core.caller.as_deref());
         self.meters.iter_mut().for_each(|meter| meter.look(now));
+        core.out.extend((!self.meters.is_empty()).then_some(Effect::ListReservations { attempt: self.attempt }));
         self.ask(core, now);
     }
 
@@ -56,6 +58,15 @@ impl ConnectedCall {
     /// When [`Self::pay`] must next run, to request more credit or because a reservation runs out.
     pub(crate) fn pays_at(&self) -> Option<Instant> {
         self.callees().flat_map(|callee| callee.meters.iter()).flat_map(CreditMeter::deadlines).min()
+    }
+
+    /// Notes what a leg has reserved as an attempt. Without this in the answer's checkpoint, a node that takes over
+    /// would need that credit a second time, and end the call of an account that has no more.
+    pub(crate) fn note_attempt_reservations(&mut self, attempt: u32, totals: &[(Name, Money)]) {
+        let callees = self.callees_mut().filter(|callee| callee.attempt == attempt);
+        for meter in callees.flat_map(|callee| callee.meters.iter_mut()) {
+            meter.note_attempt_reservations(totals);
+        }
     }
 
     /// Sets a leg's total reservation from an account or bundle, and returns whether it increased.

@@ -170,6 +170,9 @@ pub(crate) struct CreditMeter {
     reserved: Money,
     /// The billed seconds reserved from the bundle. They cover the start of the leg, and `reserved` the rest.
     bundled: Money,
+    /// What the attempt had reserved from the account and from the bundle. Checkpoints need these amounts until the
+    /// requests made at the answer have set `reserved` and `bundled`, which alone decide what is requested next.
+    of_attempt: [Money; 2],
     /// The seconds that the bundle was last asked for, until money has been requested for those that it lacked.
     asked_of_bundle: Money,
     /// The leg's duration at the last reservation, in seconds.
@@ -187,6 +190,7 @@ impl CreditMeter {
             price,
             reserved: Money::ZERO,
             bundled: Money::ZERO,
+            of_attempt: [Money::ZERO; 2],
             asked_of_bundle: Money::ZERO,
             talked: 0,
             ask_at: None,
@@ -198,8 +202,14 @@ impl CreditMeter {
         &self.price.account
     }
 
-    pub(crate) const fn reserved(&self) -> Money {
-        self.reserved
+    pub(crate) fn reserved(&self) -> Money {
+        self.reserved.max(self.of_attempt[0])
+    }
+
+    /// Notes the attempt's reservations, given as totals per account or bundle.
+    pub(crate) fn note_attempt_reservations(&mut self, totals: &[(Name, Money)]) {
+        let total = |book| totals.iter().find(|(name, _)| Some(name) == book).map_or(Money::ZERO, |(_, total)| *total);
+        self.of_attempt = [Some(&self.price.account), self.price.bundle.as_ref()].map(total);
     }
 
     pub(crate) const fn talked(&self) -> u64 {
@@ -208,8 +218,8 @@ impl CreditMeter {
 
     /// The amounts reserved from the account and from its bundle's book.
     pub(crate) fn reservations(&self) -> impl Iterator<Item = (&Name, Money)> {
-        std::iter::once((self.account(), self.reserved))
-            .chain(self.price.bundle.iter().map(|book| (book, self.bundled)))
+        std::iter::once((self.account(), self.reserved()))
+            .chain(self.price.bundle.iter().map(|book| (book, self.bundled.max(self.of_attempt[1]))))
     }
 
     /// The amount reserved from `book`; `None` if this meter does not use it.

@@ -1,6 +1,7 @@
 //! Calls of accounts that are held to their money.
 
 use call::record::EndedBy;
+use ledger::bundle_book::units;
 use ledger::credit::Money;
 use std::time::Duration;
 use testkit::tables::view;
@@ -117,6 +118,25 @@ fn call_continues_on_the_remaining_credit_after_a_takeover() {
     let row = world.node.rows.pop().expect("a row");
     assert_eq!((row.takeovers, &*row.reason), (1, "no credit left"));
     assert!(row.duration_ms.abs_diff(300_000) < 1_500, "{}", row.duration_ms);
+}
+
+#[test]
+fn takeover_before_the_ledger_responds_adopts_the_attempts_reservation() {
+    let with_bundle = format!("{PREPAID}\nbundle = [{{ name = 'de', minutes = 9, prefixes = ['49'] }}]");
+    for (billing, bundle_seconds, first_minute) in
+        [(PREPAID, 0, Money(600_000)), (&with_bundle, 0, Money(600_000)), (&with_bundle, 540, units(60))]
+    {
+        let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
+        world.node.view = view(&TABLES.replace("BILLING", billing));
+        (world.node.policy.bundle_seconds, world.node.policy.is_ledger_slow) = (bundle_seconds, true);
+        world.call("497700900123");
+        world.run_for(SECOND * 2);
+        world.fail_over(SECOND);
+        let call = &world.node.calls[0];
+        let adopted = call.reservations().into_iter().filter(|(.., amount)| *amount != Money::ZERO);
+        let adopted: Vec<_> = adopted.map(|(attempt, book, amount)| (amount, call.spent(attempt, &book))).collect();
+        assert_eq!(adopted, [(first_minute, first_minute)], "{billing}, {bundle_seconds} s");
+    }
 }
 
 /// How many seconds a call lasts on this credit and bundle, with a takeover in between; 0 if it is rejected.

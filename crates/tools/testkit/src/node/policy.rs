@@ -26,6 +26,8 @@ pub struct SimulatedNodeConditions {
     pub bundle_seconds: u64,
     /// What the daily limit leaves for a call that a bundle may cover.
     pub daily_credit: Option<Money>,
+    /// The ledger does not respond to the credit requests of answered calls.
+    pub is_ledger_slow: bool,
     /// The only account to which `credit` applies; if absent, it applies to all.
     pub credit_account: Option<&'static str>,
     /// No media port is free.

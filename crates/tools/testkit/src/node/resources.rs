@@ -3,6 +3,7 @@
 use super::Node;
 use call::effect::{AttemptFlags, CreditReservation, RelayPortRequest, RelayPortRequests};
 use call::input::{ChannelRefusal, NextHop};
+use call::{Call, Input};
 use ledger::bundle_book::{BundleBookName, units};
 use ledger::credit::Money;
 use routing::AttemptTarget;
@@ -24,9 +25,17 @@ impl Node {
         wanted.iter().enumerate().map(sides).collect()
     }
 
-    pub(super) fn can_pay(&self, wants: &CreditReservation, legs: i64) -> bool {
-        self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0)
-            || wants.fallback.as_ref().is_some_and(|fallback| self.can_pay(fallback, legs))
+    pub(super) fn reserve_for_attempt(&mut self, wants: &[CreditReservation]) -> bool {
+        let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
+        let granted: Option<Vec<_>> = wants.iter().map(|wants| self.least_granted(wants, legs)).collect();
+        granted.map(|granted| self.attempt_reservations = granted).is_some()
+    }
+
+    fn least_granted(&self, wants: &CreditReservation, legs: i64) -> Option<(Arc<str>, Money)> {
+        if self.credit(wants).is_none_or(|credit| wants.amount.least.0 * legs <= credit.0) {
+            return Some((wants.account.clone(), wants.amount.least));
+        }
+        self.least_granted(wants.fallback.as_ref()?, legs)
     }
 
     fn credit(&self, wants: &CreditReservation) -> Option<Money> {
@@ -39,10 +48,13 @@ impl Node {
         self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
     }
 
-    pub(super) fn reserve(&mut self, wants: &CreditReservation) -> Money {
-        let total = self.credit(wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
+    pub(super) fn reserve(&mut self, attempt: u32, wants: CreditReservation) -> Option<Input> {
+        if self.policy.is_ledger_slow {
+            return None;
+        }
+        let total = self.credit(&wants).map_or(wants.amount.most, |credit| wants.amount.most.min(credit));
         self.reserved.push(total);
-        total
+        Some(Input::Reserved { attempt, total, account: wants.account })
     }
 
     fn registered(&self) -> Result<SmallVec<[NextHop; 1]>, ChannelRefusal> {
