@@ -122,8 +122,6 @@ fn a_customers_missed_refused_and_failed_calls_are_reported() {
     assert_eq!(alice.register(&node.sip(), "alice", "alice-secret"), 200);
     dial(&carrier, BOB).expect_err("bob is not registered");
     dial(&carrier, ALICE).expect("answered");
-    // A failed call releases its channel only after it has sent the response.
-    node.wait_metric("tandem_account_channels_used", "account=\"acme\"", |used| used == 1.0);
     dial(&pbx, EXTERNAL_NUMBER).expect("answered");
     dial(&carrier, ALICE).expect_err("both channels are in use");
     (0..10).for_each(|_| assert_eq!(dial(&pbx, EXTERNAL_NUMBER), Err(503)));

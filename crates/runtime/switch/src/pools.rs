@@ -61,10 +61,11 @@ impl CallEffectExecutor {
     }
 
     /// Releases the account channels that the call no longer needs, and those that it has twice because several legs
-    /// waited for one at the same time.
-    pub(crate) fn release_pools(&self, slot: &CallSlot, call: &Call) {
+    /// waited for one at the same time. Only the accounts that `selects` accepts are considered.
+    pub(crate) fn release_pools(&self, slot: &CallSlot, call: &Call, selects: impl Fn(&str) -> bool) {
         let is_spare = |name: &Name, earlier: &[Name]| {
             pool_of(name)
+                .filter(|pool| selects(pool))
                 .is_some_and(|pool| earlier.contains(name) || call.accounts().all(|account| **account != *pool))
         };
         while let Some(pool) = slot.take_pool(is_spare) {

@@ -161,6 +161,15 @@ pub enum Effect {
     Ended,
 }
 
+impl Effect {
+    /// Whether this sends a final response other than 2xx to an INVITE.
+    #[must_use]
+    pub fn rejects_invite(&self) -> bool {
+        matches!(self, Self::Send { outline, .. }
+            if outline.method == sip::Method::Invite && outline.code.is_some_and(|code| code >= 300))
+    }
+}
+
 /// A request to a call's media engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MediaEngineRequest {

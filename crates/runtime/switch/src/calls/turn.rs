@@ -467,12 +467,17 @@ impl CallTurn<'_> {
         }
     }
 
-    /// Takes the call's next effect. Account channels are released together with a leg's, and after the last effect,
-    /// because a refused leg has no channel to release.
+    /// Takes the call's next effect. Account channels are released together with a leg's, and before a rejection and
+    /// after the last effect, because a refused leg has no channel to release.
     fn next_effect(&mut self) -> Option<Effect> {
         let effect = self.call.poll_effect();
-        if matches!(effect, None | Some(Effect::ReleaseIngress { .. } | Effect::ReleaseEgress { .. })) {
-            self.here.effects.release_pools(self.slot, self.call);
+        if let Some(Effect::ReleaseIngress { from }) = &effect {
+            // The callee's account keeps its channel until the BYE or CANCEL has been sent.
+            self.here.effects.release_pools(self.slot, self.call, |account| {
+                from.counted_account().is_some_and(|own| **own == *account)
+            });
+        } else if effect.as_ref().is_none_or(|it| matches!(it, Effect::ReleaseEgress { .. }) || it.rejects_invite()) {
+            self.here.effects.release_pools(self.slot, self.call, |_| true);
         }
         // By now the CDR row of a late answer has been charged.
         let is_due = matches!(effect, None | Some(Effect::AcquireEgress { .. }));

@@ -198,6 +198,13 @@ impl HeldResources {
         }
     }
 
+    /// Releases the ingress channel ahead of all queued effects.
+    pub(crate) fn release_ingress_first(&mut self, out: &mut VecDeque<Effect>) {
+        if let Some(from) = self.ingress.take_if(|_| !self.is_admitting) {
+            out.push_front(Effect::ReleaseIngress { from });
+        }
+    }
+
     /// Releases all channels.
     pub(crate) fn release_channels(&mut self, out: &mut VecDeque<Effect>) {
         for (_, target) in self.acquired.drain(..) {

@@ -157,10 +157,11 @@ impl ClearingState {
         row: Option<FinalCdrRow>,
         bye_waits: Option<ByeReason>,
     ) -> State {
+        let rejection = core.out.iter().rposition(Effect::rejects_invite).filter(|_| row.is_none());
         core.change.replacement = None;
         core.refuse_open(env);
         crate::siprec::end(core, env);
-        core.resources.release_channels(&mut core.out);
+        release_channels(core, rejection);
         let freeing = core.resources.free_media(&mut core.out);
         core.shed();
         let now = env.now.mono;
@@ -266,6 +267,21 @@ impl ClearingState {
         debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
         core.out.push_back(Effect::Ended);
         State::Over
+    }
+}
+
+/// Releases the call's channels. A caller at its limit may redial as soon as it learns of the end, so they are released
+/// before the queued effect at index `rejection`, or the ingress channel before the response to a BYE. An egress channel
+/// stays counted until its CANCEL or BYE is sent, and so does every channel if a node without a lease may hold that back.
+fn release_channels(core: &mut CommonState, rejection: Option<usize>) {
+    if rejection.is_none() && core.end.is_ended_by_party {
+        core.resources.release_ingress_first(&mut core.out);
+    }
+    let queued = core.out.len();
+    core.resources.release_channels(&mut core.out);
+    if let Some(rejection) = rejection {
+        let releases = core.out.len() - queued;
+        core.out.make_contiguous()[rejection..].rotate_right(releases);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Admission of callers, and the identity presented to the callee.
 
-use call::{Settings, UnknownSourcePolicy};
-use sip::Name;
+use call::{Effect, Settings, UnknownSourcePolicy};
+use sip::{Method, Name};
 use std::time::Duration;
 use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{AgentScript, NetworkFaults, World};
@@ -37,6 +37,37 @@ fn user_authenticates_by_digest_and_presents_its_own_number() {
     assert_eq!(invite.get(Name::Authorization), None);
     assert_eq!((world.node.rows.len(), world.node.made, world.node.ended), (1, 2, 2), "the challenge leaves no record");
     assert_eq!((&*world.node.rows[0].ingress_trunk, &*world.node.rows[0].ingress_account), ("", "acme"));
+}
+
+/// A call's channel releases, and the CANCEL, BYE and final responses that end it, in order.
+fn clearing_order(caller: AgentScript, callee: AgentScript) -> Vec<String> {
+    let mut world = World::new(6, NetworkFaults::default(), caller, vec![callee]);
+    (world.node.view, world.node.effects) = (view(PARTNER_TABLES), Some(Vec::new()));
+    world.call("442071230000");
+    world.run_for(MINUTE);
+    let step = |effect: &Effect| {
+        let Effect::Send { outline, .. } = effect else {
+            let ingress = matches!(effect, Effect::ReleaseIngress { .. }).then_some("ingress");
+            return ingress.or(matches!(effect, Effect::ReleaseEgress { .. }).then_some("egress")).map(str::to_owned);
+        };
+        match (outline.method, outline.code) {
+            (Method::Bye | Method::Cancel, None) => Some(format!("{:?}", outline.method)),
+            (Method::Bye, Some(code)) | (Method::Invite, Some(code @ 300..)) => Some(code.to_string()),
+            _ => None,
+        }
+    };
+    world.node.effects.iter().flatten().filter_map(|(_, effect)| step(effect)).collect()
+}
+
+#[test]
+fn caller_can_redial_as_soon_as_it_learns_of_the_end_and_the_callee_is_never_over_its_limit() {
+    let plain = AgentScript::default;
+    assert_eq!(clearing_order(plain(), AgentScript::refuses(486)), ["egress", "ingress", "486"]);
+    let impatient = AgentScript { cancel: Some(Duration::from_secs(1)), ..plain() };
+    let ringing = AgentScript { answers: Vec::new(), ..plain() };
+    assert_eq!(clearing_order(impatient, ringing), ["Cancel", "egress", "ingress", "487"]);
+    assert_eq!(clearing_order(AgentScript::hanging_up(1_000), plain()), ["ingress", "200", "Bye", "egress"]);
+    assert_eq!(clearing_order(plain(), AgentScript::hanging_up(1_000)), ["ingress", "200", "Bye", "egress"]);
 }
 
 /// A call from the address of acme's trunk, where both acme and bravo have a SIP domain.
