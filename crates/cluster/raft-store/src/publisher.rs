@@ -66,12 +66,18 @@ impl ViewPublisher {
         self.history.lock().front().map(|info| info.revision)
     }
 
-    pub(crate) fn set_history(&self, history: VecDeque<RevisionInfo>) {
-        *self.history.lock() = history;
+    /// Replaces the history, and the view if there is a new one, in one step like [`Self::publish_revisions`].
+    pub(crate) fn publish_reloaded(&self, view: Option<Arc<View>>, reloaded: VecDeque<RevisionInfo>) {
+        let mut history = self.history.lock();
+        view.into_iter().for_each(|view| self.publish(view));
+        *history = reloaded;
     }
 
-    pub(crate) fn remember(&self, made: Vec<RevisionInfo>) {
+    /// Publishes a view with the revisions that led to it. The history is locked meanwhile, so a reader that has seen a
+    /// revision in one also finds it in the other.
+    pub(crate) fn publish_revisions(&self, view: Arc<View>, made: Vec<RevisionInfo>) {
         let mut history = self.history.lock();
+        self.publish(view);
         for info in made {
             tracing::info!(revision = info.revision, who = info.author(), comment = info.comment, "tables changed");
             history.push_back(info);

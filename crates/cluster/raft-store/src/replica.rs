@@ -120,12 +120,10 @@ impl Replica {
         let (loaded, history) = ReplicaState::load(&self.engine)?;
         *state = loaded;
         self.side.reload(&*self.engine, state.revision)?;
-        if self.publisher.guard().revision != state.revision {
-            let view = self.side.add_to_view(View::build(&state.tables, state.revision));
-            self.publisher.publish(Arc::new(view));
-        }
+        let is_outdated = self.publisher.guard().revision != state.revision;
+        let view = is_outdated.then(|| Arc::new(self.side.add_to_view(View::build(&state.tables, state.revision))));
+        self.publisher.publish_reloaded(view, history);
         self.refresh_view();
-        self.publisher.set_history(history);
         if !state.cluster.id.is_empty() {
             // A resynchronising node keeps its list of members.
             self.publisher.publish_cluster(&state.cluster);

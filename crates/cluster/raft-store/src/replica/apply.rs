@@ -115,8 +115,7 @@ impl Replica {
         if !effects.made.is_empty() {
             let before = self.publisher.view();
             let view = View::rebuild(&before, &state.tables, &effects.touched, state.revision);
-            self.publisher.publish(Arc::new(view));
-            self.publisher.remember(effects.made);
+            self.publisher.publish_revisions(Arc::new(view), effects.made);
         }
         if effects.side.changes_view {
             self.refresh_view();

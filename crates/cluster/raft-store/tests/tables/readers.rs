@@ -29,6 +29,8 @@ fn plan(prefixes: u32, trunk: &str) -> String {
 /// The trunk that all routes of the plan lead to, and the revision.
 fn one_trunk(handle: &Handle) -> u64 {
     let view = handle.view();
+    let newest = handle.history().last().map_or(0, |info| info.revision);
+    assert!(newest >= view.revision, "the history lacks revision {}", view.revision);
     if let Some(plan) = view.tables().plans().get("big") {
         let mut trunks = plan.iter().map(|route| route.trunks[0].trunk.clone());
         let first = trunks.next().expect("a plan has routes");
