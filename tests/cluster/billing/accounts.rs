@@ -385,6 +385,10 @@ fn calls_since_the_backup_are_charged_once_after_the_tables_are_lost() {
     let lab = Lab::shared();
     let (mut node, file) = (node(&lab), lab.path("accounts.backup").display().to_string());
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
+    run_cli(&node, &["backup", &file], 0, &["rows of revision"]);
+    let before_any_posting = fs::read_to_string(&file).expect("written");
+    assert!(before_any_posting.contains("\"logs\":["), "a restore needs them to charge unposted calls");
+    fs::remove_file(&file).expect("written");
     talk(&pbx, &node);
     run_cli(&node, &["backup", &file], 0, &["rows of revision"]);
     talk(&pbx, &node);

@@ -47,6 +47,7 @@ pub use folder::MemoryFolder;
 use outbox::Outbox;
 use outbox::files::ExportThrottle;
 pub use outbox::ledger_reader::ChargeFn;
+pub use outbox::owner::number_of as outbox_id;
 pub use outbox::sinks::EMBEDDED_STORE_SINK_NAME;
 use posting::PostingProgress;
 pub use posting::{CreditReportFuture, Ledger, PostingFuture, RestoreChargedUntilByNode};

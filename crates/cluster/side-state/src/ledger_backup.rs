@@ -28,7 +28,8 @@ pub struct LedgerBackup {
     /// The charges of each account's last two days, which show the calls that its balance lacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recent: Vec<DayCharge>,
-    /// See [`ledger::Ledger::logs`]. Empty in the backups of releases that wrote no `recent`.
+    /// See [`ledger::Ledger::logs`], or the members' logs before the first posting. Empty in the backups of releases
+    /// that wrote no `recent`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<u64>,
     /// The outages and the time in service, on which customers' SLA credits depend.

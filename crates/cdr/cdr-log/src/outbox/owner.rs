@@ -55,7 +55,8 @@ fn former(cluster: &str, node: NodeId) -> NodeId {
 }
 
 /// The permanent ID of a node's outbox, which survives a change of cluster.
-pub(crate) fn number_of(cluster: &str, node: NodeId) -> u64 {
+#[must_use]
+pub fn number_of(cluster: &str, node: NodeId) -> u64 {
     former(cluster, node)
 }
 

@@ -22,7 +22,12 @@ impl TableBackup {
     /// # Errors
     /// The ledger cannot be read.
     pub async fn take(tables: Handle) -> Result<Self, Problem> {
-        let (view, ledger) = (tables.view(), tables.statement().await?);
+        let (view, mut ledger) = (tables.view(), tables.statement().await?);
+        // Without `logs`, a restore would take this for an old release's backup, and skip its unposted calls.
+        if ledger.logs.is_empty() {
+            let cluster = tables.cluster();
+            ledger.logs = cluster.members().keys().map(|node| cdr_log::outbox_id(&cluster.id, *node)).collect();
+        }
         // The time is read last, so that the balances contain no call that ends after it.
         Ok(Self { tables, view, ledger, made: supervise::now().wall })
     }
