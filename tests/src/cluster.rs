@@ -80,7 +80,9 @@ impl<'lab> Cluster<'lab> {
     /// sites.
     #[track_caller]
     pub fn five_nodes(lab: &'lab Lab) -> Self {
-        Self::serving_on(lab, Topology::parse("five-nodes", &FIVE_NODES).expect("valid"))
+        let cluster = Self::serving_on(lab, Topology::parse("five-nodes", &FIVE_NODES).expect("valid"));
+        cluster.wait_voters(5);
+        cluster
     }
 
     /// The five nodes of `cluster/large-site`, three of them in one site, where a call has a second copy.
@@ -114,6 +116,7 @@ impl<'lab> Cluster<'lab> {
     pub fn serve(&mut self) {
         self.start_all();
         self.wait_formed();
+        self.wait_voters(if self.members.len() < 3 { 1 } else { 3 });
         let mut tables = self.topology.tables.as_ref().expect("it has tables").text.clone();
         // An older release does not know the example's fraud settings.
         if self.members.iter().any(|member| member.executable() != crate::node::executable()) {
@@ -177,6 +180,18 @@ impl<'lab> Cluster<'lab> {
         if let Err(missing) = formation::wait(|| self.missing()) {
             panic!("the nodes did not form a cluster: {missing}\n{}", self.logs());
         }
+    }
+
+    /// Waits until every node knows of so many voters. They are promoted in steps, which may outlast the formation.
+    #[track_caller]
+    fn wait_voters(&self, least: usize) {
+        let voters = |status: Value| {
+            let nodes = status["nodes"].as_array().into_iter().flatten();
+            nodes.filter(|node| node["role"] != "learner").count()
+        };
+        wait_until("the voters are promoted", HANG_TIMEOUT, || {
+            self.members.iter().all(|member| member.status().map_or(0, voters) >= least)
+        });
     }
 
     /// Waits until every running node knows that all stored data of `name` has a copy. A node that fails before it has
