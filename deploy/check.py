@@ -129,6 +129,14 @@ def check_dashboards(known):
                         wrong(f"{where}: no such variable: ${used}")
 
 
+def check_data_sources():
+    """Grafana refuses to start with two default data sources, and the operator may already have one."""
+    for path in sorted((HERE / "grafana/provisioning/datasources").glob("*.yml")):
+        for source in yaml.safe_load(path.read_text())["datasources"]:
+            if source.get("isDefault"):
+                wrong(f"{path.relative_to(ROOT)}: {source['name']} must not be the default data source")
+
+
 def check_nodes_of_compose():
     """The nodes of compose.yaml must match cluster/three-sites, except for data_dir."""
     for path in sorted((HERE / "container/nodes").glob("*.toml")):
@@ -156,6 +164,7 @@ def main():
     known = code | recorded | OF_PROMETHEUS
     check_rules(known)
     check_dashboards(known)
+    check_data_sources()
     check_nodes_of_compose()
     for mistake in mistakes:
         print(mistake, file=sys.stderr)
