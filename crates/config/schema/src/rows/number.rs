@@ -181,7 +181,8 @@ table! {
         ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(CustomerRight::Forwarding),
         /// The address as free text, for your own records. It is not sent with calls.
         emergency_address: Option<String> = ANY_STRING_SYNTAX.read_by(|value| Ok(words(value)?.to_string())).optional(),
-        /// The address and callback number for emergency calls that present this DID.
+        /// The address and callback number for emergency calls that present this DID, unless the
+        /// [caller has its own](../routing/emergency.md#location).
         #[serde(default)]
         location: Option<Arc<Location>> = nested().optional().since(12),
         /// How calls to this DID are recorded.

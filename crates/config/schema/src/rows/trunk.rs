@@ -197,7 +197,8 @@ table! {
         ingress: Option<Ingress> = nested().optional(),
         /// Settings for calls sent to the peer.
         egress: Option<Egress> = nested().optional(),
-        /// The address and callback number for the trunk's emergency calls that get none from a DID.
+        /// The address and callback number for the trunk's emergency calls. Only a DID that leads to this trunk
+        /// overrides it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         location: Option<Arc<Location>> = nested().optional().since(14),
         /// Keeps [requests above 1,300 bytes](../partners/trunk-options.md#large-requests) on UDP instead of trying TCP.

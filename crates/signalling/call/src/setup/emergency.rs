@@ -15,7 +15,7 @@ use crate::message::pidf::{self, LocationBody};
 use crate::note::TraceNote;
 use crate::record::{EmergencyRole, Findings};
 use routing::{PlannedAttempts, View};
-use schema::{E164, Location};
+use schema::{Destination, E164, Location};
 use sip::Message;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const CDR_LOCATION_CALLER_SUPPLIED: &str = "caller-supplied";
 
 /// Where an emergency caller is, and how to call it back.
 struct EmergencyCallerSite {
-    party: schema::Destination,
+    party: Destination,
     location: Option<Location>,
     number: Option<E164>,
     /// `number` leads back to the caller, so calls to it may be callbacks.
@@ -40,8 +40,7 @@ impl EmergencyCallerSite {
             TrunkOrUser::User(user) => (user.location.as_deref(), user.caller),
             TrunkOrUser::Trunk(trunk) => (None, trunk.ingress.as_ref().and_then(|ingress| ingress.default_caller)),
         };
-        // A caller that may present any number must not get the address or the callbacks of another account.
-        let of_did = |number: E164| view.number(number).filter(|_| is_own(view, source, number))?.location.as_deref();
+        let of_did = |number: E164| did_location(view, source, default, number);
         // The policy may have replaced a branch office's DID with the main number.
         let candidates = [shown.filter(|_| shown != default), presented];
         let did = candidates.into_iter().flatten().find(|number| of_did(*number).is_some());
@@ -82,6 +81,30 @@ impl EmergencyCallerSite {
             core.out.push_back(Effect::ExpectCallback { caller, period });
         }
     }
+}
+
+/// The location of the DID `number`, if it can be that of the caller `source`, whose default caller ID is `default`.
+fn did_location<'v>(view: &'v View, source: &TrunkOrUser, default: Option<E164>, number: E164) -> Option<&'v Location> {
+    // A caller that may present any number must not get the address or the callbacks of another account.
+    if !is_own(view, source, number) {
+        return None;
+    }
+    let did = view.number(number)?;
+    let caller = source.destination();
+    // A central PBX serves several sites, and tells them apart by the DIDs that lead to it.
+    if did.to == caller {
+        return did.location.as_deref();
+    }
+    // A branch office may present the company's main number, whose address is the head office's.
+    if source.trunk().is_some_and(|trunk| trunk.location.is_some()) {
+        return None;
+    }
+    let leads_to_other_party = matches!(did.to, Destination::Trunk(_) | Destination::User(_));
+    let default_did = default.and_then(|default| view.number(default));
+    if leads_to_other_party && default_did.is_some_and(|own| own.to == caller && own.location.is_some()) {
+        return None;
+    }
+    did.location.as_deref()
 }
 
 /// The `default_caller` of the trunks of a party's account, unless they have different ones.

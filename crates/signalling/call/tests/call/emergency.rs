@@ -530,6 +530,35 @@ fn location_defaults_to_that_of_the_trunk_and_then_of_the_account() {
 }
 
 #[test]
+fn branch_that_presents_the_head_offices_did_sends_its_own_address() {
+    const BRANCH: &str = "+15125550100";
+    const AUSTIN: &str = "location = { country = 'US', state = 'TX', city = 'Austin', street = 'Oak St', \
+                          house_number = '2', postal_code = '78701' }";
+    let of_trunk = format!("{AUSTIN},");
+    let own_default = format!("default_caller = '{BRANCH}',");
+    for (trunk_keys, ingress_keys, did_keys, city, caller_id) in [
+        (&*of_trunk, String::new(), "", "Austin", DESK),
+        (&*of_trunk, format!("default_caller = '{DESK}',"), "", "Austin", DESK),
+        (&*of_trunk, format!("{own_default} caller_policy = 'replace',"), "", "Austin", BRANCH),
+        ("", own_default.clone(), AUSTIN, "Austin", DESK),
+        // Nothing shows that this trunk is anywhere else. It may be the head office's second one.
+        ("", own_default.clone(), "", "Denver", RECEPTION),
+    ] {
+        let tables = TABLES
+            .replace("ACME", "")
+            .replace(r#"name = "other","#, &format!("name = 'other', account = 'acme', {trunk_keys}"))
+            .replace(r#"from = ["192.0.2.3"]"#, &format!("{ingress_keys} from = ['192.0.2.3']"));
+        let did = format!("[[number]]\nnumber = '{BRANCH}'\naccount = 'acme'\nto = 'trunk:other'\n{did_keys}");
+        let mut world = world("", AgentScript::default());
+        world.node.view = view(&(tables + &did));
+        assert_eq!(dial(&mut world, OTHER, from(DESK), "911"), 200);
+        let text = String::from_utf8_lossy(sent(&world).bytes());
+        assert!(text.contains(&format!("<ca:A3>{city}<")), "{ingress_keys}: {text}");
+        assert!(sent(&world).get(Name::From).is_some_and(|from| from.contains(caller_id)), "{ingress_keys}: {text}");
+    }
+}
+
+#[test]
 fn trunk_that_may_not_transfer_joins_only_a_real_emergency_call() {
     const SECOND_LINE: usize = 3;
     for (number, by, other, suffix) in [
