@@ -31,7 +31,7 @@ fn a_relayed_call_stays_within_its_system_calls_and_written_bytes() {
         return;
     }
     let lab = Lab::alone();
-    // No port of so small a range is parked, so each call opens its own, whatever the timing.
+    // No parked port of so small a range is reused, so each call opens its own, whatever the timing.
     let mut node = Node::start_with_ports(&lab, &Tables::usual(&lab).with(WEBHOOK), 500);
     let mut strace = Command::new("strace");
     strace.args([

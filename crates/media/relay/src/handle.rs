@@ -9,6 +9,7 @@ use crate::interfaces::MediaInterfaces;
 use crate::lease::NodeLeaseDeadline;
 use crate::null_relay::{NullRelay, NullSession, PortPairs};
 use crate::parked_ports::ParkedPorts;
+use crate::port_history::{HistoryFile, PortHistory};
 use crate::port_pool::{PortPair, PortPool};
 use crate::session::MAX_STREAMS_PER_SESSION;
 use crate::slots::{SessionSockets, SideSockets};
@@ -16,7 +17,7 @@ use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
 use crate::{
     AudioTapListener, AudioTapPurpose, BridgeAudioSender, Error, MediaEngineCommand, Options, PortRequest,
-    RecorderForkTarget, RemoteAddress, SessionId, Side, StreamSdpUpdate, stray_media,
+    RecorderForkTarget, RemoteAddress, SessionId, Side, StreamSdpUpdate, port_reuse,
 };
 use dtls::Identity;
 use parking_lot::Mutex;
@@ -65,8 +66,10 @@ pub(crate) struct WorkerSharedState {
 
 pub(crate) struct RelayState {
     pub(crate) options: Options,
-    interfaces: MediaInterfaces,
+    pub(crate) interfaces: MediaInterfaces,
     pub(crate) pool: Mutex<PortPool>,
+    pub(crate) history: Mutex<PortHistory>,
+    pub(crate) history_file: Option<Mutex<HistoryFile>>,
     /// The relay workers, followed by the engine workers.
     pub(crate) shards: Vec<WorkerSharedState>,
     /// The sessions that have streams to an external recorder.
@@ -112,16 +115,8 @@ impl Handle {
         }
         let interfaces = MediaInterfaces::new(&options);
         let mut pool = PortPool::new(&options, &interfaces);
-        if !options.still && !options.listens.is_zero() {
-            let strays = stray_media::find(&options, &pool.pairs());
-            if !strays.is_empty() {
-                tracing::info!(
-                    ports = strays.len(),
-                    "relay: peers of ended calls still send to some media ports; those ports are allocated last"
-                );
-                pool.put_last(&strays);
-            }
-        }
+        let history_file = options.history_file.clone().map(|path| HistoryFile::new(path, &options.addresses));
+        let history = port_reuse::recover(&options, history_file.as_ref(), &mut pool);
         let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(NullRelay::default);
@@ -129,6 +124,8 @@ impl Handle {
             options,
             interfaces,
             pool,
+            history: Mutex::new(history),
+            history_file: history_file.map(Mutex::new),
             shards,
             forks,
             links: Default::default(),
@@ -388,7 +385,6 @@ impl Handle {
         for shard in &self.shared.shards {
             shard.counters.add_to(&mut sum);
             sum.refused += shard.queue.refused();
-            sum.free_pairs += shard.parked.lock().count() as u64;
         }
         sum
     }
@@ -459,7 +455,7 @@ impl Handle {
         Ok((taken, local))
     }
 
-    /// Tries port pairs until one binds. A pair in use elsewhere goes to the back of the pool.
+    /// Tries port pairs until one binds. A pair in use elsewhere is set aside.
     pub(crate) fn bind_endpoint(&self, peer: IpAddr) -> Result<SideSockets, Error> {
         let options = &self.shared.options;
         for _ in 0..BIND_ATTEMPTS {
@@ -469,10 +465,11 @@ impl Handle {
                 Ok([rtp, rtcp]) => {
                     return Ok(SideSockets { offloaded: None, shared: None, rtp: Some(rtp), rtcp: Some(rtcp), pair });
                 }
+                Err(error) if is_taken(&error) => self.shared.pool.lock().set_aside((options.clock)(), pair),
                 Err(error) => {
                     self.shared.pool.lock().put(pair);
                     let may_retry = matches!(error, Error::DescriptorsExhausted) && self.shared.close_parked();
-                    if !is_taken(&error) && !may_retry {
+                    if !may_retry {
                         return Err(error);
                     }
                 }
@@ -493,45 +490,6 @@ fn is_taken(error: &Error) -> bool {
 }
 
 impl RelayState {
-    /// Closes the endpoints' sockets, and only then returns their ports to the pool.
-    pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = SideSockets>) {
-        let pairs: SmallVec<[PortPair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
-        self.put_back(pairs);
-    }
-
-    fn put_back(&self, pairs: impl IntoIterator<Item = PortPair>) {
-        let mut pool = self.pool.lock();
-        pairs.into_iter().for_each(|pair| pool.put(pair));
-    }
-
-    pub(crate) fn take(&self, peer: IpAddr) -> Option<PortPair> {
-        let pair = self.pool.lock().take(&self.interfaces, peer)?;
-        let is_scarce = !self.pool.lock().has_plenty(pair.address);
-        if is_scarce {
-            self.close_parked();
-        }
-        Some(pair)
-    }
-
-    fn unpark(&self, worker: usize, peer: IpAddr) -> Option<SideSockets> {
-        let address = self.pool.lock().best_address(&self.interfaces, peer)?;
-        self.shards[worker].parked.lock().take(|endpoint| endpoint.pair.address == address)
-    }
-
-    /// Closes all parked ports, and returns whether there were any.
-    pub(crate) fn close_parked(&self) -> bool {
-        let endpoints = Vec::from_iter(self.shards.iter().flat_map(|shard| shard.parked.lock().clear()));
-        let has_any = !endpoints.is_empty();
-        self.give_back(endpoints);
-        has_any
-    }
-
-    /// Handles a packet for a port that has no session, and may be parked at `worker`.
-    pub(crate) fn handle_stray(&self, now: primitives::clock::Instant, worker: usize, pair: PortPair) {
-        let noisy = self.shards[worker].parked.lock().handle_packet(now, pair);
-        self.give_back(noisy);
-    }
-
     fn keeps(&self, port: &PortRequest) -> bool {
         port.held.is_some() && self.pool.lock().keeps(&self.interfaces, port)
     }

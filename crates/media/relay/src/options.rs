@@ -8,6 +8,7 @@ use primitives::clock::Instant;
 use primitives::ip::IpRoutingTable;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use transcoder::CpuBudget;
@@ -45,6 +46,9 @@ pub struct Options {
     /// How long to listen at startup for packets from a previous process's calls. Ports that receive any are allocated
     /// last. Should exceed the packet interval; zero disables this.
     pub listens: Duration,
+    /// The file in which the recent parties of each port are kept for the next process. See
+    /// [`crate::Handle::save_port_history`].
+    pub history_file: Option<PathBuf>,
     /// The number of packet forwarding threads: at least one, and ideally one per core.
     pub workers: usize,
     /// The kernel fast path from [`Self::load_fast_path`], if it is used. It also needs
@@ -91,6 +95,7 @@ impl Options {
             ports,
             start: 0,
             listens: Duration::ZERO,
+            history_file: None,
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
             kernel: None,
             shared_sockets: None,

@@ -1,10 +1,8 @@
-//! The ports of ended calls that a worker keeps open for its next calls, because opening and closing them takes twenty
-//! system calls.
+//! The ports of ended calls, which a worker keeps open to see whether their parties go on sending.
 //!
-//! A new call must never get the former party's audio. So the worker keeps reading a parked port, offers it only after
-//! a quarantine, and closes it if that party goes on sending.
+//! A busy worker also gives them to new calls, because opening and closing a pair takes twenty system calls.
 
-use crate::port_pool::PortPair;
+use crate::port_pool::{MAX_PORTS_CONSIDERED, PortPair};
 use crate::slots::SideSockets;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -12,56 +10,86 @@ use std::time::Duration;
 
 /// How long packets may still arrive after a call has ended.
 const POST_CALL_PACKET_PERIOD: Duration = Duration::from_secs(1);
-/// How long a port is parked before its reuse. It includes an RTCP interval (RFC 3550 §6.2) after the late packets.
+/// How long a parked port must be quiet before its reuse. It includes an RTCP interval (RFC 3550 §6.2).
 const PORT_QUARANTINE_PERIOD: Duration = Duration::from_secs(6);
-/// How long an unused port stays open.
+/// How long a quiet port stays open.
 const PARKED_PORT_TIMEOUT: Duration = Duration::from_secs(15);
+
+struct ParkedPort {
+    endpoint: SideSockets,
+    call_ended: Instant,
+    /// The end of the call, or the last packet after it.
+    quiet_since: Instant,
+}
 
 /// One worker's parked ports.
 #[derive(Default)]
 pub(crate) struct ParkedPorts {
-    /// With the time at which each was parked, oldest first.
-    endpoints: VecDeque<(Instant, SideSockets)>,
+    /// The one that has been quiet for longest comes first.
+    ports: VecDeque<ParkedPort>,
     /// The time up to which the worker has read their packets.
     checked: Instant,
 }
 
 impl ParkedPorts {
     pub(crate) fn count(&self) -> usize {
-        self.endpoints.len()
+        self.ports.len()
     }
 
     pub(crate) fn push(&mut self, now: Instant, endpoint: SideSockets) {
-        self.endpoints.push_back((now, endpoint));
+        self.ports.push_back(ParkedPort { endpoint, call_ended: now, quiet_since: now });
     }
 
-    /// Takes the oldest endpoint that has passed its quarantine and `fits`.
-    pub(crate) fn take(&mut self, fits: impl Fn(&SideSockets) -> bool) -> Option<SideSockets> {
-        let mut ready =
-            self.endpoints.iter().take_while(|(since, _)| self.checked.since(*since) >= PORT_QUARANTINE_PERIOD);
-        let at = ready.position(|(_, endpoint)| fits(endpoint))?;
-        self.endpoints.remove(at).map(|(_, endpoint)| endpoint)
+    /// Takes the first endpoint at a local address that has passed its quarantine and `suits`.
+    pub(crate) fn take_for_reuse(&mut self, address: u8, suits: impl Fn(PortPair) -> bool) -> Option<SideSockets> {
+        let rested =
+            self.ports.iter().take_while(|port| self.checked.since(port.quiet_since) >= PORT_QUARANTINE_PERIOD);
+        let (index, _) = rested
+            .map(|port| &port.endpoint)
+            .enumerate()
+            .filter(|(_, endpoint)| endpoint.pair.address == address && endpoint.has_both_ports())
+            .take(MAX_PORTS_CONSIDERED)
+            .find(|(_, endpoint)| suits(endpoint.pair))?;
+        self.ports.remove(index).map(|port| port.endpoint)
     }
 
-    /// Discards a packet that has arrived at `pair`. Returns its endpoint if that must be closed.
+    /// Since when the first port at a local address has been quiet.
+    pub(crate) fn quiet_since(&self, address: u8) -> Option<Instant> {
+        self.ports.iter().find(|port| port.endpoint.pair.address == address).map(|port| port.quiet_since)
+    }
+
+    /// Takes the endpoint that has been quiet for longest, at one local address or at any.
+    pub(crate) fn take_first(&mut self, address: Option<u8>) -> Option<SideSockets> {
+        let is_wanted = |port: &ParkedPort| address.is_none_or(|address| port.endpoint.pair.address == address);
+        let index = self.ports.iter().position(is_wanted)?;
+        self.ports.remove(index).map(|port| port.endpoint)
+    }
+
+    /// The sockets of a parked pair.
+    pub(crate) fn endpoint(&self, pair: PortPair) -> Option<&SideSockets> {
+        self.ports.iter().map(|port| &port.endpoint).rfind(|endpoint| endpoint.pair == pair)
+    }
+
+    /// Notes that a packet has arrived at `pair`. Returns its endpoint if the packet is too late to be one that was in
+    /// flight when the call ended.
     pub(crate) fn handle_packet(&mut self, now: Instant, pair: PortPair) -> Option<SideSockets> {
-        let at = self.endpoints.iter().rposition(|(_, endpoint)| endpoint.pair == pair)?;
-        let (since, endpoint) = &self.endpoints[at];
-        if now.since(*since) > POST_CALL_PACKET_PERIOD {
-            return self.endpoints.remove(at).map(|(_, endpoint)| endpoint);
+        let index = self.ports.iter().rposition(|port| port.endpoint.pair == pair)?;
+        let port = self.ports.remove(index)?;
+        if now.since(port.call_ended) > POST_CALL_PACKET_PERIOD {
+            return Some(port.endpoint);
         }
-        endpoint.sockets().for_each(|(_, socket)| _ = socket.recv_from(&mut [0]));
+        self.ports.push_back(ParkedPort { quiet_since: now, ..port });
         None
     }
 
-    /// Notes that all packets until `now` were handled, and returns the endpoints that have been unused for too long.
+    /// Notes that all packets until `now` were handled, and returns the endpoints that have been quiet for long enough.
     pub(crate) fn sweep(&mut self, now: Instant) -> Vec<SideSockets> {
         self.checked = now;
-        let expired = self.endpoints.partition_point(|(since, _)| now.since(*since) >= PARKED_PORT_TIMEOUT);
-        self.endpoints.drain(..expired).map(|(_, endpoint)| endpoint).collect()
+        let expired = self.ports.partition_point(|port| now.since(port.quiet_since) >= PARKED_PORT_TIMEOUT);
+        self.ports.drain(..expired).map(|port| port.endpoint).collect()
     }
 
     pub(crate) fn clear(&mut self) -> Vec<SideSockets> {
-        self.endpoints.drain(..).map(|(_, endpoint)| endpoint).collect()
+        self.ports.drain(..).map(|port| port.endpoint).collect()
     }
 }

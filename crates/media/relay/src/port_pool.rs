@@ -1,19 +1,22 @@
 //! The pool of free media port pairs for all addresses.
 //!
 //! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
-//! a new one. Only [parked](crate::parked_ports) pairs, which are watched for such packets, are reused sooner.
+//! a new one. [Parked](crate::parked_ports) pairs and those that are set aside are counted as available, because a call
+//! gets them rather than none.
 
-use crate::ended_streams::PreviousCallStreams;
 use crate::interfaces::MediaInterfaces;
 use crate::{Options, PortRequest};
-use rustc_hash::FxHashMap;
+use primitives::clock::Instant;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// The most pairs per address that are reserved for emergency calls. A small range reserves 1% of its pairs.
 const MAX_EMERGENCY_CALL_PORT_PAIRS: usize = 20;
-/// With fewer free pairs at an address, none is kept [parked](crate::parked_ports).
-const PORT_PARKING_MIN_FREE_PAIRS: usize = 256;
+/// How many pairs are examined for one that suits a peer.
+pub(crate) const MAX_PORTS_CONSIDERED: usize = 16;
+/// How long a pair that still receives, or that another program uses, is allocated only if there is no other.
+const SET_ASIDE_PERIOD: Duration = Duration::from_secs(600);
 
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -24,29 +27,40 @@ pub(crate) struct PortPair {
     pub(crate) port: u16,
 }
 
-/// The free RTP/RTCP port pairs, in one queue per local media address.
+/// The pairs of one local address that no call uses.
+#[derive(Clone, Default)]
+struct AvailablePairs {
+    free: VecDeque<PortPair>,
+    /// With the time at which each was set aside, oldest first.
+    set_aside: VecDeque<(Instant, PortPair)>,
+    /// The number of those that the workers hold.
+    parked: usize,
+}
+
+impl AvailablePairs {
+    fn count(&self) -> usize {
+        self.free.len() + self.set_aside.len() + self.parked
+    }
+}
+
+/// The available RTP/RTCP port pairs of each local media address.
 pub(crate) struct PortPool {
-    free: Vec<VecDeque<PortPair>>,
+    rows: Vec<AvailablePairs>,
     /// The number of pairs per address that are reserved for emergency calls.
     reserved: usize,
-    pub(crate) ended_streams: FxHashMap<PortPair, PreviousCallStreams>,
 }
 
 impl PortPool {
     /// Creates a pool in which all RTP/RTCP port pairs of all usable media addresses are free.
     pub(crate) fn new(options: &Options, interfaces: &MediaInterfaces) -> Self {
-        let mut free = vec![VecDeque::new(); options.addresses.len()];
+        let mut rows = vec![AvailablePairs::default(); options.addresses.len()];
         for address in interfaces.used() {
-            let row = &mut free[usize::from(address)];
-            row.extend(options.pairs().map(|port| PortPair { address, port }));
-            let start = options.start.checked_rem(row.len()).unwrap_or(0);
-            row.rotate_left(start);
+            let free = &mut rows[usize::from(address)].free;
+            free.extend(options.pairs().map(|port| PortPair { address, port }));
+            let start = options.start.checked_rem(free.len()).unwrap_or(0);
+            free.rotate_left(start);
         }
-        Self {
-            free,
-            reserved: (options.pairs().count() / 100).min(MAX_EMERGENCY_CALL_PORT_PAIRS),
-            ended_streams: FxHashMap::default(),
-        }
+        Self { rows, reserved: (options.pairs().count() / 100).min(MAX_EMERGENCY_CALL_PORT_PAIRS) }
     }
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
@@ -56,16 +70,11 @@ impl PortPool {
 
     /// The number of free pairs besides the reserved ones.
     pub(crate) fn spare(&self) -> usize {
-        self.free.iter().map(|row| row.len().saturating_sub(self.reserved)).sum()
+        self.rows.iter().map(|row| row.count().saturating_sub(self.reserved)).sum()
     }
 
     fn has_spare_at(&self, addresses: &[u8]) -> bool {
-        addresses.iter().any(|address| self.free[usize::from(*address)].len() > self.reserved)
-    }
-
-    /// Whether an address has so many free pairs that no call will miss the parked ones.
-    pub(crate) fn has_plenty(&self, address: u8) -> bool {
-        self.free[usize::from(address)].len() >= PORT_PARKING_MIN_FREE_PAIRS
+        addresses.iter().any(|address| self.rows[usize::from(*address)].count() > self.reserved)
     }
 
     /// Whether a side can keep the port that it already has, because that port's address is one that the party would
@@ -79,16 +88,23 @@ impl PortPool {
             || (spare.iter().any(is_held) && !self.has_spare_at(&routed))
     }
 
-    /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
-    /// free pairs, to spread the load.
-    pub(crate) fn take(&mut self, interfaces: &MediaInterfaces, peer: IpAddr) -> Option<PortPair> {
-        let best = self.best_address(interfaces, peer)?;
-        self.free[usize::from(best)].pop_front()
+    /// Takes the first free pair that `suits`, or else the first.
+    pub(crate) fn take_free(&mut self, address: u8, suits: impl Fn(PortPair) -> bool) -> Option<PortPair> {
+        let free = &mut self.rows[usize::from(address)].free;
+        let index = free.iter().take(MAX_PORTS_CONSIDERED).position(|pair| suits(*pair));
+        free.remove(index.unwrap_or(0))
     }
 
-    /// The address from which [`Self::take`] would take.
+    /// Takes the first free pair, or else the one that has been set aside for longest.
+    pub(crate) fn take_any(&mut self, address: u8) -> Option<PortPair> {
+        let row = &mut self.rows[usize::from(address)];
+        row.free.pop_front().or_else(|| row.set_aside.pop_front().map(|(_, pair)| pair))
+    }
+
+    /// The address at which `peer` gets a pair. Among the nearest addresses, it is the one with the most available
+    /// pairs, to spread the load.
     pub(crate) fn best_address(&self, interfaces: &MediaInterfaces, peer: IpAddr) -> Option<u8> {
-        let free = |address: u8| self.free[usize::from(address)].len();
+        let free = |address: u8| self.rows[usize::from(address)].count();
         interfaces.routed(peer).iter().find_map(|addresses| {
             let has_some = addresses.iter().copied().filter(|address| free(*address) > 0);
             // Reversed so that the first wins a tie.
@@ -97,27 +113,56 @@ impl PortPool {
     }
 
     pub(crate) fn put(&mut self, pair: PortPair) {
-        if let Some(row) = self.free.get_mut(usize::from(pair.address)) {
-            row.push_back(pair);
+        self.rows[usize::from(pair.address)].free.push_back(pair);
+    }
+
+    pub(crate) fn note_parked(&mut self, pair: PortPair) {
+        self.rows[usize::from(pair.address)].parked += 1;
+    }
+
+    pub(crate) fn note_unparked(&mut self, pair: PortPair) {
+        self.rows[usize::from(pair.address)].parked -= 1;
+    }
+
+    /// Returns a pair that should not be used for a while.
+    pub(crate) fn set_aside(&mut self, now: Instant, pair: PortPair) {
+        self.rows[usize::from(pair.address)].set_aside.push_back((now, pair));
+    }
+
+    /// Sets aside those of `pairs` that are free, and returns their number.
+    pub(crate) fn set_aside_free(&mut self, now: Instant, pairs: &HashSet<PortPair>) -> usize {
+        let found: Vec<PortPair> = self.pairs().into_iter().filter(|pair| pairs.contains(pair)).collect();
+        for row in &mut self.rows {
+            row.free.retain(|pair| !pairs.contains(pair));
         }
+        for pair in &found {
+            self.set_aside(now, *pair);
+        }
+        found.len()
+    }
+
+    /// Frees the pairs of an address that have been set aside for long enough.
+    pub(crate) fn restore_set_aside(&mut self, address: u8, now: Instant) {
+        let row = &mut self.rows[usize::from(address)];
+        let due = row.set_aside.partition_point(|(since, _)| now.since(*since) >= SET_ASIDE_PERIOD);
+        row.free.extend(row.set_aside.drain(..due).map(|(_, pair)| pair));
     }
 
     /// All free port pairs, in allocation order.
     pub(crate) fn pairs(&self) -> Vec<PortPair> {
-        self.free.iter().flatten().copied().collect()
+        self.rows.iter().flat_map(|row| &row.free).copied().collect()
     }
 
-    /// Moves these port pairs to the back of their queues, so that they are allocated last.
-    pub(crate) fn put_last(&mut self, pairs: &HashSet<PortPair>) {
-        for row in &mut self.free {
-            let (last, first): (Vec<PortPair>, Vec<PortPair>) = row.drain(..).partition(|pair| pairs.contains(pair));
-            row.extend(first.into_iter().chain(last));
+    /// Orders the free pairs by `key`. Those with equal keys keep their order.
+    pub(crate) fn sort_by_key(&mut self, key: impl Fn(PortPair) -> u32) {
+        for row in &mut self.rows {
+            row.free.make_contiguous().sort_by_cached_key(|pair| key(*pair));
         }
     }
 
-    /// The number of free RTP/RTCP port pairs.
+    /// The number of available RTP/RTCP port pairs.
     pub(crate) fn len(&self) -> usize {
-        self.free.iter().map(VecDeque::len).sum()
+        self.rows.iter().map(AvailablePairs::count).sum()
     }
 }
 
@@ -132,6 +177,12 @@ mod tests {
     fn pool(options: &Options) -> (PortPool, MediaInterfaces) {
         let interfaces = MediaInterfaces::new(options);
         (PortPool::new(options, &interfaces), interfaces)
+    }
+
+    impl PortPool {
+        fn take(&mut self, interfaces: &MediaInterfaces, peer: IpAddr) -> Option<PortPair> {
+            self.take_any(self.best_address(interfaces, peer)?)
+        }
     }
 
     fn with(addresses: u8) -> (PortPool, MediaInterfaces) {
@@ -150,6 +201,24 @@ mod tests {
         pool.0.put(first);
         let next = drained(&mut pool, V4);
         assert_eq!((next.len(), next.last()), (4, Some(&first)));
+    }
+
+    #[test]
+    fn pair_that_does_not_suit_is_skipped_unless_none_does() {
+        let (mut pool, _) = with(1);
+        assert_eq!(pool.take_free(0, |pair| pair.port > 20002).map(|pair| pair.port), Some(20004));
+        assert_eq!(pool.take_free(0, |_| false).map(|pair| pair.port), Some(20000));
+    }
+
+    #[test]
+    fn pair_that_was_set_aside_is_free_again_after_ten_minutes() {
+        let (mut pool, _) = with(1);
+        let pair = pool.take_any(0).expect("four pairs");
+        pool.set_aside(Instant::ORIGIN, pair);
+        for (seconds, free) in [(599, 3), (600, 4)] {
+            pool.restore_set_aside(0, Instant::ORIGIN + Duration::from_secs(seconds));
+            assert_eq!((pool.pairs().len(), pool.len()), (free, 4));
+        }
     }
 
     #[test]

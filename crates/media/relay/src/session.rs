@@ -17,11 +17,11 @@ mod rtp;
 mod srtp_guard;
 mod stream;
 
-use crate::ended_streams::PreviousCallStreams;
 use crate::{Component, DropReason, SessionEvent, Side, StreamSdpUpdate};
 use arrival::TakeoverMediaCheck;
 use dtls::Identity;
 use handshake::HandshakeOutcome;
+use latch::RtpLatch;
 use monitor::AudioMonitor;
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
@@ -159,14 +159,9 @@ impl Session {
         self.own.latch_from = networks;
     }
 
-    /// Ignores the streams of earlier calls, given for side A and side B of each stream.
-    pub(crate) fn ignore_streams(&mut self, ended: impl Iterator<Item = PreviousCallStreams>) {
-        self.streams.iter_mut().flat_map(Stream::latches).zip(ended).for_each(|(latch, ended)| latch.ended = ended);
-    }
-
-    /// The streams that the next calls on these ports must ignore, in the same order.
-    pub(crate) fn streams_after_release(&mut self) -> impl Iterator<Item = PreviousCallStreams> {
-        self.streams.iter_mut().flat_map(Stream::latches).map(|latch| latch.streams_after_release())
+    /// The latching state of one side of a stream.
+    pub(crate) fn latch_mut(&mut self, stream: usize, side: Side) -> Option<&mut RtpLatch> {
+        Some(self.streams.get_mut(stream)?.latch_mut(side))
     }
 
     /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS_PER_SESSION`].

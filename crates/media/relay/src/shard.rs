@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 
 /// The interval for publishing metrics.
 const METRICS_PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval for saving the port history. A crash loses the changes of the last one.
+const PORT_HISTORY_SAVE_INTERVAL: Duration = Duration::from_millis(200);
 /// The most restarts of a worker thread within [`WORKER_RESTART_WINDOW`]. If it dies more often, its supervising actor
 /// fails too.
 const MAX_WORKER_RESTARTS: usize = 3;
@@ -25,6 +27,8 @@ const WORKER_RESTART_WINDOW: Duration = Duration::from_secs(60);
 pub enum ShardMessage {
     /// Publish the metrics.
     Publish,
+    /// Save the port history.
+    SavePortHistory,
     /// The worker thread exited unexpectedly.
     WorkerDied,
 }
@@ -42,6 +46,8 @@ struct ShardActorState {
     index: usize,
     thread: Option<JoinHandle<()>>,
     deaths: VecDeque<Instant>,
+    /// The last save of the port history.
+    saving: Option<tokio::task::JoinHandle<()>>,
 }
 
 /// Starts the actor and worker of shard `index`, linked under `supervisor`. Stopping the actor stops the worker. The
@@ -71,10 +77,18 @@ impl Actor for ShardActor {
         myself: ActorRef<ShardMessage>,
         start: ShardArguments,
     ) -> Result<ShardActorState, ActorProcessingErr> {
-        let mut state =
-            ShardActorState { handle: start.handle, index: start.index, thread: None, deaths: VecDeque::new() };
+        let mut state = ShardActorState {
+            handle: start.handle,
+            index: start.index,
+            thread: None,
+            deaths: VecDeque::new(),
+            saving: None,
+        };
         state.start(&myself)?;
         myself.send_interval(METRICS_PUBLISH_INTERVAL, || ShardMessage::Publish);
+        if state.index == 0 && state.handle.shared.history_file.is_some() {
+            myself.send_interval(PORT_HISTORY_SAVE_INTERVAL, || ShardMessage::SavePortHistory);
+        }
         Ok(state)
     }
 
@@ -86,6 +100,7 @@ impl Actor for ShardActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             ShardMessage::Publish => publish(&state.handle, state.index),
+            ShardMessage::SavePortHistory => state.save_port_history(),
             ShardMessage::WorkerDied => state.restart(&myself)?,
         }
         Ok(())
@@ -117,6 +132,15 @@ impl ShardActorState {
         };
         self.thread = Some(start_worker(&self.handle, self.index, ended)?);
         Ok(())
+    }
+
+    /// Starts a save without waiting for it, because a slow disk must not delay the restart of a worker.
+    fn save_port_history(&mut self) {
+        let is_saving = self.saving.as_ref().is_some_and(|saving| !saving.is_finished());
+        if !is_saving && self.handle.shared.history.lock().has_unsaved_changes() {
+            let handle = self.handle.clone();
+            self.saving = Some(tokio::task::spawn_blocking(move || handle.save_port_history()));
+        }
     }
 
     fn restart(&mut self, myself: &ActorRef<ShardMessage>) -> Result<(), ActorProcessingErr> {

@@ -1,9 +1,8 @@
 //! One worker's sessions, indexed by their sockets' tokens.
 
-use crate::ended_streams::PreviousCallStreams;
 use crate::event::{EventSink, RtcpTap};
 use crate::listeners::AudioTapListeners;
-use crate::port_pool::{PortPair, PortPool};
+use crate::port_pool::PortPair;
 use crate::session::Session;
 use crate::shared_sockets::SharedSocketPortPair;
 use crate::socket::MediaSocket;
@@ -34,6 +33,11 @@ impl SideSockets {
             Component::Rtp => self.rtp.as_ref(),
             Component::Rtcp => self.rtcp.as_ref(),
         }
+    }
+
+    /// Whether the RTCP port is open too, as a new call needs it.
+    pub(crate) const fn has_both_ports(&self) -> bool {
+        self.shared.is_some() || self.rtcp.is_some()
     }
 
     /// The open sockets.
@@ -110,20 +114,8 @@ pub(crate) struct SessionSlot {
     pub(crate) listeners: Option<Box<AudioTapListeners>>,
     /// The last [`crate::SessionEvent::SurvivesCrash`].
     pub(crate) survives_crash: bool,
-}
-
-impl SessionSlot {
-    /// Ignores the streams of earlier calls on the session's ports.
-    pub(crate) fn ignore_ended_streams(&mut self, pool: &PortPool) {
-        let ended = |endpoint: &SideSockets| pool.ended_streams.get(&endpoint.pair).copied().unwrap_or_default();
-        self.session.ignore_streams(self.endpoints.iter().flatten().map(ended));
-    }
-
-    /// The streams that the next call on each of the session's ports must ignore.
-    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(PortPair, PreviousCallStreams); 2]> {
-        let pairs = self.endpoints.iter().flatten().map(|endpoint| endpoint.pair);
-        pairs.zip(self.session.streams_after_release()).collect()
-    }
+    /// A side has sent its first packet, which the port history does not have yet.
+    pub(crate) has_new_source: bool,
 }
 
 /// Identifies one socket by slot, stream, side and component.

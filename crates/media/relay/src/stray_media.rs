@@ -5,8 +5,8 @@
 
 use crate::Options;
 use crate::port_pool::PortPair;
-use crate::socket::{MediaSocket, open};
-use std::collections::HashSet;
+use crate::session::Session;
+use crate::socket::{MediaSocket, PACKET_BUFFER_BYTES, open};
 use std::net::SocketAddr;
 
 /// The number of media ports that are checked for stray packets at once. Each needs a file descriptor.
@@ -17,9 +17,18 @@ const STRAY_SCAN_READS_PER_BATCH: u32 = 6;
 /// Opening them all takes several packet intervals, so they are also read in between.
 const STRAY_SCAN_OPENS_PER_READ: usize = 256;
 
-/// The port pairs whose RTP port receives a packet within [`Options::listens`].
-pub(crate) fn find(options: &Options, pairs: &[PortPair]) -> HashSet<PortPair> {
-    let mut found = HashSet::new();
+/// The first packet at a port without a call.
+pub(crate) struct StrayPacket {
+    pub(crate) pair: PortPair,
+    pub(crate) source: SocketAddr,
+    /// 0 unless it is RTP.
+    pub(crate) ssrc: u32,
+}
+
+/// The packets that the RTP ports of `pairs` receive within [`Options::listens`].
+pub(crate) fn find(options: &Options, pairs: &[PortPair]) -> Vec<StrayPacket> {
+    let mut found = Vec::new();
+    let mut buffer = [0; PACKET_BUFFER_BYTES];
     for some in pairs.chunks(STRAY_SCAN_BATCH_PORTS) {
         // Skip ports that cannot be bound; allocation detects them later.
         let opened = |pair: &PortPair| {
@@ -33,8 +42,12 @@ pub(crate) fn find(options: &Options, pairs: &[PortPair]) -> HashSet<PortPair> {
                 Some(pairs) => sockets.extend(pairs.iter().filter_map(opened)),
                 None => std::thread::sleep(options.listens / STRAY_SCAN_READS_PER_BATCH),
             }
-            let heard = sockets.extract_if(.., |(_, socket)| socket.recv_from(&mut [0; 16]).is_ok());
-            found.extend(heard.map(|(pair, _)| pair));
+            sockets.retain(|(pair, socket)| {
+                let Ok((length, source)) = socket.recv_from(&mut buffer) else { return true };
+                let ssrc = Session::parse(&buffer[..length]).map_or(0, |rtp| rtp.ssrc);
+                found.push(StrayPacket { pair: *pair, source, ssrc });
+                false
+            });
         }
     }
     found

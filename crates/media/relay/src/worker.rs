@@ -12,6 +12,7 @@
 mod engines;
 mod offload;
 mod packets;
+mod parties;
 mod sharing;
 
 use crate::command::{OpenSessionRequest, ResolvedHost, SessionSocketChange, WorkerCommand};
@@ -27,7 +28,7 @@ use crate::{Component, EventSink, FinalSessionStats, SessionEvent, SessionId, Si
 use engines::MediaEngineTimers;
 use primitives::clock::{Instant, Wall};
 use sharing::SharedSocketState;
-use smallvec::{SmallVec, smallvec};
+use smallvec::smallvec;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -47,6 +48,8 @@ const MAX_EPOLL_EVENTS: usize = 512;
 /// The most port pairs that all workers park, which serves about 300 CPS. They take at most a quarter of the open
 /// files.
 const MAX_PARKED_PORT_PAIRS: u64 = 4096;
+/// The engine workers park this many times fewer besides, because they only watch the ports.
+const ENGINE_PARKING_DIVISOR: usize = 8;
 
 pub(crate) struct Worker {
     handle: Handle,
@@ -72,8 +75,13 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn new(handle: Handle, index: usize) -> io::Result<Self> {
-        let parking_limit =
-            MAX_PARKED_PORT_PAIRS.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
+        let options = &handle.shared.options;
+        let parked_pairs = MAX_PARKED_PORT_PAIRS.min(crate::sys::descriptor_limit() / 8) as usize;
+        let parking_limit = if index < options.workers {
+            parked_pairs / options.workers
+        } else {
+            parked_pairs / ENGINE_PARKING_DIVISOR / options.engine_workers
+        };
         let poller = SocketPoller::new()?;
         poller.epoll.add_wakeup(&handle.shared.shards[index].queue.wakeup, SocketToken::WAKEUP)?;
         let (slots, commands, tally) = (SessionSlots::default(), VecDeque::new(), UnpublishedWorkerCounters::default());
@@ -136,7 +144,7 @@ impl Worker {
                 // A port leaves its quarantine only once all that has arrived was read.
                 if !has_more {
                     let expired = self.shard().parked.lock().sweep(now);
-                    self.handle.shared.give_back(expired);
+                    self.handle.shared.free_parked(expired);
                 }
             }
             self.handle_deadlines(now);
@@ -159,7 +167,8 @@ impl Worker {
         let end = |endpoints, events, stats| {
             let _ = catch_unwind(AssertUnwindSafe(|| release(&self.handle, self.index, endpoints, &events, stats)));
         };
-        for slot in self.slots.drain() {
+        for mut slot in self.slots.drain() {
+            slot.leave_ports(&self.handle.shared);
             let stats = FinalSessionStats { failed, ..slot.session.stats(now) };
             end(slot.endpoints, slot.events, stats);
         }
@@ -171,7 +180,8 @@ impl Worker {
                 WorkerCommand::Change(_, change) => {
                     self.handle.shared.give_back(change.endpoints.into_iter().flatten().flatten());
                 }
-                WorkerCommand::Adopt(slot) => {
+                WorkerCommand::Adopt(mut slot) => {
+                    slot.leave_ports(&self.handle.shared);
                     end(slot.endpoints, slot.events, FinalSessionStats { failed, ..slot.session.stats(now) })
                 }
                 WorkerCommand::Update(..)
@@ -214,12 +224,15 @@ impl Worker {
             let token = match user {
                 SocketUsage::Session(token) => token,
                 SocketUsage::Parked(pair) => {
-                    self.handle.shared.handle_stray(now, self.index, pair);
+                    self.handle.shared.read_parked(now, self.index, pair, buffer);
                     continue;
                 }
             };
             if let Some(slot) = self.slots.at(token.slot) {
                 slot.read(now, round, token, buffer, &mut self.tally);
+                if slot.has_new_source {
+                    slot.record_parties(&self.handle.shared);
+                }
                 slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
                 self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());
@@ -243,7 +256,7 @@ impl Worker {
             let Some(command) = self.redirect(command) else { continue };
             match command {
                 WorkerCommand::Open(opening) => self.open(now, *opening),
-                WorkerCommand::Change(id, change) => self.change(id, *change),
+                WorkerCommand::Change(id, change) => self.change(now, id, *change),
                 WorkerCommand::Update(id, update) => self.update(now, id, *update),
                 WorkerCommand::Locate(id, found) => self.locate(now, id, &found),
                 WorkerCommand::Watch(id) => self.listen(now, id),
@@ -282,8 +295,13 @@ impl Worker {
             service: None,
             listeners: None,
             survives_crash: false,
+            has_new_source: false,
         });
-        slot.ignore_ended_streams(&self.handle.shared.pool.lock());
+        for stream in 0..slot.endpoints.len() {
+            for side in Side::BOTH {
+                slot.load_former_parties(&self.handle.shared, stream, side);
+            }
+        }
         self.insert(slot);
     }
 
@@ -299,63 +317,53 @@ impl Worker {
 
     /// Replaces a session's sockets, or adds those of new streams. If the session no longer exists, the new sockets are
     /// closed and their ports freed.
-    fn change(&mut self, id: SessionId, change: SessionSocketChange) {
+    fn change(&mut self, now: Instant, id: SessionId, change: SessionSocketChange) {
         let SessionSocketChange { endpoints: changes, hosts } = change;
         self.note_change(id);
-        let mut streams = SmallVec::new();
-        if let Some(slot) = self.slots.by_id(id) {
-            slot.session.expect(hosts);
-            streams = slot.streams_after_release();
-        }
-        let mut old: SmallVec<[SideSockets; 2]> = SmallVec::new();
-        match self.slots.index_of(id) {
-            Some(index) => {
-                for (stream, sides) in (0_u8..).zip(changes) {
-                    self.change_stream(index, stream, sides, &mut old);
-                }
+        let (Some(index), Some(slot)) = (self.slots.index_of(id), self.slots.by_id(id)) else {
+            return self.handle.shared.give_back(changes.into_iter().flatten().flatten());
+        };
+        slot.session.expect(hosts);
+        for (stream, sides) in (0_u8..).zip(changes) {
+            for unused in self.change_stream(index, stream, sides).into_iter().flatten() {
+                self.park(now, unused);
             }
-            None => old.extend(changes.into_iter().flatten().flatten()),
         }
-        if let Some(slot) = self.slots.by_id(id) {
-            let mut pool = self.handle.shared.pool.lock();
-            streams.retain(|(pair, _)| old.iter().any(|endpoint| endpoint.pair == *pair));
-            pool.ended_streams.extend(streams);
-            slot.ignore_ended_streams(&pool);
-        }
-        self.handle.shared.give_back(old);
     }
 
-    fn change_stream(
-        &mut self,
-        index: u32,
-        stream: u8,
-        sides: [Option<SideSockets>; 2],
-        old: &mut SmallVec<[SideSockets; 2]>,
-    ) {
-        let Some(slot) = self.slots.at(index) else { return };
+    /// Gives a stream the new sockets in `sides`, and returns those that it does not use.
+    fn change_stream(&mut self, index: u32, stream: u8, sides: [Option<SideSockets>; 2]) -> [Option<SideSockets>; 2] {
+        let Some(slot) = self.slots.at(index) else { return sides };
         // The previous stream failed to register with epoll, so this one's tokens would have the wrong index.
         if usize::from(stream) > slot.endpoints.len() {
-            return old.extend(sides.into_iter().flatten());
+            return sides;
         }
         let mut new =
             Side::BOTH.into_iter().zip(&sides).filter_map(|(side, endpoint)| Some((side, endpoint.as_ref()?)));
         if let Err(error) = new.try_for_each(|(side, endpoint)| hear(&mut self.poller, index, stream, side, endpoint)) {
             tracing::error!(%error, "relay: failed to poll a media stream's sockets");
-            return old.extend(sides.into_iter().flatten());
+            return sides;
         }
-        match (slot.endpoints.get_mut(usize::from(stream)), sides) {
-            (Some(held), sides) => {
-                for (held, new) in held.iter_mut().zip(sides) {
-                    old.extend(new.map(|new| std::mem::replace(held, new)));
-                }
+        let shared = &self.handle.shared;
+        let stream = usize::from(stream);
+        let mut replaced = [None, None];
+        if stream < slot.endpoints.len() {
+            for (side, new) in Side::BOTH.into_iter().zip(sides) {
+                let Some(new) = new else { continue };
+                slot.leave_port(shared, stream, side);
+                replaced[side.index()] = Some(std::mem::replace(&mut slot.endpoints[stream][side.index()], new));
+                slot.load_former_parties(shared, stream, side);
             }
-            (None, [Some(a), Some(b)]) => {
-                slot.endpoints.push([a, b]);
-                slot.ready.push([[0; 2]; 2]);
-                slot.session.add_stream();
+        } else {
+            let [Some(a), Some(b)] = sides else { return sides };
+            slot.endpoints.push([a, b]);
+            slot.ready.push([[0; 2]; 2]);
+            slot.session.add_stream();
+            for side in Side::BOTH {
+                slot.load_former_parties(shared, stream, side);
             }
-            (None, sides) => old.extend(sides.into_iter().flatten()),
         }
+        replaced
     }
 
     fn update(&mut self, now: Instant, id: SessionId, update: StreamSdpUpdate) {
@@ -363,6 +371,7 @@ impl Worker {
         self.note_change(id);
         if let Some(slot) = self.slots.by_id(id) {
             slot.session.handle_update(now, update);
+            slot.record_parties(&self.handle.shared);
         }
         Side::BOTH.into_iter().for_each(|side| self.fit_rtcp_socket(id, stream, side));
         if let Some(slot) = self.slots.by_id(id) {
@@ -442,31 +451,13 @@ impl Worker {
                 (slot.events)(event);
             }
             let stats = slot.session.stats(now);
-            self.handle.shared.pool.lock().ended_streams.extend(slot.streams_after_release());
+            slot.leave_ports(&self.handle.shared);
             slot.endpoints.drain(..).flatten().for_each(|endpoint| self.park(now, endpoint));
             release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
         }
         // An idle worker has no ticks that would correct its load.
         if self.load > 0 && self.slots.is_empty() {
             self.report_load(0);
-        }
-    }
-
-    /// Keeps an ended session's port open for another, or else closes it.
-    fn park(&mut self, now: Instant, mut endpoint: SideSockets) {
-        endpoint.offloaded = None;
-        let (shared, pair) = (&self.handle.shared, endpoint.pair);
-        let has_room = !self.is_engine_worker() && self.shard().parked.lock().count() < self.parking_limit;
-        let is_wanted = has_room
-            && (endpoint.shared.is_some() || endpoint.rtcp.is_some())
-            && shared.pool.lock().has_plenty(pair.address);
-        if is_wanted
-            && endpoint.sockets().all(|(_, socket)| self.poller.assign(socket, SocketUsage::Parked(pair)).is_ok())
-        {
-            endpoint.sockets().for_each(|(_, socket)| socket.forget_party());
-            self.shard().parked.lock().push(now, endpoint);
-        } else {
-            shared.give_back([endpoint]);
         }
     }
 
@@ -487,6 +478,7 @@ impl Worker {
                 (slot.events)(event);
             }
             slot.report_offload();
+            slot.record_parties(&self.handle.shared);
             while let Some(event) = slot.session.poll_progress(now) {
                 (slot.events)(event);
             }

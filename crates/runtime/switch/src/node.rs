@@ -151,6 +151,7 @@ impl Node {
         media.clock = || supervise::now().mono;
         if !media.still {
             media.identity = Some(Arc::new(dtls::Identity::generate(std::time::Instant::now())?));
+            media.history_file = Some(options.data_dir.join("media-ports"));
         }
         let relay = relay::Handle::prepare(media)?;
         let receiver = Arc::new(MeshMessageReceiver::default());

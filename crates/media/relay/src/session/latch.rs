@@ -6,15 +6,21 @@
 //!
 //! - its own stream: the same SSRC continues from another address with the next sequence numbers, which only an
 //!   observer of the stream can know;
-//! - another port of the same host, after a short silence and until the original source resumes;
+//! - another port of the same host, after a short silence and until the original source resumes, unless that host had
+//!   an earlier call on our port;
 //! - any other stream in the first seconds after the answer or an SDP change, if the original source has been silent
 //!   since, again until it resumes.
+//!
+//! One gateway or NAT carries many calls, so a host alone does not identify a party. The last two cases therefore do not
+//! apply to a party that sends from its SDP address, and the port's [former parties](crate::former_parties) never latch.
 //!
 //! A new stream from an unknown host is never accepted, unless the host is in one of the operator's `latch_from`
 //! networks. There it must first send two consecutive packets of one SSRC, so a port scan never latches.
 
+mod history;
+
 use crate::IpNetwork;
-use crate::ended_streams::PreviousCallStreams;
+use history::PortMemory;
 use primitives::clock::Instant;
 use primitives::ip::AddressScope;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -84,7 +90,7 @@ enum SourceMatch {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct RtpLatch {
+pub(crate) struct RtpLatch {
     /// The address in the SDP. It is kept while the side signals no address.
     signalled: Option<SocketAddr>,
     /// The SDP port, while the SDP host is unresolved.
@@ -104,7 +110,9 @@ pub(super) struct RtpLatch {
     /// The time of the last SDP change or of the answer.
     signalled_at: Instant,
     extra: Option<Box<ExtraLatchAddresses>>,
-    pub(super) ended: PreviousCallStreams,
+    /// Another device behind the party's NAT has the outside port that we would guess for it.
+    is_guess_taken: bool,
+    memory: PortMemory,
 }
 
 /// The addresses that most parties never have.
@@ -181,14 +189,17 @@ impl RtpLatch {
         self.port = Some(port);
     }
 
-    fn restarted(&self, now: Instant) -> Self {
-        Self { sip: self.sip, last: self.last, signalled_at: now, ended: self.ended, lost: i32::MIN, ..Self::default() }
+    fn restarted(&mut self, now: Instant) -> Self {
+        let memory = std::mem::take(&mut self.memory);
+        Self { sip: self.sip, last: self.last, signalled_at: now, memory, lost: i32::MIN, ..Self::default() }
     }
 
     /// Resets the state for a new, unknown party.
     pub(super) fn forget(&mut self) {
         let is_first = self.signalled.is_none() && self.source.is_none();
-        *self = Self { sip: self.sip.filter(|_| is_first), ended: self.ended, ..Self::default() };
+        self.remember_replaced_party();
+        let memory = std::mem::take(&mut self.memory);
+        *self = Self { sip: self.sip.filter(|_| is_first), memory, ..Self::default() };
     }
 
     /// Reopens the latching window after the answer or a change in the party's SDP.
@@ -230,11 +241,6 @@ impl RtpLatch {
         self.source
     }
 
-    /// The streams that the port's next call must ignore.
-    pub(super) fn streams_after_release(&self) -> PreviousCallStreams {
-        self.source.zip(self.last).map_or(self.ended, |(source, last)| self.ended.with(source, last.ssrc))
-    }
-
     /// The IP address of the latched source.
     pub(super) fn bound_ip(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip())
@@ -267,15 +273,22 @@ impl RtpLatch {
     }
 
     fn expected(&self) -> Option<SendTargets> {
-        let Some(named) = self.signalled else {
-            let host = self.sip?;
-            return Some((SocketAddr::new(host, self.port?), None));
-        };
-        let outside = self.extra().outside.or(self.sip.filter(|host| AddressScope::hides(named.ip(), *host)));
-        Some(match outside.filter(|host| *host != named.ip()).map(|host| SocketAddr::new(host, named.port())) {
-            Some(outside) if AddressScope::hides(named.ip(), outside.ip()) => (outside, None),
-            outside => (named, outside),
-        })
+        let guess = self.guessed_address();
+        let usable_guess = if self.is_guess_taken { None } else { guess };
+        match (self.signalled, guess) {
+            (Some(named), Some(outside)) if !AddressScope::hides(named.ip(), outside.ip()) => {
+                Some((named, usable_guess))
+            }
+            (Some(named), None) => Some((named, None)),
+            (_, _) => Some((usable_guess?, None)),
+        }
+    }
+
+    /// Where a party that has not sent yet may be reached besides its SDP address.
+    fn guessed_address(&self) -> Option<SocketAddr> {
+        let Some(named) = self.signalled else { return Some(SocketAddr::new(self.sip?, self.port?)) };
+        let outside = self.extra().outside.or(self.sip.filter(|host| AddressScope::hides(named.ip(), *host)))?;
+        (outside != named.ip()).then(|| SocketAddr::new(outside, named.port()))
     }
 
     /// Whether a valid RTP packet from `source` belongs to this side. `probation` holds the last unconfirmed stream.
@@ -321,6 +334,10 @@ impl RtpLatch {
             return self.source == Some(source) || self.signalled == Some(source);
         }
         let fit = self.fit(source);
+        let has_better_sign = self.extra().sign.is_some_and(|sign| self.fit(sign) > fit);
+        if has_better_sign || self.is_former_party(source, None) {
+            return false;
+        }
         let is_its =
             self.extra().sign == Some(source) || fit > SourceMatch::Stranger || probation.confirms(source, fit, None);
         if is_its {
@@ -357,10 +374,7 @@ impl RtpLatch {
     ) -> bool {
         let fit = self.fit(source);
         let goes_on = numbers.zip(self.last).is_some_and(|(numbers, last)| numbers.follows(last));
-        if fit != SourceMatch::Exact
-            && !goes_on
-            && numbers.is_some_and(|numbers| self.ended.recognise(source, numbers.ssrc))
-        {
+        if !goes_on && self.is_former_party(source, numbers.map(|numbers| numbers.ssrc)) {
             // Its RTCP may have come first.
             self.set_extra(ExtraLatchAddresses {
                 sign: self.extra().sign.filter(|sign| *sign != source),
@@ -384,7 +398,13 @@ impl RtpLatch {
         if fit > self.fit(bound) {
             return probation.confirms(source, fit, numbers) && self.bind(source, None);
         }
-        let is_there = (source.ip() == bound.ip() || fit > SourceMatch::Stranger) && quiet >= SAME_HOST_RELATCH_SILENCE;
+        let is_symmetric = self.signalled.is_some() && [Some(bound), self.extra().former].contains(&self.signalled);
+        if is_symmetric && !probation.permits(source) {
+            return false;
+        }
+        let is_there = (source.ip() == bound.ip() || fit > SourceMatch::Stranger)
+            && quiet >= SAME_HOST_RELATCH_SILENCE
+            && !self.has_former_party_at(source.ip());
         let is_signalled = self.heard < self.signalled_at && now < self.signalled_at + RELATCH_WINDOW;
         (is_there || is_signalled)
             && probation.confirms(source, fit, numbers)
@@ -482,12 +502,15 @@ impl RtcpLatch {
     }
 
     /// Whether an RTCP packet is from the party of an earlier call on this port.
-    pub(super) fn is_of_ended_call(&self, source: SocketAddr, packet: &[u8], audio: &RtpLatch) -> bool {
+    pub(super) fn is_from_former_party(&self, source: SocketAddr, packet: &[u8], audio: &mut RtpLatch) -> bool {
         let Some(&[_, _, _, _, ref ssrc @ ..]) = packet.first_chunk::<8>() else { return false };
         let ssrc = u32::from_be_bytes(*ssrc);
-        self.signalled != Some(source)
-            && audio.last.is_none_or(|last| last.ssrc != ssrc)
-            && audio.ended.has_sender(source, ssrc)
+        let is_current =
+            [self.signalled, audio.source].contains(&Some(source)) || audio.last.is_some_and(|last| last.ssrc == ssrc);
+        let rtp_source = SocketAddr::new(source.ip(), source.port().wrapping_sub(1));
+        !is_current
+            && audio.source != Some(rtp_source)
+            && (audio.is_former_party(source, Some(ssrc)) || audio.is_former_party(rtp_source, None))
     }
 
     /// The addresses to which this side's RTCP is sent.

@@ -209,9 +209,8 @@ impl Stream {
         self.parties.iter_mut().zip(hosts).for_each(|(party, host)| party.rtp.expect(host));
     }
 
-    /// The RTP latching of side A and side B.
-    pub(super) fn latches(&mut self) -> impl Iterator<Item = &mut RtpLatch> {
-        self.parties.iter_mut().map(|party| &mut party.rtp)
+    pub(super) const fn latch_mut(&mut self, side: Side) -> &mut RtpLatch {
+        &mut self.parties[side.index()].rtp
     }
 
     /// Supplies the resolved address of a host in a side's SDP.
@@ -581,7 +580,7 @@ impl StreamSideState {
             return Err(DropReason::Early);
         }
         let is_its = match component {
-            _ if self.rtcp.is_of_ended_call(source, packet, &self.rtp) => false,
+            _ if self.rtcp.is_from_former_party(source, packet, &mut self.rtp) => false,
             Component::Rtp => self.rtp.accept_sign(source, &mut self.probation),
             Component::Rtcp => self.rtcp.accept(now, source, &self.rtp),
         };

@@ -5,7 +5,7 @@ use crate::counters::UnpublishedWorkerCounters;
 use crate::session::{OutgoingHandshakeDatagram, PacketVerdict, Session};
 use crate::shared_sockets::PacketSendBatch;
 use crate::slots::{SessionSlot, SocketToken};
-use crate::{Component, DropReason, RtcpPacket, Side};
+use crate::{Component, DropReason, RtcpPacket, SessionEvent, Side};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 
@@ -180,6 +180,7 @@ impl SessionSlot {
             PacketVerdict::Drop(reason) => tally.dropped(reason),
         }
         if let Some(event) = self.session.poll_event() {
+            self.has_new_source |= matches!(event, SessionEvent::FirstPacket { .. });
             (self.events)(event);
         }
     }

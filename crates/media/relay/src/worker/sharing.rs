@@ -106,11 +106,8 @@ impl Worker {
                 let Some((slot, token)) = owners.find(&mut self.slots, local) else {
                     let shared = &self.handle.shared;
                     if let Some(address) = shared.options.addresses.iter().position(|ip| *ip == local.ip()) {
-                        shared.handle_stray(
-                            now,
-                            self.index,
-                            PortPair { address: address as u8, port: local.port() & !1 },
-                        );
+                        let pair = PortPair { address: address as u8, port: local.port() & !1 };
+                        shared.handle_stray(now, self.index, pair, source, &packet.buffer[..packet.length]);
                     }
                     continue;
                 };
@@ -119,6 +116,9 @@ impl Worker {
                 }
                 let output = PacketOutcomeSink { tally: &mut self.tally, outbox: Some(&mut *outbox) };
                 slot.pass(now, token, source, &mut packet.buffer, packet.length, output);
+                if slot.has_new_source {
+                    slot.record_parties(&self.handle.shared);
+                }
                 slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
                 self.deadlines.note((now, self.next_tick), slot.id, slot.due.take());

@@ -3,4 +3,5 @@
 mod encrypted;
 mod handshake;
 mod kernel;
+mod reuse;
 mod sockets;

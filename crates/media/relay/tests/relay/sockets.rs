@@ -8,16 +8,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each test has an address of its own, so that none takes another's ports.
-fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
+pub(crate) fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, last).into()], ports);
     options.workers = 2;
     options
 }
 
-fn party() -> UdpSocket {
+pub(crate) fn party() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     socket
@@ -70,7 +70,7 @@ impl Call {
     }
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
         assert!(began.elapsed() < WAIT_TIMEOUT, "{what}");
@@ -436,6 +436,12 @@ fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
     let ended = call(&relay);
     relay.handle().release(ended.id);
     assert!(matches!(ended.event(), SessionEvent::Released(_)));
+    // Only a busy worker reuses its parked ports.
+    for _ in 0..128 {
+        let other = call(&relay);
+        relay.handle().release(other.id);
+        assert!(matches!(other.event(), SessionEvent::Released(_)));
+    }
     assert_eq!(relay.handle().gauges().free_pairs, 500);
     let early = call(&relay);
     assert!(early.local.iter().all(|port| !ended.local.contains(port)));

@@ -309,6 +309,46 @@ fn an_unknown_host_never_latches_by_default() {
 }
 
 #[test]
+fn no_other_stream_replaces_a_party_that_sends_from_its_sdp_address() {
+    let mut side = Side::with_sdp(SDP_ADDRESS);
+    side.1 = NewSourceProbation::default();
+    assert!(side.hears(0, SDP_ADDRESS, 7, 1));
+    assert!(!side.follows(5_000, "192.0.2.1:4002", 8), "in a pause");
+    side.0.reopen(at(6_000));
+    assert!(!side.follows(6_001, "192.0.2.1:4002", 8), "on hold");
+    assert_eq!(side.places(), [SDP_ADDRESS]);
+    side.0.signal(at(7_000), Some(address(STRANGER)));
+    assert!(side.hears(7_000, STRANGER, 9, 1), "a PBX has moved the audio to its phone");
+}
+
+#[test]
+fn pause_lets_another_port_of_a_nat_latch_only_if_that_nat_had_no_call_on_our_port() {
+    use crate::former_parties::{FormerParties, FormerParty};
+    for has_former_party in [false, true] {
+        let mut side = Side::hidden();
+        side.1 = NewSourceProbation::default();
+        let mut former = Side::hidden();
+        former.0.signal(at(0), Some(address("10.0.0.8:5000")));
+        let former = has_former_party.then(|| FormerParty { trace: former.0.trace(), shares_source: false });
+        side.0.move_to_port(FormerParties::new(Vec::from_iter(former)));
+        assert!(side.hears(0, NAT_ADDRESS, 7, 1));
+        assert_eq!(side.follows(5_000, "203.0.113.5:9100", 8), !has_former_party);
+    }
+}
+
+#[test]
+fn replaced_party_is_not_taken_for_the_next_one_at_its_gateway() {
+    let mut side = Side::with_sdp(SDP_ADDRESS);
+    assert!(side.hears(0, SDP_ADDRESS, 7, 1));
+    side.0.forget();
+    side.0.signal(at(1_000), Some(address("192.0.2.1:4002")));
+    assert!(!side.follows(1_001, SDP_ADDRESS, 8));
+    side.0.forget();
+    side.0.signal(at(2_000), Some(address(SDP_ADDRESS)));
+    assert!(side.hears(2_001, SDP_ADDRESS, 7, 2), "it is connected again");
+}
+
+#[test]
 fn an_unbound_socket_on_this_machine_is_known_by_its_port() {
     let mut side = Side::with_sdp("127.0.9.1:4000");
     side.1 = NewSourceProbation::default();

@@ -74,15 +74,18 @@ fn rtp_and_rtcp_keep_their_ports_content_and_code_point() {
 }
 
 #[test]
-fn a_stranger_is_dropped_and_a_released_port_is_free() {
+fn a_stranger_is_dropped_and_a_released_port_becomes_free() {
     let Some(mut call) = shared_call(51) else { return };
     call.talk(3);
     call.assert_dropped(&party(host(99)), DropReason::Source);
     call.end();
     let next = UdpSocket::bind(call.local[0]).expect("free");
-    next.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
-    call.parties[0].send_to(&audio(9), call.local[0]).expect("sent");
-    assert_eq!(receive(&next).0, audio(9));
+    next.set_nonblocking(true).expect("set");
+    // The worker watches the port until it sees that the party goes on sending.
+    until("the port is no longer steered", || {
+        call.parties[0].send_to(&audio(9), call.local[0]).expect("sent");
+        next.recv(&mut [0; 2048]).is_ok()
+    });
 }
 
 #[test]
