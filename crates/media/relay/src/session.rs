@@ -9,6 +9,8 @@ mod keepalive;
 mod latch;
 mod monitor;
 mod mos;
+mod outgoing;
+mod pauses;
 mod quality;
 mod report;
 mod rtcp;
@@ -367,6 +369,19 @@ impl Session {
         if let Some((stream, ntp_middle)) = self.streams.get_mut(usize::from(stream)).zip(sent) {
             stream.note_engine_report(now, to, ntp_middle);
         }
+    }
+
+    /// Records an RTP packet that the media engine sends to a side in place of the other side's.
+    pub(crate) fn note_engine_packet(&mut self, to: Side, stream: u8, packet: &[u8]) {
+        if let Some((stream, header)) = self.streams.get_mut(usize::from(stream)).zip(rtp::RtpHeader::parse(packet)) {
+            stream.note_engine_packet(to, &header);
+        }
+    }
+
+    /// Records that the media engine no longer sends a stream.
+    pub(crate) fn resume_relaying(&mut self, stream: u8) {
+        self.streams.get_mut(usize::from(stream)).into_iter().for_each(Stream::resume_relaying);
+        self.consume_digits(stream);
     }
 
     /// The arrival time, code and timestamp of the last RFC 4733 packet from a side.

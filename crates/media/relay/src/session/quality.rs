@@ -5,14 +5,20 @@ use primitives::clock::Instant;
 
 /// A forward jump in RTP sequence numbers of up to this many counts as packet loss, and a larger one as a restart of
 /// the sender (RFC 3550 A.1).
-const MAX_DROPOUT: u16 = 3000;
+pub(super) const MAX_DROPOUT: u16 = 3000;
 /// A packet whose sequence number is up to this far behind counts as reordered, not as a restart of the sender.
-const MAX_MISORDER: u16 = 100;
+pub(super) const MAX_MISORDER: u16 = 100;
 /// A gap of more than a second between two packets is a pause in speech or a new clock, and is not counted as jitter.
 const MAX_JITTER_SAMPLE_GAP_S: f32 = 1.0;
 /// The longest packet delay that most jitter buffers tolerate, in seconds. Later packets count as missed in the MOS
 /// estimate.
 const ASSUMED_JITTER_BUFFER_S: f32 = 0.2;
+/// The shortest usual packet time of speech, in seconds.
+const MIN_PACKET_TIME_S: f32 = 0.01;
+/// How much sooner than its predecessor a packet may get through the network, in seconds.
+const MAX_DELAY_DECREASE_S: f32 = 0.2;
+/// Higher clock rates are those of video, which sends many packets at once.
+const MAX_AUDIO_CLOCK_HZ: u32 = 48_000;
 
 /// The statistics of the RTP received from one side, over all the SSRCs that it has used.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,6 +49,8 @@ struct SequenceState {
     /// The sequence number that would confirm that the sender has restarted its numbering.
     restart: Option<u16>,
     timestamp: u32,
+    /// How far the timestamp advanced with the last packet.
+    timestamp_step: u32,
     arrived: Instant,
     /// How late the last packet was, in seconds.
     behind_s: f32,
@@ -52,7 +60,17 @@ impl SequenceState {
     const fn new(now: Instant, header: &RtpHeader) -> Self {
         let (ssrc, timestamp) = (header.ssrc, header.timestamp);
         let (base, highest) = (header.sequence, header.sequence);
-        Self { ssrc, base, highest, cycles: 0, restart: None, timestamp, arrived: now, behind_s: 0.0 }
+        Self {
+            ssrc,
+            base,
+            highest,
+            cycles: 0,
+            restart: None,
+            timestamp,
+            timestamp_step: 0,
+            arrived: now,
+            behind_s: 0.0,
+        }
     }
 
     fn expected(&self) -> u64 {
@@ -119,6 +137,22 @@ impl ReceptionStats {
         missing.filter(|missing| *missing < MAX_DROPOUT).unwrap_or(0)
     }
 
+    /// Whether a packet of speech comes so soon that the packets missing before it cannot have been sent.
+    pub(super) fn is_ahead_of_time(&self, now: Instant, header: &RtpHeader, clock_hz: u32) -> bool {
+        let Some(source) = self.source else { return false };
+        let available_s = now.since(source.arrived).as_secs_f32() + source.behind_s + MAX_DELAY_DECREASE_S;
+        let needed_s = f32::from(self.missing_before(header)) * MIN_PACKET_TIME_S;
+        (1..=MAX_AUDIO_CLOCK_HZ).contains(&clock_hz) && needed_s > available_s
+    }
+
+    /// Whether a packet's timestamp has advanced by the usual step for each sequence number.
+    pub(super) fn has_steady_timestamp(&self, header: &RtpHeader) -> bool {
+        self.source.is_some_and(|source| {
+            let numbers = u32::from(header.sequence.wrapping_sub(source.highest));
+            header.timestamp.wrapping_sub(source.timestamp) == source.timestamp_step.wrapping_mul(numbers)
+        })
+    }
+
     fn begin_again(&mut self, now: Instant, header: &RtpHeader, earlier: u64) {
         let counted = self.source.filter(|_| self.received > 1);
         self.expected_before += counted.map_or(0, |source| source.expected()) + earlier;
@@ -134,6 +168,7 @@ impl ReceptionStats {
         let sent = header.timestamp.wrapping_sub(source.timestamp).cast_signed();
         let sent_s = sent as f32 / clock_hz as f32;
         let came_s = now.as_micros().saturating_sub(source.arrived.as_micros()).cast_signed() as f32 * 1e-6;
+        source.timestamp_step = sent.cast_unsigned();
         (source.timestamp, source.arrived) = (header.timestamp, now);
         self.note_late(source, came_s, sent_s);
         let step = (came_s - sent_s).abs();

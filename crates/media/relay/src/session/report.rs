@@ -1,5 +1,6 @@
 //! Derives a side's round-trip time to the relay, and the loss on the way to it, from RTCP.
 
+use super::outgoing::UnsentCounts;
 use super::rtcp::ReportBlock;
 use primitives::clock::Instant;
 
@@ -37,9 +38,9 @@ impl RecentSenderReports {
 struct RtcpReportBlockCounters {
     ssrc: u32,
     highest: u32,
-    /// Without the packets that never left the relay.
     lost: i32,
     jitter: u32,
+    unsent: UnsentCounts,
 }
 
 /// The measurements taken from one side's RTCP reports.
@@ -82,22 +83,42 @@ impl RtcpMeasurements {
     /// Processes a report block. The round trip is the time since the relay forwarded the sender report, minus the
     /// side's delay (DLSR), so it depends only on our clock.
     ///
-    /// `unsent` counts the stream's packets that were lost before the relay or dropped in it.
-    pub(super) fn record(&mut self, now: Instant, heard: ReportBlock, sent: &RecentSenderReports, unsent: u32) {
-        let ReportBlock { ssrc, highest, jitter, .. } = heard;
-        let lost = heard.lost.wrapping_sub(unsent.cast_signed());
-        if let Some(last) = self.last.replace(RtcpReportBlockCounters { ssrc, highest, lost, jitter })
-            && last.ssrc == ssrc
-            && let expected @ ..=MAX_PACKETS_BETWEEN_RTCP_REPORTS = highest.wrapping_sub(last.highest)
-        {
-            self.expected = self.expected.saturating_add(expected);
-            self.lost = self.lost.saturating_add(lost.wrapping_sub(last.lost));
+    /// `unsent` counts the sequence numbers up to the block's highest that never left the relay.
+    pub(super) fn record(
+        &mut self,
+        now: Instant,
+        heard: ReportBlock,
+        sent: &RecentSenderReports,
+        unsent: UnsentCounts,
+    ) {
+        let ReportBlock { ssrc, highest, lost, jitter, .. } = heard;
+        let counters = RtcpReportBlockCounters { ssrc, highest, lost, jitter, unsent };
+        if let Some(last) = self.last.replace(counters) {
+            self.add_interval(&last, &counters);
         }
         let Some(passed) = sent.time_of(heard.last_report) else { return };
         let round_trip = now.since(passed).as_secs_f32() - heard.delay as f32 / 65_536.0;
         if round_trip <= MAX_ROUND_TRIP_S {
             self.round_trip_s = Some(round_trip.max(0.0));
         }
+    }
+
+    /// Adds the packets between two reports, unless the stream has changed, which receivers count in different ways.
+    fn add_interval(&mut self, last: &RtcpReportBlockCounters, next: &RtcpReportBlockCounters) {
+        let numbers = next.highest.wrapping_sub(last.highest);
+        let is_same_stream = last.ssrc == next.ssrc && last.unsent.restarts == next.unsent.restarts;
+        if !is_same_stream || numbers > MAX_PACKETS_BETWEEN_RTCP_REPORTS {
+            return;
+        }
+        let missing = next.unsent.missing.wrapping_sub(last.unsent.missing).cast_signed();
+        let interrupted = next.unsent.interrupted.wrapping_sub(last.unsent.interrupted);
+        let mut lost = next.lost.wrapping_sub(last.lost).wrapping_sub(missing);
+        if interrupted > 0 {
+            // Some receivers start counting anew after an interruption, which must not offset real loss.
+            lost = lost.max(0);
+        }
+        self.expected = self.expected.saturating_add(numbers.saturating_sub(interrupted));
+        self.lost = self.lost.saturating_add(lost);
     }
 
     pub(super) const fn packets(&self) -> u32 {
@@ -139,9 +160,14 @@ mod tests {
         sent.record(Instant::from_micros(1_000_000), 42);
         let half_a_second = 32_768;
         let heard = ReportBlock { last_report: 42, delay: half_a_second, ..ReportBlock::default() };
-        reported.record(Instant::from_micros(1_580_000), heard, &sent, 0);
+        reported.record(Instant::from_micros(1_580_000), heard, &sent, UnsentCounts::default());
         assert!((reported.round_trip_ms().expect("measured") - 80.0).abs() < 0.1);
-        reported.record(Instant::from_micros(9_000_000), ReportBlock { last_report: 41, ..heard }, &sent, 0);
+        reported.record(
+            Instant::from_micros(9_000_000),
+            ReportBlock { last_report: 41, ..heard },
+            &sent,
+            UnsentCounts::default(),
+        );
         assert!((reported.round_trip_ms().expect("kept") - 80.0).abs() < 0.1, "an older report is not timed");
     }
 }

@@ -2,6 +2,7 @@
 
 mod arrival;
 mod gaps;
+mod loss;
 mod silence;
 
 use super::rtcp::tests::{block, report};

@@ -212,7 +212,7 @@ impl SessionSlot {
     /// Takes over the stream that was `served`, if the engine no longer sends it.
     fn resume_relaying(&mut self, served: Option<u8>) {
         if let Some(stream) = served.filter(|_| self.served_stream() != served) {
-            self.session.consume_digits(stream);
+            self.session.resume_relaying(stream);
         }
     }
 
@@ -302,6 +302,9 @@ impl MediaEngineOutlet<'_> {
         }
         packet.clone_into(self.packet);
         self.packet.resize(packet.len() + srtp::MAX_TRAILER_BYTES, 0);
+        if !is_rtcp {
+            self.session.note_engine_packet(side, self.stream, packet);
+        }
         let length = self.session.seal(side, self.stream, is_rtcp, self.packet, packet.len())?;
         let endpoint = &self.endpoints[usize::from(self.stream)][side.index()];
         if let Some(also) = also {

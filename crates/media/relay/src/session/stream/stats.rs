@@ -2,9 +2,13 @@
 
 use super::{Stream, StreamSideState};
 use crate::session::continuity::{AudioExpectation, AudioGapDetector};
+use crate::session::latch::SsrcAndSequence;
 use crate::session::mos;
+use crate::session::outgoing::UnsentCounts;
+use crate::session::pauses::PacketAfterHole;
 use crate::session::report::RtcpMeasurements;
-use crate::{DropCounts, DropReason, Side, SideStats, StreamProtocol};
+use crate::session::rtp::RtpHeader;
+use crate::{DropCounts, DropReason, NegotiatedPayloadType, PayloadKind, Side, SideStats, StreamProtocol};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,6 +49,7 @@ impl Stream {
     pub(in crate::session) fn restart_figures(&mut self, side: Side) {
         for party in &mut self.parties {
             party.reception.restart();
+            party.passed = 0;
             (party.reported, party.dropped) = (RtcpMeasurements::default(), DropCounts::default());
         }
         let (party, other) = self.of(side);
@@ -67,6 +72,16 @@ impl Stream {
         self.parties[to.other().index()].sent.record(now, ntp_middle);
     }
 
+    pub(in crate::session) fn note_engine_packet(&mut self, to: Side, header: &RtpHeader) {
+        let replaced = &mut self.parties[to.other().index()];
+        replaced.is_replaced_by_engine = true;
+        replaced.outgoing.record(SsrcAndSequence { ssrc: header.ssrc, sequence: header.sequence });
+    }
+
+    pub(in crate::session) fn resume_relaying(&mut self) {
+        self.parties.iter_mut().for_each(|party| party.is_replaced_by_engine = false);
+    }
+
     pub(in crate::session) fn stats(&self) -> [SideStats; 2] {
         let round_trip = |party: &StreamSideState| party.reported.round_trip_ms().unwrap_or(0.0);
         let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
@@ -75,15 +90,43 @@ impl Stream {
 }
 
 impl StreamSideState {
-    /// This party's packets that never left the relay. The other party reports them as lost too.
-    pub(super) fn unsent(&self) -> u32 {
-        let dropped = [DropReason::Held, DropReason::NoRemote, DropReason::Send].map(|reason| self.dropped.of(reason));
-        dropped.into_iter().fold(self.reception.lost() as u32, u32::wrapping_add)
+    /// The sequence numbers up to `highest` that the other party cannot have received.
+    pub(super) fn unsent_up_to(&self, highest: u32) -> UnsentCounts {
+        let unsent = self.outgoing.unsent_up_to(highest);
+        UnsentCounts { missing: unsent.missing.wrapping_add(self.dropped.of(DropReason::Send)), ..unsent }
     }
 
     /// This party's packets that the relay has sent on.
-    pub(super) fn forwarded(&self) -> u32 {
-        ((self.reception.received() + self.reception.lost()) as u32).saturating_sub(self.unsent())
+    pub(super) const fn forwarded(&self) -> u32 {
+        self.passed.saturating_sub(self.dropped.of(DropReason::Send))
+    }
+
+    /// Counts a packet that the party may send. `payload` is its negotiated type.
+    pub(super) fn measure(
+        &mut self,
+        now: Instant,
+        header: &RtpHeader,
+        packet: &[u8],
+        payload: Option<NegotiatedPayloadType>,
+    ) {
+        let is_event = payload.is_some_and(|payload| payload.kind == PayloadKind::TelephoneEvent);
+        let clock_hz = match payload {
+            Some(payload) if payload.kind == PayloadKind::Audio => payload.clock_hz,
+            Some(_) | None => 0,
+        };
+        let has_marker = packet[1] & 0x80 != 0 && !is_event;
+        if self.reception.missing_before(header) > 0 {
+            let after_hole = PacketAfterHole { header, has_marker, clock_hz, is_holding: !self.receives };
+            if self.pauses.were_skipped(now, &after_hole, &self.reception) {
+                self.reception.skip();
+            }
+        }
+        if self.continuity.has_paused(now) {
+            let is_talkspurt = has_marker && self.reception.ssrc() == Some(header.ssrc);
+            self.continuity.end_pause(now, is_talkspurt, self.reception.missing_before(header));
+        }
+        self.continuity.record(now, header, is_event);
+        self.reception.record(now, header, packet.len(), clock_hz);
     }
 
     fn stats(&self, one_way_ms: f32) -> SideStats {

@@ -89,8 +89,12 @@ fn a_silence_descriptor_excuses_only_the_pause_that_follows_it() {
 
 #[test]
 fn only_marked_audio_that_continues_the_stream_shows_silence_suppression() {
-    let others = [rtp(8, 501, 7), rtp(0x88, 1500, 7), rtp(0x88, 501, 9), digit(0x80 + 101, 501)];
-    for (packet, expected) in others.into_iter().map(|packet| (packet, 50)).chain([(rtp(0x88, 501, 7), 0)]) {
+    // Ten seconds of speech were lost, and then ten were silent.
+    let mut after_loss = rtp(0x88, 1500, 7);
+    after_loss[2..4].copy_from_slice(&1000_u16.to_be_bytes());
+    let others = [rtp(8, 501, 7), after_loss, rtp(0x88, 501, 9), digit(0x80 + 101, 501)];
+    let talkspurts = [rtp(0x88, 501, 7), rtp(0x88, 1500, 7)].map(|packet| (packet, 0));
+    for (packet, expected) in others.into_iter().map(|packet| (packet, 50)).chain(talkspurts) {
         let mut session = stopping();
         to_b(&mut session, 30_000, B, &packet);
         assert_eq!(silent(&session, 60), [0, expected]);
