@@ -18,6 +18,8 @@ use transcoder::Codec;
 
 /// The packet time of a party that does not request one, in milliseconds (RFC 3551 §4.2).
 pub(super) const DEFAULT_PTIME_MS: u16 = 20;
+/// The payload type on which many peers send RFC 4733 events at 8 kHz, whatever they are offered.
+const USUAL_EVENT_PAYLOAD_TYPE: u8 = 101;
 
 /// The last SDP sent to a party and received from it, as far as there is any.
 pub(super) struct LastExchangedSdp {
@@ -114,7 +116,13 @@ pub(super) fn payload_of(codec: Codec) -> RtpPayloadFormat<'static> {
 }
 
 pub(super) const fn events_at(clock: u32) -> RtpPayloadFormat<'static> {
-    RtpPayloadFormat { number: 101, name: "telephone-event", clock, channels: 1, fmtp: Some("0-15") }
+    RtpPayloadFormat {
+        number: USUAL_EVENT_PAYLOAD_TYPE,
+        name: "telephone-event",
+        clock,
+        channels: 1,
+        fmtp: Some("0-15"),
+    }
 }
 
 /// The codec list that lets all formats of a recoded offer pass in their order, and applies `codecs` to other streams.
@@ -339,17 +347,26 @@ impl MediaServices {
     }
 }
 
-/// Assigns payload types that do not contradict those already `known` on the leg (RFC 3264 §8.3.2).
+/// Assigns payload types that do not contradict those already `known` on the leg (RFC 3264 §8.3.2). If there are
+/// events at 8 kHz, their usual type is kept for them.
 fn numbered<'a>(wanted: Vec<RtpPayloadFormat<'a>>, known: &[RtpPayloadFormat<'_>]) -> Vec<RtpPayloadFormat<'a>> {
     let mut payloads: Vec<RtpPayloadFormat<'a>> = Vec::with_capacity(wanted.len());
+    let usual_events = events_at(8000);
+    let has_usual_events = lists(&wanted, &usual_events);
     for payload in wanted {
         let same = || known.iter().filter(|known| same_format(known, &payload)).map(|known| known.number);
-        let candidates = same().filter(|number| *number == payload.number).chain(same()).chain([payload.number]);
+        // A codec that its sender has on that type stays there, so that its packets need no rewriting.
+        let is_movable = is_event(&payload) || payload.number != USUAL_EVENT_PAYLOAD_TYPE;
+        let avoids_usual_type = has_usual_events && is_movable && !same_format(&payload, &usual_events);
+        let new_numbers = std::iter::once(payload.number)
+            .chain(96..=127)
+            .filter(|number| !avoids_usual_type || *number != USUAL_EVENT_PAYLOAD_TYPE);
+        let mut candidates = same().filter(|number| *number == payload.number).chain(same()).chain(new_numbers);
         let is_free = |number: &u8| {
             let means_another = |known: &RtpPayloadFormat<'_>| known.number == *number && !same_format(known, &payload);
             !known.iter().any(means_another) && payloads.iter().all(|taken| taken.number != *number)
         };
-        if let Some(number) = candidates.chain(96..=127).find(is_free) {
+        if let Some(number) = candidates.find(is_free) {
             payloads.push(RtpPayloadFormat { number, ..payload });
         }
     }

@@ -95,6 +95,26 @@ fn has_licensed_codecs() -> bool {
 }
 
 #[test]
+fn payload_type_101_is_offered_only_for_events_at_8_khz() {
+    // Some peers answer and send 101 at 8 kHz, whatever they are offered.
+    for (formats, more_sdp) in [
+        ("8 96", "a=rtpmap:96 telephone-event/8000\r\n"),
+        (
+            "111 8 96 97",
+            "a=rtpmap:111 opus/48000/2\r\na=rtpmap:96 telephone-event/48000\r\na=rtpmap:97 telephone-event/8000\r\n",
+        ),
+        ("111", "a=rtpmap:111 opus/48000/2\r\n"),
+    ] {
+        let caller = AgentScript { formats, more_sdp, ..AgentScript::default() };
+        let trunks = ["", "transcode = true\ndtmf = 'rfc4733'", ""];
+        let world = call(world(trunks, [caller, speaking("8 101"), speaking("8")]));
+        let offer = world.agents[1].seen.sdp.clone().expect("SDP");
+        let offer = String::from_utf8_lossy(&offer);
+        assert!(offer.contains("telephone-event/48000") && !offer.contains(":101 telephone-event/48000"), "{offer}");
+    }
+}
+
+#[test]
 fn legs_without_a_common_codec_are_transcoded() {
     let world = talking(["", TO_OPUS, ""], ["18 8 101", "111 101", "8"]);
     assert_eq!(sent_sdp(&world, 1), "opus/48 telephone-event/8 telephone-event/48");
