@@ -25,6 +25,9 @@ use std::borrow::Cow;
 /// leaking. These digits are the same in every number format.
 const WITHHELD_NUMBER_MATCH_DIGITS: usize = 8;
 
+/// How many History-Info entries are searched for one that the sender may claim. The search runs for each header line.
+const MAX_HISTORY_ENTRIES_EXAMINED: usize = 16;
+
 /// The URI in place of a forwarding party that withholds its number.
 const ANONYMOUS_FORWARDER_URI: &str = "sip:anonymous@anonymous.invalid";
 
@@ -185,12 +188,15 @@ impl<'a> TopologyHiding<'a> {
                 HeaderForwardingRule::HostedUri if self.is_emergency => true,
                 HeaderForwardingRule::People | HeaderForwardingRule::HostedUri if self.hidden => false,
                 HeaderForwardingRule::Forwarders if self.converts_history => false,
+                HeaderForwardingRule::Forwarders if field.name == Name::HistoryInfo => {
+                    self.rewrite_history(builder, message, value);
+                    false
+                }
                 rewritten @ (HeaderForwardingRule::Forwarders
                 | HeaderForwardingRule::People
                 | HeaderForwardingRule::HostedUri
                 | HeaderForwardingRule::Ringing) => {
-                    let is_withheld = field.name == Name::HistoryInfo && history::hides_history(message);
-                    self.rewrite(builder, name, value, rewritten, is_withheld);
+                    self.rewrite(builder, name, value, rewritten);
                     false
                 }
             };
@@ -225,9 +231,8 @@ impl<'a> TopologyHiding<'a> {
 
     /// Copies History-Info alone.
     pub(crate) fn copy_history(&self, builder: &mut MessageBuilder, message: &Message) {
-        let is_withheld = history::hides_history(message);
         for line in message.lines(Name::HistoryInfo) {
-            self.rewrite(builder, b"History-Info", line.as_bytes(), HeaderForwardingRule::Forwarders, is_withheld);
+            self.rewrite_history(builder, message, line.as_bytes());
         }
     }
 
@@ -267,27 +272,59 @@ impl<'a> TopologyHiding<'a> {
     }
 
     /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
-    /// host. `is_withheld` makes every forwarding party private.
-    fn rewrite(
-        &self,
-        builder: &mut MessageBuilder,
-        name: &[u8],
-        value: &[u8],
-        how: HeaderForwardingRule,
-        is_withheld: bool,
-    ) {
+    /// host.
+    fn rewrite(&self, builder: &mut MessageBuilder, name: &[u8], value: &[u8], how: HeaderForwardingRule) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
         let values = values.filter_map(|value| {
             match matches!(how, HeaderForwardingRule::HostedUri | HeaderForwardingRule::Ringing) {
                 true => place(value, &self.address_rewrite(), how == HeaderForwardingRule::Ringing),
-                false => self.person(value, how, is_withheld),
+                false => self.person(value, how, false),
             }
         });
         let values: Vec<String> = values.collect();
         if !values.is_empty() {
             builder.add_as(name, values.join(", "));
         }
+    }
+
+    /// Writes one History-Info line of `message`. An entry has the cause of the forwarding that led to it (RFC 7544), so
+    /// one that the sender may not claim is made anonymous rather than removed. If it may claim none, nothing is written.
+    fn rewrite_history(&self, builder: &mut MessageBuilder, message: &Message, line: &[u8]) {
+        let is_withheld = history::hides_history(message);
+        let permitted = |entry: &str| self.person(entry, HeaderForwardingRule::Forwarders, is_withheld);
+        let Ok(line) = std::str::from_utf8(line) else { return };
+        let mut examined = message.values(Name::HistoryInfo).take(MAX_HISTORY_ENTRIES_EXAMINED);
+        if !examined.any(|entry| permitted(entry).is_some()) {
+            return;
+        }
+        let mut entries = Vec::new();
+        for entry in split_outside_quotes(line, b',').map(str::trim) {
+            let Some(address) = NameAddr::parse(entry) else { continue };
+            let shown = if self.reveals(entry.as_bytes()) {
+                None
+            } else if self.is_target(message, &address) {
+                self.forwarder(&address, is_withheld)
+            } else {
+                permitted(entry)
+            };
+            let written = shown.or_else(|| anonymous_forwarder(&address));
+            entries.extend(written.filter(|written| !self.reveals(written.as_bytes())));
+        }
+        if !entries.is_empty() {
+            builder.add(Name::HistoryInfo, entries.join(", "));
+        }
+    }
+
+    /// Whether a History-Info entry has the number that the request calls, which is no claim of an identity.
+    fn is_target(&self, request: &Message, entry: &NameAddr<'_>) -> bool {
+        let Some(sender) = &self.sender else { return false };
+        let normalised = |uri: Uri<'_>| {
+            let dialled = numbers::target(self.env.view, sender.origin(), &uri)?;
+            numbers::called(&self.env, sender, &dialled).ok()
+        };
+        let called = Uri::parse(request.uri()).and_then(normalised);
+        called.is_some() && entry.parsed_uri().and_then(normalised) == called
     }
 
     fn address_rewrite(&self) -> UserAddressRewrite<'_> {
@@ -299,19 +336,37 @@ impl<'a> TopologyHiding<'a> {
         if how != HeaderForwardingRule::Forwarders {
             return at_host(&address, &self.address_rewrite());
         }
-        let (uri, is_marked) = (address.parsed_uri()?, is_private(&address));
-        // The Privacy header is not forwarded, so each entry must carry the request, which a `tel:` URI cannot.
-        let needs_mark = is_withheld && !is_marked;
-        if (!self.trusted && (is_withheld || is_marked)) || (needs_mark && uri.scheme == Scheme::Tel) {
-            // Keep the order, length and causes of the list (RFC 7044 §10.1).
-            let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
-            return Some(format!("<{ANONYMOUS_FORWARDER_URI}{cause}>{}", address.params.as_str()));
+        if !self.must_be_anonymous(&address, is_withheld) {
+            let number = address.parsed_uri()?.number().unwrap_or_default();
+            numbers::claimed(&self.env, self.sender.as_ref()?, &number)?;
         }
-        numbers::claimed(&self.env, self.sender.as_ref()?, &uri.number().unwrap_or_default())?;
-        let separator = if uri.headers.is_empty() { "?" } else { "&" };
-        let marked = needs_mark.then(|| [address.uri, separator, "Privacy=history"].concat());
-        at_host(&NameAddr { uri: marked.as_deref().unwrap_or(address.uri), ..address }, &self.address_rewrite())
+        self.forwarder(&address, is_withheld)
     }
+
+    /// Whether the receiver must not see a forwarding party. `is_withheld` makes every such party private.
+    fn must_be_anonymous(&self, address: &NameAddr<'_>, is_withheld: bool) -> bool {
+        let is_marked = is_private(address);
+        // The Privacy header is not forwarded, so each entry must carry the request, which a `tel:` URI cannot.
+        let is_tel = address.parsed_uri().is_some_and(|uri| uri.scheme == Scheme::Tel);
+        (!self.trusted && (is_withheld || is_marked)) || (is_withheld && !is_marked && is_tel)
+    }
+
+    /// A Diversion or History-Info entry as the receiver may see it.
+    fn forwarder(&self, address: &NameAddr<'_>, is_withheld: bool) -> Option<String> {
+        if self.must_be_anonymous(address, is_withheld) {
+            return anonymous_forwarder(address);
+        }
+        let needs_mark = is_withheld && !is_private(address);
+        let separator = if address.parsed_uri()?.headers.is_empty() { "?" } else { "&" };
+        let marked = needs_mark.then(|| [address.uri, separator, "Privacy=history"].concat());
+        at_host(&NameAddr { uri: marked.as_deref().unwrap_or(address.uri), ..*address }, &self.address_rewrite())
+    }
+}
+
+/// An entry without its party, which keeps the order, length and causes of the list (RFC 7044 §10.1).
+fn anonymous_forwarder(address: &NameAddr<'_>) -> Option<String> {
+    let cause = address.parsed_uri()?.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
+    Some(format!("<{ANONYMOUS_FORWARDER_URI}{cause}>{}", address.params.as_str()))
 }
 
 /// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is

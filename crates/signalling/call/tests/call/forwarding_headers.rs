@@ -74,3 +74,24 @@ fn a_withheld_history_is_marked_for_trusted_peers_and_hidden_from_others() {
         assert!(!other.contains("+33") && other.contains("anonymous.invalid"), "{other}");
     }
 }
+
+#[test]
+fn history_info_of_a_pbx_keeps_its_target_and_causes_but_no_foreign_forwarder() {
+    let received = |entries: &[&str]| {
+        let headers = Vec::from_iter(entries.iter().map(|entry| ("History-Info", *entry)));
+        sent("owned", &[], MOBILE, &headers)[1].clone()
+    };
+    let own = "<sip:+442071230000@inside>;index=1";
+    let target = "<sip:+447700900123@inside;cause=486>;index=1.1;mp=1";
+    let expected = "<sip:+442071230000>;index=1, <sip:+447700900123;cause=486>;index=1.1;mp=1";
+    assert_eq!(received(&[&[own, target].join(", ")]), expected);
+    assert_eq!(received(&[own, target]), expected, "in two header lines");
+
+    let foreign = "<sip:+33700000001@inside;cause=302>;index=1.1;mp=1";
+    let target = "<sip:+447700900123@inside;cause=408>;index=1.1.1;mp=1.1";
+    let expected = "<sip:+442071230000>;index=1, <sip:anonymous@anonymous.invalid;cause=302>;index=1.1;mp=1, \
+                    <sip:+447700900123;cause=408>;index=1.1.1;mp=1.1";
+    assert_eq!(received(&[own, foreign, target]), expected);
+    assert!(!received(&[own, foreign]).contains("+33"), "the last entry is not the called number");
+    assert_eq!(received(&[RECEIVED]), "", "none of the forwarders is the account's");
+}
