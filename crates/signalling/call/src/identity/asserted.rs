@@ -23,6 +23,8 @@ pub(crate) struct CopiedInviteDetails<'a> {
     pub(crate) asserted: &'a str,
     /// The calling party's category, such as `;cpc=payphone` or `;isup-oli=62`. Toll-free billing depends on it.
     pub(crate) category: String,
+    /// An `isup-oli` that was received behind the host, where the gateways that send it there also read it.
+    pub(crate) category_after_host: String,
     /// The caller's number was also asserted as a `tel:` URI.
     pub(crate) has_tel: bool,
     /// Parameters of the called number, such as `;npdi;rn=+12025550000`.
@@ -45,14 +47,31 @@ impl<'a> CopiedInviteDetails<'a> {
         let has_tel =
             asserted.len() > 1 && asserted.iter().filter_map(NameAddr::parsed_uri).any(|it| it.scheme == Scheme::Tel);
         let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
-        let category = uris
-            .map(|uri| parameters(&uri, &CALLER_CATEGORY_PARAMETERS))
-            .find(|found| !found.is_empty())
-            .unwrap_or_default();
+        let (category, category_after_host) = first_category(uris).unwrap_or_default();
         let parameters =
             Uri::parse(invite.uri()).map(|uri| parameters(&uri, &CALLED_NUMBER_URI_PARAMETERS)).unwrap_or_default();
-        Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
+        let asserted = named.unwrap_or(known);
+        Self { from, asserted, category, category_after_host, has_tel, parameters, ..Self::default() }
     }
+
+    /// The caller's asserted address, after its display `name`. The category is a parameter of a telephone
+    /// number (3GPP TS 24.229). In any other user part, it would be read as part of the name.
+    pub(crate) fn asserted_address(&self, name: &str, user: &str, host: &str) -> String {
+        let mark = phone_mark(user);
+        let (in_user, after_host) = if mark.is_empty() { ("", &*self.category) } else { (&*self.category, "") };
+        let user = escaped(user);
+        [name, "<sip:", &user, in_user, &self.verstat, "@", host, mark, after_host, &self.category_after_host, ">"]
+            .concat()
+    }
+}
+
+/// The category parameters of the first URI that has any: those for the number, and those that stay behind the host.
+fn first_category<'u>(mut uris: impl Iterator<Item = Uri<'u>>) -> Option<(String, String)> {
+    let uri = uris.find(|uri| !parameters(uri, &CALLER_CATEGORY_PARAMETERS).is_empty())?;
+    if uri.scheme != Scheme::Tel && uri.params.has("isup-oli") {
+        return Some((parameters(&uri, &["cpc", "oli"]), parameters(&uri, &["isup-oli"])));
+    }
+    Some((parameters(&uri, &CALLER_CATEGORY_PARAMETERS), String::new()))
 }
 
 /// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.

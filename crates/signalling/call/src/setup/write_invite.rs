@@ -361,11 +361,10 @@ pub(crate) fn write_identity(
         let name = name_of(caller, details.asserted, notation);
         let written = written_caller(attempt, number, notation);
         let mark = phone_mark(&written);
-        let address =
-            [&*name, "<sip:", &escaped(&written), &details.verstat, "@", host, mark, &details.category, ">"].concat();
+        let address = details.asserted_address(&name, &written, host);
         assert_identity(builder, notation, &address, "calling", caller.hidden);
         if details.has_tel && !mark.is_empty() && notation.reads(Identity::Asserted) {
-            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &details.verstat, ">"]);
+            builder.add_pieces(Name::PAssertedIdentity, &["<tel:", number, &details.category, &details.verstat, ">"]);
         }
     }
     if caller.identity.privacy && trusted {

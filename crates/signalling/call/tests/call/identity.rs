@@ -178,6 +178,24 @@ fn a_number_that_may_not_be_shown_is_shown_in_no_header() {
 }
 
 #[test]
+fn the_callers_category_stays_a_parameter_of_its_number() {
+    for (received, sent) in [
+        ("<sip:+442071230001;cpc=payphone@ims;user=phone>", "+442071230001;cpc=payphone@192.0.2.100;user=phone"),
+        ("<tel:+442071230001;oli=27>", "+442071230001;oli=27@192.0.2.100;user=phone"),
+        ("<sip:+442071230001@sbc;user=phone;cpc=test>", "+442071230001;cpc=test@192.0.2.100;user=phone"),
+        ("<sip:+442071230001;isup-oli=62@sbc>", "+442071230001;isup-oli=62@192.0.2.100;user=phone"),
+        ("<sip:+442071230001@sbc;isup-oli=62>", "+442071230001@192.0.2.100;user=phone;isup-oli=62"),
+    ] {
+        let invite = invited(unchanged, &[("P-Asserted-Identity", received)], "442071230000");
+        let asserted = invite.get(Name::PAssertedIdentity).expect("asserted");
+        assert!(asserted.ends_with(&format!("<sip:{sent}>")), "{asserted}");
+    }
+    let both = [("P-Asserted-Identity", "<sip:+442071230001@ims>, <tel:+442071230001;cpc=payphone>")];
+    let invite = invited(unchanged, &both, "442071230000");
+    assert_eq!(invite.values(Name::PAssertedIdentity).last(), Some("<tel:+442071230001;cpc=payphone>"));
+}
+
+#[test]
 fn no_host_of_the_callers_network_is_revealed() {
     let inside = [
         ("P-Asserted-Identity", "<sip:+442071230001@pbx.inside.example>"),
