@@ -3,21 +3,22 @@
 use super::{Registrar, grant, trunk_aor, user_aor};
 use crate::counters;
 use ::registrar::{Contact, Contacts, Register, RegisterResponse, Reject};
-use routing::View;
-use routing::view::AuthDomain;
+use routing::view::{AuthDomain, ExtensionOwner};
+use routing::{CallOrigin, View};
+use schema::{Destination, E164};
 use sip::addr::NameAddr;
-use sip::digest::{DigestVerdict, Ha1};
+use sip::digest::{Credentials, DigestVerdict, Ha1};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
 use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The AoR in To; `None` if it has no user. An unknown user gets an AoR that can never be registered.
+/// The AoR that a REGISTER is for; `None` if To has no user. An unknown user gets an AoR that can never be registered.
 pub(super) fn aor(registrar: &Registrar, request: &Message) -> Option<Arc<str>> {
-    let login = name_in_to(request)?;
     let view = registrar.contexts.tables.view();
-    let name = domain_of(&view, request).qualify(&login);
+    let login = login(&view, request)?;
+    let name = domain_of(&view, request, &login).qualify(&login);
     let aor = match (view.user(&name), view.trunk_by_username(&name)) {
         (Some(user), _) => user_aor(user),
         (None, Some(trunk)) if trunk.registers() => trunk_aor(trunk),
@@ -26,14 +27,49 @@ pub(super) fn aor(registrar: &Registrar, request: &Message) -> Option<Arc<str>> 
     Some(aor.into())
 }
 
-/// The SIP domain in To, or else in the Request-URI (RFC 3261 §10.2).
-fn domain_of<'v>(view: &'v View, request: &Message) -> AuthDomain<'v> {
+/// The SIP domain of `login`: that in To, or else in the Request-URI (RFC 3261 §10.2).
+fn domain_of<'v>(view: &'v View, request: &Message, login: &str) -> AuthDomain<'v> {
     let uris = [request.to().and_then(|to| to.parsed_uri()), Uri::parse(request.uri())];
-    view.auth_domain(&name_in_to(request).unwrap_or_default(), uris.iter().flatten().map(|uri| uri.host))
+    view.auth_domain(login, uris.iter().flatten().map(|uri| uri.host))
 }
 
-fn name_in_to(request: &Message) -> Option<String> {
-    request.to()?.parsed_uri()?.number().filter(|name| !name.is_empty())
+/// The user name of the party that a REGISTER is for. It is the name in To, unless that is a number of the party that
+/// the credentials name. The binding is always that of the party whose password is checked, so it can never attract
+/// another party's calls.
+fn login(view: &View, request: &Message) -> Option<String> {
+    let in_to = request.to()?.parsed_uri()?.number().filter(|name| !name.is_empty())?;
+    let Some(credentials) = request.get(Name::Authorization).and_then(Credentials::parse) else { return Some(in_to) };
+    let username = credentials.username();
+    if username == in_to {
+        return Some(in_to);
+    }
+    let name = domain_of(view, request, &username).qualify(&username);
+    let party = match view.user(&name) {
+        Some(user) => Some(CallOrigin::User(user)),
+        None => view.trunk_by_username(&name).map(|trunk| CallOrigin::Trunk(trunk)),
+    };
+    let is_own_number = party.is_some_and(|party| has_number(view, party, &in_to));
+    Some(if is_own_number { username.to_string() } else { in_to })
+}
+
+/// Whether `written` is a party's extension, or a number of its account. A SIP user does not have another user's DID,
+/// because it would be registered without getting those calls.
+fn has_number(view: &View, party: CallOrigin<'_>, written: &str) -> bool {
+    let (as_owner, as_destination) = match party {
+        CallOrigin::User(user) => (ExtensionOwner::User(&user.name), Destination::User(user.name.clone())),
+        CallOrigin::Trunk(trunk) => (ExtensionOwner::Trunk(&trunk.name), Destination::Trunk(trunk.name.clone())),
+    };
+    if view.colleague(party, written) == Some(as_owner) {
+        return true;
+    }
+    let international = trunk::translate::shown(written, &view.notation(party));
+    let Some(number) = international.and_then(|number| number.parse::<E164>().ok()) else { return false };
+    let destination = view.number(number).map(|did| &did.to);
+    if destination == Some(&as_destination) {
+        return true;
+    }
+    let is_colleagues = party.trunk().is_none() && matches!(destination, Some(Destination::User(_)));
+    !is_colleagues && party.account().is_some_and(|account| view.owns(account, number))
 }
 
 /// The result of authenticating a REGISTER.
@@ -53,9 +89,9 @@ pub(super) enum RegisterAuth {
 
 /// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
 pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow) -> RegisterAuth {
-    let name = name_in_to(request);
     let view = registrar.contexts.tables.view();
-    let domain = domain_of(&view, request);
+    let name = login(&view, request);
+    let domain = domain_of(&view, request, name.as_deref().unwrap_or_default());
     let algorithm = name.as_ref().and_then(|name| view.digest_of(&domain.qualify(name))).unwrap_or_default();
     let settings = registrar.contexts.settings();
     let exchange = settings.authenticate(&view, supervise::now(), request, flow.remote.ip(), domain.realm());

@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout};
 
+mod numbers;
 mod restart;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
