@@ -11,8 +11,9 @@
 //! - any other stream in the first seconds after the answer or an SDP change, if the original source has been silent
 //!   since, again until it resumes.
 //!
-//! One gateway or NAT carries many calls, so a host alone does not identify a party. The last two cases therefore do not
-//! apply to a party that sends from its SDP address, and the port's [former parties](crate::former_parties) never latch.
+//! One gateway or NAT carries many calls, so a host alone does not identify a party. The last two cases therefore do
+//! not apply to a party that sends from its SDP address, except for hosts in `latch_from`. The port's
+//! [former parties](crate::former_parties) never latch.
 //!
 //! A new stream from an unknown host is never accepted, unless the host is in one of the operator's `latch_from`
 //! networks. There it must first send two consecutive packets of one SSRC, so a port scan never latches.

@@ -288,8 +288,9 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
-    /// Writes one History-Info line of `message`. An entry has the cause of the forwarding that led to it (RFC 7544), so
-    /// one that the sender may not claim is made anonymous rather than removed. If it may claim none, nothing is written.
+    /// Writes one History-Info line of `message`. An entry has the cause of the forwarding that led to it (RFC 7544),
+    /// so one that the sender may not claim is made anonymous rather than removed. If it may claim none, nothing is
+    /// written.
     fn rewrite_history(&self, builder: &mut MessageBuilder, message: &Message, line: &[u8]) {
         let is_withheld = history::hides_history(message);
         let permitted = |entry: &str| self.person(entry, HeaderForwardingRule::Forwarders, is_withheld);
