@@ -14,10 +14,10 @@ def now() -> float:
     return time.monotonic() - ORIGIN
 
 
-def wait_until(condition: Callable[[], bool], seconds: float) -> bool:
+def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 0.5) -> bool:
     deadline = now() + seconds
     while not condition():
         if now() > deadline:
             return False
-        time.sleep(0.5)
+        time.sleep(interval)
     return True

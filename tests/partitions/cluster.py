@@ -12,7 +12,7 @@ from decimal import Decimal
 from pathlib import Path
 
 from clock import ORIGIN_UTC, wait_until
-from network import ADDRESSES, SITES, Network
+from network import SITES, Network
 
 Row = dict[str, str]
 TOKEN = "token-of-the-partitions-suite"
@@ -47,29 +47,37 @@ class ClusterError(Exception):
     """A node did not start, exited by itself or failed a command."""
 
 
+def find_faketime() -> Path:
+    libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+    if not libraries:
+        raise ClusterError("libfaketime is missing; run scripts/install partitions")
+    return libraries[0]
+
+
 class Cluster:
     def __init__(self, network: Network, directory: Path) -> None:
         self.network = network
+        self.addresses = network.addresses
         self.directory = directory
         self.executable = os.environ["TANDEM_BIN"]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-        if not libraries:
-            raise ClusterError("libfaketime is missing; run scripts/install partitions")
-        self.faketime = str(libraries[0])
 
     def form(self) -> None:
+        self.start_all()
+        if not wait_until(self.apply_tables, START_SECONDS):
+            raise ClusterError("the tables and the opening balance did not reach every node")
+
+    def start_all(self) -> None:
         first = SITES[0]
         self.command(first, "cluster", "certs", *SITES, "--out", str(self.directory / "certs"))
         for site in SITES:
-            join = json.dumps([] if site == first else [f"{ADDRESSES[first]}:7060"])
+            join = json.dumps([] if site == first else [f"{self.addresses[first]}:7060"])
+            address = self.addresses[site]
             (self.directory / f"{site}.toml").write_text(
-                NODE_TOML.format(site=site, directory=self.directory, address=ADDRESSES[site], join=join, token=TOKEN)
+                NODE_TOML.format(site=site, directory=self.directory, address=address, join=join, token=TOKEN)
             )
             self.start(site)
         self.wait_ready(*SITES)
-        if not wait_until(self.apply_tables, START_SECONDS):
-            raise ClusterError("the tables and the opening balance did not reach every node")
 
     def apply_tables(self) -> bool:
         try:
@@ -83,7 +91,7 @@ class Cluster:
         # The node must not outlive a run that is itself killed.
         command = ["setpriv", "--pdeathsig", "KILL", "env"]
         if days_ahead:
-            command += [f"LD_PRELOAD={self.faketime}", f"FAKETIME=+{days_ahead}d"]
+            command += [f"LD_PRELOAD={find_faketime()}", f"FAKETIME=+{days_ahead}d"]
             command += ["DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
         command += [self.executable, "node", "-c", str(self.directory / f"{site}.toml")]
         with (self.directory / f"{site}.log").open("ab") as log:
@@ -118,7 +126,7 @@ class Cluster:
     def is_ready(self, site: str) -> bool:
         self.check_running()
         try:
-            with closing(http.client.HTTPConnection(ADDRESSES[site], 8060, timeout=0.5)) as connection:
+            with closing(http.client.HTTPConnection(self.addresses[site], 8060, timeout=0.5)) as connection:
                 connection.request("GET", "/readyz")
                 return connection.getresponse().status == 200
         except (OSError, http.client.HTTPException):
@@ -130,7 +138,7 @@ class Cluster:
 
     def command(self, site: str, *arguments: str) -> str:
         environment = {
-            "TANDEM_NODE": f"http://{ADDRESSES[site]}:8060",
+            "TANDEM_NODE": f"http://{self.addresses[site]}:8060",
             "TANDEM_TOKEN": TOKEN,
             "TANDEM_CLIENT_CONFIG": "",
         }

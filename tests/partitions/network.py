@@ -1,4 +1,4 @@
-"""The network: a router with the parties' addresses, and one namespace for each site.
+"""The network: a router with the parties' addresses, and one namespace for each site or other host.
 
 The namespaces are anonymous and have no link to the machine's network, so runs cannot collide or leave them behind.
 """
@@ -6,7 +6,7 @@ The namespaces are anonymous and have no link to the machine's network, so runs 
 import ctypes
 import os
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 SITES = ("fra", "lon", "ams")
@@ -44,25 +44,30 @@ def run_batch(command: list[str], lines: Iterable[str]) -> None:
 
 
 class Network:
-    """Moves the process into the router's namespace. Existing threads would not follow, so create it first."""
+    """Moves the process into the router's namespace. Existing threads would not follow, so create it first.
 
-    def __init__(self) -> None:
-        self.namespaces = {site: enter_new_namespace() for site in SITES}
+    Each of `hosts` gets a namespace. The router has the other addresses.
+    """
+
+    def __init__(self, addresses: Mapping[str, str] = ADDRESSES, hosts: Iterable[str] = SITES) -> None:
+        self.addresses = addresses
+        self.namespaces = {host: enter_new_namespace() for host in hosts}
         self.drops: set[Drop] = set()
         enter_new_namespace()
         with open("/proc/sys/net/ipv4/ip_forward", "w") as forwarding:
             forwarding.write("1")
         ip = ["ip", "-batch", "-"]
-        run_batch(ip, ["link set lo up", *(f"address add {ADDRESSES[party]}/32 dev lo" for party in PARTIES)])
+        local = [address for name, address in addresses.items() if name not in self.namespaces]
+        run_batch(ip, ["link set lo up", *(f"address add {address}/32 dev lo" for address in local)])
         for site, namespace in self.namespaces.items():
             router_side = [
                 f"link add name {site} type veth peer name uplink netns {namespace}",
-                f"address add {ROUTER} peer {ADDRESSES[site]} dev {site}",
+                f"address add {ROUTER} peer {addresses[site]} dev {site}",
                 f"link set dev {site} up",
             ]
             site_side = [
                 "link set lo up",
-                f"address add {ADDRESSES[site]} peer {ROUTER} dev uplink",
+                f"address add {addresses[site]} peer {ROUTER} dev uplink",
                 "link set dev uplink up",
                 f"route add default via {ROUTER}",
             ]
@@ -80,7 +85,7 @@ class Network:
         for hook in ("prerouting", "output"):
             lines.append(f"add chain ip faults {hook} {{ type filter hook {hook} priority 0; }}")
             for source, destination, percent in drops:
-                path = f"ip saddr {ADDRESSES[source]} ip daddr {ADDRESSES[destination]}"
+                path = f"ip saddr {self.addresses[source]} ip daddr {self.addresses[destination]}"
                 share = f"numgen random mod 100 < {percent}" if percent < 100 else ""
                 lines.append(f"add rule ip faults {hook} {path} {share} drop")
         run_batch(["nft", "-f", "-"], lines)
