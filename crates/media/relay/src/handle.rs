@@ -1,5 +1,7 @@
 //! The switch's handle to the relay: allocates ports and passes on SDP parameters.
 
+mod port_reuse;
+
 use crate::command::{
     CommandQueue, OpenSessionRequest, ResolvedHost, SessionSocketChange, SideSocketChanges, WorkerCommand,
 };
@@ -17,7 +19,7 @@ use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
 use crate::{
     AudioTapListener, AudioTapPurpose, BridgeAudioSender, Error, MediaEngineCommand, Options, PortRequest,
-    RecorderForkTarget, RemoteAddress, SessionId, Side, StreamSdpUpdate, port_reuse,
+    RecorderForkTarget, RemoteAddress, SessionId, Side, StreamSdpUpdate,
 };
 use dtls::Identity;
 use parking_lot::Mutex;
@@ -66,7 +68,7 @@ pub(crate) struct WorkerSharedState {
 
 pub(crate) struct RelayState {
     pub(crate) options: Options,
-    pub(crate) interfaces: MediaInterfaces,
+    interfaces: MediaInterfaces,
     pub(crate) pool: Mutex<PortPool>,
     pub(crate) history: Mutex<PortHistory>,
     pub(crate) history_file: Option<Mutex<HistoryFile>>,

@@ -27,7 +27,6 @@ mod options;
 mod parked_ports;
 mod port_history;
 mod port_pool;
-mod port_reuse;
 mod probe;
 pub mod session;
 mod shard;

@@ -2,7 +2,7 @@
 //!
 //! Locks are taken in this order: a worker's parked ports, the pool, the history.
 
-use crate::handle::{Handle, RelayState};
+use super::{Handle, RelayState};
 use crate::port_history::{HistoryFile, PortHistory, wall_seconds};
 use crate::port_pool::{PortPair, PortPool};
 use crate::session::Session;
@@ -18,7 +18,7 @@ const MIN_PARKED_PAIRS_FOR_REUSE: usize = 256;
 
 /// Reads the port history of the previous process, and keeps new calls away from the ports that its parties may still
 /// send to.
-pub(crate) fn recover(options: &Options, file: Option<&HistoryFile>, pool: &mut PortPool) -> PortHistory {
+pub(super) fn recover(options: &Options, file: Option<&HistoryFile>, pool: &mut PortPool) -> PortHistory {
     let now_s = wall_seconds();
     let mut history = file.map(HistoryFile::load).unwrap_or_default();
     let mut receiving = history.end_all_calls(now_s);
