@@ -5,9 +5,11 @@ mod client;
 mod dispatch;
 mod isup;
 mod negotiation;
+mod offers;
 mod script;
 mod server;
 
+pub use offers::{PlannedOffer, SessionChange};
 pub use script::{AgentScript, ScriptedFinalResponse, ScriptedProvisionalResponse};
 
 use bytes::Bytes;
@@ -66,6 +68,8 @@ pub struct AgentObservations {
     pub ack_credentials: Vec<Option<String>>,
     /// Its 2xx was never acknowledged, or its request never answered.
     pub timeouts: u32,
+    /// The statuses of its failed [`PlannedOffer`]s, except each 491 that an offer of the switch explains.
+    pub failed_offers: Vec<u16>,
 }
 
 enum ClientTransactionMachine {
@@ -81,6 +85,8 @@ struct ClientTransactionEntry {
     ack: Option<Bytes>,
     /// The To tag of the accepted 2xx.
     tag: Option<String>,
+    /// No final response has arrived.
+    is_open: bool,
 }
 
 enum ServerTransactionMachine {
@@ -138,6 +144,7 @@ pub struct Agent {
     cancelled: bool,
     /// The last SDP that the agent applied.
     heeded_sdp: Option<Bytes>,
+    offers: offers::OfferQueue,
 }
 
 impl Agent {
@@ -165,6 +172,7 @@ impl Agent {
             nonce: 0,
             cancelled: false,
             heeded_sdp: None,
+            offers: offers::OfferQueue::default(),
         }
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use primitives::clock::Instant;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -41,13 +41,25 @@ pub struct SimulatedNetwork {
     faults: NetworkFaults,
     /// Every datagram that was sent, lost ones too: when, from, to, first line.
     pub trace: Vec<String>,
+    /// The one-way delay of each slow peer, in both directions.
+    pub delays: BTreeMap<SocketAddr, Duration>,
+    /// When datagrams were sent, if set to `Some`.
+    pub send_times: Option<Vec<Instant>>,
 }
 
 impl SimulatedNetwork {
     /// Creates a network with the given faults.
     #[must_use]
     pub fn new(seed: u64, faults: NetworkFaults) -> Self {
-        Self { queue: BinaryHeap::new(), order: 0, seed, faults, trace: Vec::new() }
+        Self {
+            queue: BinaryHeap::new(),
+            order: 0,
+            seed,
+            faults,
+            trace: Vec::new(),
+            delays: BTreeMap::new(),
+            send_times: None,
+        }
     }
 
     /// Changes the faults for later datagrams.
@@ -68,12 +80,16 @@ impl SimulatedNetwork {
         let lost = self.random(1000) < self.faults.loss;
         let mark = if lost { " (lost)" } else { "" };
         self.trace.push(format!("{now:?} {from} > {to} {line}{mark}"));
+        if let Some(send_times) = &mut self.send_times {
+            send_times.push(now);
+        }
         if lost {
             return;
         }
         let copies = if self.random(1000) < self.faults.duplication { 2 } else { 1 };
+        let distance: Duration = [from, to].iter().filter_map(|peer| self.delays.get(peer)).sum();
         for _ in 0..copies {
-            let delay = Duration::from_millis(1 + self.random(self.faults.jitter_ms + 1));
+            let delay = distance + Duration::from_millis(1 + self.random(self.faults.jitter_ms + 1));
             self.order += 1;
             let datagram = Datagram { at: now + delay, order: self.order, from, to, bytes: bytes.clone() };
             self.queue.push(Reverse(datagram));

@@ -116,7 +116,8 @@ impl Agent {
             ClientTransactionMachine::Other(ClientNonInvite::new(now.mono, bytes.clone(), false, &self.timers))
         };
         let request = Message::parse(bytes.clone()).expect("our own request");
-        self.clients.push(ClientTransactionEntry { branch, method, machine, request, ack: None, tag: None });
+        let entry = ClientTransactionEntry { branch, method, machine, request, ack: None, tag: None, is_open: true };
+        self.clients.push(entry);
         self.out.push(bytes);
     }
 
@@ -145,8 +146,16 @@ impl Agent {
         if !self.perform(action) {
             return;
         }
-        if message.has_sdp() {
+        let is_first_final = code >= 200 && std::mem::take(&mut self.clients[at].is_open);
+        // The SDP in a repeated 2xx may be older than that of a later exchange.
+        if message.has_sdp() && (code < 200 || is_first_final) {
             self.seen.sdp = Some(message.body());
+        }
+        if is_first_final {
+            self.conclude_offer(now, &branch, code);
+        }
+        if method == Method::Prack && code == 200 && self.seen.sdp.is_some() {
+            self.offers.early_session = message.to_tag().map(str::to_owned);
         }
         match (method, code) {
             (Method::Invite, 100..200) => self.on_provisional(now, at, message),
@@ -168,7 +177,8 @@ impl Agent {
     fn on_provisional(&mut self, now: Now, at: usize, message: &Message) {
         self.seen.provisionals.push(message.code().unwrap_or(0));
         let Some(tag) = message.to_tag().map(str::to_owned) else { return };
-        if !self.seen.tags.contains(&tag) {
+        let is_new_dialog = !self.seen.tags.contains(&tag);
+        if is_new_dialog {
             self.seen.tags.push(tag.clone());
             self.dialogs.extend(Dialog::uac(&self.clients[at].request, message));
         }
@@ -182,6 +192,8 @@ impl Agent {
             if self.script.negotiates && message.has_sdp() && !self.clients[at].request.has_sdp() {
                 self.heed(message);
                 sdp = self.sdp_for(message);
+            } else if message.has_sdp() && is_new_dialog && self.script.moves_in_prack {
+                sdp = self.move_media(2);
             }
             self.request_in(now, index, "PRACK", "application/sdp", &sdp, |builder| builder.add(Name::RAck, rack));
         }
@@ -215,6 +227,7 @@ impl Agent {
         let ack = self.dialogs[0].ack(seq, self.via(&branch), 70).finish_with("application/sdp", &body);
         self.clients[at].ack = Some(ack.clone());
         self.out.push(ack);
+        self.plan_first_offer(now);
         // The answer crossed our CANCEL, so hang up (RFC 3261 §9.1).
         let regret = self.cancelled.then_some(std::time::Duration::ZERO);
         if let Some(after) = regret.or(self.script.hangup) {

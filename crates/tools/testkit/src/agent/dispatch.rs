@@ -27,6 +27,7 @@ impl Agent {
         } else {
             self.on_response(now, &message);
         }
+        self.send_due_offer(now);
     }
 
     pub(super) fn perform(&mut self, action: TransactionAction) -> bool {
@@ -68,7 +69,7 @@ impl Agent {
         let answers = self.answers.iter().filter_map(AnswerRetransmit::poll_timeout);
         let reliable = self.reliable.iter().filter_map(ReliableProvisional::poll_timeout);
         let plans = self.plans.iter().map(|(at, _)| *at);
-        clients.chain(servers).chain(answers).chain(reliable).chain(plans).min()
+        clients.chain(servers).chain(answers).chain(reliable).chain(plans).chain(self.next_offer_time()).min()
     }
 
     /// Handles due timers.
@@ -98,6 +99,7 @@ impl Agent {
         for (_, plan) in due {
             self.follow(now, plan);
         }
+        self.send_due_offer(now);
     }
 
     fn follow(&mut self, now: Now, plan: ScheduledAgentAction) {

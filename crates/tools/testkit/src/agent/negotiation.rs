@@ -74,7 +74,7 @@ impl Agent {
             + &crypto.unwrap_or_default()
     }
 
-    fn session(&mut self, media: &str) -> Bytes {
+    pub(super) fn session(&mut self, media: &str) -> Bytes {
         self.version += 1;
         let (ip, version) = (self.address.ip(), self.version);
         let sdp = format!("v=0\r\no=agent 1 {version} IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n{media}");

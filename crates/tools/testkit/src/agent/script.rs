@@ -1,5 +1,6 @@
 //! An agent's scripted behaviour.
 
+use super::PlannedOffer;
 use std::time::Duration;
 
 /// A provisional response.
@@ -45,6 +46,12 @@ pub struct AgentScript {
     pub refuses_isup: bool,
     /// Answers an offer with one shared codec and the matching direction, or rejects it with 488.
     pub negotiates: bool,
+    /// Responds 491 to an offer that crosses its own (RFC 3261 §14.2).
+    pub detects_glare: bool,
+    /// Sent in the moment in which the call is established, as by a PBX that moves the audio to its phone.
+    pub first_offer: Option<PlannedOffer>,
+    /// As caller: the PRACK of the SDP answer in each early dialog offers a new media port (RFC 3262 §5).
+    pub moves_in_prack: bool,
     /// Offers SRTP with an SDES key. If it negotiates, it rejects offers without a key.
     pub requires_sdes: bool,
     /// Offers an SDES key on plain RTP (RFC 8643). If it negotiates, it accepts offers with and without a key.
@@ -111,6 +118,9 @@ impl Default for AgentScript {
             isup: Vec::new(),
             refuses_isup: false,
             negotiates: false,
+            detects_glare: false,
+            first_offer: None,
+            moves_in_prack: false,
             requires_sdes: false,
             prefers_sdes: false,
             requires_100rel: false,

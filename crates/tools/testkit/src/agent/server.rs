@@ -24,7 +24,8 @@ impl Agent {
             self.perform(action);
             return;
         }
-        if message.has_sdp() {
+        let is_glare = self.detect_glare(&message);
+        if message.has_sdp() && !is_glare {
             self.seen.sdp = if self.script.negotiates { message.sdp() } else { Some(message.body()) };
         }
         if method == Method::Ack {
@@ -48,6 +49,9 @@ impl Agent {
         });
         if self.script.guards && method != Method::Cancel && !self.lets_in(now, &message) {
             return;
+        }
+        if is_glare {
+            return self.answer_last(now, 491, None);
         }
         if self.script.refuses_isup && super::isup::has_isup(&message) {
             return self.answer_last(now, 415, None);
@@ -94,6 +98,9 @@ impl Agent {
         self.seen.ack_credentials.push(message.get(Name::ProxyAuthorization).map(str::to_owned));
         let seq = message.cseq().map_or(0, |cseq| cseq.number);
         let first = self.answers.iter_mut().any(|answer| answer.acknowledge(seq));
+        if first {
+            self.plan_first_offer(now);
+        }
         if first && let Some(after) = self.script.hangup.filter(|_| seq == 1 || self.seen.invite.is_some()) {
             self.later(now, ScheduledAgentAction::Hangup, after);
         }
@@ -150,7 +157,15 @@ impl Agent {
     fn on_prack(&mut self, now: Now, message: &Message) {
         let rack = message.get(Name::RAck).and_then(RAck::parse);
         let known = rack.is_some_and(|rack| self.reliable.iter_mut().any(|response| response.acknowledge(&rack)));
-        self.answer_last(now, if known { 200 } else { 481 }, None);
+        if !known {
+            return self.answer_last(now, 481, None);
+        }
+        if self.sent_sdp.is_some() {
+            self.offers.early_session = message.from_tag().map(str::to_owned);
+        }
+        let is_offer = message.has_sdp() && self.seen.invite.as_ref().is_some_and(Message::has_sdp);
+        let answer = (is_offer && self.script.negotiates).then(|| self.sdp_for(message));
+        self.answer_last(now, 200, answer);
     }
 
     fn on_in_dialog(&mut self, now: Now, message: &Message) {
