@@ -117,6 +117,29 @@ pub struct CheckpointExtension {
     /// For how long the caller of an unanswered call has waited.
     #[prost(uint64, optional, tag = "590")]
     pub waited_ms: ::core::option::Option<u64>,
+    /// The offer/answer state of each leg of an answered call that is not idle.
+    #[prost(message, repeated, tag = "600")]
+    pub exchanges: ::prost::alloc::vec::Vec<StoredExchange>,
+}
+/// The offer/answer state of one leg.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredExchange {
+    #[prost(bool, tag = "1")]
+    pub is_leg_b: bool,
+    /// The party's re-INVITE or UPDATE that has no final response, and the `sip::Flow` for that in postcard.
+    #[prost(bytes = "vec", tag = "2")]
+    pub request: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub flow: ::prost::alloc::vec::Vec<u8>,
+    /// The CSeq number of our re-INVITE that may still need an ACK; 0 if there is none.
+    #[prost(uint32, tag = "4")]
+    pub own_invite: u32,
+    /// That re-INVITE has no SDP, so its ACK carries the answer.
+    #[prost(bool, tag = "5")]
+    pub asks_for_offer: bool,
+    /// The other party has changed the session, and this one has not been offered the change.
+    #[prost(bool, tag = "6")]
+    pub is_outdated: bool,
 }
 /// The parts of one open CDR's `rating::LegRating` that its fixed-order encoding leaves out.
 #[derive(Clone, PartialEq, ::prost::Message)]

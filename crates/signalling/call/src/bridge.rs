@@ -17,7 +17,6 @@ use crate::inquiry::ExternalQueryReply;
 use crate::media::{BridgeCallState, BridgeMember, JOIN_ANY_PARTY_WILDCARD, dismissal};
 use crate::records::answered::ConnectedCall;
 use crate::records::linked_calls;
-use crate::transfer::refer;
 use proto::BridgeReport;
 use routing::PlannedAttempts;
 use schema::Trunk;
@@ -189,12 +188,12 @@ fn any_party(
 /// Like [`is_stable`]. The ringing of a menu or queue does not count while it has left the relay unchanged.
 fn can_admit(core: &CommonState) -> bool {
     let is_ringing = core.is_program_dialling() && core.change.transfer.as_ref().is_some_and(|it| it.ports.is_none());
-    is_stable(core) || (is_ringing && !core.resources.is_anchoring() && !refer::is_busy(core))
+    is_stable(core) || (is_ringing && !core.resources.is_anchoring() && !core.blocks_transfer())
 }
 
 /// Whether no transfer or negotiation is under way, so that the relay can be configured from the stored SDP.
 fn is_stable(core: &CommonState) -> bool {
-    core.change.transfer.is_none() && core.media.open_offer().is_none() && !refer::is_busy(core)
+    core.change.transfer.is_none() && core.media.open_offer().is_none() && !core.blocks_transfer()
 }
 
 /// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].

@@ -6,7 +6,7 @@ use crate::core::CommonState;
 use crate::core::event::StateMachineEvent;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
-use crate::dialog::{digits, linked_pause};
+use crate::dialog::{digits, linked_pause, offers, waiting};
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::input::{AudioGaps, Input};
@@ -27,7 +27,6 @@ use crate::takeover::linked_silence;
 use crate::takeover::restore::restore;
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
 use crate::takeover::{ago, restart_setup};
-use crate::transfer::refer;
 use crate::{bridge, receive, siprec, steps};
 use ledger::credit::{Money, book_of};
 use primitives::clock::{Instant, Now};
@@ -391,12 +390,14 @@ impl Call {
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
         }
+        self.note_unmoved_legs();
         while let Some(event) = next.take().or_else(|| self.next_event(env)) {
             if let StateMachineEvent::Request(request) = &event
                 && TakeoverProgress::is_restart_request(&self.core, request)
             {
                 self.core.refuse(env, request.server, 200);
                 next = self.restart_media(env, Some(request.side));
+                self.note_unmoved_legs();
                 continue;
             }
             if let (StateMachineEvent::Request(request), Some(call)) = (&event, self.state.answered_mut()) {
@@ -416,12 +417,17 @@ impl Call {
             {
                 TakeoverProgress::finish(&mut self.core, env, call);
             }
+            self.note_unmoved_legs();
         }
         // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = state.on_event(&mut self.core, env, StateMachineEvent::Timer);
         }
+    }
+
+    fn note_unmoved_legs(&mut self) {
+        self.core.takeover.unmoved = self.moving.as_ref().map_or([false; 2], |moving| moving.unmoved_legs());
     }
 
     /// The next event that the call has raised itself.
@@ -438,13 +444,17 @@ impl Call {
             siprec::update(core, env);
             linked_pause::update(core, env);
         }
-        let event =
-            core.events.pop_front().or_else(|| self.moving.is_none().then(|| core.let_on(env))?).or_else(|| {
-                digits::send_next(core, env);
-                let call = self.state.connected();
-                bridge::update(core, env, call.filter(|_| is_ready), self.moving.is_some())
-                    .or_else(|| steps::run(core, env, call, is_ready))
-            });
+        let event = core.events.pop_front().or_else(|| waiting::resume_request(core, env)).or_else(|| {
+            digits::send_next(core, env);
+            let call = self.state.connected();
+            bridge::update(core, env, call.filter(|_| is_ready), self.moving.is_some())
+                .or_else(|| steps::run(core, env, call, is_ready))
+        });
+        // The steps above may have scheduled a re-INVITE or a transfer.
+        let is_unchanging = core.change.reinvite.is_none() && core.change.transfer.is_none();
+        if event.is_none() && is_ready && is_unchanging && offers::schedule_update(core, env) {
+            return Some(StateMachineEvent::Timer);
+        }
         if event.is_none() && is_ready {
             core.check_ports(env);
         }
@@ -474,7 +484,7 @@ impl Call {
     fn is_ready(&self) -> bool {
         matches!(&self.state, State::Connected(call) if call.left.is_none() || self.core.change.transfer.is_some())
             && self.moving.is_none()
-            && !refer::is_busy(&self.core)
+            && !self.core.blocks_transfer()
     }
 
     /// When [`Self::handle_timeout`] is due.
@@ -496,6 +506,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
+            .chain(self.core.negotiation_timeout())
             .chain(self.core.setup.reliability.as_ref().and_then(|own| own.poll_timeout()))
             .chain(self.core.actions.as_ref().and_then(|actions| actions.until).filter(|_| self.is_ready()))
             .chain(steps::poll_timeout(&self.core).filter(|_| self.is_ready()))

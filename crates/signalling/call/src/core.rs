@@ -8,10 +8,12 @@ pub(crate) mod credentials;
 pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
+pub(crate) mod exchanges;
 mod field_groups;
 pub(crate) mod forwarded;
 pub(crate) mod large_requests;
 pub(crate) mod leg;
+pub(crate) mod negotiation;
 pub(crate) mod pairing;
 pub(crate) mod party;
 pub(crate) mod peer;
@@ -281,7 +283,7 @@ impl CommonState {
     pub(crate) fn shed(&mut self) {
         self.forget_invite();
         self.setup.route = None;
-        self.deferred.held = None;
+        self.deferred.waiting = Vec::new();
         self.abandon_actions();
         crate::effect::SIDES.into_iter().for_each(|side| self.end_visit(side, None));
         self.programs = None;
@@ -396,6 +398,9 @@ impl CommonState {
             && !matches!(self.out.back(), Some(Effect::Checkpoint(_)))
         {
             self.out.push_back(Effect::Checkpoint(crate::effect::CheckpointKind::Provisional));
+        }
+        if code >= 200 {
+            self.finish_party_request(server);
         }
         let Some(server) = self.tx.server(server) else { return };
         let action = server.respond(env.now.mono, code, bytes);

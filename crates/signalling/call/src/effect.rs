@@ -449,10 +449,17 @@ pub enum GatewayOutcome {
     Tls(sip::TlsFault),
 }
 
+impl Effect {
+    /// Whether this configures the relay for the party on `side`.
+    pub(crate) fn updates_side(&self, side: MediaSide) -> bool {
+        matches!(self, Self::UpdateMedia(update) if update.side == side)
+    }
+}
+
 /// The points in a call's life at which its state is checkpointed for the standby node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CheckpointKind {
-    /// An INVITE is about to be sent on leg B.
+    /// An INVITE is about to be sent on leg B, or a party's INVITE is about to get its 100.
     Inviting,
     /// A provisional response with a To tag or SDP was forwarded, or the call failed over to the next attempt.
     Provisional,

@@ -114,6 +114,7 @@ impl Call {
     pub fn is_quiet(&self) -> bool {
         let core = &self.core;
         let settled = core.change.reinvite.is_none()
+            && core.paths.iter().flat_map(|path| &path.legs).all(|leg| !leg.is_outdated)
             && core.change.transferor.is_none()
             && core.change.transfer.is_none()
             && core.media.open_offer().is_none();

@@ -1,9 +1,10 @@
 //! A call's media state: the SDP received from and sent to each side, and the relay between them.
 //!
-//! Only one offer is open at a time. It is forwarded to the other leg, rewritten so that both sides send to the relay,
-//! or unchanged if the media bypasses the relay.
+//! One offer at a time is forwarded to the other leg, rewritten so that both sides send to the relay, or unchanged if
+//! the media bypasses the relay. Whether a leg may have an offer is the subject of [`crate::core::negotiation`].
 
 mod agreement;
+mod at_relay;
 mod bridge;
 mod dropped_codecs;
 mod early;
@@ -29,6 +30,7 @@ mod services;
 mod takeover;
 mod voicemail;
 
+pub(crate) use at_relay::{OtherParty, has_live_stream};
 pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, RecordingPauseReportState};
 pub(crate) use key_generator::MediaKeyGenerator;
 pub(crate) use keying::{KeyExchangeProperties, MediaSecurity, is_certified, is_keyed, is_shaken};
@@ -326,10 +328,21 @@ impl Media {
         offer: &SessionDescription,
         answer: &SessionDescription,
     ) -> Result<Bytes, SdpError> {
+        let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
+        let received = if is_received { self.security.as_ref().and_then(|it| it.received.clone()) } else { None };
+        self.write_answer_in_layout(to, offer, answer, received.as_deref())
+    }
+
+    /// Like [`Self::write_answer`]. `received` is the offer as its sender wrote it, whose `m=` lines a DTLS leg gets.
+    fn write_answer_in_layout(
+        &mut self,
+        to: MediaSide,
+        offer: &SessionDescription,
+        answer: &SessionDescription,
+        received: Option<&SessionDescription>,
+    ) -> Result<Bytes, SdpError> {
         let plan = SdpRewritePlan { offer: Some(offer), is_anonymous: self.hides_peers, ..SdpRewritePlan::default() };
         let mut keyed = self.key_answer(to, offer, answer);
-        let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
-        let received = self.security.as_ref().filter(|_| is_received).and_then(|security| security.received.as_deref());
         if let (Some(peer), Some(received)) = (&mut keyed.dtls, received) {
             peer.layout = Some(received.clone());
         }

@@ -3,12 +3,15 @@
 use crate::context::NodeContextWithTime;
 use crate::core::event::{IncomingRequest, NoResponseCause, StateMachineEvent};
 use crate::core::large_requests::{self, TCP_COPY_SEND_FLAG};
+use crate::core::negotiation::NegotiationEvent;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, reliability, sip_i, trunk_rules};
-use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
+use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces, waiting};
 use crate::effect::MediaSide;
 use crate::setup::fork;
 use crate::siprec;
+use crate::transfer::refer;
+use schema::Referral;
 use sip::transaction::TransactionAction;
 use sip::{Flow, Message, MessageBuilder, Method, Name};
 use std::sync::Arc;
@@ -71,6 +74,10 @@ fn response(
     }
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {
         return None;
+    }
+    // An accepted INVITE lasts until our ACK.
+    if code >= 200 && !is_2xx {
+        core.advance_negotiations(NegotiationEvent::Finished { transaction: id });
     }
     if about.purpose == RequestPurpose::Abandoned {
         abandoned_invite::on_response(core, env, about, &message);
@@ -213,13 +220,11 @@ fn fresh(
         return None;
     }
     if path > 0 && core.setup.invite.is_none() && leg.dialog.is_early() {
-        let invite =
-            core.tx.client(core.paths[path].invite).filter(|it| it.purpose == RequestPurpose::Setup && it.is_needed());
-        match invite.filter(|_| message.method() == Method::Update && message.has_sdp()) {
-            Some(_) => {
-                core.events.push_back(StateMachineEvent::Request(IncomingRequest { server, side, path, message }))
-            }
-            None => fork::answer_locally(core, env, server, &message),
+        let request = IncomingRequest { server, side, path, message };
+        if request.message.method() == Method::Update && request.message.has_sdp() {
+            core.events.push_back(StateMachineEvent::Request(request));
+        } else {
+            fork::answer_locally(core, env, &request);
         }
         return None;
     }
@@ -232,7 +237,12 @@ fn fresh(
         core.refuse(env, server, 200);
         return None;
     }
-    core.hold_back(StateMachineEvent::Request(IncomingRequest { server, side, path, message }))
+    let request = IncomingRequest { server, side, path, message };
+    let is_forwarded_refer = request.message.method() == Method::Refer && refer::policy(core, side) == Referral::Pass;
+    if is_forwarded_refer && core.has_room_to_wait(server) {
+        return waiting::defer_if_blocked(core, env, request);
+    }
+    Some(StateMachineEvent::Request(request))
 }
 
 fn find_dialog(core: &CommonState, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
@@ -243,7 +253,7 @@ fn find_dialog(core: &CommonState, tag: &str, message: &Message) -> Option<(usiz
 }
 
 fn acknowledged(core: &mut CommonState, message: Message) -> Option<StateMachineEvent> {
-    let (_, side) = find_dialog(core, message.to_tag()?, &message)?;
+    let (path, side) = find_dialog(core, message.to_tag()?, &message)?;
     let cseq = message.cseq()?.number;
     // The 2xx may have a direct copy.
     let mut acknowledged = None;
@@ -251,6 +261,9 @@ fn acknowledged(core: &mut CommonState, message: Message) -> Option<StateMachine
         acknowledged = acknowledged.or(answer.machine.acknowledge(cseq).then_some(answer.late));
     }
     let late = acknowledged?;
+    if late.is_some() || !core.tx.answers.iter().any(|it| it.side == side && !it.machine.is_over()) {
+        core.advance_negotiation(path, side, NegotiationEvent::AnswerReceived);
+    }
     Some(StateMachineEvent::Acknowledged { side, late, message: Arc::new(message) })
 }
 
@@ -283,6 +296,7 @@ pub(crate) fn tick(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     silent.into_iter().for_each(|client| lost(core, env, client, NoResponseCause::Timeout));
     core.events.extend(sides.into_iter().map(|side| StateMachineEvent::Unacknowledged { side }));
     reliability::on_timer(core, env);
+    core.advance_negotiations(NegotiationEvent::TimePassed { now: env.now.mono });
     core.recover_due(env.now.mono);
     core.tx.sweep();
 }
@@ -317,6 +331,7 @@ pub(crate) fn unreachable(
 fn lost(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, loss: NoResponseCause) {
     let Some(client) = core.tx.client(client) else { return };
     let about = client.about();
+    core.advance_negotiations(NegotiationEvent::Finished { transaction: about.client });
     if about.purpose == RequestPurpose::Abandoned {
         core.resources.release_egress(&mut core.out, about.attempt);
     } else if about.purpose == RequestPurpose::Siprec {

@@ -8,6 +8,7 @@
 
 pub(crate) mod answered_call;
 pub(crate) mod checkpoint;
+mod exchanges;
 pub(crate) mod extension;
 pub(crate) mod format;
 pub(crate) mod linked_silence;

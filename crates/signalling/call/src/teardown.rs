@@ -132,7 +132,7 @@ impl Call {
 
 fn hang_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, legs: [LegSnapshot; 2]) {
     let legs = legs.map(|part| restore_leg(part, Duration::ZERO, env.now.mono));
-    core.paths.push(Box::new(LegPair { legs, early: None, attempt: 0, invite: 0, is_announced: true, rseq: 0 }));
+    core.paths.push(Box::new(LegPair { is_announced: true, ..LegPair::new(legs, 0, 0) }));
     for side in SIDES {
         let returns = core.registrant(0, side).is_some_and(|party| !party.is_certified());
         let leg = core.paths[0].leg_mut(side);

@@ -3,6 +3,7 @@
 use super::attempt::RouteProgress;
 use super::encryption::MediaMismatch;
 use super::event::StateMachineEvent;
+use super::exchanges::WaitingRequest;
 use super::pending::{IncomingReplacesInvite, RelayReachabilityCheck, Transfer, TransferReinvite, Transferor};
 use super::reliability::ReliableResponses;
 use sip::Message;
@@ -43,13 +44,13 @@ pub(crate) struct PartyChange {
     pub(crate) port_check: Option<RelayReachabilityCheck>,
 }
 
-/// Events that wait for the relay or for an ACK.
+/// Events that wait for the relay or for the other leg.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeferredEvents {
     /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
     pub(crate) delayed: Option<Box<StateMachineEvent>>,
-    /// A party's request, deferred until the pending ACK of our 2xx has arrived.
-    pub(crate) held: Option<Box<StateMachineEvent>>,
+    /// The parties' requests that have had to wait, oldest first.
+    pub(crate) waiting: Vec<WaitingRequest>,
 }
 
 /// What follows from the nodes that had the call before.
@@ -59,6 +60,8 @@ pub(crate) struct TakeoverHistory {
     pub(crate) count: u32,
     /// The age of the checkpoint from which the call was restored, in tenths of a second.
     pub(super) staleness: u32,
+    /// For legs A and B, whether the re-INVITE of a takeover or of a media restart is due or unanswered.
+    pub(crate) unmoved: [bool; 2],
     /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
     pub(crate) must_move_caller: bool,
     /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show

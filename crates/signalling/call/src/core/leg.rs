@@ -1,6 +1,7 @@
 //! A leg (a dialog and its network flow), and a path (the pair of legs that the B2BUA connects).
 
 use crate::context::LocalListeners;
+use crate::core::negotiation::Negotiation;
 use crate::effect::MediaSide;
 use crate::identity::source::TrunkOrUser;
 use crate::input::ANNOUNCEMENT_PSEUDO_FLOW;
@@ -40,6 +41,9 @@ pub(crate) struct Leg {
     pub(crate) guest: Option<Box<TrunkOrUser>>,
     /// The peer has sent BYE, but the call continues because its transfer is in progress.
     pub(crate) gone: bool,
+    pub(crate) negotiation: Negotiation,
+    /// The other party has changed the session at the relay, and this one has not been offered the change.
+    pub(crate) is_outdated: bool,
 }
 
 impl Leg {
@@ -54,8 +58,21 @@ impl Leg {
 
     /// The leg of a dialog whose flow, and whether that is pinned, is already known.
     pub(crate) fn of_dialog((dialog, flow, pinned): (Dialog, Flow, bool)) -> Self {
-        let (previous, timer, timer_since, updates, unanswered, attempt, guest, gone) = Default::default();
-        Self { dialog, flow, previous, pinned, timer, timer_since, updates, unanswered, attempt, guest, gone }
+        Self {
+            dialog,
+            flow,
+            previous: None,
+            pinned,
+            timer: None,
+            timer_since: Instant::default(),
+            updates: false,
+            unanswered: 0,
+            attempt: 0,
+            guest: None,
+            gone: false,
+            negotiation: Negotiation::Idle,
+            is_outdated: false,
+        }
     }
 
     /// The confirmed leg of a party that joins with this INVITE, which is answered with our `tag`.
@@ -251,9 +268,38 @@ pub(crate) struct LegPair {
     pub(crate) is_announced: bool,
     /// The RSeq of the callee's last response for which we have sent the PRACK ourselves; 0 if there is none.
     pub(crate) rseq: u32,
+    /// The session of this early dialog is no longer that of the INVITE's offer.
+    pub(crate) is_renegotiated: bool,
+    /// The callee has completed a further exchange, so SDP in its responses to the INVITE is outdated (RFC 6337 §3.1.1).
+    pub(crate) has_early_update: bool,
 }
 
 impl LegPair {
+    /// A pair whose caller has had no response. `invite` is the transaction that has created it, or 0.
+    pub(crate) const fn new(legs: [Leg; 2], attempt: u32, invite: u32) -> Self {
+        Self {
+            legs,
+            early: None,
+            attempt,
+            invite,
+            is_announced: false,
+            rseq: 0,
+            is_renegotiated: false,
+            has_early_update: false,
+        }
+    }
+
+    /// Stores the callee's SDP from an exchange after its early answer.
+    pub(crate) fn replace_early_sdp(&mut self, sdp: Bytes) {
+        self.early = Some(sdp);
+        self.has_early_update = true;
+    }
+
+    /// The callee's SDP that applies after its `response` to the INVITE.
+    pub(crate) fn sdp_after(&self, response: &Message) -> Option<Bytes> {
+        if self.has_early_update { self.early.clone() } else { response.sdp() }
+    }
+
     pub(crate) fn leg(&self, side: MediaSide) -> &Leg {
         &self.legs[side.index()]
     }

@@ -43,6 +43,9 @@ pub(crate) struct TransferReinvite {
     pub(crate) former_codec: Option<transcoder::Codec>,
     /// It has no SDP, so that the party offers all its codecs (RFC 3725 §7). Not checkpointed.
     pub(crate) asks_for_offer: bool,
+    /// The other party was answered at the relay with an assumed answer of this one, and is re-invited if the real one
+    /// differs. Not checkpointed.
+    pub(crate) confirms_answer: bool,
 }
 
 impl TransferReinvite {
@@ -57,6 +60,7 @@ impl TransferReinvite {
             may_be_rejected: false,
             former_codec: None,
             asks_for_offer: false,
+            confirms_answer: false,
         }
     }
 

@@ -161,9 +161,12 @@ pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     transmit(core, env, 2 * interval);
 }
 
+/// Whether a response with SDP has no PRACK yet.
+pub(crate) fn awaits_prack_of_sdp(core: &CommonState) -> bool {
+    core.setup.reliability.as_deref().is_some_and(|own| own.waiting.iter().any(|waiting| waiting.has_sdp))
+}
+
 /// Whether the 2xx must wait for the PRACK of a response with SDP (RFC 3262 §3), or for the caller's preconditions.
 pub(crate) fn delays_answer(core: &CommonState) -> bool {
-    let waits =
-        |own: &ReliableResponses| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
-    core.setup.reliability.as_deref().is_some_and(waits)
+    awaits_prack_of_sdp(core) || core.setup.reliability.as_deref().is_some_and(|own| own.reserves_until.is_some())
 }

@@ -4,6 +4,7 @@ use crate::context::NodeContextWithTime;
 use crate::core::credentials::OutgoingDigestState;
 use crate::core::large_requests::RequestTransportHistory;
 use crate::core::leg::Leg;
+use crate::core::negotiation::NegotiationEvent;
 use crate::core::sip_i;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{CommonState, trunk_rules};
@@ -24,13 +25,26 @@ pub(crate) struct OutgoingDialogRequest<'a> {
     pub(crate) min_se: u32,
     /// We become the session's refresher, if we are not yet.
     pub(crate) claims_refresh: bool,
+    /// The request is an INVITE, or has an offer.
+    pub(crate) begins_exchange: bool,
 }
 
 impl<'a> OutgoingDialogRequest<'a> {
     /// A request of our own in the call's first pair of legs. `body` is SDP or empty.
     pub(crate) fn new(env: &NodeContextWithTime<'_>, method: &'a str, purpose: RequestPurpose, body: &'a [u8]) -> Self {
         let (max_forwards, min_se, content_type) = (env.settings.max_forwards, env.settings.min_se, "application/sdp");
-        Self { path: 0, method, purpose, max_forwards, content_type, body, min_se, claims_refresh: false }
+        let begins_exchange = method == "INVITE";
+        Self {
+            path: 0,
+            method,
+            purpose,
+            max_forwards,
+            content_type,
+            body,
+            min_se,
+            claims_refresh: false,
+            begins_exchange,
+        }
     }
 }
 
@@ -86,10 +100,14 @@ impl CommonState {
         client.transports = self.transports_on(env, self.paths[request.path].leg(side), &bytes);
         let (outline, transports) = (client.outline, client.transports);
         self.tx.clients.push(Box::new(client));
-        // A node that takes over must use higher CSeq numbers than this one.
-        if self.paths[request.path].leg(side).dialog.ceiling() != reserved
-            && request.purpose != RequestPurpose::FireAndForget
-        {
+        if request.begins_exchange {
+            self.advance_negotiation(request.path, side, NegotiationEvent::RequestSent { transaction: number });
+        }
+        // A node that takes over must use higher CSeq numbers than this one, and acknowledge the 2xx to a re-INVITE.
+        let has_reserved_numbers = self.paths[request.path].leg(side).dialog.ceiling() != reserved;
+        let is_own_reinvite = request.begins_exchange
+            && matches!(request.purpose, RequestPurpose::Refresh(_) | RequestPurpose::AfterTransfer(_));
+        if is_own_reinvite || (has_reserved_numbers && request.purpose != RequestPurpose::FireAndForget) {
             self.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         // Connecting anyway would take seconds and report a misleading handshake failure.

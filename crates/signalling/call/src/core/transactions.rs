@@ -38,6 +38,7 @@ pub(crate) struct ServerTransaction {
     pub(crate) outline: OutgoingMessageSummary,
     /// A failure response is still waiting for its ACK.
     unacknowledged: bool,
+    has_responded: bool,
 }
 
 /// The state machine of an INVITE transaction, or of any other (RFC 3261 §17).
@@ -69,7 +70,18 @@ impl ServerTransaction {
         };
         let key = key_of(&request);
         let outline = OutgoingMessageSummary::response(method, 100, b"");
-        Self { id, key, method, side, to, request: Some(request), machine, outline, unacknowledged: false }
+        Self {
+            id,
+            key,
+            method,
+            side,
+            to,
+            request: Some(request),
+            machine,
+            outline,
+            unacknowledged: false,
+            has_responded: false,
+        }
     }
 
     /// Handles a retransmission of the request, or the ACK of its failure response.
@@ -93,6 +105,7 @@ impl ServerTransaction {
         if matches!(action, TransactionAction::Send(_)) {
             self.unacknowledged |= code >= 300 && self.method == Method::Invite;
             self.outline = outline;
+            self.has_responded = true;
         }
         action
     }
@@ -108,6 +121,11 @@ impl ServerTransaction {
         let Self { method: Method::Invite, side, outline, to, .. } = *self else { return None };
         let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
         Some(UnackedAnswer { side, outline, to, machine, late })
+    }
+
+    /// Whether any response was sent.
+    pub(crate) const fn has_responded(&self) -> bool {
+        self.has_responded
     }
 
     /// Whether no final response was sent.

@@ -2,6 +2,7 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
+use crate::core::negotiation::NegotiationEvent;
 use crate::core::transactions::SentAck;
 use crate::core::{CommonState, sip_i, trunk_rules};
 use crate::effect::{Effect, MediaSide};
@@ -21,6 +22,22 @@ pub(crate) fn acknowledge(core: &mut CommonState, env: &NodeContextWithTime<'_>,
 pub(crate) fn acknowledge_on(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, leg: &Leg) {
     let number = core.number();
     send(core, client, build(core, env, (client, number), leg, b""));
+}
+
+/// Acknowledges the 2xx to our INVITE with CSeq number `invite`, whose transaction was lost with a checkpoint.
+pub(crate) fn acknowledge_lost(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    side: MediaSide,
+    invite: u32,
+    sdp: &[u8],
+) {
+    let number = core.number();
+    let Some(leg) = core.leg(side) else { return };
+    let flow = leg.flow;
+    let ack = leg.dialog.ack(invite, core.via(env, &flow, number), env.settings.max_forwards);
+    let ack = trunk_rules::sent(core, ack.finish_with("application/sdp", sdp));
+    core.send(OutgoingMessageSummary::request(Method::Ack, &ack), ack, flow, 0);
 }
 
 /// Builds the ACK with the branch `number`. It repeats the INVITE's credentials (RFC 3261 §13.2.2.4).
@@ -44,6 +61,7 @@ fn build(
 }
 
 fn send(core: &mut CommonState, client: u32, acked: Option<SentAck>) {
+    core.advance_negotiations(NegotiationEvent::Finished { transaction: client });
     let acked = acked.map(|acked| SentAck { ack: trunk_rules::sent(core, acked.ack), ..acked });
     let (Some(client), Some(acked)) = (core.tx.client(client), acked) else { return };
     core.out.push_back(Effect::Send { bytes: acked.ack.clone(), to: acked.to, mark: 0, outline: acked.outline });
@@ -65,7 +83,12 @@ pub(crate) fn accept(
     let bytes = sip_i::sent_response(core, server, code, bytes);
     core.respond_as_is(env, server, code, bytes.clone());
     let answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq, late));
-    core.tx.answers.extend(answer.map(Box::new));
+    if let Some(answer) = answer {
+        if late.is_some() {
+            core.advance_negotiation(0, answer.side, NegotiationEvent::OfferSentInResponse);
+        }
+        core.tx.answers.push(Box::new(answer));
+    }
 }
 
 /// Whether the caller's ACK is addressed to this node's Contact, which shows that it has read this node's 2xx.

@@ -1,25 +1,26 @@
 //! Forwards in-dialog requests from leg to leg, with a separate transaction on each. Requests that concern only one leg
 //! are answered locally ([`crate::dialog::local`]).
 //!
-//! An offer is forwarded only if no other offer is open. After a 491, the back-off of RFC 3261 §14.1 is left to the
-//! user agent.
+//! [`crate::dialog::offers`] decides whether and when an offer is forwarded.
 
 use crate::capabilities;
 use crate::context::NodeContextWithTime;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
-use crate::core::leg::Leg;
+use crate::core::exchanges::Obstacle;
+use crate::core::negotiation::NegotiationEvent;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
-use crate::core::transactions::RequestPurpose;
+use crate::core::transactions::{CancelState, RequestPurpose};
 use crate::core::{CommonState, OutgoingDialogRequest};
-use crate::dialog::glare::{glare, refuse_glare};
-use crate::dialog::{abandoned_invite, ack, digits, local, replaces, session_timers};
-use crate::effect::{CheckpointKind, Effect, MediaSide};
+use crate::dialog::{abandoned_invite, ack, at_relay, digits, local, offers, replaces, session_timers, waiting};
+use crate::effect::MediaSide;
 use crate::identity::asserted::asserted;
+use crate::media::has_live_stream;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use bytes::Bytes;
 use sip::header::RAck;
+use sip::sdp::SessionDescription;
 use sip::{Message, Method, Name};
 
 /// Forwards an in-dialog request to the opposite leg. If `refer_to` is given, it replaces the Refer-To of a REFER.
@@ -34,15 +35,13 @@ pub(crate) fn request(
     if local::refuse_unknown(core, env, server, message, &capabilities::END_TO_END_OPTION_TAGS) {
         return;
     }
-    let refreshes = matches!(method, Method::Invite | Method::Update);
-    if refreshes && let Some(code) = glare(core, side, path, message) {
-        return refuse_glare(core, env, server, code);
-    }
-    if refreshes && session_timers::refuse_too_short(core, env, server, message) {
+    let begins_exchange = offers::begins_exchange(message);
+    if begins_exchange && !offers::admit(core, env, incoming) {
         return;
     }
-    if method == Method::Invite {
-        core.refuse(env, server, 100);
+    if matches!(method, Method::Invite | Method::Update) && session_timers::refuse_too_short(core, env, server, message)
+    {
+        return;
     }
     if local::answer(core, env, incoming) {
         return;
@@ -50,25 +49,35 @@ pub(crate) fn request(
     let Some(forwards) = message.max_forwards().unwrap_or(env.settings.max_forwards).checked_sub(1) else {
         return core.refuse(env, server, 483);
     };
-    if message.to_tag().is_none() && !replaces::pair(core, env, incoming) {
-        return core.refuse(env, server, 488);
+    if begins_exchange && offers::answer_or_defer(core, env, incoming) {
+        return;
+    }
+    if message.to_tag().is_none() && !prepare_replacement(core, env, incoming) {
+        return;
     }
     if method == Method::Invite && !message.has_sdp() && core.needs_offer(side.other()) {
         return local::offer_for_peer(core, env, incoming);
     }
-    let Ok(sdp) = describe(core, side, message).map_err(|error| core.refuse_description(env, server, error)) else {
-        return;
+    let is_prack_answer = method == Method::Prack && core.media.open_offer() == Some(side.other());
+    let sdp = match describe(core, incoming, is_prack_answer) {
+        Ok(sdp) => sdp,
+        Err(error) => {
+            core.refuse_description(env, server, error);
+            return offers::checkpoint_rejection(core);
+        }
     };
     if core.paths[path].leg(side.other()).is_local() {
         return local::answer_for_player(core, env, incoming, sdp);
     }
+    let has_offer = sdp.is_some() && !is_prack_answer;
     let (content_type, body) = body::dress(message, sdp.as_deref());
     // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
     let token = if as_invite { Method::Invite.token() } else { message.method_text() };
-    let request = OutgoingDialogRequest::new(env, token, RequestPurpose::Bridge { server }, &body);
+    let mut request = OutgoingDialogRequest::new(env, token, RequestPurpose::Bridge { server }, &body);
+    request.begins_exchange |= has_offer;
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
     let required = local::required(core, message);
     let identity = identity_of_sender(core, env, incoming);
@@ -87,6 +96,26 @@ pub(crate) fn request(
             }
         },
     );
+    if begins_exchange {
+        offers::acknowledge_receipt(core, env, incoming);
+    }
+}
+
+/// Prepares an INVITE with Replaces for forwarding. Returns `false` if it was deferred or rejected instead.
+fn prepare_replacement(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
+    offers::acknowledge_receipt(core, env, request);
+    let obstacle = waiting::find_obstacle(core, request);
+    if let Some(obstacle) = obstacle
+        && !waiting::is_overdue(core, request.server, env.now.mono)
+    {
+        core.defer_request(env, request.server, obstacle);
+        return false;
+    }
+    if obstacle.is_some() || !replaces::pair(core, env, request) {
+        core.refuse(env, request.server, 488);
+        return false;
+    }
+    true
 }
 
 /// The identity to add to an INVITE that names nobody, and may come from a new party: with Replaces, or over a link.
@@ -103,14 +132,28 @@ fn identity_of_sender(
         .filter(|_| message.method() == Method::Invite && asserted(message).is_empty())
 }
 
-/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
-fn describe(core: &mut CommonState, side: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::SdpError> {
+/// Rewrites the SDP in a request for the other leg. Returns `None` if the request has no SDP. The PRACK of a reliable
+/// offer carries its answer (RFC 3262 §5), and any other SDP is an offer.
+fn describe(
+    core: &mut CommonState,
+    request: &IncomingRequest,
+    is_prack_answer: bool,
+) -> Result<Option<Bytes>, sip::sdp::SdpError> {
+    let IncomingRequest { server, side, path, ref message } = *request;
     let Some(body) = message.sdp() else { return Ok(None) };
-    // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
-    if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
-        return core.media.answer(&mut core.out, side, &body, true, true).map(Some);
+    if is_prack_answer {
+        let answer = core.media.answer(&mut core.out, side, &body, true, true)?;
+        let invite = core.paths[path].invite;
+        core.advance_negotiation(path, side, NegotiationEvent::AnswerReceived);
+        core.advance_negotiation(path, side.other(), NegotiationEvent::Finished { transaction: invite });
+        return Ok(Some(answer));
     }
-    core.media.offer(side, &body).map(Some)
+    let offer = core.media.offer(side, &body)?;
+    if message.method() == Method::Prack {
+        core.advance_negotiation(path, side, NegotiationEvent::RequestReceived { transaction: server });
+    }
+    core.paths[path].is_renegotiated = true;
+    Ok(Some(offer))
 }
 
 /// Returns the RAck value for forwarding a PRACK: the received one, with the CSeq number that the INVITE has on the
@@ -131,18 +174,11 @@ pub(crate) fn response(
     message: &Message,
 ) {
     let code = message.code().unwrap_or(0);
-    let Some(request) = pending(core, server).filter(|_| code >= 200) else {
+    let (Some(request), 200..) = (core.open_request(server), code) else {
         return core.meet_stray(env, client, message);
     };
     if code >= 300 {
-        let is_converted =
-            matches!(code, 405 | 415 | 501) && digits::convert(core, env, server, request.side, &request.message, true);
-        if withdraw_offer(core, &request) && !matches!(code, 408 | 481 | 487) {
-            local::renew(core, env, &request);
-        } else if !is_converted {
-            local::respond(core, env, &request, Some(message), None, None);
-        }
-        return;
+        return handle_failure(core, env, client, &request, message);
     }
     let (other, method) = (request.side.other(), request.message.method());
     if matches!(method, Method::Invite | Method::Update) {
@@ -164,13 +200,64 @@ pub(crate) fn response(
         ack::acknowledge(core, env, client, request.path, &held);
     }
     match described {
-        Ok(sdp) => local::respond(core, env, &request, Some(message), sdp, late),
+        Ok(sdp) => {
+            if sdp.is_some() {
+                core.note_exchange(request.path);
+            }
+            local::respond(core, env, &request, Some(message), sdp, late);
+        }
         // An answer may not match the offer, such as audio for a fax, or lack keys. The previous session stays.
         Err(error) => {
             withdraw_offer(core, &request);
             core.refuse_description(env, server, error);
+            offers::checkpoint_rejection(core);
         }
     }
+}
+
+/// Handles the failure `response` to the forwarded `request`.
+fn handle_failure(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    client: u32,
+    request: &IncomingRequest,
+    response: &Message,
+) {
+    let IncomingRequest { server, side, path, ref message } = *request;
+    let code = response.code().unwrap_or(0);
+    if matches!(code, 405 | 415 | 501) && digits::convert(core, env, server, side, message, true) {
+        return;
+    }
+    let is_exchange = matches!(message.method(), Method::Invite | Method::Update);
+    let is_collision = code == 491 || (code == 500 && response.retry_after().is_some());
+    let is_cancelled = core.tx.client(client).is_some_and(|client| client.cancelling != CancelState::No);
+    let is_refresh = withdraw_offer(core, request);
+    if is_exchange && is_collision {
+        // The sender cannot see the other leg's exchange, so its request waits again.
+        core.back_off(env.now.mono, path, side.other(), response.retry_after());
+        if !is_cancelled {
+            return core.defer_request(env, server, Obstacle::OtherLegBusy);
+        }
+        core.refuse(env, server, 487);
+    } else if is_refresh && !matches!(code, 408 | 481 | 487) {
+        return local::renew(core, env, request);
+    } else if code != 487
+        && removes_all_streams(message)
+        && let Ok(answer) = at_relay::answer_offer(core, request)
+    {
+        // That needs no consent (RFC 3264 §8.2). Asterisk does it before it hangs up, and delays its BYE after a 488.
+        return local::respond(core, env, request, None, Some(answer), None);
+    } else {
+        local::respond(core, env, request, Some(response), None, None);
+    }
+    if is_exchange {
+        offers::checkpoint_rejection(core);
+    }
+}
+
+fn removes_all_streams(request: &Message) -> bool {
+    let offer = request.sdp().and_then(|body| SessionDescription::from_bytes(body).ok());
+    offers::begins_exchange(request) && offer.is_some_and(|offer| !has_live_stream(&offer))
 }
 
 fn has_open_offer(core: &CommonState, request: &IncomingRequest) -> bool {
@@ -181,8 +268,6 @@ fn has_open_offer(core: &CommonState, request: &IncomingRequest) -> bool {
 fn withdraw_offer(core: &mut CommonState, request: &IncomingRequest) -> bool {
     let Some(offer) = request.message.sdp().filter(|_| has_open_offer(core, request)) else { return false };
     core.media.close_offer();
-    // The offer has used up an SDP version.
-    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     matches!(request.message.method(), Method::Invite | Method::Update)
         && request.message.to_tag().is_some()
         && core.media.is_no_news(request.side, &offer)
@@ -210,21 +295,16 @@ fn offered(core: &mut CommonState, from: MediaSide, message: &Message) -> Result
     }
 }
 
-/// The request of transaction `server`, unless it has been answered or its dialog is gone.
-pub(crate) fn pending(core: &mut CommonState, server: u32) -> Option<IncomingRequest> {
-    let (side, message) = core.tx.server(server).and_then(|server| Some((server.side, server.request.clone()?)))?;
-    // An INVITE with Replaces has no tag, and is for the first pair of legs.
-    let is_its = |leg: &Leg| message.to_tag().is_none_or(|tag| leg.dialog.local_tag() == tag);
-    Some(IncomingRequest { server, side, path: core.paths.iter().position(|path| is_its(path.leg(side)))?, message })
-}
-
 /// Handles a forwarded request that got no response.
 pub(crate) fn lost(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32) {
-    let Some(request) = pending(core, server) else { return };
+    let Some(request) = core.open_request(server) else { return };
     if withdraw_offer(core, &request) {
         local::renew(core, env, &request);
     } else {
         core.refuse(env, server, local::relayed_status(request.message.method(), 408));
+        if offers::begins_exchange(&request.message) {
+            offers::checkpoint_rejection(core);
+        }
     }
 }
 
@@ -245,12 +325,14 @@ pub(crate) fn late_answer(
         core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
     }
     let (other, before) = (side.other(), core.media.last(side.other()));
+    let earlier_effects = core.out.len();
     let answered = answered(core, side, message);
-    if client == local::OWN_OFFER_TRANSACTION_ID && core.needs_offer(other) && core.media.last(other) != before {
+    let other_leg = core.paths[0].leg_mut(other);
+    if client == local::OWN_OFFER_TRANSACTION_ID && !other_leg.is_local() {
         // That party has had no part in this exchange, which may have begun or ended a hold.
-        core.change.reinvite =
-            core.change.reinvite.filter(|it| it.side == other).or(Some(TransferReinvite::news(other, env.now.mono)));
+        other_leg.is_outdated |= core.media.last(other) != before;
     }
+    core.drop_updates_for_departed(other, earlier_effects);
     if let Err(sip::sdp::SdpError::NoKeys) = answered {
         // No further negotiation is possible, and unencrypted media is not allowed.
         core.events.push_back(StateMachineEvent::Hangup { reason: "no keys for encrypted media" });
@@ -262,21 +344,19 @@ pub(crate) fn late_answer(
 
 /// Completes the INVITE `transaction` of a leg: ours with an ACK that carries `sdp`, or that of a pickup with our 200.
 pub(crate) fn confirm(core: &mut CommonState, env: &NodeContextWithTime<'_>, transaction: u32, sdp: &[u8]) {
-    match pending(core, transaction) {
+    match core.open_request(transaction) {
         Some(pickup) => local::respond(core, env, &pickup, None, core.media.last(pickup.side), None),
         None => ack::acknowledge(core, env, transaction, 0, sdp),
     }
 }
 
-/// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.
+/// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back. One that waits ends at once.
 pub(crate) fn cancel(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, reason: Option<&str>) {
-    let client = core
-        .tx
-        .clients
-        .iter()
-        .find(|client| client.purpose == RequestPurpose::Bridge { server })
-        .map(|client| client.id);
-    if let Some(client) = client {
-        abandoned_invite::send_cancel(core, env, client, reason);
+    let purpose = RequestPurpose::Bridge { server };
+    if let Some(client) = core.tx.clients.iter().find(|client| client.purpose == purpose && client.is_needed()) {
+        abandoned_invite::send_cancel(core, env, client.id, reason);
+    } else if core.waiting_request(server).is_some_and(|waiting| waiting.obstacle.is_some()) {
+        core.refuse(env, server, 487);
+        offers::checkpoint_rejection(core);
     }
 }

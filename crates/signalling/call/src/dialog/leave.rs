@@ -2,6 +2,8 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
+use crate::core::exchanges::Obstacle;
+use crate::core::negotiation::Negotiation;
 use crate::core::transactions::RequestPurpose;
 use crate::dialog::ack;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
@@ -9,10 +11,20 @@ use sip::Method;
 use smallvec::SmallVec;
 
 impl CommonState {
-    /// Rejects and cancels the requests pending between the parties, because one of them is being replaced.
-    pub(crate) fn drop_pending(&mut self, env: &NodeContextWithTime<'_>) {
-        let status = |method| if matches!(method, Method::Invite | Method::Update) { 491 } else { 480 };
-        self.refuse_each(env, |_, server| server.request.as_ref()?.to_tag().map(|_| status(server.method)));
+    /// Ends the requests that are pending between the parties, because the one on `side` is being replaced. An offer or
+    /// REFER of the remaining party waits for the new one.
+    pub(crate) fn drop_pending(&mut self, env: &NodeContextWithTime<'_>, side: MediaSide) {
+        if let Some(Negotiation::PartyRequest { transaction }) = self.leg(side.other()).map(|leg| leg.negotiation) {
+            self.defer_request(env, transaction, Obstacle::OtherLegBusy);
+        }
+        self.refuse_each(env, |core, server| {
+            server.request.as_ref()?.to_tag()?;
+            let is_waiting = core.waiting_request(server.id).is_some_and(|waiting| waiting.obstacle.is_some());
+            if server.side != side && is_waiting {
+                return None;
+            }
+            Some(if matches!(server.method, Method::Invite | Method::Update) { 487 } else { 480 })
+        });
         self.cancel_reinvites(env);
     }
 
@@ -48,8 +60,12 @@ impl CommonState {
     pub(crate) fn depart(&mut self, env: &NodeContextWithTime<'_>, side: MediaSide) {
         if let Some(transfer) = &mut self.change.transfer {
             transfer.early = None;
-            self.drop_pending(env);
-            if self.change.reinvite.is_none() {
+        }
+        // The re-INVITE for a forwarded Replaces goes on.
+        if self.change.replacement.as_ref().is_none_or(|pending| pending.former.is_none()) {
+            self.drop_pending(env, side);
+            self.change.reinvite.take_if(|reinvite| reinvite.side == side);
+            if self.change.reinvite.is_none_or(|reinvite| reinvite.at.is_some()) {
                 self.media.close_offer();
             }
         }

@@ -4,12 +4,13 @@
 use crate::capabilities::{END_TO_END_OPTION_TAGS, SUPPORTED_HEADER_VALUE};
 use crate::context::NodeContextWithTime;
 use crate::core::event::IncomingRequest;
+use crate::core::negotiation::{Negotiation, NegotiationEvent};
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::ReplacesAnswer;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest, peer};
 use crate::dialog::session_timers::agree_session;
-use crate::dialog::{ack, digits, replaces};
+use crate::dialog::{ack, at_relay, digits, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::asserted::asserted;
 use crate::media::local_sdp;
@@ -29,7 +30,11 @@ pub(crate) fn answer(core: &mut CommonState, env: &NodeContextWithTime<'_>, requ
     match (message.method(), message.has_sdp()) {
         // RFC 3261 §11.2: a check that the dialog still exists.
         (Method::Options, _) => respond(core, env, request, None, None, None),
-        (Method::Update, false) => refresh(core, env, request),
+        // RFC 4028 §7.4: a session refresh.
+        (Method::Update, false) => {
+            respond(core, env, request, None, None, None);
+            pass_identity(core, env, request);
+        }
         (Method::Invite, true) if is_move_of_link(core, request) => renew(core, env, request),
         (Method::Refer, _) if replaces::names_dialog(message) => core.refuse(env, server, 603),
         (Method::Info, _) => return digits::convert(core, env, server, side, message, false),
@@ -49,20 +54,22 @@ fn is_move_of_link(core: &CommonState, IncomingRequest { side, message, .. }: &I
 }
 
 /// Answers the PRACK of a reliable response of ours (RFC 3262 §5).
-fn answer_prack(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
-    let (side, mut sdp) = (request.side, request.message.sdp());
-    let is_answer =
-        core.setup.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
-    if let Some(answer) = sdp.take_if(|_| is_answer) {
+pub(crate) fn answer_prack(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
+    let IncomingRequest { side, path, ref message, .. } = *request;
+    let Some(sdp) = message.sdp() else { return respond(core, env, request, None, None, None) };
+    if core.paths[path].leg(side).negotiation == Negotiation::AwaitingAnswer {
+        core.advance_negotiation(path, side, NegotiationEvent::AnswerReceived);
         core.media.settle_own_offer();
         // After an unusable answer the offer stays open, and the 2xx repeats it.
-        let _ = core.media.answer(&mut core.out, side, &answer, true, true);
+        let _ = core.media.answer(&mut core.out, side, &sdp, true, true);
+        return respond(core, env, request, None, None, None);
     }
-    // An offer in a PRACK cannot be forwarded or rejected, so the session stays as it is.
-    respond(core, env, request, None, sdp.and_then(|_| core.media.last(side)), None);
+    // A PRACK cannot be rejected (RFC 3262 §3), so after an unusable offer the session stays as it is.
+    let answer = at_relay::answer_offer(core, request).ok().or_else(|| core.media.last(side));
+    respond(core, env, request, None, answer, None);
 }
 
-/// Answers an INVITE without SDP, which the other party would reject, with an offer of that party's current session.
+/// Answers an INVITE without SDP that cannot be forwarded with an offer of the other party's current session.
 pub(super) fn offer_for_peer(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     match core.media.offer_unasked(request.side.other()) {
         Ok(offer) => respond(core, env, request, None, Some(offer), Some(OWN_OFFER_TRANSACTION_ID)),
@@ -70,14 +77,16 @@ pub(super) fn offer_for_peer(core: &mut CommonState, env: &NodeContextWithTime<'
     }
 }
 
-/// Handles a session refresh, which concerns only one leg (RFC 4028 §7.4). Only a connected identity in it is forwarded
-/// to the other leg.
-fn refresh(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
+/// Whether a request names its sender's connected identity.
+pub(super) fn has_identity(message: &Message) -> bool {
+    message.get(Name::PAssertedIdentity).is_some() || message.get_other("Remote-Party-ID").is_some()
+}
+
+/// Sends the other party the connected identity in a request that was answered here, in an UPDATE without SDP.
+pub(super) fn pass_identity(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
     let IncomingRequest { side, path, ref message, .. } = *request;
-    respond(core, env, request, None, None, None);
     let other = core.paths[path].leg(side.other());
-    let names = message.get(Name::PAssertedIdentity).is_some() || message.get_other("Remote-Party-ID").is_some();
-    if !names || !other.updates || other.gone {
+    if !has_identity(message) || !other.updates || other.gone {
         return;
     }
     let request = OutgoingDialogRequest {
@@ -175,12 +184,13 @@ pub(crate) fn respond(
 
 /// Returns the status to send to a party whose forwarded request failed with `code` on the other leg. A challenge is
 /// not forwarded (RFC 3261 §22), because the party has no credentials for the other side. A status that ends a dialog
-/// (RFC 5057 §5.1) is replaced, because it would end this leg's dialog too. Responses about subscriptions, which are
-/// end to end, keep their status.
+/// (RFC 5057 §5.1) is replaced, because it would end this leg's dialog too. So is one that reports overlapping offers,
+/// which this leg does not have. Responses about subscriptions, which are end to end, keep their status.
 pub(crate) const fn relayed_status(method: Method, code: u16) -> u16 {
     match code {
         401 | 407 => 403,
         _ if matches!(method, Method::Refer | Method::Subscribe | Method::Notify) => code,
+        491 | 500 if matches!(method, Method::Invite | Method::Update) => 488,
         300..=399 | 404 | 408 | 410 | 416 | 480..=482 | 484 | 485 | 502 | 604 => {
             if matches!(method, Method::Invite | Method::Update) { 488 } else { 500 }
         }

@@ -4,6 +4,7 @@
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
+use crate::core::negotiation::Admission;
 use crate::core::pending::{RelayReachabilityCheck, TransferReinvite};
 use crate::effect::{MediaSide, RelayPortRequest};
 use crate::media::{RelayStreamAddresses, place};
@@ -105,10 +106,11 @@ impl CommonState {
 
     /// The SDP offer in an event, and the side that made it.
     fn offer_of(&mut self, event: &StateMachineEvent) -> Option<(MediaSide, Bytes)> {
-        if let StateMachineEvent::Request(IncomingRequest { side, message, .. }) = event {
+        if let StateMachineEvent::Request(IncomingRequest { server, side, path, message }) = event {
             let may_offer = matches!(message.method(), Method::Invite | Method::Update | Method::Prack);
-            // SDP that arrives while an offer is open either answers it or is rejected, except in a pickup.
-            let is_free = self.media.open_offer().is_none() || message.to_tag().is_none();
+            // SDP that arrives during an exchange on its leg either answers it or is rejected, except in a pickup.
+            let is_free = message.to_tag().is_none()
+                || self.paths[*path].leg(*side).negotiation.admit_request(*server) == Admission::Accept;
             return Some((*side, message.sdp().filter(|_| may_offer && is_free)?));
         }
         // The response to a request without a body may carry an offer.

@@ -10,7 +10,7 @@ use crate::core::leg::Leg;
 use crate::core::pending::IncomingReplacesInvite;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, response_flow, trunk_rules};
-use crate::dialog::glare;
+use crate::dialog::waiting;
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::identity::authentication::{self, AuthOutcome};
@@ -53,15 +53,18 @@ fn screen(
     let rung = ringing(core, &replaces);
     let side = rung.as_ref().map_or_else(|| find(core, &replaces, message, flow), |(side, _)| Ok(*side))?;
     let waits = core.setup.invite.is_some() && rung.is_none();
-    let is_busy =
-        if rung.is_some() { is_waiting(core) } else { core.change.transfer.is_some() && !core.is_program_dialling() };
+    let is_busy = if rung.is_some() {
+        core.has_waiting_replacement()
+    } else {
+        core.change.transfer.is_some() && !core.is_program_dialling()
+    };
     if is_busy {
         return Err(491);
     }
-    // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
-    let glare = glare::glare(core, side, 0, message).or(core.deferred.held.as_ref().map(|_| 491));
-    if let Some(code) = glare.filter(|_| !waits && rung.is_none()) {
-        return if flow.transport.is_reliable() { Err(code) } else { Ok(None) };
+    let is_pickup = rung.is_some();
+    // Over UDP the request is retransmitted, so it can be accepted once the pending replacement has ended.
+    if core.change.replacement.is_some() && !waits && !is_pickup {
+        return if flow.transport.is_reliable() { Err(491) } else { Ok(None) };
     }
     let source = match (!flow.is_between_calls()).then(|| authentication::identify_source(env, message, flow)) {
         None => None,
@@ -80,17 +83,16 @@ fn screen(
     }
     // The call that was waiting has been taken over, and asks again from its new node.
     if let Some(former) = core.change.replacement.take_if(|_| waits) {
-        core.deferred.held = None;
         core.refuse(env, former.server, 487);
     }
     let rewritten = source.as_ref().and_then(|it| trunk_rules::received_replacement(core, env, it, message, flow));
     let message = rewritten.map_or_else(|| Arc::clone(message), Arc::new);
     let request = admit(core, env, (side, source), message, flow).ok_or(400_u16)?;
-    if !waits {
+    if is_pickup {
         return Ok(Some(StateMachineEvent::Request(request)));
     }
-    core.refuse(env, request.server, 180);
-    Ok(core.hold_back(StateMachineEvent::Request(request)))
+    core.refuse(env, request.server, if waits { 180 } else { 100 });
+    Ok(waiting::defer_if_blocked(core, env, request))
 }
 
 /// Begins the replacement of the party on `side` by the authorised `source`; `None` if its INVITE forms no dialog.
@@ -129,17 +131,6 @@ pub(crate) fn pending_invite(core: &CommonState) -> Option<Arc<Message>> {
     core.tx.servers.iter().find(|server| server.id == id)?.request.clone()
 }
 
-/// Whether another call is waiting to take the caller's place once the callee has answered.
-pub(crate) fn is_waiting(core: &CommonState) -> bool {
-    core.setup.invite.is_some() && core.change.replacement.is_some()
-}
-
-/// Whether the caller has hung up since that call began to wait.
-pub(crate) fn has_caller_left(core: &CommonState) -> bool {
-    let own = core.caller.as_ref().map(|caller| caller.server);
-    is_waiting(core) && !core.tx.servers.iter().any(|server| Some(server.id) == own && server.is_open())
-}
-
 /// The party to replace, or the status for rejecting the request (RFC 3891 §3).
 fn find(core: &CommonState, replaces: &Replaces<'_>, invite: &Message, flow: &Flow) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
@@ -176,6 +167,10 @@ pub(crate) const TRANSCODED_FROM_PARAMETER: &str = ";transcoded";
 pub(crate) fn pair(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
     let IncomingRequest { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
+    if core.change.replacement.as_ref().is_some_and(|pending| pending.server == server && pending.former.is_some()) {
+        // The request is forwarded again after a 491.
+        return true;
+    }
     let Some(mut pending) = core.change.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some(core.media.clone());
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());

@@ -4,7 +4,6 @@ use crate::context::NodeContextWithTime;
 use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
-use crate::dialog::glare;
 use crate::effect::{MediaSide, SIDES};
 use primitives::clock::Instant;
 use sip::header::Refresher;
@@ -63,10 +62,12 @@ pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) ->
 /// our SDP.
 fn refresh(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) {
     let body = core.media.last(side);
+    let is_other_outdated = core.leg(side.other()).is_some_and(|leg| leg.is_outdated && !leg.gone);
+    let may_reinvite = core.may_offer(0, side) && core.media.open_offer().is_none() && !is_other_outdated;
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
     let Some(timer) = leg.timer.as_mut() else { return };
     let updates = leg.updates;
-    if !updates && core.media.open_offer().is_some() {
+    if !updates && !may_reinvite {
         // Wait for the parties' pending offer/answer exchange.
         timer.retry_after(env.now.mono, Duration::from_secs(2));
         return;
@@ -101,7 +102,8 @@ pub(crate) fn refreshed(
 /// Handles a rejected refresh. The peer is alive, so the timer restarts and the refresh is retried shortly.
 pub(crate) fn refused(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, message: &Message) {
     let code = message.code().unwrap_or(0);
-    let back_off = glare::back_off(core, side);
+    let now = env.now.mono;
+    let back_off = (code == 491).then(|| core.back_off(now, 0, side, None).since(now));
     let Some(path) = core.paths.first_mut() else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
@@ -109,10 +111,10 @@ pub(crate) fn refused(core: &mut CommonState, env: &NodeContextWithTime<'_>, sid
     let Some(timer) = leg.timer else { return };
     let policy = SessionTimerPolicy { seconds: timer.seconds(), min_seconds: env.settings.min_se };
     let longer = if code == 422 { policy.after_422(message) } else { None };
-    let wait = match code {
-        _ if longer.is_some() || has_no_update => Duration::ZERO,
-        491 => back_off,
-        _ => MIN_REFRESH_RETRY_DELAY.max(Duration::from_secs(u64::from(timer.seconds() / 10))),
+    let wait = if longer.is_some() || has_no_update {
+        Duration::ZERO
+    } else {
+        back_off.unwrap_or(MIN_REFRESH_RETRY_DELAY.max(Duration::from_secs(u64::from(timer.seconds() / 10))))
     };
     let seconds = longer.map_or(timer.seconds(), |policy| policy.seconds);
     let mut timer = SessionTimer::new(env.now.mono, seconds, true);

@@ -71,7 +71,16 @@ impl Media {
         let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
             return false;
         };
-        let now = self.align_offer(side, &now).unwrap_or(now);
+        self.is_same_for_peer(&before, &self.align_offer(side, &now).unwrap_or(now), keeps_codecs)
+    }
+
+    /// Whether two SDPs of a party differ at most in addresses and keys that the relay hides, and as `keeps_codecs` allows.
+    pub(super) fn is_same_for_peer(
+        &self,
+        before: &SessionDescription,
+        now: &SessionDescription,
+        keeps_codecs: fn(Description<'_>, Description<'_>) -> bool,
+    ) -> bool {
         // Keys that terminate here do not concern the other side.
         let passes_keys = !self.is_secured();
         let is_same = |(a, b): (Description<'_>, Description<'_>)| {

@@ -5,9 +5,14 @@ use crate::media::leg::LegMedia;
 use crate::media::{Media, Recording, recoding, services};
 use bytes::Bytes;
 use schema::Name;
-use sip::sdp::{SdpError, SessionDescription, resumed};
+use sip::sdp::{MediaDescription, SdpError, SessionDescription, resumed};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use transcoder::Codec;
+
+fn has_all_formats(offered: MediaDescription<'_>, current: MediaDescription<'_>) -> bool {
+    offered.payloads().all(|format| current.payloads().any(|it| it == format))
+}
 
 impl Media {
     /// Copies the media for a new leg that may replace the party on `side`. The copy's open offer is the remaining
@@ -37,9 +42,24 @@ impl Media {
         next.allow(media.legs.map(|leg| leg.codecs));
         services::replace(&mut next.services, media.services.map(|services| *services));
         next.inherit(self, side.other());
+        // The remaining party may have changed its address or its key while the new one was being called.
+        if let Some(current) = self.capabilities(side.other()).map(resumed)
+            && let Some(offered) = next.waiting(side.other())
+            && next.is_same_for_peer(&offered, &current, has_all_formats)
+            && let Some(offer) = &mut next.offer
+        {
+            offer.session = Arc::new(current);
+        }
         next.answer(out, side, answer, true, true)?;
         *self = next;
         Ok(())
+    }
+
+    /// Whether the last SDP sent to `side` has `codec`.
+    pub(crate) fn has_offered(&self, side: MediaSide, codec: Option<Codec>) -> bool {
+        let Some(sent) = self.sent(side) else { return false };
+        codec.is_some()
+            && sent.live_audio().is_some_and(|(_, audio)| audio.payloads().any(|it| services::codec_of(&it) == codec))
     }
 
     /// The effects that let the remaining party hear the early media of the new leg; `None` if it would need new SDP.
@@ -65,7 +85,11 @@ impl Media {
         let acceptable = SessionDescription::from_bytes(self.clone().offer_to(side, &standing)?)?;
         self.key_offer(side.other(), offer)?;
         // Neither party sees the other's preference, so one codec is chosen for both.
-        let theirs = recoding::narrowed(offer, &acceptable).ok_or(SdpError::NoCommonCodec)?;
+        let theirs = if offer.live_audio().is_none() && standing.live_audio().is_none() {
+            offer.clone()
+        } else {
+            recoding::narrowed(offer, &acceptable).ok_or(SdpError::NoCommonCodec)?
+        };
         let others = recoding::narrowed(&standing, &theirs).unwrap_or_else(|| SessionDescription::clone(&standing));
         self.write_answer(side, &theirs, &sip::sdp::agreeing(&theirs, others)?)?;
         self.reopen(side.other(), standing);

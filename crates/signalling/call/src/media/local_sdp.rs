@@ -65,17 +65,26 @@ impl Media {
         if is_emergency {
             self.services.get_or_insert_default().transcodes = true;
         }
+        let offer = self.own_session()?;
+        self.without_callers_keys(|media| media.offer_to(MediaSide::B, &offer))
+    }
+
+    /// The SDP from which [`Self::own_offer`] is written.
+    pub(super) fn own_session(&self) -> Result<SessionDescription, SdpError> {
         let codecs = &self.legs[MediaSide::B.index()].codecs;
         let known = Codec::STANDARD.into_iter().chain([Codec::G729]);
-        let offer = SessionDescription::from_bytes(offer_of(
+        SessionDescription::from_bytes(offer_of(
             known.filter(|codec| codecs.is_some() || matches!(codec, Codec::Pcma | Codec::Pcmu)),
-        ))?;
-        // The caller's keys are checked in its answer.
+        ))
+    }
+
+    /// Runs `negotiate` for a caller that has sent no SDP. Its keys are checked in its answer.
+    pub(super) fn without_callers_keys<T>(&mut self, negotiate: impl FnOnce(&mut Self) -> T) -> T {
         let (policy, link) = self.security_of(MediaSide::A).unwrap_or_default();
         self.reach(MediaSide::A, policy.min(Srtp::Optional), link);
-        let written = self.offer_to(MediaSide::B, &offer);
+        let result = negotiate(self);
         self.reach(MediaSide::A, policy, link);
-        written
+        result
     }
 
     /// Notes that the open offer is also the callee's answer to [`Self::own_offer`], so that its keys remain valid.

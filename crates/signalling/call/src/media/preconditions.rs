@@ -1,12 +1,10 @@
 //! The SDP of a leg whose preconditions (RFC 3312) end at this node.
 
-use crate::effect::{Effect, MediaSide, SIDES};
-use crate::media::{Media, recoding};
-use bytes::Bytes;
+use crate::effect::{MediaSide, SIDES};
+use crate::media::Media;
 use schema::Preconditions;
+use sip::sdp::SessionDescription;
 use sip::sdp::preconditions::{PreconditionStatus, are_in, replaced};
-use sip::sdp::{SdpError, SessionDescription, resumed};
-use std::collections::VecDeque;
 
 impl Media {
     /// Whether we negotiate preconditions with the party on `side` ourselves.
@@ -42,22 +40,5 @@ impl Media {
         let is_kept =
             SIDES.into_iter().any(|side| legs[side.index()] == Preconditions::Local && !was_sent(side.other()));
         self.preconditions = is_kept.then_some(legs);
-    }
-
-    /// Answers the caller's new `offer` in an early dialog from the callee's `early` answer. A caller may keep its
-    /// streams inactive until it has resources, so that answer is taken off hold.
-    pub(crate) fn answer_early_offer(
-        &mut self,
-        out: &mut VecDeque<Effect>,
-        offer: Bytes,
-        early: Bytes,
-    ) -> Result<Bytes, SdpError> {
-        let (offer, early) = (SessionDescription::from_bytes(offer)?, resumed(SessionDescription::from_bytes(early)?));
-        // The callee cannot be asked, so the offer must keep a negotiated codec, and any keys that are required.
-        self.sent(MediaSide::A).and_then(|sent| recoding::narrowed(&sent, &offer)).ok_or(SdpError::NoCommonCodec)?;
-        self.key_offer(MediaSide::B, &offer)?;
-        let answer = self.exchange(out, MediaSide::A, &offer, early.body())?;
-        self.take_offer();
-        Ok(answer)
     }
 }

@@ -12,7 +12,8 @@ use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::event::IncomingRequest;
 use crate::core::leg::{Leg, LegPair};
-use crate::dialog::glare::refuse_glare;
+use crate::core::negotiation::Negotiation;
+use crate::dialog::offers;
 use crate::effect::MediaSide;
 use crate::identity::asserted::escaped;
 use crate::input::{ANNOUNCEMENT_PSEUDO_FLOW, ANNOUNCEMENT_URI_HOST};
@@ -20,7 +21,7 @@ use crate::media::local_sdp;
 use crate::setup::offer;
 use bytes::Bytes;
 use sip::dialog::Dialog;
-use sip::sdp::SessionDescription;
+use sip::sdp::SdpError;
 use sip::session_timer::SessionTimer;
 use sip::{Message, MessageBuilder, Method, Name};
 
@@ -100,7 +101,8 @@ pub(crate) fn path_of(
     {
         return None;
     }
-    let called = core.called_leg(env, attempt.client, message)?;
+    let mut called = core.called_leg(env, attempt.client, message)?;
+    called.negotiation = Negotiation::OwnRequest { transaction: attempt.client };
     add_path(core, env, attempt, called)
 }
 
@@ -118,9 +120,7 @@ pub(crate) fn add_path(
         core.paths.first()?.leg(side.other()).clone()
     };
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
-    let path =
-        LegPair { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false, rseq: 0 };
-    core.paths.push(Box::new(path));
+    core.paths.push(Box::new(LegPair::new(legs, attempt.number, attempt.client)));
     Some(core.paths.len() - 1)
 }
 
@@ -146,19 +146,30 @@ pub(crate) fn confirm(
 fn callers_leg(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<Leg> {
     let (invite, caller) = (core.setup.invite.clone()?, core.caller.as_ref()?);
     let (flow, roams, first_tag) = (caller.flow, caller.roams, caller.tag.clone());
+    let server = caller.server;
     let is_taken = core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == &*first_tag);
     let tag = if is_taken { core.tag(MediaSide::A) } else { first_tag };
-    Some(Leg::new(with_caller(core, &invite, &tag)?, flow, roams, &invite, env.locals))
+    let mut leg = Leg::new(with_caller(core, &invite, &tag)?, flow, roams, &invite, env.locals);
+    if !core.is_placed() {
+        leg.negotiation = Negotiation::PartyRequest { transaction: server };
+    }
+    Some(leg)
 }
 
-/// Answers a request in an early dialog that ends at this node. The caller's offer must wait (RFC 3311 §5.2).
-pub(crate) fn answer_locally(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, request: &Message) {
-    let is_harmless =
-        matches!(request.method(), Method::Update | Method::Options | Method::Info | Method::Prack | Method::Bye);
-    if !is_harmless || request.has_sdp() {
-        return refuse_glare(core, env, server, 500);
+/// Answers a request in an early dialog that ends at this node, other than the offer of a callee that is being called.
+pub(crate) fn answer_locally(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
+    let IncomingRequest { server, ref message, .. } = *request;
+    if offers::begins_exchange(message) {
+        // The caller's offer is unanswered, and a callee's dialog belongs to an INVITE that has been cancelled.
+        if offers::admit(core, env, request) {
+            core.refuse(env, server, 481);
+        }
+    } else if matches!(message.method(), Method::Update | Method::Options | Method::Info | Method::Prack | Method::Bye)
+    {
+        accept(core, env, server, message, b"");
+    } else {
+        core.refuse(env, server, 480);
     }
-    accept(core, env, server, request, b"");
 }
 
 fn accept(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, request: &Message, sdp: &[u8]) {
@@ -170,34 +181,22 @@ fn accept(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, re
     core.respond(env, server, 200, reply.finish_with("application/sdp", sdp));
 }
 
-/// Answers the offer in an early UPDATE of a group member or transfer target (RFC 3311 §5.2). The other party has no
-/// session with it yet, so the offer replaces its early answer. Fails with the status that rejects the UPDATE.
-pub(super) fn update(
+/// Answers the offer in an early UPDATE of a group member or transfer target, which has a copy of the call's media.
+pub(super) fn answer_update(
     core: &mut CommonState,
     env: &NodeContextWithTime<'_>,
     attempt: &mut CallAttempt,
     request: &IncomingRequest,
-) -> Result<(), u16> {
-    let standing = offer::standing(core, attempt).ok().flatten();
-    let (standing, early) = standing.zip(core.paths[request.path].early.clone()).ok_or(491_u16)?;
-    let offer = request.message.sdp().and_then(|sdp| SessionDescription::from_bytes(sdp).ok());
-    // If keys pass end to end, only the other party could choose among its own.
-    let has_one_key = standing.medias().all(|stream| stream.cryptos().count() <= 1);
-    let media = attempt.media.clone().filter(|media| media.is_secured() || has_one_key);
-    let ((mut media, offer), side) = (media.zip(offer).ok_or(488_u16)?, request.side);
-    // The keys of the early answer remain valid.
-    media.legs[side.index()].remote = Some(early);
-    core.paths[request.path].early = Some(media.cross(side, &offer, standing).map_err(|_| 488_u16)?);
-    media.legs[side.index()].remote.clone_from(&core.paths[request.path].early);
-    accept(core, env, request.server, &request.message, &media.last(side).unwrap_or_default());
+) -> Result<(), SdpError> {
+    let standing = offer::standing(core, attempt)?;
+    let early = core.paths[request.path].early.clone().ok_or(SdpError::NoOffer)?;
+    let offer = request.message.sdp().ok_or(SdpError::NoOffer)?;
+    let mut media = attempt.media.clone().ok_or(SdpError::NoOffer)?;
+    let replacement = media.answer_early_update(request.side, &offer, early, standing)?;
+    core.paths[request.path].replace_early_sdp(replacement);
+    accept(core, env, request.server, &request.message, &media.last(request.side).unwrap_or_default());
     attempt.media = Some(media);
     Ok(())
-}
-
-/// The SDP of a response in the dialog `path`, unless an [`update`] has superseded it (RFC 6337 §3.1.1).
-pub(super) fn sdp_of(path: &LegPair, attempt: &CallAttempt, response: &Message) -> Option<Bytes> {
-    let updated = attempt.media.as_ref().and_then(|media| media.legs[attempt.side().index()].remote.clone());
-    updated.filter(|sdp| path.early.as_ref() == Some(sdp)).or_else(|| response.sdp())
 }
 
 /// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.

@@ -6,11 +6,10 @@
 use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
 use crate::core::event::IncomingRequest;
-use crate::core::pending::TransferReinvite;
 use crate::core::{CommonState, peer, reliability};
-use crate::dialog::local;
+use crate::dialog::{at_relay, local, offers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
-use crate::setup::{fork, offer};
+use crate::setup::{fork, offer, provisional};
 use sip::sdp::preconditions::are_unmet;
 use sip::{Message, Method, Name};
 use std::time::Duration;
@@ -29,24 +28,17 @@ pub(crate) fn is_report(core: &CommonState, request: &IncomingRequest) -> bool {
 
 /// Answers such a request. If it also changes the session, the callee gets a re-INVITE once it has answered.
 pub(crate) fn answer_report(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
-    let early = core.paths.get(request.path).and_then(|path| path.early.clone());
-    let Some((offer, early)) = request.message.sdp().zip(early) else {
-        return fork::answer_locally(core, env, request.server, &request.message);
-    };
-    let (before, moves) = (core.media.terms(), core.media.moves(MediaSide::A, &offer));
-    let answer = match core.media.answer_early_offer(&mut core.out, offer, early) {
-        Ok(answer) => Some(answer),
-        // A PRACK cannot be rejected (RFC 3262 §3).
-        Err(_) if request.message.method() == Method::Prack => core.media.last(MediaSide::A),
-        Err(error) => return core.refuse_description(env, request.server, error),
-    };
-    if moves || core.media.terms() != before {
-        core.change.reinvite = Some(TransferReinvite::news(MediaSide::B, env.now.mono));
+    if request.message.method() == Method::Prack {
+        local::answer_prack(core, env, request);
+    } else if offers::admit(core, env, request) {
+        match at_relay::answer_offer(core, request) {
+            Ok(answer) => local::respond(core, env, request, None, Some(answer), None),
+            Err(error) => core.refuse_description(env, request.server, error),
+        }
     }
     if !is_reserving(core) {
         core.setup.reliability.iter_mut().for_each(|own| own.reserves_until = None);
     }
-    local::respond(core, env, request, None, answer, None);
 }
 
 fn is_reserving(core: &CommonState) -> bool {
@@ -65,10 +57,13 @@ pub(crate) fn delay_answer(
     let first = core.callers_offer().ok()?.filter(|offer| are_unmet(offer))?;
     let path = fork::path_of(core, env, attempt, answer)?;
     if core.paths[path].early.is_none() || offer::suppresses_early_media(core, attempt) {
-        let body = answer.sdp().or_else(|| core.paths[path].early.clone())?;
+        let body = core.paths[path].sdp_after(answer).or_else(|| core.paths[path].early.clone())?;
         core.media.reopen(MediaSide::A, first);
-        core.recall_offer(env, attempt);
+        if !core.paths[path].has_early_update {
+            core.recall_offer(env, attempt);
+        }
         let sdp = core.media.answer(&mut core.out, MediaSide::B, &body, true, false).ok()?;
+        provisional::note_sdp_to_caller(core, path, true);
         let path = &mut core.paths[path];
         (path.early, path.is_announced) = (Some(body), true);
         let tag = path.leg(MediaSide::A).dialog.local_tag().to_owned();

@@ -6,9 +6,9 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
+use crate::core::negotiation::{Negotiation, NegotiationEvent};
 use crate::core::reliability::{self, OPTION_100REL};
 use crate::core::{CommonState, peer};
-use crate::dialog::replaces;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
@@ -18,12 +18,15 @@ use sip::{Message, Name};
 
 /// Forwards the callee's provisional response (18x) to the caller, unless it comes from a group or a transfer.
 pub(crate) fn receive(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt, message: &Message) {
-    if attempt.media.is_some() || replaces::has_caller_left(core) {
+    if attempt.media.is_some() || core.has_caller_left() {
         return absorb(core, env, attempt, message);
     }
-    core.recall_offer(env, attempt);
     let known = core.paths.len();
     let path = fork::path_of(core, env, attempt, message);
+    let is_updated = path.is_some_and(|path| core.paths[path].has_early_update);
+    if !is_updated {
+        core.recall_offer(env, attempt);
+    }
     let Some(caller) = &core.caller else { return };
     let primary = caller.tag.clone();
     let callee = attempt.plan.target.trunk();
@@ -45,13 +48,18 @@ pub(crate) fn receive(core: &mut CommonState, env: &NodeContextWithTime<'_>, att
     let is_own = is_per_leg && path.is_some() && is_wanted && (has_our_offer || reliability::has_offer(core));
     let (is_unsendable, suppresses) = (is_per_leg && !is_own && is_required, suppresses && !has_our_offer);
     let (is_held_back, is_settled) = (suppresses || is_unsendable, is_passed || (is_own && came_reliably));
-    let sdp = if is_held_back || has_our_offer { early_offer } else { describe(core, message, is_settled) };
+    let sdp =
+        if is_held_back || has_our_offer || is_updated { early_offer } else { describe(core, message, is_settled) };
     let has_preconditions = (is_passed && message.lists(Name::Require, peer::OPTION_PRECONDITION))
         || (is_own && sdp.is_some() && core.media.has_local_preconditions(MediaSide::A));
     if let Some(path) = path {
         // A 2xx need not repeat this SDP.
         if sdp.is_some() || (is_held_back && message.has_sdp()) {
-            core.paths[path].early = message.sdp();
+            core.paths[path].early = core.paths[path].sdp_after(message);
+        }
+        note_callees_sdp(core, attempt, path, message, came_reliably && (is_per_leg || is_passed));
+        if sdp.is_some() {
+            note_sdp_to_caller(core, path, is_passed || is_own);
         }
         if is_unsendable || (sdp.is_none() && !is_passed && fork::is_covered(core, path)) {
             // As in `absorb`.
@@ -102,8 +110,39 @@ fn absorb(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallA
     let has_offer = reliability::has_offer(core) || offer::makes_offer(core, attempt);
     let needs_prack = message.lists(Name::Require, OPTION_100REL) && has_offer;
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
-        core.paths[path].early = fork::sdp_of(&core.paths[path], attempt, message);
+        core.paths[path].early = core.paths[path].sdp_after(message);
+        note_callees_sdp(core, attempt, path, message, needs_prack);
     }
+}
+
+/// Advances the callee's leg in the early dialog `path`, if `response` answers our offer.
+fn note_callees_sdp(core: &mut CommonState, attempt: &CallAttempt, path: usize, response: &Message, is_reliable: bool) {
+    if !response.has_sdp() || !(reliability::has_offer(core) || offer::makes_offer(core, attempt)) {
+        return;
+    }
+    let transaction = attempt.client;
+    let event = if is_reliable {
+        NegotiationEvent::Finished { transaction }
+    } else {
+        NegotiationEvent::AnswerPreviewed { transaction }
+    };
+    core.advance_negotiation(path, attempt.side(), event);
+}
+
+/// Advances the caller's leg in the early dialog `path`, in which it is sent a provisional response with SDP.
+pub(super) fn note_sdp_to_caller(core: &mut CommonState, path: usize, is_reliable: bool) {
+    let Some(transaction) = core.caller.as_ref().map(|caller| caller.server) else { return };
+    let event = if !is_reliable {
+        NegotiationEvent::AnswerPreviewed { transaction }
+    } else if reliability::has_offer(core) {
+        NegotiationEvent::Finished { transaction }
+    } else if core.paths[path].leg(MediaSide::A).negotiation == (Negotiation::PartyRequest { transaction }) {
+        NegotiationEvent::OfferSentInResponse
+    } else {
+        // A retransmission, whose offer has been answered.
+        return;
+    };
+    core.advance_negotiation(path, MediaSide::A, event);
 }
 
 /// Rewrites the callee's SDP for the caller.

@@ -46,6 +46,7 @@ impl AnsweringState {
     ) -> Result<State, SdpError> {
         match answer.attempt.media.take() {
             Some(media) => core.media.resume(*media),
+            None if core.paths[answer.path].has_early_update => {}
             None => core.recall_offer(env, &answer.attempt),
         }
         crate::setup::adoption::end_remaining(core, env);
@@ -71,7 +72,7 @@ impl AnsweringState {
         let mut call =
             Box::new(join(core, env, JoiningParty { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
         core.tx.answered(attempt.client);
-        let has_left = replaces::has_caller_left(core);
+        let has_left = core.has_caller_left();
         final_response::answer(core, env, answer.message.as_deref(), sdp, late);
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
@@ -132,7 +133,8 @@ impl AnsweringState {
                 // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, the
                 // caller has moved or is re-invited, the recording or a prompt starts, or an earlier attempt's channel
                 // was released meanwhile.
-                let has_changed = core.deferred.held.is_some()
+                let has_changed = !core.deferred.waiting.is_empty()
+                    || core.paths[0].legs.iter().any(|leg| leg.is_outdated)
                     || is_direct
                     || core.takeover.must_move_caller
                     || core.media.has_recording()
@@ -171,13 +173,10 @@ impl AnsweringState {
 fn describe(core: &mut CommonState, offered: bool, sdp: Option<Bytes>) -> Result<Option<Bytes>, SdpError> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
-        // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
+        // An UPDATE followed a fork's early answer. If it was this fork, the caller's session stands (RFC 3261
         // §13.2.1, RFC 6337 §3.1.1).
-        if core.paths[0].early.is_some() {
-            if core.media.has_local_preconditions(MediaSide::A) {
-                // The callee has not seen that UPDATE.
-                core.follow_final_sdp(sdp.as_ref());
-            }
+        if core.paths[0].is_renegotiated {
+            core.follow_final_sdp(sdp.as_ref());
             return Ok(core.media.last(MediaSide::A));
         }
         core.media.reopen(MediaSide::A, offer);

@@ -5,7 +5,7 @@ use crate::core::attempt::{CallAttempt, RouteProgress};
 use crate::core::event::{IncomingRequest, OutgoingRequestRef, StateMachineEvent};
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, reliability};
-use crate::dialog::{forward, replaces};
+use crate::dialog::{forward, offers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::input::ChannelRefusal;
 use crate::loops::LoopVerdict;
@@ -238,8 +238,10 @@ impl CallingState {
     /// Handles a request in an early dialog.
     fn on_request(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
         let IncomingRequest { server, side, ref message, .. } = *request;
-        if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
-            fork::answer_locally(core, env, server, message);
+        let is_offer = offers::begins_exchange(message);
+        let ends_here = self.dialling.outgoing().is_none_or(|outgoing| is_offer && outgoing.attempt().media.is_some());
+        if ends_here || (core.has_caller_left() && !is_offer) || message.method() == Method::Bye {
+            fork::answer_locally(core, env, request);
         } else if preconditions::is_report(core, request) {
             preconditions::answer_report(core, env, request);
         } else if message.method() != Method::Refer {
@@ -271,15 +273,14 @@ impl CallingState {
 /// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
 /// Returns whether one of the two is left, so that the callee keeps ringing.
 fn withdraw(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: Option<u32>) -> bool {
-    core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(CheckpointKind::Provisional)));
-    let has_caller = !replaces::has_caller_left(core);
+    core.out.extend(core.has_waiting_replacement().then_some(Effect::Checkpoint(CheckpointKind::Provisional)));
+    let has_caller = !core.has_caller_left();
     if let Some(pending) = core.change.replacement.take_if(|pending| Some(pending.server) == server) {
-        core.deferred.held = None;
         core.refuse(env, pending.server, 487);
         return has_caller;
     }
-    if replaces::is_waiting(core) {
+    if core.has_waiting_replacement() {
         final_response::refuse(core, env, 487, 16);
     }
-    replaces::is_waiting(core)
+    core.has_waiting_replacement()
 }

@@ -208,17 +208,18 @@ impl ConnectedCall {
     }
 
     /// The status for rejecting a request from `side` while one party has hung up and its replacement is pending;
-    /// `None` if both parties are present.
+    /// `None` if both parties are present, or if the request can be answered on its own leg.
     pub(super) fn unheard(&self, side: MediaSide, method: Method) -> Option<u16> {
         let (gone, _) = self.left?;
-        let asks = matches!(method, Method::Invite | Method::Update | Method::Refer);
-        Some(if gone == side {
-            481
-        } else if asks {
-            491
+        if gone == side {
+            Some(481)
+        } else if matches!(method, Method::Invite | Method::Update | Method::Options) {
+            None
+        } else if method == Method::Refer {
+            Some(491)
         } else {
-            480
-        })
+            Some(480)
+        }
     }
 
     /// Joins the sender of an INVITE with Replaces once the other party has accepted it. If the request has failed, the

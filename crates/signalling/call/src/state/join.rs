@@ -74,7 +74,7 @@ pub(super) fn join(
 
 /// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
 fn replace(core: &mut CommonState, env: &NodeContextWithTime<'_>, call: &ConnectedCall, side: MediaSide, leg: Leg) {
-    core.drop_pending(env);
+    core.drop_pending(env, side);
     let subscription = core.change.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
     match subscription {
         Some(subscription) => progress::notify(core, env, subscription, 200),

@@ -16,6 +16,7 @@ use crate::record::EndedBy;
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::EndCause;
 use crate::setup::dialling::{DialProgress, Dialler};
+use crate::setup::fork;
 use crate::state::State;
 use crate::state::join::{JoiningParty, join};
 use crate::steps::{self, IvrDialTarget, IvrStep, IvrStepOutcome, action};
@@ -97,12 +98,13 @@ impl TransferringState {
             return State::Connected(call);
         }
         // Its sender tries again, so this is not worth a CDR.
-        if refer::is_busy(core) || core.change.transfer.is_some() {
+        if core.change.replacement.is_some() || core.change.transfer.is_some() {
             core.refuse(env, request.server, 491);
             return State::Connected(call);
         }
         match accept(core, env, &call, request) {
-            Ok(target) => State::Transferring(Box::new(Self { call, target, until: None })),
+            Ok(Some(target)) => State::Transferring(Box::new(Self { call, target, until: None })),
+            Ok(None) => State::Connected(call),
             Err(why) => {
                 refused::reject(core, env, request, &why);
                 State::Connected(call)
@@ -185,6 +187,11 @@ impl TransferringState {
                 abandoned_invite::give_up(core, env, link.client, None);
                 refuse(self.call, core, env, &not_linked(408))
             }
+            // The early dialog of an INVITE that has been cancelled.
+            (_, StateMachineEvent::Request(request)) if request.path > 0 => {
+                fork::answer_locally(core, env, request);
+                State::Transferring(Box::new(self))
+            }
             (_, StateMachineEvent::Request(IncomingRequest { message, side, .. }))
                 if core.is_program_dialling()
                     && (message.to_tag().is_none()
@@ -224,11 +231,20 @@ impl TransferringState {
         } else {
             None
         };
+        let stays = core.change.transfer.as_ref().map(|transfer| transfer.by.other()).unwrap_or_default();
+        let former_sdp = core.media.legs[stays.index()].remote.clone();
         let state = self.call.on_event(core, env, event);
         if let State::Connected(call) = state {
             let state = Box::new(Self { call, target: self.target, until: self.until });
-            // The ringing party has been offered a codec that the caller may no longer have.
-            if offerer.is_some_and(|(side, codec)| core.is_program_dialling() && core.media.codec_of(side) != codec) {
+            // The ringing party may not have been offered the caller's new codec.
+            if let Some((side, codec)) = offerer
+                && core.is_program_dialling()
+                && core.media.codec_of(side) != codec
+                && state
+                    .attempts()
+                    .flat_map(|attempt| &attempt.media)
+                    .any(|media| !media.has_offered(side.other(), core.media.codec_of(side)))
+            {
                 return State::Connected(state.suspend(core, env));
             }
             if let Some((side, _)) = state.call.left.filter(|_| !had_left) {
@@ -236,6 +252,12 @@ impl TransferringState {
                 if state.attempts().flat_map(|attempt| &attempt.media).any(|media| !media.offers_plain(side)) {
                     core.media.block_early_media();
                 }
+                progress::play(core, env, state.attempts().next());
+            }
+            // An exchange configures the relay from the SDP of the party that is being replaced.
+            if core.media.legs[stays.index()].remote != former_sdp
+                && core.change.transfer.as_mut().and_then(|transfer| transfer.early.take()).is_some()
+            {
                 progress::play(core, env, state.attempts().next());
             }
             return State::Transferring(state);
@@ -288,18 +310,24 @@ impl TransferringState {
     }
 }
 
+/// Accepts a REFER and begins its new leg. Returns `None` if that must wait for an exchange or a takeover, and so
+/// begins when the call is ready. The transferor may hang up meanwhile.
 fn accept(
     core: &mut CommonState,
     env: &NodeContextWithTime<'_>,
     call: &ConnectedCall,
     request: &IncomingRequest,
-) -> Result<PendingTransferTarget, EndCause> {
+) -> Result<Option<PendingTransferTarget>, EndCause> {
     let IncomingRequest { server, side, ref message, .. } = *request;
     let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(ReferSubscription { side, id, notified: 0 });
     core.change.transfer = Some(Transfer::new(side, Some(message.clone()), subscription));
-    let target = PendingTransferTarget::call(core, env, call).inspect_err(|_| core.change.transfer = None)?;
+    let target = if core.blocks_transfer() || core.takeover.unmoved.contains(&true) {
+        None
+    } else {
+        Some(PendingTransferTarget::call(core, env, call).inspect_err(|_| core.change.transfer = None)?)
+    };
     refer::accept(core, env, server, side, &asked);
     progress::report(core, env, 100);
     Ok(target)

@@ -1,5 +1,5 @@
 //! Takeover of an answered call from a failed node: allocates ports, then re-invites both legs in parallel. Meanwhile
-//! events are handled as in a connected call, except that new offers are rejected as glare.
+//! events are handled as in a connected call, except that no offer is forwarded to a leg that has not moved.
 //!
 //! The parties may have hung up long ago. Until both have moved, the checkpoints and the open CDR rows therefore keep
 //! the time at which the call was last known to be up, so that a further failure does not bill the time since.
@@ -7,10 +7,11 @@
 use crate::bridge;
 use crate::context::NodeContextWithTime;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
+use crate::core::exchanges::Obstacle;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::bye::ByeReason;
-use crate::dialog::{ack, local, replaces};
+use crate::dialog::{ack, at_relay, local};
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, SIDES};
 use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation, EndedBy};
 use crate::records::answered::{ConnectedCall, answered_legs};
@@ -20,11 +21,10 @@ use crate::state::{ClearingState, State};
 use crate::takeover::linked_silence;
 use crate::takeover::reinvite::{LegTakeoverFailure, TakeoverReinvite, TakeoverReinviteStage};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
-use crate::transfer::{refer, transferor};
+use crate::transfer::transferor;
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
-use schema::Referral;
-use sip::{Message, Method};
+use sip::{Message, Method, Name};
 use std::time::Duration;
 
 /// How long to wait for the ACK of a resent 200 before re-inviting the caller.
@@ -80,7 +80,11 @@ impl TakeoverProgress {
         let (answers, owed) = undone.as_ref().map(|undone| (undone.answers.clone(), undone.owed)).unwrap_or_default();
         let postponed = undone.as_ref().and_then(|undone| undone.postponed);
         let mut legs = SIDES.map(|side| TakeoverReinvite::new(side, env.now.mono).postponed_since(postponed));
-        // The other party may have accepted a forwarded Replaces, and would hang up without an ACK.
+        // A party may have accepted our re-INVITE, and would hang up without an ACK.
+        for exchange in undone.iter().flat_map(|undone| &undone.exchanges) {
+            legs[exchange.side().index()].owed = exchange.owed_ack(core);
+        }
+        // A checkpoint of 1.0.0 shows that only for a forwarded Replaces.
         if let Some(sender) = undone.as_ref().and_then(|undone| undone.waiting.as_ref()?.sender.as_ref()) {
             let stays = SIDES[usize::from(sender.is_leg_b)].other();
             legs[stays.index()].owed = Some((core.leg(stays)?.dialog.local_seq(), Bytes::new()));
@@ -187,6 +191,11 @@ impl TakeoverProgress {
         (!self.is_restart).then_some(self.heard.mono)
     }
 
+    /// For legs A and B, whether a re-INVITE is due or unanswered.
+    pub(crate) fn unmoved_legs(&self) -> [bool; 2] {
+        self.legs.each_ref().map(|leg| !leg.is_idle())
+    }
+
     /// Whether both legs have moved to this node.
     pub(crate) fn is_done(&self) -> bool {
         self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
@@ -253,7 +262,7 @@ impl TakeoverProgress {
             }
             // An INVITE with Replaces waits until the parties have moved.
             StateMachineEvent::Request(request) if request.message.to_tag().is_none() => {
-                core.deferred.held = Some(Box::new(StateMachineEvent::Request(request)));
+                core.defer_request(env, request.server, Obstacle::OtherLegBusy);
                 State::Connected(call)
             }
             StateMachineEvent::Request(request) => self.on_request(core, env, call, request),
@@ -330,20 +339,20 @@ impl TakeoverProgress {
     ) -> State {
         let IncomingRequest { server, side, path, ref message } = request;
         let method = message.method();
-        let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
-        if method == Method::Invite && is_joined && self.ports_until.is_none() {
+        let is_move = message.get(Name::Subject) == Some(local::TAKEOVER_REINVITE_SUBJECT);
+        if method == Method::Invite && is_joined && is_move && self.ports_until.is_none() {
             // The other call is being taken over too. Answer locally, or each would wait for the other.
             if !self.legs[side.index()].is_done() {
                 self.legs[side.index()].confirm_old_answer(core);
             }
-            local::renew(core, env, &request);
-            return State::Connected(call);
-        }
-        let transfers = refer::policy(core, side) == Referral::Follow || replaces::names_dialog(message);
-        // Both legs have our own offer open, or soon will. A transfer can be requested again later.
-        if offers || (method == Method::Refer && transfers) {
-            core.refuse(env, server, 491);
+            // It may carry a change that the other call has answered at its relay.
+            let is_repetition = message.sdp().is_none_or(|offer| core.media.is_repetition(side, &offer));
+            if !is_repetition && let Ok(answer) = at_relay::answer_offer(core, &request) {
+                local::respond(core, env, &request, None, Some(answer), None);
+            } else {
+                local::renew(core, env, &request);
+            }
             return State::Connected(call);
         }
         let is_silent = self.is_silent(core, env, side.other());
@@ -393,7 +402,10 @@ impl TakeoverProgress {
             None => {}
         }
         self.report_silence(core, env);
-        let mut advance = |side: MediaSide| self.legs[side.index()].on_timer(core, env).map_err(|why| (side, why));
+        let mut advance = |side: MediaSide| {
+            let other_owes_answer = self.legs[side.other().index()].owes_answer(core);
+            self.legs[side.index()].on_timer(core, env, other_owes_answer).map_err(|why| (side, why))
+        };
         let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));
         self.follow(core, env, call, result)
     }

@@ -183,7 +183,7 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
             received_stir: caller.stir.clone(),
             signed: callee.and_then(|callee| callee.signed.clone()),
             other_signed: other.and_then(|other| other.signed.clone()),
-            transfer: state.connected().and_then(|call| StoredTransfer::of(core, call, now)),
+            transfer: state.answered().and_then(|call| StoredTransfer::of(core, call, now)),
             actions: core.actions.as_ref().map(|actions| actions.stored()),
             waiting: WaitingCall::of(core, false),
             waiting_phone: WaitingCall::of(core, true),
@@ -194,6 +194,7 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
             caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
             confirmed_ms: state.answered().and_then(|call| confirmed_ms(call, moving)),
             waited_ms,
+            exchanges: crate::stored::StoredExchange::of_call(core),
             ..Extension::default()
         },
     }))

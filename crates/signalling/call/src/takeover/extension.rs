@@ -7,7 +7,6 @@ use crate::core::pending::Transfer;
 use crate::core::program::MenuOrStreamProgram;
 use crate::core::resources::LegPayers;
 use crate::core::visit::QueueOrRoomVisit;
-use crate::dialog::replaces;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::TrunkOrUser;
 use crate::records::answered::ConnectedCall;
@@ -142,6 +141,6 @@ impl WaitingCall {
             core.tx.servers.iter().find(|server| server.id == pending.server && core.change.transfer.is_none())?;
         let (invite, flow) = (server.request.as_ref()?.bytes().to_vec(), postcard::to_allocvec(&server.to).ok()?);
         let sender = StoredGuest::of(core, pending.side, &pending.leg);
-        Some(Box::new(Self { invite, has_caller_left: replaces::has_caller_left(core), sender, flow }))
+        Some(Box::new(Self { invite, has_caller_left: core.has_caller_left(), sender, flow }))
     }
 }

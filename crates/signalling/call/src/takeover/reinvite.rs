@@ -6,17 +6,18 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::event::NoResponseCause;
+use crate::core::negotiation::Negotiation;
 use crate::core::transactions::RequestPurpose;
-use crate::core::{CommonState, OutgoingDialogRequest, trunk_rules};
-use crate::dialog::{abandoned_invite, ack, glare, local};
+use crate::core::{CommonState, OutgoingDialogRequest};
+use crate::dialog::{abandoned_invite, ack, local};
 use crate::effect::{Effect, MediaSide, MetricEvent as Count, TakeoverReinviteResponse};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{SessionTimer, SessionTimerPolicy};
-use sip::{Message, Method, Name, OutgoingMessageSummary};
+use sip::{Message, Name};
 use std::time::Duration;
 
-/// The most takeover re-INVITEs sent per leg, regardless of the responses.
+/// The most takeover re-INVITEs sent per leg, unless the party responds 491 for up to 64 T1.
 const MAX_TAKEOVER_REINVITES: u8 = 8;
 
 /// The number of transport errors after which the party counts as unreachable.
@@ -24,6 +25,9 @@ const MAX_TAKEOVER_TRANSPORT_ERRORS: u8 = 3;
 
 /// The delay before a rejected takeover re-INVITE is retried, if the response has no Retry-After.
 const TAKEOVER_REINVITE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a re-INVITE that is due waits for the end of another exchange (RFC 3261 §14.1).
+const PARTY_REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The longest Retry-After that is honoured.
 const MAX_TAKEOVER_RETRY_AFTER: Duration = Duration::from_secs(32);
@@ -52,6 +56,8 @@ pub(crate) struct TakeoverReinvite {
     /// The party rejected a re-INVITE with only the negotiated codecs, so the next one has all codecs that the other
     /// side offered.
     broad: bool,
+    /// The re-INVITE offers a change of the other party that was answered at the relay.
+    carries_change: bool,
     /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
     /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
     pub(super) owed: Option<(u32, Bytes)>,
@@ -197,14 +203,30 @@ impl TakeoverReinvite {
         }
     }
 
-    /// Processes expired timers.
+    /// Whether the party has yet to answer a change that the other party has made at the relay.
+    pub(super) fn owes_answer(&self, core: &CommonState) -> bool {
+        !self.is_idle() && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
+    }
+
+    /// Processes expired timers. While the other party [owes an answer](Self::owes_answer), its SDP is not offered to
+    /// this one, which could take it for a hold.
     pub(crate) fn on_timer(
         &mut self,
         core: &mut CommonState,
         env: &NodeContextWithTime<'_>,
+        other_owes_answer: bool,
     ) -> Result<(), LegTakeoverFailure> {
         match self.stage {
-            TakeoverReinviteStage::Due(at) if env.now.mono >= at => self.send(core, env),
+            TakeoverReinviteStage::Due(at) if env.now.mono >= at => {
+                let negotiation = core.leg(self.side).map(|leg| leg.negotiation);
+                let is_negotiating =
+                    matches!(negotiation, Some(Negotiation::PartyRequest { .. } | Negotiation::AwaitingAnswer));
+                if is_negotiating || (other_owes_answer && !self.owes_answer(core)) {
+                    self.stage = TakeoverReinviteStage::Due(env.now.mono + PARTY_REQUEST_POLL_INTERVAL);
+                } else {
+                    self.send(core, env);
+                }
+            }
             TakeoverReinviteStage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
                 return self.fail(core, env, LegTakeoverFailure::Silent);
@@ -230,8 +252,13 @@ impl TakeoverReinvite {
             self.stage = TakeoverReinviteStage::Done;
             return;
         };
-        self.tries += 1;
-        self.acknowledge_owed(core, env);
+        self.tries = self.tries.saturating_add(1);
+        if self.kind != TakeoverReinviteKind::Pause {
+            self.carries_change |= std::mem::take(&mut core.paths[0].leg_mut(self.side).is_outdated);
+        }
+        if let Some((invite, body)) = &self.owed {
+            ack::acknowledge_lost(core, env, self.side, *invite, body);
+        }
         let purpose = if self.kind.is_optional() {
             RequestPurpose::MediaRestart
         } else {
@@ -255,16 +282,6 @@ impl TakeoverReinvite {
             until,
             heard: false,
         });
-    }
-
-    fn acknowledge_owed(&self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        let Some((invite, body)) = &self.owed else { return };
-        let number = core.number();
-        let Some(leg) = core.paths.first().map(|path| path.leg(self.side)) else { return };
-        let flow = leg.flow;
-        let ack = leg.dialog.ack(*invite, core.via(env, &flow, number), env.settings.max_forwards);
-        let ack = trunk_rules::sent(core, ack.finish_with("application/sdp", body));
-        core.send(OutgoingMessageSummary::request(Method::Ack, &ack), ack, flow, 0);
     }
 
     /// Handles a response to the outstanding re-INVITE.
@@ -302,13 +319,23 @@ impl TakeoverReinvite {
                 self.stage = TakeoverReinviteStage::Done
             }
             200..300 => {
-                self.count(core, TakeoverReinviteResponse::Answered);
                 self.confirm_old_answer(core);
+                self.owed = None;
+                if core.leg(self.side).is_some_and(|leg| leg.is_outdated) {
+                    // The other party has changed the session since this offer.
+                    self.stage = TakeoverReinviteStage::Due(env.now.mono);
+                } else {
+                    self.count(core, TakeoverReinviteResponse::Answered);
+                    self.stage = TakeoverReinviteStage::Done;
+                }
                 crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
-                self.stage = TakeoverReinviteStage::Done;
             }
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
             415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
+            // The party may be waiting for the failed node's response to its own request, until that times out.
+            491 if env.now.mono.since(self.began) <= env.settings.timers.give_up() => {
+                self.postpone(core, env, message, code)
+            }
             491 | 500 | 503 if self.tries < MAX_TAKEOVER_REINVITES => self.postpone(core, env, message, code),
             _ if self.kind != TakeoverReinviteKind::Move && code != 481 && self.tries < MAX_TAKEOVER_REINVITES => {
                 self.postpone(core, env, message, code)
@@ -352,9 +379,9 @@ impl TakeoverReinvite {
         let asked =
             message.retry_after().map_or(TAKEOVER_REINVITE_RETRY_DELAY, |seconds| Duration::from_secs(seconds.into()));
         let pause = asked.min(MAX_TAKEOVER_RETRY_AFTER) + Duration::from_millis(core.rng.next() % 475);
-        self.stage = TakeoverReinviteStage::Due(
-            env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause },
-        );
+        let now = env.now.mono;
+        let at = if code == 491 { core.back_off(now, 0, self.side, None) } else { now + pause };
+        self.stage = TakeoverReinviteStage::Due(at);
     }
 
     /// Handles a re-INVITE that got no response.

@@ -98,6 +98,10 @@ pub(crate) fn restore(
                 core.paths[0].legs[at].guest = Some(Box::new(TrunkOrUser::named(env.view, &name, is_user)));
                 undone.answers[at] = answer.map(Into::into);
             }
+            undone.exchanges = snapshot.extension.exchanges;
+            for exchange in &undone.exchanges {
+                core.paths[0].leg_mut(exchange.side()).is_outdated = exchange.is_outdated;
+            }
             core.media.security = snapshot.security;
             core.audio = snapshot.extension.gaps.map(|gaps| AudioGapLog::restored(gaps, past(env.now.mono, age)));
             let services =
@@ -211,7 +215,7 @@ fn restore_held(
 ) -> ConnectedCall {
     let now = env.now.mono;
     let legs = held.legs.map(|part| restore_leg(part, age, now));
-    let path = LegPair { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
+    let path = LegPair { is_announced: true, ..LegPair::new(legs, held.attempt, 0) };
     core.paths = SmallVec::from_iter([Box::new(path)]);
     core.media = held.media;
     core.change.transferor = held.transferor.map(|(side, part)| {

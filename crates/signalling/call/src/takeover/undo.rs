@@ -4,14 +4,15 @@ use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::SignedIdentityHeader;
 use crate::core::event::StateMachineEvent;
+use crate::core::exchanges::Obstacle;
 use crate::core::large_requests::RequestTransportHistory;
 use crate::core::reroute::{moved, way_back};
 use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
-use crate::dialog::{abandoned_invite, replaces};
+use crate::dialog::{abandoned_invite, ack, replaces};
 use crate::effect::SIDES;
 use crate::identity::source::TrunkOrUser;
 use crate::setup::final_response;
-use crate::stored::WaitingCall;
+use crate::stored::{StoredExchange, WaitingCall};
 use crate::takeover::extension::Extension;
 use crate::takeover::format::{InviteSnapshot, SetupSnapshot, TransferSnapshot};
 use crate::transfer::progress;
@@ -34,6 +35,8 @@ pub(crate) struct InterruptedOperations {
     /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
     /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
     pub(crate) owed: Option<(u32, bool)>,
+    /// The offer/answer state of the legs that were not idle.
+    pub(crate) exchanges: Vec<StoredExchange>,
     /// The setup is too old to restart.
     pub(crate) is_overdue: bool,
     /// Another call or a phone that was about to replace a party of this answered one.
@@ -59,6 +62,16 @@ impl InterruptedOperations {
         for out in self.invites.into_iter().filter(|out| !(is_resumed && out.flow.is_between_calls())) {
             recall(core, env, out, place, false);
         }
+        for exchange in &self.exchanges {
+            // A takeover sends the ACK before its re-INVITE, and discards the open offer itself.
+            if place == RestoreLocation::Here {
+                if let Some((invite, sdp)) = exchange.owed_ack(core) {
+                    ack::acknowledge_lost(core, env, exchange.side(), invite, &sdp);
+                }
+                core.media.close_offer();
+            }
+            exchange.resume_request(core, env, place == RestoreLocation::Elsewhere);
+        }
         self.waiting.and_then(|waiting| waiting.resume(core, env, place));
         let Some(TransferSnapshot { subscription }) = self.transfer else { return };
         core.free_spare_ports();
@@ -70,6 +83,7 @@ impl InterruptedOperations {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.invites.is_empty()
+            && self.exchanges.is_empty()
             && matches!(
                 self,
                 Self { transfer: None, setup: None, answers: [None, None], waiting: None, heard: None, .. }
@@ -155,7 +169,9 @@ impl WaitingCall {
         } else {
             replaces::receive(core, env, Arc::new(invite), &Flow::between_calls())
         };
-        core.deferred.held = request.map(Box::new).or(core.deferred.held.take());
+        if let Some(StateMachineEvent::Request(request)) = request {
+            core.defer_request(env, request.server, Obstacle::OtherLegBusy);
+        }
         self.has_caller_left.then(|| final_response::refuse(core, env, 487, 16))
     }
 }

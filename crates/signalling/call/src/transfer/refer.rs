@@ -75,13 +75,6 @@ pub(crate) fn accept(
     });
 }
 
-/// Whether another transfer, a re-INVITE or an ACK is pending, so that no transfer can start.
-pub(crate) fn is_busy(core: &CommonState) -> bool {
-    let is_acknowledged = core.tx.answers.iter().all(|answer| answer.machine.is_over());
-    let is_replacing = core.change.replacement.as_ref().is_some_and(|pending| pending.former.is_some());
-    is_replacing || core.change.transferor.is_some() || core.change.reinvite.is_some() || !is_acknowledged
-}
-
 /// The policy for a REFER from this side: that of the sending trunk. A SIP user has none, so its peer's trunk decides.
 /// Between two SIP users the REFER is forwarded.
 pub(crate) fn policy(core: &CommonState, side: MediaSide) -> Referral {

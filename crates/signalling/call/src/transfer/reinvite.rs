@@ -8,7 +8,7 @@ use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
-use crate::dialog::{ack, forward, glare, session_timers};
+use crate::dialog::{ack, forward, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::{Message, Method};
 use std::time::Duration;
@@ -57,14 +57,28 @@ pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     else {
         return;
     };
+    if core.paths[0].leg(reinvite.side).gone {
+        core.change.reinvite = None;
+        return;
+    }
     if is_busy(core, reinvite.side) {
         reinvite.at = Some(env.now.mono + PENDING_OFFER_POLL_INTERVAL);
         core.change.reinvite = Some(reinvite);
         return;
     }
-    let Some(body) =
-        reinvite.asks_for_offer.then(bytes::Bytes::new).or_else(|| core.media.offer_again(reinvite.side.other()))
-    else {
+    let other = reinvite.side.other();
+    let body = if reinvite.asks_for_offer {
+        Some(bytes::Bytes::new())
+    } else {
+        reinvite.confirms_answer |= std::mem::take(&mut core.paths[0].leg_mut(reinvite.side).is_outdated);
+        // The other party's last SDP may answer a hold that this one has since ended at the relay.
+        if core.paths[0].leg(other).is_outdated {
+            core.media.offer_as_before(other)
+        } else {
+            core.media.offer_again(other)
+        }
+    };
+    let Some(body) = body else {
         core.change.reinvite = None;
         return;
     };
@@ -83,12 +97,11 @@ pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     core.request(env, reinvite.side, request, |builder| identity.iter().for_each(|it| it.write(builder, "calling")));
 }
 
-/// Whether an offer is open or an INVITE with this leg is pending.
+/// Whether the leg is in an exchange, or an offer or INVITE of a party must go first.
 fn is_busy(core: &CommonState, side: MediaSide) -> bool {
-    let sent = core.tx.clients.iter().any(|client| client.side == side && client.is_reinviting());
     let came = core.tx.servers.iter().any(|server| server.method == Method::Invite && server.is_open());
-    let late = core.tx.answers.iter().any(|answer| answer.late.is_some());
-    core.media.open_offer().is_some() || sent || came || late || core.resources.is_anchoring()
+    let late = core.tx.answers.iter().any(|answer| answer.late.is_some() && !answer.machine.is_over());
+    !core.may_offer(0, side) || core.media.open_offer().is_some() || came || late || core.resources.is_anchoring()
 }
 
 /// Handles a response to the re-INVITE. An error means that the leg is no longer usable.
@@ -114,9 +127,13 @@ pub(crate) fn on_response(
         session_timers::refreshed(core, env, (0, side), message);
         // The new party has the address and the keys that this party had before.
         let moved = message.sdp().is_some_and(|body| core.media.moves(side, &body));
+        let assumed = core.media.last(side.other());
+        let earlier_effects = core.out.len();
         let answered = forward::answered(core, side, message);
+        core.drop_updates_for_departed(side.other(), earlier_effects);
         core.media.close_offer();
-        core.change.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
+        let differs = reinvite.confirms_answer && assumed.is_some_and(|sdp| !core.media.keeps_audio(side.other(), sdp));
+        core.change.reinvite = (differs || (moved && !reinvite.answers)).then(|| reinvite.back(env.now.mono));
         on_timer(core, env);
         core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };
@@ -130,8 +147,7 @@ pub(crate) fn on_response(
             !matches!(code, 408 | 481) && (reinvite.may_be_rejected || reinvite.former_codec.is_some_and(keeps));
         return if reinvite.vital && !goes_on { Err("parties cannot be joined") } else { Ok(()) };
     }
-    let asked = Duration::from_secs(u64::from(message.retry_after().unwrap_or(0).min(10)));
-    reinvite.at = Some(env.now.mono + glare::back_off(core, side).max(asked));
+    reinvite.at = Some(core.back_off(env.now.mono, 0, side, message.retry_after()));
     core.change.reinvite = Some(reinvite);
     Ok(())
 }

@@ -114,11 +114,14 @@ fn every_session_change_is_checkpointed() {
             agent.request(now, method, "application/sdp", &body);
         });
         world.run_for(SECOND);
-        // A late answer comes in the ACK.
-        let points: &[CheckpointKind] = if method == "INVITE" && !offers {
-            &[CheckpointKind::SessionChanged, CheckpointKind::SessionChanged]
-        } else {
-            &[CheckpointKind::SessionChanged]
+        let points: &[CheckpointKind] = match (method, offers) {
+            // A forwarded request is replicated before its 100, and a late answer comes in the ACK.
+            ("INVITE", true) => &[CheckpointKind::Inviting, CheckpointKind::SessionChanged],
+            ("INVITE", false) => {
+                &[CheckpointKind::Inviting, CheckpointKind::SessionChanged, CheckpointKind::SessionChanged]
+            }
+            // The second hold changes nothing for the callee, and is answered at the relay.
+            _ => &[CheckpointKind::SessionChanged],
         };
         assert_eq!(world.node.points, points, "{method} {offers}\n{}", world.trace());
     }
@@ -138,7 +141,7 @@ fn an_offer_that_is_refused_has_used_up_a_version() {
         agent.request(now, "INVITE", "application/sdp", &body);
     });
     world.run_for(SECOND);
-    assert_eq!(world.node.points, [CheckpointKind::SessionChanged], "{}", world.trace());
+    assert_eq!(world.node.points, [CheckpointKind::Inviting, CheckpointKind::SessionChanged], "{}", world.trace());
 }
 
 #[test]

@@ -96,24 +96,6 @@ fn a_reinvite_without_offer_is_answered_in_the_ack() {
 }
 
 #[test]
-fn offers_that_cross_get_491() {
-    let mut world = talking();
-    for agent in [0, 1] {
-        world.act(agent, |agent, now| {
-            let body = agent.describe("sendrecv");
-            agent.request(now, "INVITE", "application/sdp", &body);
-        });
-    }
-    world.run_for(Duration::from_secs(5));
-    let mut finals = [world.agents[0].seen.finals.clone(), world.agents[1].seen.finals.clone()].concat();
-    finals.sort_unstable();
-    assert!(finals.contains(&491), "{finals:?} {}", world.trace());
-    world.act(0, testkit::Agent::hang_up);
-    world.run_for(MINUTE);
-    assert_eq!(world.node.ended, world.node.made, "{}", world.trace());
-}
-
-#[test]
 fn refer_is_passed_refused_or_followed_by_policy() {
     for (policy, expected) in [("pass", 200), ("refuse", 603), ("follow", 202)] {
         let mut world = World::new(5, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);

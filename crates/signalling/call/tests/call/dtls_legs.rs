@@ -67,7 +67,8 @@ fn a_browser_gets_only_the_audio_wherever_it_is_in_the_offer() {
             assert!(step == "answered" || browser.protection == keyed, "{step}: {browser:?}");
         };
         check(&world, "answered");
-        reinvite(&mut world, ALICE, offer);
+        // A mere repetition would be answered at the relay.
+        reinvite(&mut world, ALICE, offer.replace("RTP/AVP 8", "RTP/AVP 0 8").leak());
         check(&world, "re-INVITE of the phone");
         reinvite(&mut world, BOB, joined(&["a=group:BUNDLE 0\r\n", &ANSWER.replace("setup:active", "setup:actpass")]));
         check(&world, "re-INVITE of the browser");

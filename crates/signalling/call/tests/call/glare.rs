@@ -1,7 +1,9 @@
 //! Requests that cross, come twice, are taken back, or belong to nothing (RFC 3261 §8.2.2.2, §9, §14.2).
 
+use call::effect::MediaSide;
 use sip::{MessageBuilder, Method, Name};
 use std::time::Duration;
+use testkit::agent::{PlannedOffer, SessionChange};
 use testkit::{AgentScript, NetworkFaults, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -16,7 +18,7 @@ fn talking(callee: AgentScript) -> World {
 
 fn offer(world: &mut World, agent: usize, method: &str) {
     world.act(agent, |agent, now| {
-        let body = agent.describe("sendrecv");
+        let body = agent.describe("sendonly");
         agent.request(now, method, "application/sdp", &body);
     });
 }
@@ -27,25 +29,166 @@ fn settle(mut world: World) {
     world.assert_settled();
 }
 
+fn has_hold(message: Option<&sip::Message>) -> bool {
+    let sdp = message.and_then(sip::Message::sdp).unwrap_or_default();
+    String::from_utf8_lossy(&sdp).contains("a=sendonly")
+}
+
+fn strict() -> AgentScript {
+    AgentScript { detects_glare: true, negotiates: true, ..AgentScript::default() }
+}
+
+fn plan(world: &mut World, agent: usize, method: Method, change: SessionChange) {
+    let now = world.now.mono;
+    world.agents[agent].plan_offer(now, PlannedOffer { method, change });
+}
+
+fn reinvites(world: &World, agent: usize) -> usize {
+    world.agents[agent].seen.within.iter().filter(|request| request.method() == Method::Invite).count()
+}
+
 #[test]
-fn of_two_offers_that_cross_one_passes_and_one_gets_491() {
+fn new_address_and_refresh_concern_only_their_own_leg() {
+    for (agent, side) in [(0, MediaSide::A), (1, MediaSide::B)] {
+        for method in [Method::Invite, Method::Update] {
+            let mut world = talking(strict());
+            world.node.media_updates.clear();
+            plan(&mut world, agent, method, SessionChange::Refresh);
+            plan(&mut world, agent, method, SessionChange::Address);
+            world.run_for(SECOND);
+            assert!(!world.agents[agent].has_unfinished_offer(), "{}", world.trace());
+            assert_eq!(world.agents[agent].seen.failed_offers, [0; 0]);
+            assert!(world.agents[1 - agent].seen.within.is_empty(), "{}", world.trace());
+            let update = world.node.media_updates.last().expect("the relay is updated");
+            assert_eq!((update.side, update.remote.map(|it| it.port())), (side, Some(4_100)));
+            settle(world);
+        }
+    }
+}
+
+#[test]
+fn of_two_offers_that_cross_only_the_one_that_meets_ours_gets_491() {
     for (first, method, second) in [(0, "INVITE", 1), (1, "INVITE", 0), (0, "UPDATE", 1), (1, "UPDATE", 0)] {
-        let mut world = talking(AgentScript::default());
+        let mut world = talking(strict());
+        world.agents[0].script.detects_glare = true;
         let before = [world.agents[0].seen.finals.len(), world.agents[1].seen.finals.len()];
         offer(&mut world, first, "INVITE");
         world.run_for(Duration::from_micros(500));
         offer(&mut world, second, method);
-        world.run_for(SECOND * 5);
+        world.run_for(SECOND / 10);
         assert_eq!(world.agents[first].seen.finals[before[first]..], [200], "{}", world.trace());
         let seen = &world.agents[second].seen;
         let refused = if method == "INVITE" { seen.finals[before[second]..].to_vec() } else { vec![seen.replies[0].1] };
         assert_eq!(refused, [491], "{}", world.trace());
-        // Nothing stays open: the one that had to wait may try again.
-        offer(&mut world, second, "INVITE");
-        world.run_for(SECOND);
-        assert_eq!(world.agents[second].seen.finals.last(), Some(&200), "{}", world.trace());
+        // The party that has responded 491 gets the hold after the back-off.
+        assert_eq!(reinvites(&world, second), 1, "{}", world.trace());
+        world.run_for(SECOND * 5);
+        assert_eq!(reinvites(&world, second), 2, "{}", world.trace());
+        assert!(has_hold(world.agents[second].seen.within.last()), "{}", world.trace());
         settle(world);
     }
+}
+
+#[test]
+fn parties_that_switch_to_fax_at_once_are_answered_from_each_other() {
+    const FAX: &str = "m=image 4000 udptl t38\r\na=T38FaxVersion:0\r\n";
+    let mut world = talking(AgentScript { detects_glare: true, ..AgentScript::default() });
+    for agent in [0, 1] {
+        world.agents[agent].script.media = Some(FAX);
+        plan(&mut world, agent, Method::Invite, SessionChange::Direction("sendrecv"));
+    }
+    world.run_for(SECOND * 2);
+    for agent in &world.agents {
+        assert!(!agent.has_unfinished_offer() && agent.seen.failed_offers.is_empty(), "{}", world.trace());
+        assert!(String::from_utf8_lossy(agent.seen.sdp.as_ref().expect("an answer")).contains("m=image 2000"));
+    }
+    let updates = &world.node.media_updates[world.node.media_updates.len() - 2..];
+    assert!(updates.iter().all(|it| it.sends && it.protocol == sip::sdp::MediaProtocol::Datagrams), "{updates:?}");
+    settle(world);
+}
+
+#[test]
+fn offer_that_only_the_other_party_can_answer_is_repeated_after_its_491() {
+    for (rejections, status) in [(1, 200), (9, 488)] {
+        let mut world = talking(AgentScript { formats: "8 101", busy: rejections, ..AgentScript::default() });
+        world.agents[0].script.formats = "9 101";
+        world.agents[1].script.formats = "9 101";
+        offer(&mut world, 0, "INVITE");
+        world.run_for(SECOND * 9);
+        assert_eq!(world.agents[0].seen.finals, [200, status], "{}", world.trace());
+        settle(world);
+    }
+}
+
+#[test]
+fn offer_that_removes_all_streams_is_accepted_although_the_other_party_rejects_it() {
+    let mut world = talking(AgentScript { moves: vec![(488, &[])], ..AgentScript::default() });
+    world.agents[0].script.media = Some("m=audio 0 RTP/AVP 8\r\n");
+    offer(&mut world, 0, "INVITE");
+    world.run_for(SECOND * 9);
+    assert_eq!(world.agents[0].seen.finals, [200, 200], "{}", world.trace());
+    assert!(String::from_utf8_lossy(world.agents[0].seen.sdp.as_ref().expect("an answer")).contains("m=audio 0 "));
+    assert_eq!(reinvites(&world, 1), 1, "{}", world.trace());
+    settle(world);
+}
+
+#[test]
+fn takeover_outlasts_a_request_that_was_sent_to_the_failed_node() {
+    let mut world = talking(AgentScript::default());
+    world.agents[0].script.busy = u32::MAX;
+    world.fail_over(Duration::ZERO);
+    world.run_for(SECOND * 31);
+    world.agents[0].script.busy = 0;
+    world.run_for(SECOND * 5);
+    assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
+    assert_eq!(world.agents[0].media_target().map(|it| it.ip()), Some(world.node.address.ip()));
+    settle(world);
+}
+
+#[test]
+fn only_eight_offers_wait_for_the_answer_in_an_ack() {
+    let mut world = talking(AgentScript::default());
+    world.net.delays.insert(world.agents[0].address, SECOND / 5);
+    world.act(0, |agent, now| agent.reinvite_without_offer(now, "sendrecv"));
+    world.run_for(SECOND / 10);
+    for _ in 0..10 {
+        offer(&mut world, 0, "UPDATE");
+    }
+    world.run_for(SECOND * 2 / 5 + SECOND / 20);
+    assert_eq!(world.agents[0].seen.replies, [(Method::Update, 491); 2], "{}", world.trace());
+    world.run_for(SECOND);
+    assert_eq!(world.agents[0].seen.replies.len(), 10, "{}", world.trace());
+    settle(world);
+}
+
+#[test]
+fn cancel_ends_a_reinvite_that_waits() {
+    let mut world = talking(AgentScript { busy: 1, ..AgentScript::default() });
+    world.agents[0].script.formats = "9 101";
+    offer(&mut world, 0, "INVITE");
+    world.run_for(SECOND);
+    world.act(0, testkit::Agent::cancel_reinvite);
+    world.run_for(SECOND * 9);
+    assert_eq!(world.agents[0].seen.finals, [200, 487], "{}", world.trace());
+    assert_eq!(reinvites(&world, 1), 1, "{}", world.trace());
+    settle(world);
+}
+
+#[test]
+fn takeover_finishes_the_exchanges_of_both_legs() {
+    let mut world = talking(strict());
+    world.agents[0].script = strict();
+    world.net.delays.insert(world.agents[1].address, SECOND / 5);
+    plan(&mut world, 0, Method::Invite, SessionChange::Direction("sendonly"));
+    // The caller has its 100, and the callee's 200 goes to the failed node.
+    world.run_for(SECOND / 4);
+    world.fail_over(Duration::ZERO);
+    world.run_for(SECOND * 40);
+    assert_eq!(world.agents[0].seen.finals, [200, 200], "{}", world.trace());
+    assert_eq!(world.agents[1].seen.timeouts, 0, "the callee's 200 is acknowledged\n{}", world.trace());
+    assert!(has_hold(world.agents[1].seen.within.last()), "{}", world.trace());
+    assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
+    settle(world);
 }
 
 #[test]

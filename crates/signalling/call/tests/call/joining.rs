@@ -103,7 +103,9 @@ fn encrypted_caller_reaches_the_callee_encrypted() {
 fn party_that_joins_with_replaces_is_recorded_only_if_it_gets_in() {
     for gets_in in [true, false] {
         let mut world = with_bob(["", "", "record = true", ""], AgentScript::default());
-        world.agents[ALICE].script.busy = u32::from(!gets_in);
+        if !gets_in {
+            world.agents[ALICE].script.moves = vec![(488, &[])];
+        }
         replace_bob(&mut world);
         let has_engine = matches!(world.node.engine.last(), Some(MediaEngineRequest::Configure(Some(_))));
         assert_eq!([relays(&world, CAROL), has_engine, world.node.recordings.len() == 1], [gets_in; 3]);

@@ -68,7 +68,7 @@ fn rejected_offer_is_not_sent_again() {
             // A party without UPDATE gets the same offer in a re-INVITE, which it rejects.
             let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
             let other = 1 - who;
-            world.agents[other].script.moves = vec![(if direction == "sendonly" { 491 } else { 488 }, &[])];
+            world.agents[other].script.moves = vec![(488, &[])];
             world.agents[who].script.media = media;
             offer(&mut world, who, method, direction);
             assert!(world.agents[other].script.moves.is_empty(), "{}", world.trace());
@@ -191,7 +191,7 @@ fn immediate_reinvite_from_the_callee_waits_for_the_caller() {
     while !world.agents[1].is_talking() {
         world.run_for(Duration::from_millis(1));
     }
-    assert_eq!(offer(&mut world, 1, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
+    assert_eq!(offer(&mut world, 1, "INVITE", "sendonly").code(), Some(200), "{}", world.trace());
     assert_talking(&world);
     let line = |what: &str| world.net.trace.iter().position(|line| line.contains(what)).expect("sent");
     let (acknowledged, asked) =
@@ -256,17 +256,26 @@ fn hold_stays_in_effect_if_its_answer_ignores_the_direction() {
 
 #[test]
 fn refresh_rejected_by_the_far_end_is_accepted_locally() {
-    for code in [488, 491, 500, 501, 480] {
+    for code in [488, 500, 501, 480] {
         let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
         world.agents[1].script.moves = vec![(code, &[])];
         world.agents[0].script.port = 4_200;
-        let answer = offer(&mut world, 0, "INVITE", "sendrecv");
+        // The identity can reach a party without UPDATE only in the re-INVITE.
+        world.act(0, |agent, now| {
+            let body = agent.describe("sendrecv");
+            agent.request_in(now, 0, "INVITE", "application/sdp", &body, |request| {
+                request.add(sip::Name::PAssertedIdentity, "<sip:+442071230001@192.0.2.1>");
+            });
+        });
+        world.run_for(SECOND);
+        assert!(world.agents[1].script.moves.is_empty(), "{}", world.trace());
+        let answer = world.agents[0].seen.last.clone().expect("a response");
         assert_eq!((answer.code(), answer.has_sdp()), (Some(200), true), "{code}\n{}", world.trace());
         assert_eq!(last(&world, MediaSide::A).remote.map(|remote| remote.port()), Some(4_200), "and so is a new place");
         // The far end may reject a change that affects it.
         world.agents[1].script.moves = vec![(code, &[])];
         let refused = offer(&mut world, 0, "INVITE", "sendonly").code();
-        assert_eq!(refused, Some(if code == 480 { 488 } else { code }), "{}", world.trace());
+        assert_eq!(refused, Some(if code == 501 { code } else { 488 }), "{}", world.trace());
         end(world, 0);
     }
 }
@@ -275,7 +284,7 @@ fn refresh_rejected_by_the_far_end_is_accepted_locally() {
 fn party_that_has_lost_the_dialog_ends_the_call() {
     let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     world.agents[1].script.moves = vec![(481, &[])];
-    offer(&mut world, 0, "INVITE", "sendrecv");
+    offer(&mut world, 0, "INVITE", "sendonly");
     world.run_for(SECOND * 60);
     assert_eq!(world.agents[0].seen.requests.last(), Some(&Method::Bye), "{}", world.trace());
     world.assert_settled();
@@ -342,7 +351,7 @@ fn a_short_session_lasts_until_our_own_refresh_is_lost() {
     let mut world = talking(AgentScript::default(), AgentScript { headers, ..AgentScript::default() });
     // From now on the callee has no session timer, and is silent for a while.
     world.agents[1].script.headers.clear();
-    assert_eq!(offer(&mut world, 0, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
+    assert_eq!(offer(&mut world, 0, "INVITE", "sendonly").code(), Some(200), "{}", world.trace());
     world.agents[1].script.unresponsive = true;
     world.run_for(SECOND * 75);
     assert_talking(&world);

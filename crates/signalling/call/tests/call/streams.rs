@@ -90,6 +90,10 @@ fn a_stream_is_added_and_gets_ports_of_its_own() {
         let mut world = call(with(AUDIO), with(AUDIO));
         // Not all repeat the line that is refused.
         for answer in [AUDIO_THEN_FAX, FAX] {
+            // A mere repetition would be answered at the relay.
+            if answer == FAX {
+                reinvite(&mut world, agent, AUDIO, "m=audio 4000 RTP/AVP 8\r\nm=image 0 udptl t38\r\n");
+            }
             reinvite(&mut world, agent, AUDIO_THEN_FAX, answer);
             let fax = |side: u16| medias([("audio", 0), ("image", 20_004 + 2 * side)]);
             assert_eq!((sent_sdp(&world, 0), sent_sdp(&world, 1)), (fax(0), fax(1)), "{}", world.trace());

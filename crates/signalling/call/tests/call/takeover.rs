@@ -440,9 +440,9 @@ fn in_dialog_requests_are_handled_during_a_takeover() {
     let mut world = talking(AgentScript::default(), AgentScript { broods: Some(SECOND * 4), ..AgentScript::default() });
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
-    for (method, body, code) in [("INFO", "x", 200), ("UPDATE", "", 200), ("UPDATE", "sdp", 491)] {
+    for (method, body, code) in [("INFO", "x", 200), ("UPDATE", "", 200), ("UPDATE", "sendrecv", 200)] {
         world.act(ALICE, |agent, now| {
-            let body = if body == "sdp" { agent.describe("sendonly") } else { body.into() };
+            let body = if body == "sendrecv" { agent.describe(body) } else { body.into() };
             let kind = if method == "INFO" { "text/plain" } else { "application/sdp" };
             agent.request(now, method, kind, &body);
         });
@@ -454,8 +454,10 @@ fn in_dialog_requests_are_handled_during_a_takeover() {
         let body = agent.describe("sendonly");
         agent.request(now, "INVITE", "application/sdp", &body);
     });
-    world.run_for(Duration::from_millis(200));
-    assert_eq!(world.agents[ALICE].seen.finals.last(), Some(&491), "{}", world.trace());
+    world.run_for(SECOND);
+    assert_eq!(world.agents[ALICE].seen.finals, [200], "the hold waits for the other party\n{}", world.trace());
+    world.run_for(SECOND * 8);
+    assert_eq!(world.agents[ALICE].seen.finals, [200, 200], "and is then answered at the relay\n{}", world.trace());
     let world = end(world, ALICE);
     assert_eq!(&*world.node.rows[0].reason, "bye");
 }

@@ -11,10 +11,16 @@ pub(super) fn transfer(scene: &mut Scene) {
     scene.input(Input::Action(Box::new(CallAction { kind, argument, account, ..CallAction::default() })));
 }
 
-/// Like [`transfer`], but the PBX hangs up without waiting for the result.
+/// Like [`transfer`], but the PBX hangs up as soon as the transfer has begun.
 pub(super) fn transfer_and_leave(scene: &mut Scene) {
     transfer(scene);
-    scene.world.run_for(std::time::Duration::from_millis(20));
+    let is_queued = |call: &call::Call| call.actions().last().is_some_and(|it| it.state() == ActionState::default());
+    for _ in 0..500 {
+        scene.world.run_for(std::time::Duration::from_millis(20));
+        if !scene.world.node.calls.iter().any(is_queued) {
+            break;
+        }
+    }
     scene.world.act(PBX, Agent::hang_up);
 }
 

@@ -60,8 +60,15 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
         results.insert(Check::Ringback, if is_audible { "audible" } else { heard }.into());
     }
     scene.wait(8);
+    let has_joined = |scene: &Scene| {
+        scene.is_connected() && [PBX, SECOND_LINE].iter().all(|party| !scene.world.agents[*party].is_talking())
+    };
+    if !setup.offers.is_empty() && !has_joined(scene) {
+        // Each 491 of a party delays the join by up to 4 s.
+        scene.wait(8);
+    }
     let agents = &scene.world.agents;
-    if !scene.is_connected() || agents[PBX].is_talking() || agents[SECOND_LINE].is_talking() {
+    if !has_joined(scene) {
         return if agents[TARGET].seen.last.is_some() { "not connected" } else { "not called" };
     }
     reach(scene, Takeover::Joined);
@@ -89,6 +96,7 @@ fn observe(scene: &Scene, rtp: RtpNumbering) -> Results {
     });
     let mut results = Results::from([
         (Check::Audio, format!("{}, {}", forward.audio, back.audio)),
+        (Check::Offers, offers(agents)),
         (Check::Encryption, encryption.join(", ")),
         (Check::Recording, relay.recording().into()),
         (Check::Siprec, agents[RECORDER..COLLEAGUE].iter().filter(|it| it.is_talking()).count().to_string()),
@@ -98,6 +106,19 @@ fn observe(scene: &Scene, rtp: RtpNumbering) -> Results {
     ]);
     results.extend(forward.digits.map(|digits| (Check::Digits, digits)));
     results
+}
+
+/// The result of the offers that the caller and the target have made by themselves.
+fn offers(agents: &[Agent]) -> String {
+    for (party, name) in [(CALLER, "caller"), (TARGET, "target")] {
+        if let Some(code) = agents[party].seen.failed_offers.first() {
+            return format!("{code} to the {name}");
+        }
+        if agents[party].has_unfinished_offer() {
+            return format!("no response to the {name}");
+        }
+    }
+    "accepted".into()
 }
 
 /// The time and the rates that an account is billed in these CDRs.

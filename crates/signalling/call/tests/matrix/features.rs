@@ -2,8 +2,8 @@
 
 use super::media::RtpNumbering;
 use super::scene::{
-    CALLER, FIRST_CARRIER, RECORDER, TARGET, barge_in, change_codec, hold_and_resume, pause_recording,
-    resume_without_offer,
+    CALLER, FIRST_CARRIER, PBX, RECORDER, SECOND_LINE, TARGET, barge_in, change_codec, hold_and_resume,
+    pause_recording, resume_without_offer,
 };
 use super::setup::Check::{
     Audio, Colleague, Digits, Encryption, FraudCount, Location, Outcome, Price, Recording, Ringback, Siprec,
@@ -13,14 +13,15 @@ use super::setup::{Setup, Table, Takeover};
 use call::inquiry::ExternalQueryReply;
 use ledger::credit::Money;
 use lookup::Answer;
+use sip::Method;
 use testkit::AgentScript;
-use testkit::agent::ScriptedProvisionalResponse;
+use testkit::agent::{PlannedOffer, ScriptedProvisionalResponse, SessionChange};
 
 /// A name, and what it changes in a plain call and its expected result.
 pub(super) type Feature = (&'static str, fn(Setup) -> Setup);
 
 /// Features are applied in this order, so an emergency call overrides the outcome that a limit expects.
-pub(super) const DIMENSIONS: [&[Feature]; 5] = [SERVICES, PEERS, LIMITS, TAKEOVERS, EMERGENCY];
+pub(super) const DIMENSIONS: [&[Feature]; 6] = [SERVICES, PEERS, DELAYS, LIMITS, TAKEOVERS, EMERGENCY];
 
 const SERVICES: &[Feature] = &[
     ("recording", |it| it.key(TargetTrunk, "record = true\nrecord_required = true").expect(Recording, "running")),
@@ -53,6 +54,17 @@ const PEERS: &[Feature] = &[
     ("RTP sequence restart", |it| it.with(|it| it.rtp = RtpNumbering::SequenceRestart)),
     ("DTMF with own SSRC", |it| it.with(|it| it.rtp = RtpNumbering::SeparateEvents)),
     ("carrier failover", |it| first_carrier(it, 503)),
+    ("target re-INVITEs at once", |it| moves_at_once(it, TARGET, Method::Invite)),
+    ("target UPDATEs at once", |it| moves_at_once(it, TARGET, Method::Update)),
+    ("caller re-INVITEs at once", |it| moves_at_once(it, CALLER, Method::Invite)),
+    ("PBX re-INVITEs at once", |it| moves_at_once(moves_at_once(it, PBX, Method::Invite), SECOND_LINE, Method::Invite)),
+    ("early UPDATE", early_update),
+    ("offer in PRACK", offer_in_prack),
+];
+
+const DELAYS: &[Feature] = &[
+    ("slow caller", |it| it.with(|it| it.slow_parties = vec![CALLER])),
+    ("slow callees", |it| it.with(|it| it.slow_parties = vec![TARGET, PBX, SECOND_LINE])),
 ];
 
 const LIMITS: &[Feature] = &[
@@ -93,13 +105,48 @@ fn emergency(setup: Setup) -> Setup {
     setup.ignore(Ringback).expect(Price, "free").expect(FraudCount, "")
 }
 
+fn moves_at_once(setup: Setup, party: usize, method: Method) -> Setup {
+    setup.party(party, |script| script.first_offer = Some(PlannedOffer { method, change: SessionChange::Address }))
+}
+
+/// The target answers reliably in a 183, and its 200 has no SDP.
+pub(super) fn reliable_early_answer(setup: Setup) -> Setup {
+    setup.party(TARGET, |target| {
+        answers_in_183(target);
+        target.rings[0].reliable = true;
+    })
+}
+
+/// A mobile network moves the audio from its ringback server to the callee, while only its own leg has PRACK.
+fn early_update(setup: Setup) -> Setup {
+    let mut setup = reliable_early_answer(setup).key(TargetTrunk, "prack = 'local'");
+    setup.offers.push((
+        TARGET,
+        std::time::Duration::ZERO,
+        PlannedOffer { method: Method::Update, change: SessionChange::Address },
+    ));
+    setup
+}
+
+fn offer_in_prack(setup: Setup) -> Setup {
+    reliable_early_answer(setup).key(TargetTrunk, "prack = 'local'").party(CALLER, |caller| {
+        caller.headers.push(("Require", "100rel".into()));
+        caller.moves_in_prack = true;
+    })
+}
+
 /// For a limit of acme's trunks.
 fn on_trunk(setup: Setup) -> Setup {
     setup.with(|it| it.is_excluded |= it.is_by_user)
 }
 
 fn takeover(setup: Setup, when: Takeover) -> Setup {
-    setup.with(|it| it.takeover = Some(when))
+    setup.with(|it| {
+        it.takeover = Some(when);
+        // The party would send its offer to the failed node, and accept no other until that times out.
+        it.is_excluded |=
+            matches!(when, Takeover::Joining { .. }) && it.target_calls && it.scripts[TARGET].first_offer.is_some();
+    })
 }
 
 fn recorded_by_acme(setup: Setup) -> Setup {

@@ -8,6 +8,7 @@ mod checks;
 mod features;
 mod join_methods;
 mod media;
+mod offers;
 mod parties;
 mod scene;
 mod setup;
@@ -120,7 +121,7 @@ impl Runner {
 fn every_combination_behaves_like_the_direct_call() {
     let (mut runner, selection) = (Runner::default(), std::env::var("MATRIX").ok());
     if let Some(name) = selection.clone().filter(|name| name != "all") {
-        if name.starts_with("parties ") {
+        if name.starts_with("parties ") || name.starts_with("offer: ") {
             return;
         }
         let names: Vec<&str> = name.leak().split(" + ").collect();

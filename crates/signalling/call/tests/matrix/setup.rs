@@ -9,6 +9,7 @@ use super::scene::{
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+use testkit::agent::PlannedOffer;
 use testkit::node::SimulatedNodeConditions;
 use testkit::{AgentScript, NetworkFaults, World};
 
@@ -22,6 +23,8 @@ pub(super) enum Check {
     /// What arrives at the target, and what at the caller.
     Audio,
     Digits,
+    /// Whether the parties' own offers are accepted, and get 491 only after glare on their own leg.
+    Offers,
     Encryption,
     Recording,
     /// The number of recorders that are in a session.
@@ -78,6 +81,10 @@ pub(super) struct Setup {
     pub(super) talking: Vec<SceneStep>,
     pub(super) takeover: Option<Takeover>,
     pub(super) scripts: [AgentScript; PARTIES],
+    /// The parties that are [`SLOW_LEG_DELAY`] away from the switch.
+    pub(super) slow_parties: Vec<usize>,
+    /// Offers that parties make by themselves, each with the earliest time since the start of the case.
+    pub(super) offers: Vec<(usize, Duration, PlannedOffer)>,
     pub(super) policy: SimulatedNodeConditions,
     pub(super) rtp: RtpNumbering,
     pub(super) is_direct: bool,
@@ -100,6 +107,9 @@ pub(super) struct Setup {
     pub(super) ignored: Vec<Check>,
     keys: Vec<(Table, &'static str)>,
 }
+
+/// The one-way delay of a slow leg.
+const SLOW_LEG_DELAY: Duration = Duration::from_millis(200);
 
 const SHARED_TABLES: &str = "
 group = [
@@ -137,7 +147,10 @@ impl Setup {
     /// A plain call that works.
     pub(super) fn new() -> Self {
         let mut setup = Self { rates: "{ prefix = '447', rate = '0.6' }", ..Self::default() };
-        setup.scripts[..RECORDER].iter_mut().for_each(|script| script.negotiates = true);
+        for script in &mut setup.scripts[..RECORDER] {
+            script.negotiates = true;
+            script.detects_glare = true;
+        }
         setup.scripts[TARGET].answers[0].after = Duration::from_millis(4_500);
         (setup.scripts[PBX].user, setup.scripts[SECOND_LINE].user) = (DID, DID);
         for recorder in [RECORDER, OTHER_RECORDER] {
@@ -148,6 +161,7 @@ impl Setup {
             .expect(Check::Outcome, "connected")
             .expect(Check::Audio, "speech, speech")
             .expect(Check::Digits, "112")
+            .expect(Check::Offers, "accepted")
             .expect(Check::Price, "whole call at 0.6")
             .expect(Check::CallerCharge, "whole call at 0.06")
             .expect(Check::VendorCharges, "paid")
@@ -197,6 +211,12 @@ impl Setup {
         let mut world =
             World::new(7, NetworkFaults::default(), self.scripts[CALLER].clone(), self.scripts[1..].to_vec());
         (world.node.view, world.node.policy) = (view, self.policy.clone());
+        for party in &self.slow_parties {
+            world.net.delays.insert(world.agents[*party].address, SLOW_LEG_DELAY);
+        }
+        for (party, after, offer) in &self.offers {
+            world.agents[*party].plan_offer(world.now.mono + *after, *offer);
+        }
         Scene::new(world, if self.is_emergency { "112" } else { MOBILE })
     }
 

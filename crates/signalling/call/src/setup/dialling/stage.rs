@@ -4,7 +4,9 @@ use crate::context::NodeContextWithTime;
 use crate::core::attempt::{CDR_REASON_NO_MEDIA_PORT, CallAttempt, failure_of};
 use crate::core::encryption::MediaMismatch;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
+use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, trunk_rules};
+use crate::dialog::offers;
 use crate::effect::{CheckpointKind, Effect, MetricEvent as Count, RelayPortRequests};
 use crate::input::ChannelRefusal;
 use crate::inquiry::{ExternalQuery, ExternalQueryReply};
@@ -242,15 +244,10 @@ impl DialStage {
             (Self::Anchoring { attempt, .. }, _) => {
                 abort(core, *attempt, NO_RELAY_PORTS_FAILURE, CDR_REASON_NO_MEDIA_PORT, FailoverMode::Never)
             }
-            (Self::Trying(mut outgoing), StateMachineEvent::Request(request))
+            (Self::Trying(outgoing), StateMachineEvent::Request(request))
                 if request.message.method() == Method::Update =>
             {
-                let attempt = outgoing.turn(core.paths[request.path].invite).ok_or(481);
-                let Err(code) = attempt.and_then(|attempt| fork::update(core, env, attempt, &request)) else {
-                    return AttemptProgress::Rings(Self::Trying(outgoing), 183);
-                };
-                core.refuse(env, request.server, code);
-                AttemptProgress::Pending(Self::Trying(outgoing))
+                answer_update(core, env, outgoing, &request)
             }
             (Self::Trying(outgoing), StateMachineEvent::Request(request)) => pick_up(core, env, outgoing, &request),
             (Self::Trying(mut outgoing), StateMachineEvent::Response { about, message }) => {
@@ -299,6 +296,28 @@ fn request_ports(
         core.resources.anchor(&mut core.out, ports.clone());
     }
     AttemptProgress::Pending(DialStage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
+}
+
+fn answer_update(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    mut outgoing: Box<OutgoingInvite>,
+    request: &IncomingRequest,
+) -> AttemptProgress {
+    let invite = core.paths[request.path].invite;
+    let is_ringing = core.tx.client(invite).is_some_and(|it| it.purpose == RequestPurpose::Setup && it.is_needed());
+    match outgoing.turn(invite) {
+        Some(attempt) if is_ringing => {
+            if offers::admit(core, env, request) {
+                match fork::answer_update(core, env, attempt, request) {
+                    Ok(()) => return AttemptProgress::Rings(DialStage::Trying(outgoing), 183),
+                    Err(error) => core.refuse_description(env, request.server, error),
+                }
+            }
+        }
+        Some(_) | None => core.refuse(env, request.server, 481),
+    }
+    AttemptProgress::Pending(DialStage::Trying(outgoing))
 }
 
 fn pick_up(
@@ -413,7 +432,7 @@ fn follow(
                 let failure = AttemptFailure::Response { code: 502, q850: Some(111) };
                 return abort(core, *attempt, failure, "answer forms no dialog", FailoverMode::ByCause);
             };
-            let sdp = message.as_ref().and_then(|message| fork::sdp_of(&core.paths[path], &attempt, message));
+            let sdp = message.as_ref().and_then(|message| core.paths[path].sdp_after(message));
             AttemptProgress::Answered(AnsweredAttempt { attempt, path, sdp, message })
         }
         AttemptAction::Again => {

@@ -1,0 +1,164 @@
+//! Decides on a party's offer: its own leg admits it, and it is then answered at the relay, forwarded, or deferred.
+//!
+//! An INVITE without SDP is treated like an offer, because it asks for one.
+
+use crate::context::NodeContextWithTime;
+use crate::core::CommonState;
+use crate::core::event::IncomingRequest;
+use crate::core::exchanges::Obstacle;
+use crate::core::negotiation::{Admission, NegotiationEvent};
+use crate::core::pending::TransferReinvite;
+use crate::dialog::{at_relay, local, waiting};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
+use sip::sdp::SdpError;
+use sip::{Message, Method, Name};
+
+/// Whether a request in a dialog begins an exchange that can be rejected. A PRACK cannot (RFC 3262 §3).
+pub(crate) fn begins_exchange(message: &Message) -> bool {
+    let method = message.method();
+    message.to_tag().is_some() && (method == Method::Invite || (method == Method::Update && message.has_sdp()))
+}
+
+/// Makes `request` the exchange of its leg. Returns `false` if it was rejected or deferred instead.
+pub(crate) fn admit(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> bool {
+    let IncomingRequest { server, side, path, ref message } = *request;
+    let leg = core.paths[path].leg(side);
+    // The initial INVITE is still in progress, even if its offer is answered (RFC 3261 §14.2).
+    let is_second_invite = leg.dialog.is_early() && message.method() == Method::Invite;
+    let admission = match (is_second_invite, leg.attempt) {
+        (true, 0) => Admission::RejectAsOverlap,
+        (true, _) => Admission::RejectAsGlare,
+        (false, _) => leg.negotiation.admit_request(server),
+    };
+    match admission {
+        Admission::Accept => {
+            core.advance_negotiation(path, side, NegotiationEvent::RequestReceived { transaction: server });
+            return true;
+        }
+        Admission::AwaitAnswer if core.has_room_to_wait(server) && !waiting::is_overdue(core, server, env.now.mono) => {
+            core.defer_request(env, server, Obstacle::OwnLegNotReady);
+        }
+        Admission::AwaitAnswer | Admission::RejectAsGlare => core.refuse(env, server, 491),
+        Admission::RejectAsOverlap => {
+            let seconds = core.rng.next() % 10;
+            core.refuse_with(env, server, 500, |reply| reply.add(Name::RetryAfter, seconds));
+        }
+    }
+    false
+}
+
+/// Answers, defers or rejects an admitted request. Returns `false` if it is to be forwarded now instead.
+pub(crate) fn answer_or_defer(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    request: &IncomingRequest,
+) -> bool {
+    let IncomingRequest { server, side, path, .. } = *request;
+    let is_overdue = waiting::is_overdue(core, server, env.now.mono);
+    let obstacle = waiting::find_obstacle(core, request);
+    let is_for_relay = match obstacle {
+        Some(Obstacle::OwnLegNotReady) => false,
+        Some(Obstacle::RequestsCross | Obstacle::OtherLegUnavailable) => true,
+        Some(Obstacle::OtherLegBusy) => is_overdue || concerns_one_leg(core, request),
+        None => concerns_one_leg(core, request),
+    };
+    let mut error = SdpError::NoOffer;
+    if is_for_relay {
+        match answer_at_relay(core, env, request, obstacle) {
+            Ok(()) => return true,
+            Err(reason) => error = reason,
+        }
+    }
+    let Some(obstacle) = obstacle else { return false };
+    // The answer to an early UPDATE cannot wait for the answer to the call.
+    let is_early = core.paths[path].leg(side).dialog.is_early();
+    if obstacle == Obstacle::RequestsCross {
+        if answer_both(core, env, request).is_some() {
+            return true;
+        }
+        // The other party's offer is sent on this leg next.
+        core.refuse(env, server, 491);
+    } else if is_overdue || (is_early && obstacle == Obstacle::OtherLegUnavailable) {
+        core.refuse_description(env, server, error);
+    } else {
+        acknowledge_receipt(core, env, request);
+        core.defer_request(env, server, obstacle);
+        return true;
+    }
+    checkpoint_rejection(core);
+    true
+}
+
+/// Replicates a request that is not answered at once, and sends an INVITE its 100. After that the party no longer
+/// retransmits it, so the standby must have it first.
+pub(crate) fn acknowledge_receipt(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) {
+    let is_new = core.tx.server(request.server).is_some_and(|server| !server.has_responded());
+    let needs_trying = is_new && request.message.method() == Method::Invite;
+    if core.setup.invite.is_none() && request.message.to_tag().is_some() {
+        let kind = if needs_trying { CheckpointKind::Inviting } else { CheckpointKind::SessionChanged };
+        core.out.push_back(Effect::Checkpoint(kind));
+    }
+    if needs_trying {
+        core.refuse(env, request.server, 100);
+    }
+}
+
+/// Removes a rejected request from the standby's checkpoint, so that a takeover does not answer it.
+pub(crate) fn checkpoint_rejection(core: &mut CommonState) {
+    if core.setup.invite.is_none() {
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+    }
+}
+
+/// Whether a request only refreshes the session, or changes an address or a key that the relay hides.
+fn concerns_one_leg(core: &CommonState, request: &IncomingRequest) -> bool {
+    let IncomingRequest { side, path, ref message, .. } = *request;
+    let Some(offer) = message.sdp() else { return false };
+    let has_other_content = message.body().len() != offer.len() || message.get_other("Geolocation").is_some();
+    // Over a link, a re-INVITE also reports a new party.
+    let needs_reinvite =
+        core.is_linked(side) || (local::has_identity(message) && !core.paths[path].leg(side.other()).updates);
+    !has_other_content && !needs_reinvite && core.media.concerns_one_leg(side, &offer)
+}
+
+fn answer_at_relay(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    request: &IncomingRequest,
+    obstacle: Option<Obstacle>,
+) -> Result<(), SdpError> {
+    if request.message.has_sdp() {
+        let answer = at_relay::answer_offer(core, request)?;
+        local::respond(core, env, request, None, Some(answer), None);
+        local::pass_identity(core, env, request);
+        return Ok(());
+    }
+    // An offer of ours would keep the leg busy until the ACK, and would displace one that is open on the other leg.
+    if obstacle != Some(Obstacle::OtherLegUnavailable) || core.media.open_offer().is_some() {
+        return Err(SdpError::NoOffer);
+    }
+    local::offer_for_peer(core, env, request);
+    Ok(())
+}
+
+/// Answers `request` and the other party's waiting offer from each other, as when both parties switch to fax at once.
+fn answer_both(core: &mut CommonState, env: &NodeContextWithTime<'_>, request: &IncomingRequest) -> Option<()> {
+    let IncomingRequest { side, path, ref message, .. } = *request;
+    let server = core.paths[path].leg(side.other()).negotiation.transaction()?;
+    let other_request = core.open_request(server).filter(|it| begins_exchange(&it.message))?;
+    let offer = message.sdp()?;
+    let other_offer = other_request.message.sdp()?;
+    let answers = core.media.answer_crossed_offers(&mut core.out, side, &offer, &other_offer).ok()?;
+    core.note_exchange(path);
+    local::respond(core, env, &other_request, None, Some(answers[side.other().index()].clone()), None);
+    local::respond(core, env, request, None, Some(answers[side.index()].clone()), None);
+    Some(())
+}
+
+/// Schedules the re-INVITE to a party whose peer has changed the session at the relay. Returns whether there is one.
+pub(crate) fn schedule_update(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> bool {
+    let is_due = |side: &MediaSide| core.leg(*side).is_some_and(|leg| leg.is_outdated && !leg.gone);
+    let Some(side) = SIDES.into_iter().find(is_due) else { return false };
+    core.change.reinvite = Some(TransferReinvite::news(side, env.now.mono));
+    true
+}
