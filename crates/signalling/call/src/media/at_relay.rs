@@ -33,12 +33,12 @@ impl Media {
         if !self.is_no_news(side, body) {
             return false;
         }
-        if self.bypasses() {
-            return true;
-        }
         let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
             return false;
         };
+        if self.bypasses() {
+            return lines_besides_origin(&before).eq(lines_besides_origin(&now));
+        }
         let now = self.align_offer(side, &now).unwrap_or(now);
         let mut trial = self.clone();
         let Ok(forwarded_before) = trial.offer_to(side.other(), &before) else { return false };
@@ -218,6 +218,10 @@ impl Media {
         self.legs[side.index()].local = negotiated.legs[side.index()].local.clone();
         self.security = negotiated.security;
     }
+}
+
+fn lines_besides_origin(sdp: &SessionDescription) -> impl Iterator<Item = &[u8]> {
+    sdp.body().split(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"o="))
 }
 
 /// Whether `sdp` has a stream whose port is not 0.

@@ -67,6 +67,24 @@ fn new_address_and_refresh_concern_only_their_own_leg() {
 }
 
 #[test]
+fn any_change_but_the_version_is_forwarded_if_the_media_bypasses_the_relay() {
+    let mut world = World::new(8, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
+    let tables = testkit::tables::PARTNER_TABLES.replace("[[trunk]]\n", "[[trunk]]\nmedia = 'bypass'\n");
+    world.node.view = testkit::tables::view(&tables);
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    assert!(world.node.media_updates.is_empty(), "{}", world.trace());
+    for (lines, forwarded) in [("", 0), ("a=ice-ufrag:second\r\n", 1), ("a=ice-ufrag:second\r\n", 1)] {
+        world.agents[0].script.more_sdp = lines;
+        plan(&mut world, 0, Method::Invite, SessionChange::Direction("sendrecv"));
+        world.run_for(SECOND);
+        assert!(!world.agents[0].has_unfinished_offer() && world.agents[0].seen.failed_offers.is_empty());
+        assert_eq!(reinvites(&world, 1), forwarded, "{lines}\n{}", world.trace());
+    }
+    settle(world);
+}
+
+#[test]
 fn of_two_offers_that_cross_only_the_one_that_meets_ours_gets_491() {
     for (first, method, second) in [(0, "INVITE", 1), (1, "INVITE", 0), (0, "UPDATE", 1), (1, "UPDATE", 0)] {
         let mut world = talking(strict());
