@@ -1,5 +1,5 @@
 # A rolling upgrade with live calls, from the last release or BEFORE=FILE, and back
-last_release=d32e1064
+last_release=284ed3d71
 if [ -z "${BEFORE:-}" ]; then
     source="$CARGO_TARGET_DIR/release-$last_release"
     BEFORE="$source/target/debug/tandem"
