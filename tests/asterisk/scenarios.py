@@ -197,9 +197,9 @@ def send_digits_as_events(lab: Lab) -> None:
     Settings(pbx_endpoint="dtmf_mode = info\ndirect_media = no", pbx_trunk='dtmf = "info"', pbx_anchors_media=True),
 )
 def convert_digits_to_info(lab: Lab) -> None:
+    """The PBX skips the sequence numbers of its phone's events, which must not count as loss."""
     press_keys_on_both_sides(lab)
-    # The PBX skips the sequence numbers of its phone's events. The CDR counts them as lost, as RFC 3550 does.
-    lab.wait_for_cdrs(1)
+    expect_good_cdrs(lab, 1)
 
 
 @scenario(

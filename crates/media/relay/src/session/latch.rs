@@ -237,6 +237,11 @@ impl RtpLatch {
             lost <= self.lost.min(0) - DUAL_SEND_DUPLICATE_THRESHOLD && matches!(self.places(), Some((_, Some(_))));
     }
 
+    /// The address in the SDP.
+    pub(super) const fn signalled(&self) -> Option<SocketAddr> {
+        self.signalled
+    }
+
     /// The latched source.
     pub(super) const fn latched(&self) -> Option<SocketAddr> {
         self.source

@@ -1,7 +1,7 @@
 //! Decides whether missing sequence numbers were lost, or skipped by their sender.
 //!
 //! RFC 3550 has a sender number only the packets that it sends. A PBX that bridges RTP keeps the numbers of its own
-//! source instead, so a hold or another source leaves a hole although nothing was lost.
+//! source instead, so a hold, another source or a digit that it sends as INFO leaves a hole although nothing was lost.
 
 use super::quality::ReceptionStats;
 use super::rtp::RtpHeader;
@@ -14,6 +14,10 @@ const MIN_PAUSE: Duration = Duration::from_millis(200);
 const SDP_CHANGE_DELAY: Duration = Duration::from_secs(1);
 /// How far the count in a sender report may differ from the packets received, because some are in flight or lost.
 const SENDER_REPORT_TOLERANCE_PACKETS: u32 = 5;
+/// The end of a digit is sent three times (RFC 4733 §2.5.1.4), which takes two sequence numbers and no time.
+const REPEATED_DIGIT_END_PACKETS: u32 = 2;
+/// The longest usual key press. A longer hole may also contain lost audio.
+const MAX_KEY_PRESS: Duration = Duration::from_millis(250);
 
 /// The counts at the time of a sender report.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +46,8 @@ pub(super) struct PacketAfterHole<'h> {
     pub(super) clock_hz: u32,
     /// Its sender holds the call, and so need not send.
     pub(super) is_holding: bool,
+    /// Its sender has sent digits as RFC 4733 events, so missing events were lost.
+    pub(super) sends_events: bool,
 }
 
 impl PauseEvidence {
@@ -60,9 +66,24 @@ impl PauseEvidence {
         self.idle_report = (!self.has_count_mismatch).then_some(now);
     }
 
-    /// Whether the numbers that are missing before a packet were never sent.
+    /// How many of the numbers that are missing before a packet count as lost.
     #[cold]
-    pub(super) fn were_skipped(&self, now: Instant, packet: &PacketAfterHole<'_>, reception: &ReceptionStats) -> bool {
+    pub(super) fn count_lost(&self, now: Instant, packet: &PacketAfterHole<'_>, reception: &ReceptionStats) -> u16 {
+        if self.were_skipped(now, packet, reception) {
+            return 0;
+        }
+        let missing = reception.missing_before(packet.header);
+        let Some(room) = reception.room_before(packet.header, packet.clock_hz) else { return missing };
+        // Most phones send no audio during a digit, so the digit also explains the room that its numbers leave.
+        let has_digit = u32::from(missing) >= room.packets.saturating_add(REPEATED_DIGIT_END_PACKETS);
+        if has_digit && room.duration <= MAX_KEY_PRESS && !packet.sends_events {
+            return 0;
+        }
+        missing.min(u16::try_from(room.packets).unwrap_or(u16::MAX))
+    }
+
+    /// Whether a pause or a change of source explains all the numbers that are missing before a packet.
+    fn were_skipped(&self, now: Instant, packet: &PacketAfterHole<'_>, reception: &ReceptionStats) -> bool {
         let Some(last_packet) = reception.last() else { return false };
         if reception.is_ahead_of_time(now, packet.header, packet.clock_hz) {
             return true;

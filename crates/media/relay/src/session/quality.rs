@@ -2,6 +2,8 @@
 
 use super::rtp::RtpHeader;
 use primitives::clock::Instant;
+use std::num::NonZeroU32;
+use std::time::Duration;
 
 /// A forward jump in RTP sequence numbers of up to this many counts as packet loss, and a larger one as a restart of
 /// the sender (RFC 3550 A.1).
@@ -15,6 +17,8 @@ const MAX_JITTER_SAMPLE_GAP_S: f32 = 1.0;
 const ASSUMED_JITTER_BUFFER_S: f32 = 0.2;
 /// The shortest usual packet time of speech, in seconds.
 const MIN_PACKET_TIME_S: f32 = 0.01;
+/// The longest usual packet time of speech, in milliseconds. Silence descriptors are further apart.
+const MAX_PACKET_TIME_MS: u32 = 60;
 /// How much sooner than its predecessor a packet may get through the network, in seconds.
 const MAX_DELAY_DECREASE_S: f32 = 0.2;
 /// Higher clock rates are those of video, which sends many packets at once.
@@ -37,6 +41,16 @@ pub(super) struct ReceptionStats {
     last: Option<Instant>,
     /// Packets were discarded on purpose since the last one that was counted.
     has_skipped: bool,
+    /// The smallest timestamp step that two audio packets in a row have had, which is the packet time. Single steps
+    /// may be irregular, and larger ones may include silence.
+    packet_step: Option<NonZeroU32>,
+}
+
+/// The audio that the timestamps leave room for between two packets.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AudioRoom {
+    pub(super) packets: u32,
+    pub(super) duration: Duration,
 }
 
 /// The sequence number state of one SSRC.
@@ -46,6 +60,8 @@ struct SequenceState {
     base: u16,
     highest: u16,
     cycles: u32,
+    /// The numbers between `base` and `highest` that were not used for audio, and did not arrive.
+    unused: u32,
     /// The sequence number that would confirm that the sender has restarted its numbering.
     restart: Option<u16>,
     timestamp: u32,
@@ -65,6 +81,7 @@ impl SequenceState {
             base,
             highest,
             cycles: 0,
+            unused: 0,
             restart: None,
             timestamp,
             timestamp_step: 0,
@@ -74,7 +91,8 @@ impl SequenceState {
     }
 
     fn expected(&self) -> u64 {
-        u64::from(self.cycles) * 65_536 + u64::from(self.highest) + 1 - u64::from(self.base)
+        let numbers = u64::from(self.cycles) * 65_536 + u64::from(self.highest) + 1 - u64::from(self.base);
+        numbers.saturating_sub(self.unused.into())
     }
 }
 
@@ -116,6 +134,9 @@ impl ReceptionStats {
             source.cycles = source.cycles.saturating_add(1);
         }
         (source.highest, source.restart) = (header.sequence, None);
+        if ahead == 1 {
+            self.learn_packet_step(&source, header, clock_hz);
+        }
         self.jitter(&mut source, now, header, clock_hz);
         self.source = Some(source);
     }
@@ -123,6 +144,13 @@ impl ReceptionStats {
     /// Notes that packets are discarded, as during hold, so that they do not count as lost.
     pub(super) const fn skip(&mut self) {
         self.has_skipped = true;
+    }
+
+    /// Leaves out some of the numbers that are missing before the next packet.
+    pub(super) const fn discount(&mut self, numbers: u16) {
+        if let Some(source) = &mut self.source {
+            source.unused = source.unused.saturating_add(numbers as u32);
+        }
     }
 
     /// Counts from zero again. The last sequence number stays known, because the media engine continues after it.
@@ -151,6 +179,25 @@ impl ReceptionStats {
             let numbers = u32::from(header.sequence.wrapping_sub(source.highest));
             header.timestamp.wrapping_sub(source.timestamp) == source.timestamp_step.wrapping_mul(numbers)
         })
+    }
+
+    /// The room between the last audio and this packet; `None` if it is not audio or the timestamps do not show it.
+    pub(super) fn room_before(&self, header: &RtpHeader, clock_hz: u32) -> Option<AudioRoom> {
+        let packet_step = self.packet_step?.get();
+        let advance = header.timestamp.wrapping_sub(self.source?.timestamp);
+        if advance.cast_signed() <= 0 || !(1..=MAX_AUDIO_CLOCK_HZ).contains(&clock_hz) {
+            return None;
+        }
+        let room = advance.saturating_sub(packet_step);
+        Some(AudioRoom { packets: room.div_ceil(packet_step), duration: Duration::from_secs(room.into()) / clock_hz })
+    }
+
+    fn learn_packet_step(&mut self, source: &SequenceState, header: &RtpHeader, clock_hz: u32) {
+        let Some(step) = NonZeroU32::new(header.timestamp.wrapping_sub(source.timestamp)) else { return };
+        let is_smaller = self.packet_step.is_none_or(|known| step < known);
+        if is_smaller && step.get() == source.timestamp_step && step.get() <= clock_hz / 1000 * MAX_PACKET_TIME_MS {
+            self.packet_step = Some(step);
+        }
     }
 
     fn begin_again(&mut self, now: Instant, header: &RtpHeader, earlier: u64) {

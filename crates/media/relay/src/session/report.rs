@@ -117,7 +117,8 @@ impl RtcpMeasurements {
             // Some receivers start counting anew after an interruption, which must not offset real loss.
             lost = lost.max(0);
         }
-        self.expected = self.expected.saturating_add(numbers.saturating_sub(interrupted));
+        let skipped = next.unsent.skipped.wrapping_sub(last.unsent.skipped);
+        self.expected = self.expected.saturating_add(numbers.saturating_sub(interrupted).saturating_sub(skipped));
         self.lost = self.lost.saturating_add(lost);
     }
 

@@ -107,7 +107,11 @@ impl Stream {
                 return;
             }
         }
+        let former_address = party.rtp.signalled();
         party.update(now, own, update);
+        if former_address.is_some() && party.rtp.signalled() != former_address {
+            other.outgoing.change_receiver();
+        }
     }
 
     /// Whether we terminate, or will terminate, encryption for either party.

@@ -49,7 +49,7 @@ impl StreamSideState {
         // answered, or a modem codec that two gateways switch to between themselves.
         let payload = self.payload(header.payload_type);
         let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
-        self.measure(now, &header, packet, payload);
+        let skipped = self.measure(now, &header, packet, payload);
         let has_marker = packet[1] & 0x80 != 0;
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),
@@ -62,7 +62,7 @@ impl StreamSideState {
         let (to, also) = to.places()?;
         self.passed = self.passed.saturating_add(1);
         if !self.is_replaced_by_engine {
-            self.outgoing.record(numbers);
+            self.outgoing.record(numbers, skipped);
         }
         let known_as = payload.map(|payload| payload.forward_as);
         let payload_type =

@@ -75,7 +75,7 @@ impl Stream {
     pub(in crate::session) fn note_engine_packet(&mut self, to: Side, header: &RtpHeader) {
         let replaced = &mut self.parties[to.other().index()];
         replaced.is_replaced_by_engine = true;
-        replaced.outgoing.record(SsrcAndSequence { ssrc: header.ssrc, sequence: header.sequence });
+        replaced.outgoing.record(SsrcAndSequence { ssrc: header.ssrc, sequence: header.sequence }, 0);
     }
 
     pub(in crate::session) fn resume_relaying(&mut self) {
@@ -101,32 +101,46 @@ impl StreamSideState {
         self.passed.saturating_sub(self.dropped.of(DropReason::Send))
     }
 
-    /// Counts a packet that the party may send. `payload` is its negotiated type.
+    /// Counts a packet that the party may send, and returns how many sequence numbers the party skipped before it.
+    /// `payload` is its negotiated type.
     pub(super) fn measure(
         &mut self,
         now: Instant,
         header: &RtpHeader,
         packet: &[u8],
         payload: Option<NegotiatedPayloadType>,
-    ) {
+    ) -> u16 {
         let is_event = payload.is_some_and(|payload| payload.kind == PayloadKind::TelephoneEvent);
         let clock_hz = match payload {
             Some(payload) if payload.kind == PayloadKind::Audio => payload.clock_hz,
             Some(_) | None => 0,
         };
         let has_marker = packet[1] & 0x80 != 0 && !is_event;
-        if self.reception.missing_before(header) > 0 {
-            let after_hole = PacketAfterHole { header, has_marker, clock_hz, is_holding: !self.receives };
-            if self.pauses.were_skipped(now, &after_hole, &self.reception) {
+        let missing = self.reception.missing_before(header);
+        let mut lost = 0;
+        if missing > 0 {
+            let after_hole = PacketAfterHole {
+                header,
+                has_marker,
+                clock_hz,
+                is_holding: !self.receives,
+                sends_events: self.digits.count() > 0,
+            };
+            lost = self.pauses.count_lost(now, &after_hole, &self.reception);
+            if lost == 0 {
+                // The timestamps may have paused too, which is not jitter.
                 self.reception.skip();
+            } else {
+                self.reception.discount(missing - lost);
             }
         }
         if self.continuity.has_paused(now) {
             let is_talkspurt = has_marker && self.reception.ssrc() == Some(header.ssrc);
-            self.continuity.end_pause(now, is_talkspurt, self.reception.missing_before(header));
+            self.continuity.end_pause(now, is_talkspurt, lost);
         }
         self.continuity.record(now, header, is_event);
         self.reception.record(now, header, packet.len(), clock_hz);
+        missing - lost
     }
 
     fn stats(&self, one_way_ms: f32) -> SideStats {

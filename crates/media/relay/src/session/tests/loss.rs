@@ -3,6 +3,8 @@
 use super::*;
 
 const MARKER_BIT: u8 = 0x80;
+/// The PBX that takes B's audio while it plays music.
+const PBX: &str = "198.51.100.2:8000";
 
 struct Call {
     session: Session,
@@ -10,6 +12,7 @@ struct Call {
     /// The SSRC and last sequence number of A's stream.
     ssrc: u32,
     sequence: u16,
+    timestamp: u32,
     has_marker: bool,
     /// The packets that A has sent.
     sent: u32,
@@ -29,6 +32,7 @@ impl Call {
             now_ms: 0,
             ssrc: 7,
             sequence: 0,
+            timestamp: 0,
             has_marker: false,
             sent: 0,
             received: vec![],
@@ -42,11 +46,15 @@ impl Call {
         for _ in 0..packets {
             self.now_ms += 20;
             self.sequence += 1;
+            self.timestamp += 160;
             self.sent += 1;
             let marker = if std::mem::take(&mut self.has_marker) { MARKER_BIT } else { 0 };
-            let verdict = to_a(&mut self.session, self.now_ms, A, &rtp(marker | 8, self.sequence, self.ssrc));
+            let mut packet = rtp(marker | 8, self.sequence, self.ssrc);
+            packet[4..8].copy_from_slice(&self.timestamp.to_be_bytes());
+            let verdict = to_a(&mut self.session, self.now_ms, A, &packet);
             let is_lost = self.loses_every.is_some_and(|every| self.sequence % every == 3);
-            if matches!(verdict, PacketVerdict::Forward { .. }) && !is_lost && self.ssrc == 7 {
+            let is_for_b = matches!(verdict, PacketVerdict::Forward { to, .. } if to == address(B));
+            if is_for_b && !is_lost && self.ssrc == 7 {
                 self.received.push(self.sequence);
             }
         }
@@ -56,6 +64,19 @@ impl Call {
     fn pause(&mut self, packets: u16) {
         self.now_ms += u64::from(packets) * 20;
         self.sequence += packets;
+        self.timestamp += u32::from(packets) * 160;
+    }
+
+    /// Lets A skip sequence numbers while its timestamps advance by `duration_ms`.
+    fn skip_numbers(&mut self, numbers: u16, duration_ms: u32) {
+        self.now_ms += u64::from(duration_ms);
+        self.sequence += numbers;
+        self.timestamp += duration_ms * 8;
+    }
+
+    fn move_b(&mut self, remote: &str) {
+        let moved = StreamSdpUpdate { remote: RemoteAddress::At(address(remote)), ..update(Side::B) };
+        self.session.handle_update(at(self.now_ms), moved);
     }
 
     /// B's report of RFC 3550 §6.4.2.
@@ -172,6 +193,7 @@ fn numbers_skipped_during_music_from_another_source_are_no_loss() {
 fn jump_that_is_faster_than_time_is_a_new_source_and_no_loss() {
     for mut call in calls() {
         call.sequence += 500;
+        call.timestamp += 500 * 160;
         call.assert_only_real_loss();
     }
 }
@@ -237,4 +259,111 @@ fn outage_and_loss_in_music_on_hold_are_counted() {
     call.pause(2);
     call.talk(10);
     assert_eq!(side(&call.session, Side::A).lost, 102);
+}
+
+#[test]
+fn packets_that_went_to_another_address_of_the_party_are_no_loss() {
+    for has_crossing_report in [false, true] {
+        for mut call in calls() {
+            call.move_b(PBX);
+            call.talk(150);
+            let crossing = call.receiver_report();
+            call.move_b(B);
+            call.talk(10);
+            if has_crossing_report {
+                call.send_rtcp(Side::B, &crossing);
+            }
+            call.send_rtcp(Side::B, &call.receiver_report());
+            call.assert_only_real_loss();
+        }
+    }
+}
+
+#[test]
+fn reports_of_two_receivers_are_not_compared() {
+    let mut call = Call::new(None);
+    call.move_b(PBX);
+    call.talk(150);
+    let mut heard = block(0, 0, 0);
+    heard[3] = 7;
+    heard[10..12].copy_from_slice(&call.sequence.to_be_bytes());
+    let source = address("198.51.100.2:8001");
+    call.session.handle_packet(at(call.now_ms), Side::B, 0, Component::Rtcp, source, &report(201, 0, &[heard]));
+    call.move_b(B);
+    call.assert_only_real_loss();
+}
+
+#[test]
+fn sdp_that_repeats_the_address_hides_no_loss() {
+    let mut call = Call::new(None);
+    call.move_b(B);
+    call.loses_every = Some(10);
+    call.talk_and_report(1);
+    assert_eq!(side(&call.session, Side::B).downstream_loss_percent, Some(5.0));
+}
+
+#[test]
+fn numbers_of_digits_that_were_sent_as_info_are_no_loss() {
+    // The first two were traced from Asterisk 22. In the last, the timestamps cover the whole digit.
+    for (numbers, duration_ms) in [(11, 70), (11, 5), (12, 200)] {
+        for mut call in calls() {
+            for _ in 0..10 {
+                call.skip_numbers(numbers, duration_ms);
+                call.talk(10);
+            }
+            call.assert_only_real_loss();
+        }
+    }
+}
+
+#[test]
+fn numbers_skipped_between_adjacent_audio_packets_are_no_loss() {
+    // The phone sends audio and events in turn.
+    for mut call in calls() {
+        for _ in 0..50 {
+            call.skip_numbers(1, 0);
+            call.talk(2);
+        }
+        call.talk(50);
+        call.assert_only_real_loss();
+    }
+}
+
+#[test]
+fn loss_between_digits_and_outage_around_a_digit_are_counted() {
+    let mut call = Call::new(None);
+    for lost in [1, 5] {
+        call.skip_numbers(11, 70);
+        call.talk(1);
+        call.pause(lost);
+        call.talk(10);
+    }
+    assert_eq!(side(&call.session, Side::A).lost, 6);
+    call.pause(50);
+    call.skip_numbers(11, 0);
+    call.talk(10);
+    assert_eq!(side(&call.session, Side::A).lost, 56);
+}
+
+#[test]
+fn lost_digit_of_a_party_that_sends_events_is_counted() {
+    let mut call = Call::new(None);
+    call.sequence += 1;
+    to_a(&mut call.session, call.now_ms, A, &digit(101, call.sequence));
+    call.talk(10);
+    call.skip_numbers(7, 100);
+    call.talk(10);
+    assert_eq!(side(&call.session, Side::A).lost, 5);
+}
+
+#[test]
+fn loss_after_sparse_packets_of_a_silence_is_counted() {
+    let mut call = Call::new(None);
+    for _ in 0..5 {
+        call.skip_numbers(0, 40);
+        call.talk(1);
+    }
+    call.pause(6);
+    call.talk(10);
+    assert_eq!(side(&call.session, Side::A).lost, 6);
 }
