@@ -120,6 +120,11 @@ pub struct CheckpointExtension {
     /// The offer/answer state of each leg of an answered call that is not idle.
     #[prost(message, repeated, tag = "600")]
     pub exchanges: ::prost::alloc::vec::Vec<StoredExchange>,
+    /// If the media bypasses the relay: the SDP last sent to legs A and B, where it is not the other party's last.
+    #[prost(bytes = "vec", optional, tag = "601")]
+    pub passed_to_a: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "602")]
+    pub passed_to_b: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 /// The offer/answer state of one leg.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,7 @@
 mod agreement;
 mod at_relay;
 mod bridge;
+mod bypass;
 mod dropped_codecs;
 mod early;
 mod engine_plan;
@@ -30,7 +31,7 @@ mod services;
 mod takeover;
 mod voicemail;
 
-pub(crate) use at_relay::{OtherParty, has_live_stream};
+pub(crate) use at_relay::has_live_stream;
 pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, RecordingPauseReportState};
 pub(crate) use key_generator::MediaKeyGenerator;
 pub(crate) use keying::{KeyExchangeProperties, MediaSecurity, is_certified, is_keyed, is_shaken};
@@ -54,7 +55,7 @@ use sip::sdp::{
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The codecs that a trunk allows, in order. `None` allows all.
@@ -200,7 +201,8 @@ impl Media {
 
     /// The last SDP sent to a side.
     pub(crate) fn last(&self, side: MediaSide) -> Option<Bytes> {
-        let sent = self.legs[side.index()].local.last().cloned();
+        let leg = &self.legs[side.index()];
+        let sent = leg.local.last().or(leg.passed.as_deref()).cloned();
         sent.or_else(|| Some(self.passing().pass(self.legs[side.other().index()].remote.as_ref()?)))
     }
 
@@ -232,7 +234,8 @@ impl Media {
     /// Processes an offer like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's
     /// streams.
     pub(crate) fn offer_read(&mut self, from: MediaSide, session: Arc<SessionDescription>) -> Result<Bytes, SdpError> {
-        let former = self.legs[from.other().index()].local.last().cloned();
+        let to = from.other();
+        let former = if self.bypasses() { self.last_passed(to) } else { self.legs[to.index()].local.last().cloned() };
         let out = self.offer_to(from.other(), &session)?;
         self.expect(from, &session);
         self.offer = Some(PendingSdpOffer::new(from, session, former));
@@ -294,7 +297,11 @@ impl Media {
     /// previous session applies again.
     pub(crate) fn close_offer(&mut self) {
         if let Some(PendingSdpOffer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
-            self.legs[from.other().index()].local.take_back(&former);
+            if self.bypasses() {
+                self.pass_to(from.other(), former);
+            } else {
+                self.legs[from.other().index()].local.take_back(&former);
+            }
         }
     }
 
@@ -349,7 +356,7 @@ impl Media {
         let recoded = self.recoding().and_then(|services| services.answer(to, offer, answer, &self.history(to)));
         let recoded = self.with_music(to.other(), recoded.as_ref().unwrap_or(answer)).or(recoded);
         let recoded = self.with_preconditions(to, recoded.as_ref().unwrap_or(answer), Some(offer)).or(recoded);
-        write(&mut self.legs[to.index()].local, &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
+        self.write_sdp(to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
     fn history(&self, side: MediaSide) -> LastExchangedSdp {
@@ -395,7 +402,7 @@ impl Media {
         let with_preconditions = self.with_preconditions(to, session, None);
         let session = with_preconditions.as_ref().unwrap_or(session);
         let keyed = self.key_offer(to, session)?;
-        let local = &mut self.legs[to.index()].local;
+        let local = &self.legs[to.index()].local;
         let plan = SdpRewritePlan {
             codecs: codecs.as_deref(),
             direction,
@@ -404,25 +411,53 @@ impl Media {
         };
         let former = local.last().filter(|last| media_count(last) > session.media_count()).cloned();
         match former.map(SessionDescription::from_bytes) {
-            Some(Ok(former)) => write(local, &self.ports, to, &following(session.clone(), &former), &plan, &keyed),
-            Some(Err(_)) | None => write(local, &self.ports, to, session, &plan, &keyed),
+            Some(Ok(former)) => self.write_sdp(to, &following(session.clone(), &former), &plan, &keyed),
+            Some(Err(_)) | None => self.write_sdp(to, session, &plan, &keyed),
         }
+    }
+
+    /// Writes the SDP for the leg on side `to`.
+    fn write_sdp(
+        &mut self,
+        to: MediaSide,
+        session: &SessionDescription,
+        plan: &SdpRewritePlan<'_>,
+        keyed: &SdpKeying,
+    ) -> Result<Bytes, SdpError> {
+        match self.ports.first() {
+            Some(first) => {
+                rewrite(&mut self.legs[to.index()].local, &self.ports, first[to.index()].ip(), to, session, plan, keyed)
+            }
+            None => Ok(self.pass_to(to, compact(&keyed.pass(session.body())))),
+        }
+    }
+
+    /// The last SDP sent to a party whose media bypasses the relay; `None` before its first exchange is complete.
+    fn last_passed(&self, to: MediaSide) -> Option<Bytes> {
+        self.legs[to.index()].remote.as_ref().and_then(|_| self.last(to))
+    }
+
+    /// Returns `body` for a party whose media bypasses the relay, with the origin that it expects.
+    fn pass_to(&mut self, to: MediaSide, body: Bytes) -> Bytes {
+        let Some(previous) = self.last_passed(to) else { return body };
+        let body = bypass::continue_origin(&previous, &body).unwrap_or(body);
+        if body != previous {
+            self.legs[to.index()].passed = Some(Box::new(body.clone()));
+        }
+        body
     }
 }
 
-/// Rewrites SDP for the leg on side `to`.
-fn write(
+/// Rewrites SDP for the leg on side `to`, whose first relay port has `address`.
+fn rewrite(
     local: &mut LocalDescription,
     ports: &[[SocketAddr; 2]],
+    address: IpAddr,
     to: MediaSide,
     session: &SessionDescription,
     plan: &SdpRewritePlan<'_>,
     keyed: &SdpKeying,
 ) -> Result<Bytes, SdpError> {
-    let Some(first) = ports.first() else {
-        // The media bypasses the relay, so the SDP is forwarded as it is.
-        return Ok(compact(&keyed.pass(session.body())));
-    };
     let targets: SmallVec<[MediaSectionHandling; 4]> = session
         .medias()
         .enumerate()
@@ -446,11 +481,7 @@ fn write(
         is_webrtc: peer.is_webrtc,
         bundles: peer.bundles,
     });
-    local.write(
-        session,
-        first[to.index()].ip(),
-        &SdpRewritePlan { media: &targets, keying, session: beside, dtls_leg, ..*plan },
-    )
+    local.write(session, address, &SdpRewritePlan { media: &targets, keying, session: beside, dtls_leg, ..*plan })
 }
 
 #[cfg(test)]

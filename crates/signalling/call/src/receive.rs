@@ -8,7 +8,7 @@ use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, reliability, sip_i, trunk_rules};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces, waiting};
 use crate::effect::MediaSide;
-use crate::setup::fork;
+use crate::setup::{early_media, fork};
 use crate::siprec;
 use crate::transfer::refer;
 use schema::Referral;
@@ -198,6 +198,10 @@ fn fresh(
     let Some((path, side)) = found else {
         let is_ended =
             core.caller.as_ref().is_some_and(|caller| crate::core::caller::is_ended_early_dialog(caller, &message));
+        if is_ended && message.method() == Method::Update {
+            early_media::answer_update(core, env, server, &message);
+            return None;
+        }
         // Both parties may hang up at the same time.
         let heard = is_ended && message.method() == Method::Prack
             || (is_ended || core.end.rests) && message.method() == Method::Bye;

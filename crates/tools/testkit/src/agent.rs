@@ -70,6 +70,8 @@ pub struct AgentObservations {
     pub timeouts: u32,
     /// The statuses of its failed [`PlannedOffer`]s, except each 491 that an offer of the switch explains.
     pub failed_offers: Vec<u16>,
+    /// The SDP of an established call whose `o=` line does not follow the previous one (RFC 3264 §8).
+    pub origin_faults: Vec<String>,
 }
 
 enum ClientTransactionMachine {

@@ -72,6 +72,8 @@ pub(crate) struct Caller {
     pub(crate) former_dialogs: Box<[PreTakeoverEarlyDialog]>,
     /// Whether it has been sent a provisional response other than 100 Trying.
     pub(crate) has_dialog: bool,
+    /// It has sent an offer in an early dialog without a callee. A PBX that merges its early dialogs keeps the change.
+    pub(crate) has_offered_elsewhere: bool,
 }
 
 impl Caller {
@@ -126,6 +128,7 @@ impl Caller {
             early_tags: Box::default(),
             former_dialogs: Box::default(),
             has_dialog: false,
+            has_offered_elsewhere: false,
         }
     }
 
@@ -189,7 +192,6 @@ impl Caller {
         self.required = SmallVec::new();
         self.findings =
             self.findings.take().map(|known| if known.transfer.is_some() { known } else { known.for_cdr().into() });
-        self.early_tags = Box::default();
     }
 }
 

@@ -4,7 +4,6 @@ use crate::core::CommonState;
 use crate::core::event::IncomingRequest;
 use crate::core::negotiation::Negotiation;
 use crate::effect::MediaSide;
-use crate::media::OtherParty;
 use bytes::Bytes;
 use sip::sdp::SdpError;
 use std::sync::Arc;
@@ -34,8 +33,7 @@ pub(crate) fn answer_offer(core: &mut CommonState, request: &IncomingRequest) ->
 
 fn answer_in_session(core: &mut CommonState, request: &IncomingRequest, offer: &Bytes) -> Result<Bytes, SdpError> {
     let other_leg = core.paths[request.path].leg_mut(request.side.other());
-    let other = OtherParty { is_gone: other_leg.gone, is_outdated: other_leg.is_outdated };
-    let answer = core.media.answer_at_relay(&mut core.out, request.side, offer, other)?;
+    let answer = core.media.answer_at_relay(&mut core.out, request.side, offer, other_leg.is_outdated)?;
     other_leg.is_outdated |= answer.changes_session;
     Ok(answer.sdp)
 }

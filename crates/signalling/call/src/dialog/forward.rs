@@ -268,6 +268,11 @@ fn has_open_offer(core: &CommonState, request: &IncomingRequest) -> bool {
 fn withdraw_offer(core: &mut CommonState, request: &IncomingRequest) -> bool {
     let Some(offer) = request.message.sdp().filter(|_| has_open_offer(core, request)) else { return false };
     core.media.close_offer();
+    // The relay has expected the held party's audio since the offer, and would report its absence.
+    let was_holding = core.media.received(request.side).is_some_and(|sdp| sip::sdp::hold(&sdp));
+    if was_holding && core.change.transfer.as_ref().is_none_or(|transfer| transfer.early.is_none()) {
+        core.media.move_to(&mut core.out, core.media.ports.clone());
+    }
     matches!(request.message.method(), Method::Invite | Method::Update)
         && request.message.to_tag().is_some()
         && core.media.is_no_news(request.side, &offer)

@@ -6,19 +6,14 @@
 use crate::effect::{Effect, MediaSide};
 use crate::media::recoding::lists;
 use crate::media::services::same_format;
-use crate::media::{Media, compact};
+use crate::media::{Media, bypass, compact};
 use bytes::Bytes;
-use sip::sdp::{MediaDescription, ReplacementStreamFormats, SdpError, SessionDescription, agreeing, recoded, resumed};
+use sip::sdp::{
+    MediaDescription, ReplacementStreamFormats, RtpPayloadFormat, SdpError, SessionDescription, agreeing, recoded,
+    resumed,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// The state of the party that is not asked.
-#[derive(Clone, Copy)]
-pub(crate) struct OtherParty {
-    pub(crate) is_gone: bool,
-    /// An earlier change has not been offered to it yet.
-    pub(crate) is_outdated: bool,
-}
 
 /// The answer to an offer that was not forwarded.
 pub(crate) struct RelayAnswer {
@@ -28,24 +23,48 @@ pub(crate) struct RelayAnswer {
 }
 
 impl Media {
-    /// Whether forwarding an offer would give the other party the same SDP as forwarding its sender's last one.
+    /// Whether forwarding an offer would give the other party the same SDP as forwarding its sender's last one. With
+    /// the relay, codecs that are not in use do not count: a PBX drops or adds them when it moves its audio.
     pub(crate) fn concerns_one_leg(&self, side: MediaSide, body: &Bytes) -> bool {
-        if !self.is_no_news(side, body) {
-            return false;
-        }
         let (Some(before), Ok(now)) = (self.received(side), SessionDescription::from_bytes(body.clone())) else {
             return false;
         };
         if self.bypasses() {
-            return lines_besides_origin(&before).eq(lines_besides_origin(&now));
+            return bypass::has_same_content(before.body(), body);
         }
         let now = self.align_offer(side, &now).unwrap_or(now);
+        let (before, now) = self.reduce_to_codec_in_use(side, &before, &now).unwrap_or((before, now));
+        if !self.is_same_for_peer(&before, &now, |before, now| before.payloads().eq(now.payloads())) {
+            return false;
+        }
         let mut trial = self.clone();
         let Ok(forwarded_before) = trial.offer_to(side.other(), &before) else { return false };
         trial.offer_to(side.other(), &now).is_ok_and(|forwarded_now| forwarded_now == forwarded_before)
     }
 
-    /// Answers the offer `body` of the party on `side`.
+    /// A party's last SDP and its new offer, each with only the codec in use and the auxiliary formats that the party
+    /// was sent. `None` if the offer prefers another codec.
+    fn reduce_to_codec_in_use(
+        &self,
+        side: MediaSide,
+        before: &SessionDescription,
+        now: &SessionDescription,
+    ) -> Option<(SessionDescription, SessionDescription)> {
+        let sent = self.sent(side)?;
+        let in_use = first_codec(if self.offerer == side { &sent } else { before })?;
+        if !same_format(&first_codec(now)?, &in_use) {
+            return None;
+        }
+        let mut kept = Vec::from_iter(sent.live_audio()?.1.payloads().filter(RtpPayloadFormat::is_auxiliary));
+        kept.insert(0, in_use);
+        // Both are rewritten even if no format is removed, so that their attributes are in the same order.
+        let reduce =
+            |sdp: &SessionDescription| with_payloads(sdp, common_payloads(&sdp.live_audio()?.1, &kept).ok()?).ok();
+        Some((reduce(before)?, reduce(now)?))
+    }
+
+    /// Answers the offer `body` of the party on `side`. `is_other_outdated` means that an earlier change has not been
+    /// offered to the other party yet.
     ///
     /// # Errors
     /// Fails if the other party's last SDP does not answer it. Nothing changes then.
@@ -54,7 +73,7 @@ impl Media {
         out: &mut VecDeque<Effect>,
         side: MediaSide,
         body: &Bytes,
-        other: OtherParty,
+        is_other_outdated: bool,
     ) -> Result<RelayAnswer, SdpError> {
         if self.offer.as_ref().is_some_and(|pending| pending.from != side && !pending.answered) {
             return Err(SdpError::NoOffer);
@@ -63,16 +82,9 @@ impl Media {
         let offer = self.align_offer(side, &received).unwrap_or_else(|| received.clone());
         let has_streams = has_live_stream(&offer);
         let changes_session = has_streams && !self.concerns_one_leg(side, body);
-        let is_assumed = changes_session || other.is_outdated || !has_streams;
-        let answer = if !has_streams {
-            // A stream with port 0 is answered with port 0 (RFC 3264 §8.2).
-            offer.clone()
-        } else if self.bypasses() {
-            let answer = self.assume_answer(side, &offer, is_assumed)?;
-            self.answer_for_bypass(side, answer, changes_session, other)?
-        } else {
-            self.assume_answer(side, &offer, is_assumed)?
-        };
+        let is_assumed = changes_session || is_other_outdated || !has_streams;
+        // A stream with port 0 is answered with port 0 (RFC 3264 §8.2).
+        let answer = if has_streams { self.assume_answer(side, &offer, is_assumed)? } else { offer.clone() };
         let sdp = self.write_answer_in_layout(side, &offer, &answer, Some(&received))?;
         self.set_received(side, &offer, true);
         let mut effects = VecDeque::new();
@@ -112,33 +124,17 @@ impl Media {
         if has_answered && is_changed {
             others = resumed(others);
         }
-        if is_changed || !(has_answered || self.bypasses()) {
-            // The first codec of the last answer is the one in use.
-            others = with_common_formats(&others, &forwarded, if has_answered { &others } else { &before })?;
-        }
+        let others = with_common_formats(&others, &forwarded, if has_answered { &others } else { &before })?;
         agreeing(self.with_music(side, offer).as_ref().unwrap_or(offer), others)
     }
 
-    /// Checks an answer for a party that gets the other party's SDP unchanged. That party numbers its versions (RFC
-    /// 3264 §8), so its SDP can change only once it has left.
-    fn answer_for_bypass(
-        &mut self,
-        side: MediaSide,
-        answer: SessionDescription,
-        changes_session: bool,
-        other: OtherParty,
-    ) -> Result<SessionDescription, SdpError> {
-        let is_same = self.legs[side.other().index()].remote.as_ref() == Some(answer.body());
-        if is_same && (other.is_gone || !changes_session) {
-            return Ok(answer);
+    /// Stores the SDP of an outdated party on `side` without a hold that it has only accepted.
+    pub(crate) fn assume_resumed(&mut self, side: MediaSide) {
+        if self.offerer != side
+            && let Some(sdp) = self.received(side)
+        {
+            self.legs[side.index()].remote = Some(resumed(sdp).body().clone());
         }
-        if !other.is_gone {
-            return Err(SdpError::NoOffer);
-        }
-        let answer = with_next_version(&answer).ok_or(SdpError::NoOffer)?;
-        self.set_received(side.other(), &answer, true);
-        self.offerer = side;
-        Ok(answer)
     }
 
     /// Answers the `offer` of the party on `side` and the `other_offer` of the other party from each other. Returns
@@ -163,12 +159,7 @@ impl Media {
         }
         let mut next = self.clone();
         let replacement = next.answer_early_update(other, other_offer, former, Some(Arc::new(offer.clone())))?;
-        let to_other = if next.bypasses() {
-            let chosen = SessionDescription::from_bytes(replacement.clone())?;
-            next.passing().pass(agreeing(&others, with_common_formats(&offer, &chosen, &chosen)?)?.body())
-        } else {
-            next.last(other).ok_or(SdpError::NoOffer)?
-        };
+        let to_other = next.last(other).ok_or(SdpError::NoOffer)?;
         let to_side = next.answer(out, other, &replacement, true, true)?;
         *self = next;
         Ok(if side == MediaSide::A { [to_side, to_other] } else { [to_other, to_side] })
@@ -220,37 +211,55 @@ impl Media {
     }
 }
 
-fn lines_besides_origin(sdp: &SessionDescription) -> impl Iterator<Item = &[u8]> {
-    sdp.body().split(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"o="))
-}
-
 /// Whether `sdp` has a stream whose port is not 0.
 pub(crate) fn has_live_stream(sdp: &SessionDescription) -> bool {
     sdp.medias().any(|stream| !stream.is_rejected())
 }
 
-/// `sdp` with only those audio formats that `offer` has, in the order of `preferred`.
+fn first_codec(sdp: &SessionDescription) -> Option<RtpPayloadFormat<'_>> {
+    sdp.live_audio()?.1.payloads().find(|payload| !payload.is_auxiliary())
+}
+
+/// `sdp` with only those audio formats that `offer` has. Those of `preferred`, whose first codec is in use, come first.
 fn with_common_formats(
     sdp: &SessionDescription,
     offer: &SessionDescription,
     preferred: &SessionDescription,
 ) -> Result<SessionDescription, SdpError> {
-    let (Some((index, audio)), Some((_, offered))) = (sdp.live_audio(), offer.live_audio()) else {
-        return Ok(sdp.clone());
-    };
-    let offered = Vec::from_iter(offered.payloads());
+    let Some((_, offered)) = offer.live_audio() else { return Ok(sdp.clone()) };
     let preferred = Vec::from_iter(preferred.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads()));
-    let mut payloads = Vec::from_iter(audio.payloads().filter(|payload| lists(&offered, payload)));
-    payloads.sort_by_key(|payload| {
-        let rank = preferred.iter().position(|it| same_format(it, payload));
-        (payload.is_auxiliary(), rank.unwrap_or(usize::MAX))
+    let mut formats = Vec::from_iter(offered.payloads());
+    formats.sort_by_key(|format| {
+        let rank = preferred.iter().position(|it| same_format(it, format));
+        (format.is_auxiliary(), rank.unwrap_or(usize::MAX))
     });
-    if payloads.first().is_none_or(|payload| payload.is_auxiliary()) {
-        return Err(SdpError::NoCommonCodec);
-    }
+    let Some((_, audio)) = sdp.live_audio() else { return Ok(sdp.clone()) };
+    let payloads = common_payloads(&audio, &formats)?;
     if audio.payloads().eq(payloads.iter().copied()) {
         return Ok(sdp.clone());
     }
+    with_payloads(sdp, payloads)
+}
+
+/// The formats of `audio` that are among `formats`, in their order.
+fn common_payloads<'a>(
+    audio: &MediaDescription<'a>,
+    formats: &[RtpPayloadFormat<'_>],
+) -> Result<Vec<RtpPayloadFormat<'a>>, SdpError> {
+    let mut payloads = Vec::from_iter(audio.payloads().filter(|payload| lists(formats, payload)));
+    payloads.sort_by_key(|payload| formats.iter().position(|format| same_format(format, payload)));
+    if payloads.iter().all(RtpPayloadFormat::is_auxiliary) {
+        return Err(SdpError::NoCommonCodec);
+    }
+    Ok(payloads)
+}
+
+/// `sdp` with `payloads` as the formats of its audio.
+fn with_payloads(
+    sdp: &SessionDescription,
+    payloads: Vec<RtpPayloadFormat<'_>>,
+) -> Result<SessionDescription, SdpError> {
+    let (index, _) = sdp.live_audio().ok_or(SdpError::NoCommonCodec)?;
     let mut streams = Vec::from_iter(sdp.medias().map(|_| None));
     streams[index] = Some(ReplacementStreamFormats { payloads, ptime: None });
     recoded(sdp, &streams)
@@ -261,16 +270,4 @@ fn answers_keys(offered: &MediaDescription<'_>, answered: &MediaDescription<'_>)
     let is_offered =
         answered.cryptos().all(|key| offered.cryptos().any(|it| it.tag == key.tag && it.suite == key.suite));
     offered.proto() == answered.proto() && is_offered && answered.cryptos().count() <= 1
-}
-
-/// `sdp` with the version in its `o=` line raised by one.
-fn with_next_version(sdp: &SessionDescription) -> Option<SessionDescription> {
-    let text = std::str::from_utf8(sdp.body()).ok()?;
-    let (head, origin) = text.split_once("\no=")?;
-    let mut fields = origin.splitn(4, ' ');
-    let user = fields.next()?;
-    let session = fields.next()?;
-    let version = fields.next()?.parse::<u64>().ok()?.checked_add(1)?;
-    let rest = fields.next()?;
-    SessionDescription::from_bytes(format!("{head}\no={user} {session} {version} {rest}").into()).ok()
 }

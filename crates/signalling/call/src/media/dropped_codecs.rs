@@ -23,6 +23,10 @@ impl Media {
         if self.legs[side.index()].remote.as_ref() == Some(sdp.body()) {
             return;
         }
+        // The other party has the former SDP until it is sent another.
+        if self.bypasses() && self.legs[side.other().index()].passed.is_none() {
+            self.legs[side.other().index()].passed = self.last_passed(side.other()).map(Box::new);
+        }
         if self.offerer == side
             && let Some(offer) = self.received(side)
         {

@@ -37,6 +37,9 @@ impl Media {
     pub(crate) fn adopt(&mut self, out: &mut VecDeque<Effect>, media: Self, answer: &Bytes) -> Result<(), SdpError> {
         let side = media.open_offer().ok_or(SdpError::NoOffer)?.other();
         let mut next = Self { ports: media.ports, security: media.security, offer: media.offer, ..self.clone() };
+        if self.bypasses() {
+            next.legs[side.other().index()].passed = self.last_passed(side.other()).map(Box::new);
+        }
         next.legs[side.index()] = media.legs[side.index()].clone();
         next.preconditions = media.preconditions;
         next.allow(media.legs.map(|leg| leg.codecs));

@@ -1,4 +1,4 @@
-//! The offer/answer state of one leg. Its formats, SDES keys and DTLS parameters are read from its two descriptions.
+//! The negotiated SDP of one leg. Its formats, SDES keys and DTLS parameters are read from its two descriptions.
 
 use super::AllowedCodecs;
 use bytes::Bytes;
@@ -16,6 +16,9 @@ pub(crate) struct LegMedia {
     pub(super) codecs: AllowedCodecs,
     /// The bits of the codecs that it has offered earlier. A checkpoint stores them in its extension block.
     pub(crate) dropped_codecs: u8,
+    /// If the media bypasses the relay: the last SDP sent to the party, once that may differ from the other party's
+    /// last. A checkpoint stores it in its extension block.
+    pub(crate) passed: Option<Box<Bytes>>,
 }
 
 impl Default for LegMedia {
@@ -26,7 +29,7 @@ impl Default for LegMedia {
 
 impl LegMedia {
     pub(super) const fn new(seed: u64) -> Self {
-        Self { local: LocalDescription::new(seed), remote: None, codecs: None, dropped_codecs: 0 }
+        Self { local: LocalDescription::new(seed), remote: None, codecs: None, dropped_codecs: 0, passed: None }
     }
 }
 

@@ -224,9 +224,30 @@ impl Media {
         sound: Sound,
         repeats: bool,
     ) -> Option<Bytes> {
+        let answer = self.answer_for_early_playback(out, offer, codecs, trunk)?;
+        let bridge = &mut self.services.get_or_insert_default().bridge;
+        bridge.has_audio = true;
+        bridge.stop(out, MediaSide::A, &[PlaybackPurpose::Early]);
+        bridge.start((MediaSide::A, PlaybackPurpose::Early), sound, repeats, now + ANNOUNCEMENT_PADDING);
+        Some(answer)
+    }
+
+    /// Whether this node plays early media to the caller.
+    pub(crate) fn is_playing_early(&self) -> bool {
+        self.services.as_ref().is_some_and(|services| services.bridge.cue(MediaSide::A) == Some(PlaybackPurpose::Early))
+    }
+
+    /// Answers the caller's `offer` without a callee, and configures the relay for it.
+    pub(crate) fn answer_for_early_playback(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        offer: Arc<SessionDescription>,
+        codecs: &AllowedCodecs,
+        trunk: Option<&Trunk>,
+    ) -> Option<Bytes> {
         let (mut local, mut effects) = (self.clone(), VecDeque::new());
         local.renew_callee(0);
-        // This dialog takes no UPDATE, so the caller must not be asked to confirm a reservation in it.
+        // The call is answered in another dialog, so the caller must not be asked to confirm a reservation in this one.
         local.preconditions = None;
         let services = local.services.insert(Box::new(MediaServices::of([Profile::default(), Profile::local()])));
         if let Some(trunk) = trunk.filter(|trunk| !trunk.licensed_codecs.is_empty()) {
@@ -243,10 +264,6 @@ impl Media {
         let [LegMedia { local: sent, remote: received, .. }, _] = local.legs;
         (self.legs[0].local, self.legs[0].remote, self.security) = (sent, received, local.security);
         out.extend(effects);
-        let bridge = &mut self.services.get_or_insert_default().bridge;
-        bridge.has_audio = true;
-        bridge.stop(out, MediaSide::A, &[PlaybackPurpose::Early]);
-        bridge.start((MediaSide::A, PlaybackPurpose::Early), sound, repeats, now + ANNOUNCEMENT_PADDING);
         Some(answer)
     }
 }

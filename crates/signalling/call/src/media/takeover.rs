@@ -72,6 +72,12 @@ impl Media {
         Ok(())
     }
 
+    /// The SDP last sent to a party whose media bypasses the relay, unless it is the other party's last.
+    pub(crate) fn stored_passed_sdp(&self, side: MediaSide) -> Option<Vec<u8>> {
+        let passed = self.legs[side.index()].passed.as_deref()?;
+        (self.legs[side.other().index()].remote.as_ref() != Some(passed)).then(|| passed.to_vec())
+    }
+
     /// A side's unanswered offer.
     pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<SessionDescription>> {
         self.offer.as_ref().filter(|offer| offer.from == side).map(|offer| offer.session.clone())

@@ -4,7 +4,12 @@ use crate::context::NodeContextWithTime;
 use crate::core::{CommonState, reliability};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::codecs_of;
+use crate::setup::fork;
+use bytes::Bytes;
 use prompts::Sound;
+use sip::Message;
+use sip::sdp::SessionDescription;
+use std::sync::Arc;
 
 /// Sends the caller a 180 of our own, unless it would have to carry an offer (RFC 3262 §5).
 pub(crate) fn alert(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
@@ -56,4 +61,23 @@ pub(crate) fn play(core: &mut CommonState, env: &NodeContextWithTime<'_>, sound:
     )?;
     send(core, env, 183, &sdp);
     Some(())
+}
+
+/// Answers the caller's UPDATE in an early dialog that has no callee. The call is answered in another dialog, so an
+/// offer concerns only what this node plays, and gets 488 if nothing is playing. A PBX would end the call after 481.
+pub(crate) fn answer_update(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, update: &Message) {
+    let Some(offer) = update.sdp() else { return fork::accept(core, env, server, update, b"") };
+    match answer_offer_for_playback(core, offer) {
+        Some(answer) => fork::accept(core, env, server, update, &answer),
+        None => core.refuse(env, server, 488),
+    }
+}
+
+fn answer_offer_for_playback(core: &mut CommonState, offer: Bytes) -> Option<Bytes> {
+    let caller = core.caller.as_mut().filter(|_| core.media.is_playing_early())?;
+    let offer = Arc::new(SessionDescription::from_bytes(offer).ok()?);
+    let origin = caller.source.origin();
+    let answer = core.media.answer_for_early_playback(&mut core.out, offer, &codecs_of(origin), origin.trunk())?;
+    caller.has_offered_elsewhere = true;
+    Some(answer)
 }

@@ -172,7 +172,14 @@ pub(crate) fn answer_locally(core: &mut CommonState, env: &NodeContextWithTime<'
     }
 }
 
-fn accept(core: &mut CommonState, env: &NodeContextWithTime<'_>, server: u32, request: &Message, sdp: &[u8]) {
+/// Sends 200 with `sdp`, which may be empty, in an early dialog that ends at this node.
+pub(super) fn accept(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    server: u32,
+    request: &Message,
+    sdp: &[u8],
+) {
     let Some(mut reply) = core.reply_as(server, 200, b"", "") else { return };
     // The 2xx to a target refresh repeats our Contact, to which the request was sent.
     if request.method() == Method::Update {

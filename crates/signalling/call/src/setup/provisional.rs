@@ -69,10 +69,7 @@ pub(crate) fn receive(core: &mut CommonState, env: &NodeContextWithTime<'_>, att
     } else if is_unsendable {
         return;
     }
-    let (code, phrase) = match message.code() {
-        Some(183) if suppresses && message.has_sdp() => (180, &b""[..]),
-        code => (code.unwrap_or(180), message.reason_phrase()),
-    };
+    let (code, phrase) = status_for_caller(message, suppresses);
     let tag: Box<str> = path.map_or(&*primary, |path| core.paths[path].leg(MediaSide::A).dialog.local_tag()).into();
     // The header would make the caller wait for early media instead of playing a ringing tone (RFC 5009).
     let omitted: &[&str] = if suppresses { &["P-Early-Media"] } else { &[] };
@@ -92,10 +89,22 @@ pub(crate) fn receive(core: &mut CommonState, env: &NodeContextWithTime<'_>, att
         body::finish(reply, message, sdp.as_ref())
     });
     if code == 180 {
-        early_media::ring(core, env);
-        if attempt.plan.member.is_some() {
-            early_media::ring_after_early_media(core, env);
-        }
+        play_ringback(core, env, attempt);
+    }
+}
+
+/// The status and reason phrase for the caller. A 183 whose early media is suppressed becomes a 180.
+fn status_for_caller(message: &Message, suppresses_early_media: bool) -> (u16, &[u8]) {
+    match message.code() {
+        Some(183) if suppresses_early_media && message.has_sdp() => (180, b""),
+        code => (code.unwrap_or(180), message.reason_phrase()),
+    }
+}
+
+fn play_ringback(core: &mut CommonState, env: &NodeContextWithTime<'_>, attempt: &CallAttempt) {
+    early_media::ring(core, env);
+    if attempt.plan.member.is_some() {
+        early_media::ring_after_early_media(core, env);
     }
 }
 

@@ -76,6 +76,7 @@ impl AnsweringState {
         final_response::answer(core, env, answer.message.as_deref(), sdp, late);
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
+            core.paths[0].leg_mut(MediaSide::A).is_outdated |= caller.has_offered_elsewhere;
         }
         if has_left {
             // The call that takes the caller's place answers a late offer in its stead.
@@ -127,6 +128,10 @@ impl AnsweringState {
         }
         match event {
             StateMachineEvent::Acknowledged { side: MediaSide::A, late, message } => {
+                // Until now, a request in an ended early dialog could have crossed the 200.
+                if let Some(caller) = &mut core.caller {
+                    caller.early_tags = Box::default();
+                }
                 let is_direct = direct.is_some_and(|direct| direct.on_ack(core, env, &message));
                 core.takeover.must_move_caller =
                     doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);

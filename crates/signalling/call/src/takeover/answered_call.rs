@@ -346,9 +346,18 @@ impl TakeoverProgress {
             if !self.legs[side.index()].is_done() {
                 self.legs[side.index()].confirm_old_answer(core);
             }
-            // It may carry a change that the other call has answered at its relay.
+            if self.legs[side.index()].is_offering_change() {
+                // The other call would apply our answer to its older offer after our change, and so undo it.
+                core.refuse(env, server, 491);
+                return State::Connected(call);
+            }
+            // Either call may have answered a change at its relay. Until our re-INVITE is sent, our last SDP also has the
+            // previous node's address.
             let is_repetition = message.sdp().is_none_or(|offer| core.media.is_repetition(side, &offer));
-            if !is_repetition && let Ok(answer) = at_relay::answer_offer(core, &request) {
+            let link = &self.legs[side.index()];
+            let is_unsent = matches!(link.stage, TakeoverReinviteStage::Due(_));
+            let has_change = !is_repetition || is_unsent || link.owes_answer(core);
+            if has_change && let Ok(answer) = at_relay::answer_offer(core, &request) {
                 local::respond(core, env, &request, None, Some(answer), None);
             } else {
                 local::renew(core, env, &request);

@@ -17,7 +17,7 @@ use crate::records::meter::CreditMeter;
 use crate::setup::fork;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
-use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
+use crate::stored::{StoredExchange, StoredOnward, StoredTransfer, WaitingCall};
 use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
@@ -138,6 +138,7 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
     let progress = phase(core, state, moving, now)?;
     let media = if let PhaseSnapshot::Established(held) = &progress { Some(&held.media) } else { None };
     let security = media.and_then(|media| media.security.clone());
+    let [passed_to_a, passed_to_b] = SIDES.map(|side| media?.stored_passed_sdp(side));
     let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.stored(now.mono)));
     let callees = state.answered().into_iter().flat_map(ConnectedCall::callees);
     let setup = if let PhaseSnapshot::Setup(setup) = &progress { Some(setup) } else { None };
@@ -194,7 +195,9 @@ pub(crate) fn of(core: &CommonState, state: &State, moving: Option<&TakeoverProg
             caller_lacks_dialog: state.answered().is_none() && !caller.has_dialog,
             confirmed_ms: state.answered().and_then(|call| confirmed_ms(call, moving)),
             waited_ms,
-            exchanges: crate::stored::StoredExchange::of_call(core),
+            passed_to_a,
+            passed_to_b,
+            exchanges: StoredExchange::of_call(core),
             ..Extension::default()
         },
     }))
@@ -316,6 +319,10 @@ fn held(
     // A takeover moves the present parties, with their own settings, before it repeats a Replaces.
     let mut media = core.media.clone();
     core.change.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
+    // 1.0.0 does not read which party is outdated, and would take its answer to a former hold for a hold.
+    for side in SIDES.into_iter().filter(|side| path.leg(*side).is_outdated) {
+        media.assume_resumed(side);
+    }
     Some(EstablishedSnapshot {
         legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
         attempt: path.attempt,

@@ -208,6 +208,11 @@ impl TakeoverReinvite {
         !self.is_idle() && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
     }
 
+    /// Whether a re-INVITE with such a change is outstanding.
+    pub(super) const fn is_offering_change(&self) -> bool {
+        self.carries_change && matches!(self.stage, TakeoverReinviteStage::Out { .. })
+    }
+
     /// Processes expired timers. While the other party [owes an answer](Self::owes_answer), its SDP is not offered to
     /// this one, which could take it for a hold.
     pub(crate) fn on_timer(

@@ -102,6 +102,7 @@ fn adopt_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>, setup: &S
     let caller = core.caller.insert(Box::new(Caller {
         started: former.started,
         has_dialog: former.has_dialog,
+        has_offered_elsewhere: false,
         findings: former.findings,
         did_owner: former.did_owner,
         lrn: former.lrn,

@@ -20,6 +20,7 @@ use crate::record::address;
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::CdrCalleeFields;
 use crate::state::{AdmittingState, State};
+use crate::stored::StoredExchange;
 use crate::takeover::ago;
 use crate::takeover::extension::{Extension, LegCharges, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{CallerSnapshot, EstablishedSnapshot, LegSnapshot, PhaseSnapshot, Snapshot};
@@ -60,10 +61,7 @@ pub(crate) fn restore(
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
     let mut caller = restore_caller(snapshot.caller, env);
-    caller.has_dialog = !snapshot.extension.caller_lacks_dialog;
-    caller.stir = snapshot.extension.received_stir.take();
-    caller.findings = snapshot.extension.findings.take();
-    caller.did_owner = env.view.account(&snapshot.extension.did_account).cloned();
+    complete_caller(&mut caller, &mut snapshot.extension, env);
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let (targets, anchored) = match &snapshot.progress {
         PhaseSnapshot::Setup(setup) => (&setup.targets, setup.anchored),
@@ -99,9 +97,8 @@ pub(crate) fn restore(
                 undone.answers[at] = answer.map(Into::into);
             }
             undone.exchanges = snapshot.extension.exchanges;
-            for exchange in &undone.exchanges {
-                core.paths[0].leg_mut(exchange.side()).is_outdated = exchange.is_outdated;
-            }
+            let passed = [snapshot.extension.passed_to_a, snapshot.extension.passed_to_b];
+            restore_negotiation(&mut core, &undone.exchanges, passed);
             core.media.security = snapshot.security;
             core.audio = snapshot.extension.gaps.map(|gaps| AudioGapLog::restored(gaps, past(env.now.mono, age)));
             let services =
@@ -122,6 +119,24 @@ pub(crate) fn restore(
     let undone =
         Some(Box::new(undone)).filter(|undone| !undone.is_empty() || core.programs.is_some() || core.actions.is_some());
     (core, state, undone)
+}
+
+/// Adds the caller's fields that are stored in the extension block.
+fn complete_caller(caller: &mut Caller, extension: &mut Extension, env: &NodeContextWithTime<'_>) {
+    caller.has_dialog = !extension.caller_lacks_dialog;
+    caller.stir = extension.received_stir.take();
+    caller.findings = extension.findings.take();
+    caller.did_owner = env.view.account(&extension.did_account).cloned();
+}
+
+/// Restores what each party knows of the session. `passed` is the bypassed SDP last sent to legs A and B.
+fn restore_negotiation(core: &mut CommonState, exchanges: &[StoredExchange], passed: [Option<Vec<u8>>; 2]) {
+    for exchange in exchanges {
+        core.paths[0].leg_mut(exchange.side()).is_outdated = exchange.is_outdated;
+    }
+    for (leg, sdp) in core.media.legs.iter_mut().zip(passed) {
+        leg.passed = sdp.map(|sdp| Box::new(sdp.into()));
+    }
 }
 
 /// Reads the parties' codec lists and video settings from the tables.
@@ -258,6 +273,7 @@ pub(crate) fn restore_caller(part: CallerSnapshot, env: &NodeContextWithTime<'_>
         early_tags: Box::default(),
         former_dialogs: Box::default(),
         has_dialog: true,
+        has_offered_elsewhere: false,
     }
 }
 

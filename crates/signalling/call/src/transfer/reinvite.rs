@@ -133,7 +133,10 @@ pub(crate) fn on_response(
         core.drop_updates_for_departed(side.other(), earlier_effects);
         core.media.close_offer();
         let differs = reinvite.confirms_answer && assumed.is_some_and(|sdp| !core.media.keeps_audio(side.other(), sdp));
-        core.change.reinvite = (differs || (moved && !reinvite.answers)).then(|| reinvite.back(env.now.mono));
+        // The new party was offered the session without this party's hold.
+        let holds = reinvite.vital && core.media.received(side).is_some_and(|sdp| sip::sdp::hold(&sdp));
+        core.change.reinvite =
+            (differs || ((moved || holds) && !reinvite.answers)).then(|| reinvite.back(env.now.mono));
         on_timer(core, env);
         core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };

@@ -67,6 +67,41 @@ fn new_address_and_refresh_concern_only_their_own_leg() {
 }
 
 #[test]
+fn pbxs_that_move_their_audio_and_drop_unused_codecs_do_not_collide() {
+    let mut world = talking(AgentScript::default());
+    for agent in [0, 1] {
+        world.agents[agent].script.port = 4_100;
+        plan(&mut world, agent, Method::Invite, SessionChange::Formats("8 101"));
+        plan(&mut world, agent, Method::Invite, SessionChange::Formats("8 0 9 101"));
+    }
+    world.run_for(SECOND / 10);
+    for agent in &world.agents {
+        assert!(!agent.has_unfinished_offer() && agent.seen.within.is_empty(), "{}", world.trace());
+    }
+    // Another preference is a change of codec.
+    plan(&mut world, 0, Method::Invite, SessionChange::Formats("0 8 101"));
+    world.run_for(SECOND / 10);
+    assert_eq!(reinvites(&world, 1), 1, "{}", world.trace());
+    settle(world);
+}
+
+#[test]
+fn relay_expects_no_audio_from_a_party_that_has_not_accepted_the_end_of_a_hold() {
+    let mut world = talking(strict());
+    offer(&mut world, 0, "INVITE");
+    world.run_for(SECOND);
+    world.node.media_updates.clear();
+    world.agents[1].script.busy = 1;
+    plan(&mut world, 0, Method::Invite, SessionChange::Direction("sendrecv"));
+    let callee_sends = |world: &World| Some(world.node.media_updates.iter().rfind(|it| it.side == MediaSide::B)?.sends);
+    world.run_for(SECOND);
+    assert_eq!(callee_sends(&world), Some(false), "{}", world.trace());
+    world.run_for(SECOND * 4);
+    assert_eq!(callee_sends(&world), Some(true), "{}", world.trace());
+    settle(world);
+}
+
+#[test]
 fn any_change_but_the_version_is_forwarded_if_the_media_bypasses_the_relay() {
     let mut world = World::new(8, NetworkFaults::default(), AgentScript::default(), vec![AgentScript::default()]);
     let tables = testkit::tables::PARTNER_TABLES.replace("[[trunk]]\n", "[[trunk]]\nmedia = 'bypass'\n");

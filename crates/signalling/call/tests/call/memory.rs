@@ -76,10 +76,10 @@ fn talking(after: Duration) -> World {
 fn an_answered_call_is_small_while_its_transactions_last_and_smaller_after() {
     let (lasting, blocks) = weight(&mut talking(Duration::from_secs(10)));
     println!("while its transactions last: {blocks}");
-    assert!(lasting < 4_848, "{blocks}");
+    assert!(lasting < 4_864, "{blocks}");
     let (held, blocks) = weight(&mut talking(Duration::from_secs(60)));
     println!("after: {blocks}");
-    assert!(held < 3_798, "{blocks}");
+    assert!(held < 3_814, "{blocks}");
 }
 
 #[test]

@@ -74,6 +74,14 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
     reach(scene, Takeover::Joined);
     setup.talking.iter().for_each(|step| step(scene));
     reach(scene, Takeover::Talking);
+    if let Some(Takeover::Negotiating { after_ms }) = setup.takeover {
+        scene.wait(2);
+        for (party, offer) in &setup.interrupted_offers {
+            scene.world.agents[*party].plan_offer(scene.world.now.mono, *offer);
+        }
+        scene.world.run_for(Duration::from_millis(after_ms));
+        scene.take_over();
+    }
     if !scene.is_connected() {
         return "dropped";
     }
@@ -141,7 +149,8 @@ fn charge<'a>(rows: impl Iterator<Item = &'a CdrRow>, account: &str, talk_second
 fn cleanup(scene: &Scene) -> String {
     let node = &scene.world.node;
     let finals = node.rows.iter().filter(|row| row.is_final).count() as u64;
-    if let Some(fault) = node.wire.faults.first() {
+    let origin_faults = scene.world.agents.iter().flat_map(|agent| &agent.seen.origin_faults);
+    if let Some(fault) = node.wire.faults.iter().chain(origin_faults).next() {
         fault.clone()
     } else if !node.calls.is_empty() || scene.world.agents[..=SECOND_LINE].iter().any(Agent::is_talking) {
         "a call remains".into()

@@ -6,7 +6,7 @@
 use super::features::{DIMENSIONS, reliable_early_answer};
 use super::join_methods::{DIRECT, JOIN_METHODS};
 use super::scene::{CALLER, PBX, Scene, TARGET};
-use super::setup::{Check, Results, Setup, Table};
+use super::setup::{Check, Results, Setup, Table, Takeover};
 use super::{Case, Runner, checks};
 use sip::Method;
 use std::collections::BTreeSet;
@@ -18,8 +18,15 @@ const USUAL_SAMPLING: u64 = 200;
 /// The same for `MATRIX=all`.
 const DENSE_SAMPLING: u64 = 10;
 
+/// The value of `MATRIX` that selects all cases with an [`Interruption`].
+const INTERRUPTED: &str = "interrupted";
+
 /// Later messages belong to the end of the call.
 const LAST_OFFER: Duration = Duration::from_secs(25);
+
+/// Before and after each message of a forwarded exchange, with either leg slow.
+const INTERRUPTIONS_MS: [u64; 4] = [100, 202, 300, 500];
+const INTERRUPTED_VARIANTS: [&str; 4] = [PLAIN, "bypass", "SRTP caller", "hold music on offer"];
 
 const HOLD_AND_RESUME: &[SessionChange] = &[SessionChange::Direction("sendonly"), SessionChange::Direction("sendrecv")];
 const NEW_CODEC: &str = "new codec";
@@ -37,7 +44,7 @@ const OFFER_KINDS: [(&str, &[SessionChange]); 5] = [
 const SENDERS: [(&str, &[usize]); 3] = [("caller", &[CALLER]), ("target", &[TARGET]), ("both", &[CALLER, TARGET])];
 
 /// Features of the matrix, and the further variants of [`with_variant`].
-const VARIANTS: [&str; 15] = [
+const VARIANTS: [&str; 16] = [
     PLAIN,
     "early answer",
     "early answer, PRACK per leg",
@@ -51,10 +58,12 @@ const VARIANTS: [&str; 15] = [
     "SRTP target",
     "hold music on offer",
     "ringback",
+    RELIABLE_RINGBACK,
     "takeover after last step",
     "takeover when joined",
 ];
 const PLAIN: &str = "plain";
+const RELIABLE_RINGBACK: &str = "reliable ringback";
 
 fn with_variant(setup: Setup, variant: &str) -> Setup {
     let caller_has =
@@ -66,6 +75,7 @@ fn with_variant(setup: Setup, variant: &str) -> Setup {
             caller_has(reliable_early_answer(setup), "Require").key(Table::TargetTrunk, "prack = 'local'")
         }
         "early answer, PRACK on one leg" => reliable_early_answer(setup).key(Table::TargetTrunk, "prack = 'local'"),
+        RELIABLE_RINGBACK => with_variant(caller_has(setup, "Require"), "ringback"),
         "hold music on offer" => setup.key(Table::BothAccounts, "announcements.hold = 'ringback'"),
         "bypass" => {
             let bypass = "media = 'bypass'";
@@ -111,6 +121,13 @@ struct OfferCase {
     name: String,
     kind: &'static str,
     offers: Vec<(usize, Duration, PlannedOffer)>,
+    interruption: Option<Interruption>,
+}
+
+/// The failure of the node, `after_ms` after the parties of an established call have sent `offers`.
+struct Interruption {
+    offers: Vec<(usize, PlannedOffer)>,
+    after_ms: u64,
 }
 
 fn cases_of(call: BaseCall, moments: &BTreeSet<Duration>) -> Vec<OfferCase> {
@@ -127,7 +144,41 @@ fn cases_of(call: BaseCall, moments: &BTreeSet<Duration>) -> Vec<OfferCase> {
                             changes.iter().map(|change| (*party, *moment, PlannedOffer { method, change: *change })),
                         )
                     };
-                    cases.push(OfferCase { call, name, kind, offers: parties.iter().flat_map(of_party).collect() });
+                    let offers = parties.iter().flat_map(of_party).collect();
+                    cases.push(OfferCase { call, name, kind, offers, interruption: None });
+                }
+            }
+        }
+    }
+    cases
+}
+
+/// The cases in which the node fails during the last offer of each kind.
+fn interrupted_cases_of(call: BaseCall) -> Vec<OfferCase> {
+    let mut cases = Vec::new();
+    for after_ms in INTERRUPTIONS_MS {
+        for (sender, parties) in SENDERS {
+            for (kind, changes) in OFFER_KINDS {
+                for method in [Method::Invite, Method::Update] {
+                    let BaseCall { way, delay, variant } = call;
+                    let token = method.token();
+                    let name = format!(
+                        "offer: {way} + {delay} + {variant}: {kind} by {token} of {sender}, takeover after {after_ms} ms"
+                    );
+                    let (last, earlier) = changes.split_last().expect("a change");
+                    let mut offers = Vec::new();
+                    let mut interruption = Interruption { offers: Vec::new(), after_ms };
+                    for party in parties {
+                        for change in earlier {
+                            offers.push((
+                                *party,
+                                Duration::ZERO,
+                                PlannedOffer { method: Method::Invite, change: *change },
+                            ));
+                        }
+                        interruption.offers.push((*party, PlannedOffer { method, change: *last }));
+                    }
+                    cases.push(OfferCase { call, name, kind, offers, interruption: Some(interruption) });
                 }
             }
         }
@@ -139,8 +190,11 @@ impl OfferCase {
     fn is_selected(&self, selection: Option<&str>) -> bool {
         let hash = self.name.bytes().fold(0, |hash: u64, byte| primitives::splitmix::mix(hash ^ u64::from(byte)));
         let sampling = match selection {
+            None if self.interruption.is_some() => DENSE_SAMPLING,
+            Some("all") if self.interruption.is_some() => 1,
             None => USUAL_SAMPLING,
             Some("all") => DENSE_SAMPLING,
+            Some(INTERRUPTED) => return self.interruption.is_some(),
             Some(prefix) => return self.name.starts_with(prefix),
         };
         hash % sampling == 0 || (self.call.way == DIRECT && self.call.variant == PLAIN)
@@ -148,7 +202,11 @@ impl OfferCase {
 
     /// The failed checks, and the scene for its trace.
     fn run(&self, runner: &mut Runner) -> (Results, Scene) {
-        let setup = self.call.setup().with(|it| it.offers.extend(&self.offers));
+        let mut setup = self.call.setup().with(|it| it.offers.extend(&self.offers));
+        if let Some(Interruption { offers, after_ms }) = &self.interruption {
+            setup.interrupted_offers.clone_from(offers);
+            setup.takeover = Some(Takeover::Negotiating { after_ms: *after_ms });
+        }
         let mut scene = runner.scene(&setup);
         let run = std::panic::AssertUnwindSafe(|| checks::run(&setup, &mut scene));
         let mut faults = std::panic::catch_unwind(run).unwrap_or_else(|_| [(Check::Outcome, "panic".into())].into());
@@ -158,7 +216,9 @@ impl OfferCase {
             let is_declined = self.kind == NEW_CODEC && result.starts_with("488");
             // A node that takes over sends its own offer instead, and the party repeats its request.
             let is_superseded = self.kind == NO_SDP && setup.takeover.is_some() && result.starts_with("491");
-            is_checked && setup.expected[check] != result && !is_declined && !is_superseded
+            // The early dialog of the ringback tone has no session once the tone has stopped.
+            let is_too_late = self.call.variant == RELIABLE_RINGBACK && result == "488 to the caller";
+            is_checked && setup.expected[check] != result && !is_declined && !is_superseded && !is_too_late
         });
         // No node can respond to a request that was sent only to a failed one, and its sender accepts no other offer.
         let is_lost = |line: &String| line.starts_with("INVITE") || line.starts_with("UPDATE");
@@ -181,11 +241,16 @@ fn parties_hear_each_other_after_every_offer_in_every_state() {
             for variant in VARIANTS {
                 let call = BaseCall { way, delay, variant };
                 let prefix = format!("offer: {way} + {delay} + {variant}:");
-                let is_wanted = |name: &String| name == "all" || name.starts_with(&prefix) || prefix.starts_with(name);
+                let is_wanted = |name: &String| {
+                    name == "all" || name == INTERRUPTED || name.starts_with(&prefix) || prefix.starts_with(name)
+                };
                 if !call.setup().is_possible() || !selection.as_ref().is_none_or(is_wanted) {
                     continue;
                 }
-                let cases = cases_of(call, &call.moments(&mut runner));
+                let mut cases = cases_of(call, &call.moments(&mut runner));
+                if INTERRUPTED_VARIANTS.contains(&variant) {
+                    cases.extend(interrupted_cases_of(call));
+                }
                 for case in cases.iter().filter(|case| case.is_selected(selection.as_deref())) {
                     count += 1;
                     let (faults, scene) = case.run(&mut runner);

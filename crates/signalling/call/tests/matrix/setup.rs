@@ -69,6 +69,10 @@ pub(super) enum Takeover {
         after_ms: u64,
     },
     Joined,
+    /// After the parties have sent [`Setup::interrupted_offers`].
+    Negotiating {
+        after_ms: u64,
+    },
     /// After the features' own steps, such as a hold.
     Talking,
 }
@@ -85,6 +89,8 @@ pub(super) struct Setup {
     pub(super) slow_parties: Vec<usize>,
     /// Offers that parties make by themselves, each with the earliest time since the start of the case.
     pub(super) offers: Vec<(usize, Duration, PlannedOffer)>,
+    /// Offers that parties make just before [`Takeover::Negotiating`].
+    pub(super) interrupted_offers: Vec<(usize, PlannedOffer)>,
     pub(super) policy: SimulatedNodeConditions,
     pub(super) rtp: RtpNumbering,
     pub(super) is_direct: bool,

@@ -6,9 +6,25 @@ use super::{
 };
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
+use sip::sdp::SessionDescription;
 use sip::transaction::{AnswerRetransmit, ReliableProvisional, TransactionAction};
 use sip::{Message, Method};
 use std::net::SocketAddr;
+
+/// Whether the SDP `next` repeats `previous`, or has its session ID and a higher version.
+fn follows(previous: &Bytes, next: &Bytes) -> bool {
+    let origin = |body: &Bytes| {
+        let sdp = SessionDescription::from_bytes(body.clone()).ok()?;
+        let origin = sdp.origin()?;
+        Some((origin.id.to_owned(), origin.version.parse::<u64>().ok()?))
+    };
+    match (origin(previous), origin(next)) {
+        (Some((previous_id, previous_version)), Some((id, version))) => {
+            next == previous || (id == previous_id && version > previous_version)
+        }
+        _ => true,
+    }
+}
 
 impl Agent {
     /// Handles a datagram.
@@ -51,7 +67,13 @@ impl Agent {
 
     pub(super) fn heed(&mut self, message: &Message) {
         if message.has_sdp() {
-            self.heeded_sdp = Some(message.body());
+            let previous = self.heeded_sdp.replace(message.body());
+            if let Some(previous) = previous
+                && self.is_talking()
+                && !follows(&previous, &message.body())
+            {
+                self.seen.origin_faults.push(format!("{:?} after {previous:?}", message.body()));
+            }
         }
     }
 
