@@ -54,7 +54,8 @@ fn a_digit_by_info_goes_through() {
 
 #[test]
 fn session_timers_are_agreed_and_refreshed() {
-    play("caller_timed", "callee_timed");
+    // The refresh concerns only the caller's leg, so a re-INVITE would fail the callee.
+    play("caller_timed", "callee");
 }
 
 #[test]

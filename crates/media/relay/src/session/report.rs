@@ -114,7 +114,7 @@ impl RtcpMeasurements {
         let interrupted = next.unsent.interrupted.wrapping_sub(last.unsent.interrupted);
         let mut lost = next.lost.wrapping_sub(last.lost).wrapping_sub(missing);
         if interrupted > 0 {
-            // Some receivers start counting anew after an interruption, which must not offset real loss.
+            // Some receivers restart their count after an interruption, which must not offset real loss.
             lost = lost.max(0);
         }
         let skipped = next.unsent.skipped.wrapping_sub(last.unsent.skipped);
