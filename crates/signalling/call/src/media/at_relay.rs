@@ -9,8 +9,8 @@ use crate::media::services::same_format;
 use crate::media::{Media, bypass, compact};
 use bytes::Bytes;
 use sip::sdp::{
-    MediaDescription, ReplacementStreamFormats, RtpPayloadFormat, SdpError, SessionDescription, agreeing, recoded,
-    resumed,
+    MediaDescription, MediaDirection, ReplacementStreamFormats, RtpPayloadFormat, SdpError, SessionDescription,
+    agreeing, recoded, resumed,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -126,6 +126,12 @@ impl Media {
         }
         let others = with_common_formats(&others, &forwarded, if has_answered { &others } else { &before })?;
         agreeing(self.with_music(side, offer).as_ref().unwrap_or(offer), others)
+    }
+
+    /// Whether the last exchange was an offer of the party on `side` with `recvonly` audio.
+    pub(crate) fn has_offered_to_receive_only(&self, side: MediaSide) -> bool {
+        let direction = self.received(side).and_then(|sdp| Some(sdp.live_audio()?.1.direction()));
+        self.offerer == side && direction == Some(MediaDirection::RecvOnly)
     }
 
     /// Stores the SDP of an outdated party on `side` without a hold that it has only accepted.

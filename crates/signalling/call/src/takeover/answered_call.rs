@@ -8,6 +8,7 @@ use crate::bridge;
 use crate::context::NodeContextWithTime;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::exchanges::Obstacle;
+use crate::core::negotiation::Negotiation;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::bye::ByeReason;
@@ -251,7 +252,9 @@ impl TakeoverProgress {
             StateMachineEvent::Acknowledged { side: MediaSide::A, message, .. }
                 if core.paths[0].legs[0].guest.is_none() =>
             {
-                let has_read = !self.lacks_sdp && ack::is_for_this_node(core, env, &message);
+                // A linked call may have been answered before this node had its ports.
+                let is_linked = core.is_linked(MediaSide::A);
+                let has_read = !self.lacks_sdp && !is_linked && ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
                     let _ = core.media.repeated(&mut core.out, MediaSide::A, &body);
@@ -341,27 +344,8 @@ impl TakeoverProgress {
         let method = message.method();
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
         let is_move = message.get(Name::Subject) == Some(local::TAKEOVER_REINVITE_SUBJECT);
-        if method == Method::Invite && is_joined && is_move && self.ports_until.is_none() {
-            // The other call is being taken over too. Answer locally, or each would wait for the other.
-            if !self.legs[side.index()].is_done() {
-                self.legs[side.index()].confirm_old_answer(core);
-            }
-            if self.legs[side.index()].is_offering_change() {
-                // The other call would apply our answer to its older offer after our change, and so undo it.
-                core.refuse(env, server, 491);
-                return State::Connected(call);
-            }
-            // Either call may have answered a change at its relay. Until our re-INVITE is sent, our last SDP also has the
-            // previous node's address.
-            let is_repetition = message.sdp().is_none_or(|offer| core.media.is_repetition(side, &offer));
-            let link = &self.legs[side.index()];
-            let is_unsent = matches!(link.stage, TakeoverReinviteStage::Due(_));
-            let has_change = !is_repetition || is_unsent || link.owes_answer(core);
-            if has_change && let Ok(answer) = at_relay::answer_offer(core, &request) {
-                local::respond(core, env, &request, None, Some(answer), None);
-            } else {
-                local::renew(core, env, &request);
-            }
+        if method == Method::Invite && is_joined && is_move {
+            self.answer_linked_takeover(core, env, &request);
             return State::Connected(call);
         }
         let is_silent = self.is_silent(core, env, side.other());
@@ -378,6 +362,36 @@ impl TakeoverProgress {
         }
         let call = if method == Method::Bye && is_silent { self.backdated(call) } else { call };
         call.on_event(core, env, StateMachineEvent::Request(request))
+    }
+
+    /// Answers the re-INVITE of a linked call that is being taken over too. Forwarded, each would wait for the other.
+    fn answer_linked_takeover(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        request: &IncomingRequest,
+    ) {
+        let link = &mut self.legs[request.side.index()];
+        // Either call may have answered a change at its relay.
+        let is_repetition = request.message.sdp().is_none_or(|offer| core.media.is_repetition(request.side, &offer));
+        let has_change = !is_repetition || link.owes_answer(core);
+        let is_crossing = matches!(link.stage, TakeoverReinviteStage::Out { .. });
+        // Only repetitions may cross, because the older offer or its answer could arrive last and undo the change.
+        if self.ports_until.is_some() || (is_crossing && has_change) {
+            return core.refuse(env, request.server, 491);
+        }
+        if !link.is_done() {
+            link.confirm_old_answer(core);
+        }
+        // Until our re-INVITE is sent, our last SDP has the previous node's address.
+        let is_unsent = matches!(link.stage, TakeoverReinviteStage::Due(_));
+        if (has_change || is_unsent)
+            && let Ok(answer) = at_relay::answer_offer(core, request)
+        {
+            local::respond(core, env, request, None, Some(answer), None);
+        } else {
+            local::renew(core, env, request);
+        }
     }
 
     /// Whether a party may have been sending its BYE to the previous node for long. If that node has relayed audio
@@ -411,8 +425,14 @@ impl TakeoverProgress {
             None => {}
         }
         self.report_silence(core, env);
+        for leg in &mut self.legs {
+            leg.reopen_if_outdated(core, env.now.mono);
+        }
         let mut advance = |side: MediaSide| {
-            let other_owes_answer = self.legs[side.other().index()].owes_answer(core);
+            // A party whose own offer waits for this leg cannot answer first.
+            let is_other_waiting =
+                core.leg(side.other()).is_some_and(|leg| matches!(leg.negotiation, Negotiation::PartyRequest { .. }));
+            let other_owes_answer = !is_other_waiting && self.legs[side.other().index()].owes_answer(core);
             self.legs[side.index()].on_timer(core, env, other_owes_answer).map_err(|why| (side, why))
         };
         let result = advance(MediaSide::A).and_then(|()| advance(MediaSide::B));

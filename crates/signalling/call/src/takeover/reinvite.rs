@@ -193,8 +193,9 @@ impl TakeoverReinvite {
     /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
     /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
     pub(crate) fn acknowledged(&mut self, core: &mut CommonState, now: Instant, has_read: bool) {
+        let owes_answer = self.owes_answer(core);
         match self.stage {
-            TakeoverReinviteStage::Due(_) if has_read => {
+            TakeoverReinviteStage::Due(_) if has_read && !owes_answer => {
                 self.count(core, TakeoverReinviteResponse::Answered);
                 self.stage = TakeoverReinviteStage::Done;
             }
@@ -208,9 +209,12 @@ impl TakeoverReinvite {
         !self.is_idle() && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
     }
 
-    /// Whether a re-INVITE with such a change is outstanding.
-    pub(super) const fn is_offering_change(&self) -> bool {
-        self.carries_change && matches!(self.stage, TakeoverReinviteStage::Out { .. })
+    /// Schedules another re-INVITE if the party has moved, and the other one has changed the session since.
+    pub(super) fn reopen_if_outdated(&mut self, core: &CommonState, now: Instant) {
+        let is_outdated = core.leg(self.side).is_some_and(|leg| leg.is_outdated && !leg.gone && !leg.is_local());
+        if is_outdated && self.kind == TakeoverReinviteKind::Move && self.is_done() {
+            self.stage = TakeoverReinviteStage::Due(now);
+        }
     }
 
     /// Processes expired timers. While the other party [owes an answer](Self::owes_answer), its SDP is not offered to

@@ -34,8 +34,11 @@ pub(crate) fn on_refreshed(
         let before = core.media.terms();
         // An incompatible answer changes nothing; the session continues as before.
         let is_taken = response.sdp().is_some_and(|body| core.media.repeated(&mut core.out, side, &body).is_ok());
-        if is_taken && core.change.reinvite.is_none() && !before.is_empty() && core.media.terms() != before {
-            core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
+        if is_taken && !before.is_empty() && core.media.terms() != before {
+            match core.change.reinvite {
+                None => core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono)),
+                Some(_) => core.paths[0].leg_mut(side.other()).is_outdated = true,
+            }
         }
     }
     core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
@@ -72,7 +75,10 @@ pub(crate) fn on_timer(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
     } else {
         reinvite.confirms_answer |= std::mem::take(&mut core.paths[0].leg_mut(reinvite.side).is_outdated);
         // The other party's last SDP may answer a hold that this one has since ended at the relay.
-        if core.paths[0].leg(other).is_outdated {
+        // A new party may also have answered an offer in which this one, still on hold, only received.
+        let only_receives = reinvite.vital && core.media.has_offered_to_receive_only(reinvite.side);
+        reinvite.confirms_answer |= only_receives;
+        if only_receives || core.paths[0].leg(other).is_outdated {
             core.media.offer_as_before(other)
         } else {
             core.media.offer_again(other)

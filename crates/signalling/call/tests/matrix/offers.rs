@@ -28,6 +28,9 @@ const LAST_OFFER: Duration = Duration::from_secs(25);
 const INTERRUPTIONS_MS: [u64; 4] = [100, 202, 300, 500];
 const INTERRUPTED_VARIANTS: [&str; 4] = [PLAIN, "bypass", "SRTP caller", "hold music on offer"];
 
+/// A way of joining that leaves two linked calls, which different nodes may take over.
+const LINKING_WAY: &str = "attended transfer";
+
 const HOLD_AND_RESUME: &[SessionChange] = &[SessionChange::Direction("sendonly"), SessionChange::Direction("sendrecv")];
 const NEW_CODEC: &str = "new codec";
 const NO_SDP: &str = "no SDP";
@@ -128,6 +131,8 @@ struct OfferCase {
 struct Interruption {
     offers: Vec<(usize, PlannedOffer)>,
     after_ms: u64,
+    /// The one of two linked calls that is taken over later.
+    slow_call: Option<usize>,
 }
 
 fn cases_of(call: BaseCall, moments: &BTreeSet<Duration>) -> Vec<OfferCase> {
@@ -154,8 +159,9 @@ fn cases_of(call: BaseCall, moments: &BTreeSet<Duration>) -> Vec<OfferCase> {
 }
 
 /// The cases in which the node fails during the last offer of each kind.
-fn interrupted_cases_of(call: BaseCall) -> Vec<OfferCase> {
+fn interrupted_cases_of(call: BaseCall, slow_call: Option<usize>) -> Vec<OfferCase> {
     let mut cases = Vec::new();
+    let order = slow_call.map(|index| format!(", call {index} later")).unwrap_or_default();
     for after_ms in INTERRUPTIONS_MS {
         for (sender, parties) in SENDERS {
             for (kind, changes) in OFFER_KINDS {
@@ -163,11 +169,11 @@ fn interrupted_cases_of(call: BaseCall) -> Vec<OfferCase> {
                     let BaseCall { way, delay, variant } = call;
                     let token = method.token();
                     let name = format!(
-                        "offer: {way} + {delay} + {variant}: {kind} by {token} of {sender}, takeover after {after_ms} ms"
+                        "offer: {way} + {delay} + {variant}: {kind} by {token} of {sender}, takeover after {after_ms} ms{order}"
                     );
                     let (last, earlier) = changes.split_last().expect("a change");
                     let mut offers = Vec::new();
-                    let mut interruption = Interruption { offers: Vec::new(), after_ms };
+                    let mut interruption = Interruption { offers: Vec::new(), after_ms, slow_call };
                     for party in parties {
                         for change in earlier {
                             offers.push((
@@ -203,7 +209,8 @@ impl OfferCase {
     /// The failed checks, and the scene for its trace.
     fn run(&self, runner: &mut Runner) -> (Results, Scene) {
         let mut setup = self.call.setup().with(|it| it.offers.extend(&self.offers));
-        if let Some(Interruption { offers, after_ms }) = &self.interruption {
+        if let Some(Interruption { offers, after_ms, slow_call }) = &self.interruption {
+            setup.policy.slow_call = *slow_call;
             setup.interrupted_offers.clone_from(offers);
             setup.takeover = Some(Takeover::Negotiating { after_ms: *after_ms });
         }
@@ -249,7 +256,10 @@ fn parties_hear_each_other_after_every_offer_in_every_state() {
                 }
                 let mut cases = cases_of(call, &call.moments(&mut runner));
                 if INTERRUPTED_VARIANTS.contains(&variant) {
-                    cases.extend(interrupted_cases_of(call));
+                    cases.extend(interrupted_cases_of(call, None));
+                    if *way == LINKING_WAY && variant != "bypass" {
+                        cases.extend([0, 1].into_iter().flat_map(|index| interrupted_cases_of(call, Some(index))));
+                    }
                 }
                 for case in cases.iter().filter(|case| case.is_selected(selection.as_deref())) {
                     count += 1;

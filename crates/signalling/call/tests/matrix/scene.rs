@@ -84,6 +84,13 @@ impl Scene {
         let crosses = |agent: &mut Agent| std::mem::take(&mut agent.script.answer_crosses_cancel);
         let crossing = Vec::from_iter(self.world.agents.iter_mut().map(crosses));
         self.world.fail_over(Duration::ZERO);
+        let policy = &mut self.world.node.policy;
+        if let Some((call, ports)) = policy.slow_call.zip(policy.withheld_ports.take()) {
+            let world = &mut self.world;
+            world.run_for(Duration::from_millis(50));
+            world.node.input(world.now, &mut world.net, call, call::Input::Anchored(Some(ports.into())));
+            world.flush();
+        }
         self.wait(2);
         for (agent, crosses) in self.world.agents.iter_mut().zip(crossing) {
             agent.script.answer_crosses_cancel = crosses;

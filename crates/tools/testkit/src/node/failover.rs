@@ -47,6 +47,9 @@ impl Node {
             self.calls.push(call);
         }
         for at in (0..self.calls.len()).rev() {
+            if self.policy.slow_call == Some(at) {
+                self.policy.withheld_ports = Some(Vec::new());
+            }
             self.perform(now, net, at);
         }
     }

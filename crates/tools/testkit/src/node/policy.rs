@@ -30,6 +30,10 @@ pub struct SimulatedNodeConditions {
     pub is_ledger_slow: bool,
     /// The only account to which `credit` applies; if absent, it applies to all.
     pub credit_account: Option<&'static str>,
+    /// The index of the call whose ports are withheld in a takeover, as if a slower node had taken it over.
+    pub slow_call: Option<usize>,
+    /// Those ports, for the test to deliver.
+    pub withheld_ports: Option<Vec<[SocketAddr; 2]>>,
     /// No media port is free.
     pub no_ports: bool,
     /// Media ports are free for only one stream.
