@@ -55,7 +55,7 @@ fn a_digit_by_info_goes_through() {
 #[test]
 fn session_timers_are_agreed_and_refreshed() {
     // The refresh concerns only the caller's leg, so a re-INVITE would fail the callee.
-    play("caller_timed", "callee");
+    play("caller_timed", "callee_timed");
 }
 
 #[test]
