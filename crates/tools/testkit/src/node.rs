@@ -418,20 +418,6 @@ impl Node {
         self.restored += 1;
     }
 
-    /// Allocates relay ports, unless the test's conditions refuse or withhold them.
-    fn serve_anchor(&mut self, ports: &call::effect::RelayPortRequests) -> Option<Input> {
-        if self.policy.no_ports || (self.policy.one_stream && ports.len() > 1) {
-            return Some(Input::Anchored(None));
-        }
-        self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
-        let addresses = self.anchor(ports);
-        if self.policy.withheld_ports.as_ref().is_some_and(Vec::is_empty) {
-            self.policy.withheld_ports = Some(addresses.to_vec());
-            return None;
-        }
-        Some(Input::Anchored(Some(addresses)))
-    }
-
     fn perform_one(&mut self, now: Now, net: &mut SimulatedNetwork, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
             Effect::Send { bytes, to, mark, outline } => return self.transmit(now, net, (bytes, outline), to, mark),

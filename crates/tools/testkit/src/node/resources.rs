@@ -13,6 +13,20 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 impl Node {
+    /// Allocates relay ports, unless the test's conditions refuse or withhold them.
+    pub(super) fn serve_anchor(&mut self, ports: &RelayPortRequests) -> Option<Input> {
+        if self.policy.no_ports || (self.policy.one_stream && ports.len() > 1) {
+            return Some(Input::Anchored(None));
+        }
+        self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
+        let addresses = self.anchor(ports);
+        if self.policy.withheld_ports.as_ref().is_some_and(Vec::is_empty) {
+            self.policy.withheld_ports = Some(addresses.to_vec());
+            return None;
+        }
+        Some(Input::Anchored(Some(addresses)))
+    }
+
     /// Allocates media ports, keeping those that the call holds and can still use.
     pub(super) fn anchor(&self, wanted: &RelayPortRequests) -> SmallVec<[[SocketAddr; 2]; 1]> {
         let port = |stream: usize, side: usize, port: RelayPortRequest| {
