@@ -160,7 +160,7 @@ macro_rules! convert {
 ($type:ty, DoctorFinding) => { $crate::convert_fields!($type, DoctorFinding, node check severity what fix); };
 ($type:ty, ListRejectionsRequest) => { $crate::convert_fields!($type, ListRejectionsRequest, ); };
 ($type:ty, ListRejectionsReply) => { $crate::convert_fields!($type, ListRejectionsReply, rows next); };
-($type:ty, NodeStatus) => { $crate::convert_fields!($type, NodeStatus, name site state uplink_lost calls dependent_calls registrations relay_sessions revision digest lease_remaining_ms rtt_ms started version); };
+($type:ty, NodeStatus) => { $crate::convert_fields!($type, NodeStatus, name site state uplink_lost calls dependent_calls registrations relay_sessions revision digest lease_remaining_ms rtt_ms started version unmovable_calls); };
 ($type:ty, ActorStatus) => { $crate::convert_fields!($type, ActorStatus, name depth state instances workers restarts queued); };
 ($type:ty, RejectedSource) => { $crate::convert_fields!($type, RejectedSource, address method reason user trunk account caller count first last banned); };
 ($type:ty, AppendRequest) => { $crate::convert_fields!($type, AppendRequest, vote previous entries committed); };

@@ -602,7 +602,7 @@ pub struct KnownCalls {
     /// For each call asked for: the duration in the node's undecided CDR, or 0.
     #[prost(uint64, repeated, tag = "6")]
     pub durations_ms: ::prost::alloc::vec::Vec<u64>,
-    /// If no call was asked for: the parties that the node has searched for. Early builds of protocol 20 list none.
+    /// If no call was asked for: the parties that the node has searched for. Only protocols 20 and 21 use them.
     #[prost(message, repeated, tag = "7")]
     pub censuses: ::prost::alloc::vec::Vec<PartyCensus>,
     /// The postponed calls that are linked to others. Early builds of protocol 20 take such calls over at once.
@@ -2885,6 +2885,9 @@ pub struct NodeStatus {
     /// Its software version.
     #[prost(string, optional, tag = "14")]
     pub version: ::core::option::Option<::prost::alloc::string::String>,
+    /// Its calls that a drain cannot move. Present only while it drains. Since protocol 22.
+    #[prost(uint64, optional, tag = "15")]
+    pub unmovable_calls: ::core::option::Option<u64>,
 }
 /// An actor, or all sibling actors of one name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

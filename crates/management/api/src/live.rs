@@ -446,6 +446,10 @@ pub struct Node {
     /// have responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependent_calls: Option<u64>,
+    /// Its calls that a drain cannot move, because a party does not respond or does not follow. Present only while it
+    /// drains.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmovable_calls: Option<u64>,
     /// Addresses of record in its own shards, excluding replicas held for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registrations: Option<u64>,

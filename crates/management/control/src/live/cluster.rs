@@ -299,6 +299,7 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, live_status: LiveNodeSt
         rtt_ms,
         calls: node.calls,
         dependent_calls: node.dependent_calls,
+        unmovable_calls: node.unmovable_calls,
         registrations: node.registrations,
         relay_sessions: node.relay_sessions,
         revision: node.revision,

@@ -210,6 +210,7 @@ impl LocalResponder {
             uplink_lost: parts.cluster.has_lost_uplink(),
             calls: Some(calls),
             dependent_calls,
+            unmovable_calls: None,
             registrations,
             relay_sessions: Some(parts.relay.gauges().sessions),
             revision: Some(parts.tables.revision()),
