@@ -31,14 +31,17 @@ pub use terms::{CreditTerms, LimitScope, book_of, daily_name};
 
 use std::time::Duration;
 
-/// The longest that a call waits for credit: as long as a Raft leader election may take.
-pub const MAX_CREDIT_WAIT: Duration = Duration::from_secs(4);
+/// The longest that a call waits for credit: a Raft leader election, and then the request.
+pub const MAX_CREDIT_WAIT: Duration = Duration::from_secs(7);
 /// The most calls per account that may wait for credit on one node.
 pub const MAX_WAITING_CALLS: usize = 4096;
-/// The timeout after which the ledger counts as unreachable.
-pub const LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long other nodes have to return unused credit after being asked to.
-pub const CREDIT_RECALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout after which the ledger counts as unreachable. It outlasts an election between distant sites.
+pub const LEDGER_TIMEOUT: Duration = Duration::from_secs(6);
+/// The same for an account whose calls then continue without credit, and so gain nothing by waiting.
+pub const TRUSTED_LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long other nodes have to return unused credit after being asked to. That takes one Raft entry of theirs, and one
+/// of the node that asks.
+pub const CREDIT_RECALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node sends no further credit request for an exhausted account, unless credit becomes available.
 pub const EXHAUSTED_CREDIT_BACKOFF: Duration = Duration::from_secs(1);
 /// The minimum interval between non-urgent credit requests.

@@ -266,6 +266,18 @@ impl Cluster {
         }
     }
 
+    /// Like [`Self::lease`], but a node that reaches most members waits out a slow election. An isolated node's share of
+    /// a limit is both too little for its calls and too much for the cluster.
+    pub(crate) fn lease_for_quota(&self, now: Instant) -> LeaseState {
+        let lease = self.lease(now);
+        if lease != LeaseState::Alone || self.isolation.time_without_lease() >= ::trunk::quota::MAX_FAILOVER_TIME {
+            return lease;
+        }
+        let replicated = self.replicated();
+        let reachable = replicated.members().keys().filter(|node| self.is_up(**node)).count();
+        if reachable * 2 > replicated.members().len() { LeaseState::Lost } else { LeaseState::Alone }
+    }
+
     /// Whether this node is isolated and continuing without the others.
     #[must_use]
     pub fn is_alone(&self) -> bool {

@@ -55,7 +55,9 @@ pub struct Settings {
     pub max_ring: Duration,
     /// The maximum call duration. It applies if the call's trunks set a longer limit or none.
     pub max_call: Duration,
-    /// Longest wait for a trunk's channel, an address or ports before the attempt counts as failed.
+    /// Longest wait for a trunk's channel and for credit. It outlasts the node's own waits, which cover a failover.
+    pub max_admission_wait: Duration,
+    /// Longest wait for an address or ports before the attempt counts as failed.
     pub max_wait: Duration,
     /// Longest wait for the final media statistics before the CDR is written without them.
     pub max_figures: Duration,
@@ -126,6 +128,7 @@ impl Default for Settings {
             timers: Timers::default(),
             max_ring: Duration::from_secs(180),
             max_call: Duration::from_secs(4 * 3600),
+            max_admission_wait: Duration::from_secs(12),
             max_wait: Duration::from_secs(8),
             max_figures: Duration::from_secs(2),
             min_se: 90,

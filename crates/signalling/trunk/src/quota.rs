@@ -26,16 +26,18 @@ use std::time::Duration;
 
 /// Retransmission interval of unanswered messages.
 pub const QUOTA_MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
+/// The longest that the cluster takes to fence a failed node and to move its shards, with round trips of 150 ms and a
+/// Raft election. Until then, a node's silence says nothing about the limits.
+pub const MAX_FAILOVER_TIME: Duration = Duration::from_secs(6);
 /// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
-/// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
-/// grants anything.
-pub const QUOTA_LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// counts as unreachable.
+pub const QUOTA_LEADER_TIMEOUT: Duration = MAX_FAILOVER_TIME;
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
 pub const QUOTA_LEADER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds
-/// [`FAILED_NODE_QUOTA_HOLD_TIME`] plus the time to replace the node that allocates the trunk's limits, so that a node
-/// failure alone rejects no call.
-pub const MAX_QUOTA_WAIT: Duration = Duration::from_secs(5);
+/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It covers
+/// [`MAX_FAILOVER_TIME`], the successor's recount and the calls that wait ahead, so that a node failure alone rejects no
+/// call.
+pub const MAX_QUOTA_WAIT: Duration = Duration::from_secs(10);
 /// The most calls on one node that may wait for a trunk's quota at the same time.
 pub const MAX_CALLS_AWAITING_QUOTA: usize = 4096;
 /// How long a node may use the CPS tokens (permissions to start a call) that it was granted, counted from when it
@@ -51,7 +53,7 @@ pub const IDLE_CHANNEL_RETURN_DELAY: Duration = Duration::from_secs(5);
 pub const FAILED_NODE_QUOTA_HOLD_TIME: Duration = Duration::from_secs(1);
 /// How long a node's request for channels or call starts waits if an unreachable node holds what it needs. In that time
 /// the unreachable node may be declared failed or become reachable again.
-pub const UNREACHABLE_QUOTA_HOLDER_WAIT: Duration = Duration::from_secs(2);
+pub const UNREACHABLE_QUOTA_HOLDER_WAIT: Duration = MAX_FAILOVER_TIME;
 /// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
 const SPARE_QUOTA_DIVISOR: u32 = 16;
 /// The most spare channels or CPS tokens that a node may hold, however high the trunk's limit.

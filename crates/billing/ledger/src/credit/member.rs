@@ -283,7 +283,7 @@ impl NodeCredit {
     /// When [`NodeCredit::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(PendingCreditRequest::lost_at);
+        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(|open| open.lost_at);
         let overdue = self.waiting.front().map(|waiter| waiter.until);
         let given_up = self.short.map(|since| since + CREDIT_RECALL_TIMEOUT).filter(|_| !self.waiting.is_empty());
         let retry = (self.open.is_none() && self.wants()).then_some(self.retry_at);
@@ -393,7 +393,7 @@ impl NodeCredit {
 
     /// Resolves the waiting calls that can no longer get credit in time.
     fn give_up(&mut self, now: Instant) {
-        self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
+        self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at <= now);
         if self.short.is_some_and(|since| since + CREDIT_RECALL_TIMEOUT <= now) {
             self.find_empty(now);
         }

@@ -312,6 +312,20 @@ fn partitioned_node_spends_its_allocation_then_refuses_or_trusts() {
 }
 
 #[test]
+fn call_waits_out_a_slow_election_unless_its_account_is_trusted() {
+    for trusts in [false, true] {
+        let mut fixture = Fixture::new("billing = \"prepaid\"\nbalance = \"1.00\"");
+        let mut member = NodeCredit::new(OWN_RUN, fixture.terms(), trusts);
+        assert!(matches!(member.reserve(T0, TODAY, want(50, 50)), ReservationResult::Ask(_)));
+        let elected = T0 + std::time::Duration::from_millis(4_500);
+        member.handle_timeout(elected);
+        assert_eq!(member.waiting(), usize::from(!trusts));
+        let effects = fixture.serve(&mut member, elected);
+        assert!(matches!(effects[..], [Effect::Granted(..)]), "{effects:?}");
+    }
+}
+
+#[test]
 fn releasing_yesterdays_reservation_does_not_raise_todays_allowance() {
     let terms = CreditTerms { credit: None, daily: Some(Money(100)) };
     let mut member = NodeCredit::new(OWN_RUN, terms, false);

@@ -51,6 +51,11 @@ impl IsolationDetector {
         }
     }
 
+    /// For how long the node has been seen without a lease.
+    pub(super) fn time_without_lease(&self) -> Duration {
+        Duration::from_micros(self.lasts.load(Ordering::Relaxed))
+    }
+
     /// Whether the node is isolated.
     pub(super) fn is_long(&self) -> bool {
         self.is_long.load(Ordering::Relaxed)

@@ -34,6 +34,7 @@ impl QuotaCoordinator {
         let limits = Limits::of(trunk);
         let epoch = cluster.replicated().shard(shard).epoch.into();
         let term = QuotaLeaderTerm { epoch, incarnation: cluster.incarnation() };
+        let has_paused = !self.acts;
         self.acts = cluster.acts_for(shard, now);
         let is_over = limits.is_none() || !self.acts && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
         if is_over {
@@ -55,6 +56,9 @@ impl QuotaCoordinator {
         }
         self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
         if !is_new {
+            if has_paused && self.acts {
+                leader.resume_after_pause(now);
+            }
             leader.handle_input(now, quota::leader::QuotaLeaderInput::Members(members));
             leader.resize(now, limits);
         }

@@ -49,8 +49,6 @@ pub(super) struct QuotaShare {
     incarnation: u64,
     policy: WithoutLeader,
     waiting: FxHashMap<QuotaWaitTicket, BoxedChannelWaiter>,
-    /// Waiting calls to reject because this node has rejoined the cluster and lost its quota.
-    refused: Vec<BoxedChannelWaiter>,
     /// This node's lease state at the last check.
     lease: LeaseState,
     /// The number of nodes that share the trunk's limits.
@@ -80,7 +78,6 @@ impl QuotaShare {
             incarnation,
             policy: trunk.without_leader,
             waiting: FxHashMap::default(),
-            refused: Vec::new(),
             lease: LeaseState::Held,
             parts: 1,
             parked: Vec::new(),
@@ -136,14 +133,27 @@ impl QuotaShare {
     }
 
     /// Resets this node's quota of the trunk, which was reclaimed when the node was fenced. Active calls keep their
-    /// channels, and waiting calls are rejected.
+    /// channels, and waiting calls ask again.
     fn restart(&mut self, cluster: &Cluster, now: Instant) {
+        self.park_waiting_calls(now);
         let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
         self.incarnation = cluster.incarnation();
         self.member = QuotaMember::new(cluster.me(), self.incarnation, limits, policy);
         (0..used).for_each(|_| self.member.adopt(now));
         self.armed = None;
-        self.refused.extend(self.waiting.drain().map(|(_, waited)| waited));
+    }
+
+    /// Withdraws the requests of the calls that wait for the coordinator. [`Self::unpark`] repeats them in order.
+    fn park_waiting_calls(&mut self, now: Instant) {
+        let mut tickets: Vec<QuotaWaitTicket> = self.waiting.keys().copied().collect();
+        tickets.sort_unstable();
+        for ticket in tickets {
+            if self.member.cancel(ticket)
+                && let Some(waiter) = self.waiting.remove(&ticket)
+            {
+                self.parked.push((now + MAX_QUOTA_WAIT, waiter));
+            }
+        }
     }
 
     fn go_by(&mut self, lease: LeaseState, cluster: &Cluster) {
@@ -186,6 +196,9 @@ impl QuotaShare {
         if self.lease == LeaseState::Lost {
             return todo;
         }
+        if self.lease == LeaseState::Alone {
+            self.park_waiting_calls(now);
+        }
         for (until, waiter) in std::mem::take(&mut self.parked) {
             match self.try_acquire(now) {
                 Some(AcquireOutcome::Taken) => todo.granted.push(waiter),
@@ -215,7 +228,6 @@ impl QuotaShare {
     /// Collects the pending effects of the state machine that manages this node's quota of the trunk.
     fn todo(&mut self, now: Instant) -> QuotaActions {
         let mut todo = QuotaActions::default();
-        todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, CapacityRefusal::Leader)));
         while let Some(effect) = self.member.poll_effect() {
             match effect {
                 quota::member::Effect::Send { to, request } => todo.send.push((to, request)),
@@ -274,7 +286,7 @@ impl Trunks {
             None if pool_of(&trunk.name).is_some() => self.gate(trunk),
             None => return ChannelAcquisition::Refused(ChannelRefusal::Gone),
         };
-        let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease(now) };
+        let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease_for_quota(now) };
         let (acquired, todo) = gate.share(now, |share| {
             share.go_by(lease, &self.cluster);
             // The lease belongs to this incarnation and does not cover a previous one's quota.
@@ -392,7 +404,7 @@ impl TrunkRuntime {
     /// Handles the timeouts of this node's quota of the trunk, and returns the next deadline.
     pub(super) fn tick(&self, trunks: &Trunks) -> Option<Instant> {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
-        let lease = cluster.lease(now);
+        let lease = cluster.lease_for_quota(now);
         let (unparked, todo) = self.share(now, |share| {
             share.go_by(lease, cluster);
             // As in `acquire`: this incarnation's lease does not cover a previous one's quota.

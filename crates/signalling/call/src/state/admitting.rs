@@ -30,7 +30,7 @@ pub(crate) struct AdmittingState {
 impl AdmittingState {
     /// Creates the state for a caller that has been waiting since `since`.
     pub(crate) fn new(env: &NodeContextWithTime<'_>, since: Instant) -> Self {
-        Self { since, until: env.now.mono + env.settings.max_wait, inquiry: None }
+        Self { since, until: env.now.mono + env.settings.max_admission_wait, inquiry: None }
     }
 
     /// Asks the cluster to verify the original caller ID of a call that a PBX forwards.

@@ -5,11 +5,13 @@
 //! has reported twice: a node that receives a failed node's calls may have replied before the handover, but the sending
 //! node replies after it.
 
+mod catch_up;
 mod ledger;
 mod sharing;
 
 use super::{Limits, NodeIncarnation, QuotaLeaderReply, QuotaLeaderTerm, QuotaMemberRequest};
 use crate::bucket::TokenBucket;
+use catch_up::CatchUp;
 use ledger::{QuotaMemberKey, QuotaMemberRecord, QuotaRecountRound};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
@@ -67,9 +69,9 @@ pub struct QuotaLeader {
     /// Set after a node failed with unknown channel usage: no quota is granted before this time.
     unsettled_until: Option<Instant>,
     settling: Option<QuotaRecountRound>,
-    /// Whether it is certain that no call started on the trunk in the last second before this leader finished
-    /// collecting the nodes' usage.
-    rested: bool,
+    /// The latest time at which a call may have started under an earlier leader; `None` if none did.
+    last_earlier_start: Option<Instant>,
+    catch_up: CatchUp,
     /// The CPS bucket; `None` until all members have reported their quota.
     bucket: Option<TokenBucket>,
     over: bool,
@@ -92,7 +94,8 @@ impl QuotaLeader {
             counting: !limits.is_none(),
             unsettled_until: None,
             settling: (!limits.is_none()).then_some(QuotaRecountRound::FIRST),
-            rested: true,
+            last_earlier_start: None,
+            catch_up: CatchUp::default(),
             bucket: None,
             over: false,
             retry_at: None,
@@ -123,7 +126,9 @@ impl QuotaLeader {
             self.counting = true;
             self.open_round(now, |_, _| true);
         }
-        self.rested |= before.cps.is_none();
+        if before.cps.is_none() {
+            self.last_earlier_start = None;
+        }
         self.bucket = match (self.bucket.take(), limits.cps) {
             (Some(mut bucket), Some(cps)) => {
                 bucket.resize(now, cps);
@@ -132,6 +137,11 @@ impl QuotaLeader {
             (None, _) | (_, None) => None,
         };
         self.share(now);
+    }
+
+    /// Resumes after a time in which the leader received no requests, because its node had no lease.
+    pub fn resume_after_pause(&mut self, now: Instant) {
+        self.catch_up.begin(now);
     }
 
     /// Handles due timers.

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
 #![allow(clippy::print_stdout, reason = "the one who reads a failed test needs its seed")]
 
+mod failover;
 mod random_faults;
 mod rules;
 mod world;

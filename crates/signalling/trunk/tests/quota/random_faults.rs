@@ -7,7 +7,7 @@ use std::time::Duration;
 use trunk::quota::{CapacityRefusal, FAILED_NODE_QUOTA_HOLD_TIME, Limits, MAX_QUOTA_WAIT};
 
 /// Runs a scenario for many seeds and reports the one that failed.
-fn seeds(story: fn(u64)) {
+pub(crate) fn seeds(story: fn(u64)) {
     let given = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let range = given("QUOTA_SEED").map_or(0..given("QUOTA_SEEDS").unwrap_or(1000), |seed| seed..seed + 1);
     for seed in range {

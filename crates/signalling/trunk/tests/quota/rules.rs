@@ -421,7 +421,7 @@ fn node_without_a_lease_gets_the_larger_of_its_held_quota_and_an_even_share() {
 }
 
 #[test]
-fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
+fn a_leader_that_does_not_answer_for_a_whole_failover_is_out_of_reach() {
     let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     let AcquireOutcome::Ask(ticket) = member.try_acquire(T0) else { panic!("nothing is free") };
     let mut now = T0;
@@ -433,7 +433,7 @@ fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
         sent += effects.iter().filter(|effect| matches!(effect, member::Effect::Send { .. })).count();
         assert_eq!(effects.contains(&member::Effect::Denied(ticket, CapacityRefusal::Leader)), member.is_cut_off());
     }
-    assert_eq!((now - T0, sent), (QUOTA_LEADER_TIMEOUT, 14));
+    assert_eq!((now - T0, sent), (QUOTA_LEADER_TIMEOUT, 41));
 }
 
 #[test]
@@ -485,9 +485,9 @@ fn cps_tokens_expire() {
 }
 
 #[test]
-fn a_new_leader_begins_with_an_empty_bucket_if_calls_have_just_started() {
+fn a_new_leaders_bucket_has_been_filling_since_the_last_call_started() {
     let limits = Limits { channels: None, cps: Some(10) };
-    for (ago, starts) in [(Some(Duration::from_millis(999)), 0), (Some(Duration::from_secs(1)), 10), (None, 10)] {
+    for (ago, starts) in [(Some(Duration::from_millis(350)), 3), (Some(Duration::from_secs(1)), 10), (None, 10)] {
         let mut leader = QuotaLeader::new(T0, 9, TERM, limits, &peers(&[1]));
         let need = ChannelsAndCpsTokens { channels: 0, starts: 60 };
         submit(&mut leader, T0, QuotaMemberRequest { round: 1, last_start: ago, ..request(1, 1, 0, 0) });

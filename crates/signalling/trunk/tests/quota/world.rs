@@ -70,7 +70,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    fn clock(&self, now: u64) -> Instant {
+    pub(crate) fn clock(&self, now: u64) -> Instant {
         Instant::from_micros(now + self.offset)
     }
 }
@@ -93,6 +93,8 @@ pub(crate) struct World {
     pub(crate) alone: BTreeSet<u64>,
     /// The longest delay until a node applies a log entry.
     pub(crate) lag: u64,
+    /// Whether the nodes are 40 to 150 ms apart.
+    pub(crate) is_wan: bool,
     /// Calls go on for so long.
     pub(crate) duration: std::ops::Range<u64>,
     pub(crate) starts: Vec<u64>,
@@ -120,6 +122,7 @@ impl World {
             cut: BTreeSet::new(),
             alone: BTreeSet::new(),
             lag: 5 * MILLI,
+            is_wan: false,
             duration: 200 * MILLI..2 * SECOND,
             starts: Vec::new(),
             denied: Vec::new(),
@@ -316,9 +319,17 @@ impl World {
         }
         for _ in 0..1 + u64::from(self.rng.percent(self.impairments.doubled)) {
             let worst = if self.rng.percent(self.impairments.late) { 900 * MILLI } else { 4 * MILLI };
-            let at = self.now + self.rng.within(100..worst);
+            let at = self.now + self.distance(from, to) + self.rng.within(100..worst);
             self.schedule(at, event(to));
         }
+    }
+
+    /// The one-way delay between two nodes.
+    fn distance(&self, from: u64, to: u64) -> u64 {
+        if !self.is_wan || from == to {
+            return 0;
+        }
+        [75 * MILLI, 20 * MILLI, 45 * MILLI][usize::try_from((from + to) % 3).unwrap()]
     }
 
     /// A call is offered to a node.

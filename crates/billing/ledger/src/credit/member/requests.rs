@@ -4,7 +4,7 @@ use super::{CreditWaitTicket, Effect, NodeCredit};
 use crate::credit::money::Money;
 use crate::credit::request::{BalanceAndDailyAmounts, CreditRequest, CreditStanding};
 use crate::credit::terms::LimitScope;
-use crate::credit::{LEDGER_TIMEOUT, MIN_CREDIT_REQUEST_INTERVAL};
+use crate::credit::{LEDGER_TIMEOUT, MIN_CREDIT_REQUEST_INTERVAL, TRUSTED_LEDGER_TIMEOUT};
 use primitives::clock::Instant;
 
 /// A node that names its spare credit asks for at most this fraction (1/n) of the free credit.
@@ -13,15 +13,10 @@ const FREE_CREDIT_DIVISOR: i64 = 8;
 /// The credit request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingCreditRequest {
-    since: Instant,
+    /// When the ledger counts as unreachable, unless it has answered.
+    pub(super) lost_at: Instant,
     /// The last of the waiting calls for which this request asks for credit.
     through: Option<CreditWaitTicket>,
-}
-
-impl PendingCreditRequest {
-    pub(super) fn lost_at(&self) -> Instant {
-        self.since + LEDGER_TIMEOUT
-    }
 }
 
 impl NodeCredit {
@@ -155,7 +150,8 @@ impl NodeCredit {
         self.has_inherited = false;
         self.sequence += 1;
         let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
-        self.open = Some(PendingCreditRequest { since: now, through });
+        let timeout = if self.trusts { TRUSTED_LEDGER_TIMEOUT } else { LEDGER_TIMEOUT };
+        self.open = Some(PendingCreditRequest { lost_at: now + timeout, through });
         let bundled = self.inherited.iter().map(|(node, spent)| (*node, spent.today - spent.balance));
         self.effects.push_back(Effect::Enter(CreditRequest {
             run: self.run,

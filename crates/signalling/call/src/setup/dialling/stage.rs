@@ -141,7 +141,7 @@ impl DialStage {
         }
         core.note(TraceNote::attempt(attempt.number, &attempt.plan));
         core.reserve(env, &attempt);
-        Self::Acquiring { attempt, until: env.now.mono + env.settings.max_wait }
+        Self::Acquiring { attempt, until: env.now.mono + env.settings.max_admission_wait }
     }
 
     pub(super) fn attempt(&self) -> &CallAttempt {

@@ -37,6 +37,8 @@ pub(super) struct QuotaMemberRecord {
     settling: Option<QuotaRecountRound>,
     /// The sequence number of the node's latest quota request.
     pub(super) sequence: u64,
+    /// When that request first arrived.
+    pub(super) requested_at: Instant,
     /// Upper bound on the channels that the member holds.
     pub(super) held: u32,
     /// Channels in use, as last reported.
@@ -66,6 +68,7 @@ impl QuotaMemberRecord {
             fenced_at: None,
             settling: None,
             sequence: 0,
+            requested_at: Instant::ORIGIN,
             held: 0,
             used: 0,
             lent: 0,
@@ -183,6 +186,7 @@ impl QuotaLeader {
         let Some(entry) = self.members.get_mut(&key) else { return };
         let first = entry.sequence == 0;
         entry.sequence = request.sequence;
+        entry.requested_at = now;
         entry.held = request.held.channels;
         entry.used = request.used;
         entry.answered = entry.answered.max(request.round);
@@ -190,8 +194,9 @@ impl QuotaLeader {
         entry.stock = request.stock;
         entry.round = 0;
         entry.answer = None;
-        if first && request.last_start.is_some_and(|ago| ago < Duration::from_secs(1)) {
-            self.rested = false;
+        let last_start = request.last_start.map(|ago| time_before(now, ago));
+        if self.bucket.is_none() {
+            self.last_earlier_start = self.last_earlier_start.max(last_start);
         }
         let spent = if first { 0 } else { request.started.saturating_sub(entry.started) };
         let spent = u32::try_from(spent).unwrap_or(u32::MAX).min(entry.lent);
@@ -203,9 +208,7 @@ impl QuotaLeader {
             entry.lent_until = now + CPS_TOKEN_LIFETIME;
         }
         if let Some(bucket) = &mut self.bucket {
-            let ago = request.last_start.unwrap_or_default();
-            let ago = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
-            bucket.spend(now, spent, Instant::from_micros(now.as_micros().saturating_sub(ago)));
+            bucket.spend(now, spent, last_start.unwrap_or(now));
             bucket.give_back(now, back);
         }
     }
@@ -234,7 +237,7 @@ impl QuotaLeader {
     /// using. Other nodes may be taking over its calls right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
         self.unsettled_until = self.unsettled_until.max(Some(at + FAILED_NODE_QUOTA_HOLD_TIME));
-        self.rested = false;
+        self.last_earlier_start = self.last_earlier_start.max(Some(at));
     }
 
     /// Removes state that has expired: fenced nodes whose quota was released, waits for unreachable nodes, and CPS
@@ -279,4 +282,9 @@ impl QuotaLeader {
         self.settling = self.settling.filter(|settling| !done(settling));
         self.members.retain(|_, entry| !entry.settling.as_ref().is_some_and(done));
     }
+}
+
+fn time_before(now: Instant, ago: Duration) -> Instant {
+    let ago = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
+    Instant::from_micros(now.as_micros().saturating_sub(ago))
 }

@@ -11,6 +11,11 @@ use crate::quota::{
     QuotaLeaderReply,
 };
 use primitives::clock::Instant;
+use std::time::Duration;
+
+/// During a catch-up, a request waits this long for a CPS token. Its next retransmission is then answered with none, and
+/// the member asks anew, because tokens expire relative to the request.
+const MAX_CPS_TOKEN_WAIT: Duration = Duration::from_millis(100);
 
 /// The decision on one request.
 struct QuotaGrantDecision {
@@ -29,9 +34,10 @@ impl QuotaLeader {
         self.close_census(now);
         self.watch_limit(now);
         let mut left = ChannelsAndCpsTokens { channels: self.pool(), starts: self.startable(now) };
+        self.check_backlog();
         let mut verdicts = Vec::new();
         for key in std::mem::take(&mut self.queue) {
-            match self.judge(key, &mut left) {
+            match self.judge(now, key, &mut left) {
                 Some(verdict) => verdicts.push(verdict),
                 None => self.queue.push_back(key),
             }
@@ -54,10 +60,25 @@ impl QuotaLeader {
         {
             self.counting = false;
         }
-        if !self.counting && self.bucket.is_none() {
-            let make = if self.rested { TokenBucket::full } else { TokenBucket::empty };
-            self.bucket = self.limits.cps.map(|cps| make(cps, now));
+        if self.counting || self.bucket.is_some() {
+            return;
         }
+        let Some(cps) = self.limits.cps else { return };
+        match self.last_earlier_start {
+            // At worst that call took the last token, and the bucket has been filling since.
+            Some(last_start) => {
+                self.bucket = Some(TokenBucket::empty(cps, last_start));
+                self.catch_up.begin(now);
+            }
+            None => self.bucket = Some(TokenBucket::full(cps, now)),
+        }
+    }
+
+    fn check_backlog(&mut self) {
+        let Some(cps) = self.limits.cps else { return };
+        let requesters = self.queue.iter().filter_map(|key| self.members.get(key));
+        let waiting_calls = requesters.map(|entry| u64::from(entry.need.starts)).sum();
+        self.catch_up.check_backlog(waiting_calls, cps);
     }
 
     /// Recalls idle quota, and stops nodes from reusing freed channels, when together they hold more than the trunk's
@@ -85,7 +106,12 @@ impl QuotaLeader {
 
     /// Decides a node's request for channels and call starts, given the unallocated amount `left`; `None` if it cannot
     /// be decided yet.
-    fn judge(&self, key: QuotaMemberKey, left: &mut ChannelsAndCpsTokens) -> Option<QuotaGrantDecision> {
+    fn judge(
+        &mut self,
+        now: Instant,
+        key: QuotaMemberKey,
+        left: &mut ChannelsAndCpsTokens,
+    ) -> Option<QuotaGrantDecision> {
         let entry = self.members.get(&key)?;
         if entry.need.is_none() {
             return Some(QuotaGrantDecision { key, granted: ChannelsAndCpsTokens::default(), short: None });
@@ -94,14 +120,28 @@ impl QuotaLeader {
             return None;
         }
         let lack = entry.need.less(*left);
+        // A call needs both a channel and a CPS token, so it gets neither if one is lacking.
+        let calls = lack.channels.max(lack.starts);
+        let granted = entry.need.less(ChannelsAndCpsTokens { channels: calls, starts: calls });
+        if lack.channels > 0 && self.members.values().any(QuotaMemberRecord::is_uncertain) {
+            // A failed node's channels are about to return.
+            self.catch_up.begin(now);
+            *left = left.less(entry.need);
+            return None;
+        }
+        if lack.starts > lack.channels && self.catch_up.is_running(now) {
+            self.catch_up.note_shortage(now);
+            if granted.starts == 0 && now.since(entry.requested_at) < MAX_CPS_TOKEN_WAIT {
+                return None;
+            }
+            *left = left.less(granted);
+            return Some(QuotaGrantDecision { key, granted, short: None });
+        }
         if !lack.is_none() && !self.is_exhausted(key, lack, entry.round) {
             // Reserve the needed quota, so that later requests cannot starve this one.
             *left = left.less(entry.need);
             return None;
         }
-        // A call needs both a channel and a CPS token, so it gets neither if one is lacking.
-        let calls = lack.channels.max(lack.starts);
-        let granted = entry.need.less(ChannelsAndCpsTokens { channels: calls, starts: calls });
         *left = left.less(granted);
         let refusal = if lack.channels > 0 { CapacityRefusal::Channels } else { CapacityRefusal::Rate };
         Some(QuotaGrantDecision { key, granted, short: (!lack.is_none()).then_some(refusal) })
@@ -111,8 +151,7 @@ impl QuotaLeader {
     /// arrived, that it has no unused quota of the kind in `lack` (channels or CPS tokens).
     fn is_exhausted(&self, key: QuotaMemberKey, lack: ChannelsAndCpsTokens, round: u64) -> bool {
         let silent = |entry: &QuotaMemberRecord| entry.could_give(lack) && (round == 0 || entry.answered < round);
-        let waits_for = |entry: &QuotaMemberRecord| lack.channels > 0 && entry.is_uncertain();
-        !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
+        !self.members.iter().any(|(other, entry)| *other != key && silent(entry))
     }
 
     /// Adds spare channels and CPS tokens to the grants in `verdicts`, for nodes that asked for a reserve. They come
