@@ -687,8 +687,8 @@ groups:
         annotations:
           summary: "{{ $labels.node }} in {{ $labels.site }} cannot store CDRs and has stopped accepting calls"
           description: >-
-            The disk is full or failing, so calls go to other nodes. Free space by moving old files out of data_dir/cdr,
-            or replace a failing disk.
+            The disk is full, failing or too slow, so calls go to other nodes. Free space by moving old files out of
+            data_dir/cdr, or replace the disk.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#cdrnotstoring"
       - alert: CdrFailed
         expr: |

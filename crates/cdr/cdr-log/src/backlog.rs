@@ -207,7 +207,7 @@ mod tests {
             let mut log = Log::open(&folder, std::sync::Arc::default()).expect("empty");
             let file = folder.create(1, 0).expect("memory");
             file.write(SEGMENT_HEADER).expect("memory");
-            log.begin(1, file, SegmentInfo::default());
+            log.begin(1, file, SegmentInfo::default(), 0);
             Self(log)
         }
 

@@ -24,6 +24,7 @@ struct MemoryFiles {
     /// Free bytes; `None` is unlimited.
     room: Option<usize>,
     refuses_syncs: bool,
+    is_stalled: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -41,7 +42,17 @@ impl MemoryFolder {
     pub fn image(&self) -> Self {
         let image = Self(Arc::new(Mutex::new(self.0.lock().clone())));
         image.lose_unsynced();
+        image.set_stalled(false);
         image
+    }
+
+    /// Simulates a disk that completes no write or sync until this is called with `false`.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.0.lock().is_stalled = is_stalled;
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.0.lock().is_stalled
     }
 
     /// Simulates a machine crash, not just a process crash: discards unsynced data.

@@ -1,8 +1,8 @@
 //! CDR storage: exactly one final row per call, despite any crash. This crate does not depend on SIP or call actors: it
 //! receives rows, and queries other nodes through [`ClusterAccess`].
 //!
-//! A row is in the [log] before the message it accounts for is sent. It is written immediately, which survives a
-//! process crash, and synced in groups every [`DISK_SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
+//! A row is in the [log] before the message it accounts for is sent. A thread writes it at once, which survives a
+//! process crash, and it is synced in groups every [`DISK_SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
 //! ([`replication`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
 //! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
 //! closed, synced and renamed.
@@ -32,6 +32,7 @@ mod removed_nodes;
 mod replica_restore;
 mod replication;
 mod row_charges;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -140,18 +141,21 @@ impl Handle {
         })
     }
 
-    /// Stores a CDR, which survives a process crash once this returns. If the disk write fails, the CDR is buffered
-    /// until it succeeds, and [`Handle::stores`] returns false.
+    /// Stores a CDR without waiting for a slow disk. Otherwise, an answer or an end time survives a process crash once
+    /// this returns, and anything else a millisecond later. While the disk stalls or fails, the CDR is buffered, and
+    /// [`Handle::stores`] turns false.
     ///
     /// # Errors
     /// [`Error::Storage`] if the buffer is full; the CDR is lost.
     pub fn put(&self, record: &CdrOperation) -> Result<(), Error> {
         match record {
-            CdrOperation::Open(row) => self.outbox.put_open(row),
-            CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row),
-            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended(row),
-            CdrOperation::Close(row) => self.outbox.put_closed(row),
+            CdrOperation::Open(row) => self.outbox.put_open(row)?,
+            CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row)?,
+            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended(row)?,
+            CdrOperation::Close(row) => return self.outbox.put_closed(row),
         }
+        self.outbox.writer.wait_briefly_for_write();
+        Ok(())
     }
 
     /// Stores a finished CDR row without releasing it for export, because another node may write the same row. The row
@@ -316,7 +320,7 @@ impl Handle {
         self.outbox.state().is_disowned = true;
     }
 
-    /// Whether CDRs are being stored and there is space for a new call's. Cheap, because it is checked for every call.
+    /// Whether CDRs are being stored in time and there is space for a new call's. Cheap, because it is checked for every call.
     #[must_use]
     pub fn stores(&self) -> bool {
         self.outbox.stores()
@@ -525,7 +529,7 @@ impl Actor for CdrActor {
             }
             CdrActorMessage::Sync => {
                 // A disk error must not end live calls, so log it and retry.
-                if let Err(error) = apart(outbox, |outbox| outbox.tick()).await? {
+                if let Err(error) = stall::sync_and_watch(outbox).await? {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
@@ -608,7 +612,10 @@ async fn apart<T: Send + 'static>(
     outbox: Arc<Outbox>,
     work: impl FnOnce(&Outbox) -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    if !outbox.disk().blocks() {
+    if let folder::SegmentDir::Memory(memory) = outbox.disk() {
+        while memory.is_stalled() {
+            tokio::time::sleep(DISK_SYNC_INTERVAL).await;
+        }
         return Ok(work(&outbox));
     }
     tokio::task::spawn_blocking(move || work(&outbox)).await

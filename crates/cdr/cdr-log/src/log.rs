@@ -1,5 +1,5 @@
-//! The append-only CDR log, in segments. An entry survives a process crash once written, and a machine crash once
-//! synced.
+//! The append-only CDR log, in segments. Appending only queues an entry in memory. It survives a process crash once
+//! written (`outbox/writer.rs`), and a machine crash once synced.
 //!
 //! Changes are applied to an in-memory table, except for finished rows, which readers fetch from the segments, each
 //! with its own cursor (`outbox/reader.rs`). The table is rewritten after the start of each segment, so older segments
@@ -46,6 +46,8 @@ const SEGMENT_BYTES: u64 = 32 << 20;
 const SEGMENT_BYTES: u64 = 16 << 10;
 /// The bytes of the log's in-memory table that are rewritten into a new segment at a time.
 const SEGMENT_REWRITE_CHUNK_BYTES: usize = 64 << 10;
+/// About the most bytes in one write to a segment.
+const MAX_WRITE_BYTES: usize = 256 << 10;
 /// The name under which the CSV export stores its cursor in the log.
 pub(crate) const CSV_READER_NAME: &str = "files";
 /// Beyond this log size, a segment is kept only while the CSV export still needs it. Other readers can get older rows
@@ -72,6 +74,8 @@ pub(crate) struct Log {
     refuses: Arc<AtomicBool>,
     /// The number of the next entry.
     next: u64,
+    /// Entries below this number are in the active segment or an earlier one.
+    written: u64,
     /// Entries below this number are synced.
     synced: u64,
     /// The entries from `synced` on, which may not be on disk.
@@ -85,6 +89,21 @@ pub(crate) struct Log {
     carrying: Option<Vec<u8>>,
     /// The segments from this number on contain everything needed to rebuild the log's in-memory table.
     whole_from: u64,
+}
+
+/// Entries that are to be appended to the active segment.
+pub(crate) struct PendingWrite {
+    file: SegmentFile,
+    bytes: Vec<u8>,
+    /// The number of the entry after them.
+    next: u64,
+}
+
+impl PendingWrite {
+    /// Writes the entries, which may block for as long as the disk stalls.
+    pub(crate) fn write(&self) -> std::io::Result<()> {
+        self.file.write(&self.bytes)
+    }
 }
 
 /// Segment metadata.
@@ -163,32 +182,26 @@ impl Log {
         entry.changes.into_iter().for_each(|op| self.apply(op));
     }
 
-    /// Appends a batch of changes to the CDR log as one atomic entry, and passes that entry to `note`. On return, the
-    /// changes survive a process crash, unless disk writes are [failing](Self::is_behind).
+    /// Appends a batch of changes to the CDR log as one atomic entry, and passes that entry to `note`. It does not
+    /// touch the disk.
     pub(crate) fn append(
         &mut self,
         batch: KeyValueBatch,
         note: impl FnOnce(&Bytes, &[KeyValueOp]),
     ) -> Result<(), Error> {
-        let entry = self.write(&batch.0)?;
+        let entry = self.queue(&batch.0)?;
         note(&entry, &batch.0);
         batch.0.into_iter().for_each(|op| self.apply(op));
         Ok(())
     }
 
-    fn write(&mut self, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
+    fn queue(&mut self, changes: &[KeyValueOp]) -> Result<Bytes, Error> {
         if self.recent_bytes > MAX_UNWRITTEN_BYTES {
             return Err(failed("too many writes are waiting for the disk"));
         }
         let entry = encode(self.next, self.synced, changes)?;
-        match self.file.as_ref().map(|file| file.write(&entry)) {
-            Some(Ok(())) => {
-                if let Some(mut present) = self.segments.last_entry() {
-                    present.get_mut().bytes += entry.len() as u64;
-                }
-            }
-            Some(Err(error)) => self.refuse(&error),
-            None => metrics::counter!("tandem_cdr_failed_total").increment(1),
+        if self.is_behind() {
+            metrics::counter!("tandem_cdr_failed_total").increment(1);
         }
         self.next += 1;
         self.recent_bytes += entry.len();
@@ -199,6 +212,31 @@ impl Log {
             tracing::error!("cdr: the disk is too slow; rejecting new calls until it catches up");
         }
         Ok(entry)
+    }
+
+    /// Whether entries wait to be written to a working segment.
+    pub(crate) const fn has_pending_write(&self) -> bool {
+        self.file.is_some() && self.written < self.next
+    }
+
+    /// The oldest of those entries. The active segment must not change until [`Self::finish_write`].
+    pub(crate) fn pending_write(&self) -> Option<PendingWrite> {
+        if !self.has_pending_write() {
+            return None;
+        }
+        let (bytes, next) = self.recent(self.written, MAX_WRITE_BYTES);
+        Some(PendingWrite { file: self.file.clone()?, bytes, next })
+    }
+
+    /// Records the result of a write.
+    pub(crate) fn finish_write(&mut self, write: &PendingWrite, result: std::io::Result<()>) {
+        if let Err(error) = result {
+            return self.refuse(&error);
+        }
+        self.written = write.next;
+        if let Some(mut active) = self.segments.last_entry() {
+            active.get_mut().bytes += write.bytes.len() as u64;
+        }
     }
 
     fn apply(&mut self, op: KeyValueOp) {
@@ -254,9 +292,19 @@ impl Log {
         self.file.is_none()
     }
 
-    /// The active file and the number of the next entry.
-    pub(crate) fn present(&self) -> (Option<SegmentFile>, u64) {
-        (self.file.clone(), self.next)
+    /// The active segment's file; `None` while disk writes fail.
+    pub(crate) fn active_file(&self) -> Option<SegmentFile> {
+        self.file.clone()
+    }
+
+    /// The number of the next entry.
+    pub(crate) const fn next_entry(&self) -> u64 {
+        self.next
+    }
+
+    /// Entries below this number are written.
+    pub(crate) const fn written(&self) -> u64 {
+        self.written
     }
 
     /// Entries below this number are synced.
@@ -291,9 +339,10 @@ impl Log {
         (bytes, next)
     }
 
-    /// The entries held only in memory while disk writes fail.
+    /// The entries that may exist only in memory.
     pub(crate) fn unwritten(&self) -> impl Iterator<Item = &Bytes> {
-        self.recent.iter().filter(|_| self.is_behind())
+        let on_disk = if self.is_behind() { 0 } else { self.written - self.synced };
+        self.recent.iter().skip(usize::try_from(on_disk).unwrap_or(usize::MAX))
     }
 
     /// Allocates the next segment number, and estimates the segment's initial size.
@@ -302,8 +351,9 @@ impl Log {
         (self.last_number, self.recent_bytes as u64 + self.table_bytes)
     }
 
-    /// Makes this the active segment. It must already contain all unsynced entries.
-    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: SegmentInfo) {
+    /// Makes this the active segment. It must already contain the unsynced entries below `written`.
+    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: SegmentInfo, written: u64) {
+        self.written = written;
         if let Some(mut former) = self.segments.last_entry() {
             former.get_mut().rows = self.next_row;
         }
@@ -368,7 +418,7 @@ impl Log {
         }
         let behind = next.clone().unwrap_or_else(|| vec![u8::MAX]);
         page.insert(0, KeyValueOp::DeleteRange(from, behind));
-        self.write(&page)?;
+        self.queue(&page)?;
         self.carrying = next;
         Ok(self.carrying.is_some())
     }

@@ -16,6 +16,7 @@ pub(crate) mod sinks;
 mod teardowns;
 mod undecided;
 mod unmirrored;
+mod writer;
 
 use super::Options;
 use super::backlog::ReplicationBacklog;
@@ -40,6 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
+use writer::{SegmentWriter, WriterState};
 
 /// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
 /// billed time.
@@ -54,7 +56,8 @@ const BASE_DISK_RESERVE_BYTES: u64 = 1 << 20;
 pub(crate) struct Outbox {
     pub(crate) options: Options,
     disk: SegmentDir,
-    state: Mutex<OutboxState>,
+    state: Arc<Mutex<OutboxState>>,
+    pub(crate) writer: Arc<SegmentWriter>,
     /// Serialises syncs and segment creation. Never acquire it while holding `state`.
     pub(super) forcing: Mutex<()>,
     /// The progress of the CSV export. This lock is held while files are written.
@@ -65,6 +68,8 @@ pub(crate) struct Outbox {
     pub(super) has_room: AtomicBool,
     /// Whether some log entries exist only in memory because disk writes fail.
     refuses: Arc<AtomicBool>,
+    /// Whether the current sync, or else the last one, is overdue.
+    pub(crate) is_stalled: AtomicBool,
     /// Whether this node is unable to merge its observations with the other nodes.
     pub(crate) is_cut_off: AtomicBool,
     opened: Now,
@@ -112,6 +117,7 @@ pub(crate) struct OutboxState {
     mirrored: Option<(String, String)>,
     /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
+    writer: WriterState,
     written: Arc<WriteSignals>,
 }
 
@@ -161,10 +167,13 @@ impl Outbox {
         };
         let refuses = Arc::new(AtomicBool::new(false));
         let log = Log::open(&disk, Arc::clone(&refuses))?;
-        let state = OutboxState::new(log, ReplicationBacklog::new(options.alone));
+        let state = OutboxState::new(log, ReplicationBacklog::new(options.alone), WriterState::new(&disk));
+        let written = Arc::clone(&state.written);
+        let state = Arc::new(Mutex::new(state));
         let outbox = Self {
-            written: Arc::clone(&state.written),
-            state: Mutex::new(state),
+            written,
+            writer: SegmentWriter::start(Arc::clone(&state), &disk).map_err(failed)?,
+            state,
             options,
             disk,
             forcing: Mutex::default(),
@@ -172,6 +181,7 @@ impl Outbox {
             new_files: tokio::sync::broadcast::Sender::new(64),
             has_room: AtomicBool::new(true),
             refuses,
+            is_stalled: AtomicBool::new(false),
             is_cut_off: AtomicBool::new(false),
             opened: supervise::now(),
             beaten: AtomicU64::new(0),
@@ -186,7 +196,7 @@ impl Outbox {
         Ok(outbox)
     }
 
-    /// Locks the state. Hold it briefly, because every call needs it, and never lock twice in one statement.
+    /// Locks the state. Every call needs it, so never hold it during disk I/O. Never lock twice in one statement.
     pub(crate) fn state(&self) -> MutexGuard<'_, OutboxState> {
         self.state.lock()
     }
@@ -208,7 +218,9 @@ impl Outbox {
 
     /// Whether the final CDRs of all established calls and of a new call can be stored.
     pub(crate) fn stores(&self) -> bool {
-        self.has_room.load(Ordering::Relaxed) && !self.refuses.load(Ordering::Acquire)
+        self.has_room.load(Ordering::Relaxed)
+            && !self.refuses.load(Ordering::Acquire)
+            && !self.is_stalled.load(Ordering::Relaxed)
     }
 
     /// The directory of the CSV files.
@@ -283,6 +295,12 @@ impl Outbox {
     }
 }
 
+impl Drop for Outbox {
+    fn drop(&mut self) {
+        self.writer.stop();
+    }
+}
+
 impl OpenRowIndex {
     /// After a failed attempt, builds the CDR row that becomes the call's final one if the process crashes now, because
     /// every call that has rows needs a final one. Returns `None` if the call already has a provisional row from being
@@ -313,7 +331,7 @@ impl OpenRowIndex {
 }
 
 impl OutboxState {
-    fn new(log: Log, lag: ReplicationBacklog) -> Self {
+    fn new(log: Log, lag: ReplicationBacklog, writer: WriterState) -> Self {
         Self {
             log,
             lag,
@@ -330,6 +348,7 @@ impl OutboxState {
             sink_backlog_limit: 0,
             mirrored: None,
             left_teardowns: Vec::new(),
+            writer,
             written: Arc::default(),
         }
     }
@@ -352,13 +371,15 @@ impl OutboxState {
         }
         self.written.sync.notify_one();
         self.written.replication.notify_one();
-        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
+        self.log.append(batch, |entry, changes| self.lag.note(entry, changes))?;
+        self.start_writing();
+        Ok(())
     }
 
     /// Starts rebuilding the replica from the current rows and all later changes.
     pub(crate) fn begin_copy(&mut self) {
         self.lag.begin();
-        // Rows that failed to be written cannot be read from the segments.
+        // Rows that are not written yet cannot be read from the segments.
         for entry in self.log.unwritten() {
             self.lag.note(entry, &changes(entry));
         }

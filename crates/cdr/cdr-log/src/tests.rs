@@ -12,6 +12,7 @@ mod posting;
 mod prices;
 mod readers;
 mod replicas;
+mod stalls;
 
 use super::*;
 use crate::finished_row::{FinishedRow, OriginNode};

@@ -475,7 +475,11 @@ impl IncomingMessageHandler for SipDispatcher {
             return counters::reject("malformed");
         }
         self.calls.cluster.reach.hear(bytes, || self.sender(bytes, flow));
-        if !flow.transport.is_reliable() && self.calls.stall.is_stale(supervise::now().mono) {
+        // A BYE is never outdated, and its sender may have stopped retransmitting it.
+        if !flow.transport.is_reliable()
+            && self.calls.stall.is_stale(supervise::now().mono)
+            && !bytes.starts_with(b"BYE ")
+        {
             return counters::reject("stalled");
         }
         if self.answer_stun(bytes, flow) {

@@ -166,8 +166,9 @@ pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
 }
 
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
-pub(crate) fn keep_drained(data_dir: &Path) {
-    if let Err(error) = fs::remove_file(data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE)) {
+pub(crate) async fn keep_drained(data_dir: &Path) {
+    let mark = data_dir.join(SHUTDOWN_DRAIN_MARKER_FILE);
+    if let Err(error) = supervise::blocking(move || fs::remove_file(mark)).await {
         tracing::warn!(%error, "drain: failed to remove {SHUTDOWN_DRAIN_MARKER_FILE} from data_dir; the node will not stay drained after a restart");
     }
 }
@@ -190,7 +191,8 @@ async fn undrain(here: &Calls, mark: &Path) {
         }
         sleep(UNDRAIN_RETRY_INTERVAL).await;
     }
-    match fs::remove_file(mark) {
+    let path = mark.to_owned();
+    match supervise::blocking(move || fs::remove_file(path)).await {
         // A shutdown that began meanwhile also drains, and relies on the marker.
         Ok(()) if ends() => write_mark(mark.to_owned()).await,
         Ok(()) => tracing::info!("drain: this node is back in service"),

@@ -304,7 +304,7 @@ impl UplinkMonitor {
             // A starved node's lease has often just expired when it gets to run.
             let has_quorum = is_starved || cluster.holds_lease(supervise::now().mono);
             if cluster.reach.is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(is_own_drain) {
-                shutdown::keep_drained(data_dir);
+                shutdown::keep_drained(data_dir).await;
             } else if is_wanted && !shutdown::is_draining(here) && has_quorum {
                 // Set this first, because a request that times out may still be committed.
                 *is_own_drain = true;

@@ -1,5 +1,5 @@
 //! Detects process stalls, such as hypervisor pauses, after which queued datagrams are stale. An INVITE's sender has
-//! failed over to another node and would get a second call; in-dialog senders retransmit.
+//! failed over to another node and would get a second call; in-dialog senders retransmit. A BYE is never stale.
 //!
 //! A paused VM may not see the stall on its monotonic clock, since kvm-clock stops too. It shows once the wall clock is
 //! corrected.
@@ -118,11 +118,11 @@ impl ProcessStallDetector {
             );
         }
         if since > PROCESS_STALL_THRESHOLD {
-            tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets");
+            tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets, except BYEs");
         } else if by_wall {
             tracing::warn!(
                 ahead = ?(wall_since - since),
-                "the wall clock jumped ahead, so this machine may have been paused and its calls taken over; dropping the packets queued in its sockets"
+                "the wall clock jumped ahead, so this machine may have been paused and its calls taken over; dropping the packets queued in its sockets, except BYEs"
             );
         }
         by_wall

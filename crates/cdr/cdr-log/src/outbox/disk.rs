@@ -12,8 +12,7 @@ use std::time::Duration;
 const MIN_FREE_BYTES: u64 = 8 << 20;
 /// Extra preallocation per segment, enough for a few seconds on a busy node.
 const EXTRA_PREALLOC_BYTES: u64 = 4 << 20;
-/// The size of the chunks in which unsynced entries are copied into a new segment. The last chunk is written under the
-/// lock that all calls need.
+/// The size of the chunks in which unsynced entries are copied into a new segment.
 const SEGMENT_COPY_CHUNK_BYTES: usize = 256 << 10;
 
 impl Outbox {
@@ -23,7 +22,7 @@ impl Outbox {
         let pause = Duration::from_millis(due_ms.saturating_sub(self.steady().0)).saturating_sub(lead);
         let is_synced = || {
             let state = self.state();
-            state.log.synced() >= state.log.present().1
+            state.log.synced() >= state.log.next_entry()
         };
         let written = async {
             while is_synced() {
@@ -59,16 +58,17 @@ impl Outbox {
     /// Syncs everything written so far. Syncs run one at a time, and each serves all waiting callers.
     ///
     /// A second concurrent sync would wait for the first while locking the file's last page, which the next change is
-    /// written to. A call would then be blocked by a disk busy with other work.
+    /// written to.
     pub(crate) fn force(&self) -> Result<(), Error> {
-        let (_, wanted) = self.state().log.present();
+        let wanted = self.state().log.next_entry();
         let _one_at_a_time = self.forcing.lock();
+        self.writer.write_pending();
         let (file, next) = {
             let state = self.state();
             if state.log.synced() >= wanted && !state.log.is_behind() {
                 return Ok(());
             }
-            state.log.present()
+            (state.log.active_file(), state.log.written())
         };
         match file {
             Some(file) => self.force_file(&file, next),
@@ -115,24 +115,23 @@ impl Outbox {
         begun
     }
 
-    /// Writes the unsynced entries and makes the segment active. Returns the number of the next entry.
+    /// Writes the unsynced entries and makes the segment active. Returns the number of the entry after them.
     fn fill(&self, number: u64, file: &SegmentFile, room: u64) -> Result<u64, Error> {
-        let (mut bytes, mut next) = (SEGMENT_HEADER.len(), self.state().log.synced());
+        let _no_other_write = self.writer.pause();
+        let mut next = self.state().log.synced();
+        let wanted = self.state().log.next_entry();
+        let mut bytes = SEGMENT_HEADER.len();
         file.write(SEGMENT_HEADER).map_err(failed)?;
-        loop {
+        while next < wanted {
             let (piece, behind) = self.state().log.recent(next, SEGMENT_COPY_CHUNK_BYTES);
             file.write(&piece).map_err(failed)?;
-            (bytes, next) = (bytes + piece.len(), behind);
-            // Write the entries added meanwhile under the lock, so that none is missed before the switch.
-            let mut state = self.state();
-            let (rest, behind) = state.log.recent(next, SEGMENT_COPY_CHUNK_BYTES);
-            if behind == state.log.present().1 {
-                file.write(&rest).map_err(failed)?;
-                let segment = SegmentInfo::new((bytes + rest.len()) as u64, room);
-                state.log.begin(number, file.clone(), segment);
-                return Ok(behind);
-            }
+            bytes += piece.len();
+            next = behind;
         }
+        let mut state = self.state();
+        state.log.begin(number, file.clone(), SegmentInfo::new(bytes as u64, room), next);
+        state.start_writing();
+        Ok(next)
     }
 
     /// Checks that there is space for the final CDRs of all established calls.
@@ -156,7 +155,7 @@ impl Outbox {
         }
         let (file, last, wanted) = {
             let state = self.state();
-            (state.log.present().0, state.log.last_segment(), state.wanted_room())
+            (state.log.active_file(), state.log.last_segment(), state.wanted_room())
         };
         let (Some(file), Some((number, segment))) = (file, last) else { return Ok(()) };
         if segment.room >= segment.bytes + wanted {
@@ -180,6 +179,7 @@ impl Outbox {
         // Continue even if rotation fails on a full disk, because the segments removed below may be what fills it.
         let begun = if is_long { self.begin_next() } else { Ok(()) };
         while self.has_room.load(Ordering::Relaxed) && self.state().log.carry()? {
+            self.writer.write_pending();
             pace.rest();
         }
         self.force()?;
@@ -207,6 +207,7 @@ impl Outbox {
         use crate::folder::SegmentDir;
         let SegmentDir::Disk(folder) = self.disk() else { panic!("it is in memory") };
         let full = std::fs::File::open("/dev/full").expect("there");
+        self.writer.write_pending();
         self.state().log.write_to(SegmentFile::Disk(std::sync::Arc::new(full)));
         let (folder, away) = (folder.clone(), folder.with_extension("away"));
         std::fs::rename(&folder, &away).expect("renamed");

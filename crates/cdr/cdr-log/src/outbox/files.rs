@@ -230,6 +230,7 @@ impl Outbox {
     /// Simulates an export that crashes just after renaming its file.
     pub(crate) fn stop_after_naming(&self) -> Result<(), Error> {
         let (mut pace, mut files) = (ExportThrottle::unthrottled(), self.files.lock());
+        self.writer.write_pending();
         let mut reader = files.reader.clone();
         let Some(batch) = self.next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
         self.write_file(&mut files, &batch, &mut pace).map(drop)

@@ -56,6 +56,7 @@ impl Outbox {
     /// The local finished rows, including exported ones that are still in the log.
     fn finished_names(&self) -> Result<FxHashSet<OpenRowId>, Error> {
         let mut names = FxHashSet::default();
+        self.writer.write_pending();
         self.read(&mut ReaderCursor::at(0), u64::MAX, |_, value| {
             names.extend(postcard::from_bytes::<CdrRow>(value).ok().map(|row| name_of(&row)));
             true

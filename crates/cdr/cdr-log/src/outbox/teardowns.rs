@@ -32,7 +32,11 @@ impl Handle {
         });
         let Some(row) = row else { return state.write(batch) };
         drop(state);
-        self.outbox.put_open_with(batch, row)
+        self.outbox.put_open_with(batch, row)?;
+        if row.answered.is_some() {
+            self.outbox.writer.wait_briefly_for_write();
+        }
+        Ok(())
     }
 
     /// Returns the teardowns that earlier processes have left, once. They stay on disk until [`Self::delete_teardown`].

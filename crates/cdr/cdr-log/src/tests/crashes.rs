@@ -23,6 +23,8 @@ enum TestAction {
     Room(Option<usize>),
     /// The disk cannot force anything.
     Refuse(bool),
+    /// The disk completes nothing.
+    Stall(bool),
     /// The process dies.
     Kill,
     /// The machine dies: of what was not synced so many thousandths are there, with zeros behind them or nothing.
@@ -42,6 +44,7 @@ fn step() -> impl Strategy<Value = TestAction> {
         3 => Just(TestAction::Room(None)),
         1 => Just(TestAction::Refuse(true)),
         2 => Just(TestAction::Refuse(false)),
+        3 => any::<bool>().prop_map(TestAction::Stall),
         2 => Just(TestAction::Kill),
         2 => (0..=1_000_usize, any::<bool>()).prop_map(|(thousandths, zeros)| TestAction::Die(thousandths, zeros)),
     ]
@@ -116,8 +119,12 @@ impl World {
             TestAction::Read(rows) => self.read(rows),
             TestAction::Room(room) => self.memory.set_room(room),
             TestAction::Refuse(refuses) => self.memory.refuse_syncs(refuses),
+            TestAction::Stall(is_stalled) => self.memory.set_stalled(is_stalled),
             TestAction::Kill => {
-                let is_whole = !self.outbox.state().log.is_behind();
+                let is_whole = {
+                    let state = self.outbox.state();
+                    !state.log.is_behind() && !state.log.has_pending_write()
+                };
                 self.restart(is_whole);
             }
             TestAction::Die(thousandths, has_zeros) => {

@@ -173,6 +173,7 @@ fn nothing_is_appended_after_a_failed_write() {
     batch.put("t1", "closed");
     outbox.state().write(batch).expect("kept");
     put("o2", "later");
+    outbox.writer.write_pending();
     assert!(!outbox.stores() && outbox.force().is_err());
     heal();
     // As another process finds it now.

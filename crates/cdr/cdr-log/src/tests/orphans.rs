@@ -321,6 +321,7 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
         let heal = outbox.break_disk();
         outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept in memory");
         outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(2, 1) }).expect("kept in memory");
+        outbox.writer.write_pending();
         assert!(!outbox.stores(), "no new call is taken");
         outbox.sync().expect_err("it is refused");
         if !dies {

@@ -83,8 +83,8 @@ impl LocalResponder {
                 ));
             }
             if !parts.cdr.stores() {
-                let what = "the disk is full or failing, so the node cannot store CDRs and takes no calls";
-                let fix = "free space in `data_dir`; the node returns to service by itself";
+                let what = "the disk is full, failing or too slow, so the node cannot store CDRs and takes no calls";
+                let fix = "free space in `data_dir`, or check its disk; the node returns to service by itself";
                 diagnosis.findings.insert(0, Critical.finding("disk", what, fix));
             }
             let (replicated, peers) = (parts.cluster.replicated(), parts.cluster.mesh().map(mesh::Handle::peers));

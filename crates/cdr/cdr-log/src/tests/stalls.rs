@@ -1,0 +1,59 @@
+//! A stalled disk holds up no call, closes admission, and loses nothing.
+
+use super::*;
+use crate::Handle;
+use crate::stall::sync_and_watch;
+use call_record::CdrOperation;
+use std::sync::Arc;
+use std::time::Duration;
+
+#[test]
+fn calls_begin_and_end_while_a_write_is_stuck() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let handle = Handle::open(options(dir.path())).expect("opens");
+    let stuck_write = handle.outbox.writer.pause();
+    let began = std::time::Instant::now();
+    for call in 0..1_000 {
+        handle.put(&CdrOperation::Open(Box::new(row(call, 1)))).expect("kept");
+        handle.put(&CdrOperation::Close(Box::new(row(call, 1)))).expect("kept");
+    }
+    assert!(began.elapsed() < Duration::from_secs(8), "each call has waited for the disk");
+    drop(stuck_write);
+    assert_eq!(handle.outbox.export(ExportThrottle::unthrottled()).expect("exports"), 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_call_is_admitted_from_an_overdue_sync_until_a_timely_one() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
+    let handle = Handle::open(Options { memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
+    memory.set_stalled(true);
+    handle.put(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
+    let sync = tokio::spawn(sync_and_watch(Arc::clone(&handle.outbox)));
+    tokio::time::sleep(Duration::from_millis(1_900)).await;
+    assert!(handle.stores());
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert!(!handle.stores());
+    memory.set_stalled(false);
+    sync.await.expect("ends").expect("ends").expect("synced");
+    assert!(!handle.stores(), "the next sync may be as slow");
+    sync_and_watch(Arc::clone(&handle.outbox)).await.expect("ends").expect("synced");
+    assert!(handle.stores());
+    memory.lose_unsynced();
+    drop(handle);
+    let handle = Handle::open(Options { memory: Some(memory), ..options(dir.path()) }).expect("opens");
+    assert_eq!(handle.pending(), 1);
+}
+
+#[test]
+fn a_new_replica_gets_the_rows_that_wait_for_the_disk() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let memory = MemoryFolder::default();
+    let outbox = Outbox::open(Options { memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
+    memory.set_stalled(true);
+    outbox.put_closed(&row(1, 1)).expect("kept");
+    outbox.begin_copy();
+    let mut state = outbox.state();
+    state.lag.follow();
+    assert_eq!(state.lag.confirmed(), 0, "the row is in the backlog");
+}
