@@ -16,7 +16,7 @@ use crate::counters::{self, TrafficDirection};
 use crate::forward_invite::InviteForwarder;
 use crate::hops;
 use crate::random;
-use crate::registrations::{self, Registrations};
+use crate::registrations::Registrations;
 use crate::subscriptions::Subscriptions;
 use crate::transport::rate_limiter::RateLimiter;
 use crate::transport::{DeliveryFailureToken, DispatchMode, IncomingMessageHandler};
@@ -116,7 +116,7 @@ impl SipDispatcher {
         if sender.is_some_and(|node| self.calls.cluster.carry(node, bytes, arrival.flow, tried)) {
             return;
         }
-        let ours = registrations::is_answer(branch)
+        let ours = self.registrations.handle_options_response(branch, peek.code.unwrap_or(0))
             || ClientTransactions::is_ours(branch)
                 && Message::parse(Bytes::copy_from_slice(bytes)).is_ok_and(|message| self.clients.deliver(message));
         if !ours {

@@ -9,6 +9,7 @@ mod connections;
 mod contacts;
 mod disk;
 mod distributed;
+mod failed_edges;
 mod grant;
 mod keepalive;
 mod pending;
@@ -32,7 +33,6 @@ use crate::{counters, random};
 use bytes::Bytes;
 pub use contacts::{ListedAor, ListedBinding, RegisteredContacts};
 pub(crate) use distributed::{find, known};
-pub(crate) use keepalive::is_answer;
 use mesh::{MessageKind, ReplySender};
 use pending::{HeldRegister, HeldRegisters};
 use placement::{NodeId, shard_of};
@@ -71,12 +71,14 @@ pub(crate) struct Registrar {
     pub(crate) contexts: Arc<CallContextFactory>,
     pub(crate) outlet: Arc<SipSender>,
     pub(crate) push: events::PushGateways,
+    failed_edges: failed_edges::FailedEdges,
 }
 
 impl Registrar {
     pub(crate) fn new(contacts: RegisteredContacts, contexts: Arc<CallContextFactory>, outlet: Arc<SipSender>) -> Self {
         let (updates, push) = Default::default();
-        Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push }
+        let failed_edges = failed_edges::FailedEdges::new();
+        Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push, failed_edges }
     }
 }
 
@@ -126,6 +128,13 @@ impl Registrations {
             self.connections.add(flow.connection, &aor);
         }
         self.place(HeldRegister { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
+    }
+
+    /// Handles the response to a keepalive or a probe. Returns `false` if the branch belongs to neither.
+    pub(crate) fn handle_options_response(&self, branch: &[u8], status: u16) -> bool {
+        let Some(token) = keepalive::token_in_branch(branch) else { return false };
+        self.registrar.failed_edges.handle_response(&self.registrar, token, status);
+        true
     }
 
     /// Reports a closed connection to the nodes that own the AoRs that registered over it. If a report is lost, the

@@ -150,6 +150,21 @@ impl Aor {
         });
     }
 
+    /// Postpones the expiry of each binding to the time that `until` returns for it, if that is later. Returns whether
+    /// any has changed.
+    pub fn extend_bindings(&mut self, until: impl Fn(&Binding) -> Option<Instant>) -> bool {
+        let mut has_changed = false;
+        for binding in &mut self.bindings {
+            if let Some(until) = until(binding)
+                && until > binding.expires_at
+            {
+                binding.expires_at = until;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     /// Drops expired bindings.
     pub fn handle_timeout(&mut self, now: Now) {
         let effects = &mut self.effects;

@@ -6,6 +6,7 @@
 
 mod aor;
 mod binding;
+mod edge_outages;
 mod registrar;
 mod request;
 mod row;
@@ -15,6 +16,7 @@ mod wheel;
 pub use aor::owner_of;
 pub use aor::{Aor, Effect};
 pub use binding::Binding;
+pub use edge_outages::EdgeOutages;
 pub use registrar::Registrar;
 pub use request::{Contact, Contacts, ListedBinding, Register, RegisterResponse, Reject};
 pub use row::{Row, VersionStamp};

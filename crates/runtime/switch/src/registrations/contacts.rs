@@ -10,7 +10,7 @@ use ::call::input::NextHop;
 use ::registrar::{Aor, Binding, Registrar, Row, VersionStamp};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
-use primitives::clock::{Now, Wall};
+use primitives::clock::{Instant, Now, Wall};
 use sip::uri::Uri;
 use sip::{Flow, Transport};
 use std::collections::btree_map::Entry;
@@ -19,6 +19,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 /// Maximum AoRs per cluster shard.
 const MAX_AORS_PER_SHARD: usize = 8_000;
@@ -282,6 +283,40 @@ impl RegisteredContacts {
         }
     }
 
+    /// The AoRs with a binding that expires `within` this time, in every `of`-th shard from index `share`.
+    pub(super) fn expiring(&self, share: usize, of: usize, now: Now, within: Duration) -> Vec<Arc<str>> {
+        let limit = steady(now.after(within)).wall;
+        let mut names = Vec::new();
+        for rows in self.shards.iter().skip(share).step_by(of) {
+            names.extend(rows.lock().rows().filter(|(_, row)| row.expires <= limit).map(|(name, _)| Arc::clone(name)));
+        }
+        names
+    }
+
+    /// Applies [`Aor::extend_bindings`] atomically, and returns whether it changed any. Without a `turn` the row keeps
+    /// its version, and so overrules no other node's.
+    pub(super) fn extend_bindings(
+        &self,
+        name: &Arc<str>,
+        turn: Option<AorWriteEpoch>,
+        now: Now,
+        until: impl Fn(&Binding) -> Option<Instant>,
+    ) -> bool {
+        let now = steady(now);
+        let mut rows = self.rows(name).lock();
+        let Some(mut aor) = rows.peek(now, name) else { return false };
+        if !aor.extend_bindings(until) {
+            return false;
+        }
+        let stamp = rows.stamp(name);
+        let stamp = turn.map_or(stamp, |turn| stamp.next(turn.epoch, turn.incarnation));
+        // Cannot be full: the row is already stored.
+        let _ = rows.write(now, name, aor.checkpoint(now), stamp);
+        drop(rows);
+        self.note(name);
+        true
+    }
+
     /// The state of these AoRs, for sending to another node.
     pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> AorReplicas {
         let now = steady(now);
@@ -518,7 +553,7 @@ pub(super) fn hop(binding: &Binding) -> Option<NextHop> {
 /// The address for a new connection to a phone once the connection of its REGISTER has closed. It uses the port of the
 /// next hop, which is the first Path entry or else the Contact (RFC 3261 §18.1.1). The host is always the one that
 /// registered, because any other address is behind NAT or belongs to someone else.
-fn listens_at(binding: &Binding) -> Option<SocketAddr> {
+pub(super) fn listens_at(binding: &Binding) -> Option<SocketAddr> {
     let Flow { transport, remote, .. } = binding.flow;
     if !matches!(transport, Transport::Tcp | Transport::Tls) {
         return None;

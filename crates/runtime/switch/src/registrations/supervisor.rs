@@ -104,6 +104,7 @@ impl Actor for AorSupervisor {
         match ask {
             AorSupervisorMessage::Sweep => {
                 let (registrar, now) = (&state.registrar, supervise::now());
+                registrar.failed_edges.postpone_expiries(registrar, state.index);
                 registrar.contacts.expire(state.index, AOR_SUPERVISOR_COUNT, now, |shard| {
                     registrar.cluster.acts_for(shard, now.mono)
                 });

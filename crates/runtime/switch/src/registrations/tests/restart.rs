@@ -74,19 +74,55 @@ fn restored_binding_keeps_only_its_remaining_expiry() {
 }
 
 #[test]
-fn a_phone_without_nat_needs_no_keep_alive() {
+fn flow_of_a_public_udp_phone_is_never_silent_for_30_seconds() {
     let now = supervise::now();
-    let is_kept = |uri, change: fn(&mut ::registrar::Binding)| {
-        let aor = bound_at(ALICE, uri, now);
-        let mut binding = aor.contacts(now.mono)[0].clone();
-        change(&mut binding);
-        keepalive::is_behind_nat(&binding)
-    };
-    assert!(!is_kept("sip:a@127.0.74.3", |_| {}) && !is_kept("sip:a@127.0.74.3:5060", |_| {}));
-    assert!(is_kept("sip:a@127.0.74.3:5062", |_| {}) && is_kept("sip:a@192.168.7.2", |_| {}));
-    assert!(
-        !is_kept("sip:a@192.168.7.2", |phone| phone.flow.transport = Transport::Tcp),
-        "it keeps its connection itself"
-    );
-    assert!(!is_kept("sip:a@192.168.7.2", |phone| phone.path = Some("<sip:edge.test;lr>".into())));
+    let binding = bound(ALICE, now).contacts(now.mono)[0].clone();
+    for first_round_ms in (0..27_000).step_by(100) {
+        let mut last_packet_ms = 0;
+        for ms in (100..120_000).step_by(100) {
+            let at = now.mono + Duration::from_millis(ms);
+            let is_sent = match (ms + 27_000 - first_round_ms) % 27_000 {
+                0 => keepalive::is_due(&binding, at),
+                14_000 => keepalive::is_due_between_rounds(&binding, at),
+                _ => false,
+            };
+            if is_sent {
+                assert!(ms >= 13_000, "the REGISTER is enough");
+                last_packet_ms = ms;
+            }
+            assert!(ms - last_packet_ms < 28_000, "with a first round after {first_round_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn phone_on_a_connection_or_behind_a_proxy_gets_no_keepalive() {
+    let now = supervise::now();
+    let later = now.mono + Duration::from_secs(20);
+    let mut on_tcp = bound(ALICE, now).contacts(now.mono)[0].clone();
+    let mut behind_proxy = on_tcp.clone();
+    on_tcp.flow.transport = Transport::Tcp;
+    behind_proxy.path = Some("<sip:edge.test;lr>".into());
+    assert!(!keepalive::is_due(&on_tcp, later));
+    assert!(!keepalive::is_due(&behind_proxy, later));
+}
+
+#[test]
+fn only_the_owners_extension_overrules_other_copies() {
+    let now = supervise::now();
+    let later = now.after(Duration::from_secs(100));
+    let name = Arc::from(ALICE);
+    for turn in [None, Some(FIRST_EPOCH)] {
+        let here = RegisteredContacts::default();
+        let there = RegisteredContacts::default();
+        here.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
+        there.adopt(&here.copies([ALICE], now), now).expect("room");
+        assert!(here.expiring(0, 1, now, Duration::from_secs(59)).is_empty());
+        assert_eq!(here.expiring(0, 1, now, Duration::from_secs(61)).len(), 1);
+        assert!(here.extend_bindings(&name, turn, now, |_| Some(later.mono + Duration::from_secs(1))));
+        there.adopt(&here.copies([ALICE], now), now).expect("room");
+        here.expire(0, 1, later, |_| true);
+        assert_eq!(here.hops(ALICE, later).len(), 1);
+        assert_eq!(there.hops(ALICE, later).len(), usize::from(turn.is_some()));
+    }
 }
