@@ -18,6 +18,7 @@ const STARTUP_PATHS: [&str; 3] =
 /// The exceptions: file, number of spawns, and reason.
 const ALLOWED_SPAWNS: &[(&str, usize, &str)] = &[
     ("cdr/cdr-log/src/feed.rs", 1, "a scoped thread that reads one batch"),
+    ("cdr/cdr-log/src/outbox/writer.rs", 1, "the CDR log's writer; without it, the next sync writes its entries"),
     ("cluster/raft-store/src/priority.rs", 1, "a probe that is joined at once"),
     ("cluster/raft-store/src/raft/writer.rs", 1, "Raft's log writer; without it, Raft's next write fails"),
     ("media/fastpath/src/liveness_lock.rs", 1, "it only holds a lock, whose release signals the death of the process"),
