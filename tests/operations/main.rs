@@ -11,6 +11,7 @@ mod manual;
 mod pod;
 mod prometheus;
 mod rules;
+mod stalls;
 mod traffic;
 
 use prometheus::{Prometheus, SCRAPE_INTERVAL, SPEED_UP_FACTOR};

@@ -100,6 +100,12 @@ impl Agent {
         self.request(call, "BYE", "", Some(node));
     }
 
+    /// The same without retransmissions.
+    pub fn hang_up_once(&self, call: &str, node: &str) {
+        let id = self.request(call, "BYE", "", Some(node));
+        self.0.with(|endpoint, _| endpoint.stop_retransmitting(id));
+    }
+
     /// Hangs up every call that is up, each through the node that it came by last, and again while its BYE is not
     /// answered: that node may die meanwhile. Whether all have ended within `limit`.
     pub fn hang_up_all(&self, limit: Duration) -> bool {
@@ -144,9 +150,14 @@ impl Agent {
     /// Registers a line of the tables at a node, with this agent as its contact; the code of the final answer, 0 for
     /// none.
     pub fn register(&self, node: &str, user: &str, password: &str) -> u16 {
+        self.register_for(600, node, user, password)
+    }
+
+    /// The same with an expiry of so many `seconds`.
+    pub fn register_for(&self, seconds: u32, node: &str, user: &str, password: &str) -> u16 {
         let id = self.0.with(|endpoint, _| {
             let id = endpoint.open_registration(user, node, password, udp(node));
-            endpoint.request(id, "REGISTER", "Expires: 600\r\n", "");
+            endpoint.request(id, "REGISTER", &format!("Expires: {seconds}\r\n"), "");
             id
         });
         let response = self.0.final_response(id, REQUEST_TIMEOUT);

@@ -61,6 +61,13 @@ impl FaultyDisk {
         self.resize(DISK_BYTES);
     }
 
+    /// Makes every write wait until the returned value is dropped.
+    #[track_caller]
+    pub fn stall(&self) -> DiskStall<'_> {
+        run("fsfreeze", &["--freeze", &self.path.to_string_lossy()]);
+        DiskStall(self)
+    }
+
     /// Drops data that is only in memory, as a reboot would. The disk must not be in use.
     #[track_caller]
     pub fn forget(&self) {
@@ -78,6 +85,15 @@ impl FaultyDisk {
 
     fn partition(&self) -> String {
         format!("{}p1", self.device)
+    }
+}
+
+/// A stall of a [`FaultyDisk`]. A process that waits for the disk cannot be killed before it ends.
+pub struct DiskStall<'disk>(&'disk FaultyDisk);
+
+impl Drop for DiskStall<'_> {
+    fn drop(&mut self) {
+        let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0.path).status();
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use local_cluster::{FaultTarget, NetworkLink};
 use tests::cluster::{PBX, row};
-use tests::process::{report, wait_until};
+use tests::process::{report, sleep_until, wait_until};
 use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab, Tool};
 
@@ -14,7 +14,7 @@ const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
 /// The number of a line that is kept where alice's is.
 const COLOCATED_NUMBER: &str = "442071230003";
-/// A call waits at most five seconds for a node that may be alone.
+/// A call waits at most six seconds for a node that may be alone.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// A node that starts looks for the others for ten seconds.
 const ISOLATED_START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -232,6 +232,25 @@ fn isolated_site_calls_the_phones_that_had_registered_there() {
         cluster.kill(name);
     }
     is_called(COLOCATED_NUMBER, &pbx, &phone, &cluster, &node);
+}
+
+#[test]
+#[ignore = "over a minute"]
+fn phone_that_responds_to_options_outlives_its_node_and_its_expiry() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let pbx = Agent::bind(&lab, PBX, 5060);
+    let phone = Agent::bind(&lab, PHONE, 5060);
+    assert_eq!(phone.register_for(60, &cluster.member("lon-1").sip(), "alice", "alice-secret"), 200);
+    let owner = owner(&cluster);
+    assert_eq!(phone.register_for(60, &cluster.member(&owner).sip(), "alice", "alice-secret"), 200);
+    cluster.kill(&owner);
+    // Past both the expiry and the grace period.
+    sleep_until(Instant::now() + Duration::from_secs(70));
+    is_called_through_all(&cluster, &pbx, &phone);
+    cluster.restart(&owner);
+    cluster.wait_formed();
+    is_called_through_all(&cluster, &pbx, &phone);
 }
 
 #[test]
