@@ -3,11 +3,14 @@
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from clock import NEVER, now
 from media import Media
 from message import Address, Message, address_of, unique, uri_of
 from transactions import TIMEOUT, ClientTransaction, Endpoint, ServerTransaction, after
 
 ALLOW = ("Allow", "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE")
+# A node's BYE that has crossed the party's own arrives within this time, even if its retransmissions have backed off.
+CROSSING_BYE_SECONDS = 4.5
 
 
 class State(Enum):
@@ -30,6 +33,10 @@ class Dialog:
     # The callee's side of the first INVITE.
     invite: ServerTransaction | None = None
     accepted: list[ServerTransaction] = field(default_factory=list)
+    # How long it needs to respond to a CANCEL or re-INVITE.
+    response_seconds: float = 0
+    # From when on every node can know that a BYE has ended the dialog.
+    left: float = NEVER
 
     @property
     def next_hop(self) -> Address:
@@ -41,9 +48,13 @@ class Dialog:
         return request
 
     def send_bye(self) -> None:
+        def receive(response: Message) -> None:
+            if response.status == 200:
+                self.left = now() + CROSSING_BYE_SECONDS
+
         self.state = State.ENDED
         self.local_cseq += 1
-        ClientTransaction(self.agent.endpoint, self.request("BYE", self.local_cseq), self.next_hop)
+        ClientTransaction(self.agent.endpoint, self.request("BYE", self.local_cseq), self.next_hop, receive)
 
     def hang_up(self, ending: str = "hung up", as_scripted: bool = True) -> None:
         if self.state is State.CONFIRMED:
@@ -58,6 +69,12 @@ class Dialog:
         self.accepted.append(transaction)
         transaction.respond(200, self.agent.contact, ALLOW, body=self.media.describe(transaction.request.body))
         after(TIMEOUT, check_ack)
+
+    def answer_reinvite(self, transaction: ServerTransaction) -> None:
+        if self.state is State.ENDED:
+            transaction.respond(487)
+        else:
+            self.accept_invite(transaction)
 
     def receive_ack(self, ack: Message) -> None:
         for transaction in self.accepted:
@@ -82,6 +99,7 @@ class Dialog:
         self.remote_cseq = request.cseq
         if request.method == "BYE":
             transaction.respond(200)
+            self.left = now()
             self.terminate("got BYE")
         elif request.method == "OPTIONS":
             transaction.respond(200, ALLOW)
@@ -92,16 +110,16 @@ class Dialog:
         else:
             self.target = uri_of(request["Contact"]) or self.target
             if request.method == "INVITE":
-                self.accept_invite(transaction)
+                after(self.response_seconds, lambda: self.answer_reinvite(transaction))
             else:
                 transaction.respond(200, self.agent.contact, body=request.body and self.media.describe(request.body))
 
 
 class Agent:
-    def __init__(self, party: str, user: str) -> None:
+    def __init__(self, party: str, user: str, port: int = 5060) -> None:
         self.party = party
         self.user = user
-        self.endpoint = Endpoint(party, self.receive, self.receive_ack)
+        self.endpoint = Endpoint(party, port, self.receive, self.receive_ack)
         self.sent_by = f"{self.endpoint.port.host}:{self.endpoint.port.number}"
         self.contact = ("Contact", f"<sip:{user}@{self.sent_by}>")
         # By Call-ID, local tag and remote tag.
@@ -128,6 +146,8 @@ class Agent:
     def receive(self, transaction: ServerTransaction) -> None:
         request = transaction.request
         dialog = self.find_dialog(request, request.tag("To"))
+        if request.method == "BYE" and dialog and dialog.left <= now():
+            dialog.media.leg.second_byes.append(now())
         if request.method == "CANCEL":
             self.receive_cancel(transaction)
         elif dialog and dialog.state is not State.ENDED:
@@ -145,10 +165,14 @@ class Agent:
             cancel.respond(481)
             return
         cancel.tag = invite.tag
-        cancel.respond(200)
         dialog = self.find_dialog(invite.request, invite.tag)
-        if dialog and dialog.invite is invite and dialog.state is State.EARLY:
-            dialog.terminate("got CANCEL")
+
+        def respond() -> None:
+            cancel.respond(200)
+            if dialog and dialog.invite is invite and dialog.state is State.EARLY:
+                dialog.terminate("got CANCEL")
+
+        after(dialog.response_seconds if dialog else 0, respond)
 
     def receive_call(self, invite: ServerTransaction) -> None:
         invite.respond(501)

@@ -1,4 +1,4 @@
-"""The PBX and the phone, and the calls that they place."""
+"""The PBX, and the calls that it and the phones place."""
 
 from agent import ALLOW, Agent, Dialog, State
 from clock import NEVER, now
@@ -31,38 +31,6 @@ class Pbx(Agent):
 
     def first_responding(self, sites: list[str]) -> str:
         return next((site for site in sites if now() - self.last_response[site] < PROBE_SECONDS + 1), sites[0])
-
-
-class Phone(Agent):
-    """Registers at one site, and moves to the next when a refresh fails."""
-
-    def __init__(self, site: str) -> None:
-        super().__init__("phone", "phone")
-        self.site = site
-        self.call_id = unique()
-        self.cseq = 0
-        self.registration: ClientTransaction | None = None
-        self.refresh()
-
-    def refresh(self) -> None:
-        if self.registration and self.registration.status != 200:
-            self.registration.expires = now()
-            self.site = SITES[SITES.index(self.site) - 1]
-        self.register()
-        after(2 * PROBE_SECONDS, self.refresh)
-
-    def register(self, challenge: Message | None = None) -> None:
-        def receive(response: Message) -> None:
-            if response.status in CHALLENGES and not challenge and response.cseq == self.cseq:
-                self.register(response)
-
-        self.cseq += 1
-        uri, user = f"sip:{ADDRESSES[self.site]}", f"<sip:{self.user}@{ADDRESSES[self.site]}>"
-        request = self.request("REGISTER", uri, f"{user};tag={unique()}", user, self.call_id, self.cseq)
-        request.headers += [self.contact, ("Expires", "120")]
-        if challenge:
-            request.headers.append(credentials(challenge, request, self.user, PASSWORD))
-        self.registration = ClientTransaction(self.endpoint, request, address_of(uri), receive)
 
 
 class OutgoingCall:

@@ -5,7 +5,7 @@ from clock import now
 from media import Media
 from message import capture, uri_of
 from network import HOSTS
-from observations import Call, Leg
+from observations import SLOW_RESPONSE_SECONDS, Call, Leg
 from transactions import ServerTransaction, after
 
 
@@ -36,6 +36,7 @@ class Carrier(Agent):
             routes=request.record_route,
             remote_cseq=request.cseq,
             invite=invite,
+            response_seconds=SLOW_RESPONSE_SECONDS if call.script.is_carrier_slow else 0,
         )
 
         def answer() -> None:

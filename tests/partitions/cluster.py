@@ -136,12 +136,21 @@ class Cluster:
         if not wait_until(lambda: all(map(self.is_ready, sites)), START_SECONDS):
             raise ClusterError(f"not all of {', '.join(sites)} were ready within {START_SECONDS} s")
 
-    def command(self, site: str, *arguments: str) -> str:
-        environment = {
+    def client_environment(self, site: str) -> dict[str, str]:
+        return {
             "TANDEM_NODE": f"http://{self.addresses[site]}:8060",
             "TANDEM_TOKEN": TOKEN,
             "TANDEM_CLIENT_CONFIG": "",
         }
+
+    def start_command(self, site: str, *arguments: str) -> subprocess.Popen[bytes]:
+        """Does not wait. The output goes to commands.log."""
+        command = ["setpriv", "--pdeathsig", "KILL", self.executable, *arguments]
+        with (self.directory / "commands.log").open("ab") as log:
+            return subprocess.Popen(command, env=self.client_environment(site), stdout=log, stderr=log)
+
+    def command(self, site: str, *arguments: str) -> str:
+        environment = self.client_environment(site)
         try:
             return subprocess.run(
                 [self.executable, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=True

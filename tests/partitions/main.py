@@ -9,29 +9,37 @@ import sys
 import tempfile
 from multiprocessing.synchronize import Lock
 from pathlib import Path
+from random import Random
 
+from disks import Disks
 from faults import KINDS
 from network import Network
 from trial import Trial
+from wan import Wan
 
 from cluster import Cluster, ClusterError
 
 
 def run_seed(seed: int, options: argparse.Namespace, output: Lock) -> None:
     cluster = Cluster(Network(), Path(tempfile.mkdtemp(prefix=f"tandem-partitions-{seed}-")))
+    disks = Disks(cluster.directory)
+    wan = Wan(cluster.network, Random(f"wan {seed}"))
     try:
         cluster.form()
-        trial = Trial(seed, cluster, options.patience)
+        trial = Trial(seed, cluster, disks, options.patience)
         trial.run(options.seconds, options.faults)
     except ClusterError as error:
         sys.exit(f"seed {seed}: the setup failed: {error}; see {cluster.directory}")
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         cluster.kill_all()
+        wan.stop()
+        disks.unmount()
     with output:
         if not trial.report():
             print(
-                f"seed {seed} failed; the nodes' logs and data, and calls.txt, are in {cluster.directory}", flush=True
+                f"seed {seed} failed; the nodes' logs and disk images, and calls.txt, are in {cluster.directory}",
+                flush=True,
             )
             sys.exit(1)
         print(f"seed {seed} passed", flush=True)

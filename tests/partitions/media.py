@@ -5,7 +5,7 @@ import struct
 from clock import NEVER, now
 from message import Address, capture
 from network import HOSTS
-from observations import Leg, Packet
+from observations import Leg, Move, Packet
 from transactions import after
 from transport import Port
 
@@ -29,7 +29,10 @@ class Media:
 
     def accept(self, sdp: str) -> None:
         host, port = capture(r"c=IN IP4 (\S+)", sdp), int(capture(r"m=audio (\d+)", sdp) or 0)
-        self.destination = (host, port) if host in HOSTS and port else None
+        destination = (host, port) if host in HOSTS and port else None
+        if destination and destination != self.destination:
+            self.leg.moves.append(Move(now(), HOSTS[host]))
+        self.destination = destination
         self.direction = ANSWERS[capture(r"a=(sendonly|recvonly|inactive)", sdp) or "sendrecv"]
 
     def describe(self, offer: str = "") -> str:

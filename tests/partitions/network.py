@@ -21,6 +21,9 @@ ADDRESSES = {
 }
 HOSTS = {address: name for name, address in ADDRESSES.items()}
 ROUTER = "192.0.2.1"
+WAN_DEVICE = "wan"
+# The share of packets that every path loses while there is no fault.
+LOSS = 0.001
 CLONE_NEWNET = 0x40000000
 
 
@@ -84,6 +87,8 @@ class Network:
         lines = ["add table ip faults", "flush table ip faults"]
         for hook in ("prerouting", "output"):
             lines.append(f"add chain ip faults {hook} {{ type filter hook {hook} priority 0; }}")
+            # These packets have passed the rules on their way into the device.
+            lines.append(f'add rule ip faults {hook} iifname "{WAN_DEVICE}" accept')
             for source, destination, percent in drops:
                 path = f"ip saddr {self.addresses[source]} ip daddr {self.addresses[destination]}"
                 share = f"numgen random mod 100 < {percent}" if percent < 100 else ""

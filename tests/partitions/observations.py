@@ -8,12 +8,46 @@ from typing import NamedTuple
 from clock import NEVER, now
 
 SERIALS = count(1)
+# How long a slow carrier needs to respond to a CANCEL or re-INVITE.
+SLOW_RESPONSE_SECONDS = 1.2
 
 
 class Packet(NamedTuple):
     sent: float
     relay: str
     sender: int
+
+
+class Move(NamedTuple):
+    """A party was told to send its audio to this site."""
+
+    at: float
+    site: str
+
+
+class Stall(NamedTuple):
+    """The parties' thread got no CPU."""
+
+    ended: float
+    seconds: float
+
+
+class Registration(NamedTuple):
+    since: float
+    # None if the phone's router has dropped the flow in a fault. An idle flow still counts, because keeping it open is
+    # the node's job.
+    site: str | None
+
+
+@dataclass
+class PhoneLog:
+    """Through which site a phone behind NAT could be reached."""
+
+    fails_over: bool
+    registrations: list[Registration] = field(default_factory=list)
+
+    def site_at(self, at: float) -> str | None:
+        return next((it.site for it in reversed(self.registrations) if it.since <= at), None)
 
 
 @dataclass
@@ -38,6 +72,9 @@ class Leg:
     # Whether the leg was still open when the run stopped waiting for it.
     stranded: bool = False
     heard: list[Packet] = field(default_factory=list)
+    moves: list[Move] = field(default_factory=list)
+    # When it got a BYE for a dialog that an earlier BYE had ended.
+    second_byes: list[float] = field(default_factory=list)
 
     def end(self, ending: str, hung_up: bool = False) -> None:
         if self.ended == NEVER:
@@ -51,6 +88,7 @@ class Script:
     # Only one party hangs up, so that a BYE that is not forwarded leaves the other in the call.
     caller_hangs_up: bool
     cancels: bool = False
+    is_carrier_slow: bool = False
 
 
 @dataclass
@@ -60,6 +98,7 @@ class Call:
     script: Script
     caller: Leg
     carrier_legs: list[Leg] = field(default_factory=list)
+    phone: PhoneLog | None = None
 
     @property
     def legs(self) -> list[Leg]:

@@ -7,14 +7,19 @@ from random import Random
 from typing import TypeVar
 
 from agent import Agent
-from callers import OutgoingCall, Pbx, Phone
+from callers import OutgoingCall, Pbx
 from carrier import Carrier
 from clock import NEVER, now
 from network import SITES
-from observations import Call, Leg, Script
+from observations import Call, Leg, Script, Stall
+from phones import PHONE_COUNT, Phone
 from transactions import after
 
 Result = TypeVar("Result")
+PHONE_SHARE = 0.2
+SLOW_CARRIER_SHARE = 0.25
+# A shorter delay of the parties' timers is normal.
+STALL_SECONDS = 0.05
 
 
 class Traffic:
@@ -22,14 +27,14 @@ class Traffic:
         self.random = random
         self.calls: dict[str, Call] = {}
         self.errors: list[str] = []
-        self.longest_stall = 0.0
+        self.stalls: list[Stall] = []
         self.loop = asyncio.new_event_loop()
         self.loop.set_exception_handler(self.record_error)
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
         self.carrier = self.run(lambda: Carrier(self.calls))
         self.pbx = self.run(Pbx)
-        self.phone = self.run(lambda: Phone(random.choice(SITES)))
+        self.phones = self.run(lambda: [Phone(number, Random(random.random())) for number in range(PHONE_COUNT)])
         self.run(lambda: self.measure_stall(now()))
 
     def run(self, action: Callable[[], Result]) -> Result:
@@ -47,7 +52,8 @@ class Traffic:
         loop.default_exception_handler(context)
 
     def measure_stall(self, due: float) -> None:
-        self.longest_stall = max(self.longest_stall, now() - due)
+        if now() - due > STALL_SECONDS:
+            self.stalls.append(Stall(now(), now() - due))
         self.loop.call_later(0.2, self.measure_stall, now() + 0.2)
 
     def place(self, agent: Agent, site: str, script: Script) -> Call:
@@ -60,11 +66,18 @@ class Traffic:
             return
         random = self.random
         script = Script(random.uniform(0.3, 8), random.uniform(2, 40), random.random() < 0.5, random.random() < 0.05)
-        if random.random() < 0.25:
-            self.place(self.phone, self.phone.site, script)
+        script.is_carrier_slow = random.random() < SLOW_CARRIER_SHARE
+        phone = random.choice(self.phones)
+        if random.random() < PHONE_SHARE and phone.is_registered:
+            phone.note_call()
+            self.place(phone, phone.site, script).phone = phone.log
         else:
             self.place(self.pbx, self.pbx.first_responding(random.sample(SITES, len(SITES))), script)
-        after(random.uniform(0.5, 3.5), lambda: self.place_calls_until(end))
+        after(random.uniform(0.3, 1.7), lambda: self.place_calls_until(end))
+
+    def forget_flows(self) -> None:
+        for phone in self.phones:
+            phone.forget_flows()
 
     def open_legs(self) -> list[Leg]:
         return [leg for call in self.calls.values() for leg in call.legs if leg.ended == NEVER]
@@ -75,6 +88,6 @@ class Traffic:
             # A call that was connected late may still be talking.
             leg.stranded = not leg.heard or now() - leg.heard[-1].sent > 5
             leg.end("was hung up by the test", hung_up=True)
-        for agent in (self.pbx, self.phone, self.carrier):
+        for agent in (self.pbx, *self.phones, self.carrier):
             for dialog in agent.dialogs.values():
                 dialog.hang_up()

@@ -86,12 +86,16 @@ class Endpoint:
     """Matches messages to transactions, and logs them by Call-ID."""
 
     def __init__(
-        self, party: str, on_request: Callable[[ServerTransaction], None], on_ack: Callable[[Message], None]
+        self,
+        party: str,
+        port: int,
+        on_request: Callable[[ServerTransaction], None],
+        on_ack: Callable[[Message], None],
     ) -> None:
         self.party = party
         self.on_request = on_request
         self.on_ack = on_ack
-        self.port = Port(party, 5060, self.receive)
+        self.port = Port(party, port, self.receive)
         self.clients: dict[tuple[str, str, str], ClientTransaction] = {}
         self.servers: dict[tuple[str, str, str], ServerTransaction] = {}
         self.logs: dict[str, list[tuple[float, str]]] = defaultdict(list)

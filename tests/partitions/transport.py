@@ -1,20 +1,21 @@
-"""A party's UDP port, and the NAT in front of the phone."""
+"""A party's UDP port, and the NAT in front of a phone."""
 
 import asyncio
+import random
 import socket
 from collections.abc import Callable
 from contextlib import suppress
 
 from clock import now
 from message import Address
-from network import ADDRESSES
+from network import ADDRESSES, LOSS
 
-# The shortest lifetime of a mapping that RFC 4787 allows.
-NAT_SECONDS = 120
+# When a router forgets an idle UDP flow. This is the default of Linux.
+NAT_SECONDS = 30
 
 
 class Port:
-    """Behind NAT, a port advertises a private address, and admits only hosts to which it has recently sent."""
+    """Behind NAT, a port advertises a private address, and admits only hosts to which it has sent, while packets flow."""
 
     def __init__(self, party: str, number: int, receive: Callable[[bytes, Address], None]) -> None:
         self.behind_nat = party == "phone"
@@ -29,11 +30,16 @@ class Port:
 
     def read(self) -> None:
         datagram, source = self.socket.recvfrom(65535)
+        if random.random() < LOSS:
+            return
         if not self.behind_nat or now() < self.admitted_until.get(source[0], 0):
+            self.admitted_until[source[0]] = now() + NAT_SECONDS
             self.receive(datagram, source)
 
     def send(self, datagram: bytes, destination: Address) -> None:
         self.admitted_until[destination[0]] = now() + NAT_SECONDS
+        if random.random() < LOSS:
+            return
         # nftables reports a dropped packet to a local sender, which a real network would not.
         with suppress(PermissionError):
             self.socket.sendto(datagram, destination)

@@ -4,10 +4,12 @@ import time
 from collections import Counter
 from random import Random
 
-from check_calls import RECOVERY_SECONDS, check_call
+from check_calls import check_call
 from check_records import check_rows, rows_of
 from clock import NEVER, ORIGIN_UTC, now, wait_until
-from faults import Fault, draw_plan, inject
+from disks import Disks
+from excuses import RECOVERY_SECONDS
+from faults import Fault, Injector, draw_plan
 from network import SITES
 from observations import Call, Problem, Script
 from report import describe_call
@@ -21,9 +23,10 @@ STABLE_SECONDS = 20
 
 
 class Trial:
-    def __init__(self, seed: int, cluster: Cluster, patience: float) -> None:
+    def __init__(self, seed: int, cluster: Cluster, disks: Disks, patience: float) -> None:
         self.seed = seed
         self.cluster = cluster
+        self.disks = disks
         self.patience = patience
         self.random = Random(f"faults {seed}")
         self.opening_balance = cluster.balance(SITES[0])
@@ -41,7 +44,7 @@ class Trial:
             self.announce(f"{len(self.faults)} faults in {seconds:.0f} s; logs are in {self.cluster.directory}")
             end = now() + seconds
             self.traffic.run(lambda: self.traffic.place_calls_until(end))
-            inject(self.cluster, self.faults)
+            Injector(self.cluster, self.disks, self.forget_flows, Random(f"stalls {self.seed}")).run(self.faults)
             time.sleep(max(RECOVERY_SECONDS, end - now()))
             self.announce("healed; waiting for the calls to end")
             self.finish_calls()
@@ -54,6 +57,9 @@ class Trial:
             self.problems.append(Problem("cluster", str(error)))
         finally:
             self.traffic.stop()
+
+    def forget_flows(self) -> None:
+        self.traffic.run(self.traffic.forget_flows)
 
     def finish_calls(self) -> None:
         wait_until(lambda: not self.traffic.run(self.traffic.open_legs), self.patience)
@@ -133,22 +139,25 @@ class Trial:
         totals: Counter[str] = Counter()
         everything, output = [f"{fault.began:8.2f} {fault}" for fault in self.faults], []
         for call in calls:
-            problems, excuses = check_call(call, self.faults)
+            problems, excuse = check_call(call, self.faults, self.traffic.stalls)
             problems += [problem for problem in self.problems if problem.call is call]
-            totals.update({f"FAILED {problem.rule}" for problem in problems} | {f"excused: {text}" for text in excuses})
+            totals.update({f"FAILED {problem.rule}" for problem in problems})
             lines = ["", f"seed {self.seed}: {call.caller.party} calls +{call.number} at {call.caller.site}"]
             lines += [f"  FAILED {problem.rule}: {problem.detail}" for problem in problems]
-            lines += [f"  excused: {excuse}" for excuse in sorted(excuses)]
+            if excuse and not problems:
+                totals[f"excused: {excuse.value}"] += 1
+                lines.append(f"  excused: {excuse.value}")
             lines += describe_call(call, self.faults, self.sources)
             everything += lines
             if problems:
                 output += lines
         passed = not output and not general
         refused = sum(call.caller.failure_status == 503 and not call.caller.rang for call in calls)
+        longest_stall = max((stall.seconds for stall in self.traffic.stalls), default=0)
         summary = [
             "",
             f"seed {self.seed}: {len(calls)} calls, {with_audio.total()} with audio, {refused} refused with 503",
-            f"  time 0 is {ORIGIN_UTC:%H:%M:%S.%f} UTC; the parties stalled for up to {self.traffic.longest_stall:.1f} s",
+            f"  time 0 is {ORIGIN_UTC:%H:%M:%S.%f} UTC; the parties stalled for up to {longest_stall:.1f} s",
             *(f"  {text}: {number} of the calls" for text, number in sorted(totals.items())),
             *(f"  FAILED {problem.rule}: {problem.detail}" for problem in general),
         ]
