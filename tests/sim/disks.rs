@@ -1,10 +1,12 @@
 //! Disks that are lost, and such that are put back to an earlier image: a node must find out that it knows less than
 //! the others think.
 
+use crate::event_log;
 use crate::faults::{FaultAction, Script};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
 /// The name of [`script`] for `--plan`.
 pub(crate) const PLAN_NAME: &str = "disks";
@@ -23,6 +25,7 @@ pub(crate) struct Disk {
     storage: RefCell<MemoryStorage>,
     image: RefCell<MemoryStorage>,
     is_new: Cell<bool>,
+    stalled_until: Cell<Option<Duration>>,
 }
 
 impl Disk {
@@ -39,6 +42,27 @@ impl Disk {
     /// The machine dies, and not only the process.
     pub(crate) fn lose_unsynced(&self) {
         self.storage.borrow().node.records.lose_unsynced();
+    }
+
+    /// No write of a CDR completes for this time.
+    pub(crate) fn stall(&self, time: Duration) {
+        self.stalled_until.set(self.stalled_until.get().max(Some(event_log::now() + time)));
+        self.storage.borrow().node.records.set_stalled(true);
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stalled_until.get().is_some()
+    }
+
+    pub(crate) fn end_stall(&self) {
+        self.stalled_until.set(None);
+        self.storage.borrow().node.records.set_stalled(false);
+    }
+
+    pub(crate) fn end_stall_if_due(&self) {
+        if self.stalled_until.get().is_some_and(|until| until <= event_log::now()) {
+            self.end_stall();
+        }
     }
 
     /// Takes an image, while a node may run on it.

@@ -69,7 +69,7 @@ pub(crate) enum FaultAction {
     Stall(usize),
     /// The longest delay of a message between sites, in ms.
     Delay(u64),
-    /// Of ten thousand messages so many are lost.
+    /// Of ten thousand segments between sites so many are lost.
     Lose(u32),
     /// A machine's wall clock is set this many ms ahead.
     SetClock(usize, i64),
@@ -79,13 +79,25 @@ pub(crate) enum FaultAction {
     LosePbx(usize),
     /// An operator drains a node, or undrains it.
     Drain(usize, bool),
-    /// The PBX and the office each place a call at every node, and stay on the line.
+    /// A node's disk completes no write for a time.
+    StallDisk { node: usize, ms: u64 },
+    /// The machine dies whose node allocates the limits of the ample trunk.
+    PowerOffCoordinator,
+    /// A desk phone registers at this node, as DNS SRV weights allow at any time.
+    MoveDesk { desk: usize, node: usize },
+    /// The office's router forgets its SIP flows, but not those with audio.
+    ForgetFlows,
+    /// From now on the PBX places several calls a second on the ample trunk.
+    CallOften,
+    /// The PBX places a call at this node, whose carrier is slow and answers after this time.
+    CallSlowCarrier { node: usize, ring_ms: u64 },
+    /// The PBX places a call at every node and each desk phone at its own, and they stay on the line.
     PlaceLongCalls,
     /// From now on every other callee rings for seconds.
     RingLong,
     /// All long calls of this kind must have audio now.
     ExpectAudio(PartyRole),
-    /// Whatever passes badly passes well again.
+    /// Whatever passes badly passes well again, and drained nodes return to service.
     Heal,
 }
 
@@ -151,7 +163,7 @@ impl Script {
 fn draw(rng: &mut StdRng, nodes: usize) -> FaultAction {
     let one = rng.random_range(0..nodes);
     let other = (one + rng.random_range(1..nodes)) % nodes;
-    match rng.random_range(0..100) {
+    match rng.random_range(0..116) {
         0..22 => FaultAction::Crash(one),
         22..34 => FaultAction::Restart,
         34..46 => FaultAction::Cut(one, other),
@@ -160,8 +172,11 @@ fn draw(rng: &mut StdRng, nodes: usize) -> FaultAction {
         64..72 => FaultAction::Hold(one, other),
         72..82 => FaultAction::Stall(one),
         82..88 => FaultAction::Delay(*[5, 40, 90, 250].choose(rng).expect("not empty")),
-        88..92 => FaultAction::Lose(*[1, 5, 20].choose(rng).expect("not empty")),
+        88..92 => FaultAction::Lose(*[50, 200, 500].choose(rng).expect("not empty")),
         92..96 => FaultAction::SetClock(one, clocks::ahead(rng)),
+        96..102 => FaultAction::Drain(one, true),
+        102..110 => FaultAction::StallDisk { node: one, ms: rng.random_range(1000..3000) },
+        110..112 => FaultAction::ForgetFlows,
         _ => FaultAction::Heal,
     }
 }
@@ -192,6 +207,12 @@ impl fmt::Display for FaultAction {
             Self::LosePbx(node) => write!(f, "{node} loses the PBX"),
             Self::Drain(node, true) => write!(f, "drain {node}"),
             Self::Drain(node, false) => write!(f, "undrain {node}"),
+            Self::StallDisk { node, ms } => write!(f, "the disk of {node} stalls for {ms} ms"),
+            Self::PowerOffCoordinator => f.write_str("power off the coordinator of the ample trunk"),
+            Self::MoveDesk { desk, node } => write!(f, "desk {desk} registers at {node}"),
+            Self::ForgetFlows => f.write_str("the office's router forgets its SIP flows"),
+            Self::CallOften => f.write_str("the PBX calls often"),
+            Self::CallSlowCarrier { node, ring_ms } => write!(f, "call a slow carrier at {node}, for {ring_ms} ms"),
             Self::PlaceLongCalls => f.write_str("place long calls"),
             Self::RingLong => f.write_str("callees ring long"),
             Self::ExpectAudio(kind) => write!(f, "expect audio at each {kind:?}"),

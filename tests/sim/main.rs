@@ -6,6 +6,7 @@
 //! earlier run has counted up is there.
 
 mod agent_pool;
+mod call_log;
 mod channels;
 mod clients;
 mod clocks;
@@ -15,7 +16,10 @@ mod event_log;
 mod faults;
 mod fleet;
 mod forks;
+mod harm;
+mod nat;
 mod network;
+mod office;
 mod operation_history;
 mod owners;
 mod panics;
@@ -31,7 +35,9 @@ mod seed_sweep;
 mod submissions;
 mod suite;
 mod threads;
+mod timeline;
 mod tree;
+mod wan;
 mod wire;
 
 use mesh::timing::ShardTakeoverDelays;

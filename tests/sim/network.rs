@@ -1,9 +1,16 @@
 //! The state of each link, as set by a script's actions and applied to turmoil.
 
+use crate::wan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 use turmoil::Sim;
+
+/// The latency within a site.
+const INTRA_SITE_LATENCY: Duration = Duration::from_millis(1);
+/// Beyond these, a leader cannot be expected to keep its lease (docs/operate/uplink.md).
+const MAX_TOLERATED_DELAY: Duration = Duration::from_millis(115);
+const MAX_TOLERATED_LOSS: f64 = 0.005;
 
 /// How a pair of nodes is connected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,6 +23,7 @@ enum LinkState {
 }
 
 /// See the module.
+#[derive(Default)]
 pub(crate) struct Network {
     hosts: Vec<IpAddr>,
     partners: Vec<IpAddr>,
@@ -29,12 +37,13 @@ pub(crate) struct Network {
     /// The nodes and partners that do not reach each other, and those of which turmoil knows that.
     offline: BTreeSet<(usize, IpAddr)>,
     applied_offline: BTreeSet<(usize, IpAddr)>,
+    is_too_slow: bool,
+    is_too_lossy: bool,
 }
 
 impl Network {
     pub(crate) fn new(hosts: Vec<IpAddr>, partners: Vec<IpAddr>) -> Self {
-        let (cut, held, unresponsive, dark, offline, applied_offline) = Default::default();
-        Self { hosts, partners, cut, held, unresponsive, dark, applied: BTreeMap::new(), offline, applied_offline }
+        Self { hosts, partners, ..Self::default() }
     }
 
     pub(crate) fn lose_uplink(&mut self, node: usize) {
@@ -56,6 +65,22 @@ impl Network {
     /// Whether a node has lost its link to another.
     pub(crate) fn is_partitioned(&self, node: usize) -> bool {
         self.others(node).any(|other| self.cut.contains(&pair(node, other)))
+    }
+
+    /// The nodes to which this one's link is cut or held, in either direction.
+    pub(crate) fn cut_from(&self, node: usize) -> BTreeSet<usize> {
+        let is_broken = |other: &usize| {
+            self.cut.contains(&pair(node, *other))
+                || self.held.contains(&pair(node, *other))
+                || self.unresponsive.contains(&(node, *other))
+                || self.unresponsive.contains(&(*other, node))
+        };
+        self.others(node).filter(is_broken).collect()
+    }
+
+    /// Whether the lines between the sites are worse than a cluster needs them.
+    pub(crate) const fn is_degraded(&self) -> bool {
+        self.is_too_slow || self.is_too_lossy
     }
 
     /// Whether any link is cut or held.
@@ -104,9 +129,26 @@ impl Network {
         (self.cut, self.held, self.unresponsive, self.offline) = Default::default();
     }
 
-    /// The longest delay between two nodes.
-    pub(crate) fn delay(&self, sim: &Sim<'_>, one: usize, other: usize, longest: Duration) {
-        sim.set_link_max_message_latency(self.hosts[one], self.hosts[other], longest);
+    /// Sets the longest delay of a message between sites, or with `None` restores their normal round trips.
+    pub(crate) fn set_delay(&mut self, sim: &Sim<'_>, longest: Option<Duration>) {
+        self.is_too_slow = longest.is_some_and(|longest| longest > MAX_TOLERATED_DELAY);
+        for (place, one) in self.hosts.iter().copied().enumerate() {
+            for other in self.hosts[place + 1..].iter().copied() {
+                let Some(round_trip) = wan::round_trip(one, other) else {
+                    sim.set_link_max_message_latency(one, other, INTRA_SITE_LATENCY);
+                    continue;
+                };
+                let longest = longest.unwrap_or(round_trip / 2);
+                sim.set_link_latency(one, other, longest.min(round_trip / 2));
+                sim.set_link_max_message_latency(one, other, longest);
+            }
+        }
+    }
+
+    /// Sets the share of segments that are lost between sites.
+    pub(crate) fn set_loss(&mut self, share: f64) {
+        self.is_too_lossy = share > MAX_TOLERATED_LOSS;
+        wan::set_loss(share);
     }
 
     fn others(&self, node: usize) -> impl Iterator<Item = usize> + use<> {

@@ -1,8 +1,10 @@
 //! Checks calls from the parties' side: a party that believes its call to be up has audio, or soon gets a BYE.
 //!
-//! No RTP is sent in the simulation. A party has audio if it and another party both send to one relay session, that
-//! session sends to both, and the node can be reached. A session that receives nothing gets its media timeout here.
+//! No RTP is sent in the simulation. A party hears another if that one sends to a relay session which sends to it, and
+//! the node reaches both. It has audio if that holds in both directions, if need be through two sessions. A session that
+//! receives nothing gets its media timeout here.
 
+use crate::call_log::{PlacedCall, Silence};
 use crate::fleet::Fleet;
 use crate::network::Network;
 use crate::partners::{CARRIER, OFFICE, PBX, THIEF};
@@ -33,11 +35,17 @@ const MAX_SDP_DELAY: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Party {
     pub(crate) call_id: String,
+    /// The serial number of its [`PlacedCall`].
+    pub(crate) serial: Option<u64>,
     pub(crate) kind: PartyRole,
     /// When its dialog was confirmed.
     pub(crate) connected: Duration,
     /// Where it sends its audio.
     pub(crate) target: SocketAddr,
+    /// Everywhere that it has sent audio to. A NAT admits audio only from there.
+    pub(crate) targets: BTreeSet<SocketAddr>,
+    /// The node that it sent to when it last had audio.
+    pub(crate) relay: IpAddr,
     /// When it last received a new media address.
     pub(crate) signalled: Duration,
     /// When it last had audio, or was connected.
@@ -50,10 +58,6 @@ pub(crate) struct Party {
     pub(crate) peer: Option<String>,
     /// When its INVITE was sent.
     pub(crate) invited: Duration,
-    /// The node of that INVITE, and those that it has sent audio to.
-    pub(crate) nodes: BTreeSet<IpAddr>,
-    /// The call ended with a BYE from a node, or because no ACK came.
-    pub(crate) is_cut: bool,
 }
 
 impl fmt::Debug for Party {
@@ -72,16 +76,26 @@ pub(crate) enum PartyRole {
     LongCaller,
     /// The same, from a phone behind NAT.
     NatCaller,
+    /// A phone behind NAT that hangs up after a few seconds.
+    ShortNatCaller,
     /// Calls a premium number, and never hangs up.
     Thief,
     Callee,
 }
 
 impl PartyRole {
+    pub(crate) const fn stays_on_the_line(self) -> bool {
+        matches!(self, Self::LongCaller | Self::NatCaller)
+    }
+
+    pub(crate) const fn is_behind_nat(self) -> bool {
+        matches!(self, Self::NatCaller | Self::ShortNatCaller)
+    }
+
     const fn address(self) -> &'static str {
         match self {
             Self::Caller | Self::LongCaller => PBX,
-            Self::NatCaller => OFFICE,
+            Self::NatCaller | Self::ShortNatCaller => OFFICE,
             Self::Thief => THIEF,
             Self::Callee => CARRIER,
         }
@@ -95,17 +109,20 @@ pub(crate) struct Dialogs {
     pub(crate) up: RefCell<BTreeMap<u16, Party>>,
     /// The parties whose call has ended, and when, by Call-ID.
     pub(crate) ended: RefCell<BTreeMap<String, (Party, Duration)>>,
-    /// The callers that have heard ringing and no answer, by Call-ID.
-    pub(crate) unanswered: RefCell<BTreeMap<String, UnansweredCall>>,
+    /// All calls but the thief's, by serial number.
+    pub(crate) placed: RefCell<BTreeMap<u64, PlacedCall>>,
 }
 
-/// A call that has rung. Every callee answers, and no caller cancels.
-#[derive(Debug)]
-pub(crate) struct UnansweredCall {
-    pub(crate) node: IpAddr,
-    /// From the INVITE to the failure response, if any.
-    pub(crate) period: Range<Duration>,
-    pub(crate) status: Option<u16>,
+impl Dialogs {
+    /// Records the time since a caller last had audio.
+    pub(crate) fn note_silence(&self, party: &Party, until: Duration, is_final: bool) {
+        let mut calls = self.placed.borrow_mut();
+        if party.kind != PartyRole::Callee
+            && let Some(call) = party.serial.and_then(|serial| calls.get_mut(&serial))
+        {
+            call.silences.push(Silence { period: party.heard..until.max(party.heard), relay: party.relay, is_final });
+        }
+    }
 }
 
 pub(crate) type SharedDialogs = Rc<Dialogs>;
@@ -116,9 +133,7 @@ pub(crate) struct PartyChecker {
     pub(crate) talking: SharedDialogs,
     /// Those that had audio at the last look, and the Call-ID of its sender.
     hearing: BTreeMap<u16, String>,
-    /// The times at which a node was down, missed a partner or was told to end its calls.
-    outages: BTreeSet<(IpAddr, Duration)>,
-    /// Those at which it missed a partner, but no other node.
+    /// The times at which a node missed a partner, but no other node.
     pub(crate) uplink_outages: BTreeSet<(IpAddr, Duration)>,
     /// When each relay session last got a packet, and how often it has timed out since.
     sessions: BTreeMap<(IpAddr, SessionId), (Duration, u32)>,
@@ -138,38 +153,6 @@ impl PartyChecker {
     /// The process of a node has ended.
     pub(crate) fn note_death(&mut self, node: IpAddr, now: Duration) {
         self.deaths.insert(node, now);
-        self.note_outage(node, now);
-    }
-
-    /// A node cannot serve its parties at this time. The state of its links to other nodes plays no part.
-    pub(crate) fn note_outage(&mut self, node: IpAddr, now: Duration) {
-        self.outages.insert((node, now));
-    }
-
-    /// Whether a node had such an outage.
-    pub(crate) fn had_outage(&self, node: IpAddr, period: &Range<Duration>) -> bool {
-        self.outages.range((node, period.start.saturating_sub(MAX_SDP_DELAY))..=(node, period.end)).next().is_some()
-    }
-
-    /// The calls that failed or were hung up although no party wanted that, and their nodes reached both parties.
-    pub(crate) fn harmed(&self, now: Duration, rows: &[tests::Cdr]) -> Vec<String> {
-        let (ended, unanswered) = (self.talking.ended.borrow(), self.talking.unanswered.borrow());
-        let is_harmed = |(party, end): &&(Party, Duration)| {
-            // Only its row shows for which caller a leg without audio was dialled.
-            let caller = || rows.iter().find(|row| row.egress_call_id == party.call_id).map(|row| &row.ingress_call_id);
-            let peer = party.peer.as_ref().or_else(caller).and_then(|peer| ended.get(peer));
-            let mut both = std::iter::once(party).chain(peer.map(|(peer, _)| peer));
-            let is_excused = |it: &Party| {
-                it.kind == PartyRole::Thief || it.nodes.iter().any(|node| self.had_outage(*node, &(it.invited..*end)))
-            };
-            party.is_cut
-                && peer.is_none_or(|(peer, peer_end)| peer.is_cut || *peer_end > *end + MAX_SDP_DELAY)
-                && !both.any(is_excused)
-        };
-        let cut = ended.values().filter(is_harmed).map(|(party, end)| format!("hung up at {end:?}: {party:?}"));
-        let failed =
-            unanswered.iter().filter(|(_, call)| call.period.end <= now && !self.had_outage(call.node, &call.period));
-        failed.map(|(id, call)| format!("{id} rang and was not connected: {call:?}")).chain(cut).take(3).collect()
     }
 
     /// The network was impaired or a node was down during this step.
@@ -192,7 +175,6 @@ impl PartyChecker {
         }
         for (place, seat) in fleet.seats.iter().enumerate() {
             if !network.has_uplink(place) {
-                self.note_outage(seat.node.ip(), now);
                 self.uplink_outages.extend((!network.is_partitioned(place)).then_some((seat.node.ip(), now)));
             }
         }
@@ -201,7 +183,12 @@ impl PartyChecker {
         for (port, party) in self.talking.up.borrow_mut().iter_mut() {
             if let Some(peer) = self.hearing.get(port) {
                 party.silence += self.looked.saturating_sub(party.heard);
-                (party.heard, party.peer) = (now, Some(peer.clone()));
+                if party.heard < self.looked {
+                    self.talking.note_silence(party, self.looked, false);
+                }
+                party.heard = now;
+                party.peer = Some(peer.clone());
+                party.relay = party.target.ip();
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
             // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
@@ -220,7 +207,8 @@ impl PartyChecker {
 
     fn pass_audio(&mut self, fleet: &Fleet, network: &Network, now: Duration) {
         let (talking, before) = (self.talking.up.borrow(), std::mem::take(&mut self.sessions));
-        self.hearing.clear();
+        // The port of each party that gets packets, and that of their sender.
+        let mut one_way = BTreeMap::new();
         for (seat, running) in fleet.up() {
             let reaches = |party: &Party| network.reaches(fleet.place(&seat.node.name), partner(party.kind.address()));
             for NullSession { id, local, remote_ports, awaits_quiet } in running.parts.relay.still_sessions() {
@@ -228,10 +216,14 @@ impl PartyChecker {
                     talking.get(port).is_some_and(|it| it.target == local[side] && reaches(it))
                 };
                 let senders = [0, 1].map(|side| remote_ports[side].filter(|port| sends(port, side)));
-                if let [Some(caller), Some(callee)] = senders {
-                    self.hearing.extend(
-                        [(caller, callee), (callee, caller)].map(|(to, from)| (to, talking[&from].call_id.clone())),
-                    );
+                for (side, other_side) in [(0, 1), (1, 0)] {
+                    let admits = |it: &Party| !it.kind.is_behind_nat() || it.targets.contains(&local[other_side]);
+                    if let Some(sender) = senders[side]
+                        && let Some(receiver) = remote_ports[other_side]
+                        && talking.get(&receiver).is_some_and(|it| reaches(it) && admits(it))
+                    {
+                        one_way.insert(receiver, sender);
+                    }
                 }
                 let key = (seat.node.ip(), id);
                 let (heard, mut timeouts) =
@@ -250,6 +242,12 @@ impl PartyChecker {
                 if awaits_quiet {
                     running.emit_media_event(id, relay::SessionEvent::Quiet(last.map(|last| Some(now - last?))));
                 }
+            }
+        }
+        self.hearing.clear();
+        for (receiver, sender) in &one_way {
+            if one_way.get(sender) == Some(receiver) {
+                self.hearing.insert(*receiver, talking[sender].call_id.clone());
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod actions;
 mod health;
+mod observation;
 mod services;
 
 use crate::channels::ChannelChecker;
@@ -10,22 +11,28 @@ use crate::durations;
 use crate::event_log::{self, EventLog};
 use crate::faults::{self, Script};
 use crate::fleet::{Fleet, NodeSetup, NodeSlot};
+use crate::harm;
 use crate::network::Network;
+use crate::office::{self, Desks};
 use crate::operation_history::OperationHistory;
 use crate::owners::OwnershipChecker;
 use crate::parties::{MAX_STRANDED_TIME, PartyChecker};
-use crate::partners::{self, CARRIER, CHANNELS, Load, OFFICE, PBX, THIEF};
+use crate::partners::{self, CARRIER, CHANNELS, Load, OFFICE, PBX, Surroundings, THIEF};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
 use crate::rng::Seed;
 use crate::scenarios::Scenario;
+use crate::seed_sweep::excuse_line;
 use crate::suite;
+use crate::timeline::Timeline;
+use crate::wan;
 use crate::wire::outside;
 use local_cluster::{Topology, bundled};
 use mesh::timing::ShardTakeoverDelays;
+use observation::{Link, Membership};
 use placement::shard_of;
 use raft_rand::SeedableRng;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,10 +40,7 @@ use turmoil::Sim;
 
 /// The duration of one simulation step.
 const STEP_DURATION: Duration = Duration::from_millis(4);
-/// The maximum latency within a site, and between sites unless a fault changes it.
-const INTRA_SITE_LATENCY_MS: u64 = 1;
-const INTER_SITE_LATENCY_MS: u64 = 30;
-/// See [`INTRA_SITE_LATENCY_MS`], of those to and from partners and phones.
+/// The maximum latency to and from partners and phones.
 const EXTERNAL_LATENCY_MS: u64 = 40;
 /// The timeout for the cluster to form, and to recover after the last fault.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +53,7 @@ const REPLICATION_GRACE: Duration = Duration::from_secs(3);
 /// The interval for checking shard owners. Two nodes that serve one shard would do so for longer.
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval for the more expensive checks.
-const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The polling interval for awaited conditions.
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
 
@@ -89,14 +93,19 @@ pub(crate) struct Run<'s> {
     parties: PartyChecker,
     load: Rc<Load>,
     phones: Rc<Phones>,
+    desks: Rc<Desks>,
+    timeline: Timeline,
+    membership: Membership,
+    /// When each link that has been broken began to work again.
+    repaired: BTreeMap<Link, Duration>,
     setup: NodeSetup,
+    /// The places of the nodes that the plan has drained at any time.
+    drained: BTreeSet<usize>,
     /// The nodes that the plan has killed or paused.
     affected: Vec<String>,
-    /// Some node gets no heartbeats from another, or no lease after messages were lost. turmoil's TCP does not
-    /// retransmit, so that outlasts a short cut, and one lost segment stalls its connection until it times out.
+    /// Some node gets no heartbeats from another, or has no lease. turmoil's TCP does not retransmit, so that outlasts
+    /// a short cut.
     has_silent_link: bool,
-    /// The plan has dropped messages at random.
-    has_lost_messages: bool,
     looked: Duration,
     glanced: Duration,
     faults: Vec<String>,
@@ -124,7 +133,9 @@ pub(crate) fn form(order: &RunOptions, event_log: &EventLog) -> Run<'static> {
         event_log: event_log.clone(),
     };
     let mut run = Run::new(topology, setup);
-    let _ = run.until("the cluster forms", Run::is_well) && run.until("the trunks are there", Run::has_trunks);
+    let _ = run.until("the cluster forms", Run::is_well)
+        && run.until("the trunks are there", Run::has_trunks)
+        && run.register_desks();
     run
 }
 
@@ -153,6 +164,18 @@ fn of_sites(name: &str, sizes: [u8; 3]) -> Topology {
     Topology::parse(name, &Vec::from_iter(names.zip(1..).map(node))).expect("valid")
 }
 
+fn add_partners(sim: &mut Sim<'_>, surroundings: &Surroundings, desks: &Rc<Desks>) {
+    let of_pbx = surroundings.clone();
+    sim.host(partner(PBX), move || partners::pbx(of_pbx.clone()));
+    let of_carrier = surroundings.clone();
+    sim.host(partner(CARRIER), move || partners::carrier(of_carrier.clone()));
+    let of_thief = surroundings.clone();
+    sim.host(partner(THIEF), move || partners::thief(of_thief.clone()));
+    let of_office = surroundings.clone();
+    let desks = Rc::clone(desks);
+    sim.host(partner(OFFICE), move || office::live(of_office.clone(), Rc::clone(&desks)));
+}
+
 impl Run<'_> {
     fn new(topology: Topology, setup: NodeSetup) -> Self {
         let mut builder = turmoil::Builder::new();
@@ -167,6 +190,7 @@ impl Run<'_> {
             .udp_capacity(100_000)
             .enable_random_order();
         let mut sim = builder.build();
+        wan::install(&topology, &setup.seed);
         let fleet = Fleet::new(topology, &setup);
         for seat in &fleet.seats {
             let seat = Rc::clone(seat);
@@ -175,41 +199,42 @@ impl Run<'_> {
         let load = Rc::new(Load::new());
         let nodes = fleet.topology.nodes.iter().filter_map(|node| node.udp.first().copied()).collect::<Vec<_>>();
         let parties = PartyChecker::default();
-        let shared = || (nodes.clone(), setup.seed.clone(), Rc::clone(&load), Rc::clone(&parties.talking));
-        let (called, seed, offers, talking) = shared();
-        sim.host(partner(PBX), move || partners::pbx(called.clone(), seed.clone(), offers.clone(), talking.clone()));
-        let (_, seed, offers, talking) = shared();
-        sim.host(partner(CARRIER), move || partners::carrier(seed.clone(), offers.clone(), talking.clone()));
-        let (called, _, offers, talking) = shared();
-        sim.host(partner(OFFICE), move || partners::office(called.clone(), offers.clone(), talking.clone()));
-        let (called, _, offers, talking) = shared();
-        sim.host(partner(THIEF), move || partners::thief(called.clone(), offers.clone(), talking.clone()));
+        let surroundings = Surroundings {
+            nodes: nodes.clone(),
+            seed: setup.seed.clone(),
+            load: Rc::clone(&load),
+            talking: Rc::clone(&parties.talking),
+        };
+        let desks = Rc::<Desks>::default();
+        add_partners(&mut sim, &surroundings, &desks);
+        let timeline = Timeline::new(nodes.iter().map(std::net::SocketAddr::ip).collect());
         let phones = Rc::new(Phones::default());
         let (seed, reported) = (setup.seed.clone(), Rc::clone(&phones));
         sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&reported)));
         let outside = [PBX, CARRIER, OFFICE, PHONES, THIEF].map(partner).to_vec();
-        let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
-        let (owners, channels, affected, faults) = Default::default();
-        let (looked, glanced) = (Duration::ZERO, Duration::ZERO);
-        let run = Self {
+        let mut network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
+        network.set_delay(&sim, None);
+        Self {
             sim,
             fleet,
             network,
-            owners,
-            channels,
+            owners: OwnershipChecker::default(),
+            channels: ChannelChecker::default(),
             parties,
             load,
             phones,
+            desks,
+            timeline,
+            membership: Membership::default(),
+            repaired: BTreeMap::new(),
             setup,
-            affected,
+            drained: BTreeSet::new(),
+            affected: Vec::new(),
             has_silent_link: false,
-            has_lost_messages: false,
-            looked,
-            glanced,
-            faults,
-        };
-        run.delay(INTER_SITE_LATENCY_MS);
-        run
+            looked: Duration::ZERO,
+            glanced: Duration::ZERO,
+            faults: Vec::new(),
+        }
     }
 
     /// Goes on by its own seed, to its end or to the first fault.
@@ -264,11 +289,8 @@ impl Run<'_> {
                 self.check_services(&rows, calls_without_events);
             }
         }
-        // A run that has stopped early leaves calls ringing.
-        if self.faults.is_empty() {
-            self.faults.extend(self.parties.harmed(self.sim.elapsed(), &records::rows(&folder)));
-        }
         let rows = records::rows(&folder);
+        let excused = self.judge_calls(&rows);
         self.faults.extend(records::duplicates(&rows, keeps_all));
         self.faults.extend(records::backwards(&rows));
         let (compared, misbilled) = durations::compare(&rows, &self.parties);
@@ -277,8 +299,21 @@ impl Run<'_> {
         let _ = std::fs::remove_dir_all(folder);
         Verdict {
             faults: std::mem::take(&mut self.faults),
-            figures: format!("{}; {compared} durations compared", self.figures()),
+            figures: format!("{}; {compared} durations compared{excused}", self.figures()),
         }
+    }
+
+    /// Reports the harmed calls as faults. Returns a line for each excuse, with its number of calls.
+    fn judge_calls(&mut self, rows: &[tests::Cdr]) -> String {
+        let talking = &self.parties.talking;
+        for party in talking.up.borrow().values() {
+            talking.note_silence(party, self.looked, true);
+        }
+        // A run that has stopped early leaves calls ringing.
+        let now = if self.faults.is_empty() { self.sim.elapsed() } else { Duration::ZERO };
+        let judgement = harm::judge(&talking.placed.borrow(), &self.timeline, rows, now);
+        self.faults.extend(judgement.faults);
+        judgement.excused.iter().map(|(excuse, calls)| format!("\n{}", excuse_line(excuse.reason(), *calls))).collect()
     }
 
     /// The calls that need a final CDR: all answered ones and, in scenarios, those that rang while they could be
@@ -309,12 +344,21 @@ impl Run<'_> {
 
     fn all(&mut self, script: &Script) {
         self.phones.register.set(true);
+        self.load.desks_call.set(true);
+        self.observe();
         self.play(script);
         self.note("-- all faults are over");
         self.heal();
         self.restart();
         let before = self.done();
-        let recovered = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
+        // A phone that stays with its node would lose its call when that node dies for good.
+        self.load.desks_call.set(false);
+        self.load.calls_often.set(false);
+        let recovered = |run: &mut Self| {
+            run.undrain();
+            let has_stalled_disk = run.fleet.seats.iter().any(|seat| seat.disk.is_stalled());
+            !has_stalled_disk && run.is_whole() && run.has_taken_changes(&before)
+        };
         let mut well = self.until("all is well again", recovered) && self.detects_fraud();
         self.load.rings_long.set(false);
         if self.load.long_calls.get() {
@@ -331,7 +375,8 @@ impl Run<'_> {
         self.load.ease();
         let goes_on = carries
             && self
-                .until("every phone is registered", |run| run.phones.registered.borrow().len() == phones::PHONE_COUNT);
+                .until("every phone is registered", |run| run.phones.registered.borrow().len() == phones::PHONE_COUNT)
+            && self.until("the desk phones have hung up", |run| run.are_desks_idle());
         if !goes_on {
             return;
         }
@@ -413,6 +458,7 @@ impl Run<'_> {
         self.network.apply_pending(&self.sim);
         if self.has_silent_link
             || self.network.is_impaired()
+            || self.network.is_degraded()
             || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none())
         {
             self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + STEP_DURATION);
@@ -426,15 +472,18 @@ impl Run<'_> {
         self.faults.extend(self.load.faults.take());
         if self.sim.elapsed() >= self.glanced + OWNER_CHECK_INTERVAL {
             self.glanced = self.sim.elapsed();
+            self.fleet.seats.iter().for_each(|seat| seat.disk.end_stall_if_due());
             self.faults.extend(self.owners.look(&self.fleet));
             self.faults.extend(self.channels.look(&self.fleet, "carrier", CHANNELS));
         }
         if self.sim.elapsed() >= self.looked + FULL_CHECK_INTERVAL {
             self.looked = self.sim.elapsed();
             self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
-            self.has_silent_link = self.fleet.up().any(|(_, node)| {
-                !node.mesh.peers().iter().all(mesh::Peer::is_heard) || self.has_lost_messages && !node.leased()
-            });
+            self.has_silent_link =
+                self.fleet.up().any(|(_, node)| !node.mesh.peers().iter().all(mesh::Peer::is_heard) || !node.leased());
+            if self.timeline.start() <= self.looked {
+                self.observe();
+            }
             self.look();
         }
     }

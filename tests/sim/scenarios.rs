@@ -1,12 +1,13 @@
 //! Scripts about one kind of trouble. Long calls are up throughout, and callees ring for seconds.
 
 use crate::faults::{FaultAction, Script};
+use crate::office;
 use crate::parties::PartyRole;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// When the trouble begins, in ms: the long calls are up and replicated by then.
-const FAULT_START_MS: u64 = 2000;
+const FAULT_START_MS: u64 = 2500;
 /// Of this many seeds with partitions one has a partition of minutes.
 const LONG_PARTITION_ONE_IN: u64 = 13;
 const THREE_WEEKS_MS: i64 = 21 * 86_400_000;
@@ -32,11 +33,21 @@ pub(crate) enum Scenario {
     Flapping,
     /// A node fails, and returns three weeks later.
     LateReturn,
+    /// A site with all desk phones is cut off, and a quarter of them register elsewhere.
+    NatPartition,
+    /// A site is cut off just before a slow carrier answers its calls.
+    SlowCarrier,
+    /// A node is drained after the office's router has forgotten its SIP flows.
+    ClosedFlow,
+    /// The node that allocates a trunk's limits dies, while the calls stay far below them.
+    LimitedTrunk,
+    /// A node's disk stalls again and again.
+    SlowDisk,
 }
 
 impl Scenario {
     /// With the name that `--plan` takes.
-    pub(crate) const ALL: [(&str, Self); 9] = [
+    pub(crate) const ALL: [(&str, Self); 14] = [
         ("partitions", Self::Partitions),
         ("drain", Self::Drain),
         ("uplink", Self::Uplink),
@@ -46,12 +57,22 @@ impl Scenario {
         ("island", Self::Island),
         ("flapping", Self::Flapping),
         ("late-return", Self::LateReturn),
+        ("nat-partition", Self::NatPartition),
+        ("slow-carrier", Self::SlowCarrier),
+        ("closed-flow", Self::ClosedFlow),
+        ("limited-trunk", Self::LimitedTrunk),
+        ("slow-disk", Self::SlowDisk),
     ];
 
     /// That of a plan, or else of a seed; most have none.
     pub(crate) fn of(plan: Option<&str>, seed: u64) -> Option<Self> {
         match (plan, seed % 16) {
             (Some(plan), _) => Self::ALL.into_iter().find(|(name, _)| *name == plan).map(|(_, scenario)| scenario),
+            (None, 3) if seed % 32 == 19 => Some(Self::NatPartition),
+            (None, 6) if seed % 32 == 22 => Some(Self::SlowCarrier),
+            (None, 11) if seed % 32 == 27 => Some(Self::ClosedFlow),
+            (None, 14) if seed % 32 == 30 => Some(Self::LimitedTrunk),
+            (None, 15) if seed % 32 == 31 => Some(Self::SlowDisk),
             (None, 3 | 6 | 11 | 14) => Some(Self::Partitions),
             (None, 4) => Some(Self::Drain),
             (None, 12) => Some(Self::Uplink),
@@ -78,9 +99,14 @@ impl Scenario {
             Self::Successive => successive(&mut rng, sites.len()),
             Self::Outage => outage(&mut rng, sites.len()),
             Self::Replacement => replacement(&mut rng, sites.len()),
+            Self::NatPartition => nat_partition(&mut rng, sites),
+            Self::SlowCarrier => slow_carrier(&mut rng, sites),
+            Self::ClosedFlow => closed_flow(&mut rng, sites.len()),
+            Self::LimitedTrunk => limited_trunk(&mut rng),
+            Self::SlowDisk => slow_disk(&mut rng, sites.len()),
         };
         actions
-            .splice(0..0, [(0, FaultAction::PlaceLongCalls), (FAULT_START_MS / 2, FaultAction::RingLong)])
+            .splice(0..0, [(0, FaultAction::PlaceLongCalls), (FAULT_START_MS - 1000, FaultAction::RingLong)])
             .for_each(drop);
         actions.sort_by_key(|(at, _)| *at);
         let ends_ms = actions.last().map_or(0, |(at, _)| at + 500);
@@ -212,7 +238,7 @@ fn flapping(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
         };
         actions.extend(inside.iter().flat_map(|one| outside.iter().map(move |other| (at, fail(*one, *other)))));
         at += rng.random_range(500..2500);
-        actions.extend([(at, FaultAction::Heal), (at, FaultAction::Lose(5))]);
+        actions.extend([(at, FaultAction::Heal), (at, FaultAction::Lose(50))]);
         at += rng.random_range(200..2000);
     }
     let crash = rng.random_range(FAULT_START_MS..at);
@@ -229,4 +255,80 @@ fn late_return(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
     // A slow clock would date calls before the start of the history, and such calls are only reported.
     let synchronised = (0..nodes).map(|node| (0, FaultAction::SetClock(node, 600_000)));
     synchronised.chain([(at, FaultAction::PowerOff(failed))]).chain(later).collect()
+}
+
+/// Cuts every link between the two groups at this time.
+fn cut_between(inside: &[usize], outside: &[usize], at: u64) -> Vec<(u64, FaultAction)> {
+    let mut actions = Vec::new();
+    for one in inside {
+        for other in outside {
+            actions.push((at, FaultAction::Cut(*one, *other)));
+        }
+    }
+    actions
+}
+
+/// Makes all desk phones register at this node before they place their long calls.
+fn gather_desks(node: usize) -> Vec<(u64, FaultAction)> {
+    (0..office::USERS.len()).map(|desk| (0, FaultAction::MoveDesk { desk, node })).collect()
+}
+
+fn nat_partition(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let (inside, outside) = split(rng, sites);
+    let at = FAULT_START_MS + rng.random_range(500..1500);
+    let mut actions = gather_desks(inside[0]);
+    actions.extend(cut_between(&inside, &outside, at));
+    let movers = (0..office::USERS.len()).filter(|desk| office::fails_over(*desk));
+    for desk in movers.take(office::USERS.len() / 4) {
+        actions.push((at + rng.random_range(3500..5000), FaultAction::MoveDesk { desk, node: outside[0] }));
+    }
+    let over = at + rng.random_range(14_000..18_000);
+    actions.push((over, FaultAction::ExpectAudio(PartyRole::NatCaller)));
+    actions.push((over, FaultAction::Heal));
+    actions
+}
+
+fn slow_carrier(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
+    let (inside, outside) = split(rng, sites);
+    let ringing_ms = 2000;
+    let at = FAULT_START_MS + ringing_ms;
+    let mut actions = cut_between(&inside, &outside, at);
+    // The answers come before, during and after the other sites' takeover.
+    for _ in 0..6 {
+        let ring_ms = ringing_ms + rng.random_range(0..2500);
+        actions.push((FAULT_START_MS, FaultAction::CallSlowCarrier { node: inside[0], ring_ms }));
+    }
+    actions.push((at + rng.random_range(7000..10_000), FaultAction::Heal));
+    actions
+}
+
+fn closed_flow(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let node = rng.random_range(0..nodes);
+    let at = FAULT_START_MS + rng.random_range(500..1500);
+    let over = at + rng.random_range(8000..10_000);
+    let mut actions = gather_desks(node);
+    actions.push((at, FaultAction::ForgetFlows));
+    actions.push((at, FaultAction::Drain(node, true)));
+    actions.push((over, FaultAction::ExpectAudio(PartyRole::NatCaller)));
+    actions.push((over, FaultAction::Drain(node, false)));
+    actions
+}
+
+fn limited_trunk(rng: &mut StdRng) -> Vec<(u64, FaultAction)> {
+    let at = FAULT_START_MS + rng.random_range(0..1000);
+    let over = at + rng.random_range(5000..7000);
+    vec![(0, FaultAction::CallOften), (at, FaultAction::PowerOffCoordinator), (over, FaultAction::Restart)]
+}
+
+fn slow_disk(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let node = rng.random_range(0..nodes);
+    let mut actions = Vec::new();
+    let mut at = FAULT_START_MS;
+    for _ in 0..5 {
+        let ms = rng.random_range(1000..3000);
+        actions.push((at, FaultAction::StallDisk { node, ms }));
+        at += ms + rng.random_range(300..1200);
+    }
+    actions.push((at, FaultAction::ExpectAudio(PartyRole::LongCaller)));
+    actions
 }

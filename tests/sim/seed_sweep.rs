@@ -3,6 +3,7 @@
 use crate::forks::RunSummary as RunResult;
 use crate::rng::FORMATION_SEEDS;
 use crate::suite;
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
 use std::ops::Range;
@@ -21,6 +22,13 @@ struct Sum {
     failed: Vec<u64>,
     took: Duration,
     log: Option<File>,
+    /// The excused calls of the seeds that passed, by reason.
+    excused: BTreeMap<String, u64>,
+}
+
+/// How a run reports the calls that it has excused for one reason.
+pub(crate) fn excuse_line(reason: &str, calls: u64) -> String {
+    format!("excused {calls}: {reason}")
 }
 
 /// Plays these seeds; `log` is a file that gets a line for each: its number, what came of it, and its seconds of a
@@ -28,13 +36,17 @@ struct Sum {
 pub(crate) fn play(seeds: &Range<u64>, log: Option<&str>) -> io::Result<ExitCode> {
     let log = log.map(|path| OpenOptions::new().create(true).append(true).open(path)).transpose()?;
     let left = seeds.start..seeds.end.min(seeds.start + FORMATION_SEEDS);
-    let sum = Mutex::new(Sum { left, passed: 0, failed: Vec::new(), took: Duration::ZERO, log });
+    let sum =
+        Mutex::new(Sum { left, passed: 0, failed: Vec::new(), took: Duration::ZERO, log, excused: BTreeMap::new() });
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         let players: Vec<_> = (0..cores).map(|_| scope.spawn(|| play_some(&sum, seeds.end))).collect();
         players.into_iter().try_for_each(|player| player.join().unwrap_or_else(|_| Err(io::Error::other("a panic"))))
     })?;
     let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
+    for (reason, calls) in &sum.excused {
+        writeln!(io::stdout(), "{}", excuse_line(reason, *calls))?;
+    }
     writeln!(io::stdout(), "{sum}")?;
     Ok(ExitCode::from(u8::from(!sum.failed.is_empty())))
 }
@@ -72,6 +84,15 @@ pub(crate) fn beginning_with(first: u64, end: u64) -> impl Iterator<Item = u64> 
 }
 
 impl Sum {
+    /// Adds up the lines of [`excuse_line`].
+    fn count_excuses(&mut self, output: &str) {
+        for line in output.lines() {
+            if let Some((calls, reason)) = line.strip_prefix("excused ").and_then(|rest| rest.split_once(": ")) {
+                *self.excused.entry(reason.to_owned()).or_default() += calls.parse::<u64>().unwrap_or(0);
+            }
+        }
+    }
+
     fn take(&mut self, ran: &RunResult, output: &str) -> io::Result<()> {
         self.took += ran.took;
         if let Some(log) = &mut self.log {
@@ -79,6 +100,7 @@ impl Sum {
         }
         if ran.passed {
             self.passed += 1;
+            self.count_excuses(output);
         } else {
             self.failed.push(ran.seed);
             writeln!(io::stdout(), "{output}{ran}")?;

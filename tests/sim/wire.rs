@@ -1,6 +1,7 @@
 //! The sockets of a simulated host. Nodes go on speaking of 127.x.y.z, as the files of `cluster/` do; on turmoil's
 //! network each of them is a host of its own at 10.x.y.z.
 
+use crate::wan::{self, WanStream};
 use mesh::net::{IoStream, Listener, NetFuture, SocketFactory};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -55,7 +56,7 @@ impl SocketFactory for SimSockets {
         Box::pin(async move {
             let to: SocketAddr = to.parse().map_err(|_| io::Error::other(format!("{to} is no address")))?;
             let stream = TcpStream::connect((outside(to.ip()), to.port())).await?;
-            Ok(Box::new(stream) as Box<dyn IoStream>)
+            Ok(Box::new(WanStream::new(stream)?) as Box<dyn IoStream>)
         })
     }
 }
@@ -64,7 +65,10 @@ impl Listener for Listening {
     fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn IoStream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(stream) as Box<dyn IoStream>, SocketAddr::new(inside(from.ip()), from.port())))
+            Ok((
+                Box::new(WanStream::new(stream)?) as Box<dyn IoStream>,
+                SocketAddr::new(inside(from.ip()), from.port()),
+            ))
         })
     }
 
@@ -135,6 +139,9 @@ impl DatagramSocket for SimUdpSocket {
     }
 
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
+        if wan::loses_datagram() {
+            return Ok(bytes.len());
+        }
         self.with(|socket| socket.try_send_to(bytes, (outside(to.ip()), to.port())))
     }
 }

@@ -1,12 +1,16 @@
 //! Applies a script's actions to the simulated nodes and their network.
 
-use super::{INTER_SITE_LATENCY_MS, INTRA_SITE_LATENCY_MS, Run};
+use super::Run;
+use crate::call_log::{CallPlan, EgressTrunk};
 use crate::faults::FaultAction;
 use crate::fleet::{NodeSlot, RunningNode};
 use crate::parties::PartyRole;
-use crate::partners::{OFFICE_USERS, PBX};
+use crate::partners::{OrderedCall, PBX};
+use crate::timeline::OperatorHangup;
+use crate::wan;
 use control::ControlPlane as _;
 use local_cluster::PlannedFault;
+use placement::{Liveness, shard_of};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +25,7 @@ impl Run<'_> {
                 self.fleet.seats[*node].running.borrow().iter().for_each(|it| it.tree.inject_panics())
             }
             FaultAction::HangUp(node) => {
-                self.parties.note_outage(self.fleet.seats[*node].node.ip(), self.sim.elapsed());
+                self.timeline.hangups.push(OperatorHangup { node: *node, at: self.sim.elapsed() });
                 self.fleet.seats[*node].running.borrow().iter().for_each(RunningNode::hang_up);
             }
             FaultAction::Remove(node) => self.remove(*node),
@@ -44,11 +48,8 @@ impl Run<'_> {
             FaultAction::Hold(one, other) => self.network.hold(*one, *other),
             FaultAction::Isolate(node) => self.network.isolate(*node),
             FaultAction::Stall(node) => self.network.stall(*node),
-            FaultAction::Delay(ms) => self.delay(*ms),
-            FaultAction::Lose(share) => {
-                self.has_lost_messages = true;
-                self.sim.set_fail_rate(f64::from(*share) / 10_000.0);
-            }
+            FaultAction::Delay(ms) => self.network.set_delay(&self.sim, Some(Duration::from_millis(*ms))),
+            FaultAction::Lose(share) => self.network.set_loss(f64::from(*share) / 10_000.0),
             FaultAction::SetClock(node, ahead_ms) => self.fleet.seats[*node].set_clock(*ahead_ms),
             FaultAction::LoseUplink(node) => {
                 // It drains itself.
@@ -56,21 +57,64 @@ impl Run<'_> {
                 self.network.lose_uplink(*node);
             }
             FaultAction::LosePbx(node) => self.network.lose_partner(*node, super::partner(PBX)),
-            FaultAction::Drain(node, draining) => {
-                if let Some(running) = &*self.fleet.seats[*node].running.borrow() {
-                    self.channels.note_drain();
-                    running.drain(*draining);
+            FaultAction::Drain(node, draining) => self.drain(*node, *draining),
+            FaultAction::StallDisk { node, ms } => {
+                if self.is_up(*node) {
+                    self.fleet.seats[*node].disk.stall(Duration::from_millis(*ms));
                 }
             }
+            FaultAction::PowerOffCoordinator => self.power_off_coordinator(),
+            FaultAction::MoveDesk { desk, node } => self.desks[*desk].moves_to.set(Some(*node)),
+            FaultAction::ForgetFlows => self.desks.iter().for_each(|desk| desk.nat.borrow_mut().forget_all()),
+            FaultAction::CallOften => self.load.calls_often.set(true),
+            FaultAction::CallSlowCarrier { node, ring_ms } => self.call_slow_carrier(*node, *ring_ms),
             FaultAction::PlaceLongCalls => self.load.long_calls.set(true),
             FaultAction::RingLong => self.load.rings_long.set(true),
             FaultAction::ExpectAudio(kind) => {
-                // Each node has one caller of each kind, as far as there are phones.
-                let phones = if *kind == PartyRole::NatCaller { OFFICE_USERS.len() } else { usize::MAX };
-                self.faults.extend(self.parties.expect(*kind, self.fleet.seats.len().min(phones)));
+                let count = if *kind == PartyRole::NatCaller { self.desks.len() } else { self.fleet.seats.len() };
+                self.faults.extend(self.parties.expect(*kind, count));
             }
             FaultAction::Heal => self.heal(),
         }
+        self.observe();
+    }
+
+    fn drain(&mut self, node: usize, draining: bool) {
+        if let Some(running) = &*self.fleet.seats[node].running.borrow() {
+            self.channels.note_drain();
+            self.drained.insert(node);
+            running.drain(draining);
+        }
+    }
+
+    /// Undrains the nodes that the script has left draining. A request may have waited for a quorum until now.
+    pub(super) fn undrain(&self) {
+        for node in &self.drained {
+            let Some(running) = self.fleet.seats[*node].running.borrow().clone() else { continue };
+            let cluster = running.tables.cluster();
+            if cluster.member(running.mesh.me()).is_some_and(|member| member.liveness == Liveness::Draining) {
+                running.drain(false);
+            }
+        }
+    }
+
+    fn power_off_coordinator(&mut self) {
+        let shard = shard_of(EgressTrunk::Ample.name());
+        let owner = self.fleet.up().find(|(_, running)| running.acting().any(|acting| acting == shard));
+        let place = owner.map_or(0, |(seat, _)| self.fleet.place(&seat.node.name));
+        self.kill(place, true);
+    }
+
+    fn call_slow_carrier(&self, node: usize, ring_ms: u64) {
+        let plan = CallPlan {
+            kind: PartyRole::LongCaller,
+            desk: None,
+            trunk: EgressTrunk::Ample,
+            ring_time: Duration::from_millis(ring_ms),
+            talk_time: None,
+            is_carrier_slow: true,
+        };
+        self.load.ordered.borrow_mut().push(OrderedCall { node, plan });
     }
 
     fn act_planned(&mut self, action: &PlannedFault) {
@@ -130,11 +174,16 @@ impl Run<'_> {
             self.sim.crash(seat.host);
             self.parties.note_death(seat.node.ip(), self.sim.elapsed());
         }
+        self.observe();
     }
 
     fn remove(&mut self, node: usize) {
         let name = self.fleet.seats[node].node.name.clone();
         let (_, other) = self.fleet.up().find(|(seat, _)| seat.node.name != name).expect("another node runs");
+        // The operator has taken the node out of DNS (docs/operate/drain.md).
+        for desk in self.desks.iter().filter(|desk| desk.registered_at.get() == Some(node)) {
+            desk.moves_to.set(Some((node + 1) % self.fleet.seats.len()));
+        }
         let (control, drained) = (Arc::clone(&other.control), name.clone());
         let hand_over = other.runtime().spawn(async move {
             loop {
@@ -159,6 +208,8 @@ impl Run<'_> {
         self.network.set_dark(node, false);
         let host = self.fleet.seats[node].host;
         if !self.sim.is_host_running(host) {
+            // A node cannot start on a stalled disk.
+            self.fleet.seats[node].disk.end_stall();
             self.sim.bounce(host);
         }
     }
@@ -170,18 +221,8 @@ impl Run<'_> {
 
     pub(super) fn heal(&mut self) {
         self.network.heal();
-        self.sim.set_fail_rate(0.0);
-        self.delay(INTER_SITE_LATENCY_MS);
-    }
-
-    pub(super) fn delay(&self, far_ms: u64) {
-        let nodes = &self.fleet.topology.nodes;
-        for one in 0..nodes.len() {
-            for other in one + 1..nodes.len() {
-                let near = nodes[one].site == nodes[other].site;
-                let longest = Duration::from_millis(if near { INTRA_SITE_LATENCY_MS } else { far_ms });
-                self.network.delay(&self.sim, one, other, longest);
-            }
-        }
+        self.network.set_loss(wan::NORMAL_LOSS);
+        self.network.set_delay(&self.sim, None);
+        self.undrain();
     }
 }

@@ -1,6 +1,7 @@
 //! The health conditions that a run waits for before it continues.
 
 use super::Run;
+use crate::office;
 use crate::partners::{self, CHANNELS};
 use crate::phones;
 use placement::{SHARD_COUNT, shard_of};
@@ -55,9 +56,25 @@ impl Run<'_> {
     pub(super) fn has_trunks(&mut self) -> bool {
         let first = self.fleet.up().next();
         if let Some((_, running)) = first.filter(|_| !self.setup.ledger.has_asked_for_trunks()) {
-            crate::clients::apply(&running, partners::tables() + &phones::tables() + &super::services::tables());
+            let tables = [partners::TABLES.to_owned(), office::tables(), phones::tables(), super::services::tables()];
+            crate::clients::apply(&running, tables.concat());
         }
         self.fleet.up().all(|(_, running)| running.tables.view().trunk("carrier").is_some())
+    }
+
+    /// Switches the desk phones on, spread over the nodes, and waits until they are registered.
+    pub(super) fn register_desks(&mut self) -> bool {
+        for (number, desk) in self.desks.iter().enumerate() {
+            desk.moves_to.set(Some(number % self.fleet.seats.len()));
+        }
+        self.until("the desk phones are registered", |run| {
+            run.desks.iter().all(|desk| desk.registered_at.get().is_some())
+        })
+    }
+
+    /// No desk phone is in a call.
+    pub(super) fn are_desks_idle(&self) -> bool {
+        !self.parties.talking.up.borrow().values().any(|party| party.kind.is_behind_nat())
     }
 
     pub(super) fn acts_for_all(&mut self) -> bool {

@@ -7,6 +7,9 @@ use sip::dialog::Dialog;
 use sip::transaction::{ClientInvite, ClientNonInvite};
 use sip::{Message, MessageBuilder, Method, Name};
 
+/// How many challenges to one INVITE an agent answers.
+const MAX_CHALLENGES: u32 = 8;
+
 impl Agent {
     /// Calls `number`.
     pub fn call(&mut self, now: Now, number: &str) {
@@ -42,6 +45,13 @@ impl Agent {
         }
     }
 
+    /// A further challenge means a wrong password, unless it says that only the nonce was stale (RFC 7616 §3.3).
+    fn answers_challenge(&self, challenge: &Message) -> bool {
+        let is_stale = challenge.get(Name::WwwAuthenticate).is_some_and(|value| value.contains("stale=true"));
+        self.script.password.is_some()
+            && (self.seen.challenges == 0 || is_stale && self.seen.challenges < MAX_CHALLENGES)
+    }
+
     /// Resends the INVITE with a digest response.
     fn authorize(&mut self, now: Now, at: usize, challenge: &Message) {
         let Some((user, password)) = self.script.password else { return };
@@ -52,7 +62,7 @@ impl Agent {
         let branch = self.branch();
         let mut builder = MessageBuilder::request(Method::Invite, old.uri()).header(Name::Via, self.via(&branch));
         builder.copy_ref(&old, &[Name::MaxForwards, Name::From, Name::To, Name::CallId, Name::Contact, Name::Replaces]);
-        builder.add(Name::CSeq, "2 INVITE");
+        builder.add(Name::CSeq, format_args!("{} INVITE", self.seen.challenges + 1));
         builder.add(name, value);
         let bytes = builder.finish_with("application/sdp", &old.body());
         self.begin(now, branch, Method::Invite, bytes);
@@ -160,7 +170,7 @@ impl Agent {
         match (method, code) {
             (Method::Invite, 100..200) => self.on_provisional(now, at, message),
             (Method::Invite, 200..300) => self.on_accepted(now, at, message),
-            (Method::Invite, 401) if self.script.password.is_some() && self.seen.challenges == 0 => {
+            (Method::Invite, 401) if self.answers_challenge(message) => {
                 self.seen.challenges += 1;
                 self.authorize(now, at, message);
             }
