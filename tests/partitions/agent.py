@@ -11,6 +11,8 @@ from transactions import TIMEOUT, ClientTransaction, Endpoint, ServerTransaction
 ALLOW = ("Allow", "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE")
 # A node's BYE that has crossed the party's own arrives within this time, even if its retransmissions have backed off.
 CROSSING_BYE_SECONDS = 4.5
+# Two nodes that cannot ask each other may both find a dialog alive, and end it within this time.
+CONCURRENT_BYE_SECONDS = 1.5
 
 
 class State(Enum):
@@ -99,7 +101,7 @@ class Dialog:
         self.remote_cseq = request.cseq
         if request.method == "BYE":
             transaction.respond(200)
-            self.left = now()
+            self.left = now() + CONCURRENT_BYE_SECONDS
             self.terminate("got BYE")
         elif request.method == "OPTIONS":
             transaction.respond(200, ALLOW)

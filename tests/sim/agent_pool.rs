@@ -24,6 +24,8 @@ const AGENT_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A node's BYE that has crossed the party's own arrives within this time, even if its retransmissions have backed off.
 const CROSSING_BYE_TIME: Duration = Duration::from_millis(4500);
+/// Two nodes that cannot ask each other may both find a dialog alive, and end it within this time.
+const CONCURRENT_BYE_TIME: Duration = Duration::from_millis(1500);
 
 /// One party of one call.
 pub(crate) struct PooledAgent {
@@ -272,7 +274,7 @@ impl PooledAgent {
         let at = event_log::now();
         if was_talking && !self.agent.is_talking() {
             self.has_been_hung_up = true;
-            self.left = Some(at);
+            self.left = Some(at + CONCURRENT_BYE_TIME);
         }
         if self.left.is_none() && self.agent.seen.replies.contains(&(Method::Bye, 200)) {
             self.left = Some(at + CROSSING_BYE_TIME);
@@ -284,7 +286,7 @@ impl PooledAgent {
         self.flush(call_id, now, port, talking);
     }
 
-    /// Records a BYE for the ended dialog, unless it may have crossed the party's own.
+    /// Records a BYE for the ended dialog, unless it may have crossed the one that ended it.
     fn note_late_bye(&mut self, call_id: &str, bye: &Message, talking: &Dialogs) {
         let at = event_log::now();
         if self.late_byes.insert(branch(bye).to_owned()) && self.left.is_some_and(|left| left <= at) {
