@@ -129,9 +129,10 @@ impl Script {
         for node in (1..nodes).rev() {
             // After prompt renewals, a lease is over before its node is found dead. A short stall lengthens it.
             actions.extend([(at, FaultAction::Delay(5)), (at, FaultAction::Stall(node))]);
-            actions.extend([(at + 350, FaultAction::Heal), (at + 1200, FaultAction::Isolate(node))]);
+            actions.extend([(at + 350, FaultAction::Heal), (at + 350, FaultAction::Delay(5))]);
+            actions.push((at + 1200, FaultAction::Isolate(node)));
             at += 2400;
-            actions.extend([(at, FaultAction::Heal), (at, FaultAction::AwaitRecovery)]);
+            actions.extend([(at, FaultAction::Heal), (at, FaultAction::Delay(5)), (at, FaultAction::AwaitRecovery)]);
         }
         actions.push((at, FaultAction::Delay(250)));
         for node in (0..nodes).rev() {
