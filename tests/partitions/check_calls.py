@@ -43,7 +43,8 @@ def find_failures(case: Case, hangup: float) -> Iterator[Harm]:
         for at in leg.second_byes:
             yield Harm("second BYE", f"the {leg.party} had left", at, case.excuse_second_bye(at))
         if leg.stranded:
-            yield Harm("left hanging", f"{leg.party} had neither audio nor BYE", leg.ended, case.excuse_missing_bye(leg))
+            detail = f"{leg.party} had neither audio nor BYE"
+            yield Harm("left hanging", detail, leg.ended, case.excuse_missing_bye(leg))
 
 
 def find_silences(case: Case, hangup: float, stalls: list[Stall]) -> Iterator[Harm]:

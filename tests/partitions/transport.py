@@ -15,7 +15,7 @@ NAT_SECONDS = 30
 
 
 class Port:
-    """Behind NAT, a port advertises a private address, and admits only hosts to which it has sent, while packets flow."""
+    """Behind NAT, a port advertises a private address, and admits only hosts that it has an active flow to."""
 
     def __init__(self, party: str, number: int, receive: Callable[[bytes, Address], None]) -> None:
         self.behind_nat = party == "phone"

@@ -1,8 +1,8 @@
 //! Checks calls from the parties' side: a party that believes its call to be up has audio, or soon gets a BYE.
 //!
 //! No RTP is sent in the simulation. A party hears another if that one sends to a relay session which sends to it, and
-//! the node reaches both. It has audio if that holds in both directions, if need be through two sessions. A session that
-//! receives nothing gets its media timeout here.
+//! the node reaches both. It has audio if that holds in both directions, if need be through two sessions. A session
+//! that receives nothing gets its media timeout here.
 
 use crate::call_log::{PlacedCall, Silence};
 use crate::fleet::Fleet;
