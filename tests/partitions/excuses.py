@@ -84,6 +84,16 @@ class Case:
             unusable |= {drop.destination for drop in fault.drops if drop.source == site}
         return site not in unusable and any(other != site and other not in unusable for other in SITES)
 
+    def may_be_rejoining(self, site: str, at: float) -> bool:
+        """A site that had no quorum can join again only through the leader, which may be at any site."""
+        others = [other for other in SITES if other != site]
+        while self.has_quorum(site, at):
+            recently = moments(at - RECOVERY_SECONDS, at)
+            if all(self.is_linked(site, other, moment) for moment in recently for other in others):
+                return False
+            at -= STEP_SECONDS
+        return True
+
     def is_isolated(self, site: str, at: float) -> bool:
         return not any(self.is_linked(site, other, at) for other in SITES if other != site)
 
@@ -244,7 +254,7 @@ class Case:
         sites = self.first_sites(until)
         if any(not self.serves(site, moment) for site in sites for moment in moments(caller.began, until)):
             return Excuse.SENT_TO_FAILED_NODE
-        if any(not self.has_quorum(site, moment) for site in sites for moment in moments(caller.began, until)):
+        if any(self.may_be_rejoining(site, moment) for site in sites for moment in moments(caller.began, until)):
             return Excuse.REFUSED_WITHOUT_QUORUM
         since = caller.began - RECOVERY_SECONDS
         if caller.failure_status == 503 and self.had_fault("slow-disk", caller.site, since, until):
