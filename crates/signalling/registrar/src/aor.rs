@@ -10,6 +10,10 @@ use sip::{Flow, Transport};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A binding's times count from its arrival at a node, and so may be late by this much.
+const MAX_REPLICATION_TIME_ERROR: Duration = Duration::from_secs(2);
 
 /// A binding change, for metrics, logs and registration watchers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -159,6 +163,21 @@ impl Aor {
                 && until > binding.expires_at
             {
                 binding.expires_at = until;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    /// Takes those bindings from another copy of this AoR that their phones have refreshed later. Returns whether there
+    /// were any.
+    pub fn adopt_refreshes(&mut self, other: &Self) -> bool {
+        let mut has_changed = false;
+        for binding in &mut self.bindings {
+            let Some(theirs) = other.bindings.iter().find(|theirs| theirs.contact == binding.contact) else { continue };
+            let is_superseded = theirs.call_id == binding.call_id && theirs.cseq <= binding.cseq;
+            if !is_superseded && theirs.refreshed_at > binding.refreshed_at + MAX_REPLICATION_TIME_ERROR {
+                binding.clone_from(theirs);
                 has_changed = true;
             }
         }

@@ -361,10 +361,19 @@ impl RegisteredContacts {
         let is_news = stamp > before || stamp == LEGACY_AOR_VERSION_STAMP && before == LEGACY_AOR_VERSION_STAMP;
         if is_news {
             rows.write(here, &aor, woken.and_then(|aor| aor.checkpoint(here)), stamp)?;
-            drop(rows);
-            self.note(&aor);
+        } else if stamp < before
+            && let Some(theirs) = woken
+            && let Some(mut ours) = rows.peek(here, name)
+            && ours.adopt_refreshes(&theirs)
+        {
+            // An isolated node that had no copy gives its row a lower version, although the REGISTER was later.
+            rows.write(here, &aor, ours.checkpoint(here), before.next(0, 0))?;
+        } else {
+            return Ok(false);
         }
-        Ok(is_news)
+        drop(rows);
+        self.note(&aor);
+        Ok(true)
     }
 
     /// The next page of this node's registrations in these cluster shards, ordered by shard and name.

@@ -59,6 +59,20 @@ fn bind(aor: &mut Aor, now: Now, uri: &str, expires: u32, cseq: u32) -> Result<R
 }
 
 #[test]
+fn refresh_at_an_isolated_node_replaces_only_its_own_binding() {
+    let mut owner = alice();
+    bind(&mut owner, at(0), "sip:desk@192.0.2.7", 600, 1).unwrap();
+    bind(&mut owner, at(1), "sip:app@192.0.2.8", 600, 2).unwrap();
+    let outdated = owner.clone();
+    let mut isolated = alice();
+    bind(&mut isolated, at(500), "sip:desk@192.0.2.7", 600, 3).unwrap();
+    assert!(owner.adopt_refreshes(&isolated));
+    assert_eq!(uris(&owner, at(550)).len(), 2);
+    assert!(!owner.adopt_refreshes(&outdated));
+    assert_eq!(uris(&owner, at(700)), ["sip:desk@192.0.2.7"]);
+}
+
+#[test]
 fn removing_one_device_keeps_the_bindings_of_the_others() {
     let mut aor = alice();
     for (grant, uri) in [(5, "sip:desk@192.0.2.7"), (6, "sip:app@192.0.2.8")] {
