@@ -30,8 +30,9 @@ pub const QUOTA_MESSAGE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 /// Raft election. Until then, a node's silence says nothing about the limits.
 pub const MAX_FAILOVER_TIME: Duration = Duration::from_secs(6);
 /// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
-/// counts as unreachable.
-pub const QUOTA_LEADER_TIMEOUT: Duration = MAX_FAILOVER_TIME;
+/// counts as unreachable. It exceeds [`MAX_FAILOVER_TIME`], because a node that still sends but receives nothing is fenced
+/// only after its links have timed out.
+pub const QUOTA_LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
 pub const QUOTA_LEADER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that a call waits for its node to be granted a channel or call start on a trunk. It covers

@@ -156,9 +156,14 @@ impl QuotaShare {
         }
     }
 
-    fn go_by(&mut self, lease: LeaseState, cluster: &Cluster) {
-        if self.lease != lease {
-            (self.lease, self.parts) = (lease, cluster.parts());
+    fn go_by(&mut self, now: Instant, lease: LeaseState, cluster: &Cluster) {
+        if self.lease == lease {
+            return;
+        }
+        self.lease = lease;
+        self.parts = cluster.parts();
+        if lease == LeaseState::Held {
+            self.member.restart_leader_timeout(now);
         }
     }
 
@@ -288,7 +293,7 @@ impl Trunks {
         };
         let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease_for_quota(now) };
         let (acquired, todo) = gate.share(now, |share| {
-            share.go_by(lease, &self.cluster);
+            share.go_by(now, lease, &self.cluster);
             // The lease belongs to this incarnation and does not cover a previous one's quota.
             if lease == LeaseState::Held && share.incarnation != self.cluster.incarnation() {
                 share.follow(&trunk.name, &self.cluster, now);
@@ -406,7 +411,7 @@ impl TrunkRuntime {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         let lease = cluster.lease_for_quota(now);
         let (unparked, todo) = self.share(now, |share| {
-            share.go_by(lease, cluster);
+            share.go_by(now, lease, cluster);
             // As in `acquire`: this incarnation's lease does not cover a previous one's quota.
             if share.incarnation != cluster.incarnation() {
                 share.follow(&self.name, cluster, now);

@@ -433,7 +433,10 @@ fn a_leader_that_does_not_answer_for_a_whole_failover_is_out_of_reach() {
         sent += effects.iter().filter(|effect| matches!(effect, member::Effect::Send { .. })).count();
         assert_eq!(effects.contains(&member::Effect::Denied(ticket, CapacityRefusal::Leader)), member.is_cut_off());
     }
-    assert_eq!((now - T0, sent), (QUOTA_LEADER_TIMEOUT, 41));
+    assert_eq!((now - T0, sent), (QUOTA_LEADER_TIMEOUT, 54));
+    assert_eq!(member.try_acquire(now), AcquireOutcome::Refused(CapacityRefusal::Leader));
+    member.restart_leader_timeout(now);
+    assert!(matches!(member.try_acquire(now), AcquireOutcome::Ask(_)), "a node that was cut off itself waits again");
 }
 
 #[test]

@@ -43,6 +43,15 @@ impl QuotaMember {
         self.report_by(now);
     }
 
+    /// Gives the leader its whole timeout again, because this node has just regained its lease. The leader's silence until
+    /// now may have had the same cause.
+    pub fn restart_leader_timeout(&mut self, now: Instant) {
+        if let Some(open) = &mut self.open {
+            open.retry_at = now;
+        }
+        self.heard(now);
+    }
+
     pub(super) fn heard(&mut self, now: Instant) {
         if let Some(open) = &mut self.open {
             open.heard = now;
