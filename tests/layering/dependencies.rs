@@ -15,7 +15,7 @@ const SUBJECTS: &str =
 const LAYERS: [&str; 7] = [
     "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
-     registrar coordinator call call-record mail-queue mailboxes messaging availability",
+     registrar coordinator ownership call call-record mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
      events documents smtp backups enrolment kv-store transport trace load local-cluster test-call audio-file \
      state-file side-state",

@@ -42,65 +42,6 @@ fn carrier_gets_a_bye_at_the_duration_limit() {
 }
 
 #[test]
-fn phones_that_fail_over_count_together_although_different_nodes_have_their_calls() {
-    if !tests::has(Tool::Namespaces) {
-        return;
-    }
-    let (lab, network) = (Lab::shared(), Network::default());
-    let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
-    let (carrier, desk) = (sites::carrier(&lab, &network), network.office(OFFICE, OFFICE_GATEWAY).host(DESK));
-    let [udp, idle, tcp] = [1, 2, 3].map(|kind| PEER_KINDS[kind].start(&lab, &desk, &[LON, FRA]));
-    wait_formed(&mut servers);
-    servers[0].apply(&sites::tables(), &servers);
-    // The node at AMS has no postponed call left by the time that the other one needs its count.
-    let mut live_calls = 0.0;
-    let [moved, ..] = [("udp", &udp, 0), ("idle", &idle, 0), ("tcp", &tcp, 2)].map(|(name, phone, standby)| {
-        phone.register();
-        live_calls += 1.0;
-        talk_with_standby(name, [phone, &carrier], &servers, standby, live_calls)
-    });
-
-    network.cut(&[LON], &[FRA, AMS]);
-    let waiting = || [0, 2].map(|index| servers[index].metric("tandem_takeover_waiting"));
-    wait_until("all takeovers are postponed", WAIT_TIMEOUT, || waiting().iter().sum::<f64>() == live_calls);
-    network.cut(&[LON], &PARTNERS);
-    servers[1].kill();
-    let failure = Instant::now();
-    let is_taken_over = || [0, 2].iter().all(|index| servers[*index].metric("tandem_takeover_waiting") == 0.0);
-    wait_until("the call of the phone that does not fail over is taken over too", 2 * WAIT_TIMEOUT, is_taken_over);
-    survives(&moved, [&udp, &carrier], failure);
-}
-
-/// Places calls at [`LON`] until one is replicated to `servers[standby]`, and returns its label. `live_calls` includes
-/// it.
-fn talk_with_standby(
-    name: &str,
-    parties: [&Peer; 2],
-    servers: &[Server<'_>],
-    standby: usize,
-    live_calls: f64,
-) -> String {
-    // Only the total is certain: the replicas of earlier calls move if their standby stalls.
-    let replicas_at_standby = |total: f64| {
-        let mut replicas = [0.0; 3];
-        wait_until(&format!("{total} replicas, one for each live call"), WAIT_TIMEOUT, || {
-            replicas = [0, 1, 2].map(|index| servers[index].metric("tandem_checkpoints_kept"));
-            replicas.iter().sum::<f64>() == total
-        });
-        replicas[standby]
-    };
-    for attempt in 0..30 {
-        let (label, before) = (format!("{name}-{attempt}"), replicas_at_standby(live_calls - 1.0));
-        talk(&label, parties, EXTERNAL_NUMBER, LON);
-        if replicas_at_standby(live_calls) > before {
-            return label;
-        }
-        parties[0].hang_up(&label);
-    }
-    panic!("{} never became the standby", servers[standby].name());
-}
-
-#[test]
 fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() {
     if !tests::has(Tool::Namespaces) {
         return;

@@ -21,6 +21,7 @@ mod send_permission;
 pub mod slot;
 pub mod span;
 mod supervisor;
+mod takeover_host;
 mod timer;
 mod turn;
 pub(crate) mod visits;
@@ -52,8 +53,8 @@ use ractor::{ActorCell, ActorRuntime, RpcReplyPort};
 use sip::Flow;
 use slot::{CallSlot, CallStage};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::task::coop::unconstrained;
@@ -75,7 +76,7 @@ pub struct Calls {
     pub(crate) effects: Arc<CallEffectExecutor>,
     /// Checkpoints sent to standby nodes, and those held for other nodes.
     pub(crate) replication: CallReplication,
-    pub(crate) takeover: Takeover,
+    pub(crate) takeover: Arc<Takeover>,
     visits: visits::QueuesAndRooms,
     /// New calls that were passed to other nodes.
     pub(crate) elsewhere: Arc<InviteForwarder>,
@@ -117,8 +118,14 @@ impl Calls {
         contexts: Arc<CallContextFactory>,
         effects: Arc<CallEffectExecutor>,
         (kept, stall): (Arc<ReplicaStore>, Arc<ProcessStallDetector>),
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|calls: &Weak<Self>| Self {
+            takeover: Arc::new(Takeover::new(
+                Arc::clone(&contexts),
+                Arc::clone(&effects),
+                Arc::clone(&kept),
+                Box::new(calls.clone()),
+            )),
             scanning: Default::default(),
             directory: CallDirectory::default(),
             timers: TimerWheels::new(supervise::now().mono),
@@ -126,7 +133,6 @@ impl Calls {
             contexts,
             effects,
             replication: CallReplication::new(kept),
-            takeover: Takeover::default(),
             visits: visits::QueuesAndRooms::default(),
             elsewhere: Arc::default(),
             stall,
@@ -135,7 +141,7 @@ impl Calls {
             closing: AtomicBool::new(false),
             shards: (0..CALL_SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
             limit,
-        }
+        })
     }
 
     /// Checks whether this node accepts new calls. It does not while it is stopping, has no shard, has incomplete
@@ -175,6 +181,14 @@ impl Calls {
         (0..self.directory.parts()).map(in_part).sum()
     }
 
+    /// The number of calls that a drain cannot move, because a party does not respond or has not followed.
+    #[must_use]
+    pub fn unmovable(&self) -> usize {
+        let mut count = 0;
+        self.directory.each(|slot| count += usize::from(slot.ownership().is_unmovable() && slot.holds_any()));
+        count
+    }
+
     /// The number of other nodes' calls whose checkpoints this node holds.
     #[must_use]
     pub fn replicas(&self) -> usize {
@@ -208,7 +222,7 @@ impl Calls {
     /// the takeover. Some of those calls may have ended when their node failed.
     #[must_use]
     pub fn unsure(&self, trunk: &str) -> usize {
-        self.takeover.unsure(self, trunk)
+        self.takeover.count_unconfirmed_channels(trunk)
     }
 
     /// Removes a call and releases anything that it still holds, which is nothing unless it failed. Must not be called
@@ -312,7 +326,7 @@ impl Calls {
     /// processing an input, so use a thread that may block.
     pub(crate) fn lines(&self, mut see: impl FnMut(BlfUser)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
-            if matches!(call.slot.stage(), CallStage::Live | CallStage::Leaving) {
+            if call.slot.stage() == CallStage::Live && !call.slot.has_left() {
                 let lines = call.slot.turn().lines();
                 lines.into_iter().for_each(&mut see);
             }
@@ -334,14 +348,14 @@ impl Calls {
     pub async fn show_one(&self, id: CallId) -> Option<::call::LiveCallSummary> {
         match self.directory.find(id) {
             Some(call) => ask(call.actor()?).await,
-            None => self.takeover.postponed_summary(self, id),
+            None => self.takeover.summarise_postponed(id),
         }
     }
 
     /// The calls of unreachable nodes that this node can neither take over nor declare ended.
     #[must_use]
     pub fn undecided(&self) -> Vec<CallId> {
-        self.takeover.undecided_calls()
+        self.takeover.list_undecided_calls()
     }
 
     /// The SIP trace of a local call, if one is kept.
@@ -358,7 +372,8 @@ impl Calls {
 
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
-        self.deliver(id, ::call::Input::Hangup { reason }) || self.takeover.hang_up_postponed(self, id)
+        self.deliver(id, ::call::Input::Hangup { reason })
+            || self.takeover.apply_to_postponed(id, ownership::Input::OperatorHangup)
     }
 
     /// Like [`Self::hangup`], for a fraud incident. An emergency call continues.

@@ -189,14 +189,14 @@ impl SipDispatcher {
     fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: SipArrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
-        let takes_over = |id| self.calls.takeover.on_postponed_request(&self.calls, id, bytes, flow);
+        let takes_over = |id| self.calls.takeover.on_postponed_request(id, bytes, flow);
         if let Some(id) = id
             && let Some(call) = self.here(id)
         {
             self.hand(id, &call, bytes, arrival);
         } else if !id.is_some_and(|id| takes_over(id) || self.pass_on(id, bytes, flow, tried)) {
             let calls = &self.calls;
-            match id.is_some_and(|id| calls.takeover.may_have(calls, id) || calls.cluster.may_be_somewhere(id)) {
+            match id.is_some_and(|id| calls.takeover.may_have(id) || calls.cluster.may_be_somewhere(id)) {
                 true => self.early(method, bytes, flow),
                 false => self.stray(method, bytes, flow),
             }
@@ -229,7 +229,7 @@ impl SipDispatcher {
             InviteLookupResult::Vacant(place) => place,
         };
         if self.elsewhere.follow_invite(calls, key, peek, bytes, flow)
-            || calls.takeover.absorbs_invite(peek, bytes, flow)
+            || calls.takeover.invites.absorbs(peek, bytes, flow)
         {
             return;
         }
@@ -271,7 +271,7 @@ impl SipDispatcher {
         let request = calls.directory.request_key(peek, called(bytes));
         let message = (Bytes::copy_from_slice(bytes), flow);
         match calls.invite((place, request), message, arrival.handling) {
-            Ok(()) => calls.takeover.note_forwarded_invite(key, peek, flow),
+            Ok(()) => calls.takeover.invites.note_forwarded(key, peek, flow),
             Err(NewCallError::Full | NewCallError::NoSupervisor | NewCallError::NoShard) => {
                 counters::reject("overload");
                 self.busy(bytes, flow);

@@ -399,8 +399,8 @@ impl CallEffectExecutor {
             }
             AttemptTarget::Trunk(trunk) | AttemptTarget::Registered(trunk) => Arc::clone(trunk),
         };
-        if purpose.is_emergency() {
-            // An emergency call is counted, but never waits for quota.
+        if purpose.bypasses_limits() {
+            // The call is counted, but never waits for quota.
             self.trunks.adopt(&trunk);
             me.slot.took(&trunk.name);
             return self.on_acquired(me, now, purpose);
@@ -578,8 +578,8 @@ impl ChannelPurpose {
         matches!(self, Self::Egress { flags, .. } if flags.has_others)
     }
 
-    /// Whether the channel is for an emergency call or its callback, which bypass all limits.
-    pub(crate) const fn is_emergency(&self) -> bool {
-        matches!(self, Self::Egress { flags, .. } if flags.is_emergency || flags.is_callback)
+    /// Whether the channel is for an emergency call, its callback, or an attempt that had one before a takeover.
+    pub(crate) const fn bypasses_limits(&self) -> bool {
+        matches!(self, Self::Egress { flags, .. } if flags.is_emergency || flags.is_callback || flags.is_resumed)
     }
 }

@@ -171,7 +171,7 @@ impl InviteForwarder {
             });
         }
         for (key, (bytes, flow)) in lost {
-            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| here.takeover.is_invite_taken(&peek));
+            let is_taken = UnparsedMessagePeek::of(&bytes).is_some_and(|peek| here.takeover.invites.is_taken(&peek));
             if !is_taken && !self.pass(&here.cluster, key, &bytes, flow, &[]) {
                 reject(here, bytes, flow);
             }
@@ -200,7 +200,7 @@ impl InviteForwarder {
         let carry = || here.cluster.carry(taker.node, bytes, flow, &[]);
         if is_recalled {
             // A node that returns from a partition may still have the call.
-            return here.takeover.absorbs_invite(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
+            return here.takeover.invites.absorbs(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
         }
         if !taker.is_over(&here.cluster.replicated()) && carry() {
             return true;
@@ -239,7 +239,7 @@ fn reject(here: &Calls, invite: Bytes, flow: Flow) {
 /// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
 async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     let began = supervise::now().mono;
-    let ask = tokio::time::timeout(FORWARDED_INVITE_TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(&here, failed));
+    let ask = tokio::time::timeout(FORWARDED_INVITE_TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(failed));
     supervise::catch_panic("takeover", ask).await;
     let mut ways = here.elsewhere.ways.lock();
     ways.recalling.remove(&failed);

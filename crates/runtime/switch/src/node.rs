@@ -441,7 +441,7 @@ fn assemble(
         repositories: crate::repositories::StirRepositoryClient::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
-    let calls = Arc::new(Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
+    let calls = Calls::new(MAX_LIVE_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall)));
     let registrations = Registrations::new(registrar);
     let dispatcher = SipDispatcher::new(Arc::clone(&calls), registrations.clone(), clients);
     let parts = Components {

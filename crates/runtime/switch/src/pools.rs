@@ -29,7 +29,7 @@ impl CallEffectExecutor {
     ) -> ControlFlow<EffectOutcome, ChannelPurpose> {
         let view = self.trunks.view();
         for pool in accounts(&purpose).filter_map(|account| view.pool(account)) {
-            if purpose.is_emergency() {
+            if purpose.bypasses_limits() {
                 self.adopt_pool(&me.slot, pool);
             } else if me.slot.holds(&pool.name) == 0 {
                 match self.acquire(me, pool, now, &purpose) {

@@ -1,11 +1,59 @@
-//! Connects CDR storage to the account ledger, so that call charges are posted.
+//! Connects CDR storage to the other nodes, and to the account ledger so that call charges are posted.
 
 use crate::calls::Calls;
 use crate::credit::settlement;
-use cdr_log::{ChargeFn, CreditReportFuture, Ledger, PostingFuture, RestoreChargedUntilByNode};
+use ::call::CallId;
+use bytes::Bytes;
+use cdr_log::{
+    ChargeFn, ClusterAccess, CreditReportFuture, Ledger, Peer, PeerResponseFuture, PostingFuture,
+    RestoreChargedUntilByNode, TakeoverClaims,
+};
 use ledger::credit::NodeRun;
 use ledger::{CdrPosting, Change};
+use mesh::MessageKind;
 use placement::NodeId;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl ClusterAccess for Calls {
+    fn me(&self) -> NodeId {
+        self.cluster.me()
+    }
+
+    fn incarnation(&self) -> u64 {
+        self.cluster.incarnation()
+    }
+
+    fn replicated(&self) -> Arc<placement::Cluster> {
+        self.cluster.replicated()
+    }
+
+    fn is_settled(&self) -> bool {
+        self.cluster.is_settled()
+    }
+
+    fn peers(&self) -> Vec<Peer> {
+        let all = self.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        let up = all.into_iter().filter(|peer| peer.is_up() && peer.linked);
+        up.map(|peer| Peer { id: peer.id, protocol: peer.protocol }).collect()
+    }
+
+    fn encoding(&self, node: NodeId) -> proto::BodyEncoding {
+        self.cluster.encoding(node)
+    }
+
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> PeerResponseFuture<'_> {
+        Box::pin(self.cluster.ask_encoded(node, MessageKind::Records, question, timeout))
+    }
+
+    fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
+        self.takeover.list_cdr_claims(calls)
+    }
+
+    fn has_call(&self, call: CallId) -> bool {
+        self.takeover.has_call(call)
+    }
+}
 
 impl Ledger for Calls {
     fn run(&self) -> Option<NodeRun> {

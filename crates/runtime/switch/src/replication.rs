@@ -95,13 +95,15 @@ impl CallReplication {
     }
 
     /// Sends a call's changed state to its standby node. If `bytes` is `None`, the latest state is serialised at the
-    /// time of sending. Empty `bytes` mean that the standby can delete the checkpoint.
+    /// time of sending. Empty `bytes` mean that the standby can delete the checkpoint. A message that waits for the
+    /// confirmation does so for `extra_wait` longer than usual.
     pub(crate) fn write(
         &self,
         host: &impl ReplicationHost,
         id: CallId,
         (slot, waiter): (&dyn ReplicatedCall, Option<SharedCall>),
         (bytes, point): (Option<Bytes>, CheckpointKind),
+        extra_wait: Duration,
         now: Now,
     ) {
         if bytes.as_ref().is_some_and(Bytes::is_empty) {
@@ -109,7 +111,7 @@ impl CallReplication {
         }
         let backup = self.backup(id);
         let to = backup.map(|backup| (backup.node, host.cluster().incarnation()));
-        let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout);
+        let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout + extra_wait);
         let again =
             (waiter.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
         let put = |WrittenCheckpoint { number, former, is_known }| {
@@ -265,7 +267,7 @@ impl CallReplication {
     /// Sends a call's standby any missing state. Returns whether the call is already replicated.
     fn sync_standby(&self, host: &impl ReplicationHost, now: Instant, id: CallId, call: &SharedCall) -> bool {
         let slot = &**call;
-        if slot.is_of_former_incarnation(host.cluster().incarnation()) {
+        if slot.is_in_doubt(host.cluster().incarnation()) {
             // Do not replicate the call until its owner is known.
             host.on_call_in_doubt();
             return false;

@@ -63,7 +63,11 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
 /// Waits until this node's calls and shards have moved or ended, or until the deadline.
 async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
     let Ok(mut hands_on) = timeout_at(deadline, begin(here, data_dir)).await else { return };
+    let halfway = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
     while Instant::now() < deadline {
+        if Instant::now() >= halfway {
+            here.takeover.hurry_drain();
+        }
         // An undrain request sent just before may have been applied after our drain.
         if hands_on && !is_draining(here) {
             hands_on = timeout_at(deadline, begin(here, data_dir)).await.unwrap_or(false);

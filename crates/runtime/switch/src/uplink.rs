@@ -249,7 +249,7 @@ impl UplinkMonitor {
             && observed.media.quiet(now) < SILENCE_BEFORE_UPLINK_CHECK;
         here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
         let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
-        let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
+        let is_here = |call| here.takeover.may_have(call) || here.directory.find(call).is_some();
         NodeReachabilityReport {
             is_lost,
             is_unreachable,

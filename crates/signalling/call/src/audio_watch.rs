@@ -51,10 +51,17 @@ impl Call {
         quiet: [Option<Duration>; 2],
         node: NodeConnectivity,
     ) {
-        let (core, env) = (&mut self.core, &NodeContextWithTime::new(cx, now));
-        let Some(call) = self.state.answered_mut().filter(|_| self.moving.is_none() && !core.end.has_run_dry) else {
+        if let Some(moving) = &mut self.moving {
+            if quiet.iter().all(|quiet| quiet.is_some_and(|quiet| quiet < MAX_LIVE_AUDIO_PACKET_AGE)) {
+                moving.note_audio(now);
+            }
             return;
-        };
+        }
+        let (core, env) = (&mut self.core, &NodeContextWithTime::new(cx, now));
+        if core.end.has_run_dry {
+            return;
+        }
+        let Some(call) = self.state.answered_mut() else { return };
         core.take_room();
         let is_remote = |side| core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local() && !core.is_linked(side));
         let watch = call.audio_watch_mut();
@@ -93,10 +100,17 @@ impl Call {
         {
             watch.next_probe = now.mono + SILENT_PARTY_PROBE_INTERVAL;
             for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(MAX_LIVE_AUDIO_PACKET_AGE)) {
-                watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
+                // A caller that has missed the 200 may not know the dialog yet.
+                if core.tx.unacknowledged(side).is_none() {
+                    watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
+                }
             }
         }
         let is_interrupted = watch.is_interrupted;
+        watch.has_moved_party &= is_interrupted;
+        // While one party stays here, the other node will send the second one back.
+        let has_party = absent.into_iter().flatten().any(|absent| absent < AUDIO_INTERRUPTION_THRESHOLD);
+        watch.is_superseded = watch.has_moved_party && !has_party;
         let has_changed = was_interrupted != is_interrupted;
         match (has_changed, is_interrupted) {
             (true, true) => call.stop_rows(core, env),
@@ -136,13 +150,14 @@ impl Call {
     /// Whether the call needs further reports for [`Self::watch_audio`].
     #[must_use]
     pub fn watches_audio(&self) -> bool {
-        self.state.answered().and_then(ConnectedCall::audio_watch).is_some()
+        self.moving.is_some() || self.state.answered().and_then(ConnectedCall::audio_watch).is_some()
     }
 
-    /// Whether a party has shown that another node has taken the call over.
+    /// Whether the parties have shown that another node has taken the call over for good.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
-        self.state.answered().and_then(ConnectedCall::audio_watch).is_some_and(|watch| watch.is_superseded)
+        let Some(watch) = self.state.answered().and_then(ConnectedCall::audio_watch) else { return false };
+        watch.is_superseded || (watch.has_moved_party && !self.can_go_back())
     }
 
     /// Ends the open rows at the last audio, because this node may have lost the call.

@@ -6,7 +6,7 @@ use crate::core::CommonState;
 use crate::core::event::StateMachineEvent;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
-use crate::dialog::{digits, linked_pause, offers, waiting};
+use crate::dialog::{checked_bye, digits, linked_pause, offers, waiting};
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::input::{AudioGaps, Input};
@@ -307,9 +307,10 @@ impl Call {
             let heard = undone.as_ref().and_then(|undone| undone.heard);
             let silent_for = heard.map_or(silent_for, |heard| now.mono.since(heard));
             self.moving = TakeoverProgress::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
+            self.core.takeover.is_tentative &= self.moving.is_some();
             State::Connected(call)
         } else if let State::Admitting(state) = state {
-            restart_setup::begin(&mut self.core, &env, state, undone)
+            restart_setup::begin(&mut self.core, &env, state, undone, silent_for)
         } else {
             state
         };
@@ -320,6 +321,7 @@ impl Call {
     /// end both legs are among the next effects.
     pub fn give_up(&mut self, cx: &NodeContext<'_>, now: Now) {
         self.core.tx.answers.clear();
+        self.core.takeover.is_given_up = true;
         // The other node continues or ends the recording session.
         self.core.siprec = None;
         self.handle_input(cx, now, Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE });
@@ -392,6 +394,7 @@ impl Call {
         }
         self.note_unmoved_legs();
         while let Some(event) = next.take().or_else(|| self.next_event(env)) {
+            checked_bye::on_event(&mut self.core, env, &event);
             if let StateMachineEvent::Request(request) = &event
                 && TakeoverProgress::is_restart_request(&self.core, request)
             {
@@ -417,6 +420,7 @@ impl Call {
             {
                 TakeoverProgress::finish(&mut self.core, env, call);
             }
+            self.core.takeover.is_tentative &= self.moving.is_some();
             self.note_unmoved_legs();
         }
         // Clearing can complete without an event of its own, so poll the state once more.
@@ -506,6 +510,7 @@ impl Call {
             .chain(undone)
             .chain(own)
             .chain(pays)
+            .chain(self.core.takeover.checked_byes().iter().map(|bye| bye.until))
             .chain(self.core.negotiation_timeout())
             .chain(self.core.setup.reliability.as_ref().and_then(|own| own.poll_timeout()))
             .chain(self.core.actions.as_ref().and_then(|actions| actions.until).filter(|_| self.is_ready()))

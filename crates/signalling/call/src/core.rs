@@ -3,13 +3,14 @@
 pub(crate) mod actions;
 pub(crate) mod attempt;
 pub(crate) mod audio_log;
+pub(crate) mod bye;
 pub(crate) mod caller;
 pub(crate) mod credentials;
 pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
 pub(crate) mod exchanges;
-mod field_groups;
+pub(crate) mod field_groups;
 pub(crate) mod forwarded;
 pub(crate) mod large_requests;
 pub(crate) mod leg;

@@ -6,6 +6,7 @@ pub(crate) mod ack;
 pub(crate) mod at_relay;
 pub(crate) mod bye;
 pub(crate) mod challenge;
+pub(crate) mod checked_bye;
 pub(crate) mod digits;
 pub(crate) mod forward;
 pub(crate) mod leave;

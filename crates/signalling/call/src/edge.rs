@@ -48,6 +48,23 @@ pub struct PartyToReachOnTakeover {
     pub registrant: Option<AttemptTarget>,
 }
 
+/// A party of a restored call that has responded to this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReachedParty {
+    /// Its flow on the call's previous node.
+    pub former: Flow,
+    /// The flow over which it has responded, or registered since.
+    pub current: Flow,
+}
+
+impl ReachedParty {
+    /// The current flow of the party that had the flow `former`, if it is among those `reached`.
+    #[must_use]
+    pub fn find_flow(reached: &[Self], former: Flow) -> Option<Flow> {
+        reached.iter().find(|party| party.former == former).map(|party| party.current)
+    }
+}
+
 /// A tag that no dialog has.
 const NONEXISTENT_DIALOG_TAG: &str = "unknown";
 
@@ -156,6 +173,13 @@ impl Call {
             PartyToReachOnTakeover::of_leg(&leg, &locals, registers.then(|| source.clone()), source.is_certified())
         };
         Some(all.filter(|(leg, ..)| !leg.flow.is_between_calls() && !leg.is_local()).map(party).collect())
+    }
+
+    /// Notes for [`Self::take_over`] where the callees of an unanswered call are reachable.
+    pub fn note_reached(&mut self, reached: &[ReachedParty]) {
+        if let Some(undone) = &mut self.undone {
+            undone.reached = reached.to_vec();
+        }
     }
 
     fn caller_dialog(&self, tag: &str) -> Option<Dialog> {

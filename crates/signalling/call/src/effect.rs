@@ -273,6 +273,8 @@ pub struct AttemptFlags {
     pub is_emergency: bool,
     /// A callback from an emergency service: the limits of the called trunk and account do not apply.
     pub is_callback: bool,
+    /// The attempt had its channels before a takeover, so no channel or CPS limit refuses it now.
+    pub is_resumed: bool,
 }
 
 /// The relay ports that a call requests, for each stream towards leg A and leg B.

@@ -112,19 +112,28 @@ impl Call {
     /// Whether the call is answered and no response is outstanding, so that it can move to another node now.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
+        self.is_settled() && !self.core.tx.is_needed()
+    }
+
+    /// Whether the call is connected and no change of its session is under way.
+    fn is_settled(&self) -> bool {
         let core = &self.core;
         let settled = core.change.reinvite.is_none()
             && core.paths.iter().flat_map(|path| &path.legs).all(|leg| !leg.is_outdated)
             && core.change.transferor.is_none()
             && core.change.transfer.is_none()
             && core.media.open_offer().is_none();
-        self.is_connected() && settled && !core.tx.is_needed()
+        self.is_connected() && settled
     }
 
-    /// The Call-IDs of both legs, while the call [is quiet](Self::is_quiet).
+    /// The Call-IDs of both legs, while the call [is quiet](Self::is_quiet) in them. A cancelled INVITE does not count:
+    /// after a takeover, its response goes to the former node.
     #[must_use]
     pub fn call_ids(&self) -> Option<[&str; 2]> {
-        let path = self.core.paths.first().filter(|_| self.is_quiet())?;
+        if !self.is_settled() || self.core.tx.is_needed_by_legs() {
+            return None;
+        }
+        let path = self.core.paths.first()?;
         Some(path.legs.each_ref().map(|leg| leg.dialog.call_id()))
     }
 
@@ -147,7 +156,7 @@ impl Call {
     }
 
     /// Whether the call is connected and no takeover is in progress.
-    const fn is_connected(&self) -> bool {
+    pub(crate) const fn is_connected(&self) -> bool {
         matches!(self.state, State::Connected(_)) && self.moving.is_none()
     }
 

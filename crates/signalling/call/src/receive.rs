@@ -55,7 +55,8 @@ fn response(
     let (side, to, id, ack) = (client.side, client.to, client.id, client.ack_outline());
     let code = message.code().unwrap_or(0);
     let is_2xx = (200..300).contains(&code) && method == Method::Invite;
-    let challenged = (400..500).contains(&code).then(|| client.repeatable()).flatten();
+    let may_repeat = (400..500).contains(&code) || (code == 500 && method == Method::Bye);
+    let challenged = may_repeat.then(|| client.repeatable()).flatten();
     let action = client.handle_response(env.now.mono, &message);
     let about = client.about();
     if let TransactionAction::Nothing | TransactionAction::Over | TransactionAction::Timeout = action {

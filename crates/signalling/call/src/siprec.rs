@@ -47,6 +47,10 @@ fn each_session(core: &mut CommonState, mut act: impl FnMut(&mut SiprecSession, 
 
 /// Starts the recording sessions that an answered call needs, and takes each session's next step.
 pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    // The recorder stays with the former node for as long as the call may go back there.
+    if core.takeover.is_tentative {
+        return;
+    }
     for recorder in core.media.recorders() {
         if sessions(core).all(|session| *session.trunk.name != *recorder) {
             core.siprec.get_or_insert_default().push(SiprecSession::new(env, recorder, Participants::default()));
@@ -59,7 +63,7 @@ pub(crate) fn update(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
 pub(crate) fn poll_timeout(core: &CommonState) -> Option<Instant> {
     let timers = sessions(core).flat_map(|session| {
         let is_timed = match session.awaited {
-            SiprecWait::Time => core.resources.is_anchored(),
+            SiprecWait::Time => core.resources.is_anchored() && !core.takeover.is_tentative,
             SiprecWait::Response(_) => true,
             SiprecWait::Hops | SiprecWait::Ports => false,
         };

@@ -5,11 +5,12 @@ use crate::Error;
 use crate::call::Call;
 use crate::context::{NodeContext, NodeContextWithTime};
 use crate::core::CommonState;
+use crate::core::bye::ByeReason;
 use crate::core::leg::LegPair;
 use crate::core::reroute::way_back;
 use crate::core::resources::HeldResources;
 use crate::core::trunk_rules::TrunkRuleState;
-use crate::dialog::bye::ByeReason;
+use crate::dialog::checked_bye;
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
 use crate::note::SourceOrDestination;
@@ -98,9 +99,16 @@ impl Call {
     /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered.
     /// It writes no CDR. Also returns the caller's unanswered INVITE, whose retransmissions belong to this call.
     ///
+    /// If the call `may_have_ended` on another node, each party is first asked whether it has had its BYE.
+    ///
     /// # Errors
     /// Fails if the bytes are not the output of [`Self::teardown`].
-    pub fn tear_down(bytes: &[u8], cx: &NodeContext<'_>, now: Now) -> Result<(Self, Option<Bytes>), Error> {
+    pub fn tear_down(
+        bytes: &[u8],
+        may_have_ended: bool,
+        cx: &NodeContext<'_>,
+        now: Now,
+    ) -> Result<(Self, Option<Bytes>), Error> {
         let (env, (stored, tail)) =
             (&NodeContextWithTime::new(cx, now), AppendedFieldsReader::after::<CrashTeardownRecord>(bytes)?);
         if stored.version != CHECKPOINT_FORMAT_VERSION {
@@ -121,7 +129,7 @@ impl Call {
         }
         core.caller = Some(Box::new(caller));
         match stored.legs {
-            Some(legs) => hang_up(core, env, legs),
+            Some(legs) => hang_up(core, env, legs, may_have_ended),
             None => final_response::refuse(core, env, 500, TEMPORARY_FAILURE_CAUSE),
         }
         stored.invites.into_iter().for_each(|out| recall(core, env, out, RestoreLocation::Elsewhere, false));
@@ -130,7 +138,8 @@ impl Call {
     }
 }
 
-fn hang_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, legs: [LegSnapshot; 2]) {
+fn hang_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, legs: [LegSnapshot; 2], asks_first: bool) {
+    let why = ByeReason::cause(TEMPORARY_FAILURE_CAUSE);
     let legs = legs.map(|part| restore_leg(part, Duration::ZERO, env.now.mono));
     core.paths.push(Box::new(LegPair { is_announced: true, ..LegPair::new(legs, 0, 0) }));
     for side in SIDES {
@@ -142,8 +151,13 @@ fn hang_up(core: &mut CommonState, env: &NodeContextWithTime<'_>, legs: [LegSnap
             // A NAT admits only the listener that the party knows.
             leg.flow = former;
         }
-        if !former.is_between_calls() {
-            core.bye(env, side, &ByeReason::cause(TEMPORARY_FAILURE_CAUSE));
+        if former.is_between_calls() {
+            continue;
+        }
+        if asks_first {
+            checked_bye::end_leg(core, env, side, &why);
+        } else {
+            core.bye(env, side, &why);
         }
     }
 }

@@ -30,6 +30,7 @@ pub(crate) fn drain(
 ) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), ProgressBar::new(), 0, None);
+    let mut has_warned = false;
     let dependents = loop {
         let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
         let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
@@ -51,19 +52,21 @@ pub(crate) fn drain(
         if member.state == "down" || member.state == "fenced" {
             bail!("`{name}` is {}: its calls continue on the other nodes, and it can be stopped", member.state);
         }
+        let unmovable = member.unmovable_calls.unwrap_or(0);
+        if unmovable > 0 && member.calls == Some(unmovable) && !has_warned && !client.json {
+            has_warned = true;
+            bar.clear();
+            print_line(&format!(
+                "{name} keeps {}. Waiting for the end or for a response",
+                describe_unmovable(unmovable)
+            ));
+        }
         let left = if is_empty { member.dependent_calls } else { member.calls }.unwrap_or(0);
         most = most.max(left);
         bar.draw(&step(left, most, member.shards_owned));
         if is_late {
             bar.clear();
-            let seconds = timeout.as_secs();
-            if is_empty {
-                bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
-            }
-            if member.calls.is_none() {
-                bail!("`{name}` does not answer, so its calls are unknown; it continues to drain. Run `tandem doctor`");
-            }
-            bail!("`{name}` still carries {left} calls after {seconds} s; it continues to drain");
+            bail!(explain_timeout(member, timeout.as_secs()));
         }
         std::thread::sleep(DRAIN_POLL_INTERVAL);
     };
@@ -123,6 +126,34 @@ fn verdict(name: &str, seconds: f64, dependents: Option<u64>) -> String {
     )
 }
 
+/// Why a drain has not finished within `seconds`.
+fn explain_timeout(member: &api::Member, seconds: u64) -> String {
+    let name = &member.name;
+    let Some(calls) = member.calls else {
+        return format!(
+            "`{name}` does not answer, so its calls are unknown; it continues to drain. Run `tandem doctor`"
+        );
+    };
+    if calls == 0 && member.shards_owned == 0 {
+        return format!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
+    }
+    let noun = if calls == 1 { "call" } else { "calls" };
+    let carried = format!("`{name}` still carries {calls} {noun} after {seconds} s; it continues to drain");
+    match member.unmovable_calls {
+        None | Some(0) => carried,
+        Some(unmovable) => format!(
+            "{carried}.\nIt keeps {}. Stopping the node would end such calls: wait for their end, or hang them up with \
+             `tandem calls hangup`",
+            describe_unmovable(unmovable)
+        ),
+    }
+}
+
+fn describe_unmovable(calls: u64) -> String {
+    let noun = if calls == 1 { "call" } else { "calls" };
+    format!("{calls} {noun} that cannot move, because a party does not respond to SIP or has refused to follow")
+}
+
 fn remaining(dependents: Option<u64>) -> String {
     match dependents {
         Some(1) => "1 call on another node still signals through it".to_owned(),
@@ -160,6 +191,15 @@ mod tests {
         let message = [Some(0), Some(4), None].map(|dependents| verdict("ams-1", 3.0, dependents));
         assert_eq!(message.each_ref().map(|message| message.contains("can be stopped")), [true, false, false]);
         assert!(message[1].contains("4 calls on other nodes") && message[1].contains("drain ams-1 --until-unused"));
+    }
+
+    #[test]
+    fn drain_that_keeps_a_call_says_so_and_calls_no_restart_safe() {
+        let name = "ams-1".to_owned();
+        let member = api::Member { name, calls: Some(3), unmovable_calls: Some(1), ..Default::default() };
+        let message = explain_timeout(&member, 20);
+        assert!(message.contains("keeps 1 call that cannot move") && !message.contains("safe"), "{message}");
+        assert!(!explain_timeout(&api::Member { unmovable_calls: Some(0), ..member }, 20).contains("keeps"));
     }
 
     #[test]

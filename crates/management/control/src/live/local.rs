@@ -210,7 +210,7 @@ impl LocalResponder {
             uplink_lost: parts.cluster.has_lost_uplink(),
             calls: Some(calls),
             dependent_calls,
-            unmovable_calls: None,
+            unmovable_calls: draining.then(|| parts.calls.unmovable() as u64),
             registrations,
             relay_sessions: Some(parts.relay.gauges().sessions),
             revision: Some(parts.tables.revision()),

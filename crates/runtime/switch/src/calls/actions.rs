@@ -28,7 +28,7 @@ impl Calls {
     /// not on this node, and `None` if it is but may be moving to another.
     pub async fn control(&self, id: CallId, action: Option<CallAction>) -> Option<CallControlReply> {
         let Some(entry) = self.directory.find(id).filter(|entry| !entry.slot().has_left()) else {
-            return (!self.takeover.may_have(self, id)).then(CallControlReply::default);
+            return (!self.takeover.may_have(id)).then(CallControlReply::default);
         };
         let is_change = action.is_some();
         if let Some((call, action)) = entry.actor().zip(action) {

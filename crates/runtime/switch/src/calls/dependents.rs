@@ -90,7 +90,7 @@ pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: BodyEncoding, re
     let here = Arc::clone(here);
     supervise::spawn(async move {
         // Calls queued for takeover may all have come from that node.
-        let waiting = here.takeover.waiting() as u64;
+        let waiting = here.takeover.queued_count() as u64;
         let mut sum = SocketDependentCalls { calls: waiting, in_progress: waiting };
         for part in 0..here.directory.parts() {
             for (_, call) in here.directory.part(part).into_iter().filter(|(_, call)| !call.slot.has_left()) {

@@ -29,7 +29,7 @@ pub(crate) fn deliver(here: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]) {
     }
     let cluster = &here.cluster;
     let is_carried = cluster.next_holder(id, tried).is_some_and(|node| cluster.carry(node, &bytes, flow, tried));
-    let may_come = here.takeover.may_have(here, id) || cluster.may_be_somewhere(id);
+    let may_come = here.takeover.may_have(id) || cluster.may_be_somewhere(id);
     if is_carried || may_come || !message.is_request() || message.method() == Method::Ack {
         // A dropped message is retransmitted.
         return;

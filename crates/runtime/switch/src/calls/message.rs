@@ -31,8 +31,8 @@ pub enum CallMessage {
     Channel(Box<AdmissionResult>),
     /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.
     Kept,
-    /// From the task that moves the call to another node.
-    Move(CallHandoverStep),
+    /// From takeover: news about the call's ownership.
+    Ownership(OwnershipMessage),
     /// From a test: panic, to exercise the supervisor. No network input can trigger this.
     Fail,
 }
@@ -49,26 +49,24 @@ pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallContro
     CallControlReply { call: call.id().to_string(), actions, refusal, is_replicated: false }
 }
 
-/// A step in moving a call to another node.
-pub enum CallHandoverStep {
-    /// Asks the call for a checkpoint to hand to another node; the reply is `None` if it cannot move right now. After
-    /// returning a checkpoint, the call sends no more SIP messages.
-    Pack(RpcReplyPort<Option<Bytes>>),
-    /// No other node took the call, so resume it.
-    Stay,
-    /// Another node has taken the call. This node only relays its media for a short while.
-    Left,
-    /// This node was fenced (excluded from the cluster), but no other node has taken the call over, so the call resumes
-    /// here.
-    Resume {
-        /// This node's incarnation (membership period) at the time when the call was found not to have been taken over.
+/// An input for a call's [`ownership::State`].
+pub enum OwnershipMessage {
+    /// An input that needs no reply.
+    Input(ownership::Input),
+    /// What the other members have reported about the call.
+    Location {
+        /// The input.
+        input: ownership::Input,
+        /// This node's incarnation when it asked them. After another fence, it must ask again.
         incarnation: u64,
     },
-    /// This node was fenced (excluded from the cluster) and another node has taken the call over, so the call is
-    /// dropped here.
-    GiveUp,
-    /// The former node has returned, and this takeover has reached no party yet.
-    Yield,
+    /// An input of a drain.
+    Drain {
+        /// The input.
+        input: ownership::Input,
+        /// Gets the call's checkpoint if it is to be handed over, after which the call sends nothing.
+        reply: RpcReplyPort<Option<Bytes>>,
+    },
 }
 
 /// A message to a call's actor.

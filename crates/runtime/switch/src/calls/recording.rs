@@ -2,7 +2,7 @@
 
 use super::call_ref::CallRef;
 use super::message::CallMessage;
-use super::send_permission::SendPermission;
+use super::send_permission::CallStanding;
 use super::{Calls, ask};
 use crate::media::MediaRelayControl;
 use ::call::{CallId, Input};
@@ -85,7 +85,7 @@ impl Calls {
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
-        let is_safe = SendPermission::of(self, &call.slot, now, now) == SendPermission::Free
+        let is_safe = CallStanding::of(self, &call.slot, now).permission() == ownership::Permission::Free
             && timeout(RECORDING_PAUSE_STANDBY_TIMEOUT, replicated).await.is_ok();
         Some(if is_safe { RecordingPauseOutcome::Done } else { RecordingPauseOutcome::NotReplicated })
     }

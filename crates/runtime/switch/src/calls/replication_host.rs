@@ -42,7 +42,7 @@ impl ReplicationHost for Arc<Calls> {
     }
 
     fn on_new_incarnation(&self) {
-        self.takeover.drop_postponed(self);
+        self.takeover.forget_postponed();
     }
 
     fn on_call_in_doubt(&self) {
@@ -59,8 +59,8 @@ impl ReplicatedCall for CallSlot {
         self.checkpoint(now)
     }
 
-    fn is_of_former_incarnation(&self, incarnation: u64) -> bool {
-        self.is_of_former_incarnation(incarnation)
+    fn is_in_doubt(&self, incarnation: u64) -> bool {
+        self.is_of_former_incarnation(incarnation) || self.ownership().is_in_doubt()
     }
 
     fn drop_cached_checkpoint(&self, now: Instant) {

@@ -10,7 +10,8 @@ use super::directory::{InviteKey, InviteLookupKeys};
 use super::timer::CallTimer;
 use crate::credit::{CallCreditReservations, UnbilledLegs};
 use crate::replication::CallReplicaTracker;
-use ::call::record::CdrRow;
+use crate::takeover::TakeoverOrigin;
+use ::call::record::{CdrOperation, CdrRow};
 use ::call::{BlfUsers, Call, EdgeNodeDependence, Effect};
 use bytes::Bytes;
 use ledger::credit::Reservation;
@@ -31,7 +32,7 @@ const MAX_QUEUED_MESSAGES_PER_CALL: u32 = 64;
 /// most likely established and idle, and the checkpoint can be recreated from it.
 const CHECKPOINT_CACHE_TTL: Duration = Duration::from_secs(4);
 
-/// A call's lifecycle stage on this node.
+/// The stage of a call's actor. Which node owns the call is its [`ownership::State`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum CallStage {
     /// The call has not processed any input yet.
@@ -43,17 +44,12 @@ pub enum CallStage {
     Ended,
     /// The call has ended and only answers retransmissions, and its actor has already stopped.
     Lingering,
-    /// The call's checkpoint is being handed to another node. The call sends nothing until that node responds.
-    Leaving,
-    /// Another node controls the call. This node relays its media until the parties have switched over.
-    Left,
     /// The call has panicked.
     Failed,
 }
 
 impl CallStage {
-    const ALL: [Self; 7] =
-        [Self::New, Self::Live, Self::Ended, Self::Lingering, Self::Leaving, Self::Left, Self::Failed];
+    const ALL: [Self; 5] = [Self::New, Self::Live, Self::Ended, Self::Lingering, Self::Failed];
 }
 
 /// The per-call state on this node.
@@ -63,6 +59,9 @@ pub struct CallSlot {
     pending: AtomicU32,
     /// The index of the call's [`CallStage`] in [`CallStage::ALL`]; changed only while the call processes an input.
     stage: AtomicU8,
+    /// The index of the call's [`ownership::State`], by default that of an owner. It is changed only while the call
+    /// processes an input, or while it is postponed.
+    ownership: AtomicU8,
     /// Whether the call was ever replicated to a standby. If not, the checks of its replication state, which run
     /// several times per input, are skipped.
     is_replicated: AtomicBool,
@@ -107,10 +106,30 @@ pub(crate) struct CallData {
     pub(super) keeps_credit: bool,
     /// The standby has been sent a checkpoint in which the caller has a dialog.
     pub(super) has_replicated_dialog: bool,
-    /// A callee's 487 that may be the work of another node, and until when the call waits to find that out.
-    pub(super) cancelled: Option<Box<(sip::Message, sip::Flow, Instant)>>,
+    /// A callee's 487 that may be the work of another node.
+    pub(super) held_cancellation: Option<Box<HeldCancellation>>,
+    /// Set while the call may be given back.
+    pub(crate) tentative: Option<Box<TentativeTakeover>>,
+    /// A node that was down at the takeover may have had the call, and have written its final CDR.
+    pub(crate) has_unasked_owner: bool,
     /// The call's SIP trace.
     pub(crate) trace: CallTrace,
+}
+
+/// A takeover that may be given back. Until it is committed, it stores neither rows nor checkpoints, so that a crash
+/// of this node leaves the call to its former one too.
+pub(crate) struct TentativeTakeover {
+    pub(crate) origin: TakeoverOrigin,
+    /// The CDR operations that wait for the commit.
+    pub(crate) rows: Vec<CdrOperation>,
+}
+
+/// A 487 that waits until its call is known to be this node's.
+pub(super) struct HeldCancellation {
+    pub(super) response: sip::Message,
+    pub(super) flow: sip::Flow,
+    /// When the wait ends.
+    pub(super) until: Instant,
 }
 
 impl CallTurnState {
@@ -188,7 +207,28 @@ impl CallSlot {
 
     /// Whether another node now controls the call.
     pub(crate) fn has_left(&self) -> bool {
-        self.stage() == CallStage::Left
+        self.ownership().has_left()
+    }
+
+    /// The call's ownership as of its last input.
+    #[must_use]
+    pub fn ownership(&self) -> ownership::State {
+        ownership::State::ALL[usize::from(self.ownership.load(Ordering::Acquire))]
+    }
+
+    /// Stores the result of a transition.
+    pub fn set_ownership(&self, state: ownership::State) {
+        self.ownership.store(state as u8, Ordering::Release);
+    }
+
+    /// The call's ownership now that this node has this `incarnation`. A call learns of a fence only with its next
+    /// input, so that rejoining need not visit every call.
+    pub(crate) fn ownership_in(&self, incarnation: u64) -> ownership::State {
+        let mut state = self.ownership();
+        if self.is_of_former_incarnation(incarnation) {
+            state.handle(ownership::Input::Fenced, ownership::Lease::Lost);
+        }
+        state
     }
 
     /// Whether the call has ended.
@@ -260,8 +300,7 @@ impl CallSlot {
     /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then
     /// confirm that none of them has the call.
     pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
-        matches!(self.stage(), CallStage::New | CallStage::Live | CallStage::Ended)
-            && self.is_of_former_incarnation(incarnation)
+        self.ownership_in(incarnation).is_in_doubt()
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
@@ -510,6 +549,7 @@ mod tests {
     fn each_stage_reads_back_as_it_was_set() {
         let slot = CallSlot::default();
         assert_eq!(slot.stage(), CallStage::New);
+        assert_eq!(slot.ownership(), ownership::State::Owner);
         for stage in CallStage::ALL {
             slot.set_stage(stage);
             assert_eq!(slot.stage(), stage);

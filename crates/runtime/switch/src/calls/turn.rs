@@ -14,9 +14,9 @@ use super::Calls;
 use super::call_ref::CallRef;
 use super::crash::CallPanicRecoveryState;
 use super::inter_call;
-use super::message::{CallActorMessage, CallHandoverStep, CallMessage};
+use super::message::{CallActorMessage, CallMessage};
 use super::redirect;
-use super::send_permission::SendPermission;
+use super::send_permission::{self, CallStanding};
 use super::slot::{CallData, CallSlot, CallStage, CallTurnState};
 use super::span;
 use crate::counters;
@@ -24,7 +24,8 @@ use crate::effects::{AdmissionResult, EffectOutcome};
 use crate::feed::EventReport;
 use ::call::effect::{MediaSide, MetricEvent};
 use ::call::record::CdrOperation;
-use ::call::{Call, CallId, Effect, Input};
+use ::call::{Call, CallId, Effect, Input, TentativeOutcome};
+use ::ownership::{Lease, Permission};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
 use ractor::{ActorRef, ActorStatus};
@@ -66,10 +67,12 @@ impl CallTurnRunner<'_> {
     pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut CallTurn<'_>)) -> Result<(), String> {
         let mut state = self.slot.turn();
         let trace = std::mem::take(&mut state.memory.trace);
+        let tentative = state.memory.tentative.take();
+        let has_unasked_owner = state.memory.has_unasked_owner;
         *state = CallTurnState {
             call: Some(call),
             span: state.span.take(),
-            memory: CallData { trace, ..CallData::default() },
+            memory: CallData { trace, tentative, has_unasked_owner, ..CallData::default() },
         };
         self.slot.set_stage(CallStage::Live);
         self.guarded(&mut state, take)
@@ -122,7 +125,7 @@ impl CallTurnRunner<'_> {
     /// closed. The other is a call that another node may have, because this node must not contact its parties.
     fn fail(&self, state: &mut CallTurnState) {
         let stage = self.slot.stage();
-        let is_elsewhere = matches!(stage, CallStage::Leaving | CallStage::Left);
+        let is_elsewhere = self.slot.ownership().is_departing();
         if is_elsewhere || stage == CallStage::Lingering {
             state.span = None;
             self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
@@ -152,7 +155,9 @@ impl CallTurnRunner<'_> {
             && state.memory.stash.is_none()
             && state.memory.held_rows.is_empty()
             && call.is_lingering()
+            && let Some(transition) = self.slot.ownership().next(::ownership::Input::Closed, Lease::Held)
         {
+            self.slot.set_ownership(transition.state);
             self.slot.set_stage(CallStage::Lingering);
             self.here.directory.linger(self.id, Arc::clone(self.slot));
             // Queued messages are handled first, and new ones find the call in the directory. An actor that has not
@@ -196,24 +201,25 @@ impl CallTurn<'_> {
         if self.awaits_owner(now, &message) {
             return;
         }
-        let permission = self.permission(now);
-        if permission == SendPermission::Mute {
+        let permission = self.follow_cluster(now);
+        if permission == Permission::Mute {
             self.note_stall(now);
         }
         match permission {
-            SendPermission::Gone => return self.abandon(),
-            // A hangup ends the call on whichever node gets it.
-            SendPermission::Mute
-                if self.slot.stage() == CallStage::Leaving
+            Permission::Gone => return self.abandon(),
+            // A hangup ends the call and its billing on whichever node gets it, however long it has waited.
+            Permission::Mute
+                if !self.slot.has_left()
                     && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
-            SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
+            Permission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
                 return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
             // Timers are suspended while an effect is held back.
-            SendPermission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
+            Permission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
                 return self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
             }
-            SendPermission::Mute | SendPermission::Restricted | SendPermission::Free => {}
+            Permission::Restricted => self.call.note_lost_lease(),
+            Permission::Mute | Permission::Free => {}
         }
         if self.call.takeovers() > 0
             && let Some(call_ids) = self.call.call_ids()
@@ -225,13 +231,7 @@ impl CallTurn<'_> {
             CallMessage::Sip { bytes, flow } => {
                 self.asked = true;
                 let after_takeover = (self.call.takeovers() > 0).then(|| bytes.clone());
-                if after_takeover.is_some() {
-                    self.slot.replica(|replica| replica.tentative_since = None);
-                }
                 self.receive(now, bytes, flow);
-                if self.call.is_superseded() && self.permission(now) == SendPermission::Restricted {
-                    return self.give_up(now);
-                }
                 if let Some(bytes) = after_takeover.filter(|_| self.call.is_ended_by_party()) {
                     self.here.takeover.note_hangup(self.id, bytes);
                 }
@@ -254,12 +254,15 @@ impl CallTurn<'_> {
             CallMessage::Channel(waited) => self.channel(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
-            CallMessage::Move(CallHandoverStep::GiveUp) if self.is_in_doubt() => return self.give_up(now),
-            CallMessage::Move(CallHandoverStep::Yield) if self.is_tentative() => return self.yield_call(),
-            CallMessage::Move(step) => self.move_on(now, step),
+            CallMessage::Ownership(message) => self.on_ownership_message(now, message),
             CallMessage::Fail => panic!("a test asked for it"),
         }
-        self.settle(now);
+        if permission != Permission::Free {
+            self.report_parties(now);
+        }
+        if !self.over {
+            self.settle(now);
+        }
     }
 
     fn input(&mut self, now: Now, input: Input) {
@@ -343,18 +346,15 @@ impl CallTurn<'_> {
         if self.slot.stop_waiting(now.mono) {
             metrics::counter!("tandem_checkpoints_late_total").increment(1);
         }
-        if self.permission(now) == SendPermission::Restricted {
+        if self.permission(now) == Permission::Restricted {
             self.call.delay_refreshes(now);
         }
         let is_set_up = self.call.is_set_up();
         self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_timeout(cx, now));
     }
 
-    fn permission(&self, now: Now) -> SendPermission {
-        if self.slot.stage() == CallStage::Leaving && self.call.is_ended_by_party() {
-            return SendPermission::Restricted;
-        }
-        SendPermission::of(self.here, self.slot, now.mono, self.memory.carries_until)
+    fn permission(&self, now: Now) -> Permission {
+        CallStanding::of(self.here, self.slot, now.mono).permission()
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -370,19 +370,22 @@ impl CallTurn<'_> {
     /// Executes the call's effects, up to the first that must be held back, then arms the timer.
     fn settle(&mut self, now: Now) {
         let permission = self.permission(now);
-        if permission == SendPermission::Free {
+        if permission == Permission::Free {
             for row in std::mem::take(&mut self.memory.held_rows) {
                 self.close_row(now, Box::new(row));
             }
         }
-        while permission != SendPermission::Mute && self.slot.held_until().is_none() {
+        while permission != Permission::Mute && self.slot.held_until().is_none() {
+            if self.slot.ownership().is_tentative() {
+                self.commit_if_settled(now);
+            }
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.next_effect()) else { break };
             // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
-            if permission.holds_back(&effect, asked) || outlives_rows {
+            if send_permission::holds_back(permission, &effect, asked) || outlives_rows {
                 self.memory.stash = Some(Box::new(effect));
                 break;
             }
@@ -393,14 +396,17 @@ impl CallTurn<'_> {
             let Some(effect) = self.store_before(now, effect) else { continue };
             self.execute(now, effect, permission, asked);
         }
+        if self.slot.ownership().is_tentative() && self.call.tentative_outcome() == TentativeOutcome::PartyStayed {
+            self.apply_ownership(now, ::ownership::Input::PartyStayed);
+        }
         self.await_input(now, permission);
     }
 
     /// Executes one effect, for which a party may have `asked`.
-    fn execute(&mut self, now: Now, effect: Effect, permission: SendPermission, asked: bool) {
+    fn execute(&mut self, now: Now, effect: Effect, permission: Permission, asked: bool) {
         match effect {
             Effect::Ended => self.over = true,
-            Effect::Record(CdrOperation::Close(row)) if permission != SendPermission::Free => {
+            Effect::Record(CdrOperation::Close(row)) if permission != Permission::Free => {
                 self.hold_row(*row);
             }
             Effect::Record(CdrOperation::Close(row)) => self.close_row(now, row),
@@ -410,14 +416,13 @@ impl CallTurn<'_> {
                 self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
                 inter_call::send(self.here, bytes);
             }
-            Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
+            Effect::Bridge(report) if !send_permission::may_report(permission, report.1.status != 0 && !asked) => {}
             Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
             Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
-            Effect::Event(MetricEvent::Moved { .. }) if self.is_tentative() => self.yield_call(),
             Effect::Event(MetricEvent::Moved { remote, outcome }) => {
                 self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                 self.call.note_moved(now);
-                self.here.takeover.moved(self.id, self.slot, now.mono, remote, outcome);
+                self.here.takeover.note_reinvite_outcome(self.id, self.slot, now.mono, remote, outcome);
             }
             other @ (Effect::Send { .. }
             | Effect::AcquireIngress { .. }
@@ -452,14 +457,14 @@ impl CallTurn<'_> {
     }
 
     /// Prepares the call for its next input, or for the time at which its held effects may resume.
-    fn await_input(&mut self, now: Now, permission: SendPermission) {
-        if permission != SendPermission::Mute {
+    fn await_input(&mut self, now: Now, permission: Permission) {
+        if permission != Permission::Mute {
             self.release_trying(now);
         }
-        let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
+        let waits = permission == Permission::Mute || self.memory.stash.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
         // its new node.
-        if waits && self.call.has_ended() && !matches!(self.slot.stage(), CallStage::Leaving | CallStage::Left) {
+        if waits && self.call.has_ended() && !self.slot.ownership().is_departing() {
             self.here.effects.media.free(self.slot);
         }
         if !self.over {
@@ -488,8 +493,10 @@ impl CallTurn<'_> {
     }
 
     fn arm_next(&self, now: Now, waits: bool) {
-        let look = (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty())
-            .then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
+        let holds_back = self.memory.held_cancellation.is_some() || !self.memory.held_rows.is_empty();
+        // A call is given back only under a lease.
+        let may_go_back = self.memory.tentative.is_some();
+        let look = (waits || holds_back || may_go_back).then(|| now.mono + SEND_PERMISSION_POLL_INTERVAL);
         let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
         self.arm(now, own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }

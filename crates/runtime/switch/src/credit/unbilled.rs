@@ -57,7 +57,7 @@ impl Calls {
         let incarnation = self.cluster.incarnation();
         self.directory.each(|slot| {
             // The call's current owner counts it.
-            if slot.has_left() || slot.is_of_former_incarnation(incarnation) {
+            if !slot.ownership_in(incarnation).bills() {
                 return;
             }
             slot.unbilled(|unbilled| {

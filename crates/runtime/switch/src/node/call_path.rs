@@ -118,8 +118,9 @@ fn transports(parts: &Arc<Components>, inbox: Arc<SipDispatcher>) -> ChildSpec {
                 }
             }
             parts.transports.discard_queued();
-            parts.calls.takeover.recall_invites(&parts.calls, &inbox);
-            crate::takeover::crashed::end_calls(&parts.calls);
+            let dispatcher = Arc::clone(&inbox);
+            parts.calls.takeover.recall_invites(move |invite| dispatcher.carried(invite));
+            parts.calls.takeover.end_crashed_calls();
             let inbox: Arc<dyn IncomingMessageHandler> = inbox;
             supervised(transport::plan(&parts.transports, &inbox), up).await
         }

@@ -96,7 +96,12 @@ impl Actor for ClusterWatcher {
         calls.cluster.refresh();
         calls.effects.trunks.follow();
         calls.replication.follow(calls);
-        calls.takeover.follow(calls);
+        calls.takeover.follow_cluster();
+        if calls.cluster.mesh().is_some() {
+            calls.elsewhere.recover(calls, supervise::now().mono);
+        }
+        // A standalone node also abandons calls.
+        calls.effects.records.merge_observations(Arc::clone(calls) as _);
         state.registrations.follow();
         state.auth_events.follow(&calls.cluster, &calls.contexts.auth);
         calls.effects.callbacks.follow(&calls.cluster);

@@ -66,7 +66,7 @@ impl NodeMessageHandler for MeshMessageReceiver {
                 }
                 true
             }
-            MessageKind::Checkpoint => inside.calls.takeover.receive(&inside.calls, from, &message.body, reply),
+            MessageKind::Checkpoint => inside.calls.takeover.receive(from, &message.body, reply),
             MessageKind::Records => reply.is_some_and(|reply| {
                 inside.calls.effects.records.receive(&*inside.calls, from, &message.body, |answer| reply.send(answer))
             }),

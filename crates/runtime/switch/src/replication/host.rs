@@ -31,7 +31,8 @@ pub(crate) trait ReplicatedCall: Send + Sync {
     fn lock_replica(&self, work: &mut dyn FnMut(&mut CallReplicaTracker));
     /// The latest checkpoint and its time. The caller must hold no lock.
     fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)>;
-    fn is_of_former_incarnation(&self, incarnation: u64) -> bool;
+    /// Whether another node may have taken the call over, now that this one has this `incarnation`.
+    fn is_in_doubt(&self, incarnation: u64) -> bool;
     /// Frees the serialised checkpoint if the call has long been idle.
     fn drop_cached_checkpoint(&self, now: Instant);
 }

@@ -34,8 +34,6 @@ pub(crate) struct CallReplicaTracker {
     /// Set after a takeover: when the previous node last served the call, and the number of sides from which media has
     /// arrived since.
     silent: Option<(Instant, u8)>,
-    /// When a takeover from a node that may still serve the call began, until a party responds.
-    pub(crate) tentative_since: Option<Instant>,
 }
 
 /// What must be sent to the standby for it to have a call's latest checkpoint.

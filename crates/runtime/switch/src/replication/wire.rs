@@ -5,6 +5,8 @@ mod protobuf;
 use crate::cluster::Cluster;
 use ::call::CallId;
 use bytes::Bytes;
+use ownership::conversation::LinkedPostponedCall;
+use ownership::location::LocalCallStatus;
 use placement::{Cluster as Replicated, Liveness, NodeId};
 use primitives::clock::Instant;
 use proto::UpdateTimes;
@@ -66,8 +68,7 @@ pub(crate) enum ReplicationMessage {
         calls: Vec<CallId>,
     },
     /// Asks which of these calls the receiving node has taken over or may still take over. The reply is
-    /// [`TakeoverClaimsReply`]. With an empty list, it asks for [`TakeoverClaimsReply::owes`] and
-    /// [`TakeoverClaimsReply::censuses`].
+    /// [`TakeoverClaimsReply`]. With an empty list, it asks for [`TakeoverClaimsReply::owes`].
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
@@ -153,24 +154,6 @@ pub(crate) const LOCATE_CALLS_PROTOCOL: u32 = 8;
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LocateCallsReply(pub(crate) Vec<LocalCallStatus>);
 
-/// A node's state of a call that another node is asking about.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum LocalCallStatus {
-    /// The node has nothing, or only state from before the asking node took the call over.
-    Nothing,
-    /// The node holds a checkpoint, from which the call may yet be taken over.
-    Checkpoint,
-    /// The node has taken the call over, but a party is still ringing or has not moved yet.
-    Unsettled,
-    /// The node has connected both parties of the call. Holds the hashes of its two legs' Call-IDs.
-    Connected([u64; 2]),
-    /// The node took the call over and no longer has it.
-    Ended,
-    /// The node has taken the call over but runs an older release, which reports only [`TakeoverClaimsReply::taken`]
-    /// and no details.
-    Taken,
-}
-
 /// An update for one call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplicaUpdate {
@@ -250,22 +233,12 @@ pub(crate) struct TakeoverClaimsReply {
     /// For each call of the query: the duration in the node's undecided CDR, or 0.
     #[serde(skip)]
     pub(crate) durations_ms: Vec<u64>,
-    /// If the query lists no call: the parties that the node has searched for.
+    /// Always empty. Nodes of protocols 20 and 21 judge a site by these samples, which are ignored here.
     #[serde(skip)]
     pub(crate) censuses: Vec<PartyFailoverSample>,
     /// The postponed calls that are linked to others.
     #[serde(skip)]
     pub(crate) linked: Vec<LinkedPostponedCall>,
-}
-
-/// A postponed call that shares its conversation with others.
-#[derive(Debug, PartialEq)]
-pub(crate) struct LinkedPostponedCall {
-    pub(crate) call: CallId,
-    pub(crate) links: Vec<CallId>,
-    /// The number of its parties that the node reaches, and that it still searches for.
-    pub(crate) reachable: u32,
-    pub(crate) missing: u32,
 }
 
 /// A sample of the parties of a fenced node's postponed calls, as hashes.
@@ -279,6 +252,9 @@ pub(crate) struct PartyFailoverSample {
 
 /// The first inter-node protocol version with [`TakeoverClaimsReply::postponed`].
 pub(crate) const POSTPONED_TAKEOVER_PROTOCOL: u32 = 20;
+
+/// The first inter-node protocol version whose draining nodes keep a call until both parties have moved.
+pub(crate) const GIVE_BACK_PROTOCOL: u32 = 22;
 
 fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))

@@ -1,6 +1,6 @@
 //! Asks the relay about the audio of calls whose end this node may miss; see [`::call::Call::watch_audio`].
 
-use crate::calls::Calls;
+use super::Takeover;
 use ::call::NodeConnectivity;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -17,67 +17,72 @@ const AUDIO_WATCH_BATCH_PAUSE: Duration = Duration::from_millis(5);
 const PARTITION_AUDIO_WATCH_PERIOD: Duration = Duration::from_secs(120);
 
 #[derive(Default)]
-pub(crate) struct AudioWatch {
+pub(super) struct AudioWatch {
     is_due: AtomicBool,
     is_running: AtomicBool,
-    /// The number of nodes that are silent for an unknown reason, and until when that counts as a partition.
-    partition: Mutex<(usize, Instant)>,
+    partition: Mutex<SuspectedPartition>,
 }
 
-impl AudioWatch {
+#[derive(Clone, Copy, Default)]
+struct SuspectedPartition {
+    /// The number of nodes that are silent for an unknown reason.
+    silent_nodes: usize,
+    /// Until when that counts as a partition.
+    until: Instant,
+}
+
+impl Takeover {
     /// Notes that a call has begun to wait for reports.
-    pub(crate) fn wake(&self) {
-        self.is_due.store(true, Ordering::Release);
+    pub(crate) fn start_audio_watch(&self) {
+        self.audio.is_due.store(true, Ordering::Release);
     }
 
-    pub(crate) fn connectivity(&self, here: &Calls, now: Instant) -> NodeConnectivity {
-        let (silent_nodes, until) = *self.partition.lock();
-        if !here.cluster.holds_lease(now) || here.cluster.has_lost_uplink() {
+    pub(crate) fn connectivity(&self, now: Instant) -> NodeConnectivity {
+        let partition = *self.audio.partition.lock();
+        if !self.cluster.holds_lease(now) || self.cluster.has_lost_uplink() {
             NodeConnectivity::CutOff
-        } else if silent_nodes > 0 && now < until {
+        } else if partition.silent_nodes > 0 && now < partition.until {
             NodeConnectivity::Partitioned
         } else {
             NodeConnectivity::Whole
         }
     }
 
-    fn count_silent_nodes(&self, count: usize, now: Instant) {
-        let (known, until) = &mut *self.partition.lock();
-        if count > std::mem::replace(known, count) {
-            *until = now + PARTITION_AUDIO_WATCH_PERIOD;
+    pub(super) fn follow_audio(self: &Arc<Self>, now: Instant) {
+        let silent_nodes = self.silent_nodes.count_unexplained();
+        let mut partition = self.audio.partition.lock();
+        if silent_nodes > partition.silent_nodes {
+            partition.until = now + PARTITION_AUDIO_WATCH_PERIOD;
         }
-    }
-
-    pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
-        self.count_silent_nodes(here.takeover.health.silent_nodes(), now);
-        if self.connectivity(here, now) == NodeConnectivity::Whole && !self.is_due.load(Ordering::Acquire)
-            || self.is_running.swap(true, Ordering::AcqRel)
-        {
+        partition.silent_nodes = silent_nodes;
+        drop(partition);
+        let is_needed = self.connectivity(now) != NodeConnectivity::Whole || self.audio.is_due.load(Ordering::Acquire);
+        if !is_needed || self.audio.is_running.swap(true, Ordering::AcqRel) {
             return;
         }
-        self.is_due.store(false, Ordering::Release);
-        let here = Arc::clone(here);
+        self.audio.is_due.store(false, Ordering::Release);
+        let takeover = Arc::clone(self);
         supervise::spawn(async move {
-            while supervise::catch_panic("takeover", request_reports(&here)).await == Some(true) {}
-            here.takeover.audio.is_running.store(false, Ordering::Release);
+            while supervise::catch_panic("takeover", takeover.request_audio_reports()).await == Some(true) {}
+            takeover.audio.is_running.store(false, Ordering::Release);
         });
     }
-}
 
-/// Returns whether any call is watched.
-async fn request_reports(here: &Calls) -> bool {
-    tokio::time::sleep(AUDIO_WATCH_INTERVAL).await;
-    let watches_all = here.takeover.audio.connectivity(here, supervise::now().mono) != NodeConnectivity::Whole;
-    let mut calls = here.directory.some(usize::MAX);
-    calls.retain(|(_, call)| {
-        watches_all
-            || call.slot.is_in_doubt(here.cluster.incarnation())
-            || call.slot.turn().call().is_some_and(::call::Call::watches_audio)
-    });
-    let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.media()));
-    for batch in sessions.chunks(AUDIO_WATCH_REQUESTS_PER_BATCH) {
-        batch.iter().for_each(|session| here.effects.media.relay.report_quiet(*session));
-        tokio::time::sleep(AUDIO_WATCH_BATCH_PAUSE).await;
+    /// Returns whether any call is watched.
+    async fn request_audio_reports(&self) -> bool {
+        tokio::time::sleep(AUDIO_WATCH_INTERVAL).await;
+        let watches_all = self.connectivity(supervise::now().mono) != NodeConnectivity::Whole;
+        let mut calls = self.calls.list();
+        calls.retain(|(_, call)| {
+            watches_all
+                || call.slot.is_in_doubt(self.cluster.incarnation())
+                || call.slot.turn().call().is_some_and(::call::Call::watches_audio)
+        });
+        let sessions = Vec::from_iter(calls.into_iter().filter_map(|(_, call)| call.slot.media()));
+        for batch in sessions.chunks(AUDIO_WATCH_REQUESTS_PER_BATCH) {
+            batch.iter().for_each(|session| self.effects.media.relay.report_quiet(*session));
+            tokio::time::sleep(AUDIO_WATCH_BATCH_PAUSE).await;
+        }
+        !sessions.is_empty()
     }
-    !sessions.is_empty()
 }

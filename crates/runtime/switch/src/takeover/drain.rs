@@ -1,23 +1,23 @@
-//! Moves this node's calls away during a drain. The shard owner takes each call over as if this node had failed, except
-//! that this node keeps relaying media until the parties have switched.
+//! Moves this node's calls away during a drain. The successor takes each call over as if this node had failed, except
+//! that this node keeps the call until both parties have moved.
 //!
-//! A call moves only while it is idle. Once its state is serialised it sends nothing more from here, and it resumes
-//! only when it is certain that no other node has it.
+//! A call is offered only while it is idle, and after its parties have responded to OPTIONS. One that no longer gets
+//! SIP, for example behind a firewall that has forgotten its flow, would otherwise lose its audio.
 
-use super::successors::{TakeoverNode, TakeoverNodeChooser};
-use super::{TAKEOVER_REQUEST_TIMEOUT, records};
-use crate::calls::Calls;
+use super::Takeover;
+use super::offers::input_for_reply;
+use super::successors::{Successor, SuccessorChooser};
 use crate::calls::call_ref::CallRef;
-use crate::calls::message::{CallHandoverStep, CallMessage};
-use crate::cluster::WireFormat as _;
-use crate::replication::wire::{
-    NodeIncarnation, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage,
-    TimedReplicationMessage,
-};
-use ::call::CallId;
+use crate::calls::message::{CallMessage, OwnershipMessage};
+use crate::replication::wire::{ReplicaUpdate, ReplicaUpdateKind};
+use ::call::{CallId, PartyToReachOnTakeover};
 use bytes::Bytes;
-use mesh::MessageKind;
+use ownership::{Action, Input};
+use parking_lot::Mutex;
 use placement::{Liveness, NodeId};
+use primitives::clock::Instant;
+use rustc_hash::FxHashMap;
+use sip::Flow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,121 +27,249 @@ use std::time::Duration;
 const DRAIN_CALLS_PER_BATCH: usize = 20;
 /// The same for a node that has lost its uplink. The checkpoints must fit into one message.
 const URGENT_DRAIN_CALLS_PER_BATCH: usize = 50;
-/// Pause between batches, which limits the rate to 200 calls per second.
-const DRAIN_BATCH_PAUSE: Duration = Duration::from_millis(100);
+/// The interval between batches, which limits the rate to 200 calls per second.
+const DRAIN_BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a batch waits for its parties. The calls of slower ones move in a later pass.
+const DRAIN_BATCH_PROBE_WAIT: Duration = Duration::from_millis(300);
+/// After this time without a response, a party's call is reported as unmovable. The probes go on.
+const DRAIN_PARTY_MISSING_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a response shows that a party is reachable. A NAT keeps a flow for at least twice as long.
+const DRAIN_PROBE_VALIDITY: Duration = Duration::from_secs(10);
 
-/// Ensures that only one drain pass runs at a time.
+/// The state of this node's drain.
 #[derive(Default)]
-pub(super) struct DrainPassLock {
+pub(super) struct Drain {
+    /// The node was draining at the last check.
+    is_active: AtomicBool,
+    /// A pass over the calls is running.
     is_moving: AtomicBool,
+    /// The node is about to stop, so a call that stayed would be lost anyway.
+    is_urgent: AtomicBool,
+    /// The last probe of each party. A carrier gets one for all its calls.
+    probes: Mutex<FxHashMap<Flow, PartyProbe>>,
 }
 
-impl DrainPassLock {
-    /// Starts moving calls to other nodes if this node is draining.
-    pub(super) fn follow(&self, here: &Arc<Calls>) {
-        if !is_draining(here) || here.directory.is_empty() || self.is_moving.swap(true, Ordering::AcqRel) {
+#[derive(Clone, Copy)]
+struct PartyProbe {
+    /// When it was sent or, if it `has_response`, answered.
+    at: Instant,
+    has_response: bool,
+}
+
+/// A call that is ready to be offered.
+struct PackedCall {
+    id: CallId,
+    call: CallRef,
+    checkpoint: Bytes,
+}
+
+impl Takeover {
+    /// Moves the remaining calls without asking their parties, because this node is about to stop.
+    pub(crate) fn hurry_drain(&self) {
+        self.drain.is_urgent.store(true, Ordering::Relaxed);
+    }
+
+    /// Starts a pass over the calls if this node is draining.
+    pub(super) fn follow_drain(self: &Arc<Self>) {
+        let is_draining = self.is_draining();
+        let was_draining = self.drain.is_active.swap(is_draining, Ordering::Relaxed);
+        if was_draining && !is_draining {
+            self.drain.probes.lock().clear();
+        }
+        if is_draining && !was_draining {
+            for (_, call) in self.calls.list().iter().filter(|(_, call)| call.slot.ownership().is_unmovable()) {
+                send_input(call, Input::DrainBegan);
+            }
+        }
+        if !is_draining || self.drain.is_moving.swap(true, Ordering::AcqRel) {
             return;
         }
-        let here = Arc::clone(here);
+        let takeover = Arc::clone(self);
         supervise::spawn(async move {
-            supervise::catch_panic("takeover", move_all(&here)).await;
-            here.takeover.drain.is_moving.store(false, Ordering::Release);
+            supervise::catch_panic("takeover", takeover.move_all_calls()).await;
+            takeover.drain.is_moving.store(false, Ordering::Release);
         });
     }
-}
 
-fn is_draining(here: &Calls) -> bool {
-    let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-    replicated.member(me).is_some_and(|member| member.liveness == Liveness::Draining)
-}
+    fn is_draining(&self) -> bool {
+        let replicated = self.cluster.replicated();
+        replicated.member(self.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining)
+    }
 
-/// Makes one pass over this node's calls and moves those that can move to other nodes.
-async fn move_all(here: &Arc<Calls>) {
-    let calls: Vec<_> = (0..here.directory.parts()).flat_map(|part| here.directory.part(part)).collect();
-    // Calls without an uplink are silent, so only the nodes that take them over set the pace.
-    let (batch, pause) = if here.cluster.has_lost_uplink() {
-        (URGENT_DRAIN_CALLS_PER_BATCH, Duration::ZERO)
-    } else {
-        (DRAIN_CALLS_PER_BATCH, DRAIN_BATCH_PAUSE)
-    };
-    for calls in calls.chunks(batch) {
-        if !is_draining(here) {
-            return;
+    /// Makes one pass over this node's calls, and moves those that can move.
+    async fn move_all_calls(self: &Arc<Self>) {
+        let now = supervise::now().mono;
+        self.drain.probes.lock().retain(|_, probe| now.since(probe.at) < DRAIN_PROBE_VALIDITY);
+        // Calls without an uplink are silent, so only the nodes that take them over set the pace.
+        let has_lost_uplink = self.cluster.has_lost_uplink();
+        let batch_size = if has_lost_uplink { URGENT_DRAIN_CALLS_PER_BATCH } else { DRAIN_CALLS_PER_BATCH };
+        for batch in self.calls.list().chunks(batch_size) {
+            if !self.is_draining() {
+                return;
+            }
+            let next_batch = tokio::time::Instant::now() + DRAIN_BATCH_INTERVAL;
+            if self.move_batch(batch).await && !has_lost_uplink {
+                tokio::time::sleep_until(next_batch).await;
+            }
         }
-        if move_some(here, calls).await {
-            tokio::time::sleep(pause).await;
+    }
+
+    /// Moves those of the given calls that can move now. Returns whether there were any.
+    async fn move_batch(self: &Arc<Self>, batch: &[(CallId, CallRef)]) -> bool {
+        let is_urgent = self.cluster.has_lost_uplink() || self.drain.is_urgent.load(Ordering::Relaxed);
+        let candidates = self.list_candidates(batch);
+        let mut inputs = vec![Some(Input::UrgentDrain); candidates.len()];
+        if !is_urgent {
+            inputs = self.probe_calls(candidates.iter().map(|(_, call, _)| *call).collect()).await;
         }
+        let chooser = SuccessorChooser::new(self);
+        let mut packed: BTreeMap<Successor, Vec<PackedCall>> = BTreeMap::new();
+        for ((id, call, owner), input) in candidates.into_iter().zip(inputs) {
+            let Some(input) = input else { continue };
+            let Some(checkpoint) = pack(call, input).await else { continue };
+            let successor = chooser.choose(owner, id, &checkpoint);
+            if successor.node == self.cluster.me() {
+                send_input(call, Input::OfferRefused);
+            } else {
+                packed.entry(successor).or_default().push(PackedCall { id, call: call.clone(), checkpoint });
+            }
+        }
+        let has_moved = !packed.is_empty();
+        for (successor, calls) in packed {
+            self.hand_over(successor, calls).await;
+        }
+        has_moved
+    }
+
+    /// The calls of a batch that another node could take now, each with the owner of its shard.
+    fn list_candidates<'b>(&self, batch: &'b [(CallId, CallRef)]) -> Vec<(CallId, &'b CallRef, NodeId)> {
+        let cluster = &self.cluster;
+        let replicated = cluster.replicated();
+        let is_full = |node| cluster.reach.report_matches(node, |report| report.is_full);
+        let are_all_full = cluster.in_service().into_iter().all(is_full);
+        let mut candidates = Vec::new();
+        for (id, call) in batch {
+            let Some(owner) = replicated.shard(id.shard).owner else { continue };
+            // Shards move in paced steps. A silent call does not wait for its own, but goes to a substitute.
+            let is_ready = if owner == cluster.me() { cluster.has_lost_uplink() } else { cluster.is_up(owner) };
+            if is_ready && !(are_all_full && call.slot.media().is_some()) {
+                candidates.push((*id, call, owner));
+            }
+        }
+        candidates
+    }
+
+    /// Probes the parties of these calls, and returns the input for each; `None` while it is too early to tell.
+    async fn probe_calls(self: &Arc<Self>, calls: Vec<&CallRef>) -> Vec<Option<Input>> {
+        let parties = Vec::from_iter(calls.into_iter().map(|call| self.list_parties_to_probe(call)));
+        let started = Vec::from_iter(parties.iter().flatten().flatten().filter_map(|party| self.start_probe(party)));
+        let deadline = tokio::time::Instant::now() + DRAIN_BATCH_PROBE_WAIT;
+        for probe in started {
+            // A probe that is still open goes on by itself.
+            let _ = tokio::time::timeout_at(deadline, probe).await;
+        }
+        let now = supervise::now().mono;
+        let probes = self.drain.probes.lock();
+        let input = |parties: Option<Vec<PartyToReachOnTakeover>>| {
+            let mut input = Some(Input::PartiesFound);
+            for party in parties? {
+                let probe = probes.get(&party.flow)?;
+                if !probe.has_response && now.since(probe.at) >= DRAIN_PARTY_MISSING_TIMEOUT {
+                    return Some(Input::PartyMissing);
+                }
+                if !probe.has_response {
+                    input = None;
+                }
+            }
+            input
+        };
+        parties.into_iter().map(input).collect()
+    }
+
+    /// `None` if the call cannot move now in any case.
+    fn list_parties_to_probe(&self, call: &CallRef) -> Option<Vec<PartyToReachOnTakeover>> {
+        let transition = call.slot.ownership_in(self.cluster.incarnation()).next(Input::Drain, self.lease())?;
+        let turn = call.slot.turn();
+        let call = turn.call()?;
+        let may_move = transition.action == Some(Action::ProbeParties) && call.is_quiet();
+        may_move.then(|| call.remote_parties(&self.contexts.locals))
+    }
+
+    /// Probes a party over the flow of its call, unless that is under way or has just been done.
+    fn start_probe(self: &Arc<Self>, party: &PartyToReachOnTakeover) -> Option<tokio::task::JoinHandle<()>> {
+        let now = supervise::now().mono;
+        let mut probes = self.drain.probes.lock();
+        if probes.get(&party.flow).is_some_and(|probe| now.since(probe.at) < DRAIN_PROBE_VALIDITY) {
+            return None;
+        }
+        probes.insert(party.flow, PartyProbe { at: now, has_response: false });
+        let party = PartyToReachOnTakeover { direct: Some(party.flow), is_tied: false, ..party.clone() };
+        let takeover = Arc::clone(self);
+        Some(supervise::spawn(async move {
+            let is_wanted = || takeover.is_draining();
+            let search = takeover.search(None, &party, is_wanted, is_wanted);
+            if let Ok(Some(_)) = tokio::time::timeout(DRAIN_PROBE_VALIDITY, search).await {
+                let probe = PartyProbe { at: supervise::now().mono, has_response: true };
+                takeover.drain.probes.lock().insert(party.flow, probe);
+            }
+        }))
+    }
+
+    async fn hand_over(&self, successor: Successor, calls: Vec<PackedCall>) {
+        let piece = |packed: &PackedCall| {
+            // Each checkpoint was just taken and is the last that this node writes.
+            let bytes = packed.checkpoint.clone();
+            ReplicaUpdate {
+                call: packed.id,
+                what: ReplicaUpdateKind::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes },
+            }
+        };
+        let offer = successor.offer(self.incarnation(), true, calls.iter().map(piece).collect());
+        let refused = self.send_offer(successor.node, supervise::now().mono, offer).await;
+        for PackedCall { id, call, .. } in calls {
+            let mut input = input_for_reply(refused.as_deref(), id);
+            let transition = call.slot.ownership().next(input, self.lease());
+            if transition.is_some_and(|transition| transition.action == Some(Action::AskMembers)) {
+                input = self.find_outcome_of_offer(id).await;
+            }
+            send_input(&call, input);
+        }
+    }
+
+    /// Asks all nodes until it is certain whether a call was taken over. It stays mute meanwhile, so that two nodes never
+    /// serve it.
+    async fn find_outcome_of_offer(&self, id: CallId) -> Input {
+        // A call may move from a node that is asked later to one that was asked before, so two rounds must miss it.
+        let mut empty_rounds = 0;
+        while empty_rounds < 2 {
+            let mut is_certain = true;
+            for member in self.other_members() {
+                match self.ask_for_claims(member.id, &[id]).await {
+                    Some(claims) if claims.taken.contains(&id) => return Input::OfferAccepted,
+                    Some(claims) => is_certain &= claims.undecided.is_empty(),
+                    None => is_certain = false,
+                }
+            }
+            if is_certain {
+                empty_rounds += 1;
+            } else {
+                empty_rounds = 0;
+                tokio::time::sleep(DRAIN_BATCH_INTERVAL).await;
+            }
+        }
+        Input::OfferRefused
     }
 }
 
-/// Moves those of the given calls that can move now. Returns whether there were any.
-async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
-    let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-    let chooser = TakeoverNodeChooser::new(here);
-    let mut by_owner: BTreeMap<TakeoverNode, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
-    let is_full = |node| here.cluster.reach.report_matches(node, |report| report.is_full);
-    let (are_all_full, is_lost) = (here.cluster.in_service().into_iter().all(is_full), here.cluster.has_lost_uplink());
-    for (id, call) in calls.iter().filter(|(_, call)| !are_all_full || call.slot.media().is_none()) {
-        // Shards move in paced steps. A silent call does not wait for its own, but goes to a substitute.
-        let is_fit = |owner: &NodeId| if *owner == me { is_lost } else { here.cluster.is_up(*owner) };
-        let Some(owner) = replicated.shard(id.shard).owner.filter(is_fit) else { continue };
-        let Some(state) = pack(call).await else { continue };
-        let successor = chooser.successor(owner, *id, &state);
-        if successor.node == me {
-            call.cast(CallMessage::Move(CallHandoverStep::Stay));
-        } else {
-            by_owner.entry(successor).or_default().push((*id, call.clone(), state));
-        }
-    }
-    let moved = !by_owner.is_empty();
-    for (successor, calls) in by_owner {
-        hand(here, successor, calls).await;
-    }
-    moved
+fn send_input(call: &CallRef, input: Input) {
+    call.cast(CallMessage::Ownership(OwnershipMessage::Input(input)));
 }
 
-/// Serialises a call if it is idle. The call then stops sending.
-async fn pack(call: &CallRef) -> Option<Bytes> {
-    let (reply, packed) = tokio::sync::oneshot::channel();
-    if !call.cast(CallMessage::Move(CallHandoverStep::Pack(reply.into()))) {
+/// Reports an input to a call, and returns its checkpoint if it is to be handed over. The call then stops sending.
+async fn pack(call: &CallRef, input: Input) -> Option<Bytes> {
+    let (reply, checkpoint) = tokio::sync::oneshot::channel();
+    if !call.cast(CallMessage::Ownership(OwnershipMessage::Drain { input, reply: reply.into() })) {
         return None;
     }
-    packed.await.ok().flatten()
-}
-
-async fn hand(here: &Arc<Calls>, successor: TakeoverNode, calls: Vec<(CallId, CallRef, Bytes)>) {
-    let piece = |(call, _, bytes): &(CallId, CallRef, Bytes)| {
-        // Each checkpoint was just taken and is the last that this node writes.
-        let what = ReplicaUpdateKind::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
-        ReplicaUpdate { call: *call, what }
-    };
-    let (incarnation, pieces) = (NodeIncarnation::of(&here.cluster), calls.iter().map(piece).collect());
-    let message = if successor.is_substitute {
-        ReplicationMessage::Substitute { incarnation, pieces }
-    } else {
-        ReplicationMessage::Hand { incarnation, pieces }
-    };
-    let message = TimedReplicationMessage::new(&here.cluster, supervise::now().mono, message);
-    let answer = here.cluster.ask(successor.node, MessageKind::Checkpoint, message, TAKEOVER_REQUEST_TIMEOUT).await;
-    let known = answer.as_deref().and_then(RefusedCheckpointsReply::decode).map(|kept| kept.not);
-    for (id, call, _) in calls {
-        let has_left = match &known {
-            Some(not) => !not.contains(&id),
-            None => has_left(here, id).await,
-        };
-        call.cast(CallMessage::Move(if has_left { CallHandoverStep::Left } else { CallHandoverStep::Stay }));
-    }
-}
-
-/// Queries all nodes until it is certain whether the call was taken over. The call stays suspended meanwhile, so two
-/// nodes never serve it.
-async fn has_left(here: &Arc<Calls>, id: CallId) -> bool {
-    loop {
-        if let Some((taken, undecided)) = records::ask_all(here, &[id]).await
-            && undecided.is_empty()
-        {
-            return taken.contains(&id);
-        }
-        tokio::time::sleep(DRAIN_BATCH_PAUSE).await;
-    }
+    checkpoint.await.ok().flatten()
 }

@@ -5,14 +5,11 @@
 //! So does a node that had forwarded INVITEs to the failed one. The replies include the INVITEs that a node was
 //! forwarded, because their forwarder forgets them when it restarts.
 
-use super::records::others;
-use crate::calls::Calls;
+use super::Takeover;
 use crate::calls::directory::InviteKey;
-use crate::cluster::{ForwardedSipMessage, WireFormat as _};
-use crate::dispatch::SipDispatcher;
+use crate::cluster::ForwardedSipMessage;
 use crate::replication::wire::{NodeIncarnation, POSTPONED_TAKEOVER_PROTOCOL, ReplicationMessage, TakenOverInvites};
 use bytes::Bytes;
-use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::Liveness;
 use primitives::clock::Instant;
@@ -54,8 +51,8 @@ pub(crate) struct DuplicateInviteFilter {
 }
 
 impl DuplicateInviteFilter {
-    /// Records the INVITE of a call that this node takes over.
-    pub(super) fn insert(&self, invite: &[u8]) {
+    /// Records the INVITE of a call that this node takes over, or leaves to another.
+    pub(crate) fn insert(&self, invite: &[u8]) {
         self.extend(UnparsedMessagePeek::of(invite).map(|peek| hash(&peek.whole())));
     }
 
@@ -101,85 +98,86 @@ impl DuplicateInviteFilter {
         }
         true
     }
+}
 
-    pub(super) fn reply(&self, here: &Calls, asker: NodeIncarnation) -> TakenOverInvites {
-        let is_complete = has_passed_on(here, asker);
-        let mut hashes: Vec<u64> = self.state.lock().taken.keys().copied().collect();
+impl Takeover {
+    pub(super) fn list_taken_invites(&self, asker: NodeIncarnation) -> TakenOverInvites {
+        let is_complete = self.has_offered_calls_before(asker);
+        let mut hashes: Vec<u64> = self.invites.state.lock().taken.keys().copied().collect();
         // Without a call, as after a challenge, only a retransmission can replace a lost response.
-        let forwarded = self.forwarded.lock().clone().into_iter();
-        hashes.extend(forwarded.filter_map(|(_, key, hash)| here.directory.find_invite(key).map(|_| hash)));
+        let forwarded = self.invites.forwarded.lock().clone().into_iter();
+        hashes.extend(forwarded.filter(|(_, key, _)| self.calls.has_invite(*key)).map(|(.., hash)| hash));
         TakenOverInvites { hashes, is_complete }
     }
 
     /// Returns once `failed` is fenced or has restarted, and the INVITEs that were taken over from it are known here.
-    pub(crate) async fn recall_from(&self, here: &Calls, failed: NodeIncarnation) {
+    pub(crate) async fn recall_invites_from(self: &Arc<Self>, failed: NodeIncarnation) {
         let next = || {
-            let replicated = here.cluster.replicated();
+            let replicated = self.cluster.replicated();
             let current = replicated.member(failed.node).map_or(0, |member| member.incarnation);
             let next = NodeIncarnation { incarnation: current.max(failed.incarnation + 1), ..failed };
-            (failed.is_over(&replicated) && has_passed_on(here, next)).then_some(next)
+            (failed.is_over(&replicated) && self.has_offered_calls_before(next)).then_some(next)
         };
-        collect(here, next).await;
+        self.collect_taken_invites(next).await;
     }
 
-    /// Holds INVITEs back until the other nodes have replied. Call it before the SIP sockets are read.
-    pub(crate) fn recall(&self, here: &Arc<Calls>, dispatcher: &Arc<SipDispatcher>) {
-        if here.cluster.parts() == 1 || !here.cluster.has_others() {
+    /// Holds INVITEs back until the other nodes have replied, and then passes them to `dispatch`. Call it before the
+    /// SIP sockets are read.
+    pub(crate) fn recall_invites(self: &Arc<Self>, dispatch: impl Fn(ForwardedSipMessage) + Send + 'static) {
+        // The others count as down until their first heartbeats, which can arrive after this node's lease.
+        let has_cluster = self.cluster.has_others() || self.cluster.holds_lease(supervise::now().mono);
+        if self.cluster.parts() == 1 || !has_cluster {
             return;
         }
-        self.state.lock().held.get_or_insert_default();
-        self.is_active.store(true, Ordering::Release);
-        let (here, dispatcher) = (Arc::clone(here), Arc::clone(dispatcher));
+        self.invites.state.lock().held.get_or_insert_default();
+        self.invites.is_active.store(true, Ordering::Release);
+        let takeover = Arc::clone(self);
         supervise::spawn(async move {
-            let ask = collect(&here, || Some(NodeIncarnation::of(&here.cluster)));
+            let ask = takeover.collect_taken_invites(|| Some(takeover.incarnation()));
             supervise::catch_panic("takeover", tokio::time::timeout(STARTUP_INVITE_HOLD_TIMEOUT, ask)).await;
-            let held = here.takeover.invites.state.lock().held.take();
-            held.into_iter().flatten().for_each(|invite| dispatcher.carried(invite));
+            let held = takeover.invites.state.lock().held.take();
+            held.into_iter().flatten().for_each(dispatch);
         });
     }
-}
 
-/// Whether this node has no calls left to pass on from the incarnations before `next`.
-fn has_passed_on(here: &Calls, next: NodeIncarnation) -> bool {
-    let kept = &here.replication.kept;
-    let mut earlier = kept.incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
-    !earlier.any(|it| kept.is_first_of(it, |node| !here.cluster.is_up(node)))
-}
+    /// Whether this node has no calls left to offer from the incarnations before `next`.
+    fn has_offered_calls_before(&self, next: NodeIncarnation) -> bool {
+        let mut earlier = self.replicas.incarnations().into_iter().filter(|it| it.node == next.node && *it != next);
+        !earlier.any(|it| self.replicas.is_first_of(it, |node| !self.cluster.is_up(node)))
+    }
 
-/// Adds all INVITEs that were taken over from a node before its `next` incarnation. Waits while that is `None`.
-async fn collect(here: &Calls, next: impl Fn() -> Option<NodeIncarnation>) {
-    loop {
-        if let Some(next) = next()
-            && ask_all(here, next).await
-        {
-            // A call may have moved to a node that had already replied.
-            ask_all(here, next).await;
-            return;
+    /// Adds all INVITEs that were taken over from a node before its `next` incarnation. Waits while that is `None`.
+    async fn collect_taken_invites(self: &Arc<Self>, next: impl Fn() -> Option<NodeIncarnation>) {
+        loop {
+            if let Some(next) = next()
+                && self.ask_for_taken_invites(next).await
+            {
+                // A call may have moved to a node that had already replied.
+                self.ask_for_taken_invites(next).await;
+                return;
+            }
+            tokio::time::sleep(TAKEN_INVITES_QUERY_RETRY_INTERVAL).await;
         }
-        tokio::time::sleep(TAKEN_INVITES_QUERY_RETRY_INTERVAL).await;
     }
-}
 
-/// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
-async fn ask_all(here: &Calls, incarnation: NodeIncarnation) -> bool {
-    let (replicated, mut asked, mut is_complete) = (here.cluster.replicated(), JoinSet::new(), true);
-    for member in others(here, &replicated)
-        .filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONED_TAKEOVER_PROTOCOL)
-    {
-        let (cluster, node) = (Arc::clone(&here.cluster), member.id);
-        let question = ReplicationMessage::FindInvites { incarnation };
-        asked.spawn(async move {
-            TakenOverInvites::decode(
-                &cluster.ask(node, MessageKind::Checkpoint, question, super::TAKEOVER_REQUEST_TIMEOUT).await?,
-            )
-        });
+    /// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
+    async fn ask_for_taken_invites(self: &Arc<Self>, incarnation: NodeIncarnation) -> bool {
+        let mut queries = JoinSet::new();
+        for member in self.other_members() {
+            if member.liveness != Liveness::Fenced && member.protocol >= POSTPONED_TAKEOVER_PROTOCOL {
+                let takeover = Arc::clone(self);
+                let query = ReplicationMessage::FindInvites { incarnation };
+                queries.spawn(async move { takeover.ask_node::<TakenOverInvites>(member.id, query).await });
+            }
+        }
+        let mut is_complete = true;
+        while let Some(reply) = queries.join_next().await {
+            let reply = reply.ok().flatten();
+            is_complete &= reply.as_ref().is_some_and(|reply| reply.is_complete);
+            self.invites.extend(reply.into_iter().flat_map(|reply| reply.hashes));
+        }
+        is_complete
     }
-    while let Some(reply) = asked.join_next().await {
-        let reply = reply.ok().flatten();
-        is_complete &= reply.as_ref().is_some_and(|reply| reply.is_complete);
-        here.takeover.invites.extend(reply.into_iter().flat_map(|reply| reply.hashes));
-    }
-    is_complete
 }
 
 fn hash(invite: &UnparsedMessagePeek<'_>) -> u64 {

@@ -7,7 +7,7 @@ use ractor::ActorStatus;
 use sip::{Message, MessageBuilder, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
-use switch::calls::message::{CallHandoverStep, CallMessage};
+use switch::calls::message::{CallMessage, OwnershipMessage};
 use switch::transport::DispatchMode;
 
 /// The caller at 127.0.71.`caller`, the gateway at `gateway`.
@@ -140,7 +140,7 @@ async fn panicked_call_that_another_node_has_is_dropped_silently() {
     let bench = TestNode::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(CallHandoverStep::Left)));
+    leave(&call);
     fail_the_call(&bench).await;
     until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
@@ -162,11 +162,17 @@ async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() 
     let bench = TestNode::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(CallHandoverStep::Left)));
+    leave(&call);
     fail_the_call(&bench).await;
     until("it is discarded", || bench.node.parts().calls.directory.is_empty()).await;
     assert_eq!((finals(&bench).len(), bench.node.parts().cdr.observations_len()), (0, 0));
     bench.stop().await;
+}
+
+/// Puts a call into the state in which another node has it, and this one only relays its media.
+fn leave(call: &switch::calls::call_ref::CallRef) {
+    call.slot.set_ownership(ownership::State::HandedOver);
+    assert!(call.cast(CallMessage::Ownership(OwnershipMessage::Input(ownership::Input::TakenElsewhere))));
 }
 
 /// A call that is answered and acknowledged.

@@ -24,6 +24,18 @@ pub(crate) struct PreTakeoverEarlyDialog {
     pub(crate) invite_seq: u32,
     /// Our tag in the caller's dialog, in which the previous node may have passed the answer on.
     pub(crate) caller_tag: Box<str>,
+    /// The callee is a gateway, or has responded to this node.
+    pub(crate) is_reachable: bool,
+}
+
+/// An INVITE that the previous node had sent to a callee, with no response that formed a dialog.
+#[derive(Clone, Debug)]
+pub(crate) struct PreTakeoverInvite {
+    /// The callee's trunk or SIP user.
+    pub(crate) callee: Arc<str>,
+    pub(crate) request: Message,
+    pub(crate) flow: Flow,
+    pub(crate) attempt: u32,
 }
 
 /// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
@@ -68,8 +80,6 @@ pub(crate) struct Caller {
     /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
     /// in them. They belong to failed attempts or to the call's previous node.
     pub(crate) early_tags: Box<[Box<str>]>,
-    /// After a takeover, the early dialogs of its callees that have not been tried yet.
-    pub(crate) former_dialogs: Box<[PreTakeoverEarlyDialog]>,
     /// Whether it has been sent a provisional response other than 100 Trying.
     pub(crate) has_dialog: bool,
     /// It has sent an offer in an early dialog without a callee. A PBX that merges its early dialogs keeps the change.
@@ -126,7 +136,6 @@ impl Caller {
             required: required.into_iter().collect(),
             session: (seconds > 0).then_some(SessionTimerPolicy { seconds, min_seconds: env.settings.min_se }),
             early_tags: Box::default(),
-            former_dialogs: Box::default(),
             has_dialog: false,
             has_offered_elsewhere: false,
         }

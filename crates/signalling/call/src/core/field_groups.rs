@@ -6,7 +6,11 @@ use super::event::StateMachineEvent;
 use super::exchanges::WaitingRequest;
 use super::pending::{IncomingReplacesInvite, RelayReachabilityCheck, Transfer, TransferReinvite, Transferor};
 use super::reliability::ReliableResponses;
+use crate::core::bye::CheckedBye;
+use crate::core::caller::{PreTakeoverEarlyDialog, PreTakeoverInvite};
+use primitives::clock::Instant;
 use sip::Message;
+use sip::dialog::Dialog;
 use sip::sdp::SessionDescription;
 use std::sync::Arc;
 
@@ -67,6 +71,59 @@ pub(crate) struct TakeoverHistory {
     /// After a takeover: one of the call's previous nodes may have had this node's SIP address, so an ACK does not show
     /// which node's 2xx the caller received.
     pub(crate) has_same_address: bool,
+    /// The takeover may still be given back, so nothing but the parties is moved.
+    pub(crate) is_tentative: bool,
+    /// Another node may have used higher CSeq numbers in the call's dialogs.
+    pub(crate) may_be_out_of_sequence: bool,
+    /// The call is ended only to collect its BYEs, so none of them can wait for a response.
+    pub(crate) is_given_up: bool,
+    /// Boxed, because few calls have any.
+    pub(crate) unsettled: Option<Box<UnsettledDialogs>>,
+}
+
+/// The dialogs whose state another node may have changed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UnsettledDialogs {
+    /// The previous node's early dialogs with callees that have not been tried yet.
+    pub(crate) former_callees: Vec<PreTakeoverEarlyDialog>,
+    /// Its current INVITE, if that has no known dialog and the node may have received an answer since.
+    pub(crate) former_invite: Option<PreTakeoverInvite>,
+    /// The early dialogs that may still become the call's leg B, including those that are being tried.
+    pub(crate) adoptable: Vec<Dialog>,
+    /// The INVITEs of another node that this one has cancelled.
+    pub(crate) recalled: Vec<RecalledInvite>,
+    /// When to ask the caller whether it still has the previous node's dialog.
+    pub(crate) caller_probe_at: Option<Instant>,
+    /// The BYEs that wait to learn whether their parties have left.
+    pub(crate) checked_byes: Vec<CheckedBye>,
+}
+
+/// An INVITE of another node that this one has cancelled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RecalledInvite {
+    pub(crate) client: u32,
+    pub(crate) attempt: u32,
+}
+
+impl TakeoverHistory {
+    pub(crate) fn find_recalled(&self, client: u32) -> Option<RecalledInvite> {
+        self.unsettled.as_ref()?.recalled.iter().copied().find(|invite| invite.client == client)
+    }
+
+    /// Whether `response` belongs to a dialog that may still become the call's leg B.
+    pub(crate) fn is_adoptable(&self, response: &Message) -> bool {
+        self.unsettled.iter().flat_map(|unsettled| &unsettled.adoptable).any(|dialog| dialog.matches(response))
+    }
+
+    pub(crate) fn stop_adopting(&mut self, dialog: &Dialog) {
+        if let Some(unsettled) = &mut self.unsettled {
+            unsettled.adoptable.retain(|it| it.call_id() != dialog.call_id() || it.remote_tag() != dialog.remote_tag());
+        }
+    }
+
+    pub(crate) fn checked_byes(&self) -> &[CheckedBye] {
+        self.unsettled.as_ref().map_or(&[], |unsettled| &unsettled.checked_byes)
+    }
 }
 
 /// How the call has ended.

@@ -130,21 +130,25 @@ impl CommonState {
         Some(Leg::new(dialog, client.to, client.roams, response, env.locals))
     }
 
-    /// Sends a request without a body on a leg that is no longer part of the call.
+    /// Sends a request without a body on a leg that is no longer part of the call, and returns its transaction.
     pub(crate) fn request_detached(
         &mut self,
         env: &NodeContextWithTime<'_>,
         (side, mut leg): (MediaSide, Leg),
         (method, purpose): (Method, RequestPurpose),
         credentials: Option<Box<OutgoingDigestState>>,
-    ) {
+    ) -> u32 {
         let (number, flow) = (self.number(), leg.flow);
-        let mut builder = leg.dialog.request(method, self.via(env, &flow, number), None, env.settings.max_forwards);
+        // RFC 3311 §5.1 requires a Contact.
+        let contact = (method == Method::Update).then(|| self.contact_as(env, &flow, leg.dialog.is_secure(), None));
+        let mut builder =
+            leg.dialog.request(method, self.via(env, &flow, number), contact.as_deref(), env.settings.max_forwards);
         Self::sign(env, &mut builder, Name::UserAgent);
         let bytes = trunk_rules::sent(self, builder.finish());
         let bytes = sip_i::sent_request(self, &leg, method, "", bytes);
         let mut client = ClientTransaction::new(env, number, method, side, flow, bytes.clone());
         (client.purpose, client.credentials, client.outline) = (purpose, credentials, client.outline.within());
         self.begin(client, bytes);
+        number
     }
 }

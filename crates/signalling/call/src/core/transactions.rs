@@ -567,6 +567,13 @@ impl Transactions {
             || self.clients.iter().any(|client| client.is_needed())
             || self.answers.iter().any(|answer| !answer.machine.is_over())
     }
+
+    /// Like [`Self::is_needed`], without the INVITEs that the call has given up on.
+    pub(crate) fn is_needed_by_legs(&self) -> bool {
+        self.servers.iter().any(|server| server.is_needed())
+            || self.clients.iter().any(|client| client.is_needed() && client.purpose != RequestPurpose::Abandoned)
+            || self.answers.iter().any(|answer| !answer.machine.is_over())
+    }
 }
 
 /// The key that identifies a server transaction (RFC 3261 §17.2.3): branch, sent-by and, for older peers, the CSeq

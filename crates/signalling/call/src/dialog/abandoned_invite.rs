@@ -7,7 +7,7 @@ use crate::core::large_requests;
 use crate::core::sip_i;
 use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
 use crate::core::{CommonState, trunk_rules};
-use crate::dialog::ack;
+use crate::dialog::{ack, checked_bye};
 use sip::{Message, Method, Name};
 
 /// Abandons an INVITE. Sends CANCEL now, or once a provisional response allows it.
@@ -87,15 +87,24 @@ pub(crate) fn on_response(
     }
 }
 
-/// Ends the unwanted dialog that a late 2xx, or a 2xx from a second fork, has created: sends ACK, then BYE.
+/// Ends the unwanted dialog that a late 2xx, or a 2xx from a second fork, has created: sends ACK, then BYE. A dialog
+/// that a takeover [may keep](crate::setup::adoption) gets only the ACK.
 pub(crate) fn end_fork(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, message: &Message) {
     let Some(entry) = core.tx.client(client) else { return };
     let (side, credentials) = (entry.side, entry.credentials.as_ref().and_then(|credentials| credentials.renewed()));
     let is_sip_i = entry.is_sip_i;
     let Some(mut leg) = core.called_leg(env, client, message) else { return };
     ack::acknowledge_on(core, env, client, &leg);
+    if core.takeover.is_adoptable(message) {
+        return;
+    }
     // The discarded early dialog may have used CSeq numbers for PRACKs.
     leg.dialog.take_over(core.spare());
+    // A callee repeats its 2xx until the ACK, even after another node's BYE.
+    if let Some(recalled) = core.takeover.find_recalled(client) {
+        leg.attempt = recalled.attempt;
+        return checked_bye::end_former_callee(core, env, leg);
+    }
     let number = core.number();
     let bye = leg.dialog.request(Method::Bye, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
     let bye = trunk_rules::sent(core, bye.header(Name::Reason, "SIP;cause=487").finish());

@@ -1,5 +1,5 @@
 //! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22), without ISUP after a 415
-//! (§8.1.3.5), or over UDP after it was refused over TCP.
+//! (§8.1.3.5), over UDP after it was refused over TCP, or past the CSeq of a takeover that was given back (§12.2.2).
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
@@ -12,6 +12,9 @@ use sip::{Message, MessageBuilder, Method, Name};
 /// The headers that are regenerated, rather than copied, in the resent request.
 const HEADERS_REGENERATED_ON_RESEND: [Name; 6] =
     [Name::Via, Name::CSeq, Name::Authorization, Name::ProxyAuthorization, Name::ContentType, Name::ContentLength];
+
+/// Above any CSeq of a takeover, and below the limit of 2^31 (RFC 3261 §8.1.1.5).
+const LAST_BYE_CSEQ: u32 = 1 << 30;
 
 /// Resends a challenged or refused request, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
@@ -29,14 +32,16 @@ pub(crate) fn answer(
     let is_challenged = matches!(code, 401 | 407) && entry.credentials.as_mut().is_some_and(|it| it.accept(challenge));
     // An INFO exists only for its body.
     let stripped = if code == 415 && entry.method != Method::Info { sip_i::stripped(&sent) } else { None };
-    let is_changed = is_challenged || stripped.is_some();
+    let is_out_of_sequence = code == 500 && core.takeover.may_be_out_of_sequence;
+    let skipped_cseq = if is_out_of_sequence { cseq_past_takeover(&sent) } else { None };
+    let is_changed = is_challenged || stripped.is_some() || skipped_cseq.is_some();
     if !is_changed && !transports.is_refused(env, &flow, code, entry.outline.is_within) {
         return false;
     }
     let Ok(former) = Message::parse(stripped.unwrap_or(sent)) else { return false };
     let (method, seed) = (former.method_text(), core.rng.next());
     let headers = entry.credentials.as_mut().map(|it| it.headers(method, former.uri(), seed)).unwrap_or_default();
-    let seq = next_seq(core, &former, is_fire_and_forget);
+    let seq = skipped_cseq.unwrap_or_else(|| next_seq(core, &former, is_fire_and_forget));
     let (branch, spare) = (core.number(), core.number());
     let mut again = MessageBuilder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
@@ -53,6 +58,12 @@ pub(crate) fn answer(
     entry.transports = transports.renewed(env, &flow, &bytes, !is_changed);
     core.out.push_back(entry.transports.send(entry.outline, bytes, flow, client));
     true
+}
+
+/// The CSeq for repeating a BYE; `None` if it has been repeated already.
+fn cseq_past_takeover(bye: &Bytes) -> Option<u32> {
+    let cseq = Message::parse(bye.clone()).ok()?.cseq()?.number;
+    (cseq < LAST_BYE_CSEQ).then_some(LAST_BYE_CSEQ)
 }
 
 /// The next CSeq number in the request's dialog (RFC 3261 §22.2).

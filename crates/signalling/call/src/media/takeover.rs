@@ -53,6 +53,18 @@ impl Media {
         self.legs[to.index()].local.interpose_inactive()
     }
 
+    /// The SDP last sent to a side, if it has the addresses of a relay.
+    pub(crate) fn last_relayed_sdp(&self, to: MediaSide) -> Option<Bytes> {
+        if self.ports.is_empty() { None } else { self.legs[to.index()].local.last().cloned() }
+    }
+
+    /// An SDP that the call's former node has sent to a side, under our next version.
+    pub(crate) fn former_offer(&mut self, to: MediaSide, sdp: &Bytes) -> Option<Bytes> {
+        let local = &mut self.legs[to.index()].local;
+        local.take_back(sdp);
+        local.last().cloned()
+    }
+
     /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
     /// may also answer a pending offer of the other side.
     pub(crate) fn repeated(

@@ -12,6 +12,7 @@ use crate::records::audio_presence::AudioPresenceWatch;
 use crate::records::charging::{self, CdrCalleeFields, EndCause};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The state of an answered call: its open CDR rows, and its answer and end times.
 #[derive(Clone, Debug)]
@@ -30,6 +31,9 @@ pub(crate) struct ConnectedCall {
     pub(crate) left: Option<(MediaSide, Now)>,
     pub(crate) early_end: Option<Box<BilledTimeReductions>>,
 }
+
+/// A party that hangs up stops its audio at most this long before its BYE arrives.
+const MAX_SILENCE_BEFORE_HANGUP: Duration = Duration::from_secs(2);
 
 /// The reasons to bill a call for less than it lasts.
 #[derive(Clone, Debug, Default)]
@@ -59,6 +63,13 @@ impl ConnectedCall {
 
     pub(crate) fn audio_watch_mut(&mut self) -> &mut AudioPresenceWatch {
         self.early_end.get_or_insert_default().audio.get_or_insert_default()
+    }
+
+    /// Whether another node may have carried the call since its audio stopped here. The billed time is then only a lower
+    /// bound, even if a party hangs up.
+    pub(crate) fn may_have_moved(&self, core: &CommonState, now: Instant) -> bool {
+        let stopped = self.audio_watch().and_then(AudioPresenceWatch::interrupted_at);
+        core.takeover.may_be_out_of_sequence && stopped.is_some_and(|at| now.since(at.mono) > MAX_SILENCE_BEFORE_HANGUP)
     }
 
     pub(crate) const fn new(callee: CdrCalleeFields, answered: Instant, until: Instant) -> Self {

@@ -16,7 +16,9 @@ pub(crate) struct AudioPresenceWatch {
     pub(crate) began: Option<Instant>,
     pub(crate) is_interrupted: bool,
     pub(crate) is_proved: bool,
-    /// Another node has taken a party over.
+    /// Another node has re-invited a party since the audio stopped.
+    pub(crate) has_moved_party: bool,
+    /// That is so, and no party is left here.
     pub(crate) is_superseded: bool,
     pub(crate) next_probe: Instant,
     /// The transaction of each side's probe.
@@ -38,7 +40,7 @@ impl AudioPresenceWatch {
     /// Handles a probe's response other than 481.
     pub(crate) fn on_response(&mut self, now: Instant, side: MediaSide, code: u16) {
         match code {
-            500 => self.is_superseded = true,
+            500 => self.has_moved_party = true,
             // A proxy may respond for a party that is gone.
             ..200 | 404 | 408 | 410 | 480 | 502..=504 => {}
             _ => self.listens_until[side.index()] = now + SILENT_PARTY_PROBE_INTERVAL,

@@ -1,27 +1,34 @@
 //! Keeps a callee that has answered the call's previous node after its last checkpoint, instead of calling it again.
 //!
 //! A CANCEL has no effect on an answered INVITE (RFC 3261 §9.2), and the final response goes to the previous node. So
-//! once the CANCEL is confirmed, each early dialog gets an ACK and a re-INVITE, which only an answered one accepts.
+//! once the CANCEL is confirmed, each early dialog gets an ACK and a re-INVITE, which only an answered one accepts. If
+//! the checkpoint has no dialog, the response to the CANCEL supplies its tag.
 
 use crate::context::NodeContextWithTime;
 use crate::core::attempt::CallAttempt;
-use crate::core::caller::PreTakeoverEarlyDialog;
+use crate::core::caller::{PreTakeoverEarlyDialog, PreTakeoverInvite};
 use crate::core::event::StateMachineEvent;
 use crate::core::leg::Leg;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{CommonState, trunk_rules};
 use crate::dialog::abandoned_invite;
+use crate::dialog::checked_bye::end_former_callee;
 use crate::effect::MediaSide;
 use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::offer;
 use primitives::clock::Instant;
+use sip::dialog::Dialog;
 use sip::{Message, Method, Name, OutgoingMessageSummary};
 use std::time::Duration;
 
-/// The wait for a response to the CANCEL, and then to the re-INVITE. Each is sent twice within it.
+/// The wait for a response to the CANCEL, and then to the re-INVITE, from a phone that may be unreachable from this
+/// node. Each is sent twice within it. Any other callee gets the whole transaction timeout, because its silence does
+/// not show that it has not answered.
 const CALLEE_ADOPTION_RESPONSE_TIMEOUT: Duration = Duration::from_millis(900);
-/// The wait after a provisional response, while a carrier passes the re-INVITE on.
+/// The wait for such a phone after a provisional response.
 const CALLEE_ADOPTION_PROGRESS_TIMEOUT: Duration = Duration::from_secs(4);
+/// The wait for the response to a CANCEL that may supply a dialog. It is short, because the callee may be down.
+const CALLEE_TAG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An attempt that is finding out whether its callee has answered already.
 #[derive(Clone, Debug)]
@@ -30,6 +37,8 @@ pub(crate) struct TakeoverCalleeAdoption {
     pub(crate) until: Instant,
     /// The dialogs that may be answered, with the transactions of their re-INVITEs.
     dialogs: Vec<(PreTakeoverEarlyDialog, Option<u32>)>,
+    /// The INVITE without a known dialog, until its CANCEL has a response.
+    untagged: Option<PreTakeoverInvite>,
 }
 
 /// The result of an event.
@@ -41,9 +50,12 @@ pub(crate) enum CalleeAdoptionResult {
 }
 
 impl TakeoverCalleeAdoption {
-    /// Whether the previous node had early dialogs that have not been tried.
+    /// Whether the previous node had early dialogs or an INVITE that have not been tried.
     pub(crate) fn is_due(core: &CommonState, attempt: &CallAttempt) -> bool {
-        core.caller.iter().flat_map(|caller| &caller.former_dialogs).any(|it| it.callee == *attempt.callee().name())
+        let Some(unsettled) = &core.takeover.unsettled else { return false };
+        let callee = attempt.callee();
+        unsettled.former_callees.iter().any(|it| it.callee == *callee.name())
+            || unsettled.former_invite.as_ref().is_some_and(|it| it.callee == *callee.name())
     }
 
     pub(crate) fn begin(
@@ -52,20 +64,37 @@ impl TakeoverCalleeAdoption {
         attempt: CallAttempt,
     ) -> CalleeAdoptionResult {
         let mut dialogs = Vec::new();
-        if let Some(caller) = &mut core.caller {
-            let mut all = std::mem::take(&mut caller.former_dialogs).into_vec();
-            dialogs.extend(all.extract_if(.., |it| it.callee == *attempt.callee().name()).map(|it| (it, None)));
-            caller.former_dialogs = all.into();
+        let mut untagged = None;
+        if let Some(unsettled) = &mut core.takeover.unsettled {
+            let own = unsettled.former_callees.extract_if(.., |it| it.callee == *attempt.callee().name());
+            dialogs.extend(own.map(|it| (it, None)));
+            untagged = unsettled.former_invite.take_if(|it| it.callee == *attempt.callee().name());
         }
-        Box::new(Self { attempt, until: env.now.mono + CALLEE_ADOPTION_RESPONSE_TIMEOUT, dialogs }).advance(core, env)
+        // The response may have arrived while the attempt waited for its channel.
+        untagged.take_if(|invite| !is_cancelling(core, invite.request.call_id()));
+        let mut adoption = Box::new(Self { attempt, until: env.now.mono + CALLEE_TAG_TIMEOUT, dialogs, untagged });
+        if adoption.untagged.is_none() {
+            adoption.wait(env, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
+        }
+        adoption.advance(core, env)
+    }
+
+    /// Restarts the wait for the callee, which lasts `for_unreached` if it may be unreachable.
+    fn wait(&mut self, env: &NodeContextWithTime<'_>, for_unreached: Duration) {
+        let is_reachable = self.dialogs.iter().any(|(dialog, _)| dialog.is_reachable);
+        self.until = env.now.mono + if is_reachable { env.settings.timers.give_up() } else { for_unreached };
     }
 
     pub(crate) fn awaits(&self, event: &StateMachineEvent) -> bool {
         let (StateMachineEvent::Response { about, .. } | StateMachineEvent::Lost { about, .. }) = event else {
             return false;
         };
-        let is_cancelled = |it: &PreTakeoverEarlyDialog| matches!(event, StateMachineEvent::Response { message, .. } if message.call_id() == it.leg.dialog.call_id());
-        self.dialogs.iter().any(|(dialog, client)| client.map_or_else(|| is_cancelled(dialog), |it| it == about.client))
+        let is_response_in = |call_id: &str| matches!(event, StateMachineEvent::Response { message, .. } if message.call_id() == call_id);
+        let is_awaited = |(dialog, client): &(PreTakeoverEarlyDialog, Option<u32>)| match client {
+            Some(client) => *client == about.client,
+            None => is_response_in(dialog.leg.dialog.call_id()),
+        };
+        self.dialogs.iter().any(is_awaited) || self.untagged.iter().any(|it| is_response_in(it.request.call_id()))
     }
 
     /// Handles an awaited event or the timeout.
@@ -75,13 +104,21 @@ impl TakeoverCalleeAdoption {
         env: &NodeContextWithTime<'_>,
         event: StateMachineEvent,
     ) -> CalleeAdoptionResult {
+        if let StateMachineEvent::Response { message, .. } = &event
+            && message.code() >= Some(200)
+            && let Some(invite) = self.untagged.take()
+            && let Some(dialog) = dialog_of_cancel_response(core, env, invite, message)
+        {
+            core.takeover.unsettled.get_or_insert_default().adoptable.push(dialog.leg.dialog.clone());
+            self.dialogs.push((dialog, None));
+        }
         if let StateMachineEvent::Response { about, .. } | StateMachineEvent::Lost { about, .. } = &event
             && let Some(at) = self.dialogs.iter().position(|(_, client)| *client == Some(about.client))
         {
             self.attempt.client = about.client;
             let message = if let StateMachineEvent::Response { message, .. } = event { Some(message) } else { None };
             match message.as_ref().and_then(|message| message.code()).zip(message) {
-                Some((..200, _)) => self.until = env.now.mono + CALLEE_ADOPTION_PROGRESS_TIMEOUT,
+                Some((..200, _)) => self.wait(env, CALLEE_ADOPTION_PROGRESS_TIMEOUT),
                 Some((..300, message)) => {
                     let (dialog, _) = self.dialogs.remove(at);
                     self.give_up(core, env);
@@ -89,28 +126,31 @@ impl TakeoverCalleeAdoption {
                     return answer
                         .map_or_else(|| CalleeAdoptionResult::No(Box::new(self.attempt)), CalleeAdoptionResult::Yes);
                 }
-                Some((481, _)) => drop(self.dialogs.remove(at)),
-                Some(_) | None => end_early(core, env, self.dialogs.remove(at).0.leg),
+                Some((481, _)) => core.takeover.stop_adopting(&self.dialogs.remove(at).0.leg.dialog),
+                Some(_) | None => end_former_callee(core, env, self.dialogs.remove(at).0.leg),
             }
         }
         self.advance(core, env)
     }
 
     fn advance(mut self: Box<Self>, core: &mut CommonState, env: &NodeContextWithTime<'_>) -> CalleeAdoptionResult {
-        if self.dialogs.is_empty() || env.now.mono >= self.until {
+        if (self.dialogs.is_empty() && self.untagged.is_none()) || env.now.mono >= self.until {
             self.give_up(core, env);
             return CalleeAdoptionResult::No(Box::new(self.attempt));
         }
+        let mut has_sent = false;
         for (PreTakeoverEarlyDialog { leg, invite_seq, .. }, client) in
             self.dialogs.iter_mut().filter(|it| it.1.is_none())
         {
-            let is_cancelling = |it: &ClientTransaction| it.method == Method::Cancel && is_outstanding_on(it, leg);
-            if !core.tx.clients.iter().any(|it| is_cancelling(it))
+            if !is_cancelling(core, leg.dialog.call_id())
                 && let Ok(offer) = offer::write(core, env, &mut self.attempt)
             {
                 *client = Some(reinvite(core, env, &self.attempt, (leg, *invite_seq), &offer.unwrap_or_default()));
-                self.until = env.now.mono + CALLEE_ADOPTION_RESPONSE_TIMEOUT;
+                has_sent = true;
             }
+        }
+        if has_sent {
+            self.wait(env, CALLEE_ADOPTION_RESPONSE_TIMEOUT);
         }
         CalleeAdoptionResult::Pending(self)
     }
@@ -123,15 +163,40 @@ impl TakeoverCalleeAdoption {
                 core.tx.client(id).into_iter().for_each(|client| client.attempt = 0);
                 abandoned_invite::give_up(core, env, id, None);
             }
-            end_early(core, env, dialog.leg.clone());
+            end_former_callee(core, env, dialog.leg.clone());
         }
     }
 }
 
-/// Whether `client` is a request with the Call-ID of `leg` that has no final response yet.
-fn is_outstanding_on(client: &ClientTransaction, leg: &Leg) -> bool {
+/// The dialog that the callee has if it has answered `invite`. A 200 to the CANCEL has its tag (RFC 3261 §9.2), unless it
+/// is from a proxy.
+fn dialog_of_cancel_response(
+    core: &CommonState,
+    env: &NodeContextWithTime<'_>,
+    invite: PreTakeoverInvite,
+    response: &Message,
+) -> Option<PreTakeoverEarlyDialog> {
+    response.to_tag()?;
+    let mut leg = Leg::new(Dialog::uac(&invite.request, response)?, invite.flow, false, response, env.locals);
+    leg.attempt = invite.attempt;
+    leg.dialog.take_over(core.spare());
+    Some(PreTakeoverEarlyDialog {
+        callee: invite.callee,
+        leg,
+        invite_seq: invite.request.cseq()?.number,
+        caller_tag: (*core.caller.as_ref()?.tag).into(),
+        is_reachable: true,
+    })
+}
+
+fn is_cancelling(core: &CommonState, call_id: &str) -> bool {
+    core.tx.clients.iter().any(|client| client.method == Method::Cancel && is_outstanding_on(client, call_id))
+}
+
+/// Whether `client` is a request with this Call-ID that has no final response yet.
+fn is_outstanding_on(client: &ClientTransaction, call_id: &str) -> bool {
     let sent = client.sent().and_then(|bytes| Message::parse(bytes).ok());
-    client.is_needed() && sent.is_some_and(|it| it.call_id() == leg.dialog.call_id())
+    client.is_needed() && sent.is_some_and(|it| it.call_id() == call_id)
 }
 
 /// Sends the ACK and the re-INVITE, and returns the latter's transaction.
@@ -168,9 +233,9 @@ fn connect(
     let PreTakeoverEarlyDialog { mut leg, caller_tag, .. } = former;
     // The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
     // again, and a retransmission of its 2xx would be released with a BYE.
-    core.tx
-        .clients
-        .retain(|it| it.purpose != RequestPurpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
+    core.tx.clients.retain(|it| {
+        it.purpose != RequestPurpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, leg.dialog.call_id())
+    });
     (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
@@ -183,15 +248,10 @@ fn connect(
     Some(AnsweredAttempt { attempt: Box::new(attempt), path, sdp: message.sdp(), message: Some(message) })
 }
 
-/// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered.
-pub(crate) fn end_early(core: &mut CommonState, env: &NodeContextWithTime<'_>, leg: Leg) {
-    let credentials = core.credentials_for(&leg);
-    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, RequestPurpose::FireAndForget), credentials);
-}
-
 /// Ends the early dialogs that no attempt has taken up, once the call is answered or has failed.
 pub(crate) fn end_remaining(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-    for dialog in core.caller.as_mut().map(|caller| std::mem::take(&mut caller.former_dialogs)).unwrap_or_default() {
-        end_early(core, env, dialog.leg);
+    let Some(unsettled) = &mut core.takeover.unsettled else { return };
+    for dialog in std::mem::take(&mut unsettled.former_callees) {
+        end_former_callee(core, env, dialog.leg);
     }
 }

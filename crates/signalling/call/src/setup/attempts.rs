@@ -55,6 +55,7 @@ impl CommonState {
             has_others: self.setup.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
             is_emergency: self.is_emergency_transfer(attempt) || caller.is_some_and(|it| it.emergency && is_by_service),
             is_callback: payer.or(caller).is_some_and(|caller| caller.is_callback_to(attempt)),
+            is_resumed: false,
         }
     }
 

@@ -10,10 +10,14 @@ use crate::effect::MediaSide;
 use crate::setup::fork;
 use primitives::clock::Instant;
 use sip::Method;
+use sip::dialog::Dialog;
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
 const FIRST_CALLER_PROBE_DELAY: Duration = Duration::from_secs(1);
+
+/// The head start of a repeated 180, which a probe must not overtake if the caller may have missed the first one.
+const REPEATED_PROVISIONAL_HEAD_START: Duration = Duration::from_millis(100);
 
 /// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
 /// with 481. pjsip keeps a dialog for 32 s after each request in it, so more frequent probes would never get a 481.
@@ -34,22 +38,31 @@ pub(crate) struct CallerProbe {
     /// How many of the caller's earlier dialogs, such as those of the call's previous node, have been probed since the
     /// current dialog returned 481.
     asked: usize,
+    /// When to probe in the dialog of the call's previous node.
+    first_dialog_at: Option<Instant>,
 }
 
 impl CallerProbe {
     /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
     /// this node would then have received any CANCEL.
     pub(crate) fn begin(core: &CommonState, env: &NodeContextWithTime<'_>) -> Option<Box<Self>> {
-        (core.takeover.count > 0)
-            .then(|| Box::new(Self { at: Some(env.now.mono + FIRST_CALLER_PROBE_DELAY), asked: 0 }))
+        if core.takeover.count == 0 {
+            return None;
+        }
+        let first_dialog_at = core.takeover.unsettled.as_ref().and_then(|unsettled| unsettled.caller_probe_at);
+        Some(Box::new(Self { at: Some(env.now.mono + FIRST_CALLER_PROBE_DELAY), asked: 0, first_dialog_at }))
     }
 
-    pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
-        self.at
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.at.into_iter().chain(self.first_dialog_at).min()
     }
 
     /// Sends a probe if one is due.
     pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+        if self.first_dialog_at.take_if(|at| env.now.mono >= *at).is_some() {
+            core.takeover.unsettled.get_or_insert_default().caller_probe_at = None;
+            ask_in_first_dialog(core, env);
+        }
         if self.at.is_none_or(|at| env.now.mono < at) {
             return;
         }
@@ -127,6 +140,29 @@ impl TakeoverMissingAckCheck {
     /// Whether a response is a 481 to our OPTIONS probe, which shows that the caller does not know the call.
     pub(crate) fn is_confirmed(&self, client: u32, code: Option<u16>) -> bool {
         self.question == Some(client) && code == Some(481)
+    }
+}
+
+/// Asks the caller before the callee rings again, because the previous node may have gone on to serve the whole call.
+/// Unless the caller certainly `has_dialog`, the repeated 180 gets a head start.
+pub(crate) fn begin_in_first_dialog(core: &mut CommonState, env: &NodeContextWithTime<'_>, has_dialog: bool) {
+    if has_dialog {
+        ask_in_first_dialog(core, env);
+    } else {
+        let at = env.now.mono + REPEATED_PROVISIONAL_HEAD_START;
+        core.takeover.unsettled.get_or_insert_default().caller_probe_at = Some(at);
+    }
+}
+
+/// The CSeq is below that of any later request.
+fn ask_in_first_dialog(core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+    let (Some(caller), Some(invite)) = (&core.caller, &core.setup.invite) else { return };
+    if caller.has_dialog
+        && caller.server != 0
+        && let Some(dialog) = Dialog::uas(invite, &caller.tag)
+    {
+        let leg = Leg::new(dialog, caller.flow, caller.roams, invite, env.locals);
+        core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), None);
     }
 }
 

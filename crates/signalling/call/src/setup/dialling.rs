@@ -25,6 +25,7 @@ use routing::{Attempt, AttemptTarget, MissedCallReason};
 use sip::sdp::{SdpError, SessionDescription};
 use smallvec::SmallVec;
 use stage::{AttemptProgress, DialStage, FailoverMode};
+use std::collections::VecDeque;
 use trunk::AttemptFailure;
 
 /// The destinations that are being called. Never empty until a method returns a final [`DialProgress`].
@@ -91,8 +92,13 @@ impl Dialler {
         let turn = if is_acquired && !attempt.hops.is_empty() && attempt.hops.iter().all(|hop| hop.flow.is_none()) {
             stage::prepare(core, env, Box::new(attempt))
         } else {
-            core.resources.release_egress(&mut core.out, attempt.number);
-            AttemptProgress::Pending(DialStage::begin(attempt, core, env))
+            // The channel is released after the new request, so that no other call takes it in between.
+            let mut release = VecDeque::new();
+            core.resources.release_egress(&mut release, attempt.number);
+            attempt.flags.is_resumed = !release.is_empty();
+            let stage = DialStage::begin(attempt, core, env);
+            core.out.extend(release);
+            AttemptProgress::Pending(stage)
         };
         let mut dialling = Self::default();
         let progress = dialling.follow(core, env, (0, None), turn);

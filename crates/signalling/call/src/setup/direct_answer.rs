@@ -2,11 +2,13 @@
 //!
 //! Nothing reports that. So a 2xx that gets no ACK is also sent from this node, with this node's Contact, and over a
 //! new connection if necessary (RFC 3261 §18.2.2). The address of the ACK shows which copy the caller has read.
+//! A phone behind NAT admits neither copy, so an OPTIONS [finds the node](crate::core::recovery) at which it has
+//! registered since, and the 2xx follows.
 
 use crate::context::NodeContextWithTime;
-use crate::core::CommonState;
 use crate::core::reroute::way_back;
-use crate::core::transactions::UnackedAnswer;
+use crate::core::transactions::{RequestPurpose, UnackedAnswer};
+use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::dialog::ack;
 use crate::effect::MediaSide;
 use crate::setup::final_response;
@@ -47,6 +49,10 @@ impl EdgeBypassAnswer {
     pub(crate) fn on_timer(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
         if self.at.take_if(|at| env.now.mono >= *at).is_some() {
             self.send(core, env);
+            if core.registrant(0, MediaSide::A).is_some() {
+                let options = OutgoingDialogRequest::new(env, "OPTIONS", RequestPurpose::FireAndForget, b"");
+                core.request(env, MediaSide::A, options, |_| {});
+            }
         }
     }
 

@@ -2,8 +2,8 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
+use crate::core::bye::ByeReason;
 use crate::core::event::StateMachineEvent;
-use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, TrunkDirection};
 use crate::record::EndedBy;

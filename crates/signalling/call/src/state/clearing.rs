@@ -4,10 +4,11 @@
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
+use crate::core::bye::ByeReason;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
-use crate::dialog::bye::ByeReason;
+use crate::dialog::checked_bye;
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, TrunkDirection};
-use crate::record::{CdrOperation, CdrRow, EndedBy};
+use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation, CdrRow, EndedBy};
 use crate::records::answered::ConnectedCall;
 use crate::records::audio::AudioReportParties;
 use crate::records::charging::{self, CdrCalleeFields, EndCause};
@@ -116,9 +117,16 @@ impl ClearingState {
         core.change.transfer = None;
         transferor::end_now(core, env);
         let mut bye_waits = None;
+        let is_taken_over = core.takeover.count > 0;
+        let has_ended_elsewhere = is_taken_over && &*ending.reason == CDR_REASON_ENDED_ELSEWHERE;
+        let may_have_ended = has_ended_elsewhere || &*ending.reason == CDR_REASON_ENDED_WHILE_DOWN;
         for side in [MediaSide::A, MediaSide::B].into_iter().filter(|side| Some(*side) != from) {
             if side == MediaSide::A && unacknowledged {
                 bye_waits = Some(why.clone());
+            } else if !core.takeover.is_given_up
+                && (may_have_ended || is_taken_over && core.takeover.unmoved[side.index()])
+            {
+                checked_bye::end_leg(core, env, side, &why);
             } else {
                 core.bye(env, side, &why);
             }
@@ -165,7 +173,8 @@ impl ClearingState {
         let freeing = core.resources.free_media(&mut core.out);
         core.shed();
         let now = env.now.mono;
-        let mut state = Box::new(Self { row, figures_until: now + env.settings.max_figures, ended_at: now, bye_waits });
+        let figures_until = now + env.settings.max_figures;
+        let mut state = Box::new(Self { row, figures_until, ended_at: now, bye_waits });
         if !freeing {
             state.write_row(core);
         }
@@ -218,11 +227,11 @@ impl ClearingState {
             }
             StateMachineEvent::Timer if env.now.mono >= self.figures_until => self.write_row(core),
             StateMachineEvent::Timer
+            | StateMachineEvent::Lost { .. }
             | StateMachineEvent::Acknowledged { .. }
             | StateMachineEvent::Unacknowledged { .. }
             | StateMachineEvent::Invite { .. }
             | StateMachineEvent::DeliveryChecked(_)
-            | StateMachineEvent::Lost { .. }
             | StateMachineEvent::Cancelled { .. }
             | StateMachineEvent::Replied(..)
             | StateMachineEvent::ForkAnswered { .. }
@@ -244,14 +253,19 @@ impl ClearingState {
     }
 
     fn send_waiting_bye(&mut self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
-        if let Some(why) = self.bye_waits.take() {
+        let Some(why) = self.bye_waits.take() else { return };
+        // The caller may have hung up at the call's previous node, and still acknowledges every copy of the 200.
+        if core.takeover.count > 0 && !core.takeover.is_given_up {
+            checked_bye::end_leg(core, env, MediaSide::A, &why);
+        } else {
             core.bye(env, MediaSide::A, &why);
         }
     }
 
     /// Whether media statistics, a response or an ACK are still outstanding.
     pub(crate) fn waits(&self, core: &CommonState) -> bool {
-        self.row.is_some() || self.bye_waits.is_some() || core.tx.is_needed() || core.resources.is_waiting()
+        let owes_bye = self.bye_waits.is_some() || !core.takeover.checked_byes().is_empty();
+        self.row.is_some() || owes_bye || core.tx.is_needed() || core.resources.is_waiting()
     }
 
     /// Moves the call to the `Over` state if it is not waiting for anything more.

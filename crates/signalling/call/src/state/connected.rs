@@ -2,9 +2,9 @@
 
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
+use crate::core::bye::ByeReason;
 use crate::core::event::{IncomingRequest, OutgoingRequestRef, StateMachineEvent};
 use crate::core::transactions::RequestPurpose;
-use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, replaces, session_timers};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::record::{CDR_REASON_ENDED_WHILE_DOWN, EndedBy};
@@ -137,6 +137,7 @@ impl ConnectedCall {
                 if let Some(side) = self.audio_watch().and_then(|it| it.probed_side(about.client)) =>
             {
                 if code == 481 && core.media.company().next().is_none() {
+                    core.paths[0].leg_mut(side).gone = true;
                     return self.end(core, env, 41, CDR_REASON_ENDED_WHILE_DOWN);
                 }
                 self.audio_watch_mut().on_response(env.now.mono, side, code);
@@ -197,8 +198,9 @@ impl ConnectedCall {
             self.left.get_or_insert((side, env.now));
             return State::Connected(self);
         }
-        let reason =
-            if core.is_linked(side) && self.misses_linked_party(env) { CDR_REASON_ENDED_WHILE_DOWN } else { "bye" };
+        let is_estimate =
+            (core.is_linked(side) && self.misses_linked_party(env)) || self.may_have_moved(core, env.now.mono);
+        let reason = if is_estimate { CDR_REASON_ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
         let ending = EndCause::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.

@@ -3,9 +3,9 @@
 use crate::context::NodeContextWithTime;
 use crate::core::CommonState;
 use crate::core::attempt::CallAttempt;
+use crate::core::bye::ByeReason;
 use crate::core::leg::Leg;
 use crate::core::pending::{RelayReachabilityCheck, Transferor};
-use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, local};
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::records::answered::ConnectedCall;

@@ -6,12 +6,12 @@
 
 use crate::bridge;
 use crate::context::NodeContextWithTime;
+use crate::core::bye::ByeReason;
 use crate::core::event::{IncomingRequest, StateMachineEvent};
 use crate::core::exchanges::Obstacle;
 use crate::core::negotiation::Negotiation;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
-use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, at_relay, local};
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, SIDES};
 use crate::record::{CDR_REASON_ENDED_ELSEWHERE, CDR_REASON_ENDED_WHILE_DOWN, CdrOperation, EndedBy};
@@ -19,6 +19,7 @@ use crate::records::answered::{ConnectedCall, answered_legs};
 use crate::records::charging::EndCause;
 use crate::setup::final_response;
 use crate::state::{ClearingState, State};
+use crate::takeover::give_back::GiveBack;
 use crate::takeover::linked_silence;
 use crate::takeover::reinvite::{LegTakeoverFailure, TakeoverReinvite, TakeoverReinviteStage};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
@@ -29,7 +30,7 @@ use sip::{Message, Method, Name};
 use std::time::Duration;
 
 /// How long to wait for the ACK of a resent 200 before re-inviting the caller.
-const RESENT_ANSWER_ACK_WAIT: Duration = Duration::from_millis(500);
+const RESENT_ANSWER_ACK_WAIT: Duration = Duration::from_millis(300);
 
 /// How long RTP may still be on its way through the previous relay after its sender has paused.
 const OLD_RELAY_DRAIN_TIME: Duration = Duration::from_millis(200);
@@ -58,6 +59,8 @@ pub(crate) struct TakeoverProgress {
     pub(super) owed: Option<(u32, bool)>,
     /// The 2xx to the caller has no SDP, so it cannot move the caller's media.
     lacks_sdp: bool,
+    /// Set while the call may go back to its former node.
+    pub(crate) give_back: Option<GiveBack>,
 }
 
 impl TakeoverProgress {
@@ -90,6 +93,7 @@ impl TakeoverProgress {
             let stays = SIDES[usize::from(sender.is_leg_b)].other();
             legs[stays.index()].owed = Some((core.leg(stays)?.dialog.local_seq(), Bytes::new()));
         }
+        let give_back = core.takeover.is_tentative.then(|| GiveBack::new(core));
         let is_late = owed.is_some_and(|(_, late)| late);
         let spare = core.spare();
         // A node that redialled the call may have skipped versions in `Self::of_caller` after this checkpoint.
@@ -130,7 +134,7 @@ impl TakeoverProgress {
                 callee.stage = TakeoverReinviteStage::Waiting;
             }
         }
-        let mut moving = Self { heard, legs, answers, owed, ..Self::default() };
+        let mut moving = Self { heard, legs, answers, owed, give_back, ..Self::default() };
         if ports.is_empty() {
             moving.answer_again(core, env);
             core.events.push_back(StateMachineEvent::Timer);
@@ -179,6 +183,12 @@ impl TakeoverProgress {
         moving
     }
 
+    /// Offers both parties this node's relay again. The call goes on even if one does not accept.
+    pub(crate) fn recall(now: Now) -> Box<Self> {
+        let legs = SIDES.map(|side| TakeoverReinvite::undo(side, now.mono));
+        Box::new(Self { heard: now, is_restart: true, legs, ..Self::default() })
+    }
+
     /// Whether a linked call asks for [`Self::restart`].
     pub(crate) fn is_restart_request(
         core: &CommonState,
@@ -192,6 +202,14 @@ impl TakeoverProgress {
         (!self.is_restart).then_some(self.heard.mono)
     }
 
+    /// Notes that both parties send audio to this node. They have moved, even if a response has been lost.
+    pub(crate) fn note_audio(&mut self, now: Now) {
+        self.heard = now;
+        if let Some(give_back) = &mut self.give_back {
+            give_back.note_audio(now.mono);
+        }
+    }
+
     /// For legs A and B, whether a re-INVITE is due or unanswered.
     pub(crate) fn unmoved_legs(&self) -> [bool; 2] {
         self.legs.each_ref().map(|leg| !leg.is_idle())
@@ -199,7 +217,7 @@ impl TakeoverProgress {
 
     /// Whether both legs have moved to this node.
     pub(crate) fn is_done(&self) -> bool {
-        self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
+        self.ports_until.is_none() && self.legs.iter().all(|leg| leg.is_done() && !leg.is_with_former_node())
     }
 
     /// Lets the billed time run again, once the parties have moved.
@@ -211,9 +229,9 @@ impl TakeoverProgress {
     }
 
     pub(crate) fn poll_timeout(&self, call: &ConnectedCall) -> Instant {
-        let own = self
-            .ports_until
-            .or_else(|| self.legs.iter().filter_map(TakeoverReinvite::poll_timeout).chain(self.report_at).min());
+        let legs = self.legs.iter().filter_map(TakeoverReinvite::poll_timeout);
+        let give_back = self.give_back.as_ref().and_then(GiveBack::poll_timeout);
+        let own = self.ports_until.or_else(|| legs.chain(self.report_at).chain(give_back).min());
         own.map_or(call.until, |own| own.min(call.until))
     }
 
@@ -239,7 +257,7 @@ impl TakeoverProgress {
                     self.answer_again(core, env);
                     self.on_timer(core, env, call)
                 }
-                None => self.backdated(call).end(core, env, 47, "no media port free"),
+                None => self.on_no_ports(core, env, call, "no media port free"),
             },
             StateMachineEvent::Response { about, message } if let Some(side) = self.side_of(about.client) => {
                 let result = self.legs[side.index()].on_response(core, env, &message);
@@ -281,6 +299,22 @@ impl TakeoverProgress {
             }
             other => call.on_event(core, env, other),
         }
+    }
+
+    /// Leaves the call to its former node if that may still serve it, and otherwise ends it.
+    fn on_no_ports(
+        &mut self,
+        core: &mut CommonState,
+        env: &NodeContextWithTime<'_>,
+        call: Box<ConnectedCall>,
+        reason: &'static str,
+    ) -> State {
+        if self.give_back.is_none() {
+            return self.backdated(call).end(core, env, 47, reason);
+        }
+        self.ports_until = None;
+        self.legs = SIDES.map(TakeoverReinvite::stay);
+        self.follow(core, env, call, Ok(()))
     }
 
     fn note_company(&mut self, core: &CommonState, env: &NodeContextWithTime<'_>) {
@@ -347,6 +381,10 @@ impl TakeoverProgress {
         if method == Method::Invite && is_joined && is_move {
             self.answer_linked_takeover(core, env, &request);
             return State::Connected(call);
+        }
+        if self.give_back.is_some() && (method == Method::Invite || (method == Method::Update && message.has_sdp())) {
+            self.legs[side.index()].note_own_offer();
+            core.events.push_back(StateMachineEvent::Timer);
         }
         let is_silent = self.is_silent(core, env, side.other());
         if method == Method::Bye && bridge::continue_without(core, &mut call, side) {
@@ -421,7 +459,7 @@ impl TakeoverProgress {
         }
         match self.ports_until {
             Some(until) if env.now.mono < until => return State::Connected(call),
-            Some(_) => return self.backdated(call).end(core, env, 47, "relay did not answer"),
+            Some(_) => return self.on_no_ports(core, env, call, "relay did not answer"),
             None => {}
         }
         self.report_silence(core, env);
@@ -455,22 +493,34 @@ impl TakeoverProgress {
         self.report_at = Some(now + linked_silence::SILENCE_REPORT_INTERVAL);
     }
 
-    /// Goes on after a step of a leg. If its party did not move, the call ends when its media was last seen.
+    /// Goes on after a step of a leg. If its party did not move, the call goes back to its former node, or else ends when
+    /// its media was last seen.
     fn follow(
         &mut self,
         core: &mut CommonState,
         env: &NodeContextWithTime<'_>,
         mut call: Box<ConnectedCall>,
-        result: Result<(), (MediaSide, LegTakeoverFailure)>,
+        mut result: Result<(), (MediaSide, LegTakeoverFailure)>,
     ) -> State {
+        if let Err((side, why)) = result
+            && why != LegTakeoverFailure::Gone
+            && self.give_back.is_some()
+        {
+            count_failure(core, &call, side, why);
+            self.legs[side.index()] = TakeoverReinvite::stay(side);
+            result = Ok(());
+        }
         let Err((side, why)) = result else {
+            if let Some(give_back) = &mut self.give_back {
+                give_back.align(core, &mut self.legs, env.now.mono);
+            }
             if !self.legs.iter().any(TakeoverReinvite::is_pausing) {
                 self.legs.iter_mut().for_each(|leg| leg.resume_by(env.now.mono + OLD_RELAY_DRAIN_TIME));
             }
             if self.legs.iter().any(TakeoverReinvite::is_done) {
                 self.legs.iter_mut().for_each(|leg| leg.end_silence(env.now.mono));
             }
-            if self.legs[MediaSide::A.index()].is_done() {
+            if self.legs[MediaSide::A.index()].is_done() && !self.legs.iter().any(TakeoverReinvite::has_stayed) {
                 self.pass_answer(core, env);
             }
             let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
@@ -480,17 +530,14 @@ impl TakeoverProgress {
         if why == LegTakeoverFailure::Gone && core.is_leaving(side) {
             return self.drop_party(core, env, call, side);
         }
-        let (outcome, ending) = match why {
-            LegTakeoverFailure::Gone => ("gone", EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN)),
-            LegTakeoverFailure::Silent => {
-                ("silent", EndCause::new(200, 102, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN))
-            }
-            LegTakeoverFailure::Refused => {
-                ("refused", EndCause::new(200, 41, EndedBy::Switch, "party does not follow"))
-            }
+        let ending = match why {
+            LegTakeoverFailure::Gone => EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN),
+            LegTakeoverFailure::Silent => EndCause::new(200, 102, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN),
+            LegTakeoverFailure::Refused => EndCause::new(200, 41, EndedBy::Switch, "party does not follow"),
         };
-        let leg = answered_legs(core, &call).find(|(of, ..)| *of == side);
-        core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
+        count_failure(core, &call, side, why);
+        // Asking this party again before its BYE would show nothing new.
+        core.takeover.unmoved[side.index()] = false;
         let from = (why == LegTakeoverFailure::Gone).then_some(side);
         if (from.is_some() || core.media.hears_company(env.now.mono)) && bridge::continue_without(core, &mut call, side)
         {
@@ -515,4 +562,15 @@ impl TakeoverProgress {
         self.legs[side.other().index()].end_silence(env.now.mono);
         State::Connected(call)
     }
+}
+
+/// Counts a party that has not moved against its trunk.
+fn count_failure(core: &mut CommonState, call: &ConnectedCall, side: MediaSide, why: LegTakeoverFailure) {
+    let outcome = match why {
+        LegTakeoverFailure::Gone => "gone",
+        LegTakeoverFailure::Silent => "silent",
+        LegTakeoverFailure::Refused => "refused",
+    };
+    let leg = answered_legs(core, call).find(|(of, ..)| *of == side);
+    core.out.extend(leg.map(|(_, trunk, direction)| Effect::Event(Count::NotMoved { trunk, direction, outcome })));
 }

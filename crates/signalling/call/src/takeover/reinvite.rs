@@ -61,6 +61,8 @@ pub(crate) struct TakeoverReinvite {
     /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
     /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
     pub(super) owed: Option<(u32, Bytes)>,
+    /// The offer of a [`TakeoverReinviteKind::Return`].
+    former_sdp: Option<Bytes>,
 }
 
 /// What the re-INVITE asks of the party.
@@ -72,8 +74,12 @@ enum TakeoverReinviteKind {
     Pause,
     /// To end the pause that it has accepted, or the silence that was reported to a linked call.
     Resume,
-    /// To end a pause that got no response, in case only the responses were lost.
+    /// To undo what it may have accepted: a pause that got no response, or the takeover of another node.
     Undo,
+    /// To send its media to the former node again, because the other party has not followed.
+    Return,
+    /// Nothing: the party has not followed, and is left with the former node.
+    Stay,
 }
 
 impl TakeoverReinviteKind {
@@ -116,6 +122,47 @@ impl TakeoverReinvite {
         Self { kind: TakeoverReinviteKind::Pause, ..Self::new(side, at) }
     }
 
+    pub(super) fn undo(side: MediaSide, at: Instant) -> Self {
+        Self { kind: TakeoverReinviteKind::Undo, has_old_answer: true, ..Self::new(side, at) }
+    }
+
+    /// The re-INVITE that offers the former node's SDP again. Without one, the party's media has never moved.
+    pub(super) fn back_to(side: MediaSide, at: Instant, former_sdp: Option<Bytes>) -> Self {
+        Self { kind: TakeoverReinviteKind::Return, has_old_answer: true, former_sdp, ..Self::new(side, at) }
+    }
+
+    /// Leaves the party with the former node.
+    pub(super) fn stay(side: MediaSide) -> Self {
+        Self { side, kind: TakeoverReinviteKind::Stay, ..Self::default() }
+    }
+
+    /// Whether the party sends its media to this node, or there is no such party.
+    pub(super) fn has_moved(&self) -> bool {
+        self.kind == TakeoverReinviteKind::Move && self.is_done()
+    }
+
+    /// Whether the party had moved, and is back at the former node.
+    pub(super) fn has_returned(&self) -> bool {
+        self.kind == TakeoverReinviteKind::Return && self.is_done()
+    }
+
+    /// Whether the party has not followed.
+    pub(super) fn has_stayed(&self) -> bool {
+        self.kind == TakeoverReinviteKind::Stay
+    }
+
+    /// Whether the party is at the former node, or is being sent there.
+    pub(super) fn is_with_former_node(&self) -> bool {
+        matches!(self.kind, TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay)
+    }
+
+    /// Notes that the party has sent an offer, whose answer has this node's addresses.
+    pub(super) fn note_own_offer(&mut self) {
+        if self.has_returned() {
+            self.kind = TakeoverReinviteKind::Move;
+        }
+    }
+
     /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
     pub(super) fn after_silence(side: MediaSide, now: Instant) -> Self {
         Self {
@@ -143,7 +190,8 @@ impl TakeoverReinvite {
 
     /// Whether the leg has moved, and at most waits for [`Self::end_silence`].
     pub(super) fn is_idle(&self) -> bool {
-        self.is_done() || (self.kind, self.stage) == (TakeoverReinviteKind::Resume, TakeoverReinviteStage::Waiting)
+        let awaits_resume = self.kind == TakeoverReinviteKind::Resume && self.stage == TakeoverReinviteStage::Waiting;
+        awaits_resume || (self.is_done() && !self.is_with_former_node())
     }
 
     pub(super) fn is_pausing(&self) -> bool {
@@ -206,7 +254,9 @@ impl TakeoverReinvite {
 
     /// Whether the party has yet to answer a change that the other party has made at the relay.
     pub(super) fn owes_answer(&self, core: &CommonState) -> bool {
-        !self.is_idle() && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
+        !self.is_idle()
+            && !self.is_with_former_node()
+            && (self.carries_change || core.leg(self.side).is_some_and(|leg| leg.is_outdated))
     }
 
     /// Schedules another re-INVITE if the party has moved, and the other one has changed the session since.
@@ -230,7 +280,8 @@ impl TakeoverReinvite {
                 let negotiation = core.leg(self.side).map(|leg| leg.negotiation);
                 let is_negotiating =
                     matches!(negotiation, Some(Negotiation::PartyRequest { .. } | Negotiation::AwaitingAnswer));
-                if is_negotiating || (other_owes_answer && !self.owes_answer(core)) {
+                let awaits_other = other_owes_answer && !self.owes_answer(core) && !self.is_with_former_node();
+                if is_negotiating || awaits_other {
                     self.stage = TakeoverReinviteStage::Due(env.now.mono + PARTY_REQUEST_POLL_INTERVAL);
                 } else {
                     self.send(core, env);
@@ -255,6 +306,9 @@ impl TakeoverReinvite {
                 core.media.repeat(self.side, !self.broad)
             }
             TakeoverReinviteKind::Pause => core.media.inactive_offer(self.side),
+            TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay => {
+                self.former_sdp.as_ref().and_then(|sdp| core.media.former_offer(self.side, sdp))
+            }
         };
         let Some(body) = body.filter(|_| !is_absent) else {
             // There is no remote party, or it was never sent SDP.
@@ -262,7 +316,7 @@ impl TakeoverReinvite {
             return;
         };
         self.tries = self.tries.saturating_add(1);
-        if self.kind != TakeoverReinviteKind::Pause {
+        if self.kind != TakeoverReinviteKind::Pause && !self.is_with_former_node() {
             self.carries_change |= std::mem::take(&mut core.paths[0].leg_mut(self.side).is_outdated);
         }
         if let Some((invite, body)) = &self.owed {
@@ -321,6 +375,10 @@ impl TakeoverReinvite {
                     kind: TakeoverReinviteKind::Resume,
                     ..Self::new(self.side, env.now.mono + MAX_TAKEOVER_MEDIA_PAUSE)
                 };
+            }
+            200..300 if self.kind == TakeoverReinviteKind::Return => {
+                ack::acknowledge(core, env, client, 0, b"");
+                self.stage = TakeoverReinviteStage::Done;
             }
             408 if self.kind.is_optional() => return self.fail(core, env, LegTakeoverFailure::Silent),
             // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
@@ -432,7 +490,9 @@ impl TakeoverReinvite {
                     ..Self::new(self.side, env.now.mono + TAKEOVER_REINVITE_RETRY_DELAY)
                 }
             }
-            (TakeoverReinviteKind::Undo, _) => self.stage = TakeoverReinviteStage::Done,
+            (TakeoverReinviteKind::Undo | TakeoverReinviteKind::Return | TakeoverReinviteKind::Stay, _) => {
+                self.stage = TakeoverReinviteStage::Done;
+            }
         }
         Ok(())
     }

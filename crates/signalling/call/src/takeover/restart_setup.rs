@@ -3,39 +3,41 @@
 
 use crate::context::{NodeContextWithTime, past};
 use crate::core::attempt::{CallAttempt, RouteProgress, diversion_reason};
-use crate::core::caller::Caller;
-use crate::core::caller::PreTakeoverEarlyDialog;
+use crate::core::caller::{Caller, PreTakeoverEarlyDialog, PreTakeoverInvite};
 use crate::core::event::StateMachineEvent;
 use crate::core::leg::Leg;
 use crate::core::reroute::{moved, way_back};
 use crate::core::resources::GrantedHops;
-use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, reliability, response_flow};
+use crate::dialog::checked_bye::end_former_callee;
+use crate::edge::ReachedParty;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::source::TrunkOrUser;
 use crate::record::{CDR_REASON_ENDED_WHILE_DOWN, EndedBy};
 use crate::records::charging::{CdrCalleeFields, EndCause};
-use crate::setup::adoption::end_early;
-use crate::setup::{emergency, lookups, write_invite};
+use crate::setup::{caller_probe, emergency, lookups, write_invite};
 use crate::state::{AdmittingState, CallingState, State};
 use crate::takeover::format::{CallAttemptSnapshot, InviteSnapshot, PlannedAttemptSnapshot, SetupSnapshot};
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
 use rating::ChargeRole;
-use routing::{Attempt, AttemptDetails, BillTo, CallerId, MissedCallReason};
+use routing::{Attempt, AttemptDetails, AttemptTarget, BillTo, CallerId, MissedCallReason};
 use schema::{Number, Ported};
-use sip::dialog::Dialog;
-use sip::{Message, MessageBuilder, Method, Transport};
+use sip::{Message, MessageBuilder, Transport};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Restarts the call's setup on this node.
+/// A caller certainly has a provisional response that was received this long before its node failed.
+const PROVISIONAL_DELIVERY_TIME: Duration = Duration::from_millis(500);
+
+/// Restarts the call's setup on this node. Its previous node has been `silent_for` some time.
 pub(crate) fn begin(
     core: &mut CommonState,
     env: &NodeContextWithTime<'_>,
     state: AdmittingState,
     undone: Option<Box<InterruptedOperations>>,
+    silent_for: Duration,
 ) -> State {
     let Some(undone) = undone else { return State::Admitting(state) };
     let Some((setup, signatures, more)) = undone.setup.map(|setup| *setup) else { return State::Admitting(state) };
@@ -47,20 +49,27 @@ pub(crate) fn begin(
             waiting.resume(core, env, RestoreLocation::Elsewhere);
         }
         repeat_provisional(core, env, &setup);
-        if undone.postponed.is_some() && setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some()) {
-            probe_caller(core, env);
+        let ringing = setup.attempt.as_ref().and_then(|attempt| attempt.ringing);
+        if let Some((_, ago)) = ringing
+            && undone.postponed.is_some()
+        {
+            caller_probe::begin_in_first_dialog(core, env, ago >= silent_for + PROVISIONAL_DELIVERY_TIME);
         }
     }
     record_unknown_leg(core, env, &setup, &undone.invites, state.since);
-    let abandoned = keep_early_dialogs(core, env, &setup, &undone.invites);
+    let abandoned = keep_early_dialogs(core, env, &setup, &undone.invites, &undone.reached);
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
     release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
-    for out in undone.invites {
+    for mut out in undone.invites {
+        out.flow = ReachedParty::find_flow(&undone.reached, out.flow).unwrap_or(out.flow);
         let keeps_channel = out.attempt == current;
+        if keeps_channel && !out.given_up && setup.early.is_empty() && undone.postponed.is_some() {
+            keep_invite(core, env, &out);
+        }
         recall(core, env, out, RestoreLocation::Elsewhere, keeps_channel);
     }
-    abandoned.into_iter().for_each(|leg| end_early(core, env, leg));
+    abandoned.into_iter().for_each(|leg| end_former_callee(core, env, leg));
     if undone.is_overdue {
         core.events.push_back(StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_WHILE_DOWN });
         return State::Admitting(state);
@@ -160,36 +169,39 @@ fn keep_early_dialogs(
     env: &NodeContextWithTime<'_>,
     setup: &SetupSnapshot,
     invites: &[InviteSnapshot],
+    reached: &[ReachedParty],
 ) -> Vec<Leg> {
     let invites =
         Vec::from_iter(invites.iter().filter(|out| !out.given_up).flat_map(|out| Message::parse(out.bytes.clone())));
     let (mut kept, mut abandoned) = (Vec::new(), Vec::new());
     for (part, caller_tag) in setup.early.iter().rev().zip(setup.early_tags.iter().rev().cloned()) {
         let mut leg = restore_leg(part.clone(), Duration::ZERO, env.now.mono);
+        let current_flow = ReachedParty::find_flow(reached, leg.flow);
         leg.take_over(env.locals, core.spare(), false);
+        leg.flow = current_flow.unwrap_or(leg.flow);
         let cseq = invites.iter().find(|invite| invite.call_id() == leg.dialog.call_id()).and_then(Message::cseq);
         match core.resources.acquired_target(leg.attempt).zip(cseq) {
             Some((target, cseq)) => {
                 let callee = TrunkOrUser::at(target).name().clone();
-                kept.push(PreTakeoverEarlyDialog { callee, leg, invite_seq: cseq.number, caller_tag });
+                let is_reachable = current_flow.is_some() || matches!(target, AttemptTarget::Trunk(_));
+                kept.push(PreTakeoverEarlyDialog { callee, leg, invite_seq: cseq.number, caller_tag, is_reachable });
             }
             None => abandoned.push(leg),
         }
     }
-    if let Some(caller) = &mut core.caller {
-        caller.former_dialogs = kept.into();
-    }
+    let unsettled = core.takeover.unsettled.get_or_insert_default();
+    unsettled.adoptable = kept.iter().map(|early| early.leg.dialog.clone()).collect();
+    unsettled.former_callees = kept;
     abandoned
 }
 
-/// Asks the caller at once whether it still waits, because the previous node may have gone on to serve the whole call.
-/// The CSeq is below that of any later request.
-fn probe_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>) -> Option<()> {
-    let (caller, invite) =
-        (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.setup.invite.as_ref()?);
-    let leg = Leg::new(Dialog::uas(invite, &caller.tag)?, caller.flow, caller.roams, invite, env.locals);
-    core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), None);
-    Some(())
+/// Keeps an INVITE without a known dialog for [`crate::setup::adoption`].
+fn keep_invite(core: &mut CommonState, env: &NodeContextWithTime<'_>, out: &InviteSnapshot) {
+    let Some(target) = core.resources.acquired_target(out.attempt) else { return };
+    let Ok(request) = Message::parse(out.bytes.clone()) else { return };
+    let callee = TrunkOrUser::at(target).name().clone();
+    let invite = PreTakeoverInvite { callee, request, flow: moved(out.flow, env.locals), attempt: out.attempt };
+    core.takeover.unsettled.get_or_insert_default().former_invite = Some(invite);
 }
 
 fn restore_try(

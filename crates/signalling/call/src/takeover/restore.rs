@@ -271,7 +271,6 @@ pub(crate) fn restore_caller(part: CallerSnapshot, env: &NodeContextWithTime<'_>
         emergency: part.emergency,
         hidden: part.hidden,
         early_tags: Box::default(),
-        former_dialogs: Box::default(),
         has_dialog: true,
         has_offered_elsewhere: false,
     }

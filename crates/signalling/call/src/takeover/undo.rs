@@ -5,10 +5,12 @@ use crate::core::CommonState;
 use crate::core::attempt::SignedIdentityHeader;
 use crate::core::event::StateMachineEvent;
 use crate::core::exchanges::Obstacle;
+use crate::core::field_groups::RecalledInvite;
 use crate::core::large_requests::RequestTransportHistory;
 use crate::core::reroute::{moved, way_back};
 use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, ack, replaces};
+use crate::edge::ReachedParty;
 use crate::effect::SIDES;
 use crate::identity::source::TrunkOrUser;
 use crate::setup::final_response;
@@ -45,6 +47,8 @@ pub(crate) struct InterruptedOperations {
     pub(crate) heard: Option<Instant>,
     /// Since when the node has been looking for a party, if that has delayed the takeover.
     pub(crate) postponed: Option<Instant>,
+    /// The parties that have responded to this node meanwhile.
+    pub(crate) reached: Vec<ReachedParty>,
 }
 
 impl InterruptedOperations {
@@ -145,6 +149,8 @@ pub(crate) fn recall(
     let id = client.id;
     core.tx.clients.push(Box::new(client));
     if place == RestoreLocation::Elsewhere {
+        let recalled = RecalledInvite { client: id, attempt: out.attempt };
+        core.takeover.unsettled.get_or_insert_default().recalled.push(recalled);
         abandoned_invite::send_cancel(core, env, id, None);
     }
 }

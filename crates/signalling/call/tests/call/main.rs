@@ -26,6 +26,7 @@ mod flows;
 mod forks;
 mod forwarding_headers;
 mod gate;
+mod give_back;
 mod glare;
 mod identity;
 mod inbound;

@@ -1,7 +1,7 @@
 //! Another node goes on with a call that is not answered yet: the caller gets its answer from there.
 
 use call::record::EndedBy;
-use sip::{Message, Method, Name};
+use sip::{Message, MessageBuilder, Method, Name};
 use std::time::Duration;
 use testkit::agent::{ScriptedFinalResponse, ScriptedProvisionalResponse};
 use testkit::{AgentScript, NetworkFaults, World};
@@ -518,6 +518,52 @@ fn a_callee_that_has_answered_the_failed_node_is_kept() {
     let world = assert_talks(world, BOB);
     assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
     assert_eq!(Vec::from_iter(world.node.rows.iter().map(|row| &*row.egress_call_id)), [first.call_id()]);
+}
+
+#[test]
+fn a_callee_that_is_slow_to_respond_to_the_cancel_is_kept() {
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    let first = initial(&world, BOB);
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world.agents[BOB].script.unresponsive = true;
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.agents[BOB].script.unresponsive = false;
+    world.run_for(SECOND * 2);
+    assert!(!world.trace().contains("BYE sip:"), "{}", world.trace());
+    let world = assert_talks(world, BOB);
+    assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
+}
+
+#[test]
+fn a_callee_that_has_answered_without_ringing_is_kept() {
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(50));
+    let first = initial(&world, BOB);
+    world.node.is_dead = true;
+    world.run_for(SECOND * 2);
+    world.node.policy.postpones_takeovers = true;
+    world.fail_over(SECOND * 2);
+    world.run_for(SECOND);
+    let world = assert_talks(world, BOB);
+    assert_eq!(initial(&world, BOB).call_id(), first.call_id(), "{}", world.trace());
+}
+
+#[test]
+fn a_callee_that_repeats_its_answer_to_the_new_node_is_kept() {
+    let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    let tag = format!("callee0-{}", world.agents[BOB].name);
+    let answer = MessageBuilder::response(&initial(&world, BOB), 200, None, &tag).finish();
+    world.fail_over(SECOND);
+    world.net.send(world.now.mono, world.agents[BOB].address, world.node.address, answer);
+    world.run_for(SECOND);
+    assert!(!world.trace().contains("BYE sip:"), "{}", world.trace());
+    assert_talks(world, BOB);
 }
 
 #[test]

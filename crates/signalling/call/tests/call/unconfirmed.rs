@@ -114,6 +114,11 @@ fn a_cut_off_node_learns_from_a_party_that_its_call_was_taken_over() {
     world.node.calls[0] = cut_off;
     assert!(!world.node.calls[0].is_superseded());
     report_quiet(&mut world, SECOND * 2);
+    report_quiet(&mut world, SECOND * 3);
+    assert!(!world.node.calls[0].is_superseded(), "the caller still sends here, so the callee may be sent back");
+    let node = &mut world.node;
+    let cx = call::NodeContext { view: &node.view, settings: &node.settings, locals: &node.locals };
+    node.calls[0].watch_audio(&cx, world.now, [Some(SECOND * 2); 2], call::NodeConnectivity::CutOff);
     assert!(world.node.calls[0].is_superseded(), "{}", world.trace());
 }
 

@@ -2,13 +2,13 @@
 
 use super::CallTurn;
 use crate::calls::message::{CallApiRequest, reply_of};
-use crate::calls::send_permission::SendPermission;
+use ownership::Permission;
 use primitives::clock::Now;
 
 impl CallTurn<'_> {
     /// Handles the request unless another node may have the call, which would handle it too.
     pub(super) fn on_api(&mut self, now: Now, CallApiRequest { input, reply }: CallApiRequest) {
-        if self.permission(now) != SendPermission::Free {
+        if self.permission(now) != Permission::Free {
             return self.settle(now);
         }
         let refusal = self.call.action_refusal();

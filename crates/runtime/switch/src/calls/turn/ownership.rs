@@ -1,20 +1,25 @@
-//! The steps of a turn in which a call comes to this node, leaves it, or may have been taken from it.
+//! Executes the [`ownership`] transitions of a call that runs on this node.
 
 use super::{CallTurn, SEND_PERMISSION_POLL_INTERVAL};
-use crate::calls::message::{CallHandoverStep, CallMessage};
-use crate::calls::send_permission::SendPermission;
-use crate::calls::slot::CallStage;
+use crate::calls::message::{CallMessage, OwnershipMessage};
+use crate::calls::send_permission::CallStanding;
+use crate::calls::slot::{CallStage, HeldCancellation};
 use crate::counters::check_stored;
 use crate::takeover::StoredTeardown;
 use ::call::effect::CheckpointKind;
-use ::call::{Effect, Input, NodeConnectivity};
+use ::call::record::CDR_REASON_ENDED_ELSEWHERE;
+use ::call::{Effect, NodeConnectivity, TentativeOutcome};
 use bytes::Bytes;
+use ownership::{Action, Input, Permission, State};
 use primitives::clock::{Instant, Now};
+use ractor::RpcReplyPort;
 use sip::{Flow, Message};
 use std::time::Duration;
 
-/// How long this node keeps relaying a moved call's media while its parties switch over.
+/// How long after a handover this node keeps relaying the call's media, at least, while its parties switch over.
 const HANDOVER_MEDIA_OVERLAP: Duration = Duration::from_secs(3);
+/// How long it does so after they are known to have moved, for the packets that are on their way.
+const HANDOVER_FINAL_MEDIA_OVERLAP: Duration = Duration::from_secs(1);
 /// How long a call whose callee was cancelled waits to learn its owner. No caller waits for longer.
 const CANCELLED_CALL_OWNER_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -25,6 +30,7 @@ impl CallTurn<'_> {
         let silent = now.mono.since(alive);
         self.carried(true);
         self.here.contexts.with(|cx| self.call.take_over(cx, now, silent));
+        self.here.takeover.start_audio_watch();
         self.settle(now);
     }
 
@@ -39,64 +45,148 @@ impl CallTurn<'_> {
         call.carried(here).iter().for_each(|event| self.here.effects.trunks.count(event));
     }
 
-    /// Handles a step of moving the call to another node.
-    pub(super) fn move_on(&mut self, now: Now, step: CallHandoverStep) {
-        match step {
-            CallHandoverStep::Pack(reply) => {
-                let free = self.permission(now) == SendPermission::Free
-                    && self.slot.held_until().is_none()
-                    && !self.here.cluster.reach.must_keep(self.call, &self.here.contexts.locals);
-                // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
-                let is_stranded = || self.here.cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
-                let packed =
-                    (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
-                        // The new owner does this too, unless it runs a release before protocol 8.
-                        let mut leaving = self.call.clone();
-                        leaving.leave_node(self.here.cluster.me(), true);
-                        let state = Bytes::from(leaving.checkpoint(now));
-                        self.slot.set_stage(CallStage::Leaving);
-                        state
-                    });
-                // If the requester is gone, undo the move.
-                let is_packed = packed.is_some();
-                if reply.send(packed).is_err() && is_packed {
-                    self.slot.set_stage(CallStage::Live);
-                }
+    /// Applies an input to the call's ownership, and executes the action. Returns that action.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "the other actions belong to calls that do not run here")]
+    pub(super) fn apply_ownership(&mut self, now: Now, input: Input) -> Option<Action> {
+        let CallStanding { mut state, lease } = CallStanding::of(self.here, self.slot, now.mono);
+        let was_handed_over = state == State::HandedOver;
+        let action = state.handle(input, lease);
+        self.slot.set_ownership(state);
+        match action {
+            Some(Action::EndCall) => self.input(now, ::call::Input::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE }),
+            Some(Action::Resume) => self.resume(now, was_handed_over),
+            Some(Action::Cede) => self.cede(now),
+            Some(Action::GiveBack) => self.give_back(),
+            Some(Action::WatchHandover) => self.watch_handover(now),
+            Some(Action::Leave) => self.leave(now),
+            _ => {}
+        }
+        action
+    }
+
+    /// Applies what has happened since the call's last input, and returns what the call may do now.
+    pub(super) fn follow_cluster(&mut self, now: Now) -> Permission {
+        let standing = CallStanding::of(self.here, self.slot, now.mono);
+        if standing.state == State::Owner {
+            return standing.permission();
+        }
+        self.slot.set_ownership(standing.state);
+        if self.here.cluster.is_alone() {
+            self.apply_ownership(now, Input::Isolated);
+        }
+        if now.mono >= self.memory.carries_until {
+            self.apply_ownership(now, Input::OverlapOver);
+        }
+        self.permission(now)
+    }
+
+    /// Applies what the parties have shown about the ownership of a call that is restricted or mute.
+    pub(super) fn report_parties(&mut self, now: Now) {
+        if self.over {
+            return;
+        }
+        if self.call.is_ended_by_party() {
+            self.apply_ownership(now, Input::PartyHungUp);
+        }
+        if self.call.is_superseded() {
+            self.apply_ownership(now, Input::Superseded);
+        }
+    }
+
+    /// Commits a tentative takeover once its parties have moved or its call has ended, and stores its rows.
+    pub(super) fn commit_if_settled(&mut self, now: Now) {
+        if self.call.tentative_outcome() != TentativeOutcome::Committed {
+            return;
+        }
+        self.apply_ownership(now, Input::Committed);
+        for row in self.memory.tentative.take().into_iter().flat_map(|tentative| tentative.rows) {
+            if let Some(effect) = self.store_before(now, Effect::Record(row)) {
+                self.perform(now, effect);
             }
-            CallHandoverStep::Stay => self.slot.set_stage(CallStage::Live),
-            CallHandoverStep::Resume { incarnation } if self.is_in_doubt() => {
-                self.slot.replica(|replica| replica.resume(incarnation));
-                metrics::counter!("tandem_calls_resumed_total").increment(1);
-                self.checkpoint(now, CheckpointKind::SessionChanged);
+        }
+    }
+
+    pub(super) fn on_ownership_message(&mut self, now: Now, message: OwnershipMessage) {
+        match message {
+            OwnershipMessage::Location { incarnation, .. } if incarnation != self.here.cluster.incarnation() => {}
+            OwnershipMessage::Input(input) | OwnershipMessage::Location { input, .. } => {
+                self.apply_ownership(now, input);
             }
-            // The call's owner was decided meanwhile.
-            CallHandoverStep::Resume { .. } | CallHandoverStep::GiveUp | CallHandoverStep::Yield => {}
-            CallHandoverStep::Left => {
-                self.memory.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
-                self.slot.set_stage(CallStage::Left);
-                // A recorder must not get this node's streams besides those of the new owner.
-                if let Some(session) = self.slot.media() {
-                    self.here.effects.media.relay.close_forks(session);
-                    // Nor must a participant hear itself through its former place in a room.
-                    if self.call.is_in_room() {
-                        self.here
-                            .effects
-                            .media
-                            .relay
-                            .command_engine(session, relay::MediaEngineCommand::Configure(None));
-                    }
-                }
-                if !self.call.is_answered() {
-                    self.here.effects.records.abandon(self.id);
-                } else {
-                    check_stored(self.here.effects.records.discard(self.id));
-                }
-                let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
-                self.here.effects.traces.went(&mut self.memory.trace, now, owner);
-                self.here.replication.release(self.here, self.id, &**self.slot);
-                // A party may have ended the call here during the move.
-                self.announce_hangup();
-            }
+            OwnershipMessage::Drain { input, reply } => self.on_drain(now, input, reply),
+        }
+    }
+
+    fn on_drain(&mut self, now: Now, mut input: Input, reply: RpcReplyPort<Option<Bytes>>) {
+        let cluster = &self.here.cluster;
+        if cluster.reach.must_keep(self.call, &self.here.contexts.locals) {
+            input = Input::PartyMissing;
+        }
+        // Without an uplink, pending transactions cannot finish here, so the call moves as after a crash.
+        let is_stranded = cluster.has_lost_uplink() && self.call.snapshot(now).is_some();
+        let has_no_effect = self.slot.held_until().is_none() && self.memory.stash.is_none();
+        let is_idle = has_no_effect && (self.call.is_quiet() || is_stranded);
+        let may_apply = is_idle || input == Input::PartyMissing;
+        if !may_apply || self.apply_ownership(now, input) != Some(Action::HandOver) {
+            // The drain may have ended.
+            let _ = reply.send(None);
+            return;
+        }
+        // The new owner does this too, unless it runs a release before protocol 8.
+        let mut leaving = self.call.clone();
+        leaving.leave_node(self.here.cluster.me(), true);
+        if reply.send(Some(Bytes::from(leaving.checkpoint(now)))).is_err() {
+            self.apply_ownership(now, Input::OfferRefused);
+        }
+    }
+
+    fn resume(&mut self, now: Now, was_handed_over: bool) {
+        let incarnation = self.here.cluster.incarnation();
+        self.slot.replica(|replica| replica.resume(incarnation));
+        self.here.contexts.with(|cx| self.call.resume_after_takeover(cx, now, was_handed_over));
+        metrics::counter!("tandem_calls_resumed_total").increment(1);
+        self.checkpoint(now, CheckpointKind::SessionChanged);
+    }
+
+    fn watch_handover(&mut self, now: Now) {
+        self.memory.carries_until = now.mono + HANDOVER_MEDIA_OVERLAP;
+        self.here.replication.release(self.here, self.id, &**self.slot);
+        self.here.takeover.start_reclaim();
+        if !self.call.can_go_back() {
+            self.stop_media_services();
+        }
+        // A party may have ended the call here during the move.
+        self.announce_hangup();
+    }
+
+    fn leave(&mut self, now: Now) {
+        self.memory.carries_until = self.memory.carries_until.max(now.mono + HANDOVER_FINAL_MEDIA_OVERLAP);
+        self.stop_media_services();
+        if self.call.is_answered() {
+            check_stored(self.here.effects.records.discard(self.id));
+        } else {
+            self.here.effects.records.abandon(self.id);
+        }
+        let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
+        self.here.effects.traces.went(&mut self.memory.trace, now, owner);
+    }
+
+    /// A recorder must not get this node's streams besides those of the new owner. Nor must a participant hear itself
+    /// through its former place in a room.
+    fn stop_media_services(&self) {
+        let Some(session) = self.slot.media() else { return };
+        let relay = &self.here.effects.media.relay;
+        relay.close_forks(session);
+        if self.call.is_in_room() {
+            relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
+        }
+    }
+
+    /// Leaves the call and its CDR to its former node, and goes back to waiting for that node.
+    fn give_back(&mut self) {
+        self.over = true;
+        self.carried(false);
+        if let Some(tentative) = self.memory.tentative.take() {
+            self.here.takeover.give_back(tentative.origin, self.slot);
         }
     }
 
@@ -104,6 +194,10 @@ impl CallTurn<'_> {
     pub(super) fn abandon(&mut self) {
         self.over = true;
         self.carried(false);
+        // The caller may have had no response, and still retransmit to this node.
+        if let Some(invite) = self.call.invite() {
+            self.here.takeover.invites.insert(invite);
+        }
         // Remove the call first, because the CDR of a call in the directory counts as live.
         self.here.directory.remove(self.id);
         self.here.effects.records.abandon(self.id);
@@ -113,7 +207,7 @@ impl CallTurn<'_> {
 
     /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
     /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
-    pub(super) fn give_up(&mut self, now: Now) {
+    fn cede(&mut self, now: Now) {
         self.here.contexts.with(|cx| self.call.stop_billing(cx, now));
         let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
@@ -127,7 +221,7 @@ impl CallTurn<'_> {
         self.here.contexts.with(|cx| self.call.give_up(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
         let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
-        self.here.takeover.keep_teardowns(self.id, self.call.takeovers(), teardowns);
+        self.here.takeover.store_teardowns(self.id, self.call.takeovers(), teardowns);
     }
 
     /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
@@ -135,43 +229,49 @@ impl CallTurn<'_> {
     /// node.
     pub(super) fn announce_hangup(&self) {
         if self.call.is_ended_by_party() {
-            self.here.takeover.announce_hangup(self.here, self.id, true);
+            self.here.takeover.announce_hangup(self.id, true);
         }
     }
 
     /// Keeps a 487 that another node's takeover may have caused, and returns any other message. Passing it on would
     /// fail the call that the other node is connecting.
     pub(super) fn hold_cancellation(&mut self, now: Now, message: Message, flow: Flow) -> Option<Message> {
-        if !self.call.is_cancelled_elsewhere(&message) || self.permission(now) == SendPermission::Free {
+        if !self.call.is_cancelled_elsewhere(&message) || self.permission(now) == Permission::Free {
             return Some(message);
         }
         if let Some(session) = self.slot.media() {
             self.here.effects.media.relay.command_engine(session, relay::MediaEngineCommand::Configure(None));
         }
-        self.memory.cancelled.get_or_insert_with(|| Box::new((message, flow, now.mono + CANCELLED_CALL_OWNER_TIMEOUT)));
+        let until = now.mono + CANCELLED_CALL_OWNER_TIMEOUT;
+        self.memory
+            .held_cancellation
+            .get_or_insert_with(|| Box::new(HeldCancellation { response: message, flow, until }));
         None
     }
 
     /// Suspends the timers of a call with such a 487 until it is known to be this node's. Returns whether it did.
     pub(super) fn awaits_owner(&mut self, now: Now, message: &CallMessage) -> bool {
-        let Some(cancelled) = self.memory.cancelled.take_if(|_| matches!(message, CallMessage::Timer)) else {
+        let Some(held) = self.memory.held_cancellation.take_if(|_| matches!(message, CallMessage::Timer)) else {
             return false;
         };
-        if self.permission(now) == SendPermission::Free || self.call.is_set_up() {
-            self.input(now, Input::Message { message: cancelled.0, flow: cancelled.1 });
+        if self.permission(now) == Permission::Free || self.call.is_set_up() {
+            self.input(now, ::call::Input::Message { message: held.response, flow: held.flow });
             return false;
         }
-        if now.mono >= cancelled.2 {
-            self.give_up(now);
-        } else {
-            self.memory.cancelled = Some(cancelled);
+        if now.mono >= held.until {
+            self.apply_ownership(now, Input::OwnerUnknown);
+        }
+        if !self.over {
+            self.memory.held_cancellation = Some(held);
             self.arm(now, Some(now.mono + SEND_PERMISSION_POLL_INTERVAL));
         }
         true
     }
 
     pub(super) fn note_stall(&mut self, now: Now) {
-        if let Some(began) = self.here.stall.recent_start(now.mono).filter(|_| self.slot.stage() == CallStage::Live) {
+        if let Some(began) = self.here.stall.recent_start(now.mono)
+            && self.is_live()
+        {
             self.here.contexts.with(|cx| self.call.note_stall(cx, now, began));
             self.store_row_revisions(now);
             self.here.takeover.start_audio_watch();
@@ -180,13 +280,13 @@ impl CallTurn<'_> {
 
     pub(super) fn watch_audio(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
         let permission = self.permission(now);
-        let node = if permission == SendPermission::Free {
-            self.here.takeover.connectivity(self.here, now.mono)
+        let node = if permission == Permission::Free {
+            self.here.takeover.connectivity(now.mono)
         } else {
             NodeConnectivity::CutOff
         };
         // Right after a stall, the relay reads packets that have waited in its sockets.
-        if permission != SendPermission::Mute || self.here.stall.recent_start(now.mono).is_none() {
+        if permission != Permission::Mute || self.here.stall.recent_start(now.mono).is_none() {
             self.here.contexts.with(|cx| self.call.watch_audio(cx, now, quiet, node));
             self.store_row_revisions(now);
         }
@@ -194,23 +294,14 @@ impl CallTurn<'_> {
 
     /// Stores where the billed time stops, even while the call may not send. Otherwise a crash would bill the wait.
     fn store_row_revisions(&mut self, now: Now) {
-        while self.slot.stage() == CallStage::Live
+        while self.is_live()
             && let Some(revision) = self.call.poll_row_revision()
         {
             self.perform(now, revision);
         }
     }
 
-    /// Whether the call's former node may still serve it, and no party has responded to this one.
-    pub(super) fn is_tentative(&self) -> bool {
-        self.slot.replica(|replica| replica.tentative_since.is_some())
-    }
-
-    /// Leaves the call and its CDR to its former node.
-    pub(super) fn yield_call(&mut self) {
-        self.over = true;
-        self.carried(false);
-        check_stored(self.here.effects.records.discard(self.id));
-        metrics::counter!("tandem_takeover_calls_total", "result" => "yielded").increment(1);
+    fn is_live(&self) -> bool {
+        self.slot.stage() == CallStage::Live && !self.slot.ownership().is_departing()
     }
 }

@@ -8,6 +8,10 @@ use ::call::effect::CheckpointKind;
 use ::call::record::{CdrOperation, CdrRow};
 use bytes::Bytes;
 use primitives::clock::Now;
+use std::time::Duration;
+
+/// How much later a checkpoint arrives if one of its segments is lost.
+const TCP_RETRANSMISSION_TIME: Duration = Duration::from_millis(350);
 
 impl CallTurn<'_> {
     /// Whether no other node could take the call over.
@@ -16,7 +20,16 @@ impl CallTurn<'_> {
     }
 
     /// Stores what must outlive this process before `effect` is executed. Returns the effect if it is still to be.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "only two effects store the call's state")]
     pub(super) fn store_before(&mut self, now: Now, effect: Effect) -> Option<Effect> {
+        if let Some(tentative) = &mut self.memory.tentative {
+            match effect {
+                Effect::Record(row) => tentative.rows.push(row),
+                Effect::Checkpoint(_) => {}
+                _ => return self.hold_trying(now, effect),
+            }
+            return None;
+        }
         if let Effect::Record(record @ CdrOperation::Open(row)) = &effect
             && self.store_teardown(now, Some(row))
         {
@@ -50,7 +63,7 @@ impl CallTurn<'_> {
         if row.is_final
             && row.takeovers > 0
             && &*row.reason == ::call::record::CDR_REASON_ENDED_WHILE_DOWN
-            && self.may_have_ended_elsewhere(&row)
+            && (self.memory.has_unasked_owner || self.may_have_ended_elsewhere(&row))
         {
             check_stored(self.here.effects.records.hold(&row));
             self.here.effects.records.abandon(self.id);
@@ -93,7 +106,7 @@ impl CallTurn<'_> {
             tracing::error!(%error, "call: failed to store the call's end time");
         }
         if row.is_final && self.call.is_ended_by_party() {
-            self.here.takeover.announce_hangup(self.here, self.id, false);
+            self.here.takeover.announce_hangup(self.id, false);
         }
         self.memory.held_rows.push(row);
     }
@@ -111,6 +124,9 @@ impl CallTurn<'_> {
 
     /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
     pub(super) fn checkpoint(&mut self, now: Now, point: CheckpointKind) {
+        if self.memory.tentative.is_some() {
+            return;
+        }
         // The 100 Trying waits for the first checkpoint, whatever its occasion.
         let point = if self.memory.trying.is_some() { CheckpointKind::Inviting } else { point };
         let replication = &self.here.replication;
@@ -119,11 +135,9 @@ impl CallTurn<'_> {
         let opens_dialog = has_backup
             && self.call.caller_has_dialog()
             && !std::mem::replace(&mut self.memory.has_replicated_dialog, true);
-        let point = if opens_dialog && point == CheckpointKind::Provisional && self.call.takeovers() == 0 {
-            CheckpointKind::Inviting
-        } else {
-            point
-        };
+        let is_first_provisional = opens_dialog && point == CheckpointKind::Provisional && self.call.takeovers() == 0;
+        let point = if is_first_provisional { CheckpointKind::Inviting } else { point };
+        let extra_wait = if is_first_provisional { TCP_RETRANSMISSION_TIME } else { Duration::ZERO };
         // In a cluster, a standby may be assigned later and is then sent this state as the latest.
         let is_alone = !has_backup && self.here.cluster.parts() == 1;
         if is_alone && !self.call.has_ended() && !self.needs_state(point) {
@@ -152,6 +166,6 @@ impl CallTurn<'_> {
             Some(bytes)
         };
         let waiter = self.actor.map(|_| self.slot.clone() as crate::replication::host::SharedCall);
-        replication.write(self.here, self.id, (&**self.slot, waiter), (bytes, point), now);
+        replication.write(self.here, self.id, (&**self.slot, waiter), (bytes, point), extra_wait, now);
     }
 }

@@ -1,21 +1,19 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
 use super::{
-    LinkedPostponedCall, LocalCallStatus, LocateCallsReply, NodeIncarnation, PartyFailoverSample,
-    RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind, ReplicationMessage, TakenOverInvites,
-    TakeoverClaimsReply, TimedReplicationMessage,
+    LocateCallsReply, NodeIncarnation, PartyFailoverSample, RefusedCheckpointsReply, ReplicaUpdate, ReplicaUpdateKind,
+    ReplicationMessage, TakenOverInvites, TakeoverClaimsReply, TimedReplicationMessage,
 };
 use crate::cluster::WireFormat;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
 use proto::{
-    CallCheckpoint, CallHolding, CallIds, CallUpdate, CallUpdates, FencedCall, FindCalls, HoldingState, LocateCalls,
-    SecondaryCheckpoint, WireConvert,
+    CallCheckpoint, CallIds, CallUpdate, CallUpdates, FencedCall, FindCalls, LocateCalls, SecondaryCheckpoint,
+    WireConvert,
 };
 
 proto::convert!(TakeoverClaimsReply, KnownCalls);
 proto::convert!(PartyFailoverSample, PartyCensus);
-proto::convert!(LinkedPostponedCall, LinkedCall);
 proto::convert!(TakenOverInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
@@ -158,32 +156,6 @@ impl WireFormat for LocateCallsReply {
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
         Some(Self(WireConvert::from_wire(message.calls)?))
-    }
-}
-
-impl WireConvert<CallHolding> for LocalCallStatus {
-    fn into_wire(self) -> CallHolding {
-        let state = match self {
-            Self::Nothing => HoldingState::Nothing,
-            Self::Checkpoint => HoldingState::Checkpoint,
-            Self::Unsettled => HoldingState::Unsettled,
-            Self::Connected(_) => HoldingState::Connected,
-            Self::Ended => HoldingState::Ended,
-            Self::Taken => HoldingState::Taken,
-        };
-        let legs = if let Self::Connected(legs) = self { legs.to_vec() } else { Vec::new() };
-        CallHolding { state: state.into(), legs }
-    }
-
-    fn from_wire(CallHolding { state, legs }: CallHolding) -> Option<Self> {
-        Some(match HoldingState::try_from(state).ok()? {
-            HoldingState::Nothing => Self::Nothing,
-            HoldingState::Checkpoint => Self::Checkpoint,
-            HoldingState::Unsettled => Self::Unsettled,
-            HoldingState::Connected => Self::Connected(legs.try_into().ok()?),
-            HoldingState::Ended => Self::Ended,
-            HoldingState::Taken => Self::Taken,
-        })
     }
 }
 

@@ -1,0 +1,93 @@
+//! A BYE to a party that may already have left the call at another node. The party is asked first, so that it gets no
+//! second BYE. The question is an UPDATE (RFC 3311). OPTIONS would not do: many answer it without regard to the dialog.
+
+use crate::context::NodeContextWithTime;
+use crate::core::bye::{ByeReason, CheckedBye, CheckedDialog};
+use crate::core::event::StateMachineEvent;
+use crate::core::leg::Leg;
+use crate::core::transactions::RequestPurpose;
+use crate::core::{CommonState, OutgoingDialogRequest};
+use crate::effect::MediaSide;
+use sip::Method;
+use std::time::Duration;
+
+/// How long a BYE to a callee waits for its response: four transmissions over UDP. A needless BYE is harmless, whereas a
+/// missing one lets a carrier go on charging.
+const CHECKED_BYE_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl CheckedBye {
+    fn send(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
+        match self.dialog {
+            CheckedDialog::OfCall { side, why } => core.bye(env, side, &why),
+            CheckedDialog::FormerCallee(leg) => {
+                let credentials = core.credentials_for(&leg);
+                let request = (Method::Bye, RequestPurpose::FireAndForget);
+                core.request_detached(env, (MediaSide::B, *leg), request, credentials);
+            }
+        }
+    }
+}
+
+/// Ends the leg on `side`. If the takeover's re-INVITE is open, its response tells whether the party has left.
+pub(crate) fn end_leg(core: &mut CommonState, env: &NodeContextWithTime<'_>, side: MediaSide, why: &ByeReason) {
+    let is_peer = core.leg(side).is_some_and(|leg| !leg.gone && !leg.is_local()) && !core.is_linked(side);
+    let mut client = None;
+    if is_peer {
+        let mut open = core.tx.clients.iter().filter(|client| client.is_reinviting());
+        client = open.find(|client| client.purpose == RequestPurpose::AfterTakeover(side)).map(|client| client.id);
+    }
+    if is_peer && client.is_none() {
+        let update = OutgoingDialogRequest::new(env, "UPDATE", RequestPurpose::FireAndForget, b"");
+        client = core.request(env, side, update, |_| {});
+    }
+    match client {
+        Some(client) => wait_for_response(core, env, client, CheckedDialog::OfCall { side, why: why.clone() }),
+        None => core.bye(env, side, why),
+    }
+}
+
+/// Ends an early dialog that the call's previous node had with a callee, in case the callee has answered that node.
+pub(crate) fn end_former_callee(core: &mut CommonState, env: &NodeContextWithTime<'_>, mut leg: Leg) {
+    core.takeover.stop_adopting(&leg.dialog);
+    let credentials = core.credentials_for(&leg);
+    let request = (Method::Update, RequestPurpose::FireAndForget);
+    let client = core.request_detached(env, (MediaSide::B, leg.clone()), request, credentials);
+    // The UPDATE has taken one CSeq number, and takes another if it is challenged.
+    leg.dialog.next_seq();
+    leg.dialog.next_seq();
+    wait_for_response(core, env, client, CheckedDialog::FormerCallee(Box::new(leg)));
+}
+
+fn wait_for_response(core: &mut CommonState, env: &NodeContextWithTime<'_>, client: u32, dialog: CheckedDialog) {
+    // A caller charges nothing. A node without a lease may send the BYE only in reaction to the response.
+    let is_caller = matches!(dialog, CheckedDialog::OfCall { side: MediaSide::A, .. });
+    let awaits_transaction = is_caller || core.takeover.may_be_out_of_sequence;
+    let timeout = if awaits_transaction { env.settings.timers.give_up() } else { CHECKED_BYE_TIMEOUT };
+    let bye = CheckedBye { dialog, client, until: env.now.mono + timeout };
+    core.takeover.unsettled.get_or_insert_default().checked_byes.push(bye);
+}
+
+/// Sends or drops the waiting BYEs that `event` decides, and sends those whose wait is over.
+pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, event: &StateMachineEvent) {
+    let Some(unsettled) = &mut core.takeover.unsettled else { return };
+    for bye in std::mem::take(&mut unsettled.checked_byes) {
+        let mut code = None;
+        let mut has_hung_up = false;
+        match (event, &bye.dialog) {
+            (StateMachineEvent::Response { about, message }, _) if about.client == bye.client => code = message.code(),
+            (StateMachineEvent::Lost { about, .. }, _) if about.client == bye.client => code = Some(408),
+            (StateMachineEvent::Request(request), CheckedDialog::OfCall { side, .. }) => {
+                has_hung_up = request.side == *side && request.message.method() == Method::Bye;
+            }
+            _ => {}
+        }
+        if has_hung_up || code == Some(481) {
+            continue;
+        }
+        if code >= Some(200) || env.now.mono >= bye.until || core.takeover.is_given_up {
+            bye.send(core, env);
+        } else {
+            core.takeover.unsettled.get_or_insert_default().checked_byes.push(bye);
+        }
+    }
+}
