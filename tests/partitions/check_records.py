@@ -6,11 +6,13 @@ from decimal import Decimal
 from urllib.parse import unquote
 
 from clock import NEVER
-from observations import Call, Problem
+from observations import Call, Packet, Problem
 
 from cluster import Row
 
 TOLERANCE_SECONDS = 2
+# How often a node looks whether the audio of a call has returned.
+AUDIO_WATCH_SECONDS = 0.5
 
 
 def rows_of(call: Call, rows: list[Row]) -> list[Row]:
@@ -25,6 +27,13 @@ def corrected_seconds(row: Row, rows: list[Row]) -> float:
     return int(row["duration_ms"] or 0) / 1000
 
 
+def find_end_of_audio(audio: list[Packet]) -> float:
+    """The last two-way audio, unless it had returned only for a moment. The silence before that need not be billed."""
+    end = audio[-1].sent
+    earlier = [packet.sent for packet in audio if packet.sent < end - AUDIO_WATCH_SECONDS]
+    return earlier[-1] if earlier and end - earlier[-1] > TOLERANCE_SECONDS else end
+
+
 def check_answered_leg(call: Call, sip_call_id: str, rows: list[Row]) -> Iterator[Problem]:
     legs = [leg for leg in call.carrier_legs if leg.sip_call_id == sip_call_id and leg.answered != NEVER]
     own = [row for row in rows if unquote(row["egress_call_id"]) == sip_call_id and not row.get("corrects")]
@@ -37,7 +46,7 @@ def check_answered_leg(call: Call, sip_call_id: str, rows: list[Row]) -> Iterato
         return
     billed = sum(corrected_seconds(row, rows) for row in own)
     # The switch's answer lies between the carrier's and the caller's, so each bound takes the one that is certain.
-    least = audio[-1].sent - max(legs[-1].answered, call.caller.answered) if audio else 0
+    least = find_end_of_audio(audio) - max(legs[-1].answered, call.caller.answered) if audio else 0
     most = sum(max(0, min(leg.ended, call.caller.ended) - leg.answered) for leg in legs)
     if billed < least - TOLERANCE_SECONDS:
         yield Problem("billed too little", f"{billed:.1f} s for {sip_call_id}, with audio for {least:.1f} s", call)

@@ -350,6 +350,7 @@ impl PooledAgent {
             heard: now,
             silence: Duration::ZERO,
             gives_up: false,
+            has_lost_flow: false,
             peer: None,
             invited: self.began,
         });

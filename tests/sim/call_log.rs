@@ -98,6 +98,8 @@ pub(crate) struct PlacedCall {
     pub(crate) invited: Duration,
     /// The node that dialled the carrier first.
     pub(crate) dialled_by: Option<IpAddr>,
+    /// How often the carrier was dialled.
+    pub(crate) callee_legs: u32,
     /// Known from the tag that the node chose.
     pub(crate) shard: Option<u16>,
     pub(crate) rang: Option<Duration>,
@@ -119,6 +121,7 @@ impl PlacedCall {
             node,
             invited,
             dialled_by: None,
+            callee_legs: 0,
             shard: None,
             rang: None,
             response: None,

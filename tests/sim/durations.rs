@@ -15,10 +15,12 @@ const FAULT_TOLERANCE: Duration = Duration::from_secs(2);
 /// How long a failure affects calls after it has ended.
 const FAULT_IMPACT_WINDOW: Duration = Duration::from_secs(2);
 
-/// The legs that the carrier answered and that have no row. A leg that had audio needs an answered one.
-pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &PartyChecker) -> Vec<String> {
+/// The legs that the carrier answered and that have no row. A leg that had audio needs an answered one. The calls
+/// `without_copy` are left out.
+pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &PartyChecker, without_copy: &BTreeSet<u64>) -> Vec<String> {
     let ended = parties.talking.ended.borrow();
     let legs = ended.values().map(|(party, _)| party).filter(|party| party.kind == PartyRole::Callee);
+    let legs = legs.filter(|leg| leg.serial.is_none_or(|serial| !without_copy.contains(&serial)));
     let unrecorded = legs.filter(|leg| {
         !rows.iter().any(|row| row.egress_call_id == leg.call_id && (row.is_answered() || leg.peer.is_none()))
     });

@@ -48,7 +48,7 @@ pub(crate) struct NodeSlot {
     /// The addresses of all others.
     others: Vec<String>,
     number: u64,
-    incarnations: Cell<u64>,
+    pub(crate) incarnations: Cell<u64>,
     setup: NodeSetup,
 }
 

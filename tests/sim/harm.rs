@@ -99,6 +99,12 @@ pub(crate) fn judge(calls: &BTreeMap<u64, PlacedCall>, timeline: &Timeline, rows
     judgement
 }
 
+/// The serial numbers of the answered calls that no disk and no standby had when their node died.
+pub(crate) fn find_calls_without_copy(calls: &BTreeMap<u64, PlacedCall>, timeline: &Timeline) -> BTreeSet<u64> {
+    let lost = calls.iter().filter(|(_, call)| Case { call, timeline }.has_lost_disk_and_standby());
+    lost.map(|(serial, _)| *serial).collect()
+}
+
 fn describe(call_id: &str, call: &PlacedCall, harm: &Harm, rows: &[Cdr]) -> String {
     let caller = call.plan.desk.map_or("the PBX", |desk| office::USERS[desk]);
     let carrier = if call.plan.is_carrier_slow { "slow" } else { "prompt" };
@@ -174,7 +180,7 @@ impl Case<'_> {
                 detail: format!("with {status} at {at:?}"),
                 excuse: self.excuse_loss(at),
             }),
-            (_, None) if now < call.invited + MAX_RING_TIME => None,
+            (rang, None) if now < rang.unwrap_or(call.invited) + MAX_RING_TIME => None,
             (None, None) => {
                 let excuse = self.excuse_unrouted(call.invited + MAX_QUOTA_WAIT);
                 Some(Harm { kind: "never rang", detail: String::new(), excuse })
@@ -279,7 +285,10 @@ impl Case<'_> {
         {
             return Some(Excuse::PromisedGap);
         }
-        self.excuse_loss(cut.at)
+        // The call was lost when one party was hung up without a replacement. The other one's BYE only follows from that.
+        let is_replaced = |leg: &PartyEvent| leg.is_unused_leg && self.call.callee_legs > 1;
+        let first_cut = self.call.cuts.iter().filter(|leg| !is_replaced(leg)).map(|leg| leg.at).min();
+        self.excuse_loss(cut.at).or_else(|| self.excuse_loss(first_cut?))
     }
 
     /// Only a node that has nothing but the dialogs on its disk cannot ask the party first.
@@ -332,16 +341,18 @@ impl Case<'_> {
         let mut deadline = failure.at + gap + allowance;
         let mut excuse = Excuse::PromisedGap;
         let mut is_down = false;
+        let mut life = self.timeline.before(failure.at).nodes[failure.node].life;
         for span in self.timeline.during(failure.at..end) {
             if end <= deadline || span.period.start > deadline {
                 break;
             }
             // A node that restarts before it is fenced keeps its calls, and must join first.
-            let is_up = span.world.nodes[failure.node].is_up;
-            if is_up && is_down {
+            let node = &span.world.nodes[failure.node];
+            if node.life > life || (node.is_up && is_down) {
                 deadline = deadline.max(span.period.start + gap + allowance);
             }
-            is_down = !is_up;
+            life = node.life;
+            is_down = !node.is_up;
             if let Some(obstacle) = self.obstacle(&span.world) {
                 // A quorum counts only once it has had time to recover, unlike a path to a party.
                 let has_recovered = obstacle == Excuse::NoQuorum && failure.is_death;
@@ -366,6 +377,19 @@ impl Case<'_> {
             return Some(Excuse::NoNodeReachedBoth);
         }
         if self.has_lost_copies(failure, until) { Some(Excuse::CopiesDestroyed) } else { None }
+    }
+
+    /// Whether the call's node died in a disk stall that had begun before the answer, and its standby failed too.
+    fn has_lost_disk_and_standby(&self) -> bool {
+        let Some(first_move) = self.call.moves.first() else { return false };
+        let node = self.timeline.place(first_move.node);
+        let is_stalled = |world: &WorldState| world.nodes[node].is_up && world.nodes[node].is_disk_stalled;
+        let mut spans = self.timeline.during(first_move.at..Duration::MAX);
+        let Some(end) = spans.find(|span| !is_stalled(&span.world)) else { return false };
+        let failure = Failure { node, at: end.period.start, is_death: true };
+        !end.world.nodes[node].is_up
+            && is_stalled(self.timeline.before(failure.at))
+            && self.has_lost_copies(failure, failure.at + RECOVERY_TIME)
     }
 
     /// A standby that dies or is fenced loses its checkpoints, and one that is cut off gets no new ones.

@@ -20,13 +20,15 @@ impl Nat {
 
     /// Whether a packet passes, which then keeps its flow open.
     pub(crate) fn admit(&mut self, from: IpAddr, now: Duration) -> bool {
-        match self.last_packets.get_mut(&from) {
-            Some(last) if now < *last + FLOW_TIMEOUT => {
-                *last = now;
-                true
-            }
-            Some(_) | None => false,
+        let is_open = self.is_open(from, now);
+        if is_open {
+            self.last_packets.insert(from, now);
         }
+        is_open
+    }
+
+    pub(crate) fn is_open(&self, host: IpAddr, now: Duration) -> bool {
+        self.last_packets.get(&host).is_some_and(|last| now < *last + FLOW_TIMEOUT)
     }
 
     /// As after a restart of the router.

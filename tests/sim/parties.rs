@@ -7,6 +7,7 @@
 use crate::call_log::{PlacedCall, Silence};
 use crate::fleet::Fleet;
 use crate::network::Network;
+use crate::office::{self, Desk};
 use crate::partners::{CARRIER, OFFICE, PBX, THIEF};
 use crate::run::partner;
 use relay::{NullSession, SessionId};
@@ -54,6 +55,8 @@ pub(crate) struct Party {
     pub(crate) silence: Duration,
     /// Makes its user agent hang up.
     pub(crate) gives_up: bool,
+    /// It stays with one node, whose keep-alives have been lost for so long that its NAT admits no BYE.
+    pub(crate) has_lost_flow: bool,
     /// The Call-ID of the party that it last heard.
     pub(crate) peer: Option<String>,
     /// When its INVITE was sent.
@@ -169,7 +172,7 @@ impl PartyChecker {
     }
 
     /// Looks at all parties at one moment.
-    pub(crate) fn look(&mut self, fleet: &Fleet, network: &Network, now: Duration) -> Vec<String> {
+    pub(crate) fn look(&mut self, fleet: &Fleet, network: &Network, desks: &[Desk], now: Duration) -> Vec<String> {
         if network.is_impaired() {
             self.impaired = now;
         }
@@ -192,9 +195,16 @@ impl PartyChecker {
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
             // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
-            if self.deaths.get(&party.target.ip()).is_some_and(|died| {
+            let has_lost_node = self.deaths.get(&party.target.ip()).is_some_and(|died| {
                 *died + MAX_SDP_DELAY >= party.peer.as_ref().map_or(party.invited, |_| party.signalled)
-            }) {
+            });
+            if party.kind.is_behind_nat() && party.heard < self.impaired {
+                let desk = party.serial.and_then(|serial| self.talking.placed.borrow().get(&serial)?.plan.desk);
+                party.has_lost_flow |= desk.is_some_and(|desk| {
+                    !office::fails_over(desk) && !desks[desk].nat.borrow().is_open(party.target.ip(), now)
+                });
+            }
+            if has_lost_node || party.has_lost_flow {
                 party.gives_up = silence > PARTY_HANGUP_DELAY;
             } else if silence > MAX_STRANDED_TIME {
                 faults.push(format!("neither audio nor a BYE for {MAX_STRANDED_TIME:?}: {party:?}"));

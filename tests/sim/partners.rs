@@ -252,6 +252,7 @@ pub(crate) async fn carrier(surroundings: Surroundings) -> turmoil::Result {
             let mut calls = talking.placed.borrow_mut();
             let call = calls.get_mut(&serial).expect("the number of a call that was placed");
             call.dialled_by.get_or_insert(from.ip());
+            call.callee_legs += 1;
             after = call.plan.ring_time;
             is_slow = call.plan.is_carrier_slow;
         }

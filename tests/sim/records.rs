@@ -25,11 +25,16 @@ pub(crate) fn missing(rows: &[Cdr], calls: &BTreeSet<String>) -> Vec<String> {
 
 /// Calls with two final records, and rows that share an `id`. Unless `disks_kept`, rows with one `id` count as one: a
 /// node that was put back to an image writes them once more.
+///
+/// A retransmitted INVITE is a new call if no copy of the first one is left: a call that is rejected before it is dialled
+/// has no replica, and a lost disk takes an unanswered one with it.
 pub(crate) fn duplicates(rows: &[Cdr], disks_kept: bool) -> Vec<String> {
     let (mut finals, mut faults) = (BTreeMap::new(), Vec::new());
     let mut ids = BTreeMap::new();
     for row in rows {
-        let same_call = if row.last { finals.insert(&row.ingress_call_id, row) } else { None };
+        let has_no_copy = row.egress_call_id.is_empty() || (!disks_kept && row.reason == "process_died");
+        let is_forgotten = has_no_copy && !row.is_answered();
+        let same_call = if row.last && !is_forgotten { finals.insert(&row.ingress_call_id, row) } else { None };
         let same_id = ids.insert(&row.id, row).filter(|_| disks_kept);
         if let Some(before) = same_call.filter(|before| before.id != row.id).or(same_id) {
             faults.push(format!("two records of {}: {} and {}", row.ingress_call_id, brief(before), brief(row)));

@@ -270,7 +270,11 @@ impl Run<'_> {
             self.all(&script);
         }
         // No new calls are placed, but messages that had not reached that node arrive now.
-        let expected = self.calls_with_cdr(scenario);
+        let without_copy = harm::find_calls_without_copy(&self.parties.talking.placed.borrow(), &self.timeline);
+        let mut expected = self.calls_with_cdr(scenario);
+        for serial in &without_copy {
+            expected.remove(&format!("call-of-{serial}"));
+        }
         if keeps_all {
             self.restart();
         }
@@ -282,7 +286,7 @@ impl Run<'_> {
             self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
             if keeps_all {
                 self.faults.extend(records::missing(&rows, &expected));
-                self.faults.extend(durations::unrecorded_legs(&rows, &self.parties));
+                self.faults.extend(durations::unrecorded_legs(&rows, &self.parties, &without_copy));
                 self.check_ledger(&rows);
             }
             if has_services {
@@ -478,7 +482,7 @@ impl Run<'_> {
         }
         if self.sim.elapsed() >= self.looked + FULL_CHECK_INTERVAL {
             self.looked = self.sim.elapsed();
-            self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
+            self.faults.extend(self.parties.look(&self.fleet, &self.network, &*self.desks, self.looked));
             self.has_silent_link =
                 self.fleet.up().any(|(_, node)| !node.mesh.peers().iter().all(mesh::Peer::is_heard) || !node.leased());
             if self.timeline.start() <= self.looked {

@@ -14,6 +14,8 @@ pub(crate) const RECONNECTION_TIME: Duration = Duration::from_secs(6);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeState {
     pub(crate) is_up: bool,
+    /// How often its process has been started. It is up only once it has joined.
+    pub(crate) life: u64,
     /// It and its links to a majority of the voters have worked for [`RECONNECTION_TIME`]. To regain a quorum, so has
     /// its link to the leader.
     pub(crate) has_quorum: bool,

@@ -111,6 +111,7 @@ impl Run<'_> {
             && !self.reaches_majority(node, Duration::ZERO);
         NodeState {
             is_up: self.is_up(node),
+            life: self.fleet.seats[node].incarnations.get(),
             has_quorum: self.has_quorum(node),
             may_be_fenced: !self.is_up(node) || is_outvoted || self.network.is_degraded(),
             has_uplink: self.network.reaches(node, partner(CARRIER)),

@@ -236,7 +236,9 @@ impl Agent {
     fn answer_with(&mut self, now: Now, code: u16, body: Option<Bytes>, headers: &[(&'static str, &str)]) {
         let at = self.servers.len() - 1;
         let request = self.servers[at].request.clone();
-        let mut builder = MessageBuilder::response(&request, code, None, "agent");
+        // RFC 3261 §9.2.
+        let tag = if request.method() == Method::Cancel { format!("callee0-{}", self.name) } else { "agent".into() };
+        let mut builder = MessageBuilder::response(&request, code, None, &tag);
         builder.add(Name::Contact, self.contact());
         for (name, value) in headers {
             builder.add_as(name, value);

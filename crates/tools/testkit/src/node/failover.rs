@@ -42,6 +42,12 @@ impl Node {
             if let Some((node, is_running)) = self.policy.previous {
                 call.leave_node(node, is_running);
             }
+            if self.policy.takes_over_tentatively {
+                call.mark_tentative();
+            }
+            if self.policy.postpones_takeovers {
+                call.mark_postponed(now.mono);
+            }
             call.adopt_audio(now, None);
             call.take_over(&cx, now, silent_for);
             self.calls.push(call);

@@ -59,6 +59,10 @@ pub struct SimulatedNodeConditions {
     pub nat: Option<(SocketAddr, u64)>,
     /// The number of the node that calls are taken over from, and whether it still runs.
     pub previous: Option<(u64, bool)>,
+    /// A takeover is given back if a party does not follow.
+    pub takes_over_tentatively: bool,
+    /// A takeover has waited for the parties, because the former node may still run.
+    pub postpones_takeovers: bool,
     /// Addresses that cannot be reached.
     pub unreachable: Vec<SocketAddr>,
     /// The transport on which messages above 1,300 bytes are silently lost.
