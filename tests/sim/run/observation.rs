@@ -14,6 +14,8 @@ pub(super) struct Membership {
     version: Option<u64>,
     leader: Option<usize>,
     voters: BTreeSet<usize>,
+    /// The voters, including removed ones whose seats are kept for their successors.
+    seats: usize,
     draining: BTreeSet<usize>,
     shard_holders: Rc<Vec<[Option<usize>; 2]>>,
 }
@@ -54,6 +56,7 @@ impl Run<'_> {
         let voters: BTreeSet<usize> = newest.tables.voters().iter().filter_map(|id| places.get(id).copied()).collect();
         if !voters.is_empty() {
             self.membership.voters = voters;
+            self.membership.seats = newest.tables.voters().len();
         }
         if let Some(leader) = self.fleet.leader() {
             self.membership.leader = Some(self.fleet.place(&leader));
@@ -95,7 +98,8 @@ impl Run<'_> {
     /// Whether the node's links to a majority of the voters have worked for this time.
     fn reaches_majority(&self, node: usize, time: Duration) -> bool {
         let voters = &self.membership.voters;
-        2 * voters.iter().filter(|voter| self.has_worked(Link { from: node, to: **voter }, time)).count() > voters.len()
+        let reached = voters.iter().filter(|voter| self.has_worked(Link { from: node, to: **voter }, time)).count();
+        2 * reached > self.membership.seats
     }
 
     /// A node that may have been fenced can join again only through the leader.

@@ -20,7 +20,7 @@ pub const VOTER_REPLACEMENT_DELAY: Duration = Duration::from_secs(300);
 /// `live` are the reachable nodes that have the log. Only they are promoted, and they must form a quorum of both the
 /// current and the next set. `gone_for` returns how long a node has been fenced, if it is. A voter that was removed, or
 /// fenced for [`VOTER_REPLACEMENT_DELAY`], is replaced if there is a candidate; two such voters out of five are dropped
-/// if there is none. A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never
+/// if there is none. A removed voter's seat is kept for a learner that is catching up. A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never
 /// promoted.
 #[must_use]
 pub fn voters(
@@ -62,8 +62,9 @@ impl VoterSelection<'_> {
         if seats < wanted {
             return self.resized((seats + 1) | 1);
         }
-        let removed = self.lost.iter().any(|voter| self.cluster.member(*voter).is_none());
-        if seats > wanted && (removed || self.lost.len() > 1 || seats % 2 == 0 || seats > 5) {
+        let removed = self.lost.iter().filter(|voter| self.cluster.member(**voter).is_none()).count();
+        let has_surplus_seat = removed > self.count_future_candidates();
+        if seats > wanted && (has_surplus_seat || self.lost.len() > 1 || seats % 2 == 0 || seats > 5) {
             return self.resized(seats - 1 - seats % 2);
         }
         self.improved()
@@ -79,6 +80,12 @@ impl VoterSelection<'_> {
             3.. => 3,
             _ => 1,
         }
+    }
+
+    /// The learners that cannot be promoted yet, typically because they are still receiving the tables.
+    fn count_future_candidates(&self) -> usize {
+        let learners = self.cluster.members().values().filter(|member| !self.current.contains(&member.id));
+        learners.filter(|member| member.liveness != Liveness::Draining).count()
     }
 
     /// Voters by site.

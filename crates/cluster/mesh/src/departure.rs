@@ -123,7 +123,14 @@ fn next_voters(
     live: &BTreeSet<NodeId>,
     leaving: NodeId,
 ) -> Option<BTreeSet<NodeId>> {
-    voters(&cluster.without(leaving), current, live, |_| None)
+    let mut remaining = cluster.without(leaving);
+    // The seat cannot be kept for a learner that is down.
+    for node in cluster.members().keys() {
+        if !current.contains(node) && !live.contains(node) {
+            remaining = remaining.without(*node);
+        }
+    }
+    voters(&remaining, current, live, |_| None)
 }
 
 #[cfg(test)]

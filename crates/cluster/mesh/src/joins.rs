@@ -2,7 +2,6 @@
 
 use crate::authorisation::{check_certificate, check_protocol};
 use crate::core::{SharedState, count_refused};
-use crate::departure::give_vote_on;
 use crate::proto::join_reply::Answer;
 use crate::proto::{Identity, JoinRequest, Joined, Leader, Neighbour, Reason, Refused};
 use placement::{ChangeRejectReason, ClusterChange, ClusterChangeOutcome, Liveness, Member};
@@ -94,17 +93,13 @@ async fn make_way(core: &SharedState, newcomer: &Member) -> Result<(), Refused> 
     if former.liveness != Liveness::Fenced || cluster.shards().iter().any(|shard| shard.owner == Some(former.id)) {
         return Err(not_now("other nodes have taken over its shards"));
     }
-    match give_vote_on(core, former.id).await {
-        Ok(true) => {}
-        Ok(false) => return Err(not_now("another node can take its vote")),
-        Err(error) => return Err(refuse(Reason::NotNow, error.to_string())),
-    }
     match core.tables.change_cluster(ClusterChange::Remove(former.id)).await {
         Ok(ClusterChangeOutcome::Done { .. }) => {
             tracing::warn!(node = former.id, name = %former.name, "cluster: a node returned without its disk and joins as a new member");
-            // Otherwise Raft messages for the old member would reach the new one at the same address, interleaved with
-            // its own.
-            if let Err(error) = core.tables.remove_learner(former.id).await {
+            // A voter's seat stays empty until the new member has the tables, so that changes still reach two disks.
+            if !core.tables.voters().contains(&former.id)
+                && let Err(error) = core.tables.remove_learner(former.id).await
+            {
                 tracing::warn!(node = former.id, %error, "cluster: failed to stop Raft replication to a removed node; it will be stopped shortly");
             }
             Ok(())

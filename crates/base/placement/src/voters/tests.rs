@@ -108,6 +108,13 @@ fn a_removed_voter_is_replaced_at_once() {
 }
 
 #[test]
+fn removed_voters_seat_is_kept_for_a_member_that_is_catching_up() {
+    let mut cluster = cluster(&["a", "b", "c", "c"]);
+    make(&mut cluster, &ClusterChange::Remove(3));
+    assert_eq!(voters(&cluster, &set(&[1, 2, 3]), &set(&[1, 2]), |_| None), None);
+}
+
+#[test]
 fn three_voters_become_one_in_a_two_node_cluster() {
     let mut cluster = cluster(&["a", "b", "c"]);
     make(&mut cluster, &ClusterChange::Remove(3));
