@@ -3087,6 +3087,46 @@ pub mod transfer_leader_reply {
         LogBehind(super::RaftLogBehind),
     }
 }
+/// Call 6: asked by a starting node before it stands for election, and by the sender of a snapshot. A node that answers
+/// also reads snapshots in gzip. Since protocol 23.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogStatusRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogStatusReply {
+    /// The term of the node's vote.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// Its last applied entry; absent if it has no usable tables.
+    #[prost(message, optional, tag = "2")]
+    pub applied: ::core::option::Option<RaftLogId>,
+}
+/// Call 7: a node that is behind, and has no leader, asks a member to send it a snapshot. The reply is RaftAccepted.
+/// Since protocol 23.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotWantedRequest {
+    /// The term for the vote of the SnapshotRequest.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+}
+/// Call 8: the leader is about to commit an import. The reply is RaftAccepted, once the recipient has written the rows.
+/// Since protocol 23.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrepareCommitRequest {
+    /// The two parts of the import's ID.
+    #[prost(uint64, tag = "1")]
+    pub import_process: u64,
+    #[prost(uint64, tag = "2")]
+    pub import_number: u64,
+    /// The number of its chunks.
+    #[prost(uint32, tag = "3")]
+    pub pieces: u32,
+    /// The revision that it changes.
+    #[prost(uint64, tag = "4")]
+    pub base: u64,
+    /// The index up to which the recipient must have applied the log first.
+    #[prost(uint64, tag = "5")]
+    pub applied: u64,
+}
 /// The recipient no longer has the sender's vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftVoteChanged {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
-use raft_store::{ReplyFuture, RpcKind, Transport, UnreachableError};
+use raft_store::{MessageClass, ReplyFuture, RpcKind, Transport, UnreachableError};
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
@@ -56,14 +56,17 @@ pub(crate) struct LocalIdentity {
 
 pub(crate) type GrpcClient = MeshClient<Channel>;
 
-/// Selects one of the two connections to a node. Separate streams would not suffice, because they share TCP's send
+/// Selects one of the connections to a node. Separate streams would not suffice, because they share TCP's send
 /// buffer and wait for each other's retransmissions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TrafficClass {
     /// Everything that calls or failure detection wait for.
     Urgent,
-    /// Stored data: Raft snapshots, imports, recordings, the CDR history and events.
+    /// Stored data: Raft snapshots, recordings, the CDR history and events.
     Bulk,
+    /// Imports and other large Raft entries, opened on first use. Urgent entries follow them in the log, so they must
+    /// not wait behind stored data.
+    LargeEntries,
 }
 
 /// All connections of this node.
@@ -237,7 +240,7 @@ impl Connections {
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
     pub(crate) fn reset_bulk(&self, node: NodeId) {
-        self.connections.lock().retain(|(to, _, traffic), _| (*to, *traffic) != (node, TrafficClass::Bulk));
+        self.connections.lock().retain(|(to, _, traffic), _| *to != node || *traffic == TrafficClass::Urgent);
     }
 
     /// The connection to a node, at its known address or else at the given one.
@@ -370,16 +373,35 @@ impl Transport for RaftTransport {
         self.0.protocols.lock().get(&to).copied().unwrap_or(0)
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RpcKind, body: Bytes, timeout: Duration) -> ReplyFuture {
-        // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
-        let is_bulk = call == RpcKind::Snapshot || body.len() > HTTP2_FRAME_BYTES as usize;
-        let connection = self.0.to(to, address, if is_bulk { TrafficClass::Bulk } else { TrafficClass::Urgent });
+    fn wait_until_ready(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {
+            // The sender outlives this wait.
+            let _ = self.0.watch_me().wait_for(|me| !me.cluster.is_empty()).await;
+        })
+    }
+
+    fn call(
+        &self,
+        to: NodeId,
+        address: &str,
+        call: RpcKind,
+        class: MessageClass,
+        body: Bytes,
+        timeout: Duration,
+    ) -> ReplyFuture {
+        let traffic = match class {
+            MessageClass::Urgent => TrafficClass::Urgent,
+            MessageClass::Chunks => TrafficClass::LargeEntries,
+            MessageClass::Snapshot => TrafficClass::Bulk,
+        };
+        let connection = self.0.to(to, address, traffic);
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body, to };
         Box::pin(async move {
             let mut connection = connection.map_err(|error| UnreachableError(error.to_string()))?;
             let asked = tokio::time::timeout(timeout, connection.client.raft(request)).await;
             match asked {
                 Ok(Ok(reply)) => Ok(reply.into_inner().body),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Ok(Bytes::new()),
                 Ok(Err(status)) => Err(UnreachableError(format!("node {to}: {}", connection.explain(&status)))),
                 Err(_) => Err(UnreachableError(format!("node {to} did not answer within {timeout:?}"))),
             }

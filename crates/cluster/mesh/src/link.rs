@@ -69,7 +69,7 @@ impl PeerLink {
     pub(crate) fn reserve_rpc(&self, traffic: TrafficClass) -> Result<OwnedSemaphorePermit, Error> {
         let (permits, queue) = match traffic {
             TrafficClass::Urgent => (&self.urgent_rpcs, "mesh_asks"),
-            TrafficClass::Bulk => (&self.bulk_rpcs, "mesh_bulk"),
+            TrafficClass::Bulk | TrafficClass::LargeEntries => (&self.bulk_rpcs, "mesh_bulk"),
         };
         Arc::clone(permits).try_acquire_owned().map_err(|_| {
             metrics::counter!("tandem_queue_full_total", "queue" => queue).increment(1);

@@ -1,16 +1,16 @@
 //! Chunks of a [`schema::Change`] as JSON and a [`RateBlockWriter`], each staged on every node by its own log entry.
 //!
 //! Chunks are compressed if all members support it: rows of one table are similar and shrink to a fifth, and each node
-//! writes a chunk twice, to its log and to staging. A chunk with a very long row is split into parts, so that every log
-//! entry fits in a message.
+//! writes a chunk twice, to its log and to staging. Each is split into parts, so that no log entry takes long on a
+//! slow link.
 
 use crate::TableStoreError;
 use crate::limits;
 use crate::priority::{LowThreadPriorityGuard, give_way};
 use crate::rate_block::RateBlockWriter;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
 use placement::Cluster;
 use schema::{Row, RowKey, VersionGate};
 use serde::Serialize;
@@ -38,8 +38,8 @@ const _: () = assert!(limits::MAX_ROW_BYTES < MAX_IMPORT_CHUNK_JSON_BYTES, "a ro
 /// The first byte of a part of a split chunk if more parts follow. The last part starts with `CHUNK_LAST_PART_TAG`.
 const CHUNK_MORE_PARTS_TAG: u8 = 2;
 const CHUNK_LAST_PART_TAG: u8 = 3;
-/// The maximum size of one part of a split chunk, in bytes.
-const MAX_IMPORT_CHUNK_PART_BYTES: usize = 384 << 10;
+/// The maximum size of one part of a split chunk, in bytes: 90 ms at 3 Mbit/s.
+const MAX_IMPORT_CHUNK_PART_BYTES: usize = 32 << 10;
 
 /// The chunk encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,7 +77,9 @@ impl ImportChunkEncoding {
         if self != Self::Cut || whole.len() <= MAX_IMPORT_CHUNK_PART_BYTES {
             return VecDeque::from([whole]);
         }
-        let parts = whole.chunks(MAX_IMPORT_CHUNK_PART_BYTES);
+        // Parts of equal size have comparable delays, by which they are paced.
+        let count = whole.len().div_ceil(MAX_IMPORT_CHUNK_PART_BYTES);
+        let parts = whole.chunks(whole.len().div_ceil(count));
         let last = parts.len() - 1;
         let marked = |(at, part): (usize, &[u8])| {
             [&[if at == last { CHUNK_LAST_PART_TAG } else { CHUNK_MORE_PARTS_TAG }], part].concat().into()
@@ -214,8 +216,8 @@ impl<I: Iterator<Item = Row>> Iterator for RowChunker<I> {
     }
 }
 
-/// The most chunks of an import in flight at once. Several are needed to cover the latency between distant sites.
-pub(crate) const MAX_IMPORT_CHUNKS_IN_FLIGHT: usize = 24;
+/// The most chunks of an import in flight at once. [`crate::pacing`] admits fewer on a slow link.
+pub(crate) const MAX_IMPORT_CHUNKS_IN_FLIGHT: usize = 48;
 /// The interval between the chunks of an import, which leaves CPU time for calls.
 const IMPORT_CHUNK_INTERVAL: Duration = Duration::from_millis(8);
 
@@ -258,14 +260,16 @@ fn written(
     .boxed()
 }
 
-/// Yields `items` at least [`IMPORT_CHUNK_INTERVAL`] apart.
-fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'static) -> BoxStream<'static, T> {
+/// Yields the chunks at least [`IMPORT_CHUNK_INTERVAL`] apart. The parts of one follow each other at once.
+fn paced(parts: BoxStream<'static, StagedChunkResult>) -> BoxStream<'static, StagedChunkResult> {
     let mut pace = tokio::time::interval(IMPORT_CHUNK_INTERVAL);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    stream::unfold((items, pace), |(mut items, mut pace)| async move {
-        let item = items.next().await?;
-        pace.tick().await;
-        Some((item, (items, pace)))
+    stream::unfold((parts, pace), |(mut parts, mut pace)| async move {
+        let part = parts.next().await?;
+        if part.as_ref().is_ok_and(|part| part.body.first() != Some(&CHUNK_MORE_PARTS_TAG)) {
+            pace.tick().await;
+        }
+        Some((part, (parts, pace)))
     })
     .boxed()
 }
@@ -397,7 +401,9 @@ mod tests {
     #[tokio::test]
     async fn chunks_are_paced() {
         let began = tokio::time::Instant::now();
-        let items: Vec<u32> = paced(stream::iter(0..5)).collect().await;
+        let chunk = |number| Ok(StagedChunk { number, body: Bytes::from_static(b"{}"), rows: 1 });
+        let chunks = paced(stream::iter(0..5).map(chunk).boxed());
+        let items: Vec<u32> = chunks.map(|chunk| chunk.expect("a chunk").number).collect().await;
         assert_eq!(items, [0, 1, 2, 3, 4]);
         assert!(began.elapsed() >= IMPORT_CHUNK_INTERVAL * 4, "{:?}", began.elapsed());
     }

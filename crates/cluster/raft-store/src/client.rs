@@ -8,7 +8,8 @@ use crate::leader_op::LeaderOp;
 use crate::outcome::{ReplyFromLeader, RequestOutcome, RequestResult};
 use crate::raft::{read_message, write_message};
 use crate::shared::SharedState;
-use crate::{IdempotencyKey, RpcKind, leader};
+use crate::transport::extend_timeout;
+use crate::{IdempotencyKey, MessageClass, RpcKind, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use placement::NodeId;
@@ -20,6 +21,9 @@ use tokio::time::Instant;
 
 /// How long a request is retried while there is no sign of a Raft leader.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same once a part of an import is staged, so that it survives an outage. It must be shorter than the time after
+/// which the leader discards a stalled import.
+const IMPORT_INTERRUPTION_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum wait for a leader that reports the request as pending.
 const PENDING_LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
@@ -62,7 +66,8 @@ pub(crate) fn ask_as(
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
         let began = Instant::now();
-        let mut deadline = began + NO_LEADER_TIMEOUT;
+        let patience = if ask.continues_import() { IMPORT_INTERRUPTION_TIMEOUT } else { NO_LEADER_TIMEOUT };
+        let mut deadline = began + patience;
         let mut question = PendingLeaderRequest { id, ask: Arc::new(ask), place, encoded: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
@@ -77,7 +82,7 @@ pub(crate) fn ask_as(
                     return Ok(reply.outcome);
                 }
                 Err(error @ TableStoreError::Pending) => {
-                    deadline = (Instant::now() + NO_LEADER_TIMEOUT).min(began + PENDING_LEADER_REQUEST_TIMEOUT);
+                    deadline = (Instant::now() + patience).min(began + PENDING_LEADER_REQUEST_TIMEOUT);
                     error
                 }
                 // Retry: another node may be the leader, or this one may soon be.
@@ -124,16 +129,17 @@ async fn forward(
         Some((_, request)) => request,
         None => write(shared, question.id, &question.ask, encoding).await?,
     };
+    let has_chunk = matches!(*question.ask, LeaderOp::Stage { .. });
     match &question.encoded.insert((encoding, request)).1 {
-        EncodedRequest::Whole(body) => call(shared, leader, address, body.clone()).await,
-        EncodedRequest::Parts(_) if question.pending => {
+        _ if question.pending => {
             let again = write_message(&LeaderRequestFrame::Again { id: question.id }, encoding)?;
-            call(shared, leader, address, again).await
+            call(shared, leader, address, again, false).await
         }
+        EncodedRequest::Whole(body) => call(shared, leader, address, body.clone(), has_chunk).await,
         EncodedRequest::Parts(parts) => {
             let mut answer = Err(TableStoreError::NoQuorum("nothing was sent".into()));
             for part in parts {
-                answer = call(shared, leader, address, part.clone()).await;
+                answer = call(shared, leader, address, part.clone(), true).await;
                 if answer.is_err() {
                     break;
                 }
@@ -163,12 +169,14 @@ async fn call(
     leader: NodeId,
     address: &str,
     body: Bytes,
+    has_chunk: bool,
 ) -> Result<ReplyFromLeader, TableStoreError> {
-    let answer = shared.core.transport.call(leader, address, RpcKind::Forward, body, LEADER_REQUEST_ATTEMPT_TIMEOUT);
+    let timeout = extend_timeout(LEADER_REQUEST_ATTEMPT_TIMEOUT, &body);
+    let class = MessageClass::of(&body, has_chunk);
+    let answer = shared.core.transport.call(leader, address, RpcKind::Forward, class, body, timeout);
     let away =
         |what| TableStoreError::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
-    let answer =
-        tokio::time::timeout(LEADER_REQUEST_ATTEMPT_TIMEOUT, answer).await.map_err(|_| away("in time".to_owned()))?;
+    let answer = tokio::time::timeout(timeout, answer).await.map_err(|_| away("in time".to_owned()))?;
     let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
     let answer: Result<ReplyFromLeader, TableStoreError> = read_message(bytes).map_err(TableStoreError::Fault)?;
     match answer {

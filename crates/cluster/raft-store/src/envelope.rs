@@ -15,7 +15,9 @@ use proto::BodyEncoding;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Maximum bytes per message.
+/// The usual bytes per message, which a lossy link between continents delivers within a second.
+const REQUEST_PART_BYTES: usize = 128 << 10;
+/// Maximum bytes per message, for a request that would otherwise have too many parts.
 const MAX_REQUEST_PART_BYTES: usize = 768 << 10;
 /// The most split requests that the leader reassembles at once. A new one evicts the oldest.
 const MAX_PARTIAL_REQUESTS: usize = 4;
@@ -48,15 +50,17 @@ pub(crate) enum EncodedRequest {
 impl EncodedRequest {
     pub(crate) fn write(id: RequestId, ask: &LeaderOp, encoding: BodyEncoding) -> Result<Self, TableStoreError> {
         let body = write_message(&LeaderRequestFrame::Whole { id, ask: Box::new(ask.clone()) }, encoding)?;
-        if body.len() <= MAX_REQUEST_PART_BYTES {
+        if body.len() <= REQUEST_PART_BYTES {
             return Ok(Self::Whole(body));
         }
-        let of = u32::try_from(body.len().div_ceil(MAX_REQUEST_PART_BYTES)).unwrap_or(u32::MAX);
+        let part_bytes =
+            body.len().div_ceil(MAX_PARTS_PER_REQUEST as usize).clamp(REQUEST_PART_BYTES, MAX_REQUEST_PART_BYTES);
+        let of = u32::try_from(body.len().div_ceil(part_bytes)).unwrap_or(u32::MAX);
         if of > MAX_PARTS_PER_REQUEST {
             let what = format!("{} MB is too large for one change; use `tandem import`", body.len() >> 20);
             return Err(TableStoreError::Fault(what));
         }
-        let parts = (0..of).zip(body.chunks(MAX_REQUEST_PART_BYTES));
+        let parts = (0..of).zip(body.chunks(part_bytes));
         parts
             .map(|(number, part)| {
                 write_message(&LeaderRequestFrame::Part { id, number, of, data: body.slice_ref(part) }, encoding)

@@ -57,7 +57,7 @@ impl Tables {
         if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(has_password) {
             tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
         }
-        let shared = Arc::new(SharedState::new(options, replica, transport, identity::read(&engine)?));
+        let shared = SharedState::new(options, replica, transport, identity::read(&engine)?);
         Ok((Self::new(shared.clone()), Handle { side: SideHandle::new(shared.clone()), shared }))
     }
 

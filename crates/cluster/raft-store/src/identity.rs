@@ -118,11 +118,7 @@ async fn keep(
 ) -> Result<(), TableStoreError> {
     batch.put(ColumnFamilyId::Meta, IDENTITY_KEY, store::encode(&identity)?);
     let replica = Arc::clone(&shared.core.replica);
-    blocking(&shared.core.replica, move || {
-        replica.engine.write(batch, true)?;
-        replica.reload()
-    })
-    .await?;
+    blocking(&shared.core.replica, move || replica.write_and_reload(batch)).await?;
     *shared.identity.lock() = Some(identity);
     Ok(())
 }

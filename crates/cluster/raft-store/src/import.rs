@@ -4,10 +4,16 @@ use crate::chunk::{MAX_IMPORT_CHUNKS_IN_FLIGHT, RowChunker, StagedChunk, sent};
 use crate::command::RequestId;
 use crate::leader_op::LeaderOp;
 use crate::outcome::RequestOutcome;
+use crate::pacing::DelayWindow;
 use crate::{Authorship, Handle, Revision, TableStoreError, client};
 use futures_util::StreamExt;
 use schema::{Row, RowKey};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long chunks may queue on their way to the leader and there. It is well within the timeout of a request, so
+/// that none is sent twice.
+const UPLOAD_QUEUEING_ALLOWANCE: Duration = Duration::from_millis(500);
 
 /// How an import treats existing rows.
 #[derive(Clone, Debug, Default)]
@@ -72,9 +78,12 @@ impl Handle {
         progress: &mut (impl FnMut(ImportProgress) + Send),
     ) -> Result<(u32, u64), TableStoreError> {
         let pieces = RowChunker::new(batches.flatten(), delete, &self.cluster());
+        let window = &DelayWindow::new(UPLOAD_QUEUEING_ALLOWANCE);
         let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
             let StagedChunk { number: piece, body, rows } = piece?;
+            let permit = window.admit(body.len()).await;
             client::ask(&self.shared, LeaderOp::Stage { import, piece, body }, None).await?;
+            permit.record_delivery();
             Ok::<_, TableStoreError>(rows)
         });
         let mut under_way = asks.buffer_unordered(MAX_IMPORT_CHUNKS_IN_FLIGHT);

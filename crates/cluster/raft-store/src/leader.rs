@@ -8,7 +8,9 @@ use crate::leader_op::LeaderOp;
 use crate::limits::MAX_ENTRY_BYTES;
 use crate::outcome::{ReplyFromLeader, RequestOutcome};
 use crate::plan::{PlannedChange, PlannedRevision, ProposalBatchPlan, plan};
+use crate::preparation;
 use crate::raft::RaftInstance;
+use crate::replica::StagedRevision;
 use crate::shared::{ActorMessage, QueuedProposal, ReplySlot, Request, SharedState};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -17,15 +19,19 @@ use placement::ClusterChange;
 use schema::{Change, VersionGate};
 use side_state::SideCommand as _;
 use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::ConcurrencyPermit;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// How long a requester waits before it gets a "pending" reply.
 const PENDING_REPLY_DELAY: Duration = Duration::from_secs(2);
 /// Timeout for a quorum to confirm this node's leadership.
 const LEADERSHIP_CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the result of a slow request is kept for a requester that was told to ask again.
+const SLOW_RESULT_RETENTION: Duration = Duration::from_secs(10);
 /// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
 const MAX_PROPOSAL_BATCH_ATTEMPTS: usize = 8;
 
@@ -41,15 +47,17 @@ pub(crate) fn serve(
         let work = async {
             if ask.is_revision() {
                 queued(shared, id, ask, place).await
-            } else {
+            } else if matches!(*ask, LeaderOp::ReadIndex) {
                 direct(shared, &running, id, &ask).await
+            } else {
+                direct_once(shared, &running, id, ask).await
             }
         };
         in_time(&running, work).await
     })
 }
 
-/// Handles a requester's repeated query for the result of a request that is already queued.
+/// Handles a requester's repeated query for the result of a request that is already being executed.
 pub(crate) async fn again(shared: &SharedState, id: RequestId) -> Result<ReplyFromLeader, TableStoreError> {
     let running = shared.running().map_err(TableStoreError::for_wire)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
@@ -107,6 +115,43 @@ async fn queued(
     wait(answer).await
 }
 
+/// Executes a request that needs no planning, in a task that outlives the requester's attempt. A retry waits for the
+/// same result, so that a congested log does not get the request again.
+async fn direct_once(
+    shared: &SharedState,
+    running: &Arc<RaftInstance>,
+    id: RequestId,
+    ask: Arc<LeaderOp>,
+) -> Result<ReplyFromLeader, TableStoreError> {
+    let shared = shared.myself.upgrade().ok_or(TableStoreError::Stopped)?;
+    let (to, answer) = watch::channel(None);
+    let earlier = match shared.waiting.lock().entry(id) {
+        Entry::Occupied(earlier) => Some(earlier.get().clone()),
+        Entry::Vacant(free) => {
+            free.insert(answer.clone());
+            None
+        }
+    };
+    if let Some(earlier) = earlier {
+        return wait(earlier).await;
+    }
+    let running = Arc::clone(running);
+    let began = Instant::now();
+    tokio::spawn(async move {
+        let result = direct(&shared, &running, id, &ask).await;
+        drop(running);
+        if result.is_ok() && began.elapsed() >= PENDING_REPLY_DELAY {
+            to.send_replace(Some(result));
+            tokio::time::sleep(SLOW_RESULT_RETENTION).await;
+            shared.waiting.lock().remove(&id);
+        } else {
+            shared.waiting.lock().remove(&id);
+            to.send_replace(Some(result));
+        }
+    });
+    wait(answer).await
+}
+
 async fn direct(
     shared: &SharedState,
     running: &RaftInstance,
@@ -127,7 +172,9 @@ async fn direct(
             admit(shared, change).await?;
             write(Command::Cluster { id, change: change.clone() }).await
         }
-        LeaderOp::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await.map(done),
+        LeaderOp::Stage { import, piece, body } => {
+            stage(shared, running, *import, *piece, body.clone()).await.map(done)
+        }
         LeaderOp::Discard { import } => write(Command::Discard { import: *import }).await,
         LeaderOp::ReadIndex => running.read_index().await.map(done),
         LeaderOp::AddLearner { node, address } => running.add_learner(*node, address.clone()).await.map(done),
@@ -160,12 +207,23 @@ async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), Table
     .await
 }
 
-async fn stage(running: &RaftInstance, import: RequestId, piece: u32, body: Bytes) -> Result<u64, TableStoreError> {
+/// Appends a chunk when the links have room for it, and returns its index once the members have stored it.
+async fn stage(
+    shared: &SharedState,
+    running: &RaftInstance,
+    import: RequestId,
+    piece: u32,
+    body: Bytes,
+) -> Result<u64, TableStoreError> {
     // An entry too large to replicate would block all later commits.
     let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= MAX_ENTRY_BYTES);
     let length =
         length.ok_or_else(|| TableStoreError::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
-    running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
+    let permit = shared.pacer.window.admit(body.len()).await;
+    let (index, _) = running.write(Command::Stage { import, piece, length, body }).await?;
+    shared.pacer.wait_for_members(shared.core.leadership.subscribe(), index).await;
+    permit.record_delivery();
+    Ok(index)
 }
 
 /// Commits the revisions of a batch and replies to each request.
@@ -253,6 +311,7 @@ async fn commit_staged(
     let (id, info) = (revision.id, revision.info.clone());
     let written = async {
         let pieces = staged + stage_all(shared, running, (import, staged), rows).await?;
+        preparation::prepare_everywhere(shared, StagedRevision { import, pieces, base }).await;
         running.write(Command::CommitStaged { id, import, pieces, base, info }).await
     };
     let written = written.await;
@@ -278,7 +337,7 @@ async fn stage_all(
     sent(pieces, replica.engine.blocks())
         .map(|piece| async move {
             let StagedChunk { number, body, .. } = piece?;
-            stage(running, import, first + number, body).await
+            stage(shared, running, import, first + number, body).await
         })
         .buffer_unordered(MAX_IMPORT_CHUNKS_IN_FLIGHT)
         .try_fold(0, |count, _| async move { Ok(count + 1) })

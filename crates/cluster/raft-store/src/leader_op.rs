@@ -89,6 +89,11 @@ impl LeaderOp {
         matches!(self, Self::Rollback { .. } | Self::Commit { .. } | Self::Propose { rebase: Some(_), .. })
     }
 
+    /// Whether earlier chunks of the same import are already staged.
+    pub(crate) const fn continues_import(&self) -> bool {
+        matches!(self, Self::Stage { piece: 1.., .. } | Self::Commit { pieces: 2.., .. })
+    }
+
     /// The account of the customer that makes the request; `None` for the provider.
     pub(crate) fn customer(&self) -> Option<&str> {
         let Self::Edit(request) = self else { return None };

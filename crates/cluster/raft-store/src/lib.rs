@@ -26,7 +26,9 @@ mod legacy_json;
 mod limits;
 mod lost_updates;
 mod outcome;
+mod pacing;
 mod plan;
+mod preparation;
 mod priority;
 mod proposal;
 mod publisher;
@@ -60,7 +62,7 @@ pub use schema::revision::{Authorship, Revision, TableStoreError};
 pub use shared::ActorMessage;
 pub use side_state::AccessBackup;
 pub use tables_digest::TablesDigest;
-pub use transport::{ReplyFuture, RpcKind, StandaloneTransport, Transport, UnreachableError};
+pub use transport::{MessageClass, ReplyFuture, RpcKind, StandaloneTransport, Transport, UnreachableError};
 
 use placement::{Liveness, Member, PROTOCOL_VERSION};
 use std::path::PathBuf;

@@ -24,7 +24,7 @@ use std::time::SystemTime;
 
 /// The most rows and keys in one log entry. A change with more, or with too many bytes, is staged in chunks first.
 const MAX_INLINE_CHANGE_ROWS: usize = 1000;
-const MAX_INLINE_CHANGE_BYTES: usize = 256 << 10;
+const MAX_INLINE_CHANGE_BYTES: usize = 64 << 10;
 
 /// Maximum diff lines and bytes in a reply. A large diff is never read in full, and messages must stay under 4 MB.
 const MAX_DIFF_LINES: usize = 10_000;

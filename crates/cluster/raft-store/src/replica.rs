@@ -5,13 +5,15 @@
 
 mod apply;
 mod imports;
+mod prepared;
 mod reply_cache;
 mod snapshot;
 pub(crate) mod spool;
 
 pub(crate) use apply::LogPayload;
 pub(crate) use imports::{filled, heads};
-pub(crate) use snapshot::{OutgoingSnapshot, ReceivedSnapshot, remove};
+pub(crate) use prepared::StagedRevision;
+pub(crate) use snapshot::{OutgoingSnapshot, ReceivedSnapshot, SnapshotEncoding, remove};
 
 use crate::Options;
 use crate::Revision;
@@ -25,6 +27,7 @@ use crate::tables_digest::{DigestHistory, RowsDigest, TablesDigest};
 use imports::OpenImports;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use placement::{Cluster, NodeId};
+use prepared::PreparedRevision;
 use reply_cache::ReplyCache;
 use routing::View;
 use schema::{Change, Tables};
@@ -61,6 +64,7 @@ pub(crate) struct Replica {
     whole: AtomicBool,
     summary: Mutex<ReplicaSummary>,
     state: Mutex<ReplicaState>,
+    prepared: Mutex<Option<PreparedRevision>>,
     kept: u64,
 }
 
@@ -109,7 +113,8 @@ impl Replica {
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(ColumnFamilyId::Meta, RESYNC_REASON_KEY)?.is_none());
         let (listeners, state) = (RwLock::default(), Mutex::new(state));
-        let replica = Self { engine, publisher, listeners, side, applied, past, whole, summary, state, kept };
+        let prepared = Mutex::default();
+        let replica = Self { engine, publisher, listeners, side, applied, past, whole, summary, state, prepared, kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -117,6 +122,20 @@ impl Replica {
     /// Reloads the state after the store was reopened, and publishes it if it differs.
     pub(crate) fn reload(&self) -> Result<(), TableStoreError> {
         let mut state = self.state.lock();
+        // Loading rolls back its rows.
+        *self.prepared.lock() = None;
+        self.load_into(&mut state)
+    }
+
+    /// Writes and syncs a batch that changes the state outside the log, and publishes the result. Blocks.
+    pub(crate) fn write_and_reload(&self, batch: KeyValueBatch) -> Result<(), TableStoreError> {
+        let mut state = self.state.lock();
+        self.roll_back_prepared(&mut self.prepared.lock())?;
+        self.engine.write(batch, true)?;
+        self.load_into(&mut state)
+    }
+
+    fn load_into(&self, state: &mut ReplicaState) -> Result<(), TableStoreError> {
         let (loaded, history) = ReplicaState::load(&self.engine)?;
         *state = loaded;
         self.side.reload(&*self.engine, state.revision)?;
@@ -128,7 +147,7 @@ impl Replica {
             // A resynchronising node keeps its list of members.
             self.publisher.publish_cluster(&state.cluster);
         }
-        self.settle(&state);
+        self.settle(state);
         Ok(())
     }
 

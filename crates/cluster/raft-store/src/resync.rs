@@ -80,16 +80,21 @@ impl ResyncState {
     }
 }
 
-fn throw_away(replica: &Replica, why: &str) -> Result<(), TableStoreError> {
+/// Saves the tables to a file before they are replaced, and logs where. Blocks.
+pub(crate) fn save_tables(replica: &Replica) {
     match keep(replica) {
         Ok(Some(path)) => {
-            tracing::warn!(path = %path.display(), "tables: saved this node's diverged tables to a file before replacing them")
+            tracing::warn!(path = %path.display(), "tables: saved this node's tables to a file before replacing them")
         }
         Ok(None) => {}
         Err(error) => {
-            tracing::warn!(%error, "tables: failed to save this node's diverged tables to a file before replacing them")
+            tracing::warn!(%error, "tables: failed to save this node's tables to a file before replacing them")
         }
     }
+}
+
+fn throw_away(replica: &Replica, why: &str) -> Result<(), TableStoreError> {
+    save_tables(replica);
     let mut batch = KeyValueBatch::default();
     let families = [
         ColumnFamilyId::Rows,
@@ -102,8 +107,7 @@ fn throw_away(replica: &Replica, why: &str) -> Result<(), TableStoreError> {
     raft::forgetting(&mut batch);
     batch.put(ColumnFamilyId::Meta, HEAD_REVISION_KEY, store::encode(&HeadRevision::default())?);
     batch.put(ColumnFamilyId::Meta, RESYNC_REASON_KEY, why.into());
-    replica.engine.write(batch, true)?;
-    replica.reload()
+    replica.write_and_reload(batch)
 }
 
 /// Saves the tables, including secrets, as a document for `tandem apply`. A node that encrypts its secrets saves a

@@ -6,6 +6,7 @@ use crate::command::RequestId;
 use crate::envelope::RequestAssembler;
 use crate::leader_op::LeaderOp;
 use crate::outcome::ReplyFromLeader;
+use crate::pacing::LogPacer;
 use crate::raft::{RaftContext, RaftInstance};
 use crate::replica::Replica;
 use crate::{DataDirIdentity, LeadershipStatus, Options, Transport, raft_types};
@@ -15,8 +16,8 @@ use ractor::ActorRef;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use supervise::{AccountConcurrencyLimiter, ConcurrencyPermit};
 use tokio::sync::{oneshot, watch};
@@ -47,6 +48,9 @@ pub(crate) struct SharedState {
     /// Pending requests by ID.
     pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<ReplySlot>>>,
     pub(crate) parts: RequestAssembler,
+    pub(crate) pacer: LogPacer,
+    /// For the tasks that outlive a request.
+    pub(crate) myself: Weak<Self>,
     /// Abandoned imports, with the time they were abandoned.
     abandoned: Mutex<BTreeMap<RequestId, Instant>>,
     pub(crate) random: Mutex<StdRng>,
@@ -99,13 +103,15 @@ impl SharedState {
         replica: Arc<Replica>,
         transport: Arc<dyn Transport>,
         identity: Option<DataDirIdentity>,
-    ) -> Self {
+    ) -> Arc<Self> {
         let mut random = options.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
         let process = random.next_u64();
         if options.seed.is_some() {
             raft_types::seed(random.next_u64());
         }
-        Self {
+        Arc::new_cyclic(|myself| Self {
+            pacer: LogPacer::new(),
+            myself: Weak::clone(myself),
             identity: Mutex::new(identity),
             core: RaftContext { replica, transport, leadership: watch::channel(LeadershipStatus::default()).0 },
             running: ArcSwapOption::empty(),
@@ -127,7 +133,7 @@ impl SharedState {
             options: options.clone(),
             process,
             asked: AtomicU64::new(0),
-        }
+        })
     }
 
     pub(crate) fn next_id(&self) -> RequestId {

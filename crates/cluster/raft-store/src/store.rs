@@ -16,7 +16,7 @@ pub(crate) use batch::{ColumnFamilyId, KeyValueBatch};
 pub(crate) use engine::KeyValueEngine;
 pub(crate) use load::{count, load};
 
-pub(crate) use revision::put_revision;
+pub(crate) use revision::{put_rows, roll_back_uncommitted};
 
 use crate::Revision;
 use crate::TableStoreError;
@@ -70,7 +70,13 @@ fn first_content() -> Result<KeyValueBatch, TableStoreError> {
 }
 
 /// Writes the history entry and the head record that commit a revision.
-fn put_head(batch: &mut KeyValueBatch, info: &RevisionInfo, rows: u64, sum: RowsDigest) -> Result<(), TableStoreError> {
+/// Adds the writes that commit a revision to `batch`. `rows` and `sum` describe the tables after it.
+pub(crate) fn put_head(
+    batch: &mut KeyValueBatch,
+    info: &RevisionInfo,
+    rows: u64,
+    sum: RowsDigest,
+) -> Result<(), TableStoreError> {
     batch.put(ColumnFamilyId::History, info.revision.to_be_bytes(), encode(info)?);
     batch.put(ColumnFamilyId::Meta, HEAD_REVISION_KEY, encode(&HeadRevision::new(info.revision, rows, sum))?);
     Ok(())

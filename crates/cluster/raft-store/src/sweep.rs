@@ -1,8 +1,10 @@
 //! Discards uncommitted imports: those that this node has abandoned and, on the leader, those that have stalled.
 
+use crate::blocking::blocking;
 use crate::client;
 use crate::command::{Command, RequestId};
 use crate::leader_op::LeaderOp;
+use crate::replica::Replica;
 use crate::shared::SharedState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +27,7 @@ impl ImportSweeper {
     pub(crate) fn sweep(&mut self, shared: &Arc<SharedState>) {
         let open = shared.core.replica.summary().imports;
         self.discard_abandoned(shared, &open.iter().map(|(import, _)| *import).collect::<Vec<_>>());
+        roll_back_abandoned(&shared.core.replica);
         let Ok(running) = shared.running() else { return };
         if !shared.core.leadership.borrow().me {
             self.seen.clear();
@@ -66,4 +69,18 @@ impl ImportSweeper {
             }
         }));
     }
+}
+
+/// Rolls back, in the background, the rows that were written ahead for an import that has since been discarded.
+fn roll_back_abandoned(replica: &Arc<Replica>) {
+    if !replica.has_abandoned_preparation() {
+        return;
+    }
+    let replica = Arc::clone(replica);
+    tokio::spawn(async move {
+        let writer = Arc::clone(&replica);
+        if let Err(error) = blocking(&replica, move || writer.roll_back_abandoned()).await {
+            tracing::error!(%error, "tables: failed to roll back the rows of an abandoned import");
+        }
+    });
 }

@@ -9,8 +9,10 @@ use schema::{Billing, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The most bytes of payments that one ledger change restores from a backup.
-const PAYMENT_RESTORE_BATCH_BYTES: usize = 1 << 20;
+/// The most bytes of JSON in one log entry of a restore. Urgent entries wait behind it.
+const PAYMENT_RESTORE_BATCH_BYTES: usize = 64 << 10;
+/// The same for recent charges. The ledger remembers their parts by number, so this must never change.
+const RECENT_CHARGES_PART_BYTES: usize = 1 << 20;
 
 /// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -99,7 +101,7 @@ impl LedgerBackup {
     /// The steps that restore `recent` from the backup of `cluster`.
     #[must_use]
     pub fn days_from(&self, cluster: &str) -> Vec<RecoveryStep> {
-        let parts = (0..).zip(portions(self.recent.clone(), PAYMENT_RESTORE_BATCH_BYTES));
+        let parts = (0..).zip(portions(self.recent.clone(), RECENT_CHARGES_PART_BYTES));
         parts.map(|(part, charges)| RecoveryStep::Days { cluster: cluster.to_owned(), part, charges }).collect()
     }
 

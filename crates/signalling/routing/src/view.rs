@@ -567,6 +567,16 @@ impl IndexRebuildScope {
         change.delete.iter().for_each(|key| self.add(key));
     }
 
+    /// Adds everything that another scope affects.
+    pub fn merge(&mut self, other: Self) {
+        for kind in other.kinds {
+            if !self.kinds.contains(&kind) {
+                self.kinds.push(kind);
+            }
+        }
+        self.plans.extend(other.plans);
+    }
+
     /// Adds a row that is written or deleted.
     pub fn add(&mut self, key: &RowKey) {
         if !self.kinds.contains(&key.kind()) {

@@ -3,7 +3,9 @@
 use super::Handle;
 use crate::leader_op::LeaderOp;
 use crate::shared::{ActorMessage, Request};
-use crate::{DataDirIdentity, LeadershipStatus, RpcKind, TableStoreError, TablesDigest, client, identity, leader};
+use crate::{
+    DataDirIdentity, LeadershipStatus, RpcKind, TableStoreError, TablesDigest, client, identity, leader, preparation,
+};
 use bytes::Bytes;
 use placement::{ChangeRejectReason, Cluster, ClusterChange, ClusterChangeOutcome, Member, NodeId};
 use std::collections::BTreeSet;
@@ -74,6 +76,9 @@ impl Handle {
     pub async fn serve(&self, from: NodeId, call: RpcKind, body: Bytes) -> Result<Bytes, TableStoreError> {
         if call == RpcKind::Forward {
             return client::serve(&self.shared, from, body).await;
+        }
+        if call == RpcKind::PrepareCommit {
+            return preparation::serve(&self.shared.core.replica, from, &body).await;
         }
         let taken = self.shared.running()?.take(from, call, body).await;
         if let Err(TableStoreError::Diverged(why)) = &taken {

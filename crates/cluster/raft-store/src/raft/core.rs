@@ -10,6 +10,7 @@ use super::inbox::PeerMessageReceiver;
 use super::log::{self, Log, LogWriterThread};
 use super::machine::{self, StateMachine};
 use super::network::Network;
+use super::startup_check::{self, RequestedSnapshots, StartupCheck};
 use super::timeouts::ELECTION_TIMEOUT_RANGE_MS;
 use super::{EntryId, Members, Raft, Types, Vote};
 use crate::TableStoreError;
@@ -50,7 +51,10 @@ pub(crate) struct RaftInstance {
     pub(crate) me: NodeId,
     raft: Raft,
     log: Log,
-    inbox: PeerMessageReceiver,
+    network: Network,
+    inbox: Arc<PeerMessageReceiver>,
+    startup_check: Option<JoinHandle<()>>,
+    requested_snapshots: RequestedSnapshots,
     writing: Mutex<Option<LogWriterThread>>,
     watching: JoinHandle<()>,
     /// The log entry that started a change of voters (joint consensus), if that change was still incomplete at the last
@@ -76,14 +80,17 @@ impl RaftContext {
             let (log, writing) = Log::open(Arc::clone(&replica.engine))?;
             // The missing entries may add other voters.
             let is_behind = log.is_behind(replica.summary().applied);
-            let config = Arc::new(Config { enable_elect: !is_behind, ..config()? });
             let network = Network { me, replica: Arc::clone(&replica), transport: Arc::clone(&self.transport) };
+            let needs_check = StartupCheck::is_needed(&network);
+            let config = Arc::new(Config { enable_elect: !is_behind && !needs_check, ..config()? });
             let machine = StateMachine(Arc::clone(&replica));
             let raft = Raft::new(me, config, network.clone(), log.clone(), machine).await;
             let raft = raft.map_err(|fatal| TableStoreError::Write(fatal.to_string()))?;
-            let (watched, leadership) = (raft.clone(), self.leadership.clone());
+            let watched = raft.clone();
+            let watched_network = network.clone();
+            let leadership = self.leadership.clone();
             let watching = supervise::spawn(async move {
-                while supervise::catch_panic("raft_status", watch_metrics(&watched, &network, &leadership))
+                while supervise::catch_panic("raft_status", watch_metrics(&watched, &watched_network, &leadership))
                     .await
                     .is_none()
                 {}
@@ -92,15 +99,35 @@ impl RaftContext {
                 tracing::warn!(
                     "tables: this node is missing committed changes and is waiting for the leader; if all other nodes are permanently lost, run `tandem cluster rescue`"
                 );
-            } else if raft.voter_ids().eq([me]) {
+            } else if !needs_check && raft.voter_ids().eq([me]) {
                 // The only voter need not wait for an election timeout. If Raft has already failed, the next request
                 // reports it.
                 let _ = raft.trigger().elect(false).await;
             }
-            let inbox = PeerMessageReceiver::new(replica, log.clone());
-            let writing = Mutex::new(Some(writing));
-            let (halved, given_away) = (Mutex::default(), AtomicU64::new(0));
-            Ok(RaftInstance { me, raft, log, inbox, writing, watching, halved, given_away })
+            let inbox = Arc::new(PeerMessageReceiver::new(replica, log.clone(), needs_check));
+            let mut startup_check = None;
+            if needs_check {
+                let check = StartupCheck {
+                    raft: raft.clone(),
+                    network: network.clone(),
+                    log: log.clone(),
+                    inbox: Arc::clone(&inbox),
+                };
+                startup_check = Some(supervise::spawn(check.run()));
+            }
+            Ok(RaftInstance {
+                me,
+                raft,
+                log,
+                network,
+                inbox,
+                startup_check,
+                requested_snapshots: RequestedSnapshots::default(),
+                writing: Mutex::new(Some(writing)),
+                watching,
+                halved: Mutex::default(),
+                given_away: AtomicU64::new(0),
+            })
         })
     }
 
@@ -319,7 +346,16 @@ impl RaftInstance {
         call: RpcKind,
         body: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, TableStoreError>> {
-        Box::pin(async move { self.inbox.take(&self.raft, from, call, body).await })
+        Box::pin(async move {
+            if call == RpcKind::LogStatus {
+                Ok(startup_check::report_log_status(&self.network, &self.log))
+            } else if call == RpcKind::SnapshotWanted {
+                let has_leader = self.was_just_led() || self.is_confirmed().await;
+                self.requested_snapshots.serve(&self.network, from, &body, has_leader)
+            } else {
+                self.inbox.take(&self.raft, from, call, body).await
+            }
+        })
     }
 
     /// Compacts the log if a few large entries have made it grow.
@@ -378,6 +414,10 @@ impl RaftInstance {
                 tracing::error!(%error, "tables: Raft stopped with an error");
             }
             self.watching.abort();
+            if let Some(check) = &self.startup_check {
+                check.abort();
+            }
+            self.requested_snapshots.cancel_all();
             let writing = self.writing.lock().take();
             if let Some(writing) = writing
                 && self.log.blocks()

@@ -35,6 +35,8 @@ pub(super) struct PeerMessageReceiver {
     led: Mutex<Instant>,
     /// Whether this node is known to be allowed to stand for election. Raft checks that only for its own timeouts.
     may_stand: AtomicBool,
+    /// Whether the [startup check](super::startup_check) still keeps this node from standing.
+    is_checking: AtomicBool,
     incoming: Arc<Mutex<Option<IncomingSnapshot>>>,
 }
 
@@ -58,7 +60,7 @@ enum SnapshotChunkOutcome {
 }
 
 impl PeerMessageReceiver {
-    pub(super) fn new(replica: Arc<Replica>, log: Log) -> Self {
+    pub(super) fn new(replica: Arc<Replica>, log: Log, is_checking: bool) -> Self {
         let now = Instant::now();
         Self {
             replica,
@@ -66,6 +68,7 @@ impl PeerMessageReceiver {
             began: now,
             led: Mutex::new(now),
             may_stand: AtomicBool::new(false),
+            is_checking: AtomicBool::new(is_checking),
             incoming: Arc::default(),
         }
     }
@@ -73,9 +76,25 @@ impl PeerMessageReceiver {
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
     /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
-        if self.led.lock().elapsed() >= LEADERLESS_ABSTAIN_TIMEOUT && raft.voter_ids().nth(1).is_some() {
+        let is_leaderless = self.led.lock().elapsed() >= LEADERLESS_ABSTAIN_TIMEOUT;
+        if is_leaderless && !self.is_checking() && raft.voter_ids().nth(1).is_some() {
             self.allow_election(raft, true);
         }
+    }
+
+    /// Whether the startup check is still needed. A leader's message ends it.
+    pub(super) fn is_checking(&self) -> bool {
+        self.is_checking.load(Ordering::Relaxed)
+    }
+
+    /// Ends the startup check, which has found no newer member. Returns whether that lets this node stand.
+    pub(super) fn end_check(&self, raft: &Raft) -> bool {
+        let was_checking = self.is_checking.swap(false, Ordering::Relaxed);
+        let may_stand = was_checking && !self.log.is_behind(self.replica.summary().applied);
+        if may_stand {
+            raft.runtime_config().elect(true);
+        }
+        may_stand
     }
 
     fn allow_election(&self, raft: &Raft, is_allowed: bool) {
@@ -115,6 +134,7 @@ impl PeerMessageReceiver {
                 let request: AppendEntriesRequest<Types> = messages::read(body).map_err(garbled)?;
                 self.check_history(&request)?;
                 *self.led.lock() = Instant::now();
+                self.is_checking.store(false, Ordering::Relaxed);
                 // While catching up, the log may briefly show an old membership with this node as the only voter. Raft
                 // would elect it immediately.
                 let last = self.log.end().0.max(self.replica.summary().applied);
@@ -151,7 +171,9 @@ impl PeerMessageReceiver {
                 let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
                 messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }
-            RpcKind::Forward => Err(garbled("it is not a Raft message".into())),
+            RpcKind::Forward | RpcKind::LogStatus | RpcKind::SnapshotWanted | RpcKind::PrepareCommit => {
+                Err(garbled("it is not a Raft message".into()))
+            }
         }
     }
 

@@ -92,11 +92,11 @@ fn read_vote(vote: Option<RaftVote>) -> Result<Vote, String> {
     Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }
 
-fn write_id(id: EntryId) -> RaftLogId {
+pub(super) fn write_id(id: EntryId) -> RaftLogId {
     RaftLogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-fn read_id(id: RaftLogId) -> EntryId {
+pub(super) fn read_id(id: RaftLogId) -> EntryId {
     EntryId::new(Vote::new(id.term, id.node).leader_id, id.index)
 }
 

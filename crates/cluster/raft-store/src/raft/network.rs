@@ -1,10 +1,12 @@
 //! Raft's messages to one other node, through the [`Transport`].
 
-use super::machine::{SnapshotSource, on_blocking};
-use super::messages::{self, RpcMessage, SnapshotChunk, SnapshotChunkReply, VoteOrPreVote};
-use super::{EntryId, Types, Vote};
-use crate::replica::{OutgoingSnapshot, ReceivedSnapshot, Replica, remove};
-use crate::{RpcKind, Transport};
+use super::machine::SnapshotSource;
+use super::messages::{self, RpcMessage, VoteOrPreVote};
+use super::{Entry, Types, Vote, snapshot_sender};
+use crate::command::Command;
+use crate::replica::Replica;
+use crate::transport::{LOG_STATUS_MIN_PROTOCOL, extend_timeout};
+use crate::{MessageClass, RpcKind, Transport};
 use bytes::Bytes;
 use openraft::alias::SnapshotOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -13,25 +15,19 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2, SnapshotMeta};
+use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use placement::NodeId;
-use std::io::Read as _;
+use proto::{FrameBody, LogStatusReply, LogStatusRequest};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Minimum RPC timeout: a round trip between distant sites plus a sync.
 const MIN_RPC_TIMEOUT: Duration = Duration::from_millis(600);
-/// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
-const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
-const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// The time added to a Raft message's timeout for each of its bytes, assuming a link of 1 Mbit/s. Without it, a large
-/// log entry could time out on every attempt and block all later ones.
-const RPC_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(8);
-/// Snapshot chunk size in bytes.
-const SNAPSHOT_CHUNK_BYTES: usize = 768 << 10;
-/// How many times a snapshot chunk is retried before the transfer is abandoned.
-const MAX_SNAPSHOT_CHUNK_RETRIES: u32 = 20;
+/// The same for chunks of an import. Repeating them while TCP recovers from a loss would only add to the backlog.
+const MIN_CHUNKS_RPC_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Long enough for a new TLS connection between distant sites, with one retransmission.
+const LOG_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state shared by this node's Raft connections to all other nodes.
 #[derive(Clone)]
@@ -43,8 +39,8 @@ pub(super) struct Network {
 
 /// The Raft connection to one other node.
 pub(super) struct PeerConnection {
-    network: Network,
-    to: NodeId,
+    pub(super) network: Network,
+    pub(super) to: NodeId,
     /// The node's address when it joined Raft.
     address: String,
 }
@@ -65,74 +61,58 @@ impl PeerConnection {
         known.unwrap_or_else(|| self.address.clone())
     }
 
+    /// Sends a small message.
     async fn call<T: RpcMessage>(
         &self,
         call: RpcKind,
         message: impl RpcMessage,
         timeout: Duration,
     ) -> Result<T, PeerRpcError> {
-        let encoding = call.encoding(self.network.transport.protocol(self.to));
-        let body = messages::write(&message, encoding).map_err(|error| PeerRpcError::Malformed(error.to_string()))?;
-        messages::read(self.exchange(call, body, timeout).await?).map_err(PeerRpcError::Malformed)
+        let body = self.encode(call, &message)?;
+        decode(self.exchange(call, MessageClass::Urgent, body, timeout).await?)
     }
 
-    async fn exchange(&self, call: RpcKind, body: Bytes, timeout: Duration) -> Result<Bytes, PeerRpcError> {
-        let timeout = timeout + RPC_TIMEOUT_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
-        let answer = self.network.transport.call(self.to, &self.address(), call, body, timeout);
+    pub(super) fn encode(&self, call: RpcKind, message: &impl RpcMessage) -> Result<Bytes, PeerRpcError> {
+        let encoding = call.encoding(self.network.transport.protocol(self.to));
+        messages::write(message, encoding).map_err(|error| PeerRpcError::Malformed(error.to_string()))
+    }
+
+    pub(super) async fn exchange(
+        &self,
+        call: RpcKind,
+        class: MessageClass,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, PeerRpcError> {
+        let timeout = extend_timeout(timeout, &body);
+        let answer = self.network.transport.call(self.to, &self.address(), call, class, body, timeout);
         let answer = tokio::time::timeout(timeout, answer).await;
         let bytes = answer.map_err(|_| PeerRpcError::Unreachable(format!("node {} does not answer", self.to)))?;
         bytes.map_err(|unreachable| PeerRpcError::Unreachable(unreachable.0))
     }
 
-    async fn send_snapshot(
-        &self,
-        vote: Vote,
-        taken: &mut OutgoingSnapshot,
-    ) -> Result<SnapshotResponse<Types>, PeerRpcError> {
-        static NEXT_SNAPSHOT_TRANSFER_ID: AtomicU64 = AtomicU64::new(1);
-        let number = NEXT_SNAPSHOT_TRANSFER_ID.fetch_add(1, Ordering::Relaxed);
-        let last_log_id: Option<EntryId> = taken.applied;
-        let meta = SnapshotMeta { last_log_id, last_membership: taken.members.clone() };
-        let (mut offset, mut failures) = (0, 0);
-        loop {
-            let bytes = read_piece(taken, offset).map_err(|error| PeerRpcError::Malformed(error.to_string()))?;
-            let last = offset + bytes.len() as u64 == taken.length;
-            let (length, crc) = (taken.length, taken.crc);
-            let piece = SnapshotChunk { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
-            let timeout = if last { SNAPSHOT_INSTALL_TIMEOUT } else { SNAPSHOT_CHUNK_TIMEOUT };
-            match self.call(RpcKind::Snapshot, piece, timeout).await {
-                Ok(SnapshotChunkReply::Done(response)) => return Ok(response),
-                Ok(SnapshotChunkReply::From(next)) => (offset, failures) = (next.min(taken.length), 0),
-                Err(fault) if failures >= MAX_SNAPSHOT_CHUNK_RETRIES => return Err(fault),
-                Err(_) => {
-                    failures += 1;
-                    tokio::time::sleep(Duration::from_millis(200)).await;
-                }
-            }
+    /// Asks how far the node's committed log goes. Returns `None` if its release cannot tell.
+    pub(super) async fn ask_log_status(&self) -> Result<Option<LogStatusReply>, PeerRpcError> {
+        let listed = self.network.replica.publisher.cluster().member(self.to).map_or(0, |member| member.protocol);
+        if listed.max(self.network.transport.protocol(self.to)) < LOG_STATUS_MIN_PROTOCOL {
+            return Ok(None);
         }
+        let request = LogStatusRequest {}.to_body();
+        let reply = self.exchange(RpcKind::LogStatus, MessageClass::Urgent, request, LOG_STATUS_TIMEOUT).await?;
+        Ok(LogStatusReply::from_body(&reply))
     }
 }
 
-fn read_piece(taken: &mut OutgoingSnapshot, offset: u64) -> std::io::Result<Vec<u8>> {
-    let length =
-        usize::try_from(taken.length.saturating_sub(offset)).unwrap_or(SNAPSHOT_CHUNK_BYTES).min(SNAPSHOT_CHUNK_BYTES);
-    match &taken.body {
-        ReceivedSnapshot::Bytes(bytes) => {
-            let at = usize::try_from(offset).map_err(std::io::Error::other)?;
-            Ok(bytes[at..at + length].to_vec())
-        }
-        ReceivedSnapshot::File(spool) => {
-            let mut file = spool.open(offset)?;
-            let mut piece = vec![0; length];
-            file.read_exact(&mut piece)?;
-            Ok(piece)
-        }
-    }
+pub(super) fn decode<T: RpcMessage>(reply: Bytes) -> Result<T, PeerRpcError> {
+    messages::read(reply).map_err(PeerRpcError::Malformed)
 }
 
 /// Why an RPC failed.
-enum PeerRpcError {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PeerRpcError {
+    #[error("{0}")]
     Unreachable(String),
+    #[error("{0}")]
     Malformed(String),
 }
 
@@ -162,7 +142,11 @@ impl RaftNetworkV2<Types> for PeerConnection {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RpcKind::Append, rpc, option.hard_ttl().max(MIN_RPC_TIMEOUT)).await?)
+        let is_chunk = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(Command::Stage { .. }));
+        let body = self.encode(RpcKind::Append, &rpc)?;
+        let class = MessageClass::of(&body, rpc.entries.iter().any(is_chunk));
+        let least = if class == MessageClass::Urgent { MIN_RPC_TIMEOUT } else { MIN_CHUNKS_RPC_TIMEOUT };
+        Ok(decode(self.exchange(RpcKind::Append, class, body, option.hard_ttl().max(least)).await?)?)
     }
 
     async fn vote(
@@ -189,20 +173,10 @@ impl RaftNetworkV2<Types> for PeerConnection {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         // Snapshot the current state, which is newer than Raft requested but equally valid.
-        let replica = Arc::clone(&self.network.replica);
-        let name = format!("to-{}", self.to);
-        let job = move || replica.take_snapshot(&name);
-        let taken = on_blocking(&self.network.replica, job).await;
-        let mut taken = taken.map_err(|error| StreamingError::Network(NetworkError::from_string(error)))?;
-        tracing::info!(to = self.to, bytes = taken.length, "tables: sending a snapshot");
-        let result = tokio::select! {
+        tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, &mut taken) => sent.map_err(StreamingError::from),
-        };
-        if let ReceivedSnapshot::File(spool) = &taken.body {
-            remove(&spool.path);
+            sent = snapshot_sender::send(self, vote) => sent.map_err(StreamingError::from),
         }
-        result
     }
 
     async fn transfer_leader(
@@ -220,6 +194,11 @@ impl RaftNetworkV2<Types> for PeerConnection {
 }
 
 impl Network {
+    /// A connection to a member, at its address in the tables.
+    pub(super) fn connect(&self, to: NodeId) -> PeerConnection {
+        PeerConnection { network: self.clone(), to, address: String::new() }
+    }
+
     pub(super) fn address_of(&self, node: NodeId, members: &super::Members) -> String {
         let cluster = self.replica.publisher.cluster();
         let known = cluster.member(node).map(|member| member.mesh.to_string()).filter(|mesh| !mesh.is_empty());

@@ -1,10 +1,10 @@
 //! Applies log entries to the state.
 
-use super::{APPLIED_KEY, CLUSTER_STATE_KEY, MEMBERS_KEY, Replica, ReplicaState, imports};
+use super::{APPLIED_KEY, CLUSTER_STATE_KEY, MEMBERS_KEY, Replica, ReplicaState, StagedRevision};
 use crate::Revision;
 use crate::TableStoreError;
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RevisionRowsLocation};
-use crate::delta::{self, ComputedDiff};
+use crate::delta;
 use crate::history::RevisionInfo;
 use crate::outcome::{RequestOutcome, RequestResult};
 use crate::raft_types::{EntryId, Members};
@@ -210,22 +210,24 @@ fn make(
 ) -> Result<(), TableStoreError> {
     let engine = &*replica.engine;
     let earlier = state.tables.clone();
-    let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
+    let batch = &mut effects.batch;
     (state.rows, state.sum) = match rows {
         RevisionRowsLocation::Here(change) => {
+            replica.roll_back_prepared(&mut replica.prepared.lock())?;
             let delta = delta::make(&mut state.tables, &change);
-            store::put_revision(engine, batch, &mut info, before, &delta, touched)?
+            store::put_rows(engine, batch, info.revision, (state.rows, state.sum), &delta, &mut effects.touched)?
         }
         RevisionRowsLocation::Staged { import, pieces } => {
-            let heads = imports::heads(engine, import, pieces)?;
-            let after = imports::filled(engine, import, pieces, &state.tables, &heads)?;
-            let held =
-                store::put_revision(engine, batch, &mut info, before, &ComputedDiff(&state.tables, &after), touched)?;
-            state.tables = after;
+            let prepared = replica.take_prepared(state, StagedRevision { import, pieces, base: state.revision })?;
+            batch.append(prepared.batch);
+            effects.touched.merge(prepared.touched);
+            state.tables = prepared.tables;
             state.imports.close(batch, import);
-            held
+            prepared.totals
         }
     };
+    info.digest = Some(state.sum.0);
+    store::put_head(batch, &info, state.rows, state.sum)?;
     state.revision = info.revision;
     let deleted_by = (info.deleted > 0).then_some(info.token.as_str());
     replica.side_transaction(state, &mut effects.side).after_revision(&earlier, info.revision, info.at, deleted_by)?;

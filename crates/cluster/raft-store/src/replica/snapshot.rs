@@ -2,14 +2,17 @@
 //! another state.
 //!
 //! A record consists of the column family, the key and value lengths, the key and the value. Node-local data (log,
-//! vote, identity) is excluded.
+//! vote, identity) is excluded. Rows and their history repeat each other's text, so the stream is compressed.
 
 use super::spool::SnapshotTempFile;
 use super::{APPLIED_KEY, MEMBERS_KEY, Replica};
 use crate::TableStoreError;
 use crate::raft_types::{EntryId, Members};
 use crate::store::{ColumnFamilyId, HEAD_REVISION_KEY, KeyValueBatch};
-use std::io::{BufReader, BufWriter, Read, Write};
+use flate2::Compression;
+use flate2::bufread::GzDecoder;
+use flate2::write::GzEncoder;
+use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 /// The column families that a snapshot includes.
@@ -22,6 +25,19 @@ const SNAPSHOT_FAMILIES: [ColumnFamilyId; 5] = [
 ];
 /// The maximum length of a valid record in a snapshot, in bytes.
 const MAX_SNAPSHOT_RECORD_BYTES: u32 = 1 << 30;
+
+/// The first byte of gzip (RFC 1952 §2.3.1), which is no column family's code.
+const GZIP_FIRST_BYTE: u8 = 0x1f;
+/// The compressor is slow if it gets each record's fields one by one.
+const COMPRESSOR_INPUT_BYTES: usize = 256 << 10;
+
+/// The form of a snapshot's byte stream. The recipient recognises it by the first byte.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SnapshotEncoding {
+    /// For nodes before protocol 23.
+    Plain,
+    Gzip,
+}
 
 /// A completely received snapshot.
 #[derive(Debug)]
@@ -45,11 +61,16 @@ pub(crate) struct OutgoingSnapshot {
 }
 
 impl Replica {
-    /// Takes a snapshot: into a file under `dir`, or in memory. Blocks.
-    pub(crate) fn take_snapshot(&self, name: &str) -> Result<OutgoingSnapshot, TableStoreError> {
+    /// Takes a snapshot: into a file under `dir`, or in memory. Blocks. Fails with [`TableStoreError::Busy`] while a
+    /// large revision is about to be committed.
+    pub(crate) fn take_snapshot(
+        &self,
+        name: &str,
+        encoding: SnapshotEncoding,
+    ) -> Result<OutgoingSnapshot, TableStoreError> {
         let Some(dir) = self.engine.snapshot_dir() else {
             let mut summed = ChecksumWriter::new(Vec::new());
-            let (applied, members) = self.dump(&mut summed)?;
+            let (applied, members) = self.encode(&mut summed, encoding)?;
             let (length, crc) = (summed.length, summed.crc.clone().finalize());
             return Ok(OutgoingSnapshot { body: ReceivedSnapshot::Bytes(summed.to), length, crc, applied, members });
         };
@@ -59,20 +80,40 @@ impl Replica {
         let (spool, file) =
             SnapshotTempFile::create(path.clone(), self.engine.keys().current().is_some()).map_err(refused)?;
         let mut summed = ChecksumWriter::new(BufWriter::new(file));
-        let (applied, members) = self.dump(&mut summed)?;
+        let (applied, members) = self.encode(&mut summed, encoding)?;
         summed.to.flush().map_err(refused)?;
         let (length, crc) = (summed.length, summed.crc.clone().finalize());
         Ok(OutgoingSnapshot { body: ReceivedSnapshot::File(spool), length, crc, applied, members })
     }
 
-    fn dump(&self, to: &mut ChecksumWriter<impl Write>) -> Result<(Option<EntryId>, Members), TableStoreError> {
+    fn encode(
+        &self,
+        to: &mut dyn Write,
+        encoding: SnapshotEncoding,
+    ) -> Result<(Option<EntryId>, Members), TableStoreError> {
+        if encoding == SnapshotEncoding::Plain {
+            return self.dump(to);
+        }
+        let mut compressor =
+            BufWriter::with_capacity(COMPRESSOR_INPUT_BYTES, GzEncoder::new(to, Compression::default()));
+        let position = self.dump(&mut compressor)?;
+        let finished = compressor.into_inner().map_err(std::io::Error::from).and_then(GzEncoder::finish);
+        finished.map_err(|source| TableStoreError::file(self.engine.dir(), source))?;
+        Ok(position)
+    }
+
+    fn dump(&self, to: &mut dyn Write) -> Result<(Option<EntryId>, Members), TableStoreError> {
         let engine = &self.engine;
         let (mut applied, mut members) = (None, Members::default());
         let read = |error: serde_json::Error| engine.broken(format!("unreadable last applied entry: {error}"));
         let mut families = SNAPSHOT_FAMILIES.to_vec();
         families.push(ColumnFamilyId::Meta);
         // Hold the state lock, so that the snapshot never sees part of a multi-batch revision.
-        engine.dump(&families, self.state(), |family, key, value| {
+        let state = self.state();
+        if self.has_uncommitted_rows() {
+            return Err(TableStoreError::Busy);
+        }
+        engine.dump(&families, state, |family, key, value| {
             if family == ColumnFamilyId::Meta && key != HEAD_REVISION_KEY {
                 return Ok(());
             }
@@ -92,21 +133,29 @@ impl Replica {
         let mut batch = KeyValueBatch::default();
         SNAPSHOT_FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
         match &received {
-            ReceivedSnapshot::Bytes(bytes) => self.read_records(&mut bytes.as_slice(), &mut batch)?,
+            ReceivedSnapshot::Bytes(bytes) => self.decode(&mut bytes.as_slice(), &mut batch)?,
             ReceivedSnapshot::File(spool) => {
                 let file = spool.open(0).map_err(|source| TableStoreError::file(&spool.path, source))?;
-                self.read_records(&mut BufReader::with_capacity(1 << 20, file), &mut batch)?;
+                self.decode(&mut BufReader::with_capacity(1 << 20, file), &mut batch)?;
             }
         }
-        self.engine.write(batch, true)?;
-        self.reload()?;
+        self.write_and_reload(batch)?;
         if let ReceivedSnapshot::File(spool) = &received {
             remove(&spool.path);
         }
         Ok(())
     }
 
-    fn read_records(&self, from: &mut impl Read, batch: &mut KeyValueBatch) -> Result<(), TableStoreError> {
+    fn decode(&self, from: &mut dyn BufRead, batch: &mut KeyValueBatch) -> Result<(), TableStoreError> {
+        let start = from.fill_buf().map_err(|source| TableStoreError::file(self.engine.dir(), source))?;
+        if start.first() == Some(&GZIP_FIRST_BYTE) {
+            self.read_records(&mut BufReader::new(GzDecoder::new(from)), batch)
+        } else {
+            self.read_records(from, batch)
+        }
+    }
+
+    fn read_records(&self, from: &mut dyn Read, batch: &mut KeyValueBatch) -> Result<(), TableStoreError> {
         let broken = |what: String| self.engine.broken(format!("a snapshot: {what}"));
         let mut head = [0; 9];
         loop {
@@ -135,12 +184,7 @@ pub(crate) fn remove(path: &Path) {
     }
 }
 
-fn record(
-    to: &mut ChecksumWriter<impl Write>,
-    family: ColumnFamilyId,
-    key: &[u8],
-    value: &[u8],
-) -> std::io::Result<()> {
+fn record(to: &mut dyn Write, family: ColumnFamilyId, key: &[u8], value: &[u8]) -> std::io::Result<()> {
     let length = |part: &[u8]| u32::try_from(part.len()).map(u32::to_be_bytes).map_err(std::io::Error::other);
     to.write_all(&[family as u8])?;
     to.write_all(&length(key)?)?;
@@ -240,7 +284,7 @@ mod tests {
             });
             let mut taken = 0;
             while !done.load(Ordering::SeqCst) || taken == 0 {
-                let snapshot = replica.take_snapshot("to-2").expect("it is taken");
+                let snapshot = replica.take_snapshot("to-2", SnapshotEncoding::Gzip).expect("it is taken");
                 let empty = Arc::new(KeyValueEngine::open(&Storage::Memory).expect("memory"));
                 let other = Replica::open(empty, &options).expect("an empty one");
                 other.install_snapshot(snapshot.body).expect("it is whole");

@@ -2,7 +2,7 @@
 //! MB.
 //!
 //! The chunks of a large change are written ahead of its revision. Those of an uncommitted revision are read only to
-//! roll it back, and are cleared when the revision is redone after a crash.
+//! roll it back, and are then deleted.
 
 use super::batch::{ColumnFamilyId, KeyValueBatch};
 use super::engine::KeyValueEngine;
@@ -68,23 +68,6 @@ impl<'e> ChangeHistoryWriter<'e> {
         Ok(self.pieces)
     }
 
-    /// Deletes any history chunks that are stored under this revision number from an earlier write, which a crash
-    /// interrupted.
-    fn forget_others(&self) -> Result<(), TableStoreError> {
-        let (start, mut others) = (start(self.revision, self.way), false);
-        self.engine.scan(ColumnFamilyId::Changes, &start, |key, _| {
-            others = key.starts_with(&start);
-            Ok(false)
-        })?;
-        if !others {
-            // Avoid a needless range tombstone, above which the chunks would have to be ingested.
-            return Ok(());
-        }
-        let mut batch = KeyValueBatch::default();
-        forget(&mut batch, self.revision, self.way);
-        self.engine.write(batch, false)
-    }
-
     fn counted(&mut self) -> Result<(), TableStoreError> {
         self.rows += 1;
         let full = self.rows >= MAX_HISTORY_CHUNK_ROWS || self.put.len() + self.delete.len() >= MAX_HISTORY_CHUNK_BYTES;
@@ -95,9 +78,8 @@ impl<'e> ChangeHistoryWriter<'e> {
         if self.rows == 0 {
             return Ok(());
         }
-        if self.pieces.size() >= self.engine.batch_bytes && !self.is_ahead {
+        if self.pieces.size() >= self.engine.batch_bytes {
             self.is_ahead = true;
-            self.forget_others()?;
         }
         if self.pieces.size() >= self.engine.ingest_bytes() {
             self.engine.write_apart(std::mem::take(&mut self.pieces))?;
@@ -124,6 +106,23 @@ pub(super) fn forget(batch: &mut KeyValueBatch, revision: Revision, way: ChangeD
     let mut end = start(revision, way);
     end.extend_from_slice(&[0xff; 5]);
     batch.delete_range(ColumnFamilyId::Changes, start(revision, way), end);
+}
+
+/// Deletes any chunks that were written ahead for `revision` or a later one, none of which is committed.
+pub(super) fn forget_uncommitted(engine: &KeyValueEngine, revision: Revision) -> Result<(), TableStoreError> {
+    let mut has_chunks = false;
+    engine.scan(ColumnFamilyId::Changes, &revision.to_be_bytes(), |_, _| {
+        has_chunks = true;
+        Ok(false)
+    })?;
+    if !has_chunks {
+        // Avoid a needless range tombstone, above which later chunks would have to be ingested.
+        return Ok(());
+    }
+    let mut batch = KeyValueBatch::default();
+    batch.delete_range(ColumnFamilyId::Changes, revision.to_be_bytes(), Revision::MAX.to_be_bytes());
+    // Later chunks may be ingested, which is durable at once.
+    engine.write(batch, true)
 }
 
 /// Reads one chunk, if it exists.
@@ -227,9 +226,12 @@ mod tests {
         engine.write(other_way, false).expect("memory");
         put(&engine, &ported(1_000_000_000, 12_000), true);
         assert!(read(&engine, 5, ChangeDirection::There).is_ok(), "some of it is there");
+        forget_uncommitted(&engine, 6).expect("memory");
+        assert_eq!(read(&engine, 5, ChangeDirection::Back).expect("a committed revision keeps its chunks"), back);
+        forget_uncommitted(&engine, 4).expect("memory");
         let change = ported(2_000_000_000, 6_000);
         put(&engine, &change, false);
         assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
-        assert_eq!(read(&engine, 5, ChangeDirection::Back).expect("it reads"), back);
+        assert!(piece(&engine, 5, ChangeDirection::Back, 0).expect("it reads").is_none());
     }
 }

@@ -22,11 +22,11 @@ pub(crate) struct LoadedStore {
 }
 
 pub(crate) fn load(engine: &KeyValueEngine) -> Result<LoadedStore, TableStoreError> {
-    revision::undo(engine)?;
     let stored = engine.get(ColumnFamilyId::Meta, HEAD_REVISION_KEY)?;
     let head: HeadRevision = stored
         .and_then(|bytes| serde_json::from_slice(&bytes).ok())
         .ok_or_else(|| engine.broken("its head record is unreadable"))?;
+    revision::roll_back_uncommitted(engine, head.revision)?;
     let (tables, found, sum) = rows(engine, head.sum())?;
     if found != head.rows {
         return Err(

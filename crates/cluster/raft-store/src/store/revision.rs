@@ -6,27 +6,26 @@
 use super::batch::{ColumnFamilyId, KeyValueBatch};
 use super::change_log::{self, ChangeDirection, ChangeHistoryWriter};
 use super::engine::KeyValueEngine;
-use super::{PENDING_REVISION_KEY, delete_row, encode, encode_into, put_head, read};
+use super::{PENDING_REVISION_KEY, delete_row, encode, encode_into, read};
 use crate::Revision;
 use crate::TableStoreError;
 use crate::delta::{ChangedRowCounts, TablesDiff};
-use crate::history::RevisionInfo;
 use crate::tables_digest::RowsDigest;
 use routing::IndexRebuildScope;
 use schema::RowDiff;
 
 /// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
-/// revision are written directly; the rest are added to `batch`, which commits the revision.
-pub(crate) fn put_revision(
+/// revision are written directly; the rest are added to `batch`, which must also get [`super::put_head`].
+pub(crate) fn put_rows(
     engine: &KeyValueEngine,
     batch: &mut KeyValueBatch,
-    info: &mut RevisionInfo,
+    revision: Revision,
     (rows, mut sum): (u64, RowsDigest),
     difference: &dyn TablesDiff,
     touched: &mut IndexRebuildScope,
 ) -> Result<(u64, RowsDigest), TableStoreError> {
     let json = &mut Vec::new();
-    let mut back = ChangeHistoryWriter::new(engine, info.revision, ChangeDirection::Back);
+    let mut back = ChangeHistoryWriter::new(engine, revision, ChangeDirection::Back);
     difference.back(&mut |step| match step {
         RowDiff::Added(row) | RowDiff::Changed(row) => {
             sum.take(row);
@@ -35,11 +34,11 @@ pub(crate) fn put_revision(
         RowDiff::Gone(key, _) => back.delete(encode_into(json, key)?),
     })?;
     let mut counts = ChangedRowCounts::default();
-    let mut there = ChangeHistoryWriter::new(engine, info.revision, ChangeDirection::There);
+    let mut there = ChangeHistoryWriter::new(engine, revision, ChangeDirection::There);
     let back = Some(back.finish()?);
     // Earlier writes in the batch must not land after this revision's rows.
     let may_go = batch.is_empty();
-    let mut ahead = RevisionBuffer { engine, revision: info.revision, may_go, back, rows: KeyValueBatch::default() };
+    let mut ahead = RevisionBuffer { engine, revision, may_go, back, rows: KeyValueBatch::default() };
     difference.there(&mut |step| {
         counts.add(step);
         match step {
@@ -61,8 +60,6 @@ pub(crate) fn put_revision(
     let rows = (rows + counts.added).saturating_sub(counts.deleted);
     ahead.finish(batch)?;
     batch.append(there.finish()?);
-    info.digest = Some(sum.0);
-    put_head(batch, info, rows, sum)?;
     Ok((rows, sum))
 }
 
@@ -106,13 +103,16 @@ impl RevisionBuffer<'_> {
     }
 }
 
+/// Removes what was written ahead of a revision after `head`, so that any other revision can take its number.
+pub(crate) fn roll_back_uncommitted(engine: &KeyValueEngine, head: Revision) -> Result<(), TableStoreError> {
+    undo(engine)?;
+    change_log::forget_uncommitted(engine, head + 1)
+}
+
 /// Rolls back the rows of a partially written revision.
-pub(super) fn undo(engine: &KeyValueEngine) -> Result<(), TableStoreError> {
+fn undo(engine: &KeyValueEngine) -> Result<(), TableStoreError> {
     let Some(revision) = read::<Revision>(engine, ColumnFamilyId::Meta, PENDING_REVISION_KEY)? else { return Ok(()) };
-    tracing::info!(
-        revision,
-        "tables: rolling back a revision that was only partly written to disk; it will be reapplied from the Raft log"
-    );
+    tracing::info!(revision, "tables: rolling back a revision that was written to disk but not committed");
     let mut batch = KeyValueBatch::default();
     let mut number = 0;
     while let Some(piece) = change_log::piece(engine, revision, ChangeDirection::Back, number)? {

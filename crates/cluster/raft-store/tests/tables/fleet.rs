@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use placement::{ClusterChange, ClusterChangeOutcome, Member, NodeId, PROTOCOL_VERSION};
 use ractor::{Actor, ActorRef};
 use raft_store::{
-    ActorMessage, DataDirIdentity, DocumentApplyOptions, Handle, Options, ReplyFuture, Revision, RpcKind, Storage,
-    TableStoreError, Tables, Transport, UnreachableError, member,
+    ActorMessage, DataDirIdentity, DocumentApplyOptions, Handle, MessageClass, Options, ReplyFuture, Revision, RpcKind,
+    Storage, TableStoreError, Tables, Transport, UnreachableError, member,
 };
 use schema::Tables as Rows;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -32,6 +32,12 @@ struct Wires {
     lost: Mutex<HashMap<(NodeId, RpcKind), u32>>,
     /// Bytes of entries that were sent.
     entries: AtomicUsize,
+    /// Until then, messages with entries get no answer.
+    entries_held_until: Mutex<Option<tokio::time::Instant>>,
+    /// Bytes that were sent, by recipient and call.
+    sent: Mutex<HashMap<(NodeId, RpcKind), usize>>,
+    /// How much longer a byte takes to these nodes.
+    slower: Mutex<HashMap<NodeId, Duration>>,
 }
 
 /// One node's end of it.
@@ -43,13 +49,24 @@ struct Plug {
 /// Bytes of a message at most, as between real nodes.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
+/// A longer message has entries.
+const MAX_HEARTBEAT_BYTES: usize = 150;
+
 impl Transport for Plug {
     /// Node 2 is of an older release.
     fn protocol(&self, to: NodeId) -> u32 {
         if to == 2 { 13 } else { PROTOCOL_VERSION }
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RpcKind, body: Bytes, timeout: Duration) -> ReplyFuture {
+    fn call(
+        &self,
+        to: NodeId,
+        address: &str,
+        call: RpcKind,
+        _: MessageClass,
+        body: Bytes,
+        timeout: Duration,
+    ) -> ReplyFuture {
         let (net, me, address) = (self.net.clone(), *self.me.lock(), address.to_owned());
         Box::pin(async move {
             let away = || UnreachableError(format!("node {to} at {address} is away"));
@@ -61,7 +78,15 @@ impl Transport for Plug {
                 tokio::time::sleep(timeout.min(Duration::from_millis(300))).await;
                 return Err(away());
             }
-            tokio::time::sleep(half + net.travel(&body)).await;
+            let held_until = *net.0.entries_held_until.lock();
+            if let Some(until) = held_until
+                && call == RpcKind::Append
+                && body.len() > MAX_HEARTBEAT_BYTES
+            {
+                tokio::time::sleep_until(until).await;
+            }
+            *net.0.sent.lock().entry((there, call)).or_default() += body.len();
+            tokio::time::sleep(half + net.travel(there, &body)).await;
             if call == RpcKind::Append {
                 net.0.entries.fetch_add(body.len(), Ordering::Relaxed);
             }
@@ -104,8 +129,24 @@ impl Net {
         *self.0.byte.lock() = byte;
     }
 
-    fn travel(&self, body: &Bytes) -> Duration {
-        *self.0.byte.lock() * u32::try_from(body.len()).expect("a message")
+    /// Delays all entries, but no heartbeats, for this time.
+    pub(crate) fn hold_entries(&self, time: Duration) {
+        *self.0.entries_held_until.lock() = Some(tokio::time::Instant::now() + time);
+    }
+
+    /// Makes each byte to this node take that much longer.
+    pub(crate) fn slow_down_towards(&self, node: NodeId, byte: Duration) {
+        self.0.slower.lock().insert(node, byte);
+    }
+
+    /// The bytes of such calls that were sent to a node so far.
+    pub(crate) fn sent_to(&self, node: NodeId, call: RpcKind) -> usize {
+        self.0.sent.lock().get(&(node, call)).copied().unwrap_or(0)
+    }
+
+    fn travel(&self, to: NodeId, body: &Bytes) -> Duration {
+        let extra = self.0.slower.lock().get(&to).copied().unwrap_or_default();
+        (*self.0.byte.lock() + extra) * u32::try_from(body.len()).expect("a message")
     }
 
     /// Cuts the nodes off from all others.

@@ -165,3 +165,32 @@ async fn node_that_discarded_its_tables_does_not_found_an_empty_cluster() {
     let error = node.handle.rescue().await.unwrap_err();
     assert!(matches!(error, TableStoreError::Diverged(_)), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reverted_voters_adopt_the_newer_tables_of_a_learner() {
+    for voters in [1, 3] {
+        let mut fleet = Fleet::new(voters, true).await;
+        let learner = fleet.add().await;
+        let voters = 1..learner;
+        fleet.agree().await;
+        for number in voters.clone() {
+            fleet.stop(number).await;
+            image(&fleet, number);
+        }
+        for number in voters.clone() {
+            fleet.start(number).await;
+        }
+        add(&fleet, "newer").await;
+        fleet.agree().await;
+        for number in voters.clone() {
+            fleet.stop(number).await;
+            put_back(&fleet, number);
+        }
+        for number in voters {
+            fleet.start(number).await;
+        }
+        add(&fleet, "latest").await;
+        fleet.agree().await;
+        assert!(fleet.up().all(|node| node.has("newer") && node.has("latest") && node.handle.is_whole()));
+    }
+}

@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
 
-fn deck() -> Row {
+pub(crate) fn deck() -> Row {
     document(DECK).rows().next().unwrap().clone()
 }
 
 /// Rates with prefixes that differ.
-fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
+pub(crate) fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
     let text = format!("{DECK}[[deck.rate]]\nprefix = \"1\"\nrate = \"{price}\"\n");
     let document = document(&text);
     let rate = document.rows().find_map(|row| if let Row::Rate(rate) = row { Some(rate.clone()) } else { None });

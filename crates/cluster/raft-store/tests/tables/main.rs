@@ -20,4 +20,5 @@ mod readers;
 mod refusals;
 mod released;
 mod rollback;
+mod slow_links;
 mod throughput;

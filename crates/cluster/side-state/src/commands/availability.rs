@@ -9,7 +9,7 @@ use placement::Cluster;
 /// The first protocol version that records outages and time in service.
 const AVAILABILITY_MIN_PROTOCOL: u32 = 19;
 /// The most bytes of spans in one Raft log entry.
-const AVAILABILITY_SPAN_BATCH_BYTES: usize = 128 << 10;
+const AVAILABILITY_SPAN_BATCH_BYTES: usize = 64 << 10;
 /// The key prefix of spans, followed by subject, condition and start as JSON.
 const AVAILABILITY_SPAN_KEY_PREFIX: &[u8] = b"$u";
 

@@ -8,7 +8,7 @@ use primitives::clock::Wall;
 use std::cmp::Reverse;
 
 /// The most bytes of renewals in one Raft log entry.
-const FEE_RENEWAL_BATCH_BYTES: usize = 256 << 10;
+const FEE_RENEWAL_BATCH_BYTES: usize = 64 << 10;
 
 const LEDGER_ENTRY_KEY_PREFIX: &[u8] = b"$e";
 

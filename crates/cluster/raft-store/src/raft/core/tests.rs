@@ -2,7 +2,7 @@ use super::*;
 use crate::command::RequestId;
 use crate::raft::{Entry, forgetting, messages};
 use crate::store::KeyValueEngine;
-use crate::{Options, ReplyFuture, StandaloneTransport, Storage, UnreachableError};
+use crate::{MessageClass, Options, ReplyFuture, StandaloneTransport, Storage, UnreachableError};
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
@@ -99,7 +99,7 @@ struct Wire(Arc<Mutex<BTreeMap<NodeId, Arc<RaftInstance>>>>);
 struct Plug(Wire, NodeId);
 
 impl Transport for Plug {
-    fn call(&self, to: NodeId, _: &str, call: RpcKind, body: Bytes, _: Duration) -> ReplyFuture {
+    fn call(&self, to: NodeId, _: &str, call: RpcKind, _: MessageClass, body: Bytes, _: Duration) -> ReplyFuture {
         let (there, me) = (self.0.0.lock().get(&to).cloned(), self.1);
         Box::pin(async move {
             let away = |why: String| UnreachableError(why);

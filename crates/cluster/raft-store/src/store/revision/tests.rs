@@ -3,7 +3,8 @@
 use super::*;
 use crate::Storage;
 use crate::delta::ComputedDiff;
-use crate::store::{change, inverse, load};
+use crate::history::RevisionInfo;
+use crate::store::{change, inverse, load, put_head};
 use primitives::clock::Wall;
 use schema::{Deck, Ported, Rate, Tables};
 use schema::{E164, Row};
@@ -67,6 +68,20 @@ fn after() -> Tables {
     let new = (0..1_250).map(|number| rate("new", number, 1));
     let ported = (750..2_250).map(|number| ported(number, 8));
     tables([deck("kept"), deck("new")].into_iter().chain(kept).chain(new).chain(ported))
+}
+
+fn put_revision(
+    engine: &KeyValueEngine,
+    batch: &mut KeyValueBatch,
+    info: &mut RevisionInfo,
+    before: (u64, RowsDigest),
+    difference: &dyn TablesDiff,
+    touched: &mut IndexRebuildScope,
+) -> Result<(u64, RowsDigest), TableStoreError> {
+    let (rows, sum) = put_rows(engine, batch, info.revision, before, difference, touched)?;
+    info.digest = Some(sum.0);
+    put_head(batch, info, rows, sum)?;
+    Ok((rows, sum))
 }
 
 fn count(tables: &Tables) -> u64 {
