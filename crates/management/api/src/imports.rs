@@ -237,6 +237,9 @@ pub struct ImportState {
     pub written: u64,
     /// The elapsed time, until now or until the import ended.
     pub seconds: f64,
+    /// An estimate of the time until all rows are replicated, at the speed so far. Present only while they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds_left: Option<u64>,
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,

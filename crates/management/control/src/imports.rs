@@ -151,6 +151,8 @@ pub struct ImportProgress {
     rows: AtomicU64,
     written: AtomicU64,
     stage: AtomicU64,
+    /// When the first rows were reported as replicated, and how many.
+    first_written: std::sync::OnceLock<(Instant, u64)>,
 }
 
 /// The stages of a running import, in order. A finished one is described by its result.
@@ -172,6 +174,21 @@ impl ImportProgress {
     pub fn written(&self, rows: u64) {
         self.written.store(rows, Relaxed);
         self.stage.store(2, Relaxed);
+        if rows > 0 {
+            self.first_written.get_or_init(|| (Instant::now(), rows));
+        }
+    }
+
+    /// Estimates the seconds until the last row is replicated.
+    fn estimate_seconds_left(&self) -> Option<u64> {
+        let (since, rows_then) = self.first_written.get()?;
+        let written = self.written.load(Relaxed);
+        let left = self.rows.load(Relaxed).saturating_sub(written);
+        if left == 0 || written <= *rows_then {
+            return None;
+        }
+        let milliseconds = since.elapsed().as_millis() * u128::from(left) / u128::from(written - rows_then);
+        u64::try_from(milliseconds.div_ceil(1000)).ok()
     }
 }
 
@@ -194,6 +211,7 @@ impl ImportJob {
     fn state(&self) -> api::ImportState {
         let end = self.end.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let stage = usize::try_from(self.progress.stage.load(Relaxed)).unwrap_or(0).min(IMPORT_STAGES.len() - 1);
+        let seconds_left = if end.is_none() { self.progress.estimate_seconds_left() } else { None };
         let (took, stage, error) = match end {
             None => (self.began.elapsed(), IMPORT_STAGES[stage], None),
             Some((took, None)) => (took, "done", None),
@@ -209,6 +227,7 @@ impl ImportJob {
             rows: self.progress.rows.load(Relaxed),
             written: self.progress.written.load(Relaxed),
             seconds: took.as_secs_f64(),
+            seconds_left,
             error,
         }
     }

@@ -476,7 +476,12 @@ fn step(read: u64, whole: u64, state: Option<&ImportState>) -> Option<ProgressUp
     let step = match state {
         Some(state) if matches!(&*state.stage, "done" | "failed") => return None,
         Some(state) if state.stage == "writing" && (1..state.rows).contains(&state.written) => {
-            let detail = format!("{} of {} rows", grouped(state.written), grouped(state.rows));
+            let time_left = match state.seconds_left {
+                Some(seconds @ 120..) => format!(", {} min left", seconds.div_ceil(60)),
+                Some(seconds) => format!(", {seconds} s left"),
+                None => String::new(),
+            };
+            let detail = format!("{} of {} rows{time_left}", grouped(state.written), grouped(state.rows));
             ProgressUpdate { stage: state.stage.clone(), share: share(state.written, state.rows), detail }
         }
         Some(state) if matches!(&*state.stage, "checking" | "writing") => {
@@ -511,6 +516,8 @@ mod tests {
         assert_eq!(step(200, 200, Some(&state("checking"))).share, None);
         let writing = step(200, 200, Some(&state("writing")));
         assert_eq!((writing.share, writing.detail.as_str()), (Some(0.25), "1,000 of 4,000 rows"));
+        let slow = step(200, 200, Some(&ImportState { seconds_left: Some(45), ..state("writing") }));
+        assert_eq!(slow.detail, "1,000 of 4,000 rows, 45 s left");
         let unknown = step(200, 200, Some(&ImportState { written: 0, ..state("writing") }));
         assert_eq!((unknown.stage.as_str(), unknown.share), ("writing", None), "a store that tells nothing of its way");
         let whole = step(200, 200, Some(&ImportState { written: 4_000, ..state("writing") }));
