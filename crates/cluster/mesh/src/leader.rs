@@ -274,6 +274,10 @@ impl LeaderDutyMachine {
             (cluster.member(*observer).is_some() || *observer == self.me) && cluster.member(*about).is_some()
         });
         self.grantor.keep(now, &cluster);
+        if self.cluster.members().keys().any(|node| cluster.member(*node).is_none()) {
+            // A node that has lost its disk is removed just before it joins again, and can then take its former seat.
+            self.slots.rest(LeaderDutyKind::Raft, now + VOTER_CHANGE_PAUSE);
+        }
         self.fresh |= cluster.version != self.cluster.version;
         self.cluster = cluster;
     }
@@ -406,7 +410,10 @@ impl LeaderDutyMachine {
         let needed = |step: &ShardMove| cluster.shard(step.shard).owner.is_none_or(fenced);
         let free = |step: &ShardMove| {
             let owner = cluster.shard(step.shard).owner.filter(|owner| fenced(*owner));
-            owner.is_none_or(|owner| self.grantor.may_fence(owner, now))
+            owner.is_none_or(|owner| {
+                let incarnation = cluster.member(owner).map_or(u64::MAX, |member| member.incarnation);
+                self.grantor.may_reassign(owner, incarnation, now)
+            })
         };
         let trouble = self.in_trouble(now);
         let plan = self.plan.iter().flat_map(|(_, moves)| moves);

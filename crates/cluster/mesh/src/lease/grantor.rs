@@ -134,6 +134,13 @@ impl LeaseGrantor {
         last.map_or(Duration::ZERO, |last| now.since(last))
     }
 
+    /// Whether the shards of a node that is fenced in this incarnation may move. If this leader has fenced it, its lease
+    /// had expired by then, and no leader can have granted it another.
+    #[must_use]
+    pub fn may_reassign(&self, node: NodeId, incarnation: u64, now: Instant) -> bool {
+        self.is_being_fenced(node, incarnation) || self.may_fence(node, now)
+    }
+
     /// Whether the node certainly holds no lease.
     #[must_use]
     pub fn may_fence(&self, node: NodeId, now: Instant) -> bool {
