@@ -55,6 +55,8 @@ pub struct Cluster {
     refreshed: Mutex<Option<(NodeId, u64)>>,
     /// Whether the node has served a shard since it started.
     settled: AtomicBool,
+    /// This node's incarnation in the cluster state, and when it first appeared there.
+    joined: Mutex<(u64, Instant)>,
     /// Until when this node treats its lease as invalid after the machine may have been paused, in microseconds of the
     /// monotonic clock.
     doubtful_until: AtomicU64,
@@ -81,6 +83,9 @@ const LEASE_DISTRUST_AFTER_PAUSE: Duration = Duration::from_secs(1);
 /// anyway, and continues with its last configuration tables.
 pub(crate) const STARTUP_LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a node that rejoins after a fence may need to open its links to distant sites again.
+const REJOIN_TIME: Duration = Duration::from_secs(2);
+
 /// Which node handles a call, registration or trunk, according to its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ShardOwner {
@@ -105,6 +110,7 @@ impl Cluster {
             minted: ArcSwap::default(),
             refreshed: Mutex::default(),
             began,
+            joined: Mutex::new((0, began)),
             settled: AtomicBool::new(false),
             doubtful_until: AtomicU64::new(0),
             isolation: IsolationDetector::default(),
@@ -189,6 +195,12 @@ impl Cluster {
             self.minted.store(Arc::new(ShardPicker::new((0..SHARD_COUNT).filter_map(had).collect())));
         }
         self.minting.store(minting);
+        let incarnation = replicated.member(me).map_or(0, |member| member.incarnation);
+        let mut joined = self.joined.lock();
+        if joined.0 != incarnation {
+            *joined = (incarnation, now);
+        }
+        drop(joined);
         self.epochs.follow(replicated, now);
     }
 
@@ -208,6 +220,12 @@ impl Cluster {
     /// Whether this node is still in its startup period and has not served a shard yet.
     pub(crate) fn is_starting(&self) -> bool {
         !self.is_settled() && supervise::now().mono.since(self.began) <= STARTUP_LEASE_TIMEOUT
+    }
+
+    /// Whether this node has just rejoined after a fence, and has neither shards nor links for forwarding calls yet.
+    pub(crate) fn is_rejoining(&self) -> bool {
+        let (_, since) = *self.joined.lock();
+        !self.names_calls() && supervise::now().mono.since(since) < REJOIN_TIME
     }
 
     /// Whether this node is drained and its startup period is over. It then counts as started although it has no

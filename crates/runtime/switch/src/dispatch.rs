@@ -261,8 +261,9 @@ impl SipDispatcher {
             }
             if calls.takes_emergency().is_err() || !self.is_for_emergency(peek, &flow) {
                 counters::reject(why);
-                // During startup, do not reject over UDP; the caller retransmits within half a second.
-                if !calls.cluster.is_starting() || flow.transport.is_reliable() {
+                // Do not reject over UDP what can be taken in a moment; the caller retransmits within half a second.
+                let is_temporary = calls.cluster.is_starting() || calls.cluster.is_rejoining();
+                if !is_temporary || flow.transport.is_reliable() {
                     self.busy(bytes, flow);
                 }
                 return;

@@ -2,8 +2,9 @@
 
 use super::{Effect, QuotaMember, QuotaWaitTicket};
 use crate::quota::{
-    CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, QUOTA_LEADER_PROBE_INTERVAL, QUOTA_LEADER_TIMEOUT,
-    QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeaderNotice, QuotaLeaderTerm, QuotaMemberRequest, SPENT_CPS_TOKEN_REPORT_DELAY,
+    CPS_TOKEN_LIFETIME, CapacityRefusal, ChannelsAndCpsTokens, MAX_FAILOVER_TIME, QUOTA_LEADER_PROBE_INTERVAL,
+    QUOTA_LEADER_TIMEOUT, QUOTA_MESSAGE_RETRY_INTERVAL, QuotaLeaderNotice, QuotaLeaderTerm, QuotaMemberRequest,
+    SPENT_CPS_TOKEN_REPORT_DELAY,
 };
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -44,10 +45,13 @@ impl QuotaMember {
     }
 
     /// Gives the leader its whole timeout again, because this node has just regained its lease. The leader's silence until
-    /// now may have had the same cause.
+    /// now may have had the same cause. Waiting calls get the time of one failover.
     pub fn restart_leader_timeout(&mut self, now: Instant) {
         if let Some(open) = &mut self.open {
             open.retry_at = now;
+        }
+        for waiter in &mut self.waiting {
+            waiter.until = waiter.until.max(now + MAX_FAILOVER_TIME);
         }
         self.heard(now);
     }
