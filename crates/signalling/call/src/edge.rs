@@ -12,6 +12,7 @@ use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
 use crate::identity::source::TrunkOrUser;
 use crate::state::State;
+use crate::takeover::reached_party::ReachedParty;
 use crate::takeover::restore::restore_leg;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -46,23 +47,6 @@ pub struct PartyToReachOnTakeover {
     pub contact: Box<str>,
     /// Its SIP user or trunk, if it registers.
     pub registrant: Option<AttemptTarget>,
-}
-
-/// A party of a restored call that has responded to this node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReachedParty {
-    /// Its flow on the call's previous node.
-    pub former: Flow,
-    /// The flow over which it has responded, or registered since.
-    pub current: Flow,
-}
-
-impl ReachedParty {
-    /// The current flow of the party that had the flow `former`, if it is among those `reached`.
-    #[must_use]
-    pub fn find_flow(reached: &[Self], former: Flow) -> Option<Flow> {
-        reached.iter().find(|party| party.former == former).map(|party| party.current)
-    }
 }
 
 /// A tag that no dialog has.

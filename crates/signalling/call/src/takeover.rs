@@ -4,7 +4,8 @@
 //! An answered call continues at once (`moving`): a re-INVITE (`reinvite`) moves both parties to the new node. For an
 //! unanswered call the callee is dialled again (`restart_setup`), unless it has
 //! answered meanwhile (`crate::setup::adoption`). Other operations in progress are rolled back
-//! (`undo`). If only one party follows, the call can go back (`give_back`). A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
+//! (`undo`). If only one party follows, the call can go back (`give_back`).
+//! A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
 
 pub(crate) mod answered_call;
 pub(crate) mod checkpoint;
@@ -13,6 +14,7 @@ pub(crate) mod extension;
 pub(crate) mod format;
 pub(crate) mod give_back;
 pub(crate) mod linked_silence;
+pub(crate) mod reached_party;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;
 pub(crate) mod restore;

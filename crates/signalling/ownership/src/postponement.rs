@@ -41,7 +41,7 @@ pub struct Postponement {
 /// What a former node that is a member again says about a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FormerNodeReport {
-    /// It still has the call in memory.
+    /// It still has the call in memory, or has seen it end.
     pub has_call: bool,
     /// The duration in its undecided CDR, or zero.
     pub duration: Duration,

@@ -120,7 +120,8 @@ impl Takeover {
             self.invites.insert(invite);
         }
         let has_unasked_owner = self.has_unasked_owner(sender, id);
-        let origin = TakeoverOrigin { former, entry: entry.clone(), has_unasked_owner };
+        let was_postponed_elsewhere = entry.former().is_some();
+        let origin = TakeoverOrigin { former, entry: entry.clone(), has_unasked_owner, was_postponed_elsewhere };
         if action == Some(Action::TakeOver) {
             let slot = self.create_slot(&call, state);
             self.enqueue(origin, RestoredCall { call, slot, messages: Vec::new(), since: now.mono });

@@ -7,7 +7,7 @@ use crate::cluster::SipProbe;
 use crate::transport::net::UdpSocketFactory;
 use crate::{random, registrations};
 use ::call::effect::{MediaSide, UnresponsiveRegisteredParty};
-use ::call::{Call, PartyToReachOnTakeover, ReachedParty};
+use ::call::{Call, PartyToReachOnTakeover, ReachedParty, shows_ended_dialog};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::Liveness;
@@ -118,7 +118,7 @@ impl TakeoverProber {
         let update = update.header(Name::Contact, self.contact(flow)).finish();
         let response =
             tokio::time::timeout(BYE_DIALOG_CHECK_TIMEOUT, self.clients.request(&branch, update, flow)).await;
-        matches!(response, Ok(Ok(response)) if response.code() == Some(481))
+        matches!(response, Ok(Ok(response)) if shows_ended_dialog(&response))
     }
 
     /// The status with which a party responds to [`Dialog::probe`]; `None` if the transaction fails.

@@ -34,6 +34,8 @@ pub(crate) struct TakeoverOrigin {
     pub(super) entry: ReplicaEntry,
     /// A node that could not be asked may have had the call since.
     pub(super) has_unasked_owner: bool,
+    /// Another node has postponed the takeover before, and what it learned from the parties is lost.
+    pub(super) was_postponed_elsewhere: bool,
 }
 
 /// A call that is about to be taken over.

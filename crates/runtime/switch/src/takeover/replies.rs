@@ -114,7 +114,9 @@ impl Takeover {
             if records.is_undecided(&replicated, call) {
                 claims.undecided.push(call);
             }
-            if self.calls.find(call).is_some_and(|entry| entry.slot().ownership() != State::Left) {
+            // A call that has ended here leaves the directory when this node is fenced, and must not count as lost.
+            let has_ended_here = records.is_deferred(call) || records.has_published(call);
+            if has_ended_here || self.calls.find(call).is_some_and(|entry| entry.slot().ownership() != State::Left) {
                 claims.present.push(call);
             }
             claims.durations_ms.push(records.waiting_duration_ms(call).unwrap_or(0));

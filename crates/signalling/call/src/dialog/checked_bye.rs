@@ -8,12 +8,24 @@ use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
 use crate::core::{CommonState, OutgoingDialogRequest};
 use crate::effect::MediaSide;
-use sip::Method;
+use sip::{Message, Method};
 use std::time::Duration;
 
 /// How long a BYE to a callee waits for its response: four transmissions over UDP. A needless BYE is harmless, whereas a
 /// missing one lets a carrier go on charging.
 const CHECKED_BYE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Whether the response to an UPDATE shows that its sender has left the call (RFC 3261 §12.2.2). PJSIP, and so Asterisk,
+/// keeps the dialog for 32 s after a BYE, and meanwhile responds with a 500 of its own. Any other 500 may mean an
+/// outdated CSeq in a live dialog.
+#[must_use]
+pub fn shows_ended_dialog(response: &Message) -> bool {
+    match response.code() {
+        Some(481) => true,
+        Some(500) => response.reason_phrase() == b"Unhandled by dialog usages",
+        _ => false,
+    }
+}
 
 impl CheckedBye {
     fn send(self, core: &mut CommonState, env: &NodeContextWithTime<'_>) {
@@ -74,14 +86,17 @@ pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, ev
         let mut code = None;
         let mut has_hung_up = false;
         match (event, &bye.dialog) {
-            (StateMachineEvent::Response { about, message }, _) if about.client == bye.client => code = message.code(),
+            (StateMachineEvent::Response { about, message }, _) if about.client == bye.client => {
+                code = message.code();
+                has_hung_up = shows_ended_dialog(message);
+            }
             (StateMachineEvent::Lost { about, .. }, _) if about.client == bye.client => code = Some(408),
             (StateMachineEvent::Request(request), CheckedDialog::OfCall { side, .. }) => {
                 has_hung_up = request.side == *side && request.message.method() == Method::Bye;
             }
             _ => {}
         }
-        if has_hung_up || code == Some(481) {
+        if has_hung_up {
             continue;
         }
         if code >= Some(200) || env.now.mono >= bye.until || core.takeover.is_given_up {
@@ -89,5 +104,23 @@ pub(crate) fn on_event(core: &mut CommonState, env: &NodeContextWithTime<'_>, ev
         } else {
             core.takeover.unsettled.get_or_insert_default().checked_byes.push(bye);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_481_and_pjsips_own_500_show_an_ended_dialog() {
+        let shows = |status: &str| {
+            let headers = "Via: SIP/2.0/UDP a;branch=z9hG4bK1\r\nFrom: <sip:a@a>;tag=1\r\nTo: <sip:b@b>;tag=2\r\n\
+                           Call-ID: c\r\nCSeq: 7 UPDATE\r\nContent-Length: 0\r\n\r\n";
+            shows_ended_dialog(&Message::parse(format!("SIP/2.0 {status}\r\n{headers}").into()).expect("a response"))
+        };
+        assert!(shows("481 Call/Transaction Does Not Exist"));
+        assert!(shows("500 Unhandled by dialog usages"));
+        assert!(!shows("500 Invalid CSeq"));
+        assert!(!shows("200 OK"));
     }
 }

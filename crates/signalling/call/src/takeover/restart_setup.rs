@@ -10,7 +10,6 @@ use crate::core::reroute::{moved, way_back};
 use crate::core::resources::GrantedHops;
 use crate::core::{CommonState, reliability, response_flow};
 use crate::dialog::checked_bye::end_former_callee;
-use crate::edge::ReachedParty;
 use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::source::TrunkOrUser;
 use crate::record::{CDR_REASON_ENDED_WHILE_DOWN, EndedBy};
@@ -18,6 +17,7 @@ use crate::records::charging::{CdrCalleeFields, EndCause};
 use crate::setup::{caller_probe, emergency, lookups, write_invite};
 use crate::state::{AdmittingState, CallingState, State};
 use crate::takeover::format::{CallAttemptSnapshot, InviteSnapshot, PlannedAttemptSnapshot, SetupSnapshot};
+use crate::takeover::reached_party::ReachedParty;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{InterruptedOperations, RestoreLocation, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
@@ -31,6 +31,9 @@ use std::time::Duration;
 /// A caller certainly has a provisional response that was received this long before its node failed.
 const PROVISIONAL_DELIVERY_TIME: Duration = Duration::from_millis(500);
 
+/// A callee that was not known to ring this long ago may well have answered since, so it is asked before a new attempt.
+const LATE_TAKEOVER_AGE: Duration = Duration::from_secs(3);
+
 /// Restarts the call's setup on this node. Its previous node has been `silent_for` some time.
 pub(crate) fn begin(
     core: &mut CommonState,
@@ -43,7 +46,7 @@ pub(crate) fn begin(
     let Some((setup, signatures, more)) = undone.setup.map(|setup| *setup) else { return State::Admitting(state) };
     core.resources.forget_ports();
     core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
-    adopt_caller(core, env, &setup);
+    adopt_caller(core, env, &setup, &undone.reached);
     if !undone.is_overdue {
         if let Some(waiting) = &more.waiting {
             waiting.resume(core, env, RestoreLocation::Elsewhere);
@@ -61,10 +64,11 @@ pub(crate) fn begin(
     let current = setup.attempt().unwrap_or(0);
     // The members of a group are called again at once, and need their channels for that.
     release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
+    let is_late = undone.postponed.is_some() || silent_for >= LATE_TAKEOVER_AGE;
     for mut out in undone.invites {
         out.flow = ReachedParty::find_flow(&undone.reached, out.flow).unwrap_or(out.flow);
         let keeps_channel = out.attempt == current;
-        if keeps_channel && !out.given_up && setup.early.is_empty() && undone.postponed.is_some() {
+        if keeps_channel && !out.given_up && setup.early.is_empty() && is_late {
             keep_invite(core, env, &out);
         }
         recall(core, env, out, RestoreLocation::Elsewhere, keeps_channel);
@@ -93,7 +97,12 @@ pub(crate) fn begin(
 }
 
 /// Rebuilds the caller from its INVITE, with a flow to it from this node.
-fn adopt_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>, setup: &SetupSnapshot) {
+fn adopt_caller(
+    core: &mut CommonState,
+    env: &NodeContextWithTime<'_>,
+    setup: &SetupSnapshot,
+    reached: &[ReachedParty],
+) {
     let (Some(former), Some(invite)) = (core.caller.take(), core.setup.invite.clone()) else { return };
     // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
     let is_met = match former.flow.transport {
@@ -102,7 +111,12 @@ fn adopt_caller(core: &mut CommonState, env: &NodeContextWithTime<'_>, setup: &S
         Transport::Ws | Transport::Wss => false,
     };
     let comes_back = former.source.registers() && !is_met;
-    let flow = if comes_back { moved(former.flow, env.locals) } else { way_back(env, former.flow, &invite) };
+    let flow = match ReachedParty::find_flow(reached, former.flow) {
+        // A phone behind NAT is reachable only through the node that it has registered at.
+        Some(current) if former.source.registers() => current,
+        _ if comes_back => moved(former.flow, env.locals),
+        _ => way_back(env, former.flow, &invite),
+    };
     let tag = if setup.bound { core.tag(MediaSide::A) } else { former.tag };
     if let Some(server) = core.tx.server(former.server) {
         server.to = response_flow(&flow, &invite);

@@ -204,8 +204,9 @@ impl Takeover {
             return self.lease() == Lease::Held && self.have_parties_left(&mut call, reached).await;
         }
         let is_running = self.silent_nodes.is_running(origin.former.node) == Some(true);
-        // Its node may still dial or refuse it, and a caller without a dialog cannot be asked about that.
-        let is_undialled = call.was_waiting_to_dial() && !call.caller_has_dialog();
-        is_running || is_undialled || self.has_setup_progressed(&call, reached).await
+        // Its node may still dial or refuse it, or may have served it to its end while another node waited. A caller
+        // without a dialog cannot be asked about either.
+        let is_unknown = (call.was_waiting_to_dial() || origin.was_postponed_elsewhere) && !call.caller_has_dialog();
+        is_running || is_unknown || self.has_setup_progressed(&call, reached).await
     }
 }
