@@ -1,6 +1,6 @@
 //! Compares the CDRs with the carrier's log of answered legs, by the simulation's clock.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tests::Cdr;
@@ -28,7 +28,12 @@ pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &PartyChecker, without_copy
 }
 
 /// The number of calls that were compared, and those that were billed twice, or for too long or too short a time.
-pub(crate) fn compare(rows: &[Cdr], parties: &PartyChecker) -> (usize, Vec<String>) {
+/// `unrecorded` has the times, by serial number, that no disk or standby could record.
+pub(crate) fn compare(
+    rows: &[Cdr],
+    parties: &PartyChecker,
+    unrecorded: &BTreeMap<u64, Duration>,
+) -> (usize, Vec<String>) {
     let (ended, mut sold, mut faults) = (parties.talking.ended.borrow(), BTreeSet::new(), Vec::new());
     let mut ids = BTreeSet::new();
     for row in rows.iter().filter(|row| row.is_answered() && !row.sell_amount.is_empty() && ids.insert(&row.id)) {
@@ -51,7 +56,8 @@ pub(crate) fn compare(rows: &[Cdr], parties: &PartyChecker) -> (usize, Vec<Strin
         let connected = end.saturating_sub(caller.connected.min(callee.connected));
         let most = connected.mul_f64(1.0 + MAX_DRIFT_PPM as f64 / 1e6) + tolerance;
         // Time without audio need not be billed.
-        let least = callee.heard.min(hangup).saturating_sub(answer + callee.silence + tolerance);
+        let unrecorded = callee.serial.and_then(|serial| unrecorded.get(&serial)).copied().unwrap_or_default();
+        let least = callee.heard.min(hangup).saturating_sub(answer + callee.silence + tolerance + unrecorded);
         let correction = rows.iter().filter(|it| it.corrects == row.id).max_by_key(|it| it.attempt);
         let billed_ms = correction.map_or(row.duration_ms, |correction| correction.corrected_duration_ms);
         let billed = Duration::from_millis(billed_ms.unwrap_or_default());

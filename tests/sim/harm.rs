@@ -105,6 +105,15 @@ pub(crate) fn find_calls_without_copy(calls: &BTreeMap<u64, PlacedCall>, timelin
     lost.map(|(serial, _)| *serial).collect()
 }
 
+/// For each call whose node died in a disk stall while its standby failed too, the length of that stall. No node can
+/// know that the call went on in it.
+pub(crate) fn find_unrecorded_times(calls: &BTreeMap<u64, PlacedCall>, timeline: &Timeline) -> BTreeMap<u64, Duration> {
+    calls
+        .iter()
+        .filter_map(|(serial, call)| Some((*serial, Case { call, timeline }.last_stall_without_standby()?)))
+        .collect()
+}
+
 fn describe(call_id: &str, call: &PlacedCall, harm: &Harm, rows: &[Cdr]) -> String {
     let caller = call.plan.desk.map_or("the PBX", |desk| office::USERS[desk]);
     let carrier = if call.plan.is_carrier_slow { "slow" } else { "prompt" };
@@ -392,6 +401,23 @@ impl Case<'_> {
             && self.has_lost_copies(failure, failure.at + RECOVERY_TIME)
     }
 
+    /// For how long the disk of the call's node had stalled when that node died, if its standby failed too.
+    fn last_stall_without_standby(&self) -> Option<Duration> {
+        let first_move = self.call.moves.first()?;
+        let node = self.timeline.place(first_move.node);
+        let mut stalled_since = None;
+        for span in self.timeline.during(first_move.at..Duration::MAX) {
+            let state = &span.world.nodes[node];
+            if !state.is_up {
+                let failure = Failure { node, at: span.period.start, is_death: true };
+                let stall = failure.at.saturating_sub(stalled_since?);
+                return self.has_lost_copies(failure, failure.at + RECOVERY_TIME).then_some(stall);
+            }
+            stalled_since = if state.is_disk_stalled { stalled_since.or(Some(span.period.start)) } else { None };
+        }
+        None
+    }
+
     /// A standby that dies or is fenced loses its checkpoints, and one that is cut off gets no new ones.
     fn has_lost_copies(&self, failure: Failure, until: Duration) -> bool {
         let since = failure.at.saturating_sub(RECOVERY_TIME);
@@ -437,6 +463,7 @@ impl Case<'_> {
 
     /// The first failure in this period of one of these nodes, or of one that a party was just moved to.
     fn failure_in(&self, nodes: &[usize], period: Range<Duration>) -> Option<Failure> {
+        let first_nodes = nodes;
         let mut nodes = nodes.to_vec();
         for moved in &self.call.moves {
             let node = self.timeline.place(moved.node);
@@ -446,13 +473,32 @@ impl Case<'_> {
                 nodes.push(node);
             }
         }
-        for span in self.timeline.during(period.start.saturating_sub(IN_FLIGHT)..period.end) {
-            if let Some(node) = nodes.iter().copied().find(|node| !self.serves(&span.world, *node)) {
+        let mut since = period.start.saturating_sub(IN_FLIGHT);
+        if self.call.plan.is_carrier_slow && self.was_moved_at(period.start) {
+            // A slow carrier follows a re-INVITE that long after it was sent, by when its sender may have died.
+            since = since.saturating_sub(SLOW_RESPONSE_TIME);
+        }
+        for span in self.timeline.during(since..period.end) {
+            // Both parties cannot move at once, and a phone behind NAT follows only through its own node.
+            let has_lost_phone = |node: usize| {
+                !first_nodes.contains(&node)
+                    && self.was_moved_at(span.period.start)
+                    && self.desk_node(&span.world).is_some_and(|edge| span.world.nodes[node].cut_from.contains(&edge))
+            };
+            if let Some(node) =
+                nodes.iter().copied().find(|node| !self.serves(&span.world, *node) || has_lost_phone(*node))
+            {
                 let at = span.period.start.max(period.start.saturating_sub(IN_FLIGHT));
                 return Some(Failure { node, at, is_death: !span.world.nodes[node].is_up });
             }
         }
         None
+    }
+
+    /// Whether a party followed another node than the call's first one at about this time.
+    fn was_moved_at(&self, at: Duration) -> bool {
+        let Some(first) = self.call.moves.first() else { return false };
+        self.call.moves.iter().any(|moved| moved.node != first.node && moved.at.abs_diff(at) <= IN_FLIGHT)
     }
 
     /// Whether this node runs, and has a network path to both parties.

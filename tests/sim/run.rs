@@ -297,7 +297,8 @@ impl Run<'_> {
         let excused = self.judge_calls(&rows);
         self.faults.extend(records::duplicates(&rows, keeps_all));
         self.faults.extend(records::backwards(&rows));
-        let (compared, misbilled) = durations::compare(&rows, &self.parties);
+        let unrecorded = harm::find_unrecorded_times(&self.parties.talking.placed.borrow(), &self.timeline);
+        let (compared, misbilled) = durations::compare(&rows, &self.parties, &unrecorded);
         self.faults.extend(misbilled);
         self.faults.extend((keeps_all && compared == 0).then(|| "no billed duration was compared".to_owned()));
         let _ = std::fs::remove_dir_all(folder);
