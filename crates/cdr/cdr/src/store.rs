@@ -90,6 +90,7 @@ pub fn scan<E: From<Error>>(
 ) -> Result<(), E> {
     let mut search = Search { filter, order: SortOrder::Oldest, after: None, limit: SCAN_PAGE_ROWS };
     loop {
+        memory_budget::check();
         let page = store.search(&search)?;
         page.rows.iter().try_for_each(&mut visit)?;
         let Some(next) = page.next else { return Ok(()) };

@@ -42,7 +42,9 @@ pub fn set_has_calls(has_calls: bool) {
 }
 
 /// A yield point for long work. Sleeps briefly if there are calls, and this thread has run at low priority for a while.
+/// Also stops a job that is over its [memory budget](memory_budget).
 pub fn give_way() {
+    memory_budget::check();
     if NODE_HAS_ACTIVE_CALLS.load(Ordering::Relaxed) {
         give_way_by(|| std::thread::sleep(BACKGROUND_YIELD_PAUSE));
     }

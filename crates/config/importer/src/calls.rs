@@ -323,9 +323,6 @@ impl ImportFormat for CdrFileFormat {
 
     const MAX_ROWS: usize = 1_000_000;
 
-    /// Includes our own CDR of each call.
-    const ROW_BYTES: usize = 600;
-
     fn columns(&self) -> &'static [FieldSpec] {
         static SWITCH_CDR_COLUMNS: LazyLock<Vec<FieldSpec>> =
             LazyLock::new(|| parties::with_parties(CdrFileFormat::COLUMNS));

@@ -6,6 +6,8 @@
 //! is not understood and may affect money; a [`ImportOptions`] holds the options that resolve such cases. A list can be
 //! previewed ([`ImportList::summary`]), converted to a [`schema::Change`], and sent as [`schema::block`]s. No file is
 //! opened here.
+//!
+//! Reading and previewing obey the [memory budget](memory_budget) of the job that they run in.
 
 mod calls;
 mod cells;

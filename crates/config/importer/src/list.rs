@@ -42,12 +42,14 @@ pub trait ImportList {
         Ok(())
     }
 
-    /// Checks each row's references to other rows in the tables.
+    /// Checks that the tables are valid with these rows, without listing the change as `change` does.
     ///
     /// # Errors
-    /// Returns the invalid rows, each with its line.
-    fn fits(&self, _tables: &Tables) -> Result<(), Vec<Error>> {
-        Ok(())
+    /// Returns the invalid rows, each with its line if that is known.
+    fn fits(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        let mut after = tables.clone();
+        self.put_into(&mut after);
+        after.validate_since(tables)
     }
 
     /// Puts the rows into the tables without validation, replacing the existing ones if the list says so.

@@ -245,8 +245,6 @@ impl ImportFormat for DidFileFormat {
 
     const MAX_ROWS: usize = 10_000_000;
 
-    const ROW_BYTES: usize = 1_000;
-
     const LISTS_NUMBERS: bool = true;
 
     fn given(&self) -> Vec<usize> {

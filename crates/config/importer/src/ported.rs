@@ -161,8 +161,6 @@ impl ImportFormat for PortedFormat {
 
     const MAX_ROWS: usize = 100_000_000;
 
-    const ROW_BYTES: usize = 200;
-
     const LISTS_NUMBERS: bool = true;
 
     fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {

@@ -349,6 +349,10 @@ impl ImportList for RateList {
         tables.put_rates(&self.deck, self.prices());
     }
 
+    fn fits(&self, tables: &Tables) -> Result<(), Vec<Error>> {
+        self.check(tables)
+    }
+
     fn change(&self, tables: &Tables) -> Result<schema::Change, Vec<Error>> {
         self.check(tables)?;
         // `check` covers the zones and bands, which are the only other rows that a rate refers to.

@@ -39,8 +39,6 @@ pub struct ReadOptions {
     pub stored: Vec<ImportProfile>,
     /// The operator's import profile.
     pub profile: ImportOptions,
-    /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
-    pub memory: Option<u64>,
     /// The workbook converter. Without one, workbooks are parsed in this process, which is safe only for trusted files.
     pub workbook: Option<WorkbookReader>,
 }
@@ -183,6 +181,8 @@ impl<F: ImportFormat> SheetReader<F> {
 
     /// Takes the next bytes of the file.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
+        // A workbook or archive is buffered before it yields any row.
+        memory_budget::check();
         let Some(mut file) = self.file.take().filter(|_| !self.has_failed()) else { return };
         match file.feed(bytes, &mut |text| self.take_text(text.as_bytes())) {
             Ok(()) => self.file = Some(file),
@@ -235,13 +235,10 @@ impl<F: ImportFormat> SheetReader<F> {
         } else {
             self.survey.add(record, |place| self.preview.columns[place].1.is_none());
         }
-        let fitting = self.reading.memory.map_or(u64::MAX, |bytes| bytes / F::ROW_BYTES as u64);
+        memory_budget::rows_done(self.form.rows());
         if self.form.rows().max(*count) > F::MAX_ROWS {
             let what = format!("the file has more than {} rows", F::MAX_ROWS);
             self.errors.fatal(record.line, &what, "split it into several files");
-        } else if self.form.rows() as u64 > fitting {
-            let what = format!("the file has more than {fitting} rows, which is all that the node has free memory for");
-            self.errors.fatal(record.line, &what, "split it into several files, or give the node more memory");
         }
     }
 
@@ -512,7 +509,6 @@ mod tests {
     impl ImportFormat for LimitedFormat {
         const COLUMNS: &'static [FieldSpec] = &[FieldSpec::needed("a", &[])];
         const MAX_ROWS: usize = 3;
-        const ROW_BYTES: usize = 100;
 
         fn check(&mut self, _layout: &ColumnLayout, _errors: &mut FileErrors) {}
 
@@ -528,17 +524,14 @@ mod tests {
     }
 
     #[test]
-    fn rows_are_limited_by_count_and_by_memory() {
-        let read = |text: &str, memory| {
+    fn rows_are_limited_by_count() {
+        let read = |text: &str| {
             let mut sheet = SheetReader::new(Path::new("s.csv"), LimitedFormat(0));
-            sheet.configure(ReadOptions { memory, ..ReadOptions::default() });
             sheet.feed(text.as_bytes());
             sheet.finish().0.map(|form| form.0).map_err(|errors| errors[0].to_string())
         };
-        assert_eq!(read("a,notes\n1,\n2,\n3,\n", Some(300)), Ok(3));
-        let error = read("a,notes\n1,\n2,\n3,\n4,\n5,\n", None).expect_err("too long");
+        assert_eq!(read("a,notes\n1,\n2,\n3,\n"), Ok(3));
+        let error = read("a,notes\n1,\n2,\n3,\n4,\n5,\n").expect_err("too long");
         assert_eq!(error, "s.csv:5: the file has more than 3 rows; split it into several files");
-        let error = read("a,notes\n1,\n2,\n3,\n", Some(299)).expect_err("too little memory");
-        assert!(error.starts_with("s.csv:4: the file has more than 2 rows, which is all that the node has"), "{error}");
     }
 }

@@ -58,8 +58,6 @@ impl ImportFormat for ConfigTableFormat {
 
     const MAX_ROWS: usize = 100_000;
 
-    const ROW_BYTES: usize = 5_000;
-
     const HAS_DIGITS: bool = false;
 
     fn columns(&self) -> &'static [FieldSpec] {
@@ -107,6 +105,8 @@ impl ImportFormat for ConfigTableFormat {
         }
         let plan = row.fields.as_object_mut().and_then(|fields| fields.remove("plan")).unwrap_or_default();
         for prefix in prefixes {
+            // A range copies the line's trunks thousands of times.
+            memory_budget::rows_done(self.rows());
             row.fields["prefix"] = prefix.to_string().into();
             let [hours, origin] = ["hours", "origin"].map(|key| row.fields[key].as_str().map(Into::into));
             let key = plan.as_str().map(|plan| RowKey::Route { plan: plan.into(), prefix, hours, origin });

@@ -197,8 +197,6 @@ impl ImportFormat for UserFileFormat {
 
     const MAX_ROWS: usize = 1_000_000;
 
-    const ROW_BYTES: usize = 1_500;
-
     const HAS_DIGITS: bool = false;
 
     fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {

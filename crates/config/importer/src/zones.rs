@@ -80,8 +80,6 @@ impl ImportFormat for OriginZoneFormat {
 
     const MAX_ROWS: usize = 100_000;
 
-    const ROW_BYTES: usize = 200;
-
     fn check(&mut self, layout: &ColumnLayout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
     }

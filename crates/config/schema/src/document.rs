@@ -91,6 +91,7 @@ impl Document {
             let mut pieces = TomlChunks::of(text);
             while let Some(piece) = pieces.next() {
                 document.read_piece(&file, piece, &mut found);
+                memory_budget::rows_done(document.rows.len());
                 if found.is_full() {
                     left = pieces.left();
                     break;
@@ -122,6 +123,7 @@ impl Document {
                 return found.push(Error::Written { place: SourceLine { file: Arc::clone(file), line }, what, hint });
             }
         };
+        memory_budget::check_room(piece.parser_bytes());
         let source = SourceFile::new(file, piece.text, piece.line);
         let (tables, broken) = DeTable::parse_recoverable(piece.text);
         match piece.within {

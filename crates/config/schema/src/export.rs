@@ -13,6 +13,7 @@ impl Tables {
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
         for row in self.rows() {
+            memory_budget::check();
             write_row(&mut text, &row);
         }
         text

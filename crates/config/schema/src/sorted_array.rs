@@ -110,6 +110,7 @@ impl<E: SortedEntry> SortedArray<E> {
 
     /// Inserts an entry, replacing any with the same key.
     pub fn put(&mut self, entry: E) {
+        memory_budget::check();
         let key = entry.key();
         let (piece, pieces) = (self.piece_of(key), self.pieces.len());
         let Some(entries) = self.pieces.get_mut(piece) else {

@@ -268,6 +268,7 @@ impl Tables {
 
     /// Inserts one row; used when loading from storage. A plan or deck must precede its routes or rates.
     pub fn put(&mut self, row: Row) {
+        memory_budget::check();
         match row {
             Row::Account(row) => self.accounts.put(row.name.clone(), row),
             Row::Deck(head) => {

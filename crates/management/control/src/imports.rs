@@ -142,6 +142,22 @@ impl Upload {
     pub fn read(&mut self) -> Result<Option<Bytes>, Problem> {
         self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").hint("send it again"))
     }
+
+    /// Passes on the chunks until the file ends or `enough` returns `true`.
+    ///
+    /// # Errors
+    /// As [`Upload::read`].
+    pub(crate) fn feed(mut self, mut enough: impl FnMut(&[u8]) -> bool) -> Result<(), Problem> {
+        while let Some(bytes) = self.read()? {
+            raft_store::give_way();
+            if enough(&bytes) {
+                break;
+            }
+            // The connection's thread has allocated the chunk, so freeing it must not add to this job's budget.
+            memory_budget::unmetered(|| drop(bytes));
+        }
+        Ok(())
+    }
 }
 
 /// An import's progress. Written by the importer and read by status queries.

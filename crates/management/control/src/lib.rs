@@ -11,6 +11,7 @@ pub mod invoices;
 mod live;
 pub mod logins;
 pub mod mail;
+pub mod memory;
 mod node;
 pub mod pbx;
 pub mod permissions;
@@ -27,7 +28,6 @@ pub use imports::{Import, ImportGuard, ImportProgress, ImportTarget, Imports, Up
 pub use live::{Control, ServiceOptions, Services};
 pub use node::admission::NodeAdmissionSettings;
 pub use node::machine::{Diagnosis, HostMonitor};
-pub use node::memory::{address_space, upload_memory};
 pub use plane::{ControlPlane, Recording, ReplyFuture, RunningCosts};
 pub use sample::MetricSample;
 pub use simulate::RecentCallsForSimulation;

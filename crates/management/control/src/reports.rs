@@ -9,6 +9,7 @@ pub mod reconciliation;
 
 use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};
+use crate::memory::{self, JobKind};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, OutcomeFilter, Period, Store};
 use cdr_reports::{BundleCredit, Kind as Sums, Request, Row, TimeRange, TimeRangeInput, TrafficFigures, TrafficSide};
@@ -177,7 +178,7 @@ pub(crate) async fn with_store<T: Send + 'static>(
     in_slot(slot, move || job(&*store)).await
 }
 
-/// Runs a job at low priority, once it has a slot.
+/// Runs a job at low priority and within the memory budget, once it has a slot.
 pub(crate) async fn in_slot<T: Send + 'static>(
     slot: impl Future<Output = ConcurrencyPermit> + Send,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
@@ -188,7 +189,7 @@ pub(crate) async fn in_slot<T: Send + 'static>(
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowThreadPriorityGuard::begin());
-        job()
+        memory::within_budget(JobKind::Query, job)
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }

@@ -1,12 +1,13 @@
 //! Validates the start of a large tables document while the rest is still uploading, so that a wrong file is rejected
 //! before it fills the memory of a node that carries calls.
 
-use crate::request::is_json;
+use crate::request::{discard, is_json};
 use crate::routes::blocking;
 use api::Problem;
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
+use control::memory::check_body;
 use schema::document::StreamingValidator;
 use std::future::poll_fn;
 use std::path::Path;
@@ -18,6 +19,9 @@ const EARLY_VALIDATION_MIN_BODY_BYTES: usize = 1 << 20;
 /// How many bytes are enough to recognise the file and validate its first rows.
 const EARLY_VALIDATION_PREFIX_BYTES: usize = 3 << 20;
 
+/// A document is held as the body, in the JSON parser's buffer, and as the parsed text.
+const BODY_COPIES_WHILE_PARSING: usize = 3;
+
 /// Whether the request's Content-Length is large.
 pub(crate) fn is_large(request: &Request) -> bool {
     length(request).is_some_and(|length| length >= EARLY_VALIDATION_MIN_BODY_BYTES)
@@ -27,7 +31,8 @@ fn length(request: &Request) -> Option<usize> {
     request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// Reads the request's body, up to `most` bytes. Fails early if its first file is not a valid tables file.
+/// Reads the request's body, up to `most` bytes. Fails early if its first file is not a valid tables file, or the node
+/// lacks the memory for it.
 pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Problem> {
     let length = length(&request);
     // A body of another content type is never read.
@@ -35,12 +40,21 @@ pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Probl
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
-    // Allocate the full length up front: a growing buffer is briefly held twice.
-    let (mut whole, mut is_known) =
-        (Vec::with_capacity(length.unwrap_or(EARLY_VALIDATION_PREFIX_BYTES).min(most)), false);
+    let mut whole = Vec::new();
+    let mut is_known = false;
     while let Some(piece) = next(&mut body).await? {
-        if whole.len() + piece.len() > most {
+        let received = whole.len() + piece.len();
+        if received > most {
             return Err(Problem::new(413, format!("the body is longer than {most} bytes")).hint("send it in parts"));
+        }
+        if received > whole.capacity() {
+            // Allocate the full length up front: a growing buffer is briefly held twice.
+            let capacity = length.unwrap_or(2 * received).clamp(received, most);
+            if let Err(problem) = check_body(capacity, capacity * BODY_COPIES_WHILE_PARSING) {
+                drop(whole);
+                return Err(reject(body, most, problem).await);
+            }
+            whole.reserve_exact(capacity - whole.len());
         }
         whole.extend_from_slice(&piece);
         if is_known || whole.len() < EARLY_VALIDATION_PREFIX_BYTES {
@@ -55,12 +69,15 @@ pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Probl
         .await?;
         if let Some(problem) = problem {
             drop(whole);
-            // A client that is disconnected while sending would never see the response.
-            while next(&mut body).await?.is_some() {}
-            return Err(problem);
+            return Err(reject(body, most, problem).await);
         }
     }
     Ok(Request::from_parts(parts, Body::from(whole)))
+}
+
+/// Reads the rest of the body first, because a client that is disconnected while sending would never see the response.
+async fn reject(body: Body, most: usize, problem: Problem) -> Problem {
+    discard(body.into_data_stream(), most).await.err().unwrap_or(problem)
 }
 
 async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {

@@ -386,6 +386,7 @@ const ZEROED_LABELLED_COUNTERS: &[(&str, &str, &[&str])] = &[
             "fraud",
             "hep",
             "log",
+            "memory",
             "mesh",
             "mesh_asks",
             "mesh_bulk",

@@ -9,6 +9,15 @@ use axum::http::{HeaderMap, Uri};
 use futures_util::TryStreamExt as _;
 use serde::de::DeserializeOwned;
 
+/// A JSON body of up to this many bytes is parsed however short of memory the node is.
+const MAX_UNCHECKED_JSON_BYTES: usize = 64 << 10;
+/// The memory of a parsed JSON object with up to eleven keys, in bytes: one node of a B-tree.
+const JSON_OBJECT_BYTES: usize = 640;
+/// The memory of a parsed JSON list with up to four items, in bytes.
+const JSON_LIST_BYTES: usize = 144;
+/// The memory of each further item or key, in bytes, with the spare capacity and the block of a short string.
+const JSON_ITEM_BYTES: usize = 96;
+
 /// The query parameters.
 pub(crate) struct QueryParameters<T>(pub(crate) T);
 
@@ -98,11 +107,36 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
             Problem::new(error.status().as_u16(), error.body_text()).at("the body").hint("send a smaller request")
         })?;
+        if bytes.len() > MAX_UNCHECKED_JSON_BYTES {
+            control::memory::check_body(bytes.len(), parsed_bytes(&bytes))?;
+        }
         let mut json = serde_json::Deserializer::from_slice(&bytes);
         let value = serde_path_to_error::deserialize(&mut json)
             .map_err(|error| invalid_body(error.inner(), &error.path().to_string()))?;
         json.end().map(|()| Self(value)).map_err(|error| invalid_body(&error, "."))
     }
+}
+
+/// About the memory that parsing takes, in bytes. The parser cannot be stopped, and a list of small objects takes a
+/// hundred times its length.
+fn parsed_bytes(json: &[u8]) -> usize {
+    // A string with escapes is built in the parser's buffer, and then copied.
+    let mut bytes = 2 * json.len();
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for &byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            b'{' => bytes += JSON_OBJECT_BYTES,
+            b'[' => bytes += JSON_LIST_BYTES,
+            b',' => bytes += JSON_ITEM_BYTES,
+            _ => {}
+        }
+    }
+    bytes
 }
 
 /// Converts a JSON parse error to an API error. `path` is that of the value in which the error occurred, or `.` for the

@@ -20,6 +20,9 @@
 //! These threads still free the blocks of calls. By default, mimalloc hands a full page to the thread that frees a
 //! block in it, if that thread has no page of this block size. A thread that never allocates from the page keeps it
 //! from all others: about 0.6 MB per thread. [`configure`] therefore disables that.
+//!
+//! Only blocks of the system allocator count towards a [memory budget](memory_budget). Jobs with a budget are bulk work,
+//! and the small blocks of calls cost nothing extra.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -27,7 +30,8 @@ use kv_store::bulk;
 use libmimalloc_sys::{
     mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
-use std::alloc::{GlobalAlloc, Layout, System};
+use memory_budget::MeteredSystem;
+use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_int, c_long, c_void};
 use std::time::Duration;
 use tokio::runtime::Builder;
@@ -121,7 +125,7 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
-            return unsafe { System.alloc(layout) };
+            return unsafe { MeteredSystem.alloc(layout) };
         }
         // SAFETY: mimalloc takes any size, and an alignment that is a power of two, as a layout's is.
         let block = unsafe {
@@ -134,7 +138,7 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         if uses_system(layout.size()) {
             // SAFETY: the caller upholds the trait's contract.
-            return unsafe { System.alloc_zeroed(layout) };
+            return unsafe { MeteredSystem.alloc_zeroed(layout) };
         }
         // SAFETY: as above.
         let block = unsafe {
@@ -147,7 +151,7 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if is_from_system(block) {
             // SAFETY: the block came from the system allocator.
-            return unsafe { System.dealloc(block, layout) };
+            return unsafe { MeteredSystem.dealloc(block, layout) };
         }
         // SAFETY: by the trait's contract, the block came from this allocator.
         unsafe { mi_free(block.cast()) }
@@ -158,7 +162,7 @@ unsafe impl GlobalAlloc for Allocator {
         let (from_system, to_system) = (is_from_system(block), uses_system(size));
         if from_system && to_system {
             // SAFETY: the block came from the system allocator.
-            return unsafe { System.realloc(block, layout, size) };
+            return unsafe { MeteredSystem.realloc(block, layout, size) };
         }
         if from_system != to_system {
             // SAFETY: the caller guarantees that the size is valid for this alignment, and only the smaller of the two

@@ -347,3 +347,70 @@ fn a_node_without_descriptors_still_reports_liveness() {
     drop(crowd);
     stops_on_signal(&mut running);
 }
+
+/// Sends a request with [`ADMIN_TOKEN`], and returns the status and the body of the response.
+fn send(http: u16, method: &str, path: &str, content_type: &str, body: String) -> (u16, String) {
+    let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
+    let request = ureq::http::Request::builder()
+        .method(method)
+        .uri(format!("http://127.0.73.1:{http}/api/v1/{path}"))
+        .header("authorization", format!("Bearer {ADMIN_TOKEN}"))
+        .header("content-type", content_type)
+        .body(body)
+        .expect("a request");
+    let mut response = agent.run(request).expect("a response");
+    (response.status().as_u16(), response.body_mut().read_to_string().expect("text"))
+}
+
+const ADMIN_TOKEN: &str = "admin-token-0123456789";
+
+#[test]
+fn a_node_short_of_memory_refuses_what_does_not_fit_and_names_what_would() {
+    let Some(mut unshare) = with_own_mounts() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let plan = plan(42_300);
+    let tokens = format!("tokens = [{{ token = \"{ADMIN_TOKEN}\", scopes = [\"admin\"] }}]\n");
+    fs::write(folder.path().join("node.toml"), node_toml(&plan, &folder.path().join("data")) + &tokens)
+        .expect("written");
+    fs::write(folder.path().join("meminfo"), "MemTotal: 2097152 kB\nMemAvailable: 65536 kB\n").expect("written");
+    let script = "mount --bind meminfo /proc/meminfo && exec \"$0\" node -c node.toml";
+    let child = unshare
+        .args(["sh", "-c", script, env!("CARGO_BIN_EXE_tandem")])
+        .current_dir(folder.path())
+        .env("TANDEM_LOG", "off")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
+    let mut running = Running(child.expect("starts"));
+    wait_for("it takes calls", &mut running, || get(plan.http, "/readyz").is_some_and(|(status, _)| status == 200));
+    let apply = |text: String| {
+        let body = serde_json::json!({ "files": [{ "name": "t.toml", "text": text }] });
+        send(plan.http, "PUT", "tables", "application/json", body.to_string())
+    };
+    let import = |path: &str, file: String| send(plan.http, "POST", &format!("import/{path}"), "text/csv", file);
+    let assert_refused = |(status, text): (u16, String), hint: &str| {
+        assert!(status == 422 && text.contains("32 MB of memory") && text.contains(hint), "{status} {text:.300}");
+    };
+    assert_eq!(apply("[[plan]]\nname = \"p\"\n".to_owned()).0, 200);
+
+    // Few rows, each of them large.
+    let plans = |count: usize| {
+        let lines: Vec<String> = (0..count).map(|at| format!("plan-{at},{}", "x".repeat(60_000))).collect();
+        format!("name,external_id\n{}\n", lines.join("\n"))
+    };
+    assert_refused(import("plans?dry_run=true", plans(600)), "parts of at most");
+    // A small file that expands into many rows.
+    let blocks: Vec<String> = (1_000..1_050).map(|at| format!("+4420{at}0000,+4420{at}9999,plan:p")).collect();
+    assert_refused(import("numbers", format!("number,last,to\n{}\n", blocks.join("\n"))), "parts of at most");
+    // One row that is too large for the TOML parser, a body that is too large to receive, and one to parse.
+    let routes = "{ prefix = \"1\", trunks = [\"t\"] },".repeat(40_000);
+    assert_refused(apply(format!("[[plan]]\nname = \"p\"\nroute = [{routes}]\n")), "smaller parts");
+    assert_refused(apply("#".repeat(12 << 20)), "parts of less than");
+    let objects = format!("{{\"name\": [{}{{}}]}}", "{\"a\":1},".repeat(100_000));
+    assert_refused(send(plan.http, "POST", "plans", "application/json", objects), "parts of less than");
+
+    let (status, text) = import("numbers", "number,to\n+442070000000,plan:p\n".to_owned());
+    assert!(status == 200 && text.contains("\"revision\":2"), "the refusals changed nothing: {status} {text}");
+    stops_on_signal(&mut running);
+}

@@ -170,8 +170,6 @@ impl ImportFormat for RateSheetFormat {
 
     const MAX_ROWS: usize = 10_000_000;
 
-    const ROW_BYTES: usize = 400;
-
     const CAN_SKIP_LINES: bool = true;
 
     fn recognise(&mut self, head: &[u8], profile: &mut ImportOptions) {

@@ -19,9 +19,6 @@ pub(crate) trait ImportFormat {
     /// The most rows per file, after ranges are expanded.
     const MAX_ROWS: usize;
 
-    /// Peak memory per row from reading to the finished revision, in bytes.
-    const ROW_BYTES: usize;
-
     /// Whether every row has digits in a required field, so that a line without any is a heading or a note.
     const HAS_DIGITS: bool = true;
 

@@ -215,6 +215,11 @@ impl ImportList for ResolvedTableChange {
         Vec::new()
     }
 
+    /// Resolving has validated the rows.
+    fn fits(&self, _: &Tables) -> Result<(), Vec<Error>> {
+        Ok(())
+    }
+
     fn put_into(&self, tables: &mut Tables) {
         tables.clone_from(&self.after);
     }

@@ -5,6 +5,7 @@ mod import;
 mod import_profiles;
 mod layouts;
 mod lists;
+mod memory;
 mod proposals;
 mod rate_history;
 mod rate_sheets;

@@ -50,7 +50,10 @@ impl Tables {
     /// Like [`Tables::diff`], but streams the rows, so that a change of millions is never held in memory. The head of a
     /// plan or deck comes before its routes or rates; otherwise the steps are independent.
     pub fn steps(&self, after: &Self, mut take: impl FnMut(RowDiff)) {
-        let take: DiffSink<'_> = &mut take;
+        let take: DiffSink<'_> = &mut |step| {
+            memory_budget::check();
+            take(step);
+        };
         diff_table(self.accounts(), after.accounts(), take, Row::Account, RowKey::Account);
         diff_decks(self, after, take);
         diff_plans(self, after, take);

@@ -44,7 +44,7 @@ impl Change {
             _ => format!("- {key}"),
         });
         let put = self.put.iter().map(move |row| put_line(before, row));
-        deleted.chain(put)
+        deleted.chain(put).inspect(|_| memory_budget::check())
     }
 }
 

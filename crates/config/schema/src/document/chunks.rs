@@ -24,6 +24,10 @@ const MAX_SECTION_KEYS: usize = 1_000;
 /// How many bytes of a line are searched for its key.
 const TOML_KEY_SEARCH_BYTES: usize = 256;
 
+/// The memory that the TOML parser takes per byte of its input, and in addition for each inline table.
+const PARSER_BYTES_PER_TOML_BYTE: usize = 20;
+const PARSER_BYTES_PER_INLINE_TABLE: usize = 1_000;
+
 /// A chunk of consecutive rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TomlChunk<'t> {
@@ -32,6 +36,13 @@ pub(super) struct TomlChunk<'t> {
     pub(super) line: u32,
     /// Set if the chunk continues an earlier row: `deck` if it starts with a rate, `plan` if with a route.
     pub(super) within: Option<&'static str>,
+}
+
+impl TomlChunk<'_> {
+    /// About the memory that parsing takes, in bytes. The parser cannot be stopped, and one row may fill the file.
+    pub(super) fn parser_bytes(&self) -> usize {
+        self.text.len() * PARSER_BYTES_PER_TOML_BYTE + self.text.matches('{').count() * PARSER_BYTES_PER_INLINE_TABLE
+    }
 }
 
 /// Why the rest of a file is not read.

@@ -35,6 +35,7 @@ pub(super) struct LocatedRows {
 impl LocatedRows {
     /// Adds a row. `marks` has absolute line numbers.
     pub(super) fn add(&mut self, mut row: Row, SourceLine { file, line }: SourceLine, mut marks: KeyLineNumbers) {
+        memory_budget::check();
         marks.iter_mut().for_each(|(_, at)| *at = at.wrapping_sub(line));
         let marks = self.marks.get(&marks).cloned().unwrap_or_else(|| {
             let new = Arc::new(marks);
@@ -78,6 +79,10 @@ impl LocatedRows {
             false
         });
         errors
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.list.len()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Row> {

@@ -24,8 +24,9 @@ const SHIPPED_TRUNK_PROFILE_FILES: &[&str] = &[
 /// A shipped profile with the text of its file.
 type ShippedProfile = (Arc<TrunkProfile>, &'static str);
 
+/// Parsing checks the memory budget, and a job that was stopped here would poison the lock.
 static SHIPPED_PROFILES: LazyLock<Vec<ShippedProfile>> =
-    LazyLock::new(|| SHIPPED_TRUNK_PROFILE_FILES.iter().copied().map(read).collect());
+    LazyLock::new(|| memory_budget::unmetered(|| SHIPPED_TRUNK_PROFILE_FILES.iter().copied().map(read).collect()));
 
 fn read(text: &'static str) -> ShippedProfile {
     let document = Document::parse(&[("profile".into(), text.to_owned())]).expect("the shipped profiles are valid");

@@ -8,6 +8,7 @@ pub use sheet::Download;
 use crate::ControlPlane;
 use crate::changes::advice::TablesDiff;
 use crate::imports::failure;
+use crate::memory::{self, JobKind};
 use api::{Principal, Problem, SheetFormat, show_time};
 use primitives::clock::{DAY_MS, Wall};
 use raft_store::{Handle, give_way};
@@ -36,7 +37,7 @@ static DECK_JOB_SLOTS: LazyLock<AccountConcurrencyLimiter> = LazyLock::new(|| {
     AccountConcurrencyLimiter::new(MAX_CONCURRENT_DECK_JOBS, MAX_CONCURRENT_DECK_JOBS, MAX_CONCURRENT_DECK_JOBS / 2)
 });
 
-/// Runs a job on a blocking thread at low priority, once a slot is free.
+/// Runs a job on a blocking thread at low priority and within the memory budget, once a slot is free.
 pub(crate) async fn run<T: Send + 'static>(
     principal: &Principal,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
@@ -50,7 +51,7 @@ pub(crate) async fn run<T: Send + 'static>(
     };
     let job = tokio::task::spawn_blocking(move || {
         let _held = (slot, raft_store::LowThreadPriorityGuard::begin());
-        job()
+        memory::within_budget(JobKind::Query, job)
     });
     job.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }

@@ -18,13 +18,13 @@ const MAX_WORKBOOK_PARSER_MEMORY_BYTES: u64 = 1 << 30;
 /// The child's CPU time limit, in seconds.
 const MAX_WORKBOOK_PARSER_CPU_SECONDS: u64 = 300;
 
-/// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_WORKBOOK_PARSER_MEMORY_BYTES`]. Blocks
-/// until it has ended.
+/// Parses a workbook in a child process that may use the rest of the calling job's memory budget, up to
+/// [`MAX_WORKBOOK_PARSER_MEMORY_BYTES`]. Blocks until it has ended.
 ///
 /// # Errors
 /// Fails if the workbook is damaged or exceeds the limits, or the process cannot be started.
-pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Workbook, ReadError> {
-    let memory = memory.min(MAX_WORKBOOK_PARSER_MEMORY_BYTES);
+pub fn parse(bytes: Vec<u8>) -> Result<Workbook, ReadError> {
+    let memory = memory_budget::remaining_bytes().unwrap_or(u64::MAX).min(MAX_WORKBOOK_PARSER_MEMORY_BYTES);
     // `/proc/self/exe` still works after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     // By default mimalloc reserves address space a gigabyte at a time.
@@ -67,7 +67,7 @@ pub fn run_if_child() -> Option<ExitCode> {
 }
 
 fn serve(memory: u64) -> io::Result<()> {
-    let mapped = crate::address_space().unwrap_or(0);
+    let mapped = crate::node::memory::address_space().unwrap_or(0);
     for (resource, limit) in [
         (Resource::As, mapped.saturating_add(memory)),
         (Resource::Cpu, MAX_WORKBOOK_PARSER_CPU_SECONDS),

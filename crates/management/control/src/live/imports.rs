@@ -4,6 +4,8 @@ mod rates;
 
 use crate::changes::advice::TablesDiff;
 use crate::changes::forecast::{DeckChangeForecast, MAX_IMPORT_RATE_LOOKUPS};
+use crate::imports::workbook;
+use crate::memory::{self, JobKind};
 use crate::{Import, ImportProgress, ImportTarget, RecentCallsForSimulation, Upload};
 use api::Problem;
 use importer::{
@@ -71,11 +73,9 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
             past,
             permits,
         };
-        let memory = crate::upload_memory();
-        let parse = move |bytes| crate::imports::workbook::parse(bytes, memory);
-        let how =
-            ReadOptions { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
-        read(&what, (Path::new(&file), how), upload, &weigher)
+        let how = ReadOptions { sheet, profile, stored: Vec::new(), workbook: Some(Box::new(workbook::parse)) };
+        let kind = if replace { JobKind::ReplacingFile(&file) } else { JobKind::File(&file) };
+        memory::within_budget(kind, || read(&what, (Path::new(&file), how), upload, &weigher))
     };
     let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
         Ok(read) => read?,
@@ -139,7 +139,7 @@ fn read(
         ImportTarget::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
         ImportTarget::Numbers(options, _) => {
             let mut reader = Numbers::new(file, options.clone()).with(how);
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -147,7 +147,7 @@ fn read(
         }
         ImportTarget::Ported(country) => {
             let mut reader = Ported::new(file, replace, *country).with(how);
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -155,7 +155,7 @@ fn read(
         }
         ImportTarget::Dno(country) => {
             let mut reader = Dno::new(file, replace, *country).with(how);
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -163,7 +163,7 @@ fn read(
         }
         ImportTarget::Zones(deck) => {
             let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -171,7 +171,7 @@ fn read(
         }
         ImportTarget::Users(options, _) => {
             let mut reader = Users::new(file, options.clone()).with(how);
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -181,7 +181,7 @@ fn read(
             let reader = TableRows::new(file, *kind)
                 .ok_or_else(|| Problem::new(404, format!("{} have no import", kind.plural())))?;
             let (mut reader, tables) = (reader.with(how), weigher.view.tables());
-            feed(upload, |bytes| {
+            upload.feed(|bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
@@ -198,17 +198,6 @@ fn read(
             Err(Problem::new(500, "internal error: a backup was passed to the importer for CSV files and workbooks"))
         }
     }
-}
-
-/// Feeds chunks until the file ends or `enough` returns `true`.
-pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) -> Result<(), Problem> {
-    while let Some(bytes) = upload.read()? {
-        raft_store::give_way();
-        if enough(&bytes) {
-            break;
-        }
-    }
-    Ok(())
 }
 
 /// Computes the effect of imported rows on the tables.
@@ -266,20 +255,21 @@ impl ImportImpactEstimator<'_> {
             warnings: [warnings, foreseen.warnings].concat(),
             ..foreseen
         };
-        let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
+        // A dry run takes the same steps, so that it finds the same errors and needs the same memory.
+        let rows = if summary.added + summary.changed + summary.removed == 0 {
+            ParsedImportRows::Nothing
+        } else if self.replace && !wholly {
+            ParsedImportRows::Change(list.change(tables).map_err(|errors| Problem::of_tables(&errors))?)
+        } else {
+            list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
+            rows(list)
+        };
+        if let ParsedImportRows::Change(change) = &rows {
+            memory::check_room_to_propose(change.put.len() + change.delete.len());
+        }
         if self.dry_run {
-            // A dry run also validates the resulting tables.
-            change()?;
             return Ok((ParsedImportRows::Nothing, answer));
         }
-        let rows = match (summary.added + summary.changed + summary.removed, self.replace && !wholly) {
-            (0, _) => ParsedImportRows::Nothing,
-            (_, true) => ParsedImportRows::Change(change()?),
-            (_, false) => {
-                list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
-                rows(list)
-            }
-        };
         Ok((rows, answer))
     }
 

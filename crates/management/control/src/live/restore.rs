@@ -1,9 +1,9 @@
 //! Restores a backup as one revision: reads and verifies it, compares it with the tables, and commits the diff.
 
-use super::imports::feed;
 use super::{Control, recovery};
 use crate::Import;
 use crate::changes::advice::TablesDiff;
+use crate::memory::{self, JobKind};
 use api::Problem;
 use raft_store::Proposal;
 use raft_store::backup::{Backup, BackupReader};
@@ -14,8 +14,6 @@ use std::sync::Arc;
 const RESTORE_BATCH_ROWS: usize = 1_000;
 /// Maximum diff lines reported.
 const MAX_RESTORE_DIFF_LINES: usize = 1_000;
-/// Peak memory per byte of a backup while it is restored.
-const RESTORE_MEMORY_PER_BACKUP_BYTE: u64 = 4;
 
 /// Reads the whole backup and makes the tables match it.
 ///
@@ -28,26 +26,26 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
     // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
     let (reading, handle) = (Arc::clone(&progress), tables.clone());
-    let job = move || {
-        let _low = raft_store::LowThreadPriorityGuard::begin();
+    let name = file.clone();
+    let read = move || {
         let mut reader = BackupReader::with_keys(handle.keys().clone());
-        let (mut size, most) = (0, crate::upload_memory() / RESTORE_MEMORY_PER_BACKUP_BYTE);
-        feed(upload, |bytes| {
+        upload.feed(|bytes| {
             reader.feed(bytes);
-            size += bytes.len() as u64;
-            reader.has_failed() || size > most
+            reader.has_failed()
         })?;
-        if size > most {
-            let what =
-                format!("the backup is larger than {} MB, which is all that the node has free memory for", most >> 20);
-            return Err(Problem::new(413, what).at(file).hint("restore it on a node with more memory"));
-        }
         let backup = reader.finish().map_err(|why| damaged(&file, &why))?;
         reading.checking(backup.rows);
         backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;
         let (change, mut answer) = weighed(view.tables(), &backup);
         answer.warnings = TablesDiff::between(&view, &backup.tables).advice(&handle, None, None).warnings;
-        Ok::<_, Problem>((change, answer, backup))
+        if !change.delete.is_empty() {
+            memory::check_room_to_propose(change.put.len() + change.delete.len());
+        }
+        Ok((change, answer, backup))
+    };
+    let job = move || {
+        let _low = raft_store::LowThreadPriorityGuard::begin();
+        memory::within_budget(JobKind::Backup(&name), read)
     };
     let (change, mut answer, backup) = match tokio::task::spawn_blocking(job).await {
         Ok(read) => read?,
@@ -101,11 +99,7 @@ fn weighed(now: &Tables, backup: &Backup) -> (schema::Change, api::Imported) {
     let changed = change.put.iter().filter(|row| now.get(&row.key()).is_some()).count();
     let added = change.put.len() - changed;
     // A deleted plan or deck is one line, including its rows.
-    let mut changes = change.lines(now);
-    if let Some(more) = changes.len().checked_sub(MAX_RESTORE_DIFF_LINES).filter(|more| *more > 0) {
-        changes.truncate(MAX_RESTORE_DIFF_LINES);
-        changes.push(format!("… and {more} more"));
-    }
+    let changes = change.first_lines(now, MAX_RESTORE_DIFF_LINES, usize::MAX);
     let head = &backup.head;
     let summary = format!(
         "{} rows of revision {} of cluster {}, backed up at {}: {added} new, {changed} changed, {} gone",

@@ -1,22 +1,16 @@
-//! Computes how much memory an upload may use without endangering the node's calls.
+//! Reads how much memory this process has and may still take.
 
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// Uploads up to this size are accepted however tight memory is.
-const ALWAYS_ACCEPTED_UPLOAD_BYTES: u64 = 32 << 20;
-
-/// The bytes that one upload may use: 40 % of the available memory, because two uploads can run at once. Available
-/// memory is the least that the machine, the cgroup and `ulimit -v` allow.
-#[must_use]
-pub fn upload_memory() -> u64 {
+/// The bytes that this process may still take: the least that the machine, the cgroup and `ulimit -v` allow. `None` if
+/// none of them can be read.
+pub(crate) fn available_bytes() -> Option<u64> {
     spare(|path| read_to_string(path).unwrap_or_default())
-        .map_or(u64::MAX, |bytes| (bytes / 5 * 2).max(ALWAYS_ACCEPTED_UPLOAD_BYTES))
 }
 
 /// The address space of this process, in bytes.
-#[must_use]
-pub fn address_space() -> Option<u64> {
+pub(crate) fn address_space() -> Option<u64> {
     number(&read_to_string("/proc/self/status").ok()?, "VmSize:").map(|kib| kib << 10)
 }
 

@@ -78,6 +78,7 @@ pub(crate) fn check(view: &View, file: &PartnerCallList, rates_at: Option<Wall>)
     let mut result = MigrationCheck { calls: file.calls.len() as u64, ..MigrationCheck::default() };
     let mut attribution = DiscrepancyGrouper::default();
     for (call, parties) in file.calls.iter().zip(&file.parties) {
+        memory_budget::check();
         let mismatches = comparison.compare(call, parties).unwrap_or_else(|unrouted| vec![*unrouted]);
         result.matched += u64::from(mismatches.iter().all(|it| it.finding == VENDOR_ORDER_FINDING));
         for mismatch in mismatches {

@@ -1,6 +1,7 @@
 //! Reads a partner's uploaded CDR file and compares it with the CDR store. The `cdr-reports` crate does the comparison.
 
 use crate::cdr_search::problem;
+use crate::imports::workbook;
 use crate::reports::{complete_until, in_slot, times, timezone, with_store};
 use crate::{ControlPlane, Upload};
 use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
@@ -102,17 +103,13 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(ReconciliationPartne
     }
 }
 
-fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<PartnerCallList, Problem> {
-    let memory = crate::upload_memory();
-    let parse = move |bytes| crate::imports::workbook::parse(bytes, memory);
-    let reading =
-        ReadOptions { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..ReadOptions::default() };
+fn read(reader: Calls, profile: ImportOptions, upload: Upload) -> Result<PartnerCallList, Problem> {
+    let reading = ReadOptions { profile, workbook: Some(Box::new(workbook::parse)), ..ReadOptions::default() };
     let mut reader = reader.with(reading);
-    while !reader.has_failed()
-        && let Some(piece) = upload.read()?
-    {
-        reader.feed(&piece);
-    }
+    upload.feed(|bytes| {
+        reader.feed(bytes);
+        reader.has_failed()
+    })?;
     reader.finish().map_err(|errors| Problem::of_tables(&errors))
 }
 

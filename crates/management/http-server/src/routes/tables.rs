@@ -16,8 +16,8 @@ use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
 use control::RecentCallsForSimulation;
 use control::changes::advice::ChangeAdvice;
+use control::memory::{JobKind, check_room_to_propose, within_budget};
 use control::routes::explain;
-use control::upload_memory;
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::Document;
@@ -33,8 +33,6 @@ type TablesReply<T> = Result<Json<T>, Problem>;
 static LARGE_DOCUMENT_PARSE_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
 const LARGE_DOCUMENT_BYTES: usize = 1 << 20;
-/// Peak memory per byte of TOML while a document is read and applied.
-const PEAK_MEMORY_PER_TOML_BYTE: u64 = 14;
 
 const TOML_MEDIA_TYPE: &str = "application/toml";
 /// Response headers of the TOML export: its revision and the digest of its rows.
@@ -102,7 +100,7 @@ async fn export(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
     let view = state.tables.view();
     let revision = view.revision.to_string();
     let digest = state.tables.digest(view.revision).map(written).unwrap_or_default();
-    let text = blocking(move || Ok(view.tables().to_toml())).await?;
+    let text = blocking(move || within_budget(JobKind::Export, || Ok(view.tables().to_toml()))).await?;
     let kind = (CONTENT_TYPE, negotiate(&headers, TOML_MEDIA_TYPE, "text/plain").to_owned());
     Ok(([kind, (REVISION_HEADER_NAME, revision), (TABLES_DIGEST_HEADER_NAME, digest)], text))
 }
@@ -163,15 +161,11 @@ async fn apply(
     let Apply { files, who, comment } = asked;
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE_DOCUMENT_BYTES;
-    if is_large && bytes as u64 * PEAK_MEMORY_PER_TOML_BYTE > upload_memory() {
-        let hint = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
-        return Err(Problem::new(413, "the files are too large for the free memory of this node").hint(hint));
-    }
     let _place = if is_large && early.is_none() { Some(place()?) } else { early };
     let ApplyOptions { dry_run, prune, expect, since, simulate } = how;
     let view = state.tables.view();
     let tables = state.tables.clone();
-    let document = blocking(move || {
+    let read = move || {
         let files: Vec<_> = files.into_iter().map(|file| (file.name.into(), file.text)).collect();
         // Find invalid rows before a million others fill the memory.
         let wrong =
@@ -193,8 +187,11 @@ async fn apply(
             // The leader may have a newer revision, so let it report the errors.
             Err(_) => ChangeAdvice::default(),
         };
+        check_room_to_propose(document.rows().count());
         Ok((document, advice))
-    });
+    };
+    // A small change must be possible however short of memory the node is, because it may be the remedy.
+    let document = blocking(move || if is_large { within_budget(JobKind::Document, read) } else { read() });
     let since = digests(&since)?;
     let past = RecentCallsForSimulation::asked(&*state.control, simulate.as_deref(), dry_run).await?;
     let (document, ChangeAdvice { mut notes, warnings, losses, after, .. }) = document.await?;

@@ -94,7 +94,7 @@ pub(super) fn exported<'t>(
 ) -> impl Iterator<Item = ExportedRate> + Clone + 't {
     let qualifiers = RateQualifierDescriber::of(tables, &deck.name);
     let time = |time: Option<Wall>| time.map(api::show_time);
-    rates.iter().map(move |rate| ExportedRate {
+    rates.iter().inspect(|_| memory_budget::check()).map(move |rate| ExportedRate {
         prefix: rate.prefix.to_string(),
         destination: rate.destination.to_string(),
         qualifiers: qualifiers.describe(rate.qualifier),
@@ -180,6 +180,7 @@ pub(super) fn comparison(
     format: SheetFormat,
 ) -> Result<Download, Problem> {
     let rows = destinations.iter().take(limit).flat_map(|destination| {
+        memory_budget::check();
         destination.offers.iter().map(move |offer| ComparedDeck {
             destination: destination.name.to_string(),
             prefix: destination.prefix.to_string(),
@@ -238,6 +239,7 @@ fn sheet<R>(
     let header: Vec<_> =
         columns.iter().map(|column| (column.header, column.content)).chain([("currency", Text)]).collect();
     let rows = rows.map(|row| {
+        memory_budget::check();
         let cells = columns.iter().map(|column| (column.cell)(&row).unwrap_or_default());
         cells.chain([currency.to_owned()]).collect::<Vec<String>>()
     });

@@ -1,6 +1,6 @@
 //! Reads a rate sheet with the import profiles of its deck, and stores the options that it was read with.
 
-use super::{ImportImpactEstimator, ParsedImportRows, feed};
+use super::{ImportImpactEstimator, ParsedImportRows};
 use crate::Upload;
 use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
 use importer::{
@@ -32,7 +32,7 @@ pub(super) fn read(
         now,
     };
     let mut reader = Rates::new(file, options).with(ReadOptions { stored, ..how }).with_tables(tables);
-    feed(upload, |bytes| {
+    upload.feed(|bytes| {
         reader.feed(bytes);
         reader.has_failed()
     })?;
