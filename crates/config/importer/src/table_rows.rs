@@ -4,6 +4,7 @@
 
 mod keys;
 mod list;
+mod packed;
 mod value;
 
 pub use list::{ParsedRows, ResolvedTableChange};
@@ -17,8 +18,9 @@ use crate::sheet::{ImportFormat, SheetReader, reader};
 use crate::values::CellResult;
 use keys::{ColumnKey, ImportableTableKeys};
 use list::ParsedRow;
+use packed::PackedFields;
 use schema::import_options::ImportOptions;
-use schema::{Kind, RowKey};
+use schema::{Kind, Name, RowKey};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -98,19 +100,22 @@ impl ImportFormat for ConfigTableFormat {
         if errors.count() > known_errors {
             return;
         }
-        let mut row = ParsedRow { line: cells.line(), fields, currencies };
+        let line = cells.line();
         if self.written.kind != Kind::Route {
-            let key = row.fields["name"].as_str().and_then(|name| RowKey::of_id(self.written.kind, None, name));
-            return self.add(key, row, errors);
+            let key = fields["name"].as_str().and_then(|name| RowKey::of_id(self.written.kind, None, name));
+            return self.add(key, ParsedRow { line, fields: PackedFields::pack(&fields), currencies }, errors);
         }
-        let plan = row.fields.as_object_mut().and_then(|fields| fields.remove("plan")).unwrap_or_default();
+        let plan = fields.as_object_mut().and_then(|fields| fields.remove("plan")).unwrap_or_default();
+        let plan: Option<Name> = plan.as_str().map(Into::into);
+        let [hours, origin] = ["hours", "origin"].map(|key| fields[key].as_str().map(Name::from));
+        // The prefix is only in the key, so that all routes of a range share their values.
+        let row = ParsedRow { line, fields: PackedFields::pack(&fields), currencies };
         for prefix in prefixes {
-            // A range copies the line's trunks thousands of times.
-            memory_budget::rows_done(self.rows());
-            row.fields["prefix"] = prefix.to_string().into();
-            let [hours, origin] = ["hours", "origin"].map(|key| row.fields[key].as_str().map(Into::into));
-            let key = plan.as_str().map(|plan| RowKey::Route { plan: plan.into(), prefix, hours, origin });
+            let key =
+                plan.clone().map(|plan| RowKey::Route { plan, prefix, hours: hours.clone(), origin: origin.clone() });
             self.add(key, row.clone(), errors);
+            // A range has thousands of prefixes, and each may be merged with another line.
+            memory_budget::rows_done(self.rows());
         }
     }
 
@@ -138,9 +143,13 @@ impl ConfigTableFormat {
             Entry::Vacant(place) => drop(place.insert(row)),
             Entry::Occupied(mut first) => {
                 first.get_mut().currencies.extend(row.currencies);
-                if let Err(what) = merge(&mut first.get_mut().fields, row.fields, "") {
-                    let what = format!("{} is also on line {}, {what}", first.key(), first.get().line);
-                    errors.line(row.line, what, "correct or remove one of the lines".into());
+                let mut fields = first.get().fields.unpack();
+                match merge(&mut fields, row.fields.unpack(), "") {
+                    Ok(()) => first.get_mut().fields = PackedFields::pack(&fields),
+                    Err(what) => {
+                        let what = format!("{} is also on line {}, {what}", first.key(), first.get().line);
+                        errors.line(row.line, what, "correct or remove one of the lines".into());
+                    }
                 }
             }
         }

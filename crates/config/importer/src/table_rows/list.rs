@@ -1,11 +1,11 @@
 //! Turns the lines of a file into a change of the tables, through the same edits as the API's.
 
+use super::packed::PackedFields;
 use crate::currency;
 use crate::list::{ChangeSummary, ImportList, InterpretationReport, SampleRow};
 use rust_decimal::Decimal;
 use schema::resource::{EditAction, RiskyEditOptIns, RowEdit, RowEdits};
 use schema::{Change, Error, Kind, Row, RowKey, SourceLine, Tables};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ const MAX_RETRIED_ROW_EDITS: usize = 20_000;
 pub(super) struct ParsedRow {
     /// Its first line.
     pub(super) line: u32,
-    pub(super) fields: Value,
+    /// Its values, without a route's plan and prefix.
+    pub(super) fields: PackedFields,
     /// The currencies that its amounts name.
     pub(super) currencies: Vec<&'static str>,
 }
@@ -51,11 +52,18 @@ impl ParsedRows {
         self.check_new_accounts(tables)?;
         let mut rows = Vec::from_iter(&self.rows);
         rows.sort_by_key(|(_, row)| row.line);
-        let edits = rows.iter().map(|(key, row)| self.edit(tables, key, row)).collect();
-        let (mut edits, mut errors) = (RowEdits { edits, permits, ..RowEdits::default() }, Vec::new());
-        let added = edits.edits.iter().filter(|edit| matches!(edit.action, EditAction::Create { .. })).count();
+        let request = RowEdits { permits, ..RowEdits::default() };
+        let mut errors = Vec::new();
+        let mut added = 0;
         let edited = loop {
-            let refusals = match edits.apply(tables) {
+            // An edit is many times the size of its row, so only one exists at a time.
+            let edits = rows.iter().enumerate().map(|(done, (key, row))| {
+                memory_budget::rows_done(done);
+                let edit = self.edit(tables, key, row);
+                added += usize::from(matches!(edit.action, EditAction::Create { .. }));
+                edit
+            });
+            let refusals = match request.apply_each(tables, edits) {
                 Ok(edited) if errors.is_empty() => break edited,
                 Ok(_) => return Err(errors),
                 Err(refusals) => refusals,
@@ -76,7 +84,7 @@ impl ParsedRows {
             match invalid
                 .filter(|_| errors.len() < MAX_TABLE_ROW_ERRORS && errors.len() * rows.len() < MAX_RETRIED_ROW_EDITS)
             {
-                Some(at) => drop((rows.remove(at), edits.edits.remove(at))),
+                Some(at) => drop(rows.remove(at)),
                 None => return Err(errors),
             }
         };
@@ -97,7 +105,7 @@ impl ParsedRows {
             new.filter_map(|(key, row)| {
                 let (what, hint) = if crate::sheet::is_total_label(&key.id()) {
                     ("looks like a line of sums", "remove the line, or create that account by hand first")
-                } else if row.fields["currency"].is_null() {
+                } else if row.fields.unpack()["currency"].is_null() {
                     ("does not exist", "correct the name, or give a `currency` to create it")
                 } else {
                     return None;
@@ -114,19 +122,28 @@ impl ParsedRows {
     }
 
     fn edit(&self, tables: &Tables, key: &RowKey, row: &ParsedRow) -> RowEdit {
-        let action = EditAction::Create { kind: self.kind, parent: key.parent().cloned(), row: row.fields.clone() };
-        let create = RowEdit { action, if_match: None };
-        let existing = if row.fields["hours"].is_null() {
+        let mut fields = row.fields.unpack();
+        if let RowKey::Route { prefix, .. } = key {
+            fields["prefix"] = prefix.to_string().into();
+        }
+        let create = |row| RowEdit {
+            action: EditAction::Create { kind: self.kind, parent: key.parent().cloned(), row },
+            if_match: None,
+        };
+        let existing = if fields["hours"].is_null() {
             tables.get(key).map(|_| key.clone())
         } else {
             // The tables may spell a route's hours differently.
-            RowEdits { edits: vec![create.clone()], ..RowEdits::default() }
+            RowEdits { edits: vec![create(fields.clone())], ..RowEdits::default() }
                 .shown(tables)
                 .pop()
                 .flatten()
                 .map(|it| it.key)
         };
-        existing.map_or(create, |key| RowEdit { action: EditAction::Patch(key, row.fields.clone()), if_match: None })
+        match existing {
+            Some(key) => RowEdit { action: EditAction::Patch(key, fields), if_match: None },
+            None => create(fields),
+        }
     }
 
     /// Checks the amounts of accounts, and returns the totals of their new opening balances.

@@ -1,5 +1,6 @@
 //! Converts a cell to the JSON value of its declared column.
 
+use super::packed::{MAX_CELL_DEPTH, depth};
 use crate::cells::is_nothing;
 use crate::dates::DateParser;
 use crate::money::{PriceCell, PriceUnit, may_part_thousands, money};
@@ -51,6 +52,9 @@ impl CellReader {
             return self.item(column, header, text);
         }
         if let Ok(list @ Value::Array(_)) = serde_json::from_str(text) {
+            if depth(&list) > MAX_CELL_DEPTH {
+                return problem("the list is nested too deeply", "write only its items");
+            }
             return Ok(list);
         }
         let separates = |sign: char| {

@@ -139,3 +139,13 @@ fn a_toml_row_that_the_parser_cannot_hold_is_not_parsed() {
     let apply = || tables.plan_change(&crate::read(&text).expect("valid TOML"), ApplyScope::Merge).is_ok();
     assert!(POOL.run(1 << 20, apply).is_err_and(|exceeded| exceeded.fitting_rows.is_none()));
 }
+
+#[test]
+fn a_route_of_twenty_vendors_takes_less_than_3_kb() {
+    static POOL: Pool = Pool::new();
+    const ROUTES: usize = 1_000;
+    let tables = tables();
+    import_table(Kind::Route, &file("plan,prefix,trunk", route, 1), &tables);
+    let text = file("plan,prefix,trunk", route, ROUTES);
+    assert_eq!(POOL.run(ROUTES as u64 * 3_000, || import_table(Kind::Route, &text, &tables)), Ok(()));
+}

@@ -78,3 +78,10 @@ fn ambiguities_and_errors_are_reported_with_their_line() {
         assert!(errors.contains(error), "{errors}");
     }
 }
+
+#[test]
+fn a_deeply_nested_cell_is_an_error_of_its_line() {
+    let file = format!("plan,prefix,trunk\naz,49,{}{}\n", "[".repeat(127), "]".repeat(127));
+    let errors = read(&tables_of(TOML), Kind::Route, &file).map(drop).expect_err("too deep");
+    assert!(errors.starts_with("f.csv:2") && errors.contains("nested too deeply"), "{errors}");
+}

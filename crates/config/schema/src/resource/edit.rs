@@ -17,6 +17,7 @@ use crate::validate::ValidationError;
 use primitives::secret::Ha1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::borrow::Borrow;
 use std::fmt;
 
 /// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
@@ -125,8 +126,31 @@ impl RowEdits {
     /// # Errors
     /// As [`Self::apply`].
     pub fn apply_on(&self, before: &Tables, nodes: &CustomerEditContext) -> EditResult<EditOutcome> {
-        let (mut after, mut keys) = (before.clone(), Vec::new());
-        for (index, edit) in self.edits.iter().enumerate() {
+        self.apply_all(before, self.edits.iter(), nodes)
+    }
+
+    /// Like [`Self::apply`], with `edits` in place of its own. Each is dropped once it is applied.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn apply_each(&self, before: &Tables, edits: impl Iterator<Item = RowEdit>) -> EditResult<EditOutcome> {
+        self.apply_all(before, edits, &CustomerEditContext::default())
+    }
+
+    fn apply_all(
+        &self,
+        before: &Tables,
+        edits: impl Iterator<Item = impl Borrow<RowEdit>>,
+        nodes: &CustomerEditContext,
+    ) -> EditResult<EditOutcome> {
+        let mut after = before.clone();
+        let mut keys = Vec::new();
+        let mut deleted_numbers = Vec::new();
+        for (index, edit) in edits.enumerate() {
+            let edit: &RowEdit = edit.borrow();
+            if let EditAction::Delete { key: RowKey::Number(number), .. } = &edit.action {
+                deleted_numbers.push(*number);
+            }
             let placed = |refusals: Vec<EditError>| {
                 refusals.into_iter().map(|refusal| EditError { edit: Some(index), ..refusal }).collect::<Vec<_>>()
             };
@@ -145,11 +169,9 @@ impl RowEdits {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
         }
         before.check_ownership(&after, self.permits, true).map_err(placed)?;
-        for edit in self.edits.iter().filter(|_| !self.permits.foreign) {
-            if let EditAction::Delete { key: RowKey::Number(number), .. } = &edit.action
-                && !after.numbers().contains_key(number)
-            {
-                after.check_unused_caller(*number).map_err(placed)?;
+        for number in deleted_numbers {
+            if !self.permits.foreign && !after.numbers().contains_key(&number) {
+                after.check_unused_caller(number).map_err(placed)?;
             }
         }
         let change = before.diff(&after);

@@ -37,15 +37,17 @@ impl RouteVariant {
     }
 }
 
-/// A plan with its routes. Prefixes that lead to the same trunks share one list.
+/// A plan with its routes. Prefixes that lead to the same trunks share one list, and the lists share the
+/// trunks' names.
 #[derive(Clone, Debug)]
 pub struct PlanRows {
     head: Arc<PlanHead>,
     routes: BTreeMap<Prefix, Arc<[RouteVariant]>>,
     shared: FxHashSet<Arc<[RouteVariant]>>,
+    trunk_names: FxHashSet<Name>,
 }
 
-/// Ignores `shared`, which only deduplicates the routes' lists.
+/// Ignores `shared` and `trunk_names`, which only deduplicate.
 impl PartialEq for PlanRows {
     fn eq(&self, other: &Self) -> bool {
         self.head == other.head && self.routes == other.routes
@@ -54,7 +56,7 @@ impl PartialEq for PlanRows {
 
 impl PlanRows {
     pub(super) fn new(head: Arc<PlanHead>) -> Self {
-        Self { head, routes: BTreeMap::new(), shared: FxHashSet::default() }
+        Self { head, routes: BTreeMap::new(), shared: FxHashSet::default(), trunk_names: FxHashSet::default() }
     }
 
     /// The plan's name, order and margin.
@@ -131,6 +133,17 @@ impl PlanRows {
         openings.iter().filter(|opening| opening.variant() != variant).cloned().collect()
     }
 
+    /// With least-cost routing most prefixes have a list of their own, and separate names would be over half its size.
+    fn share_names(&mut self, trunks: &mut Arc<[RouteTrunk]>) {
+        for at in 0..trunks.len() {
+            match self.trunk_names.get(&trunks[at].trunk) {
+                Some(known) if Arc::ptr_eq(known, &trunks[at].trunk) => {}
+                Some(known) => Arc::make_mut(trunks)[at].trunk = known.clone(),
+                None => drop(self.trunk_names.insert(trunks[at].trunk.clone())),
+            }
+        }
+    }
+
     fn set(&mut self, prefix: Prefix, mut openings: Vec<RouteVariant>) {
         openings.sort_by(|a, b| {
             let key = |opening: &RouteVariant| opening.hours.is_none();
@@ -142,7 +155,9 @@ impl PlanRows {
                 // Drop lists that no revision uses any more; they would otherwise accumulate.
                 if self.shared.len() >= 1024 && self.shared.len() > self.routes.len() {
                     self.shared.retain(|list| Arc::strong_count(list) > 1);
+                    self.trunk_names.retain(|name| Arc::strong_count(name) > 1);
                 }
+                openings.iter_mut().for_each(|opening| self.share_names(&mut opening.trunks));
                 let list: Arc<[RouteVariant]> = openings.into();
                 self.shared.insert(list.clone());
                 list
