@@ -394,7 +394,7 @@ fn a_node_short_of_memory_refuses_what_does_not_fit_and_names_what_would() {
     };
     assert_eq!(apply("[[plan]]\nname = \"p\"\n".to_owned()).0, 200);
 
-    // Few rows, each of them large.
+    // Few rows, each of them large. They fill the memory before they are validated.
     let plans = |count: usize| {
         let lines: Vec<String> = (0..count).map(|at| format!("plan-{at},{}", "x".repeat(60_000))).collect();
         format!("name,external_id\n{}\n", lines.join("\n"))
