@@ -2,8 +2,8 @@
 //!
 //! [`MeteredSystem`] counts the allocations of each thread, and [`Pool::run`] runs a job under a limit. An allocator
 //! cannot refuse a block without aborting the process, so loops whose memory grows with their input call [`check`].
-//! Past the limit, that unwinds to [`Pool::run`], which frees all that the job has built. Outside a job it does nothing,
-//! so the same code can also apply a committed change, which must never fail.
+//! Past the limit, that unwinds to [`Pool::run`], which frees all that the job has built. Outside a job it does
+//! nothing, so the same code can also apply a committed change, which must never fail.
 //!
 //! A job may stop at any check. It must therefore only compute a result, and leave changes of shared state to its
 //! caller. Where it has to initialise a `LazyLock` with code that checks, it does so in [`unmetered`].

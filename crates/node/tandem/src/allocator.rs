@@ -21,8 +21,8 @@
 //! block in it, if that thread has no page of this block size. A thread that never allocates from the page keeps it
 //! from all others: about 0.6 MB per thread. [`configure`] therefore disables that.
 //!
-//! Only blocks of the system allocator count towards a [memory budget](memory_budget). Jobs with a budget are bulk work,
-//! and the small blocks of calls cost nothing extra.
+//! Only blocks of the system allocator count towards a [memory budget](memory_budget). Jobs with a budget are bulk
+//! work, and the small blocks of calls cost nothing extra.
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 

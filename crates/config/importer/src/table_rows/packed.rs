@@ -1,9 +1,9 @@
-//! Holds the values of a row as JSON text, which takes a thirtieth of the memory of a tree with a map for each list item.
+//! Holds the values of a row as JSON text. As a tree, each item of a list would take a map of over 600 bytes.
 
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The most levels of lists and tables in a cell. No column has as many, and the parser that unpacks a row stops at 128.
+/// The most levels of lists and tables in a cell. No column has as many, and unpacking fails at 128.
 pub(super) const MAX_CELL_DEPTH: usize = 16;
 
 /// The values of a row. Clones share them.
