@@ -273,7 +273,7 @@ impl Call {
     /// Whether a restored call had sent no INVITE that was still pending.
     #[must_use]
     pub fn was_waiting_to_dial(&self) -> bool {
-        self.undone.as_ref().is_none_or(|undone| undone.invites.is_empty())
+        self.undone.as_ref().is_none_or(|undone| undone.invites.iter().all(|invite| invite.given_up))
     }
 
     /// Delays the session refreshes that are due, for a node that may originate no request. Call it before each
