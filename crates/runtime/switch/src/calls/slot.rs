@@ -112,6 +112,10 @@ pub(crate) struct CallData {
     pub(crate) tentative: Option<Box<TentativeTakeover>>,
     /// A node that was down at the takeover may have had the call, and have written its final CDR.
     pub(crate) has_unasked_owner: bool,
+    /// The effects that wait for the standby are the reaction to a party's message.
+    pub(crate) has_delayed_reaction: bool,
+    /// The mark of the last request that was sent without a lease, as such a reaction. It may be retransmitted.
+    pub(crate) reaction_mark: u32,
     /// The call's SIP trace.
     pub(crate) trace: CallTrace,
 }

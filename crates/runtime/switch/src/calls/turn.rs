@@ -375,6 +375,8 @@ impl CallTurn<'_> {
                 self.close_row(now, Box::new(row));
             }
         }
+        // Holding back the rest of a reaction could leave one party moved and the other not.
+        self.asked |= self.memory.has_delayed_reaction;
         while permission != Permission::Mute && self.slot.held_until().is_none() {
             if self.slot.ownership().is_tentative() {
                 self.commit_if_settled(now);
@@ -383,7 +385,15 @@ impl CallTurn<'_> {
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.next_effect()) else { break };
             // Once a party has hung up here, the call is over on every node.
-            let asked = self.asked && is_new || self.call.is_ended_by_party();
+            let mut asked = self.asked && is_new || self.call.is_ended_by_party();
+            if let Effect::Send { mark: mark @ 1.., .. } = effect
+                && send_permission::holds_back(permission, &effect, false)
+            {
+                asked |= mark == self.memory.reaction_mark;
+                if asked {
+                    self.memory.reaction_mark = mark;
+                }
+            }
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
             if send_permission::holds_back(permission, &effect, asked) || outlives_rows {
                 self.memory.stash = Some(Box::new(effect));
@@ -396,6 +406,7 @@ impl CallTurn<'_> {
             let Some(effect) = self.store_before(now, effect) else { continue };
             self.execute(now, effect, permission, asked);
         }
+        self.memory.has_delayed_reaction = self.asked && self.slot.held_until().is_some();
         if self.slot.ownership().is_tentative() && self.call.tentative_outcome() == TentativeOutcome::PartyStayed {
             self.apply_ownership(now, ::ownership::Input::PartyStayed);
         }
