@@ -181,7 +181,7 @@ class Case:
 
     def excuse_silence(self, since: float, until: float, extra_seconds: float) -> Excuse | None:
         """The time of the promised gap starts again after each obstacle."""
-        if self.has_lost_flow_before_answer(since):
+        if self.has_lost_flow_before_answer(since + IN_FLIGHT_SECONDS):
             return Excuse.NO_NODE_REACHED_BOTH
         failure = self.failure_before(min(since + WAN_ALLOWANCE, until - STEP_SECONDS / 2))
         if not failure:
