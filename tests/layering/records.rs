@@ -34,8 +34,17 @@ const REASON_FILES: [&str; 12] = [
 ];
 /// In a statement with one of these, a string is a log message, a diagnostic or a SIP reason phrase rather than a CDR
 /// reason.
-const NON_REASON_MARKERS: [&str; 8] =
-    ["NETWORK_BLOCKED_PHRASE", "allow", "assert", "debug_assert", "expect", "interruption", "tracing", "write_str"];
+const NON_REASON_MARKERS: [&str; 9] = [
+    "reason_phrase",
+    "NETWORK_BLOCKED_PHRASE",
+    "allow",
+    "assert",
+    "debug_assert",
+    "expect",
+    "interruption",
+    "tracing",
+    "write_str",
+];
 
 fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))

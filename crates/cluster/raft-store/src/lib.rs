@@ -38,6 +38,7 @@ mod rate_block;
 mod rebase;
 mod replica;
 mod resync;
+mod saved_tables;
 mod shared;
 mod stall_detector;
 mod store;

@@ -7,7 +7,6 @@ mod log;
 mod machine;
 mod messages;
 mod network;
-mod snapshot_sender;
 mod startup_check;
 mod timeouts;
 mod writer;

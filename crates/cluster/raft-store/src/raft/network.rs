@@ -1,8 +1,10 @@
 //! Raft's messages to one other node, through the [`Transport`].
 
+pub(super) mod snapshot_sender;
+
 use super::machine::SnapshotSource;
 use super::messages::{self, RpcMessage, VoteOrPreVote};
-use super::{Entry, Types, Vote, snapshot_sender};
+use super::{Entry, Types, Vote};
 use crate::command::Command;
 use crate::replica::Replica;
 use crate::transport::{LOG_STATUS_MIN_PROTOCOL, extend_timeout};

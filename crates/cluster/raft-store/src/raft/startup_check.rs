@@ -7,10 +7,11 @@
 use super::inbox::PeerMessageReceiver;
 use super::log::Log;
 use super::messages::{read_id, write_id};
-use super::network::Network;
-use super::{EntryId, Raft, Vote, snapshot_sender};
+use super::network::{Network, snapshot_sender};
+use super::{EntryId, Raft, Vote};
 use crate::blocking::blocking;
-use crate::{MessageClass, RpcKind, TableStoreError, resync};
+use crate::saved_tables::save_tables;
+use crate::{MessageClass, RpcKind, TableStoreError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -111,7 +112,7 @@ impl StartupCheck {
             "tables: another node has newer tables and there is no leader, so this node may have been restored from an image; copying the newer tables"
         );
         let save = move || {
-            resync::save_tables(&replica);
+            save_tables(&replica);
             Ok(())
         };
         if let Err(error) = blocking(&self.network.replica, save).await {

@@ -1,10 +1,9 @@
 //! Sends a snapshot to one node, in chunks that follow the link's speed, and resumes after an interruption.
 
-use super::Vote;
-use super::machine::on_blocking;
-use super::messages::{SnapshotChunk, SnapshotChunkReply};
-use super::network::{PeerConnection, PeerRpcError, decode};
-use crate::raft_types::Types;
+use super::{PeerConnection, PeerRpcError, decode};
+use crate::raft::machine::on_blocking;
+use crate::raft::messages::{SnapshotChunk, SnapshotChunkReply};
+use crate::raft_types::{Types, Vote};
 use crate::replica::{OutgoingSnapshot, ReceivedSnapshot, SnapshotEncoding, remove};
 use crate::{MessageClass, RpcKind};
 use openraft::SnapshotMeta;
@@ -40,7 +39,7 @@ impl Drop for SnapshotFileGuard {
 }
 
 /// Takes a snapshot of the current state, and returns when the node has installed or refused it.
-pub(super) async fn send(peer: &PeerConnection, vote: Vote) -> Result<SnapshotResponse<Types>, PeerRpcError> {
+pub(in crate::raft) async fn send(peer: &PeerConnection, vote: Vote) -> Result<SnapshotResponse<Types>, PeerRpcError> {
     static NEXT_TRANSFER_NUMBER: AtomicU64 = AtomicU64::new(1);
     let number = NEXT_TRANSFER_NUMBER.fetch_add(1, Ordering::Relaxed);
     // Only the node knows its release: it has no link before it has the tables, and may have been downgraded.
