@@ -348,7 +348,7 @@ impl RaftInstance {
     ) -> BoxFuture<'_, Result<Bytes, TableStoreError>> {
         Box::pin(async move {
             if call == RpcKind::LogStatus {
-                Ok(startup_check::report_log_status(&self.network, &self.log))
+                startup_check::report_log_status(&self.network, &self.log, from, &body)
             } else if call == RpcKind::SnapshotWanted {
                 let has_leader = self.was_just_led() || self.is_confirmed().await;
                 self.requested_snapshots.serve(&self.network, from, &body, has_leader)

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use placement::NodeId;
-use proto::{FrameBody, LogStatusReply, RaftAccepted, SnapshotWantedRequest};
+use proto::{FrameBody, LogStatusReply, LogStatusRequest, RaftAccepted, SnapshotWantedRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,10 +132,18 @@ impl StartupCheck {
 }
 
 /// Answers another node's check. Tables that are known to have diverged are not offered.
-pub(super) fn report_log_status(network: &Network, log: &Log) -> Bytes {
+pub(super) fn report_log_status(
+    network: &Network,
+    log: &Log,
+    from: NodeId,
+    body: &[u8],
+) -> Result<Bytes, TableStoreError> {
+    if LogStatusRequest::from_body(body).is_none() {
+        return Err(TableStoreError::Message { from, what: "it is not valid protobuf".into() });
+    }
     let term = log.end().1.map_or(0, |vote| vote.leader_id.term);
     let applied = if network.replica.is_whole() { network.replica.summary().applied } else { None };
-    LogStatusReply { term, applied: applied.map(write_id) }.to_body()
+    Ok(LogStatusReply { term, applied: applied.map(write_id) }.to_body())
 }
 
 /// The snapshots that this node sends without being the leader, by recipient.
