@@ -20,18 +20,7 @@ const ALLOWED_CYCLES: &[(&str, &[&str], &str)] = &[
     ("routing", &["plan", "view"], "a plan is made on a view, which keeps what planning has found"),
     (
         "switch",
-        &[
-            "calls",
-            "credit",
-            "dispatch",
-            "effects",
-            "forward_invite",
-            "media",
-            "pools",
-            "streams",
-            "subscriptions",
-            "takeover",
-        ],
+        &["calls", "credit", "effects", "forward_invite", "media", "pools", "streams", "subscriptions", "takeover"],
         "effects and takeovers send their results back to the calls",
     ),
     (
