@@ -25,8 +25,8 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
-const MAX_INBOUND_CONNECTIONS: usize = 1024;
-const _: () = assert!(MAX_INBOUND_CONNECTIONS >= 4 * placement::MAX_MEMBERS);
+const MAX_INBOUND_CONNECTIONS: usize = 768;
+const _: () = assert!(MAX_INBOUND_CONNECTIONS >= 3 * placement::MAX_MEMBERS);
 /// The most streams per connection: control, messages, Raft and other RPCs.
 const MAX_STREAMS_PER_CONNECTION: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.
