@@ -6,7 +6,7 @@ use crate::core::bye::ByeReason;
 use crate::core::event::StateMachineEvent;
 use crate::dialog::{ack, forward, replaces};
 use crate::effect::{CheckpointKind, Effect, MediaSide, MetricEvent as Count, TrunkDirection};
-use crate::record::EndedBy;
+use crate::record::{CDR_REASON_ENDED_ELSEWHERE, EndedBy};
 use crate::records::answered::ConnectedCall;
 use crate::records::charging::EndCause;
 use crate::rejection::SetupResult;
@@ -17,7 +17,7 @@ use crate::setup::{final_response, late_offer};
 use crate::state::join::{JoiningParty, join};
 use crate::state::{ClearingState, State};
 use bytes::Bytes;
-use primitives::clock::Instant;
+use primitives::clock::{Instant, Now};
 use sip::sdp::SdpError;
 
 /// Waiting for the caller's ACK.
@@ -117,6 +117,7 @@ impl AnsweringState {
     ) -> State {
         let mut none = LateAckFallbacks::default();
         let LateAckFallbacks { doubt, direct } = self.fallbacks.as_deref_mut().unwrap_or(&mut none);
+        let is_in_doubt = doubt.is_some();
         if let (StateMachineEvent::Timer, Some(direct)) = (&event, direct.as_mut()) {
             direct.on_timer(core, env);
         }
@@ -164,6 +165,10 @@ impl AnsweringState {
                 core.tx.answers.clear();
                 core.paths[0].leg_mut(MediaSide::A).gone = true;
                 self.on_event(core, env, StateMachineEvent::Unacknowledged { side: MediaSide::A })
+            }
+            // The previous node has served the caller, which has therefore ignored this node's 200.
+            StateMachineEvent::Hangup { reason: CDR_REASON_ENDED_ELSEWHERE } if is_in_doubt => {
+                self.call.ended_at(Now::default()).on_event(core, env, event)
             }
             other => match self.call.on_event(core, env, other) {
                 // Stay in this state until the ACK, whatever else happens in the dialog.

@@ -272,7 +272,9 @@ impl TakeoverProgress {
             {
                 // A linked call may have been answered before this node had its ports.
                 let is_linked = core.is_linked(MediaSide::A);
-                let has_read = !self.lacks_sdp && !is_linked && ack::is_for_this_node(core, env, &message);
+                // A caller that gets its first 200 this late may have given up, and acknowledge it only to send BYE.
+                let is_late = self.heard.mono == Instant::ORIGIN && self.has_been_silent_for_long(env, &call);
+                let has_read = !self.lacks_sdp && !is_linked && !is_late && ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if let (Some((_, true)), Some(body)) = (self.owed, message.sdp()) {
                     let _ = core.media.repeated(&mut core.out, MediaSide::A, &body);
@@ -393,12 +395,14 @@ impl TakeoverProgress {
             self.legs[side.other().index()].end_silence(env.now.mono);
             return call.on_event(core, env, StateMachineEvent::Request(request));
         }
-        if method == Method::Bye && self.may_be_retransmitted(core, env, side) {
+        if method == Method::Bye && self.may_be_retransmitted(core, env, &call, side) {
             core.refuse(env, server, 200);
             let ending = EndCause::new(200, 16, EndedBy::Switch, CDR_REASON_ENDED_WHILE_DOWN);
             return ClearingState::release(core, env, &self.backdated(call), Some(side), &ending, ByeReason::cause(16));
         }
-        let call = if method == Method::Bye && is_silent { self.backdated(call) } else { call };
+        // The other party may have left long ago, which only the response to its re-INVITE would have shown.
+        let is_alone = self.give_back.is_none() && self.may_be_retransmitted(core, env, &call, side.other());
+        let call = if method == Method::Bye && (is_silent || is_alone) { self.backdated(call) } else { call };
         call.on_event(core, env, StateMachineEvent::Request(request))
     }
 
@@ -434,11 +438,21 @@ impl TakeoverProgress {
 
     /// Whether a party may have been sending its BYE to the previous node for long. If that node has relayed audio
     /// meanwhile, its own row corrects ours.
-    fn may_be_retransmitted(&self, core: &CommonState, env: &NodeContextWithTime<'_>, side: MediaSide) -> bool {
+    fn may_be_retransmitted(
+        &self,
+        core: &CommonState,
+        env: &NodeContextWithTime<'_>,
+        call: &ConnectedCall,
+        side: MediaSide,
+    ) -> bool {
         let has_moved = self.is_restart || self.legs[side.index()].is_idle() || core.is_linked(side);
-        let is_late =
-            self.heard.mono > Instant::ORIGIN && env.now.mono.since(self.heard.mono) > MAX_BILLED_TAKEOVER_BYE_DELAY;
-        !has_moved && is_late && !core.media.bypasses()
+        !has_moved && self.has_been_silent_for_long(env, call) && !core.media.bypasses()
+    }
+
+    /// Whether the time since the last known audio, or since the answer if there was none, is too long to be billed.
+    fn has_been_silent_for_long(&self, env: &NodeContextWithTime<'_>, call: &ConnectedCall) -> bool {
+        let since = if self.heard.mono == Instant::ORIGIN { call.answered } else { self.heard.mono };
+        env.now.mono.since(since) > MAX_BILLED_TAKEOVER_BYE_DELAY
     }
 
     /// Whether a party has no audio until it reconnects. That wait is not billed if the call ends first.

@@ -521,6 +521,23 @@ fn a_callee_that_has_answered_the_failed_node_is_kept() {
 }
 
 #[test]
+fn caller_that_cancelled_at_the_failed_node_does_not_pay_for_a_late_200() {
+    let caller = AgentScript { cancel: Some(Duration::from_millis(600)), ..AgentScript::default() };
+    let mut world = calling(caller, vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    world.node.is_dead = true;
+    world.run_for(SECOND);
+    world.agents[ALICE].script.unresponsive = true;
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    world.agents[ALICE].script.unresponsive = false;
+    world.run_for(SECOND * 120);
+    world.assert_settled();
+    let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+    assert_eq!((row.answered.is_some(), row.duration_ms), (true, 0), "{}", world.trace());
+}
+
+#[test]
 fn a_callee_that_is_slow_to_respond_to_the_cancel_is_kept() {
     let mut world = calling(AgentScript::default(), vec![answering_after(1_000)]);
     world.run_for(Duration::from_millis(500));
