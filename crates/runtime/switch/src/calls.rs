@@ -189,6 +189,13 @@ impl Calls {
         count
     }
 
+    /// The ownership state of each call that runs on this node.
+    #[must_use]
+    pub fn list_ownership(&self) -> Vec<(CallId, ownership::State)> {
+        let calls = (0..self.directory.parts()).flat_map(|part| self.directory.part(part));
+        calls.map(|(id, call)| (id, call.slot.ownership())).collect()
+    }
+
     /// The number of other nodes' calls whose checkpoints this node holds.
     #[must_use]
     pub fn replicas(&self) -> usize {

@@ -143,7 +143,7 @@ impl Takeover {
             let has_passed_on = slot.is_some_and(CallSlot::has_ended) && records.has_passed_on(call);
             let is_running = (state.bills() || state == State::Finished) && !has_passed_on;
             // A call with orphaned rows here has gone on elsewhere, so its replica is still needed.
-            let has_finished = records.has_taken(call) && records.has_published(call);
+            let has_finished = records.has_taken(call) && self.has_written_final_cdr(call);
             if is_queued || is_running || has_finished {
                 claims.taken.push(call);
             } else if self.replicas.knows(call, asker) || state.needs_location() {
@@ -168,11 +168,17 @@ impl Takeover {
             running,
             is_postponed: was_postponed || self.postponed.has(id),
             has_checkpoint: has_replica || is_queued,
-            has_final_cdr: records.has_published(id) || (asker.node != node && records.is_deferred(id)),
+            has_final_cdr: self.has_written_final_cdr(id) || (asker.node != node && records.is_deferred(id)),
             undecided_cdr: records.waiting_takeovers(id).map(|takeovers| CallVersion { takeovers, node }),
             past_legs: self.teardowns.find_reached_legs(id),
         };
         holdings.report(CallVersion { takeovers, node: asker.node })
+    }
+
+    /// The CDR log assumes this for every call that was taken over here and has no undecided rows. But a call that this
+    /// node has handed over again keeps its open rows until the other node has both parties.
+    fn has_written_final_cdr(&self, id: CallId) -> bool {
+        self.effects.records.has_published(id) && !self.calls.find(id).is_some_and(|entry| entry.slot().has_left())
     }
 
     /// Waits for the end of the call's turn.
