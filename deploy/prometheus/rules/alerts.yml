@@ -423,8 +423,8 @@ groups:
         annotations:
           summary: "The tables of {{ $labels.node }} in {{ $labels.site }} have diverged from the cluster"
           description: >-
-            The node takes no calls until it has copied the leader's tables, which takes seconds. Its previous tables
-            are saved in data_dir; check them for lost changes.
+            Run `tandem doctor`. If a machine was restored from an image, changes and payments are refused until you
+            run `tandem cluster resolve`. Otherwise the node copies the leader's tables, which takes seconds.
           runbook_url: "{{ $externalURL }}/consoles/alerts.html#tablesastray"
       - alert: ClocksDiffer
         expr: abs(tandem_clock_ahead_seconds) >= 1

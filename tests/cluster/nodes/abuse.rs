@@ -123,7 +123,7 @@ async fn strangers(raw: &RawClient, lon: &Identity) {
         is(&open(unknown, path).await.expect_err("no member"), Code::NotFound, "not known");
         is(&open(anonymous(), path).await.expect_err("of no cluster"), Code::FailedPrecondition, "no cluster");
     }
-    for call in 0..11 {
+    for call in 0..12 {
         let message = RaftMessage { to: 0, from: Some(lon.clone()), call, body: garbage(u64::from(call), 5_000) };
         raw.ask::<_, RaftReply>(RAFT, message).await.expect_err("garbage is no message of Raft");
     }

@@ -19,6 +19,8 @@ use crate::signalling::calls::wide;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Rows of nodes that are gone become files after all others have been asked.
 const CDR_TIMEOUT: Duration = Duration::from_secs(40);
+/// For restarted nodes to elect a leader and rejoin.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 /// Calls at each node.
 const CALLS: usize = 10;
 /// The phone's host number, and its number of the tables.
@@ -232,5 +234,56 @@ fn nodes_restored_from_disk_images_continue_from_the_newest() {
     wait_until("it is registered again", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
     for node in cluster.sip() {
         assert!(pbx.dial(&node, NUMBER, WAIT_TIMEOUT).is_ok(), "called through {node}: {}", cluster.logs());
+    }
+}
+
+/// Creates an account as soon as the node accepts changes.
+#[track_caller]
+fn add_account(cluster: &Cluster<'_>, at: &str, name: &str) {
+    let account = format!("[[account]]\nname = '{name}'\ncurrency = 'EUR'\n");
+    wait_until("the account is created", RECOVERY_TIMEOUT, || cluster.try_apply(at, &account).0 == Some(0));
+}
+
+#[test]
+fn diverged_histories_are_resolved_as_the_manual_says() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let [kept, other] = OTHERS;
+    let reverted = [FOUNDER, other];
+    let data_dir = |cluster: &Cluster<'_>, name: &str| PathBuf::from(&cluster.member(name).node().data_dir);
+    let image = |name: &str| lab.path(&format!("{name}.image"));
+    for name in reverted {
+        cluster.pause(name);
+        copy(&data_dir(&cluster, name), &image(name));
+        cluster.resume(name);
+    }
+    add_account(&cluster, kept, "newer");
+    wait_until("the kept node has it", WAIT_TIMEOUT, || tables(cluster.member(kept)).contains("newer"));
+    cluster.kill_together(&[FOUNDER, kept, other]);
+    for name in reverted {
+        std::fs::remove_dir_all(data_dir(&cluster, name)).expect("its folder");
+        copy(&image(name), &data_dir(&cluster, name));
+        cluster.start(name);
+    }
+    add_account(&cluster, FOUNDER, "later");
+    cluster.start(kept);
+
+    let commands = Page::read("operate/backup.md").commands("Resolve diverged histories");
+    let [doctor, preview] = &commands[..] else { panic!("{commands:?}") };
+    let doctor: Vec<&str> = doctor.split_whitespace().skip(1).collect();
+    wait_until("the conflict is reported", RECOVERY_TIMEOUT, || {
+        cluster.member(kept).cli(&doctor).1.contains("tandem cluster resolve")
+    });
+    let listed = cluster.type_at(kept, preview, &[]);
+    assert!(listed.contains("+ account later"), "{listed}");
+    assert!(tables(cluster.member(FOUNDER)).contains("later"), "a dry run changes nothing");
+
+    let resolved = cluster.type_at(kept, preview, &[(" --dry-run", "")]);
+    assert!(resolved.contains("has saved its tables and balances"), "{resolved}");
+    add_account(&cluster, FOUNDER, "afterwards");
+    for member in cluster.members() {
+        wait_until("the node has the next change", RECOVERY_TIMEOUT, || tables(member).contains("afterwards"));
+        let adopted = tables(member);
+        assert!(adopted.contains("newer") && !adopted.contains("later"), "{adopted}");
     }
 }

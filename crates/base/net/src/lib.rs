@@ -3,3 +3,4 @@
 pub mod certificates;
 pub mod http;
 pub mod pktinfo;
+pub mod tcp;

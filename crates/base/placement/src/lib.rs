@@ -98,6 +98,27 @@ impl Cluster {
         rest
     }
 
+    /// Advances this state past that of a diverged history which it replaces, because running nodes rely on versions,
+    /// incarnations and epochs never going back. A node that the two disagree about is fenced, and rejoins.
+    pub fn supersede(&mut self, other: &Self) {
+        self.version = self.version.max(other.version) + 1;
+        self.last_id = self.last_id.max(other.last_id);
+        for member in self.members.values_mut() {
+            let Some(theirs) = other.member(member.id) else { continue };
+            let is_fenced_there = theirs.incarnation == member.incarnation && theirs.liveness == Liveness::Fenced;
+            if theirs.incarnation > member.incarnation || is_fenced_there {
+                member.incarnation = theirs.incarnation;
+                member.liveness = Liveness::Fenced;
+            }
+        }
+        for (shard, theirs) in self.shards.iter_mut().zip(&other.shards) {
+            if theirs.epoch >= shard.epoch && theirs != shard {
+                shard.give(shard.owner);
+                shard.epoch = theirs.epoch + 1;
+            }
+        }
+    }
+
     /// Whether a node is a former member. False for a node that joins after this state.
     #[must_use]
     pub fn was_removed(&self, id: NodeId) -> bool {

@@ -171,10 +171,12 @@ macro_rules! convert {
 ($type:ty, SnapshotReply) => { $crate::convert_fields!($type, SnapshotReply, next done); };
 ($type:ty, TransferLeaderRequest) => { $crate::convert_fields!($type, TransferLeaderRequest, vote to last); };
 ($type:ty, TransferLeaderReply) => { $crate::convert_fields!($type, TransferLeaderReply, accepted vote_changed log_behind); };
-($type:ty, LogStatusRequest) => { $crate::convert_fields!($type, LogStatusRequest, ); };
-($type:ty, LogStatusReply) => { $crate::convert_fields!($type, LogStatusReply, term applied); };
+($type:ty, LogStatusRequest) => { $crate::convert_fields!($type, LogStatusRequest, lineage_start applied); };
+($type:ty, LogStatusReply) => { $crate::convert_fields!($type, LogStatusReply, term applied lineage_start fingerprint); };
 ($type:ty, SnapshotWantedRequest) => { $crate::convert_fields!($type, SnapshotWantedRequest, term); };
 ($type:ty, PrepareCommitRequest) => { $crate::convert_fields!($type, PrepareCommitRequest, import_process import_number pieces base applied); };
+($type:ty, HistoryReportRequest) => { $crate::convert_fields!($type, HistoryReportRequest, yield_until save); };
+($type:ty, HistoryReportReply) => { $crate::convert_fields!($type, HistoryReportReply, report); };
 ($type:ty, RaftVoteChanged) => { $crate::convert_fields!($type, RaftVoteChanged, expected actual); };
 ($type:ty, RaftLogBehind) => { $crate::convert_fields!($type, RaftLogBehind, expected actual); };
 ($type:ty, RaftVote) => { $crate::convert_fields!($type, RaftVote, term node committed); };

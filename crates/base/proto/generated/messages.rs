@@ -3087,10 +3087,17 @@ pub mod transfer_leader_reply {
         LogBehind(super::RaftLogBehind),
     }
 }
-/// Call 6: asked by a starting node before it stands for election, and by the sender of a snapshot. A node that answers
-/// also reads snapshots in gzip. Since protocol 23.
+/// Call 6: compares the logs of two nodes: before one stands for election, before a snapshot, and every few seconds. A
+/// node that answers also reads snapshots in gzip. Since protocol 23.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LogStatusRequest {}
+pub struct LogStatusRequest {
+    /// The sender's lineage covers the entries after this index.
+    #[prost(uint64, tag = "1")]
+    pub lineage_start: u64,
+    /// The index of its last applied entry.
+    #[prost(uint64, tag = "2")]
+    pub applied: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogStatusReply {
     /// The term of the node's vote.
@@ -3099,6 +3106,12 @@ pub struct LogStatusReply {
     /// Its last applied entry; absent if it has no usable tables.
     #[prost(message, optional, tag = "2")]
     pub applied: ::core::option::Option<RaftLogId>,
+    /// Its lineage covers the entries after this index.
+    #[prost(uint64, tag = "3")]
+    pub lineage_start: u64,
+    /// A hash of its lineage in the range that both nodes cover; absent if it is about to replace its tables.
+    #[prost(uint64, optional, tag = "4")]
+    pub fingerprint: ::core::option::Option<u64>,
 }
 /// Call 7: a node that is behind, and has no leader, asks a member to send it a snapshot. The reply is RaftAccepted.
 /// Since protocol 23.
@@ -3126,6 +3139,22 @@ pub struct PrepareCommitRequest {
     /// The index up to which the recipient must have applied the log first.
     #[prost(uint64, tag = "5")]
     pub applied: u64,
+}
+/// Call 9: asks what a member has, for `tandem cluster resolve`. Since protocol 23.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryReportRequest {
+    /// If present, the recipient follows only the sender until it has applied this entry, which replaces its state.
+    #[prost(uint64, optional, tag = "1")]
+    pub yield_until: ::core::option::Option<u64>,
+    /// It first saves its tables and balances in a file.
+    #[prost(bool, tag = "2")]
+    pub save: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryReportReply {
+    /// Its members, shards, latest revisions, payments, invoice numbers and balances, as JSON in gzip.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub report: ::prost::bytes::Bytes,
 }
 /// The recipient no longer has the sender's vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -54,6 +54,7 @@ macro_rules! bodies {
 bodies!(TrunkMessage, RegistrarMessage, AorCopies, CdrLogMessage, ReplicaPosition, RecalledRows, TakeoverClaims);
 bodies!(AppendRequest, AppendReply, VoteRequest, VoteReply, SnapshotRequest, SnapshotReply);
 bodies!(LogStatusRequest, LogStatusReply, SnapshotWantedRequest, PrepareCommitRequest, RaftAccepted);
+bodies!(HistoryReportRequest, HistoryReportReply);
 bodies!(VisitMessage, VisitStatus);
 bodies!(TransferLeaderRequest, TransferLeaderReply, LeaderRequest, LeaderReply);
 bodies!(ForwardedSip, AuthEvents, ReachMessage, TakeoverMessage, CallIds, KnownCalls, CallHoldings, TakenInvites);

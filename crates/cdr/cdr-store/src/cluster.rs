@@ -44,6 +44,11 @@ pub trait ClusterAccess: Send + Sync {
         RetentionCutoffs::default()
     }
 
+    /// When an operator has last resolved diverged histories of the tables, which shows that a disk was reverted.
+    fn last_resolution(&self) -> Option<Wall> {
+        None
+    }
+
     /// Passes a request to [`History::answer`](crate::History::answer) on another node, and waits for the reply.
     ///
     /// # Errors

@@ -31,6 +31,9 @@ pub struct HelloRequest {
     /// The name of the member expected at the address; empty for a discovery request.
     #[prost(string, tag = "3")]
     pub member: ::prost::alloc::string::String,
+    /// Ignored. The sender measures the link's bandwidth with it.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub padding: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloReply {

@@ -1,9 +1,10 @@
-//! Connections to other nodes: two per node, dialled on first use and again after a failure, over TLS if configured.
+//! Connections to other nodes: one per [`TrafficClass`], dialled on first use and again after a failure, over TLS if
+//! configured.
 //!
-//! Links, joins and Raft share one connection, and bulk data has the other. This module does not depend on the tables,
-//! so they can own it.
+//! This module does not depend on the tables, so they can own it.
 
 use crate::Error;
+use crate::link_quality::LinkMeter;
 use crate::net::{IoStream, SocketFactory};
 use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
@@ -83,6 +84,7 @@ pub(crate) struct Connections {
     connections: Mutex<BTreeMap<(NodeId, String, TrafficClass), OutboundConnection>>,
     /// The protocol versions of the links that are up.
     protocols: Mutex<BTreeMap<NodeId, u32>>,
+    meters: Mutex<BTreeMap<NodeId, Arc<LinkMeter>>>,
     runtime: Option<tokio::runtime::Handle>,
 }
 
@@ -121,6 +123,7 @@ impl Connections {
             moved: Mutex::default(),
             connections: Mutex::default(),
             protocols: Mutex::default(),
+            meters: Mutex::default(),
             runtime: options.runtime.clone(),
         })
     }
@@ -189,6 +192,7 @@ impl Connections {
             moved.get(node).map(|(_, there)| there.as_str()).or(advertised) == Some(address)
         };
         self.connections.lock().retain(|(node, address, _), _| is_there(node, address));
+        self.meters.lock().retain(|node, _| known.contains_key(node));
         self.known.store(Arc::new(known));
     }
 
@@ -243,6 +247,11 @@ impl Connections {
         self.connections.lock().retain(|(to, _, traffic), _| *to != node || *traffic == TrafficClass::Urgent);
     }
 
+    /// The measurements of the link to a node.
+    pub(crate) fn meter(&self, node: NodeId) -> Arc<LinkMeter> {
+        Arc::clone(self.meters.lock().entry(node).or_default())
+    }
+
     /// The connection to a node, at its known address or else at the given one.
     pub(crate) fn to(&self, node: NodeId, address: &str, traffic: TrafficClass) -> Result<OutboundConnection, Error> {
         let known = self.known.load();
@@ -258,7 +267,8 @@ impl Connections {
         if connections.len() >= MAX_OUTBOUND_CONNECTIONS {
             connections.clear();
         }
-        let connection = self.dial(address, expected).map_err(|_| Error::Unreachable(node))?;
+        let meter = if traffic == TrafficClass::Urgent { Some(self.meter(node)) } else { None };
+        let connection = self.dial_metered(address, expected, meter).map_err(|_| Error::Unreachable(node))?;
         connections.insert(key, connection.clone());
         Ok(connection)
     }
@@ -266,6 +276,15 @@ impl Connections {
     /// Creates an unshared connection to an address. Without `expected`, any node is accepted. Fails if the address is
     /// invalid.
     pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<OutboundConnection, String> {
+        self.dial_metered(address, expected, None)
+    }
+
+    fn dial_metered(
+        &self,
+        address: &str,
+        expected: Option<String>,
+        meter: Option<Arc<LinkMeter>>,
+    ) -> Result<OutboundConnection, String> {
         let uri =
             format!("http://{address}").parse::<Uri>().map_err(|_| format!("`{address}` is not a valid host:port"))?;
         let secured = match &self.tls {
@@ -280,8 +299,12 @@ impl Connections {
         let connector = tower::service_fn(move |_: Uri| {
             let (net, secured, seen) = (Arc::clone(&net), secured.clone(), seen.clone());
             let to: Arc<str> = Arc::clone(&to);
+            let meter = meter.clone();
             async move {
-                let stream = net.connect(&to).await?;
+                let stream = match meter {
+                    Some(meter) => net.connect_metered(&to, meter).await?,
+                    None => net.connect(&to).await?,
+                };
                 let Some((tls, wanted)) = secured else { return Ok::<_, io::Error>(TokioIo::new(stream)) };
                 let stream = tls.now().connector.connect(wanted, stream).await.map_err(|error| seen.note(error))?;
                 Ok(TokioIo::new(Box::new(CertErrorRecordingStream { stream, seen }) as Box<dyn IoStream>))

@@ -38,6 +38,8 @@ pub(crate) struct SharedState {
     /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.
     /// The lock is held for the whole join, which serialises joins.
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
+    /// Held while the bandwidth of a link is measured.
+    pub(crate) bandwidth_measurement: Mutex<()>,
     pub(crate) status: PublishedStatus,
     pub(crate) transit: parking_lot::Mutex<TransitTimeEstimator>,
     pub(crate) phase: watch::Sender<JoinPhase>,
@@ -77,6 +79,7 @@ impl SharedState {
             routes: ArcSwap::default(),
             inbound: InboundStreams::default(),
             joined: Mutex::default(),
+            bandwidth_measurement: Mutex::default(),
             status: PublishedStatus::default(),
             transit: parking_lot::Mutex::default(),
             phase: watch::channel(JoinPhase::Entering).0,

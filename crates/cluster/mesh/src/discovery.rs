@@ -49,7 +49,7 @@ async fn look(core: &SharedState) {
     for address in addresses.iter().filter(|address| **address != core.options.mesh) {
         let Ok(mut connection) = core.connections.dial(address, None) else { continue };
         let (from, mesh) = (Some(core.connections.identity()), core.options.mesh.clone());
-        let request = HelloRequest { from, mesh, member: String::new() };
+        let request = HelloRequest { from, mesh, ..HelloRequest::default() };
         let Ok(Ok(reply)) = tokio::time::timeout(DISCOVERY_HELLO_TIMEOUT, connection.client.hello(request)).await
         else {
             continue;

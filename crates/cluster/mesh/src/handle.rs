@@ -88,6 +88,12 @@ impl Handle {
         !self.lease_remaining(now).is_zero()
     }
 
+    /// The measured loss and bandwidth of the link to a member.
+    #[must_use]
+    pub fn link_quality(&self, node: NodeId) -> crate::LinkQuality {
+        self.core.connections.meter(node).read()
+    }
+
     /// The time until the lease expires, unless it is renewed.
     #[must_use]
     pub fn lease_remaining(&self, now: Instant) -> Duration {

@@ -32,6 +32,7 @@ mod joins;
 pub mod leader;
 pub mod lease;
 mod link;
+mod link_quality;
 mod links;
 mod listener;
 pub mod liveness;
@@ -55,6 +56,7 @@ mod transit;
 pub use departure::QuorumRescueError;
 pub use error::Error;
 pub use handle::Handle;
+pub use link_quality::{LinkMeter, LinkQuality, REQUIRED_BITS_PER_SECOND};
 pub use message::{
     MAX_BODY_BYTES, MessageKind, NodeMessage, NodeMessageHandler, ReplySender, RpcReplySender, RpcResult,
 };

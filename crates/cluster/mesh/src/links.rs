@@ -1,5 +1,6 @@
 //! Supervises one link actor per member: starts and stops them as the membership changes, and restarts failed ones.
 
+mod bandwidth;
 mod session;
 
 use crate::core::SharedState;

@@ -1,9 +1,11 @@
 //! The mesh's socket abstraction, which lets a simulation replace TCP.
 
+use crate::link_quality::{LinkMeter, MeteredStream};
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -20,6 +22,10 @@ pub trait SocketFactory: Send + Sync + 'static {
     fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>>;
     /// Connects to a host and port.
     fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>>;
+    /// The same, for a connection that reports its losses if it can.
+    fn connect_metered<'a>(&'a self, to: &'a str, _: Arc<LinkMeter>) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
+        self.connect(to)
+    }
 }
 
 /// A listening socket.
@@ -48,6 +54,20 @@ impl SystemTcp {
         Self { from: Some(listen.ip()).filter(|ip| !ip.is_unspecified()) }
     }
 
+    async fn dial_host(self, to: &str) -> io::Result<TcpStream> {
+        let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{to} has no address"));
+        for address in tokio::net::lookup_host(to).await? {
+            match self.dial(address).await {
+                Ok(stream) => {
+                    stream.set_nodelay(true)?;
+                    return Ok(stream);
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
     async fn dial(self, to: SocketAddr) -> io::Result<TcpStream> {
         let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         if let Some(from) = self.from.filter(|from| from.is_ipv4() == to.is_ipv4()) {
@@ -66,19 +86,15 @@ impl SocketFactory for SystemTcp {
     }
 
     fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
-        Box::pin(async move {
-            let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{to} has no address"));
-            for address in tokio::net::lookup_host(to).await? {
-                match self.dial(address).await {
-                    Ok(stream) => {
-                        stream.set_nodelay(true)?;
-                        return Ok(Box::new(stream) as Box<dyn IoStream>);
-                    }
-                    Err(error) => last = error,
-                }
-            }
-            Err(last)
-        })
+        Box::pin(async move { Ok(Box::new(self.dial_host(to).await?) as Box<dyn IoStream>) })
+    }
+
+    fn connect_metered<'a>(
+        &'a self,
+        to: &'a str,
+        meter: Arc<LinkMeter>,
+    ) -> NetFuture<'a, io::Result<Box<dyn IoStream>>> {
+        Box::pin(async move { Ok(Box::new(MeteredStream::new(self.dial_host(to).await?, meter)) as Box<dyn IoStream>) })
     }
 }
 

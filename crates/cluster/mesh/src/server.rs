@@ -33,7 +33,7 @@ impl Mesh for PeerGrpcService {
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let certificate = certificate(&request);
-        let HelloRequest { from, mesh, member } = request.into_inner();
+        let HelloRequest { from, mesh, member, padding: _ } = request.into_inner();
         let from = from.unwrap_or_default();
         if member == self.0.options.name {
             self.note_claim(&from, certificate.as_deref());
@@ -56,8 +56,11 @@ impl Mesh for PeerGrpcService {
         let certificate = certificate(&request);
         let RaftRequest { from, call, body, to } = request.into_inner();
         let from = from.unwrap_or_default();
-        // Raft messages go only to members, so the sender counts this node as one.
-        self.note_claim(&from, certificate.as_deref());
+        // Raft messages go only to members, so the sender counts this node as one. But every node keeps comparing its
+        // log with an absent member's, which must not stop an unrelated node at that address.
+        if call != u32::from(RpcKind::LogStatus.code()) {
+            self.note_claim(&from, certificate.as_deref());
+        }
         self.admit(&from, certificate.as_deref(), RequestKind::Raft)?;
         // A removed node stays in the Raft group for a while. Its successor at that address must not answer for it.
         if to != 0 && to != self.0.connections.node() {

@@ -8,14 +8,17 @@ use crate::resync::ResyncState;
 use crate::shared::{ActorMessage, QueuedProposal, Request, SharedState};
 use crate::stall_detector::CommitStallDetector;
 use crate::sweep::ImportSweeper;
-use crate::{identity, leader};
+use crate::{identity, leader, new_log};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The interval for Raft maintenance and for freeing old in-memory views of the tables that no call uses any more.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node looks for members with another history.
+const CONFLICT_SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// The most proposed changes that the leader evaluates in one batch.
 const MAX_BATCH_PROPOSALS: usize = 512;
 
@@ -34,6 +37,7 @@ pub struct ActorState {
     sweep: ImportSweeper,
     stall_detector: CommitStallDetector,
     renewal: ResyncState,
+    last_conflict_search: Option<Instant>,
 }
 
 impl Tables {
@@ -103,6 +107,13 @@ impl Actor for Tables {
                 // The requester may be gone.
                 let _ = to.send(rescued.and_then(|identity| started.map(|()| identity)));
             }
+            Request::ReplaceLog(log, reply) => {
+                self.shared.halt().await;
+                let replaced = new_log::start_new_log(&self.shared.core, *log, || self.shared.next_id()).await;
+                let started = self.shared.start().await;
+                // The requester may be gone.
+                let _ = reply.send(replaced.and(started));
+            }
             Request::Renew(why) => state.renewal.begin(&self.shared, &why).await,
             Request::Tick => self.tick(state).await,
         }
@@ -144,7 +155,13 @@ impl Tables {
             tracing::error!(%error, "tables: failed to join the Raft group");
         }
         if let Some(running) = shared.running.load_full() {
+            let replica = &shared.core.replica;
+            replica.conflicts.expire(&replica.publisher.cluster(), replica.summary().content.entry);
             running.look();
+            if state.last_conflict_search.is_none_or(|last| last.elapsed() >= CONFLICT_SEARCH_INTERVAL) {
+                state.last_conflict_search = Some(Instant::now());
+                tokio::spawn(running.find_conflicts());
+            }
             if let Err(error) = running.compact().await {
                 tracing::warn!(%error, "tables: failed to compact the Raft log");
             }

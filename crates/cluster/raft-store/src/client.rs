@@ -65,6 +65,7 @@ pub(crate) fn ask_as(
     Box::pin(async move {
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
+        shared.check_conflicts(&ask)?;
         let began = Instant::now();
         let patience = if ask.continues_import() { IMPORT_INTERRUPTION_TIMEOUT } else { NO_LEADER_TIMEOUT };
         let mut deadline = began + patience;

@@ -1,6 +1,7 @@
 //! The public handle to the tables.
 
 mod cluster;
+pub(crate) mod resolution;
 mod side;
 mod undo;
 
@@ -348,6 +349,14 @@ impl Handle {
     pub async fn show(&self, revision: Revision) -> Result<Vec<String>, TableStoreError> {
         let replica = Arc::clone(&self.shared.core.replica);
         blocking(&self.shared.core.replica, move || replica.show(revision)).await
+    }
+
+    /// Like [`Handle::show`], on the calling thread. Blocks.
+    ///
+    /// # Errors
+    /// As [`Handle::show`].
+    pub fn read_diff(&self, revision: Revision) -> Result<Vec<String>, TableStoreError> {
+        self.shared.core.replica.show(revision)
     }
 
     /// The latest revisions with their diffs, latest first, for as long as they have at most `rows` rows together. This

@@ -33,6 +33,12 @@ pub struct RevisionInfo {
 }
 
 impl RevisionInfo {
+    /// The number of rows that it has added, changed or deleted.
+    #[must_use]
+    pub const fn rows(&self) -> u64 {
+        self.added + self.changed + self.deleted
+    }
+
     /// The author as shown in messages: the API token's name, followed by the name that the client stated. Empty if
     /// there is neither.
     #[must_use]

@@ -59,6 +59,7 @@ pub(crate) async fn rescue(shared: &SharedState) -> Result<DataDirIdentity, Tabl
     raft::forgetting(&mut batch);
     shared.core.founding(&mut batch, &rescued, identity.node, &mesh)?;
     keep(shared, batch, identity.clone()).await?;
+    shared.core.replica.conflicts.clear();
     Ok(identity)
 }
 

@@ -81,18 +81,23 @@ impl Handle {
         let window = &DelayWindow::new(UPLOAD_QUEUEING_ALLOWANCE);
         let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
             let StagedChunk { number: piece, body, rows } = piece?;
-            let permit = window.admit(body.len()).await;
+            let bytes = body.len();
+            let permit = window.admit(bytes).await;
             client::ask(&self.shared, LeaderOp::Stage { import, piece, body }, None).await?;
             permit.record_delivery();
-            Ok::<_, TableStoreError>(rows)
+            Ok::<_, TableStoreError>((rows, bytes))
         });
         let mut under_way = asks.buffer_unordered(MAX_IMPORT_CHUNKS_IN_FLIGHT);
         let (mut count, mut staged) = (0, 0);
-        while let Some(rows) = under_way.next().await {
+        let mut bytes = 0;
+        while let Some(chunk) = under_way.next().await {
+            let (chunk_rows, chunk_bytes) = chunk?;
             count += 1;
-            staged += rows?;
+            staged += chunk_rows;
+            bytes += chunk_bytes;
             progress(ImportProgress { staged, committing: false });
         }
+        tracing::info!(rows = staged, bytes, "tables: staged an import");
         Ok((count, staged))
     }
 

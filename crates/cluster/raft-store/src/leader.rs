@@ -44,6 +44,7 @@ pub(crate) fn serve(
 ) -> BoxFuture<'_, Result<ReplyFromLeader, TableStoreError>> {
     Box::pin(async move {
         let running = shared.running().map_err(TableStoreError::for_wire)?;
+        shared.check_conflicts(&ask).map_err(TableStoreError::for_wire)?;
         let work = async {
             if ask.is_revision() {
                 queued(shared, id, ask, place).await

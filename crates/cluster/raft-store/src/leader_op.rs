@@ -83,6 +83,15 @@ impl LeaderOp {
         )
     }
 
+    /// Whether it changes rows, payments or invoices. Calls, failover and authentication need none of these.
+    pub(crate) fn is_operator_change(&self) -> bool {
+        use ledger::Change::{Book, Enter, Warned};
+        if let Self::Side(AnySideCommand::Money(change)) = self {
+            return !matches!(**change, Enter(_) | Book(_) | Warned { .. });
+        }
+        self.is_revision() || matches!(self, Self::Stage { .. })
+    }
+
     /// Whether the request must be the first in a batch of proposed changes. Such a request reads stored data, which
     /// does not yet reflect earlier requests of the same batch.
     pub(crate) const fn stands_alone(&self) -> bool {

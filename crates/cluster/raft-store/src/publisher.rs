@@ -61,6 +61,11 @@ impl ViewPublisher {
         self.history.lock().iter().cloned().collect()
     }
 
+    /// The newest revision that matches.
+    pub(crate) fn find_revision(&self, matches: impl Fn(&RevisionInfo) -> bool) -> Option<RevisionInfo> {
+        self.history.lock().iter().rev().find(|info| matches(info)).cloned()
+    }
+
     /// The oldest revision of the history.
     pub(crate) fn oldest(&self) -> Option<Revision> {
         self.history.lock().front().map(|info| info.revision)

@@ -19,7 +19,9 @@ use crate::Options;
 use crate::Revision;
 use crate::TableStoreError;
 use crate::command::RequestId;
+use crate::conflicts::HistoryConflicts;
 use crate::history::RevisionInfo;
+use crate::lineage::Lineage;
 use crate::publisher::ViewPublisher;
 use crate::raft_types::{EntryId, Members};
 use crate::store::{self, ColumnFamilyId, KeyValueBatch, KeyValueEngine};
@@ -43,6 +45,9 @@ const CLUSTER_STATE_KEY: &[u8] = b"cluster";
 const APPLIED_KEY: &[u8] = b"applied";
 /// The key under which the Raft voters and learners are stored.
 const MEMBERS_KEY: &[u8] = b"members";
+/// The keys of the [`Lineage`], and of the index up to which it is complete. Older releases update neither.
+const LINEAGE_KEY: &[u8] = b"lineage";
+const LINEAGE_END_KEY: &[u8] = b"lineage-end";
 
 /// The key in [`ColumnFamilyId::Meta`] under which the reason for a resynchronisation is stored while it lasts.
 pub(crate) const RESYNC_REASON_KEY: &[u8] = b"astray";
@@ -55,6 +60,7 @@ pub(crate) struct Replica {
     /// The IP addresses of this node's SIP listeners. They are not replicated.
     pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
     pub(crate) side: SideState,
+    pub(crate) conflicts: HistoryConflicts,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
@@ -78,6 +84,7 @@ pub(crate) struct ReplicaSummary {
     pub(crate) imports: Vec<(RequestId, u32)>,
     pub(crate) former: Option<NodeId>,
     pub(crate) content: TablesDigest,
+    pub(crate) lineage: Arc<Lineage>,
 }
 
 /// The full replicated state. It is ahead of the published view only while a batch of log entries is applied.
@@ -99,6 +106,8 @@ pub(crate) struct ReplicaState {
     pub(crate) imports: OpenImports,
     /// See [`side_state::history_hash`].
     side_history_hash: u64,
+    lineage: Arc<Lineage>,
+    is_lineage_stored: bool,
 }
 
 impl Replica {
@@ -114,7 +123,21 @@ impl Replica {
         let whole = AtomicBool::new(engine.get(ColumnFamilyId::Meta, RESYNC_REASON_KEY)?.is_none());
         let (listeners, state) = (RwLock::default(), Mutex::new(state));
         let prepared = Mutex::default();
-        let replica = Self { engine, publisher, listeners, side, applied, past, whole, summary, state, prepared, kept };
+        let conflicts = HistoryConflicts::default();
+        let replica = Self {
+            engine,
+            publisher,
+            listeners,
+            side,
+            conflicts,
+            applied,
+            past,
+            whole,
+            summary,
+            state,
+            prepared,
+            kept,
+        };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -137,9 +160,11 @@ impl Replica {
 
     fn load_into(&self, state: &mut ReplicaState) -> Result<(), TableStoreError> {
         let (loaded, history) = ReplicaState::load(&self.engine)?;
+        // Another history may have the same revision.
+        let has_other_rows = loaded.sum != state.sum;
         *state = loaded;
         self.side.reload(&*self.engine, state.revision)?;
-        let is_outdated = self.publisher.guard().revision != state.revision;
+        let is_outdated = has_other_rows || self.publisher.guard().revision != state.revision;
         let view = is_outdated.then(|| Arc::new(self.side.add_to_view(View::build(&state.tables, state.revision))));
         self.publisher.publish_reloaded(view, history);
         self.refresh_view();
@@ -275,6 +300,7 @@ impl ReplicaState {
             members: self.members.clone(),
             imports: self.imports.list(),
             former: self.former,
+            lineage: Arc::clone(&self.lineage),
             content: TablesDigest {
                 entry: self.applied.map_or(0, |id| id.index),
                 revision: self.revision,
@@ -287,6 +313,7 @@ impl ReplicaState {
 
     fn load(engine: &KeyValueEngine) -> Result<(Self, VecDeque<RevisionInfo>), TableStoreError> {
         let loaded = store::load(engine)?;
+        let applied: Option<EntryId> = store::read(engine, ColumnFamilyId::Cluster, APPLIED_KEY)?;
         let state = Self {
             tables: loaded.tables,
             revision: loaded.revision,
@@ -294,7 +321,9 @@ impl ReplicaState {
             sum: loaded.sum,
             first: loaded.history.front().map_or(loaded.revision + 1, |info| info.revision),
             cluster: store::read(engine, ColumnFamilyId::Cluster, CLUSTER_STATE_KEY)?.unwrap_or_default(),
-            applied: store::read(engine, ColumnFamilyId::Cluster, APPLIED_KEY)?,
+            applied,
+            lineage: Arc::new(load_lineage(engine, applied.map_or(0, |id| id.index))?),
+            is_lineage_stored: false,
             members: store::read(engine, ColumnFamilyId::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
             answers: ReplyCache::load(engine)?,
             imports: OpenImports::load(engine)?,
@@ -303,6 +332,28 @@ impl ReplicaState {
         };
         Ok((state, loaded.history))
     }
+}
+
+/// Reads the lineage, or begins a new one if an older release has applied entries since it was stored.
+fn load_lineage(engine: &KeyValueEngine, applied: u64) -> Result<Lineage, TableStoreError> {
+    let end: Option<u64> = store::read(engine, ColumnFamilyId::Cluster, LINEAGE_END_KEY)?;
+    match store::read(engine, ColumnFamilyId::Cluster, LINEAGE_KEY)? {
+        Some(lineage) if end == Some(applied) => Ok(lineage),
+        Some(_) | None => Ok(Lineage::starting_after(applied)),
+    }
+}
+
+/// Records that the lineage is complete up to the index `end`, and stores it if it has `changed`.
+pub(crate) fn put_lineage(
+    batch: &mut KeyValueBatch,
+    changed: Option<&Lineage>,
+    end: u64,
+) -> Result<(), TableStoreError> {
+    if let Some(lineage) = changed {
+        batch.put(ColumnFamilyId::Cluster, LINEAGE_KEY, store::encode(lineage)?);
+    }
+    batch.put(ColumnFamilyId::Cluster, LINEAGE_END_KEY, store::encode(&end)?);
+    Ok(())
 }
 
 /// Adds to `batch` the initial state of a new single-node cluster, stored as if it came from a Raft snapshot. The table

@@ -1,7 +1,8 @@
-//! Resynchronisation: a node whose tables have diverged discards them and fetches the leader's.
+//! Resynchronisation: a node with a faulty copy of the cluster's history discards it and fetches the leader's.
 //!
-//! This happens when a machine is restored to an earlier image, or when all the others are. Entries that it
-//! acknowledged may be lost with its log, so it does not vote until it has caught up. Its identity and vote are kept.
+//! The copy may be damaged, or lack acknowledged entries because the machine was restored to an earlier image. So the
+//! node does not vote until it has caught up. Its identity and vote are kept. A node with another history keeps it; see
+//! [`crate::conflicts`].
 
 use crate::blocking::blocking;
 use crate::leader_op::LeaderOp;
@@ -10,6 +11,7 @@ use crate::saved_tables::save_tables;
 use crate::shared::SharedState;
 use crate::store::{self, ColumnFamilyId, HEAD_REVISION_KEY, HeadRevision, KeyValueBatch, KeyValueEngine};
 use crate::{TableStoreError, client, raft};
+use side_state::{LedgerBackup, SideHandle};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -34,8 +36,15 @@ fn is_under_way(engine: &KeyValueEngine) -> Result<bool, TableStoreError> {
 impl ResyncState {
     /// Discards this node's diverged tables. They are first saved to a file next to their directory, since they may
     /// hold changes that no other node has.
-    pub(crate) async fn begin(&mut self, shared: &SharedState, why: &str) {
+    pub(crate) async fn begin(&mut self, shared: &Arc<SharedState>, why: &str) {
         let replica = &shared.core.replica;
+        if let Ok(running) = shared.running() {
+            running.compare_with_members().await;
+        }
+        if !replica.conflicts.members().is_empty() || replica.conflicts.is_yielding() {
+            replica.set_whole(true);
+            return;
+        }
         if self.begun.is_some_and(|begun| begun.elapsed() < MIN_RESYNC_INTERVAL) {
             // The node stops requesting leases, so this is logged only once.
             tracing::error!(
@@ -50,8 +59,10 @@ impl ResyncState {
             "tables: this node's tables have diverged from the cluster's; reloading them from the leader"
         );
         shared.halt().await;
+        // A damaged ledger must not prevent the repair.
+        let ledger = SideHandle::new(Arc::<SharedState>::clone(shared)).statement().await.unwrap_or_default();
         let (thrown, why) = (Arc::clone(replica), why.to_owned());
-        let done = blocking(replica, move || throw_away(&thrown, &why)).await;
+        let done = blocking(replica, move || throw_away(&thrown, ledger, &why)).await;
         if let Err(error) = done.and(shared.start().await) {
             tracing::error!(%error, "tables: failed to reload this node's diverged tables from the Raft leader; empty this node's data_dir");
         }
@@ -77,8 +88,10 @@ impl ResyncState {
     }
 }
 
-fn throw_away(replica: &Replica, why: &str) -> Result<(), TableStoreError> {
-    save_tables(replica);
+fn throw_away(replica: &Replica, ledger: LedgerBackup, why: &str) -> Result<(), TableStoreError> {
+    if let Err(error) = save_tables(replica, ledger) {
+        tracing::warn!(%error, "tables: failed to save this node's tables to a file before replacing them");
+    }
     let mut batch = KeyValueBatch::default();
     let families = [
         ColumnFamilyId::Rows,

@@ -5,6 +5,7 @@ use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::RequestAssembler;
 use crate::leader_op::LeaderOp;
+use crate::new_log::NewLog;
 use crate::outcome::ReplyFromLeader;
 use crate::pacing::LogPacer;
 use crate::raft::{RaftContext, RaftInstance};
@@ -86,6 +87,8 @@ pub(crate) enum Request {
     Run(oneshot::Sender<Result<(), TableStoreError>>),
     /// Turn this node into a single-node cluster.
     Rescue(oneshot::Sender<Result<DataDirIdentity, TableStoreError>>),
+    /// Replace all members' logs, to resolve diverged histories.
+    ReplaceLog(Box<NewLog>, oneshot::Sender<Result<(), TableStoreError>>),
     /// Resynchronise the tables, for this reason.
     Renew(String),
     Tick,
@@ -147,6 +150,19 @@ impl SharedState {
 
     pub(crate) fn running(&self) -> Result<Arc<RaftInstance>, TableStoreError> {
         self.running.load_full().ok_or(TableStoreError::Stopped)
+    }
+
+    /// Refuses a request that resolving diverged histories could discard. An excluded node refuses all, because its
+    /// last known leader has another history.
+    pub(crate) fn check_conflicts(&self, request: &LeaderOp) -> Result<(), TableStoreError> {
+        let replica = &self.core.replica;
+        if !request.is_operator_change() && !replica.conflicts.is_excluded() {
+            return Ok(());
+        }
+        match replica.conflicts.explain_refusal(&replica.publisher.cluster()) {
+            Some(reason) => Err(TableStoreError::Diverged(reason)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn refuse(&self) -> TableStoreError {

@@ -27,6 +27,8 @@ pub enum RpcKind {
     SnapshotWanted = 7,
     /// A request to write an import's rows ahead of its commit.
     PrepareCommit = 8,
+    /// A query for what a member has, in order to resolve diverged histories.
+    HistoryReport = 9,
 }
 
 /// The first protocol version with [`RpcKind::LogStatus`] and the calls after it.
@@ -72,7 +74,7 @@ impl RpcKind {
         let since = match self {
             Self::Append | Self::Vote | Self::Snapshot => 14,
             Self::Transfer | Self::Forward => 16,
-            Self::LogStatus | Self::SnapshotWanted | Self::PrepareCommit => 0,
+            Self::LogStatus | Self::SnapshotWanted | Self::PrepareCommit | Self::HistoryReport => 0,
         };
         if protocol >= since { BodyEncoding::Protobuf } else { BodyEncoding::Legacy }
     }
@@ -89,6 +91,7 @@ impl RpcKind {
             6 => Some(Self::LogStatus),
             7 => Some(Self::SnapshotWanted),
             8 => Some(Self::PrepareCommit),
+            9 => Some(Self::HistoryReport),
             _ => None,
         }
     }

@@ -25,6 +25,9 @@ pub struct Cluster {
     /// Nodes that did not answer.
     #[serde(default)]
     pub missing: Vec<Missing>,
+    /// The nodes whose history has diverged from the responding node's. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub diverged: Vec<String>,
 }
 
 /// Where peers send their calls and registrations.

@@ -37,6 +37,7 @@ mod reconciliation;
 mod recordings;
 mod rejections;
 mod reports;
+mod resolution;
 mod route_health;
 mod rows;
 mod tables;
@@ -79,6 +80,10 @@ pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{
     Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Listing, Missing, Node, Nodes, Number,
     Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,
+};
+pub use resolution::{
+    ReplacedBalance, ReplacedCallCharges, ReplacedHistory, ReplacedInvoice, ReplacedPayment, ReplacedRevision,
+    Resolution, ResolveRequest,
 };
 
 pub use logins::{Invitation, Login, LoginPolicy, Logins, NewLogin};

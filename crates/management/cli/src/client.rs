@@ -25,6 +25,7 @@ pub(crate) mod lists;
 pub(crate) mod logins;
 pub(crate) mod mail;
 mod progress_bar;
+pub(crate) mod resolve;
 
 /// Prints the warnings in the headers of a response, but not again for each page of a list.
 fn print_warnings(response: &ureq::http::Response<ureq::Body>) {

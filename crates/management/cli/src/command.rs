@@ -279,6 +279,15 @@ pub(crate) enum ClusterCommand {
         #[arg(required = true, value_name = "NODE")]
         lost: Vec<String>,
     },
+    /// End a conflict between diverged histories: keep that of the queried node, and list what the others had.
+    Resolve {
+        /// The name of the queried node.
+        #[arg(value_name = "NODE")]
+        keep: String,
+        /// Only list what the other nodes have.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 impl Command {
@@ -341,6 +350,7 @@ impl Command {
                     client::cluster::remove(&reach.client()?, &name, force, std::time::Duration::from_secs(timeout))
                 }
                 ClusterCommand::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
+                ClusterCommand::Resolve { keep, dry_run } => client::resolve::resolve(&reach.client()?, keep, dry_run),
             },
             Self::Backup { what, reach } => client::backup_jobs::run(&reach.client()?, what),
             Self::Restore(arguments) => client::backup::restore(&arguments),

@@ -89,7 +89,7 @@ async fn show(cx: Cx) -> Reply {
     let info = requested(&cx)?;
     let changes = match info.added + info.changed + info.deleted <= MAX_REVISION_DIFF_ROWS || cx.value("rows").is_some()
     {
-        true => ui::diff(&labelled(&cx.tables().show(info.revision).await?)),
+        true => ui::diff(&labelled(&control::memory::show_revision(cx.tables(), info.revision).await?)),
         false => html! {
             p.muted { "This revision is large, and may take some seconds to read." }
             (ui::filters(&cx, "Show the changes", ui::hidden("rows", "true")))
@@ -121,6 +121,7 @@ async fn undo(cx: Cx) -> Reply {
         true => tables.rollback_from(Some(seen), revision, by, dry_run).await,
         false => tables.undo(revision, None, by, dry_run).await,
     };
+    control::memory::check_rollback(tables, revision, !is_rollback).await?;
     let lines = run(cx.sign(""), true).await.map_err(reworded)?.lines;
     if lines.is_empty() {
         return Err(Problem::new(409, "nothing would change, because the rows already have those values").into());

@@ -28,6 +28,7 @@ mod recovery;
 mod registrations;
 mod rejections;
 mod replay;
+mod resolution;
 mod restore;
 mod samples;
 mod services;
@@ -215,7 +216,7 @@ impl ControlPlane for Control {
             "no_shard" if self.parts.cdr.stores() => {
                 "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
             }
-            "tables_astray" => "the node's tables have diverged from the cluster's and are being reloaded".to_owned(),
+            "tables_astray" => "the node's tables have diverged from the cluster's".to_owned(),
             _ => "CDRs cannot be stored: check the disk of data_dir".to_owned(),
         })?;
         if self.parts.cluster.is_settled() {
@@ -463,6 +464,10 @@ impl ControlPlane for Control {
 
     fn rescue(&self, asked: api::Rescue) -> ReplyFuture<'_, ()> {
         Box::pin(async move { self.go_on_alone(&asked.lost).await })
+    }
+
+    fn resolve(&self, request: api::ResolveRequest, by: raft_store::Authorship) -> ReplyFuture<'_, api::Resolution> {
+        Box::pin(self.resolve_histories(request, by))
     }
 
     fn import(&self, import: Import) -> ReplyFuture<'_, api::Imported> {

@@ -3,6 +3,7 @@
 use crate::node::memory::available_bytes;
 use api::Problem;
 use memory_budget::{BudgetExceeded, Pool};
+use raft_store::{Handle, Revision, RevisionInfo};
 use schema::{RowDiff, RowKey};
 
 /// The share of the available memory that all jobs may use together, in percent. The rest is for calls, for a job's
@@ -10,6 +11,8 @@ use schema::{RowDiff, RowKey};
 const BUDGET_PERCENT: u64 = 40;
 /// The budget however little memory is available, in bytes.
 const MIN_BUDGET_BYTES: u64 = 32 << 20;
+/// A small rollback must be possible however short of memory the node is, because it may be the remedy.
+const MAX_UNCHECKED_ROLLBACK_ROWS: u64 = 10_000;
 
 /// Memory belongs to the process, so all its nodes share one pool.
 static POOL: Pool = Pool::new();
@@ -27,6 +30,8 @@ pub enum JobKind<'n> {
     Document,
     /// All tables as TOML.
     Export,
+    /// The rows of past revisions.
+    History,
     /// A report, a reconciliation, an invoice file, or work on rate decks.
     Query,
 }
@@ -54,6 +59,47 @@ pub fn within_budget<T>(kind: JobKind<'_>, job: impl FnOnce() -> Result<T, Probl
 /// staged rows, the Raft leader then holds a key and a step in each direction for every row.
 pub fn check_room_to_propose(rows: usize) {
     memory_budget::check_room(rows * (size_of::<RowKey>() + 2 * size_of::<RowDiff>()));
+}
+
+/// The diff of a past revision, one line per row.
+///
+/// # Errors
+/// As [`within_budget`] and [`Handle::show`].
+pub async fn show_revision(tables: &Handle, revision: Revision) -> Result<Vec<String>, Problem> {
+    let tables = tables.clone();
+    read_history(move || Ok(tables.read_diff(revision)?)).await
+}
+
+/// Checks that the budget covers a rollback to `revision`, or with `only` the reversal of that revision alone. The
+/// rollback itself cannot be stopped.
+///
+/// # Errors
+/// As [`within_budget`]. Other errors are left to the rollback.
+pub async fn check_rollback(tables: &Handle, revision: Revision, only: bool) -> Result<(), Problem> {
+    let is_reverted = |info: &&RevisionInfo| if only { info.revision == revision } else { info.revision > revision };
+    let rows: u64 = tables.history().iter().filter(is_reverted).map(RevisionInfo::rows).sum();
+    if rows <= MAX_UNCHECKED_ROLLBACK_ROWS {
+        return Ok(());
+    }
+    let tables = tables.clone();
+    let rehearse = move || {
+        let view = tables.view();
+        if let Ok(reverted) = tables.reverted(&view, revision, only) {
+            drop(view.tables().diff(&reverted).lines(view.tables()));
+        }
+        Ok(())
+    };
+    read_history(rehearse).await
+}
+
+async fn read_history<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let read = tokio::task::spawn_blocking(move || {
+        let _low = raft_store::LowThreadPriorityGuard::begin();
+        within_budget(JobKind::History, job)
+    });
+    read.await.map_err(|error| Problem::new(500, format!("internal error: {error}")))?
 }
 
 /// Checks that the budget has `needed_bytes` left, to receive or parse a request's body of `body_bytes`.
@@ -88,6 +134,7 @@ fn refusal(kind: JobKind<'_>, exceeded: BudgetExceeded) -> Problem {
         JobKind::Backup(name) => ("the backup", Some(name), "restore it on a larger node".to_owned()),
         JobKind::Document => ("the document", None, format!("use `tandem import` for long lists, apply it in {parts}")),
         JobKind::Export => ("the export", None, "use `tandem backup FILE`".to_owned()),
+        JobKind::History => ("the change", None, "import the earlier rows in parts instead".to_owned()),
         JobKind::Query if fitting_rows.is_some() => ("the file", None, format!("split it into {parts}")),
         JobKind::Query => ("the request", None, "ask for a shorter period or fewer decks".to_owned()),
     };

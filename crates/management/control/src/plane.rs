@@ -209,6 +209,13 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Continues without all other nodes, which are permanently lost.
     fn rescue(&self, asked: api::Rescue) -> ReplyFuture<'_, ()>;
 
+    /// Makes all nodes continue with this node's history, and lists what diverged nodes had.
+    fn resolve(
+        &self,
+        request: api::ResolveRequest,
+        by: schema::revision::Authorship,
+    ) -> ReplyFuture<'_, api::Resolution>;
+
     /// Imports a whole file as one revision. The import is atomic: an error in the last line leaves the tables
     /// unchanged.
     fn import(&self, import: Import) -> ReplyFuture<'_, api::Imported>;

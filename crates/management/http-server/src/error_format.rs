@@ -33,7 +33,7 @@ const CLI_OPTIONS_REWORDED_IN_ERRORS: [&str; 16] = [
 ];
 
 /// Flags and commands with their equivalents in the API.
-const CLI_TO_API_PHRASES: [(&str, &str); 15] = [
+const CLI_TO_API_PHRASES: [(&str, &str); 16] = [
     ("with `--overwrite`", "by omitting `since`"),
     ("loss with --force", "loss with force=true"),
     ("--replace", "replace=true"),
@@ -43,6 +43,7 @@ const CLI_TO_API_PHRASES: [(&str, &str); 15] = [
     ("`tandem cdr`", "`GET /api/v1/cdrs`"),
     ("`tandem cluster remove`", "`DELETE /api/v1/cluster/nodes/{name}`"),
     ("`tandem cluster rescue`", "`POST /api/v1/cluster/rescue`"),
+    ("`tandem cluster resolve`", "`POST /api/v1/cluster/resolve`"),
     ("`tandem cluster status`", "`GET /api/v1/cluster`"),
     ("`tandem history`", "`GET /api/v1/history`"),
     ("`tandem import`", "`POST /api/v1/import/…`"),

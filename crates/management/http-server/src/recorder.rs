@@ -206,11 +206,7 @@ pub(crate) const GAUGES: &[(&str, &str, &str)] = &[
     ("tandem_ladders_kept", "", "Ended calls whose SIP trace is retained"),
     ("tandem_ladders_kept_bytes", "", "Memory used by the retained SIP traces"),
     ("tandem_table_revision", "", "The configuration revision in use on this node"),
-    (
-        "tandem_tables_astray",
-        "",
-        "1 if this node's tables have diverged from the cluster's and are being resynchronised",
-    ),
+    ("tandem_tables_astray", "", "1 if this node's tables have diverged from those of the cluster or of another node"),
     ("tandem_coordinated_calls", "", "Calls in the queues and conference rooms that this node coordinates"),
     ("tandem_starved", "", "Whether the node has waited so much for a CPU that it leaves its calls to other nodes"),
     (

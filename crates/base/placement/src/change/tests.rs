@@ -257,3 +257,25 @@ proptest! {
         prop_assert_eq!(one, other);
     }
 }
+
+#[test]
+fn superseding_state_never_goes_back_for_the_nodes_of_the_other() {
+    let mut kept = cluster(&["a", "b", "c"]);
+    settle(&mut kept);
+    let mut other = kept.clone();
+    make(&mut other, &ClusterChange::Start(Member { id: 1, ..member("node-1", "a", false) }));
+    make(&mut other, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
+    make(&mut other, &ClusterChange::Join(member("node-4", "c", false)));
+    settle(&mut other);
+    let before = kept.clone();
+
+    kept.supersede(&other);
+    assert!(kept.version > other.version);
+    let states: Vec<_> = kept.members().values().map(|member| (member.incarnation, member.liveness)).collect();
+    assert_eq!(states, [(2, Liveness::Fenced), (1, Liveness::Fenced), (1, Liveness::Up)]);
+    assert!(kept.was_removed(4), "its ID is not given out again");
+    for ((now, then), theirs) in kept.shards().iter().zip(before.shards()).zip(other.shards()) {
+        assert!(now == theirs || now.epoch > theirs.epoch);
+        assert_eq!((now.owner, now.owner_at(then.epoch)), (then.owner, then.owner));
+    }
+}

@@ -27,6 +27,8 @@ const QUERY_STARTUP_GRACE: Duration = Duration::from_secs(8);
 const COMPLETE_UNTIL_KEY: &str = "complete_until";
 /// How far [`COMPLETE_UNTIL_KEY`] may lag, so that an idle node seldom writes.
 const COMPLETE_UNTIL_SAVE_INTERVAL_MS: u64 = 60_000;
+/// Only the day of the revert is affected, which is assumed to be among these.
+const DAYS_COPIED_AFTER_RESOLUTION: u64 = 14;
 
 /// Does one round of a background job, and returns the pause until the next.
 type MaintenanceJob = Box<dyn FnMut() -> Duration + Send>;
@@ -234,6 +236,7 @@ impl LocalHistoryNode {
                 has_met_holders &= !(is_missing && holders.contains(member));
                 continue;
             };
+            self.rewind_after_resolution(database, member.id, &status.days)?;
             let first_day = self.first_day();
             for day in status.days.iter().rev().filter(|it| it.day >= first_day) {
                 self.copy(database, member.id, *day)?;
@@ -261,6 +264,20 @@ impl LocalHistoryNode {
         let mut progress = self.progress.lock();
         (progress.is_ready, progress.complete_until) = (true, complete_until);
         Ok(())
+    }
+
+    /// Makes [`Self::copy`] read a node's recent days again, once per resolution. A reverted node that has worked alone
+    /// has stored new rows at positions that were copied before.
+    fn rewind_after_resolution(&self, database: &Database, node: u64, days: &[DayCopy]) -> Result<()> {
+        let Some(resolved) = self.cluster.last_resolution() else { return Ok(()) };
+        let key = format!("rewound_for_{node}");
+        if database.setting(&key)? == Some(resolved) {
+            return Ok(());
+        }
+        for theirs in days.iter().filter(|theirs| theirs.day + DAYS_COPIED_AFTER_RESOLUTION > day_of(resolved)) {
+            database.set_copied(theirs.day, theirs.copy, 0)?;
+        }
+        database.set(&key, &resolved)
     }
 
     /// Copies the rows of another node's day that have not been copied yet.

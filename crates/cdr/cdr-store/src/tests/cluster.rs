@@ -1,7 +1,7 @@
 //! Several nodes' histories, connected in memory.
 
 use super::{START_MS, after_hours, everything, rows};
-use crate::{ClusterAccess, ClusterMember, CsvFiles, History, Options, RetentionCutoffs};
+use crate::{ClusterAccess, ClusterMember, CsvFiles, History, MemoryStore, Options, RetentionCutoffs};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 #[derive(Clone, Default)]
-struct Network(Arc<Mutex<BTreeMap<u64, (ClusterMember, History)>>>);
+struct Network(Arc<Mutex<BTreeMap<u64, (ClusterMember, History)>>>, Arc<Mutex<Option<Wall>>>);
 
 struct View(u64, Network, Option<u32>);
 
@@ -32,6 +32,10 @@ impl ClusterAccess for View {
     fn expiry(&self) -> RetentionCutoffs {
         let rows = Wall(self.2.map_or(0, |days| self.now().0 - u64::from(days) * primitives::clock::DAY_MS));
         RetentionCutoffs { rows, numbers: Wall(0), is_agreed: true }
+    }
+
+    fn last_resolution(&self) -> Option<Wall> {
+        *self.1.1.lock()
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, _: Duration) -> Result<AccessHistoryReply, String> {
@@ -68,8 +72,12 @@ impl Lab {
     }
 
     fn join(&self, id: u64, site: &str, is_on: bool) {
+        self.join_with_store(id, site, is_on, None);
+    }
+
+    fn join_with_store(&self, id: u64, site: &str, is_on: bool, memory: Option<MemoryStore>) {
         let folder = self.folder.path().join(id.to_string());
-        let options = Options { folder, memory: None, is_on };
+        let options = Options { folder, memory, is_on };
         let member = ClusterMember { id, site: site.to_owned(), has_history: true, is_down: false };
         self.network
             .0
@@ -141,6 +149,29 @@ fn history_survives_the_loss_of_one_holder_after_the_other() {
         lab.settle(30);
         assert_eq!(lab.stored(), stored);
     }
+}
+
+#[test]
+fn rows_of_a_reverted_holder_that_worked_alone_are_copied_after_the_resolution() {
+    let (lab, rows) = (Lab::new(&["fra", "lon"], None), rows(45, 1));
+    let store = MemoryStore::default();
+    lab.join_with_store(1, "fra", true, Some(store.clone()));
+    lab.node(1).write(&rows[..10]).unwrap();
+    lab.settle(2);
+    let image = store.image();
+    lab.node(1).write(&rows[10..20]).unwrap();
+    lab.settle(2);
+
+    lab.change(2, |member| member.is_down = true);
+    lab.join_with_store(1, "fra", true, Some(image));
+    lab.node(1).write(&rows[20..30]).unwrap();
+    lab.node(1).write(&rows[30..]).unwrap();
+    lab.change(2, |member| member.is_down = false);
+    lab.settle(2);
+    assert_eq!(lab.stored(), [45, 35], "ten new rows are at positions that count as copied");
+    *lab.network.1.lock() = Some(after_hours(3));
+    lab.settle(3);
+    assert_eq!(lab.stored(), [45, 45]);
 }
 
 #[test]

@@ -191,7 +191,8 @@ impl ControlLoop {
             self.publish_at = now + STATUS_PUBLISH_INTERVAL;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
             metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
-            let is_diverged = self.diverged || !self.core.tables.is_whole();
+            let tables = &self.core.tables;
+            let is_diverged = self.diverged || !tables.is_whole() || !tables.conflicting_members().is_empty();
             metrics::gauge!("tandem_tables_astray").set(if is_diverged { 1.0 } else { 0.0 });
             self.publish_peers(now);
             self.liveness.set_voters(self.core.tables.voters());

@@ -64,17 +64,18 @@ async fn session(core: &Arc<SharedState>, link: &PeerLink) -> String {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_messages(&session, messages) => explain(ended),
         () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
-        never = connect_bulk(core, link.node) => match never {},
+        never = run_bulk_connection(core, link.node) => match never {},
     }
 }
 
-/// Opens the bulk connection, so that its handshake does not count against the timeout of the first request.
-async fn connect_bulk(core: &SharedState, node: NodeId) -> Infallible {
+/// Opens the bulk connection, so that its handshake does not count against the timeout of the first request, and
+/// measures its bandwidth.
+async fn run_bulk_connection(core: &SharedState, node: NodeId) -> Infallible {
     if let Ok(connection) = core.connections.to(node, "", TrafficClass::Bulk) {
         // After a failure, the first request dials again.
         let _ = greet(core, node, &connection, &mut connection.client.clone()).await;
     }
-    std::future::pending().await
+    super::bandwidth::measure_periodically(core, node).await
 }
 
 fn explain(ended: Result<(), Status>) -> String {
@@ -124,7 +125,7 @@ async fn greet(
     client: &mut GrpcClient,
 ) -> Result<Identity, String> {
     let (from, mesh, member) = (Some(core.connections.identity()), core.options.mesh.clone(), core.name(node));
-    let request = HelloRequest { from, mesh, member };
+    let request = HelloRequest { from, mesh, member, ..HelloRequest::default() };
     let peer = in_time(connection, client.hello(request)).await?.from.unwrap_or_default();
     let me = core.connections.me();
     if peer.node != node || peer.cluster != me.cluster {

@@ -80,6 +80,9 @@ impl Handle {
         if call == RpcKind::PrepareCommit {
             return preparation::serve(&self.shared.core.replica, from, &body).await;
         }
+        if call == RpcKind::HistoryReport {
+            return self.report_history(from, &body).await;
+        }
         let taken = self.shared.running()?.take(from, call, body).await;
         if let Err(TableStoreError::Diverged(why)) = &taken {
             self.renew(why);
@@ -103,10 +106,11 @@ impl Handle {
     /// Whether the local tables are believed to match the cluster's. Otherwise they must not be used for calls.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.shared.core.replica.is_whole()
+        let replica = &self.shared.core.replica;
+        replica.is_whole() && !replica.conflicts.is_excluded()
     }
 
-    /// Discards diverged tables and resynchronises from the leader.
+    /// Discards faulty tables and resynchronises from the leader, unless they belong to another history.
     pub fn renew(&self, why: &str) {
         if !self.shared.core.replica.set_whole(false) {
             return;

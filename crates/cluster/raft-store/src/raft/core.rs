@@ -6,11 +6,12 @@
 #[cfg(test)]
 mod tests;
 
+use super::comparison::{self, LogComparison};
 use super::inbox::PeerMessageReceiver;
 use super::log::{self, Log, LogWriterThread};
 use super::machine::{self, StateMachine};
 use super::network::Network;
-use super::startup_check::{self, RequestedSnapshots, StartupCheck};
+use super::startup_check::{RequestedSnapshots, StartupCheck};
 use super::timeouts::ELECTION_TIMEOUT_RANGE_MS;
 use super::{EntryId, Members, Raft, Types, Vote};
 use crate::TableStoreError;
@@ -156,8 +157,19 @@ impl RaftContext {
         me: NodeId,
         mesh: &str,
     ) -> Result<(), TableStoreError> {
-        let vote = Vote::new(1, me);
-        let id = EntryId::new(vote.leader_id, 1);
+        self.start_log_at(batch, cluster, EntryId::new(Vote::new(1, me).leader_id, 1), mesh)
+    }
+
+    /// Writes a log that begins after the entry `id`, whose leader is this node and the only voter.
+    pub(crate) fn start_log_at(
+        &self,
+        batch: &mut KeyValueBatch,
+        cluster: &Cluster,
+        id: EntryId,
+        mesh: &str,
+    ) -> Result<(), TableStoreError> {
+        let me = id.leader_id.node_id;
+        let vote = Vote::new(id.leader_id.term, me);
         let node = BTreeMap::from([(me, BasicNode::new(mesh))]);
         let membership = Membership::new(vec![BTreeSet::from([me])], node);
         let membership = membership.map_err(|error| TableStoreError::Fault(error.to_string()))?;
@@ -194,6 +206,43 @@ impl RaftInstance {
         self.inbox.look(&self.raft);
         self.complete_voters();
         self.give_way(DISK_STALL_TIMEOUT);
+    }
+
+    /// Compares the logs of all other members with this node's. Returns the results of those that have answered.
+    pub(crate) fn compare_with_members(&self) -> BoxFuture<'_, Vec<(NodeId, LogComparison)>> {
+        Box::pin(self.network.compare_with_members())
+    }
+
+    /// Looks for members with another history. A follower asks only its leader, which asks all.
+    pub(crate) fn find_conflicts(&self) -> BoxFuture<'static, ()> {
+        let network = self.network.clone();
+        let is_following = self.was_just_led() && network.replica.conflicts.members().is_empty();
+        let leader = metrics_of(&self.raft).current_leader;
+        Box::pin(async move {
+            match leader {
+                Some(leader) if is_following && leader != network.me => {
+                    // After a failure, the next round asks again.
+                    let _ = network.connect(leader).compare_logs().await;
+                }
+                Some(_) | None => drop(network.compare_with_members().await),
+            }
+        })
+    }
+
+    /// Refuses a message from a member with another history.
+    async fn admit(&self, from: NodeId, call: RpcKind) -> Result<(), TableStoreError> {
+        let conflicts = &self.network.replica.conflicts;
+        if conflicts.admit_message(from) {
+            return Ok(());
+        }
+        if matches!(call, RpcKind::Append | RpcKind::Snapshot) && !self.has_leader().await {
+            conflicts.record_refused_leader();
+        }
+        Err(TableStoreError::NoQuorum(format!("node {from} has another history")))
+    }
+
+    async fn has_leader(&self) -> bool {
+        self.was_just_led() || self.is_confirmed().await
     }
 
     /// Transfers Raft leadership if other nodes have stored log entries that this leader's disk has failed to write for
@@ -348,10 +397,11 @@ impl RaftInstance {
     ) -> BoxFuture<'_, Result<Bytes, TableStoreError>> {
         Box::pin(async move {
             if call == RpcKind::LogStatus {
-                startup_check::report_log_status(&self.network, &self.log, from, &body)
-            } else if call == RpcKind::SnapshotWanted {
-                let has_leader = self.was_just_led() || self.is_confirmed().await;
-                self.requested_snapshots.serve(&self.network, from, &body, has_leader)
+                return comparison::report_log_status(&self.network, &self.log, from, &body);
+            }
+            self.admit(from, call).await?;
+            if call == RpcKind::SnapshotWanted {
+                self.requested_snapshots.serve(&self.network, from, &body, self.has_leader().await)
             } else {
                 self.inbox.take(&self.raft, from, call, body).await
             }

@@ -9,6 +9,7 @@ use crate::RpcKind;
 use crate::TableStoreError;
 use crate::replica::spool::{OpenSnapshotTempFile, SnapshotTempFile};
 use crate::replica::{ReceivedSnapshot, Replica, remove};
+use crate::transport::LOG_STATUS_MIN_PROTOCOL;
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, Snapshot};
@@ -76,6 +77,10 @@ impl PeerMessageReceiver {
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
     /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
+        if self.replica.conflicts.is_yielding() {
+            self.allow_election(raft, false);
+            return;
+        }
         let is_leaderless = self.led.lock().elapsed() >= LEADERLESS_ABSTAIN_TIMEOUT;
         if is_leaderless && !self.is_checking() && raft.voter_ids().nth(1).is_some() {
             self.allow_election(raft, true);
@@ -132,7 +137,7 @@ impl PeerMessageReceiver {
         match call {
             RpcKind::Append => {
                 let request: AppendEntriesRequest<Types> = messages::read(body).map_err(garbled)?;
-                self.check_history(&request)?;
+                self.check_history(from, &request)?;
                 *self.led.lock() = Instant::now();
                 self.is_checking.store(false, Ordering::Relaxed);
                 // While catching up, the log may briefly show an old membership with this node as the only voter. Raft
@@ -171,9 +176,11 @@ impl PeerMessageReceiver {
                 let request: TransferLeaderRequest<Types> = messages::read(body).map_err(garbled)?;
                 messages::write(&answer(raft.handle_transfer_leader(request).await)?, encoding)
             }
-            RpcKind::Forward | RpcKind::LogStatus | RpcKind::SnapshotWanted | RpcKind::PrepareCommit => {
-                Err(garbled("it is not a Raft message".into()))
-            }
+            RpcKind::Forward
+            | RpcKind::LogStatus
+            | RpcKind::SnapshotWanted
+            | RpcKind::PrepareCommit
+            | RpcKind::HistoryReport => Err(garbled("it is not a Raft message".into())),
         }
     }
 
@@ -210,9 +217,12 @@ impl PeerMessageReceiver {
 
     /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
     /// node would stay diverged after it or its cluster was restored to an earlier state.
-    fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), TableStoreError> {
+    fn check_history(&self, from: NodeId, request: &AppendEntriesRequest<Types>) -> Result<(), TableStoreError> {
         let (last, vote) = self.log.end();
-        if !self.replica.is_whole() || vote.is_some_and(|vote| request.vote < vote) {
+        if !self.replica.is_whole()
+            || self.replica.conflicts.is_yielding()
+            || vote.is_some_and(|vote| request.vote < vote)
+        {
             return Ok(());
         }
         let mut ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
@@ -224,7 +234,13 @@ impl PeerMessageReceiver {
             });
             if let Some(other) = other {
                 let what = format!("this node applied entry {applied}, but the leader's log has {other} at that index");
-                return Err(TableStoreError::Diverged(what));
+                // A leader of an older release would neither stop accepting changes nor resolve the conflict.
+                let cluster = self.replica.publisher.cluster();
+                if cluster.member(from).is_some_and(|leader| leader.protocol < LOG_STATUS_MIN_PROTOCOL) {
+                    return Err(TableStoreError::Diverged(what));
+                }
+                self.replica.conflicts.record_conflict(from, applied.index);
+                return Err(TableStoreError::NoQuorum(what));
             }
         }
         // A heartbeat names the last entry that this node is known to have.

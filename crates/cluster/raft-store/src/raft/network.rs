@@ -7,7 +7,7 @@ use super::messages::{self, RpcMessage, VoteOrPreVote};
 use super::{Entry, Types, Vote};
 use crate::command::Command;
 use crate::replica::Replica;
-use crate::transport::{LOG_STATUS_MIN_PROTOCOL, extend_timeout};
+use crate::transport::extend_timeout;
 use crate::{MessageClass, RpcKind, Transport};
 use bytes::Bytes;
 use openraft::alias::SnapshotOf;
@@ -19,7 +19,6 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use placement::NodeId;
-use proto::{FrameBody, LogStatusReply, LogStatusRequest};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,9 +26,6 @@ use std::time::Duration;
 const MIN_RPC_TIMEOUT: Duration = Duration::from_millis(600);
 /// The same for chunks of an import. Repeating them while TCP recovers from a loss would only add to the backlog.
 const MIN_CHUNKS_RPC_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Long enough for a new TLS connection between distant sites, with one retransmission.
-const LOG_STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state shared by this node's Raft connections to all other nodes.
 #[derive(Clone)]
@@ -91,17 +87,6 @@ impl PeerConnection {
         let answer = tokio::time::timeout(timeout, answer).await;
         let bytes = answer.map_err(|_| PeerRpcError::Unreachable(format!("node {} does not answer", self.to)))?;
         bytes.map_err(|unreachable| PeerRpcError::Unreachable(unreachable.0))
-    }
-
-    /// Asks how far the node's committed log goes. Returns `None` if its release cannot tell.
-    pub(super) async fn ask_log_status(&self) -> Result<Option<LogStatusReply>, PeerRpcError> {
-        let listed = self.network.replica.publisher.cluster().member(self.to).map_or(0, |member| member.protocol);
-        if listed.max(self.network.transport.protocol(self.to)) < LOG_STATUS_MIN_PROTOCOL {
-            return Ok(None);
-        }
-        let request = LogStatusRequest {}.to_body();
-        let reply = self.exchange(RpcKind::LogStatus, MessageClass::Urgent, request, LOG_STATUS_TIMEOUT).await?;
-        Ok(LogStatusReply::from_body(&reply))
     }
 }
 

@@ -4,19 +4,17 @@
 //! and overrule newer changes. A starting node therefore stands for election only if no member that it reaches has
 //! committed more. If one has and no leader appears, that member sends its snapshot, even if it is a learner.
 
+use super::comparison::LogComparison;
 use super::inbox::PeerMessageReceiver;
 use super::log::Log;
-use super::messages::{read_id, write_id};
+use super::messages::read_id;
 use super::network::{Network, snapshot_sender};
 use super::{EntryId, Raft, Vote};
-use crate::blocking::blocking;
-use crate::saved_tables::save_tables;
 use crate::{MessageClass, RpcKind, TableStoreError};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use placement::NodeId;
-use proto::{FrameBody, LogStatusReply, LogStatusRequest, RaftAccepted, SnapshotWantedRequest};
+use proto::{FrameBody, RaftAccepted, SnapshotWantedRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +62,7 @@ impl StartupCheck {
             if self.is_sole_voter() || began.elapsed() >= LEADER_WAIT {
                 if !is_reported {
                     is_reported = true;
-                    self.report(&newer).await;
+                    self.report(&newer);
                 }
                 self.request_snapshot(&newer).await;
             }
@@ -81,17 +79,16 @@ impl StartupCheck {
     }
 
     async fn find_newer_member(&self) -> Option<NewerMember> {
-        let cluster = self.network.replica.publisher.cluster();
-        let others = cluster.members().keys().copied().filter(|node| *node != self.network.me);
-        let ask = |node| async move { (node, self.network.connect(node).ask_log_status().await) };
-        let replies = join_all(others.map(ask)).await;
+        let comparisons = self.network.compare_with_members().await;
         let (last, vote) = self.log.end();
         let own_applied = self.network.replica.summary().applied;
         let mut highest_term = vote.map_or(0, |vote| vote.leader_id.term);
         let mut newest = None;
-        for (node, reply) in replies {
-            let Ok(Some(status)) = reply else { continue };
+        for (node, LogComparison { status, has_diverged }) in comparisons {
             highest_term = highest_term.max(status.term);
+            if has_diverged || status.fingerprint.is_none() {
+                continue;
+            }
             let Some(applied) = status.applied.map(read_id) else { continue };
             // A later term with a shorter log belongs to another history, which cannot be appended to this one.
             let is_longer = own_applied.is_none_or(|own| applied.index > own.index);
@@ -102,22 +99,14 @@ impl StartupCheck {
         newest.map(|(applied, node)| NewerMember { node, applied, highest_term })
     }
 
-    /// Saves the tables, which have changes of their own if this node has led since it was reverted.
-    async fn report(&self, newer: &NewerMember) {
-        let replica = Arc::clone(&self.network.replica);
+    fn report(&self, newer: &NewerMember) {
+        let replica = &self.network.replica;
         tracing::error!(
             member = newer.node,
             its_entry = newer.applied.index,
             own_entry = replica.summary().applied.map_or(0, |id| id.index),
             "tables: another node has newer tables and there is no leader, so this node may have been restored from an image; copying the newer tables"
         );
-        let save = move || {
-            save_tables(&replica);
-            Ok(())
-        };
-        if let Err(error) = blocking(&self.network.replica, save).await {
-            tracing::error!(%error, "tables: failed to save this node's tables before replacing them");
-        }
     }
 
     async fn request_snapshot(&self, newer: &NewerMember) {
@@ -129,21 +118,6 @@ impl StartupCheck {
             tracing::debug!(%error, "tables: failed to request the newer tables; retrying");
         }
     }
-}
-
-/// Answers another node's check. Tables that are known to have diverged are not offered.
-pub(super) fn report_log_status(
-    network: &Network,
-    log: &Log,
-    from: NodeId,
-    body: &[u8],
-) -> Result<Bytes, TableStoreError> {
-    if LogStatusRequest::from_body(body).is_none() {
-        return Err(TableStoreError::Message { from, what: "it is not valid protobuf".into() });
-    }
-    let term = log.end().1.map_or(0, |vote| vote.leader_id.term);
-    let applied = if network.replica.is_whole() { network.replica.summary().applied } else { None };
-    Ok(LogStatusReply { term, applied: applied.map(write_id) }.to_body())
 }
 
 /// The snapshots that this node sends without being the leader, by recipient.

@@ -1,6 +1,6 @@
 //! Applies log entries to the state.
 
-use super::{APPLIED_KEY, CLUSTER_STATE_KEY, MEMBERS_KEY, Replica, ReplicaState, StagedRevision};
+use super::{APPLIED_KEY, CLUSTER_STATE_KEY, MEMBERS_KEY, Replica, ReplicaState, StagedRevision, put_lineage};
 use crate::Revision;
 use crate::TableStoreError;
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RevisionRowsLocation};
@@ -66,6 +66,7 @@ impl Replica {
                 state.former = Some(last.leader_id.node_id);
             }
             state.applied = Some(id);
+            update_lineage(state, id, &load);
             let revision = state.revision;
             answers.push(match load {
                 LogPayload::Blank => Ok(RequestOutcome::Nothing),
@@ -97,6 +98,9 @@ impl Replica {
             }
         }
         batch.put(ColumnFamilyId::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
+        let changed = if state.is_lineage_stored { None } else { Some(&*state.lineage) };
+        put_lineage(batch, changed, state.applied.map_or(0, |id| id.index))?;
+        state.is_lineage_stored = true;
         if effects.cluster {
             batch.put(ColumnFamilyId::Cluster, CLUSTER_STATE_KEY, store::encode(&state.cluster)?);
         }
@@ -173,6 +177,20 @@ impl Replica {
             }
         }
     }
+}
+
+/// Marks the entries of the [lineage](crate::lineage). All releases must choose the same ones.
+fn update_lineage(state: &mut ReplicaState, entry: EntryId, payload: &LogPayload) {
+    let request = match payload {
+        LogPayload::Blank => None,
+        LogPayload::Command(Command::Cluster {
+            id,
+            change: ClusterChange::Join(_) | ClusterChange::Start(_) | ClusterChange::Fence { .. },
+        }) => Some(*id),
+        LogPayload::Command(_) | LogPayload::Members(_) => return,
+    };
+    Arc::make_mut(&mut state.lineage).add_mark(entry, request);
+    state.is_lineage_stored = false;
 }
 
 /// Applies the revisions of one Raft log entry to the tables, in order. Applies none if the tables are not at the

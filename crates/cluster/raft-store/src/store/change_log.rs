@@ -147,15 +147,23 @@ pub(super) fn read(
         if !key.starts_with(&start) {
             return Ok(false);
         }
+        memory_budget::check();
         let piece = of_bytes(engine, revision, value)?;
         change.put.extend(piece.put);
         change.delete.extend(piece.delete);
         Ok(true)
     })?;
-    if change.is_empty() {
+    if change.is_empty() && has_rows(engine, revision)? {
         return Err(engine.broken(format!("the change of revision {revision} is missing")));
     }
     Ok(change)
+}
+
+/// Only the revision that records a resolution of diverged histories has none.
+fn has_rows(engine: &KeyValueEngine, revision: Revision) -> Result<bool, TableStoreError> {
+    let stored = engine.get(ColumnFamilyId::History, &revision.to_be_bytes())?;
+    let info = stored.and_then(|bytes| serde_json::from_slice::<crate::RevisionInfo>(&bytes).ok());
+    Ok(info.is_none_or(|info| info.rows() > 0))
 }
 
 fn of_bytes(engine: &KeyValueEngine, revision: Revision, bytes: &[u8]) -> Result<Change, TableStoreError> {

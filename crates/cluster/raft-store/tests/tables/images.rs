@@ -1,9 +1,9 @@
-//! Machines restored to an earlier image: a node whose tables differ from the leader's discards them.
+//! Machines restored to an earlier image: a node that is behind adopts the newer tables, and diverged ones keep theirs.
 
 use crate::damage::copy;
 use crate::fleet::{Fleet, Node, until};
-use placement::NodeId;
-use raft_store::TableStoreError;
+use placement::{ClusterChange, NodeId};
+use raft_store::{Authorship, ResolutionError, TableStoreError, backup};
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -26,32 +26,57 @@ fn put_back(fleet: &Fleet, number: NodeId) {
     fs::rename(folder.with_extension("image"), &folder).unwrap();
 }
 
-/// Notifies diverged nodes, as the mesh does on each lease request. Two histories may have entries with the same
-/// indices and leader, so the log alone cannot reveal the difference.
+/// Waits until all nodes have the leader's digest.
 async fn all_hold_the_same(fleet: &Fleet) {
-    let began = Instant::now();
-    let mut reported = false;
-    loop {
+    until("all have the leader's tables", || {
         let leader = fleet.up().find(|node| node.handle.leadership().borrow().me);
         let is_same = |content| leader.is_some_and(|leader| leader.handle.is_same(&content) == Some(true));
-        if fleet.up().all(|node| node.handle.is_whole() && is_same(node.handle.content())) {
-            break;
-        }
-        if let (Some(leader), false) = (leader, reported) {
-            let differs = |node: &&Node| leader.handle.is_same(&node.handle.content()) == Some(false);
-            let others: Vec<&Node> = fleet.up().filter(differs).collect();
-            // A leader that differs from most others is wrong itself.
-            let wrong = if others.len() * 2 > fleet.up().count() { vec![leader] } else { others };
-            reported = !wrong.is_empty();
-            wrong.iter().for_each(|node| node.handle.renew("its digest differs"));
-        }
-        let state = |node: &Node| {
-            (node.id, node.handle.is_whole(), node.handle.content(), node.handle.leadership().borrow().clone())
-        };
-        assert!(began.elapsed() < CONVERGENCE_TIMEOUT, "they differ: {:#?}", fleet.up().map(state).collect::<Vec<_>>());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        fleet.up().all(|node| node.handle.is_whole() && is_same(node.handle.content()))
+    })
+    .await;
     fleet.agree().await;
+}
+
+/// Starts a stopped node, and lets it rejoin as the mesh does.
+async fn restart(fleet: &mut Fleet, numbers: &[NodeId]) {
+    for number in numbers {
+        fleet.start(*number).await;
+    }
+    let leader = fleet.leader().await;
+    let me = leader.handle.cluster().member(leader.id).unwrap().clone();
+    leader.handle.change_cluster(ClusterChange::Start(placement::Member { incarnation: 0, ..me })).await.unwrap();
+}
+
+/// A cluster whose voters were reverted and have added `later`, while its last node has kept `newer`.
+async fn diverged_fleet(voters: usize, later_changes: usize) -> (Fleet, NodeId) {
+    let mut fleet = Fleet::new(voters, true).await;
+    let learner = fleet.add().await;
+    let voters: Vec<NodeId> = (1..learner).collect();
+    add(&fleet, "early").await;
+    fleet.agree().await;
+    for number in &voters {
+        fleet.stop(*number).await;
+        image(&fleet, *number);
+    }
+    restart(&mut fleet, &voters).await;
+    add(&fleet, "newer").await;
+    add(&fleet, "newest").await;
+    fleet.agree().await;
+    fleet.stop(learner).await;
+    for number in &voters {
+        fleet.stop(*number).await;
+        put_back(&fleet, *number);
+    }
+    restart(&mut fleet, &voters).await;
+    add(&fleet, "later").await;
+    for number in 1..later_changes {
+        add(&fleet, &format!("later-{number}")).await;
+    }
+    fleet.start(learner).await;
+    let leader = fleet.leader().await;
+    let has_conflict = |node: &Node| !node.handle.conflicting_members().is_empty();
+    until("both sides know of the conflict", || has_conflict(leader) && has_conflict(fleet.node(learner))).await;
+    (fleet, learner)
 }
 
 /// Makes a change, over whatever elections there are meanwhile.
@@ -63,54 +88,65 @@ async fn add(fleet: &Fleet, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_of_different_times_become_one_set_of_tables() {
-    let mut fleet = Fleet::new(3, true).await;
-    fleet.node(1).add("early").await.unwrap();
-    all_hold_the_same(&fleet).await;
-    for number in 1..=3 {
-        fleet.stop(number).await;
+async fn diverged_histories_are_kept_and_refuse_changes() {
+    // The reverted log is shorter, as long, or longer, and has the same terms.
+    for later_changes in [1, 2, 9] {
+        let (fleet, learner) = diverged_fleet(1, later_changes).await;
+        for node in fleet.up() {
+            let error = node.add("refused").await.unwrap_err();
+            assert!(error.to_string().contains("run `tandem cluster resolve`"), "{error}");
+        }
+        until("the node without a leader takes no calls", || !fleet.node(learner).handle.is_whole()).await;
+        assert!(fleet.node(1).handle.is_whole() && fleet.node(1).has("later") && !fleet.node(1).has("newer"));
+        assert!(fleet.node(learner).has("newest") && !fleet.node(learner).has("later"));
     }
-    for number in 1..=2 {
-        image(&fleet, number);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn either_history_can_be_kept_and_the_other_is_listed_and_saved() {
+    for (voters, keeps_learner) in [(1, true), (1, false), (3, true), (3, false)] {
+        let (fleet, learner) = diverged_fleet(voters, 2).await;
+        let (kept, kept_row, lost_row) =
+            if keeps_learner { (learner, "newer", "later") } else { (1, "later", "newer") };
+        let keeper = &fleet.node(kept).handle;
+        let preview = keeper.resolve_histories(Authorship::default(), true).await.unwrap();
+        assert!(preview.differences.iter().all(|other| other.saved_in.is_none()));
+        assert!(fleet.up().any(|node| node.has(lost_row)), "a dry run changes nothing");
+
+        let resolution = keeper.resolve_histories(Authorship::default(), false).await.unwrap();
+        assert_eq!(resolution.differences.len(), if keeps_learner { voters } else { 1 });
+        for other in &resolution.differences {
+            let [first, _] = &other.revisions[..] else { panic!("two revisions, not {:?}", other.revisions) };
+            assert!(first.lines.concat().contains(lost_row), "{first:?}");
+            let mut reader = backup::BackupReader::default();
+            reader.feed(&fs::read(other.saved_in.as_ref().unwrap()).unwrap());
+            assert!(reader.finish().unwrap().tables.to_toml().contains(lost_row));
+        }
+        // The mesh's leader adds all members to Raft, and returns their votes.
+        until("the kept node leads", || keeper.leadership().borrow().me).await;
+        for member in keeper.cluster().members().values().filter(|member| member.id != kept) {
+            keeper.add_learner(member.id, member.mesh.to_string()).await.unwrap();
+        }
+        all_hold_the_same(&fleet).await;
+        until("no conflict is left", || fleet.up().all(|node| node.handle.conflicting_members().is_empty())).await;
+        add(&fleet, "afterwards").await;
+        fleet.agree().await;
+        assert!(fleet.up().all(|node| node.has("early") && node.has(kept_row) && !node.has(lost_row)));
+        let before_resolution = keeper.history()[1].revision;
+        let rollback = keeper.rollback(before_resolution, Authorship::default(), true).await.unwrap();
+        assert!(rollback.lines.concat().contains("afterwards"), "the history stays readable");
+        let again = keeper.resolve_histories(Authorship::default(), false).await;
+        assert!(matches!(again, Err(ResolutionError::Needless)), "{again:?}");
     }
-    for number in 1..=3 {
-        fleet.start(number).await;
-    }
-    for name in ["a", "b", "c", "d", "e"] {
-        fleet.leader().await.add(name).await.unwrap();
-    }
-    all_hold_the_same(&fleet).await;
-    for number in 1..=3 {
-        fleet.stop(number).await;
-    }
-    // Two come back as they were before the five changes, and make one more; then the third comes as it was after them.
-    for number in 1..=2 {
-        put_back(&fleet, number);
-        fleet.start(number).await;
-    }
-    fleet.leader().await.add("other").await.unwrap();
-    fleet.start(3).await;
-    // An election decides which history continues. If the same node led both in the same term, their entries have the
-    // same IDs, so one history's later entries may be appended to the other's. Only the tables' contents then
-    // distinguish them, once both have the same number of entries. A real cluster writes entries all the time.
-    for number in 0..5 {
-        add(&fleet, &format!("more-{number}")).await;
-    }
-    all_hold_the_same(&fleet).await;
-    let is_on = |name: &str| fleet.up().map(|node| node.has(name)).collect::<Vec<_>>();
-    assert_eq!(is_on("early"), [true; 3]);
-    let changes = ["other", "a", "b", "c", "d", "e"].map(|name| (name, is_on(name)));
-    assert!(changes.iter().all(|(_, on)| *on == [true; 3] || *on == [false; 3]), "{changes:?}");
-    assert!(changes[0].1 == [true; 3] || changes[5].1 == [true; 3], "of one history all is there: {changes:?}");
-    let files = fs::read_dir(fleet.folder(1).parent().unwrap()).unwrap().map(|entry| entry.unwrap().path());
-    let kept: String = files.filter(|path| path.is_file()).map(|path| fs::read_to_string(path).unwrap()).collect();
-    let lost = changes.iter().filter(|(_, on)| !on[0]).map(|(name, _)| format!("name = \"{name}\""));
-    let gone: Vec<String> = lost.filter(|row| !kept.contains(row)).collect();
-    assert!(gone.is_empty(), "what was thrown away is kept: {gone:?}, {changes:?}");
-    // All take part as before.
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_minority_cannot_resolve_a_conflict() {
+    let (mut fleet, learner) = diverged_fleet(3, 1).await;
     fleet.stop(1).await;
-    fleet.leader().await.add("late").await.unwrap();
-    until("it has it", || fleet.node(3).has("late")).await;
+    fleet.stop(2).await;
+    let error = fleet.node(learner).handle.resolve_histories(Authorship::default(), false).await.unwrap_err();
+    assert!(error.to_string().ends_with("do not answer: n1, n2"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

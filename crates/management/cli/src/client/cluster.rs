@@ -58,6 +58,12 @@ fn headline(cluster: &api::Cluster) -> Vec<String> {
         "{id}, {leader} in term {}, {up} of {of} nodes up, revision {}; asked {}",
         cluster.term, cluster.revision, cluster.me
     )];
+    for node in &cluster.diverged {
+        lines.push(format!(
+            "{node} has another history than {}: changes are refused until you run `tandem cluster resolve`",
+            cluster.me
+        ));
+    }
     if !cluster.quorum {
         lines.push("no quorum: each node continues on its own with the current tables and its share of each trunk's limits; no change can be made".to_owned());
     }

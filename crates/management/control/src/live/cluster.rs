@@ -97,6 +97,7 @@ impl Control {
             quorum,
             nodes,
             missing,
+            diverged: tables.conflicting_members().into_iter().filter_map(name).collect(),
         }
     }
 

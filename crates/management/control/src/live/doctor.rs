@@ -1,5 +1,7 @@
 //! `tandem doctor`: collects what each node finds by itself, and compares the nodes.
 
+mod links;
+
 use super::Control;
 use super::local::{LocalResponder, blocking};
 use super::node_query::{NodeQuery, NodeReply};
@@ -93,6 +95,18 @@ impl LocalResponder {
                 let what = format!("the node reaches {} only through a third node", member.name);
                 diagnosis.findings.push(Warning.finding("ports", what, format!("allow TCP to {}", member.mesh)));
             }
+            if let Some(mesh) = parts.cluster.mesh() {
+                for peer in peers.iter().flatten().filter(|peer| peer.is_heard()) {
+                    if replicated.member(mesh.me()).is_some_and(|me| *me.site != *peer.site) {
+                        diagnosis.findings.extend(links::check_link(&peer.name, peer.rtt, mesh.link_quality(peer.id)));
+                    }
+                }
+            }
+            for member in parts.tables.conflicting_members().into_iter().filter_map(|node| replicated.member(node)) {
+                let what = format!("{} has another history of tables and balances, so changes are refused", member.name);
+                let fix = "compare them with `tandem cluster resolve NODE --dry-run`, and keep one; see docs/operate/backup.md";
+                diagnosis.findings.insert(0, Critical.finding("cluster", what, fix));
+            }
             if !replicated.member(parts.cluster.me()).is_some_and(|me| me.witness) {
                 diagnosis.findings.extend(missing_codecs(&parts.tables.view()));
                 diagnosis.findings.extend(missing_ffmpeg(parts.tables.view().tables()));
@@ -177,7 +191,10 @@ fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding
         all.push(Notice.finding("cluster", what, "add trunks with the console or `tandem apply`, or restore a backup"));
     }
     for node in &cluster.nodes {
-        if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name) {
+        // A node with another history refuses queries, and has its own finding.
+        if let Some(missing) = cluster.missing.iter().chain(unchecked).find(|missing| missing.node == node.name)
+            && !cluster.diverged.contains(&node.name)
+        {
             let what = format!("the node does not answer ({})", missing.why);
             let dns = if node.address.parse::<SocketAddr>().is_ok() { "" } else { " check its DNS record," };
             let fix = format!("run `tandem doctor` on its host,{dns} and allow TCP to {}", node.address);
@@ -209,6 +226,8 @@ fn fragile_quorum(members: &[(&str, bool)]) -> Option<Finding> {
         (format!("site {site}"), "add a node or a witness at a third site")
     } else if members.len() == 2 {
         ("the leader".to_owned(), "add a third node or a witness")
+    } else if members.len() > 2 && voters.len() == 1 {
+        ("the leader".to_owned(), "start the other nodes; each gets its vote a few seconds after it has the tables")
     } else {
         return None;
     };
@@ -262,6 +281,7 @@ mod tests {
         assert!(what(&[("lon", false), ("fra", true)]).starts_with("if site fra fails"));
         assert!(what(&[("lon", true), ("fra", true), ("fra", true)]).starts_with("if site fra fails"));
         assert!(what(&[("fra", true), ("fra", false)]).starts_with("if the leader fails"));
+        assert!(what(&[("fra", true), ("fra", false), ("fra", false)]).starts_with("if the leader fails"));
         assert_eq!(what(&[("fra", true), ("lon", true), ("ams", true)]), "");
         assert_eq!([what(&[("fra", true)]), what(&[("fra", true); 3])], ["", ""]);
     }

@@ -54,6 +54,10 @@ impl cdr_store::ClusterAccess for CdrHistoryClusterAdapter {
         supervise::now().wall
     }
 
+    fn last_resolution(&self) -> Option<Wall> {
+        self.parts.tables.last_resolution()
+    }
+
     fn expiry(&self) -> cdr_store::RetentionCutoffs {
         self.policy.cutoffs().history
     }

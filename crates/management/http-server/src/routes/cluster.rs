@@ -1,4 +1,4 @@
-//! Cluster routes: status, actors, drain, node removal and rescue.
+//! Cluster routes: status, actors, drain, node removal, rescue and diverged histories.
 
 use super::{AppState, Route};
 use crate::request::{JsonBody, QueryParameters};
@@ -43,6 +43,17 @@ pub(super) fn routes() -> Vec<Route> {
         .scope(Scope::Cluster)
         .body::<Rescue>()
         .response::<Rescue>(),
+        Route::new(
+            Method::POST,
+            "/api/v1/cluster/resolve",
+            "Makes all nodes continue with this node's history, and lists what diverged nodes had",
+            resolve,
+        )
+        // Like a restore, it replaces the tables and balances.
+        .scope(Scope::Secrets)
+        .timeout(super::TABLES_REQUEST_TIMEOUT)
+        .body::<api::ResolveRequest>()
+        .response::<api::Resolution>(),
     ]
 }
 
@@ -88,4 +99,13 @@ async fn remove(
 
 async fn rescue(State(state): State<AppState>, JsonBody(asked): JsonBody<Rescue>) -> Result<Json<Rescue>, Problem> {
     state.control.rescue(asked.clone()).await.map(|()| Json(asked))
+}
+
+async fn resolve(
+    State(state): State<AppState>,
+    principal: api::Principal,
+    JsonBody(request): JsonBody<api::ResolveRequest>,
+) -> Result<Json<api::Resolution>, Problem> {
+    let by = principal.sign(request.who.clone(), String::new());
+    Ok(Json(state.control.resolve(request, by).await?))
 }

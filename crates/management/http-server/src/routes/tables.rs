@@ -16,7 +16,7 @@ use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
 use control::RecentCallsForSimulation;
 use control::changes::advice::ChangeAdvice;
-use control::memory::{JobKind, check_room_to_propose, within_budget};
+use control::memory::{JobKind, check_rollback, check_room_to_propose, show_revision, within_budget};
 use control::routes::explain;
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
@@ -254,7 +254,7 @@ async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> 
         || Problem::new(404, format!("there is no revision {number}")).hint("`tandem history` lists the revisions");
     let asked: u64 = number.parse().map_err(|_| none())?;
     let info = state.tables.history().into_iter().find(|info| info.revision == asked).ok_or_else(none)?;
-    let changes = state.tables.show(asked).await?;
+    let changes = show_revision(&state.tables, asked).await?;
     Ok(Json(RevisionDetail { revision: shown(info), changes }))
 }
 
@@ -280,6 +280,7 @@ async fn rollback(
 ) -> TablesReply<Applied> {
     let dry_run = dry_run || asked.dry_run;
     let Rollback { revision, who, comment, .. } = asked;
+    check_rollback(&state.tables, revision, only).await?;
     let warnings = ChangeAdvice::on_rollback(&state.tables, revision, only).await.warnings;
     if only {
         let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };

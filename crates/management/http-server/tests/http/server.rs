@@ -156,6 +156,10 @@ impl ControlPlane for FakeControl {
         Box::pin(async { Ok(()) })
     }
 
+    fn resolve(&self, _: api::ResolveRequest, _: schema::revision::Authorship) -> ReplyFuture<'_, api::Resolution> {
+        Box::pin(async { Ok(api::Resolution::default()) })
+    }
+
     fn remove(&self, name: String, _: bool) -> ReplyFuture<'_, ()> {
         Box::pin(async move {
             if name == "n2" { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{name}`"))) }

@@ -109,6 +109,7 @@ const COMMAND_HELP_EXAMPLES: &[&str] = &[
     "tandem cluster undrain ams-1",
     "tandem cluster remove ams-1",
     "tandem cluster rescue lon-1 ams-1",
+    "tandem cluster resolve lon-1 --dry-run",
     "tandem backup tables.backup",
     "tandem backup now",
     "tandem backup list",

@@ -43,7 +43,10 @@ pub(in crate::raft) async fn send(peer: &PeerConnection, vote: Vote) -> Result<S
     static NEXT_TRANSFER_NUMBER: AtomicU64 = AtomicU64::new(1);
     let number = NEXT_TRANSFER_NUMBER.fetch_add(1, Ordering::Relaxed);
     // Only the node knows its release: it has no link before it has the tables, and may have been downgraded.
-    let encoding = match peer.ask_log_status().await? {
+    let encoding = match peer.compare_logs().await? {
+        Some(comparison) if comparison.has_diverged => {
+            return Err(PeerRpcError::Unreachable(format!("node {} has another history", peer.to)));
+        }
         Some(_) => SnapshotEncoding::Gzip,
         None => SnapshotEncoding::Plain,
     };
