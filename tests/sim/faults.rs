@@ -71,6 +71,16 @@ pub(crate) enum FaultAction {
     Delay(u64),
     /// Of ten thousand segments between sites so many are lost.
     Lose(u32),
+    /// The lines between the sites carry this many kbit/s.
+    Throttle(u32),
+    /// An operator starts to import a large rate sheet at this node.
+    Import(usize),
+    /// The script pauses until every node has the imported rates.
+    AwaitImport,
+    /// An operator sends this node a file that its memory cannot hold, and must get 422.
+    ImportTooMuch(usize),
+    /// An operator posts a payment at this node, which must be confirmed promptly.
+    Pay(usize),
     /// A machine's wall clock is set this many ms ahead.
     SetClock(usize, i64),
     /// Nothing passes between a node and the partners; its links to other nodes stay.
@@ -97,6 +107,8 @@ pub(crate) enum FaultAction {
     RingLong,
     /// All long calls of this kind must have audio now.
     ExpectAudio(PartyRole),
+    /// No node may have let go of a call whose takeover is still tentative.
+    ExpectMovesUndoable,
     /// Whatever passes badly passes well again, and drained nodes return to service.
     Heal,
 }
@@ -203,6 +215,11 @@ impl fmt::Display for FaultAction {
             Self::Stall(node) => write!(f, "stall {node}"),
             Self::Delay(ms) => write!(f, "delay up to {ms} ms"),
             Self::Lose(share) => write!(f, "lose {share} of 10000"),
+            Self::Throttle(kbit) => write!(f, "limit the lines to {kbit} kbit/s"),
+            Self::Import(node) => write!(f, "import rates at {node}"),
+            Self::AwaitImport => f.write_str("wait for the import"),
+            Self::ImportTooMuch(node) => write!(f, "import too much at {node}"),
+            Self::Pay(node) => write!(f, "pay at {node}"),
             Self::SetClock(node, ahead_ms) => write!(f, "the clock of {node} is set {ahead_ms} ms ahead"),
             Self::LoseUplink(node) => write!(f, "{node} loses its uplink"),
             Self::LosePbx(node) => write!(f, "{node} loses the PBX"),
@@ -217,6 +234,7 @@ impl fmt::Display for FaultAction {
             Self::PlaceLongCalls => f.write_str("place long calls"),
             Self::RingLong => f.write_str("callees ring long"),
             Self::ExpectAudio(kind) => write!(f, "expect audio at each {kind:?}"),
+            Self::ExpectMovesUndoable => f.write_str("expect that open moves can be undone"),
             Self::Heal => f.write_str("heal all"),
         }
     }

@@ -48,6 +48,10 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
+/// As in the executable, so that imports have a memory budget.
+#[global_allocator]
+static ALLOCATOR: memory_budget::MeteredSystem = memory_budget::MeteredSystem;
+
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let Some(seed) = value(&words, "--seed") {

@@ -1,6 +1,7 @@
 //! Invariant 2: no shard has two owners in one epoch, and no two nodes act for it at one time.
 
 use crate::fleet::Fleet;
+use ownership::State;
 use placement::{NodeId, SHARD_COUNT};
 use std::collections::BTreeMap;
 
@@ -38,4 +39,12 @@ impl OwnershipChecker {
         faults.truncate(5);
         faults
     }
+}
+
+/// The calls that one node has let go of, although another may still give them back.
+pub(crate) fn find_early_releases(fleet: &Fleet) -> Vec<String> {
+    let states: Vec<_> = fleet.up().flat_map(|(_, running)| running.parts.calls.list_ownership()).collect();
+    let released = states.iter().filter(|(_, state)| *state == State::Left);
+    let early = released.filter(|(call, _)| states.contains(&(*call, State::Tentative)));
+    early.map(|(call, _)| format!("{call} was released before both parties had moved")).collect()
 }

@@ -3,7 +3,11 @@
 mod actions;
 mod health;
 mod observation;
+mod operator;
+mod reverts;
 mod services;
+
+pub(crate) use reverts::REVERT_PLANS;
 
 use crate::channels::ChannelChecker;
 use crate::disks;
@@ -75,6 +79,10 @@ impl RunOptions {
     fn scenario(&self) -> Option<Scenario> {
         Scenario::of(self.plan.as_deref(), self.seed)
     }
+
+    fn revert_plan(&self) -> Option<&str> {
+        self.plan.as_deref().filter(|plan| REVERT_PLANS.contains(plan))
+    }
 }
 
 /// The result of a run.
@@ -106,6 +114,10 @@ pub(crate) struct Run<'s> {
     /// Some node gets no heartbeats from another, or has no lease. turmoil's TCP does not retransmit, so that outlasts
     /// a short cut.
     has_silent_link: bool,
+    /// Nodes of diverged histories may serve the same shard, and show different rows at one revision.
+    has_one_history: bool,
+    /// Whether every confirmed change, channel limit and call must survive.
+    checks_clients: bool,
     looked: Duration,
     glanced: Duration,
     faults: Vec<String>,
@@ -119,6 +131,7 @@ pub(crate) fn form(order: &RunOptions, event_log: &EventLog) -> Run<'static> {
     let is_drawn = order.plan.as_deref().is_none_or(|plan| [disks::PLAN_NAME, faults::OWNERSHIP_PLAN].contains(&plan))
         || order.scenario().is_some();
     let topology = match order.seed {
+        _ if order.revert_plan().is_some() => of_sites("two-nodes", [1, 1, 0]),
         FIRST_LARGE_SEED.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
         seed if is_drawn && seed.is_multiple_of(10) => of_sites("five-nodes", [2, 2, 1]),
         _ => three_nodes(),
@@ -151,7 +164,11 @@ pub(crate) fn partner(at: &str) -> std::net::IpAddr {
 /// Three sites with these numbers of nodes.
 fn of_sites(name: &str, sizes: [u8; 3]) -> Topology {
     let node = |((site, number), place): ((&str, u8), u8)| {
-        let join = if place == 1 { String::new() } else { "\"127.0.1.1:7060\", \"127.0.3.1:7060\"".to_owned() };
+        let join = match place {
+            1 => "",
+            _ if sizes[2] == 0 => "\"127.0.1.1:7060\"",
+            _ => "\"127.0.1.1:7060\", \"127.0.3.1:7060\"",
+        };
         let text = format!(
             "[node]\nname = \"{site}-{number}\"\nsite = \"{site}\"\ndata_dir = \"unused\"\n\
              [sip]\nudp = [\"127.0.{place}.1:5060\"]\ntcp = [\"127.0.{place}.1:5060\"]\n\
@@ -231,6 +248,8 @@ impl Run<'_> {
             drained: BTreeSet::new(),
             affected: Vec::new(),
             has_silent_link: false,
+            has_one_history: true,
+            checks_clients: true,
             looked: Duration::ZERO,
             glanced: Duration::ZERO,
             faults: Vec::new(),
@@ -241,6 +260,9 @@ impl Run<'_> {
     pub(crate) fn live(&mut self, order: &RunOptions) -> Verdict {
         self.setup.seed.set(order.seed);
         *mad_turmoil::rand::get_rng() = raft_rand::rngs::StdRng::seed_from_u64(order.seed);
+        if let Some(plan) = order.revert_plan() {
+            return self.play_revert(plan, order.seed);
+        }
         let nodes = self.fleet.seats.len();
         // Of the drawn runs each eighth is one.
         let about_disks = order.plan.as_deref().map_or(order.seed % 8 == 1, |plan| plan == disks::PLAN_NAME);
@@ -473,23 +495,33 @@ impl Run<'_> {
         }
         event_log::set_now(self.sim.elapsed());
         self.faults.extend(crate::panics::take());
-        self.faults.extend(self.setup.ledger.faults());
-        self.faults.extend(self.load.faults.take());
+        if self.checks_clients {
+            self.faults.extend(self.setup.ledger.faults());
+            self.faults.extend(self.load.faults.take());
+        }
         if self.sim.elapsed() >= self.glanced + OWNER_CHECK_INTERVAL {
             self.glanced = self.sim.elapsed();
             self.fleet.seats.iter().for_each(|seat| seat.disk.end_stall_if_due());
-            self.faults.extend(self.owners.look(&self.fleet));
-            self.faults.extend(self.channels.look(&self.fleet, "carrier", CHANNELS));
+            if self.has_one_history {
+                self.faults.extend(self.owners.look(&self.fleet));
+            }
+            if self.checks_clients {
+                self.faults.extend(self.channels.look(&self.fleet, "carrier", CHANNELS));
+            }
         }
         if self.sim.elapsed() >= self.looked + FULL_CHECK_INTERVAL {
             self.looked = self.sim.elapsed();
-            self.faults.extend(self.parties.look(&self.fleet, &self.network, &*self.desks, self.looked));
+            if self.checks_clients {
+                self.faults.extend(self.parties.look(&self.fleet, &self.network, &*self.desks, self.looked));
+            }
             self.has_silent_link =
                 self.fleet.up().any(|(_, node)| !node.mesh.peers().iter().all(mesh::Peer::is_heard) || !node.leased());
             if self.timeline.start() <= self.looked {
                 self.observe();
             }
-            self.look();
+            if self.has_one_history {
+                self.look();
+            }
         }
     }
 

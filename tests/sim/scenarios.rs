@@ -43,11 +43,17 @@ pub(crate) enum Scenario {
     LimitedTrunk,
     /// A node's disk stalls again and again.
     SlowDisk,
+    /// A node takes calls over and is then drained. It must keep each call until both parties have moved.
+    SecondMove,
+    /// Rates are imported over slow or lossy lines, while payments arrive and a machine dies.
+    SlowImport,
+    /// A node gets a file that would exhaust its memory.
+    OversizedImport,
 }
 
 impl Scenario {
     /// With the name that `--plan` takes.
-    pub(crate) const ALL: [(&str, Self); 14] = [
+    pub(crate) const ALL: [(&str, Self); 17] = [
         ("partitions", Self::Partitions),
         ("drain", Self::Drain),
         ("uplink", Self::Uplink),
@@ -62,6 +68,9 @@ impl Scenario {
         ("closed-flow", Self::ClosedFlow),
         ("limited-trunk", Self::LimitedTrunk),
         ("slow-disk", Self::SlowDisk),
+        ("second-move", Self::SecondMove),
+        ("slow-import", Self::SlowImport),
+        ("oversized-import", Self::OversizedImport),
     ];
 
     /// That of a plan, or else of a seed; most have none.
@@ -104,6 +113,11 @@ impl Scenario {
             Self::ClosedFlow => closed_flow(&mut rng, sites.len()),
             Self::LimitedTrunk => limited_trunk(&mut rng),
             Self::SlowDisk => slow_disk(&mut rng, sites.len()),
+            Self::SecondMove => second_move(&mut rng, sites.len()),
+            Self::SlowImport => slow_import(&mut rng, sites.len()),
+            Self::OversizedImport => {
+                vec![(FAULT_START_MS, FaultAction::ImportTooMuch(rng.random_range(0..sites.len())))]
+            }
         };
         actions
             .splice(0..0, [(0, FaultAction::PlaceLongCalls), (FAULT_START_MS - 1000, FaultAction::RingLong)])
@@ -330,5 +344,44 @@ fn slow_disk(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
         at += ms + rng.random_range(300..1200);
     }
     actions.push((at, FaultAction::ExpectAudio(PartyRole::LongCaller)));
+    actions
+}
+
+fn second_move(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let failed = rng.random_range(0..nodes);
+    let drained = (failed + rng.random_range(1..nodes)) % nodes;
+    let at = FAULT_START_MS + 5000;
+    let over = at + 8000;
+    let mut actions = vec![
+        (FAULT_START_MS, FaultAction::Crash(failed)),
+        (at, FaultAction::Restart),
+        (at, FaultAction::AwaitRecovery),
+        (at, FaultAction::Drain(drained, true)),
+    ];
+    // A slow carrier leaves its move open for over a second.
+    for _ in 0..4 {
+        actions.push((0, FaultAction::CallSlowCarrier { node: failed, ring_ms: 300 }));
+    }
+    for after in (0..5000).step_by(250) {
+        actions.push((at + after, FaultAction::ExpectMovesUndoable));
+    }
+    actions.push((over, FaultAction::Heal));
+    actions
+}
+
+fn slow_import(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
+    let importer = rng.random_range(0..nodes);
+    let victim = (importer + rng.random_range(1..nodes)) % nodes;
+    let at = FAULT_START_MS;
+    let line = if rng.random_bool(0.5) { FaultAction::Throttle(3000) } else { FaultAction::Lose(50) };
+    let mut actions = vec![(at, line), (at, FaultAction::Import(importer))];
+    for _ in 0..2 {
+        actions.push((at + 1500, FaultAction::Pay(rng.random_range(0..nodes))));
+    }
+    let over = at + 1500 + rng.random_range(5000..7000);
+    actions.push((at + 1500, FaultAction::PowerOff(victim)));
+    actions.push((over, FaultAction::ExpectAudio(PartyRole::LongCaller)));
+    actions.push((over, FaultAction::Restart));
+    actions.push((over, FaultAction::AwaitImport));
     actions
 }

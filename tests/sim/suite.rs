@@ -18,11 +18,13 @@ pub(crate) const DEFAULT_SEEDS: std::ops::Range<u64> = 6..11;
 /// The seeds for disk scenarios. The second has five nodes. In the third, a node that refetches its log passes an entry
 /// in which it is the sole voter. In the last, the leader fails between the two steps of a voter change.
 const DISK_SEEDS: [u64; 4] = [2, 10, 8601, 6129];
+/// The seeds of the plans with a reverted voter.
+const REVERT_SEEDS: [u64; 4] = [1, 2, 3, 4];
 /// The seed of each scenario in the suite.
 const SCENARIO_SEED: u64 = 3;
 /// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls and a callee without
 /// a BYE.
-const REGRESSION_SEEDS: [u64; 13] = [58, 126, 131, 175, 261, 279, 338, 342, 384, 538, 765, 976, 1575];
+const REGRESSION_SEEDS: [u64; 15] = [58, 126, 131, 137, 175, 261, 279, 338, 342, 384, 456, 538, 765, 976, 1575];
 /// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
 /// That affects a third of its time.
 const MALLOC_TUNABLES: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
@@ -83,6 +85,9 @@ fn all_trials() -> Vec<Trial> {
     for (plan, _) in Scenario::ALL {
         trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO_SEED, Some(plan))));
     }
+    for plan in crate::run::REVERT_PLANS {
+        trials.extend(REVERT_SEEDS.map(|seed| Trial::test(format!("{plan}_{seed}"), move || good(seed, Some(plan)))));
+    }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
     trials.extend(INJECTED_FLAWS.map(|(flaw, shows, plan, seed)| {
         Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, plan, seed))
@@ -110,7 +115,11 @@ pub(crate) fn start(words: &[String]) -> io::Result<Child> {
         None => ("0", std::env::current_exe()?),
     };
     let mut command = Command::new("nice");
-    command.args(["-n", niceness]).arg(program).args(words).arg("--quiet").env("GLIBC_TUNABLES", MALLOC_TUNABLES);
+    command.args(["-n", niceness]).arg(program).args(words).arg("--quiet");
+    // That plan limits the address space to less than the heap would grow by in two steps.
+    if !words.iter().any(|word| word == "oversized-import") {
+        command.env("GLIBC_TUNABLES", MALLOC_TUNABLES);
+    }
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
 }
 

@@ -23,8 +23,8 @@ use turmoil::net::TcpStream;
 const ROUND_TRIPS_MS: [u64; 3] = [40, 90, 150];
 /// The share of packets that every line loses, and every path to a peer, while there is no fault.
 pub(crate) const NORMAL_LOSS: f64 = 0.001;
-/// Of each line, in each direction.
-const BITS_PER_SECOND: f64 = 10_000_000.0;
+/// Of each line, in each direction, while there is no fault.
+pub(crate) const NORMAL_BITS_PER_SECOND: f64 = 10_000_000.0;
 const SEGMENT_BYTES: usize = 1448;
 /// What Linux adds to the round trip before it retransmits.
 const MIN_RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
@@ -43,6 +43,7 @@ struct Wan {
     sites: BTreeMap<IpAddr, usize>,
     rotation: usize,
     loss: f64,
+    bits_per_second: f64,
     busy_until: BTreeMap<Direction, Duration>,
     rng: SeededRng,
 }
@@ -70,6 +71,7 @@ pub(crate) fn install(topology: &Topology, seed: &Seed) {
         sites,
         rotation: usize::try_from(seed.get() % 3).unwrap_or(0),
         loss: NORMAL_LOSS,
+        bits_per_second: NORMAL_BITS_PER_SECOND,
         busy_until: BTreeMap::new(),
         rng: SeededRng::new(seed.clone(), 0x1055),
     }));
@@ -83,6 +85,11 @@ pub(crate) fn round_trip(one: IpAddr, other: IpAddr) -> Option<Duration> {
 /// Sets the share of segments that the lines between the sites lose.
 pub(crate) fn set_loss(share: f64) {
     with_wan(|wan| wan.loss = share);
+}
+
+/// Sets the bandwidth of the lines between the sites.
+pub(crate) fn set_bandwidth(bits_per_second: f64) {
+    with_wan(|wan| wan.bits_per_second = bits_per_second);
 }
 
 /// Draws whether a datagram between a node and a peer is lost.
@@ -106,7 +113,7 @@ impl Wan {
     fn delay(&mut self, direction: Direction, bytes: usize) -> Duration {
         let now = event_log::now();
         let busy_until = self.busy_until.entry(direction).or_default();
-        *busy_until = now.max(*busy_until) + Duration::from_secs_f64(bytes as f64 * 8.0 / BITS_PER_SECOND);
+        *busy_until = now.max(*busy_until) + Duration::from_secs_f64(bytes as f64 * 8.0 / self.bits_per_second);
         let mut delay = *busy_until - now;
         let segments = bytes.div_ceil(SEGMENT_BYTES);
         if (0..segments).any(|_| self.rng.now().random_bool(self.loss)) {

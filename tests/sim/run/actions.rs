@@ -50,6 +50,11 @@ impl Run<'_> {
             FaultAction::Stall(node) => self.network.stall(*node),
             FaultAction::Delay(ms) => self.network.set_delay(&self.sim, Some(Duration::from_millis(*ms))),
             FaultAction::Lose(share) => self.network.set_loss(f64::from(*share) / 10_000.0),
+            FaultAction::Throttle(kbit) => wan::set_bandwidth(f64::from(*kbit) * 1000.0),
+            FaultAction::Import(node) => self.start_import(*node),
+            FaultAction::AwaitImport => self.await_import(),
+            FaultAction::ImportTooMuch(node) => self.import_too_much(*node),
+            FaultAction::Pay(node) => self.pay_promptly(*node),
             FaultAction::SetClock(node, ahead_ms) => self.fleet.seats[*node].set_clock(*ahead_ms),
             FaultAction::LoseUplink(node) => {
                 // It drains itself.
@@ -74,6 +79,7 @@ impl Run<'_> {
                 let count = if *kind == PartyRole::NatCaller { self.desks.len() } else { self.fleet.seats.len() };
                 self.faults.extend(self.parties.expect(*kind, count));
             }
+            FaultAction::ExpectMovesUndoable => self.faults.extend(crate::owners::find_early_releases(&self.fleet)),
             FaultAction::Heal => self.heal(),
         }
         self.observe();
@@ -204,7 +210,7 @@ impl Run<'_> {
         self.until("the node is removed", |_| removal.is_finished());
     }
 
-    fn start(&mut self, node: usize) {
+    pub(super) fn start(&mut self, node: usize) {
         self.network.set_dark(node, false);
         let host = self.fleet.seats[node].host;
         if !self.sim.is_host_running(host) {
@@ -222,6 +228,7 @@ impl Run<'_> {
     pub(super) fn heal(&mut self) {
         self.network.heal();
         self.network.set_loss(wan::NORMAL_LOSS);
+        wan::set_bandwidth(wan::NORMAL_BITS_PER_SECOND);
         self.network.set_delay(&self.sim, None);
         self.undrain();
     }
