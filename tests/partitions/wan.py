@@ -5,6 +5,7 @@ Not every kernel has netem, so the router sends these packets through a TUN devi
 
 import fcntl
 import heapq
+import multiprocessing
 import os
 import select
 import signal
@@ -32,11 +33,23 @@ IFF_NO_PI = 0x1000
 ADDRESS_BYTES = slice(12, 20)
 
 
+@dataclass(frozen=True)
+class LineQuality:
+    round_trip_seconds: tuple[float, float, float] = ROUND_TRIP_SECONDS
+    bits_per_second: int = BITS_PER_SECOND
+    loss: float = LOSS
+
+
+NORMAL_QUALITY = LineQuality()
+
+
 @dataclass
 class Line:
     """One direction between two sites."""
 
     delay_seconds: float
+    # The index in SITES.
+    destination: int
     busy_until: float = 0
 
 
@@ -49,8 +62,11 @@ class TravellingPacket:
 class Wan:
     """The seed decides which pair of sites has which round trip."""
 
-    def __init__(self, network: Network, random: Random) -> None:
+    def __init__(self, network: Network, random: Random, quality: LineQuality = NORMAL_QUALITY) -> None:
         self.random = random
+        self.quality = quality
+        # By destination, including headers and the packets that are lost.
+        self.offered_bytes = multiprocessing.RawArray("Q", len(SITES))
         self.lines: dict[bytes, Line] = {}
         self.travelling: list[TravellingPacket] = []
         self.device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
@@ -58,11 +74,11 @@ class Wan:
         for device in ("all", WAN_DEVICE):
             Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0")
         commands = [f"link set dev {WAN_DEVICE} up", f"route add default dev {WAN_DEVICE} table {ROUTING_TABLE}"]
-        round_trips = random.sample(ROUND_TRIP_SECONDS, len(ROUND_TRIP_SECONDS))
+        round_trips = random.sample(quality.round_trip_seconds, len(quality.round_trip_seconds))
         for pair, round_trip in zip(combinations(SITES, 2), round_trips, strict=True):
             for source, destination in (pair, reversed(pair)):
                 addresses = socket.inet_aton(ADDRESSES[source]) + socket.inet_aton(ADDRESSES[destination])
-                self.lines[addresses] = Line(round_trip / 2)
+                self.lines[addresses] = Line(round_trip / 2, SITES.index(destination))
                 commands.append(f"rule add iif {source} to {ADDRESSES[destination]} table {ROUTING_TABLE}")
         run_batch(["ip", "-batch", "-"], commands)
         for site in SITES:
@@ -81,6 +97,9 @@ class Wan:
         os.kill(self.process_id, signal.SIGKILL)
         os.waitpid(self.process_id, 0)
 
+    def bytes_sent_to(self) -> dict[str, int]:
+        return dict(zip(SITES, self.offered_bytes, strict=True))
+
     def carry(self, parent: int) -> None:
         # A real network does not wait for a CPU.
         os.nice(-10)
@@ -94,7 +113,10 @@ class Wan:
     def accept(self, packet: bytes) -> None:
         line = self.lines.get(packet[ADDRESS_BYTES])
         now = time.monotonic()
-        if not line or line.busy_until > now + QUEUE_SECONDS or self.random.random() < LOSS:
+        if not line:
             return
-        line.busy_until = max(now, line.busy_until) + 8 * len(packet) / BITS_PER_SECOND
+        self.offered_bytes[line.destination] += len(packet)
+        if line.busy_until > now + QUEUE_SECONDS or self.random.random() < self.quality.loss:
+            return
+        line.busy_until = max(now, line.busy_until) + 8 * len(packet) / self.quality.bits_per_second
         heapq.heappush(self.travelling, TravellingPacket(line.busy_until + line.delay_seconds, packet))
