@@ -137,11 +137,10 @@ class Benchmark:
         size = self.read_compressed_size(importer)
         sent = max(total - before[site] for site, total in self.wan.bytes_sent_to().items())
         seconds = now() - began
-        extra = sent - idle_rate * seconds
         self.report(
             f"{size / 1e6:.1f} MB of compressed rows in {seconds:.0f} s; a node got {sent / 1e6:.1f} MB in all, or "
-            f"{extra / size:.2f} times the rows beyond its traffic at rest",
-            extra <= MAX_SENT_RATIO * size,
+            f"{sent / size:.2f} times the rows",
+            sent <= MAX_SENT_RATIO * size,
         )
 
     def measure_takeover(self, deck: str | None) -> float:
