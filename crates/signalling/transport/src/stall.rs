@@ -86,8 +86,17 @@ impl ProcessStallStats {
 }
 
 impl ProcessStallDetector {
-    /// When the process stopped running, if a tick has just noticed a stall.
+    /// The last tick, if the process has stalled since. After a stall, other threads may run before the next tick.
+    fn unnoticed_start(&self, now: Instant) -> Option<Instant> {
+        let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
+        (last > Instant::ORIGIN && now.since(last) > PROCESS_STALL_THRESHOLD).then_some(last)
+    }
+
+    /// When the process stopped running, if it has just stalled.
     pub fn recent_start(&self, now: Instant) -> Option<Instant> {
+        if let Some(began) = self.unnoticed_start(now) {
+            return Some(began);
+        }
         let [woken, began] = [&self.woken, &self.began].map(|time| Instant::from_micros(time.load(Ordering::Acquire)));
         (woken != Instant::ORIGIN && now.since(woken) < RECENT_PROCESS_STALL_WINDOW).then_some(began)
     }
@@ -142,17 +151,16 @@ impl ProcessStallDetector {
     /// Whether the process stalled so recently that the cluster may have fenced this node without the node knowing it
     /// yet. A stall that ended before `since` is ignored.
     pub fn has_just_woken(&self, since: Instant, now: Instant) -> bool {
-        let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
-        let sleeps = last > 0 && now.since(Instant::from_micros(last)) > PROCESS_STALL_THRESHOLD;
-        let woken = Instant::from_micros(woken);
-        sleeps || woken > Instant::ORIGIN && woken >= since && now.since(woken) < POST_STALL_TAKEOVER_RISK_WINDOW
+        if self.unnoticed_start(now).is_some() {
+            return true;
+        }
+        let woken = Instant::from_micros(self.woken.load(Ordering::Acquire));
+        woken > Instant::ORIGIN && woken >= since && now.since(woken) < POST_STALL_TAKEOVER_RISK_WINDOW
     }
 
     /// Whether a datagram read now may have been queued during a stall.
     pub fn is_stale(&self, now: Instant) -> bool {
-        let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
-        let has_slept = last > Instant::ORIGIN && now.since(last) > PROCESS_STALL_THRESHOLD;
-        has_slept || now.as_micros() < self.stale_until.load(Ordering::Acquire)
+        self.unnoticed_start(now).is_some() || now.as_micros() < self.stale_until.load(Ordering::Acquire)
     }
 }
 
@@ -178,6 +186,16 @@ mod tests {
         assert!(stall.is_stale(ms(100)) && stall.has_just_woken(ms(0), ms(100)) && !stall.is_stale(ms(300)));
         assert!(!stall.has_just_woken(ms(300), ms(400)), "a later call is not affected");
         assert!(!stall.tick(now(40, 40_000)) && !stall.tick(now(50, 0)), "back is not ahead");
+    }
+
+    #[test]
+    fn start_of_a_stall_is_known_before_and_after_the_next_tick() {
+        let stall = ProcessStallDetector::default();
+        stall.tick(now(0, 0));
+        assert_eq!(stall.recent_start(ms(900)), None);
+        assert_eq!(stall.recent_start(ms(34_000)), Some(ms(0)), "a queued BYE is read before the tick");
+        stall.tick(now(34_005, 0));
+        assert_eq!(stall.recent_start(ms(34_010)), Some(ms(0)));
     }
 
     #[test]

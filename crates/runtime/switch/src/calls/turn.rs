@@ -202,7 +202,8 @@ impl CallTurn<'_> {
             return;
         }
         let permission = self.follow_cluster(now);
-        if permission == Permission::Mute {
+        // A BYE may have waited in its socket, also on a node that needs no lease.
+        if permission == Permission::Mute || self.here.stall.is_stale(now.mono) {
             self.note_stall(now);
         }
         match permission {
